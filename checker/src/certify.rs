@@ -119,7 +119,8 @@ struct Invocation<'h> {
     op: &'h Op,
     /// The time, zxid and result of the reply.
     reply: Option<(u64, i64, &'h SubReply)>,
-    /// When the session sent the last sync that completed before this request; 0 if there is none.
+    /// The send time of the session's last sync that completed before this request, or 0 if there
+    /// is none.
     synced: u64,
 }
 
@@ -615,7 +616,7 @@ impl Tree {
             (Op::Multi { .. }, Err(code)) => self.attempt(op, by.0, by.1) == Err(*code),
             (op, result) => match (self.execute(op, by), result) {
                 (Ok(path), Ok(reply)) => self.shows(&path, reply),
-                // A part of a failed multi, before the one that failed.
+                // In a failed multi, the parts that precede the failing part report the code OK.
                 (Ok(_), Err(reported)) => *reported == ErrorCode::OK,
                 (Err(code), reported) => *reported == Err(code),
             },
@@ -685,7 +686,7 @@ impl Tree {
             (&mut node.version, seen.version),
             (&mut node.aversion, seen.aversion),
         ] {
-            // Newer servers go from version -2 to 0, because -1 means "any version" in a request.
+            // Newer servers skip from version -2 to 0, because -1 means "any version" in a request.
             if (*version, seen) == (-1, 0) {
                 *version = 0;
             }

@@ -43,7 +43,7 @@ struct Seen<'h> {
     node: NodeSeen<'h>,
 }
 
-/// A list of children: zxid, request, names.
+/// A child list that a client read: the zxid, the request and the names of the children.
 type Listing<'h> = (i64, RequestIndex, FxHashSet<&'h str>);
 
 /// The violated property, the other request involved, and the reason.
@@ -324,8 +324,8 @@ impl<'h> PartialChecker<'_, 'h> {
         }
     }
 
-    /// Returns the reason why no sequence of writes can lead from one Stat of a path to the next;
-    /// None if one can.
+    /// Checks whether some sequence of writes can lead from one Stat of a path to the next. Returns
+    /// the reason if that is impossible, and None otherwise.
     fn between(
         &self,
         path: &str,

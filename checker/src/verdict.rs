@@ -78,7 +78,7 @@ properties! {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Violation {
     pub property: Property,
-    /// The records that contradict each other: index, and description.
+    /// The records that contradict each other, each as its index and its description.
     pub records: Vec<(usize, String)>,
     /// The node and its parent before the request; empty if the tree is not involved.
     pub state_before: String,
@@ -110,7 +110,7 @@ pub struct KnownBug {
 }
 
 impl KnownBug {
-    /// Counts a violation among those with the same cause.
+    /// Adds a violation to the count of the known bug that caused it.
     pub(crate) fn add(bugs: &mut Vec<KnownBug>, cause: &'static str, violation: Violation) {
         match bugs.iter_mut().find(|bug| bug.cause == cause) {
             Some(bug) => bug.count += 1,
@@ -139,7 +139,7 @@ pub struct Summary {
     /// Violations that do not count, unless [`Options::strict`](crate::Options::strict) is set.
     pub known_bugs: Vec<KnownBug>,
     /// `Open` if unrecorded clients may have written too. There is then no complete order of
-    /// writes, and a valid verdict means only that no response contradicts every possible set of
+    /// writes, and a valid verdict means only that each response could be explained by some
     /// unrecorded writes.
     pub world: World,
 }

@@ -51,7 +51,8 @@ impl Output {
             .map_or(0, |end| end + 1);
         self.written += whole as u64;
         self.lines.clear();
-        // Fails if the path is not a regular file; the write error is returned anyway.
+        // Truncation fails if the path is not a regular file. Ignore that, and return the write
+        // error.
         let _ = self.file.set_len(self.written);
         error
     }
@@ -183,7 +184,7 @@ impl HistoryFile {
     ///
     /// # Errors
     ///
-    /// The file cannot be written, now or earlier.
+    /// This write or an earlier one failed.
     pub fn flush(&mut self) -> Result<(), String> {
         if self.failed.is_none() {
             let written = self.output.lock().write_lines();
@@ -196,7 +197,7 @@ impl HistoryFile {
     ///
     /// # Errors
     ///
-    /// The file cannot be written, now or earlier.
+    /// This write or an earlier one failed.
     pub fn finish(mut self) -> Result<u64, String> {
         self.flush().map(|()| self.records)
     }

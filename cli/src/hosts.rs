@@ -128,7 +128,7 @@ impl ConnectString {
 }
 
 /// Resolves hosts for a recorder. Each address is a server, with ids from 1 in the order given. A
-/// host that cannot be resolved takes one id, and is left out with a warning.
+/// host that cannot be resolved still uses up one id, and is skipped with a warning.
 ///
 /// # Errors
 ///

@@ -188,7 +188,8 @@ async fn open_root(
     HistoryFile::check_writable(&arguments.out)?;
     let since = SystemTime::now().duration_since(UNIX_EPOCH);
     let stamp = since.unwrap_or_default().as_millis();
-    // Unique, because the checker assumes that no other client writes below it.
+    // The root's name must be unique, because the checker assumes that no other client writes below
+    // that node.
     let nonce = RandomState::new().build_hasher().finish();
     let root_path = format!("{chroot}/gamekeeper-{stamp:x}-{nonce:016x}");
     let create = create_root(rt, servers, chroot, &root_path, arguments);
@@ -240,7 +241,7 @@ async fn try_create_root(
     };
     let created = client.create(root_path, "", CreateMode::default(), Acl::open());
     match created.await {
-        // Created by an earlier attempt whose response was lost.
+        // If the node exists, an earlier attempt created it, and the response was lost.
         Ok(_) | Err(ClientError::Server(ErrorCode::NodeExists)) => {}
         Err(error) => return Err(error),
     }

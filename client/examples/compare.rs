@@ -22,9 +22,10 @@ use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 use std::time::Duration;
 
-/// Sessions at each server. Each has its own identities, ephemeral nodes and watches.
+/// The number of sessions on each server. Each session has its own identities, ephemeral nodes and
+/// watches.
 const SESSIONS: usize = 2;
-/// Requests between two comparisons of the events.
+/// The number of requests between two comparisons of the watch events.
 const ROUND: usize = 20;
 /// How long to wait for a further watch event.
 const EVENTS_WAIT: Duration = Duration::from_millis(30);
@@ -318,7 +319,7 @@ async fn main() {
     let number = |text: &String| text.parse::<u64>().expect("a number");
     let mut generator = Requests(ChaCha8Rng::seed_from_u64(number(seed)));
     let mut servers = [Server::connect(one).await, Server::connect(other).await];
-    // The second session has an identity.
+    // Authenticate the second session.
     for server in &servers {
         let secret = Bytes::from_static(b"ann:owl");
         let added = server.sessions[1].0.add_auth("digest", secret).await;

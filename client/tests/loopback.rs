@@ -46,7 +46,8 @@ async fn connection(mut stream: TcpStream) {
             for response in responses {
                 let length = (response.len() as u32).to_be_bytes();
                 let whole = [&length[..], &response].concat();
-                // In two writes, so that the client gets an incomplete frame first.
+                // Send the response in two writes, so that the client first receives an incomplete
+                // frame.
                 let (first, second) = whole.split_at(3);
                 stream.write_all(first).await.expect("write");
                 stream.flush().await.expect("flush");
@@ -155,7 +156,8 @@ async fn a_session_survives_a_lost_connection_and_ends_with_close() {
 
     let lost = client.delete("/break", -1).await;
     assert_eq!(lost, Err(ClientError::ConnectionLoss));
-    // Submitted while disconnected, and sent on the next connection.
+    // This request is submitted while the client is disconnected, and is sent on the next
+    // connection.
     assert_eq!(client.delete("/a", -1).await, Ok(()));
     let State::Connected { reattached, .. } = client.state() else {
         panic!("not connected");

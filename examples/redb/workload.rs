@@ -15,7 +15,8 @@ pub type Result<T> = result::Result<T, Box<dyn Error>>;
 
 const DATABASE: &str = "database";
 const TEMPORARY: &str = "database.new";
-/// Each transaction adds some values, which are labelled and filled with its number.
+/// The values that transactions add. Each value is labelled and filled with the number of its
+/// transaction.
 const VALUES: TableDefinition<u64, (u64, &[u8])> = TableDefinition::new("values");
 /// The number of the last transaction, and how many values it has added.
 const LAST: TableDefinition<(), (u64, u64)> = TableDefinition::new("last");

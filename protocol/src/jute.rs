@@ -170,7 +170,7 @@ impl Writer {
         self.vector(items, |out, s| out.string(s.as_ref()));
     }
 
-    /// Writes what `body` writes, preceded by its length in 4 bytes.
+    /// Writes the output of `body`, preceded by a 4-byte length.
     pub fn framed(&mut self, body: impl FnOnce(&mut Writer)) {
         let at = self.buf.len();
         self.int(0);

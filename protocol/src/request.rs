@@ -49,7 +49,7 @@ pub enum CreateOp {
     /// The leader deletes the node when it has no children and its data has not been set for the
     /// TTL.
     CreateTtl {
-        /// As sent, see [`CreateRequest::mode`].
+        /// The TTL as the client sent it. [`CreateRequest::mode`] validates it.
         ttl_ms: i64,
     },
 }
@@ -98,13 +98,13 @@ const FLAGS_TTL_SEQUENTIAL: i32 = 6;
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct CreateRequest {
     pub op: CreateOp,
-    /// Without the sequence number.
+    /// The path, without the sequence number.
     pub path: Arc<str>,
     /// Null is kept as null.
     pub data: Option<Bytes>,
-    /// As sent; null is rejected later, with its own error code.
+    /// The ACL as the client sent it. A null ACL is rejected later, with its own error code.
     pub acl: Option<Vec<Acl>>,
-    /// As sent, see [`CreateRequest::mode`].
+    /// The flags as the client sent them. [`CreateRequest::mode`] validates them.
     pub flags: i32,
 }
 
@@ -243,7 +243,7 @@ impl Record for SetDataRequest {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct SetAclRequest {
     pub path: Arc<str>,
-    /// As sent; null is rejected later, with its own error code.
+    /// The ACL as the client sent it. A null ACL is rejected later, with its own error code.
     pub acl: Option<Vec<Acl>>,
     /// -1 matches any version.
     pub version: i32,
@@ -321,7 +321,7 @@ impl Record for WatchRequest {
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct AuthPacket {
-    /// Null fails like an unknown scheme.
+    /// The authentication scheme. A null scheme is rejected like an unknown one.
     pub scheme: Option<String>,
     pub auth: Option<Bytes>,
 }

@@ -44,7 +44,7 @@ impl Difference {
         })?;
         changed.sort();
         new.compare(&[old.nightly_run(&old_path.display().to_string())], &[]);
-        // Failures that only `old` has are reported in full in `gone` instead.
+        // `gone` already lists the failures that only `old` has, with more detail.
         new.absent.clear();
         let is_gone = |failure: &&Failure| {
             let mut failures = new.failures.iter();

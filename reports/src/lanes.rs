@@ -21,7 +21,7 @@ pub struct Lanes {
     pub servers: Vec<ServerLane>,
     pub clients: Vec<ClientLane>,
     pub elections: Vec<Election>,
-    /// The word for [`Span::epoch`].
+    /// What the system under test calls [`Span::epoch`]: "epoch" or "term".
     pub epoch_noun: &'static str,
     /// All events, in time order.
     pub moments: Vec<Moment>,

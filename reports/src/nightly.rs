@@ -16,7 +16,7 @@ pub struct NightlyRun {
     pub name: String,
     /// Whether every seed was run. If not, the absence of a failure does not show that it is fixed.
     pub complete: bool,
-    /// The signatures of its failures.
+    /// The signatures of the run's failures.
     pub failures: Vec<String>,
 }
 

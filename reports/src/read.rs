@@ -144,7 +144,7 @@ mod tests {
         ] {
             let dir = Directory::new();
             let whole = fs::read(dir.path().join(name)).unwrap();
-            // A prime step truncates lines at varying positions.
+            // A step size that is a prime number truncates the lines at varying positions.
             for end in (0..whole.len()).step_by(7) {
                 fs::write(dir.path().join(name), &whole[..end]).unwrap();
                 // A file that is truncated at a line boundary may be valid.

@@ -122,7 +122,7 @@ impl SweepSummary {
         self.not_run.is_empty() && self.other_gaps().is_empty()
     }
 
-    /// Describes the missing results for which no command is known.
+    /// Describes the missing results that no known command would produce.
     pub(crate) fn other_gaps(&self) -> Vec<String> {
         let files = self.empty_files.iter();
         let mut gaps: Vec<String> = files.map(|file| format!("{file}: {EMPTY_FILE}")).collect();

@@ -126,7 +126,8 @@ impl Moment {
         place
     }
 
-    /// Each receiver with its first arrival. A message may be sent on several links to one server.
+    /// Returns each receiver with the time at which the message first reached it. A message may be
+    /// sent on several links to one server.
     fn receivers(&self) -> impl Iterator<Item = (u16, Option<u64>)> {
         let servers: BTreeSet<u16> = self.to.iter().map(|(to, _)| *to).collect();
         servers.into_iter().map(|server| {
@@ -365,7 +366,8 @@ pub fn choose(run: &Run, evidence: &Evidence, all: &[Moment]) -> Vec<usize> {
         let share = (MOMENTS_MAX / 3 / names.len()).max(2);
         take_ends(&mut chosen, named.collect(), share);
     }
-    // Keep only the last occurrence of a repeated log line, and the end of an executable's output.
+    // Keep only the last occurrence of a repeated log line, and only the last lines of an
+    // executable's output.
     let mut logged = BTreeSet::new();
     let is_log =
         |moment: &Moment| moment.kind == MomentKind::Logged || moment.text.starts_with("ERROR");

@@ -59,7 +59,7 @@ impl Chains {
                 at = self.links[at as usize].0;
             }
         }
-        // A parent is older than its child, so it has its new number already.
+        // A parent is older than its child, so the parent has already been renumbered.
         let mut numbers = vec![ROOT; self.links.len()];
         let links = std::mem::take(&mut self.links);
         let new = |numbers: &[u32], old: u32| numbers.get(old as usize).copied().unwrap_or(ROOT);

@@ -41,7 +41,8 @@ impl<M: Model, const W: usize> Search<'_, M, W> {
                     gaps[gap][0].push(step.op);
                     break;
                 }
-                // Only an overwrite is safe here regardless of the other hidden operations.
+                // Only an overwrite can be placed here without regard to the other hidden
+                // operations.
                 let overwrites = |class| class == Class::Overwrite;
                 if overwrites(class) && gap < ahead && overwrites(self.class(seen[gap])) {
                     gaps[gap][1].push(step.op);

@@ -62,7 +62,8 @@ impl<const W: usize> Configuration<W> {
 /// The fields that determine whether two configurations are equal.
 type Identity<const W: usize> = (u32, bool, Slots<W>, Slots<W>);
 
-/// The front. After entries have been modified in place, it must be cleared before the next insert.
+/// The Pareto front. If the caller modifies entries in place, it must clear the front before the
+/// next insert.
 pub(super) struct ParetoFront<const W: usize> {
     entries: Vec<Configuration<W>>,
     /// Per entry: the previous entry with the same state, and whether this entry is dominated.

@@ -106,7 +106,7 @@ pub(super) struct Search<'a, M: Model, const W: usize> {
     all_overwrites: Slots<W>,
     /// Number of visited configurations.
     visited: u64,
-    /// Examined words of slots that are not counted in `visited` yet.
+    /// The number of slot-set words that have been examined but not yet charged to `visited`.
     words: usize,
 }
 
@@ -190,8 +190,8 @@ impl<'a, M: Model, const W: usize> Search<'a, M, W> {
         self.model.class(&operation.op, operation.outcome.as_ref())
     }
 
-    /// Charges examined slots to the budget. With hundreds of in-flight operations they dominate
-    /// the running time.
+    /// Charges examined slots to the budget. With hundreds of in-flight operations examining slots
+    /// dominates the running time.
     fn charge(&mut self, times: usize) {
         self.words += times * W;
         self.visited += (self.words / WORDS_PER_VISIT) as u64;

@@ -59,7 +59,7 @@ impl<'a, M: Model> States<'a, M> {
         self.held >= self.collect_at
     }
 
-    /// Removes all states except `kept`, and renumbers those.
+    /// Removes all states except those in `kept`, and renumbers the remaining states.
     pub(super) fn collect<'k>(&mut self, kept: impl Iterator<Item = &'k mut u32>) {
         let old = std::mem::take(&mut self.states);
         self.numbers.clear();

@@ -2,7 +2,7 @@
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Verdict {
-    /// An order that explains the history. It has been replayed.
+    /// An order that explains the history, and that has been verified by replaying it.
     Valid(Linearization),
     Invalid(Box<Violation>),
     /// The check was inconclusive, for this reason.

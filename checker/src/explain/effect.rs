@@ -28,7 +28,7 @@ pub enum Kind {
 pub struct Effect {
     pub kind: Kind,
     pub process: u32,
-    /// 0 if unknown.
+    /// The session id, or 0 if it is unknown.
     #[serde(serialize_with = "session_text")]
     pub session: i64,
     /// The server of the connection, if known.
@@ -163,7 +163,7 @@ pub struct Unit {
     pub second: Option<u32>,
     /// The zxid of the reply.
     pub zxid: Option<i64>,
-    /// 0 if none is known.
+    /// The session id, or 0 if it is unknown.
     pub session: i64,
 }
 

@@ -51,7 +51,7 @@ pub struct Explanation {
     /// The last writes before the violation, including rejected writes and writes in flight.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub writes: Vec<Effect>,
-    /// None if no smaller history was found within the budget.
+    /// The reduced history, or None if no smaller history was found within the budget.
     pub reduced: Option<Reduced>,
 }
 

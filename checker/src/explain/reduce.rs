@@ -29,7 +29,8 @@ impl Default for Budget {
 /// The step limit for checking a part, as a multiple of the steps that the whole history needed. A
 /// part that exceeds the limit is treated as not failing, so that it cannot use up the budget.
 const STEPS_FACTOR: u64 = 2;
-/// Steps that are added to that limit, so that a short history does not get a tiny one.
+/// A constant that is added to the step limit of each part, so that the limit is not too low for a
+/// short history.
 const STEPS_MIN: u64 = 10_000;
 
 /// A part of a history.

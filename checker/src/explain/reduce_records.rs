@@ -115,8 +115,8 @@ fn is_at_or_below(path: &str, other: &str) -> bool {
     below.is_some_and(|rest| rest.is_empty() || rest.starts_with('/') || other == "/")
 }
 
-/// Returns the state of the node without that of its parent, which may lose unrelated children
-/// during the reduction.
+/// Returns the state of the node, but omits the state of its parent, because the reduction may
+/// remove the parent's unrelated children.
 fn own_state(violation: &Violation) -> &str {
     let state = &violation.state_before;
     state.split_once("; /").map_or(state, |(own, _)| own)

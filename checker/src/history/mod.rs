@@ -64,7 +64,7 @@ pub const FORMAT_VERSION: u32 = 1;
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct History {
     pub header: Header,
-    /// In the order observed by the recorder.
+    /// The records, in the order in which the recorder observed them.
     pub records: Vec<Record>,
     /// The servers' transaction log, if it was imported. It shows the outcome of indeterminate
     /// writes, which are writes for which the client received no response.
@@ -136,7 +136,7 @@ pub struct Header {
     pub low_disk_until_ns: u64,
     pub start: Start,
     /// The number of committed transactions, if the recorder wrote all of them to
-    /// [`History::txns`]. Comparing the two detects a truncated file.
+    /// [`History::txns`]. A file that contains fewer transactions has been truncated.
     #[serde(skip_serializing_if = "is_default")]
     pub txns: Option<u64>,
 }
@@ -191,8 +191,8 @@ pub enum SyncPromise {
     /// invoked.
     #[default]
     Quorum,
-    /// Apache ZooKeeper's guarantee: the leader responds without consulting a quorum, so it may do
-    /// so after it has been deposed.
+    /// Apache ZooKeeper's guarantee: the leader responds without consulting a quorum, so a deposed
+    /// leader may still respond.
     Leader,
     /// No guarantee. Apache ZooKeeper's leader serves a sync of its own clients from the state it
     /// has applied, and a follower may have applied more.
@@ -271,7 +271,7 @@ pub struct Record {
 #[serde(tag = "type", rename = "txn")]
 pub struct Txn {
     pub zxid: i64,
-    /// The session that sent it, or that it opens or closes.
+    /// The session that sent the request, or that the transaction opens or closes.
     #[serde(serialize_with = "write::hex")]
     pub session: i64,
     /// The xid of the request; meaningless for transactions that the servers originate.
@@ -285,7 +285,7 @@ pub struct Txn {
 pub enum TxnKind {
     /// createSession
     Open,
-    /// closeSession, by its client or by expiry.
+    /// A closeSession, either requested by the client or caused by expiry.
     Close,
     /// A write that took effect.
     Write,
@@ -303,10 +303,10 @@ pub enum Body {
     /// A request was handed to the client's connection. Exactly one [`Body::Return`] or
     /// [`Body::Lost`] with the same process and xid follows, unless the history ends first.
     Invoke {
-        /// 0 if the client has no session yet.
+        /// The session id, or 0 if the client has no session yet.
         #[serde(serialize_with = "write::hex")]
         session: i64,
-        /// Unique within process and session.
+        /// The request id, which is unique within its process and session.
         xid: i32,
         #[serde(flatten, serialize_with = "write::op")]
         op: Op,
@@ -387,7 +387,8 @@ pub enum SessionEvent {
         #[serde(serialize_with = "write::hex")]
         session: i64,
     },
-    /// The client re-registered its watches (one frame of possibly several).
+    /// The client re-registered its watches. A client may split its watches across several such
+    /// frames.
     SetWatches {
         #[serde(rename = "last_zxid")]
         relative_zxid: i64,
@@ -395,7 +396,7 @@ pub enum SessionEvent {
         /// Watches on nodes that do not exist.
         exist: Vec<Path>,
         child: Vec<Path>,
-        /// Persistent watches (setWatches2), the recursive ones last.
+        /// The persistent watches of a setWatches2, with the recursive watches last.
         #[serde(flatten, serialize_with = "write::persistent")]
         persistent: Vec<(Path, WatchMode)>,
     },

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use sha1::{Digest, Sha1};
 use std::sync::{Arc, LazyLock};
 
-/// A request. `version` is the expected one, -1 for any; `watch` registers a one-shot watch.
+/// A request. `version` is the expected version, or -1 for any. `watch` registers a one-shot watch.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[serde(untagged)]
 pub enum Op {
@@ -23,7 +23,8 @@ pub enum Op {
         /// Deleted when the session ends.
         #[serde(skip_serializing_if = "is_default")]
         ephemeral: bool,
-        /// Set for containers and TTL nodes, which the servers delete. Excludes `ephemeral`.
+        /// Set for containers and TTL nodes, which the servers delete. Such a node cannot also be
+        /// `ephemeral`.
         #[serde(flatten, with = "server_deletion")]
         server_deletion: Option<ServerDeletion>,
         /// The server appends the parent's create counter.
@@ -70,13 +71,13 @@ pub enum Op {
         acl: Arc<[Acl]>,
         version: i32,
     },
-    /// check; inside a multi only.
+    /// A version check, which is valid only inside a multi.
     Check {
         path: Path,
         version: i32,
     },
     Sync {
-        /// Has no effect.
+        /// The path, which does not affect the sync.
         path: Path,
     },
     /// addWatch: a persistent or recursive watch.
@@ -89,7 +90,7 @@ pub enum Op {
         path: Path,
         watches: WatchKind,
     },
-    /// multi: create, delete, set, check; all or nothing.
+    /// A multi: an atomic batch of create, delete, set and check operations.
     Multi {
         #[serde(serialize_with = "write::ops")]
         ops: Vec<Op>,
@@ -148,7 +149,7 @@ impl Op {
         }
     }
 
-    /// True if the request becomes a transaction with a zxid of its own (also when it fails).
+    /// True if the request becomes a transaction with a zxid of its own even when it fails.
     pub fn is_transaction(&self) -> bool {
         match self {
             Op::Create { .. } | Op::Delete { .. } | Op::Set { .. } | Op::SetAcl { .. } => true,

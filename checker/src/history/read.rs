@@ -113,7 +113,7 @@ impl<B: BufRead> Reader<B> {
         self.line
     }
 
-    /// The next record or transaction; None at the end.
+    /// Returns the next record or transaction, or None at the end of the input.
     ///
     /// # Errors
     /// Reading failed, or the line is malformed.
@@ -132,7 +132,7 @@ impl<B: BufRead> Reader<B> {
         line.entry().map_err(|fault| self.wrong(fault))
     }
 
-    /// Reads the next line that is not empty; false at the end.
+    /// Reads the next non-empty line. Returns false at the end of the input.
     fn advance(&mut self) -> Result<bool, ReadError> {
         loop {
             self.buffer.clear();

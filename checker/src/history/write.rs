@@ -42,7 +42,8 @@ impl<W: Write> Writer<W> {
         self.line(record)
     }
 
-    /// Writes one transaction of the servers' log; anywhere after the header.
+    /// Writes one transaction of the servers' log. Transactions may appear anywhere after the
+    /// header.
     ///
     /// # Errors
     /// When writing fails.
@@ -61,8 +62,8 @@ impl<W: Write> Writer<W> {
     }
 }
 
-/// Writes a whole history, each transaction of the servers' log before the first record that
-/// shows its zxid or a greater one.
+/// Writes a whole history. Each transaction of the servers' log is written before the first record
+/// that shows the same zxid or a greater one.
 ///
 /// # Errors
 /// When writing fails.
@@ -174,7 +175,7 @@ pub fn results<S: Serializer>(results: &[SubReply], serializer: S) -> Result<S::
     serializer.collect_seq(results.iter().map(Outcome::from))
 }
 
-/// Persistent watches as one list for each mode.
+/// Serializes persistent watches as one list for each mode.
 pub fn persistent<S: Serializer>(
     persistent: &[(Path, WatchMode)],
     serializer: S,

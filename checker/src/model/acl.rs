@@ -117,9 +117,9 @@ impl Credentials {
         self.refresh(table);
     }
 
-    /// Completes the oldest pending auth packet. Returns its identity if the server rejected it,
-    /// unless the client has so many identities, or this one is so long, that a server limit may be
-    /// the reason.
+    /// Completes the oldest pending auth packet, and returns its identity if the server rejected
+    /// it. Returns None if a server limit may explain the rejection, because the client has many
+    /// identities or this identity is long.
     pub fn authenticated(&mut self, ok: bool, table: &mut AclTable) -> Option<Identity> {
         let identity = self.sent.pop_front()?;
         if !ok {

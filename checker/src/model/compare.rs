@@ -44,7 +44,7 @@ impl Node {
 
 impl Tree<'_> {
     /// Returns the first field in which a Stat differs, as name, expected value and reported value.
-    /// Adopts times that are not known yet.
+    /// If the node's ctime or mtime is not known yet, copies it from the Stat.
     pub fn stat_differs(&mut self, id: PathId, seen: &Stat) -> Option<(&'static str, i64, i64)> {
         if !self.nodes[id as usize].matches_stat(seen) {
             let node = &mut self.nodes[id as usize];
@@ -83,7 +83,8 @@ impl Tree<'_> {
     fn field_differs(&self, id: PathId, seen: &Stat) -> Option<(&'static str, i64, i64)> {
         let node = self.node(id);
         let owner = self.session_ids.get(node.owner as usize);
-        // ClickHouse Keeper reports the number that it stores for containers and TTL nodes.
+        // For containers and TTL nodes, ClickHouse Keeper reports its internal encoding of the
+        // node's kind as the ephemeral owner.
         let owner = match node.server_deletion {
             Some(server_deletion) if seen.ephemeral_owner == server_deletion.owner() => {
                 server_deletion.owner()
@@ -117,7 +118,7 @@ impl Tree<'_> {
         }
     }
 
-    /// Marks a node; false if it is marked already.
+    /// Marks a node. Returns false if the node was already marked.
     pub fn mark(&mut self, id: PathId) -> bool {
         if self.marks.len() <= id as usize {
             self.grow();

@@ -110,8 +110,8 @@ impl Diff {
     }
 }
 
-/// True for errors that depend on the tree. Others (bad arguments, expired session) say nothing
-/// about it.
+/// True for errors that depend on the tree. Other errors, such as BadArguments and SessionExpired,
+/// reveal nothing about the tree.
 pub fn is_decided_by_state(code: ErrorCode) -> bool {
     matches!(
         code,
@@ -141,7 +141,7 @@ impl Tree<'_> {
         if let Err(code) = request.reply
             && !is_decided_by_state(*code)
         {
-            // Rejected for a reason outside the tree, without an effect.
+            // The write was rejected for a reason unrelated to the tree, and had no effect.
             return Ok(());
         }
         let lenient = !matches!(request.reply, Err(code) if *code == ErrorCode::NO_AUTH);
@@ -156,7 +156,7 @@ impl Tree<'_> {
         }
     }
 
-    /// Compares the response to a successful write with the node after it.
+    /// Compares the response to a successful write with the node's state after that write.
     fn check_written(&mut self, op: &Op, path: PathId, reply: &Reply) -> Result<(), Diff> {
         match (op, reply) {
             (Op::Create { .. }, Reply::Path(created)) => self.same_path(path, created),
@@ -210,7 +210,8 @@ impl Tree<'_> {
         }
     }
 
-    /// Checks the parts that precede one that failed for a reason unrelated to the tree.
+    /// Checks the earlier parts of a multi in which one part failed for a reason unrelated to the
+    /// tree.
     fn check_leading_parts(
         &mut self,
         ops: &[Op],

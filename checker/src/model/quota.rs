@@ -45,7 +45,8 @@ fn sibling_limits(path: &str) -> Option<String> {
     (parent != QUOTA).then(|| format!("{parent}/zookeeper_limits"))
 }
 
-/// The other nodes whose existence or ACL can decide a write to `path`.
+/// Returns the other nodes whose existence or ACL can determine whether a write to `path` is
+/// permitted.
 pub fn quota_guards(path: &str) -> Vec<String> {
     let Some((limited, _)) = split(path) else {
         return Vec::new();

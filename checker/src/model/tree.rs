@@ -22,7 +22,7 @@ pub(super) const TIME_UNKNOWN: i64 = i64::MIN;
 /// A znode, or a path without one.
 #[derive(Debug, Clone)]
 pub struct Node {
-    /// If false, the other fields mean nothing.
+    /// Whether the node exists. If it does not, the other fields are meaningless.
     pub exists: bool,
     /// Data and Stat are not checked; see [`is_written_by_servers`].
     pub opaque: bool,
@@ -36,11 +36,11 @@ pub struct Node {
     pub(super) mtime: i64,
     pub data: Option<Value>,
     pub version: i32,
-    /// How many children were ever created; the source of sequence numbers.
+    /// The number of children ever created, which determines the next sequence number.
     pub creates: i32,
     pub aversion: i32,
     pub children: i32,
-    /// The session of an ephemeral node, else [`NO_SESSION`].
+    /// The session that owns this node if it is ephemeral, and [`NO_SESSION`] otherwise.
     pub owner: SessionIndex,
     /// Set if this is a container or TTL node.
     pub server_deletion: Option<ServerDeletion>,
@@ -121,7 +121,7 @@ pub struct Tree<'h> {
     pub paths: Paths<'h>,
     pub acls: AclTable,
     pub session_ids: Vec<i64>,
-    /// The zxid at which a session ended; `i64::MAX` while it has not.
+    /// The zxid at which each session ended, or `i64::MAX` for a session that has not ended.
     pub(super) ended: Vec<i64>,
     /// Every path at which a session ever created an ephemeral node.
     pub(super) ephemerals: Vec<Vec<PathId>>,
@@ -289,7 +289,7 @@ impl<'h> Tree<'h> {
         &self.fired
     }
 
-    /// The node at a path; check `exists`.
+    /// Returns the node at a path. The caller must check its `exists` field.
     pub fn node(&self, id: PathId) -> &Node {
         self.nodes.get(id as usize).unwrap_or(const { &ABSENT })
     }

@@ -311,7 +311,7 @@ impl Tree<'_> {
         };
         let mut permitted = permits(self.node(id).acl);
         // `lenient` is set if the response shows that the write was permitted. If the current ACL
-        // contradicts that, Apache ZooKeeper's leader may have used one that was just replaced.
+        // contradicts that, Apache ZooKeeper's leader may have used an ACL that was just replaced.
         if permitted != lenient
             && let Some(replaced) = self.replaced_acls.get(&id)
             && let Some(&(missed, _)) = (replaced.iter().rev())

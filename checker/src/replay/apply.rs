@@ -54,8 +54,8 @@ pub struct Replay<'c, 'h> {
     pub prepared: &'c PreparedHistory<'h>,
     /// The tree after the writes so far.
     pub tree: Tree<'h>,
-    /// Zxids at which clients saw a change that no completed request made, sorted, with what they
-    /// saw.
+    /// The sorted zxids of the changes that clients saw but no completed request made, each with
+    /// the clients' observations.
     pub unclaimed: Vec<(i64, Vec<Observation<'h>>)>,
     /// Writes without a response, and other changes that may have happened.
     pub candidates: Candidates,
@@ -188,7 +188,7 @@ impl<'c, 'h> Replay<'c, 'h> {
         self.go_back(i64::MIN);
     }
 
-    /// Undoes all writes from a zxid on; returns the first item from there on.
+    /// Undoes all writes at or after a zxid, and returns the first item at or after that zxid.
     pub fn go_back(&mut self, zxid: i64) -> usize {
         self.tree.rewind(zxid);
         self.next_assigned = self.assigned_from(zxid);
@@ -343,7 +343,7 @@ impl<'c, 'h> Replay<'c, 'h> {
         Ok(())
     }
 
-    /// True if `event` on a path certainly happened at `zxid`: a completed write did it, or a
+    /// True if `event` on a path certainly happened at `zxid`: a completed write caused it, or a
     /// client saw it.
     pub fn certainly_fired(&self, zxid: i64, event: EventType, path: PathId) -> bool {
         if self.transaction_at(zxid).is_some() {

@@ -33,7 +33,7 @@ pub struct Candidate {
     pub low: i64,
     /// Exclusive upper bound of the zxid.
     pub high: i64,
-    /// The zxid at which it takes effect.
+    /// The zxid at which the candidate takes effect, if one has been assigned.
     pub assigned: Option<i64>,
     /// Whether the servers' log, rather than the search, determines `assigned`.
     pub fixed: bool,
@@ -232,7 +232,7 @@ fn live_until(prepared: &PreparedHistory<'_>, path: &str, zxid: i64) -> u64 {
             changed = request.call.max(changed);
         }
     }
-    // The node may also be a later one at the same path, from an indeterminate create.
+    // An indeterminate create may have recreated the node with a shorter TTL.
     let lost = prepared.with_role(Role::Indeterminate);
     for op in lost.flat_map(|request| request.op.parts()) {
         if let Op::Create {

@@ -144,7 +144,7 @@ impl<'h> Collector<'h> {
             .iter_mut()
             .find(|known| known.events == seen.events && known.path == seen.path);
         if let Some(known) = known {
-            // The first record is kept; later ones may add details.
+            // Keep the first observation, and fill in its missing details from later ones.
             known.version = known.version.or(seen.version);
             known.data = known.data.or(seen.data);
             known.parent_stat = known.parent_stat.or(seen.parent_stat);

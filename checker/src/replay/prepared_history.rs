@@ -34,7 +34,8 @@ pub struct Request<'h> {
     /// The identities of the client.
     pub who: ClientIdentities,
     pub role: Role,
-    /// Number of the connection on which it was sent; `u32::MAX` if the client was not connected.
+    /// Number of the connection on which the request was sent; `u32::MAX` if the client was not
+    /// connected.
     pub connection: u32,
 }
 
@@ -63,7 +64,8 @@ pub struct Session {
     pub timeout_ns_min: u64,
     /// When the client first sent a close.
     pub close_sent: Option<u64>,
-    /// When the client learned that the session had expired, and the record.
+    /// The time at which the client learned that the session had expired, and the index of that
+    /// record.
     pub expired: Option<(u64, u32)>,
     /// When a client first tried to reattach to the session.
     pub reattached_at: Option<u64>,
@@ -119,7 +121,7 @@ pub struct PreparedHistory<'h> {
     /// Indices of the records, sorted by time.
     pub order: Vec<u32>,
     pub requests: Vec<Request<'h>>,
-    /// The request of each record that is a request or a reply, else `u32::MAX`.
+    /// For each record, the request that it invokes or completes, or `u32::MAX` for other records.
     pub request_of: Vec<RequestIndex>,
     pub sessions: Vec<Session>,
     /// For each request that failed with SessionExpired, a copy of its session at that time.
@@ -141,9 +143,9 @@ struct Client {
     connected: bool,
     connection: u32,
     last_time: u64,
-    /// When the client last requested a connection, and the record.
+    /// The time of the client's last connect request, and the index of that record.
     connecting: Option<(u64, u32)>,
-    /// Requests without a reply so far: xid, request, connection.
+    /// The pending requests, each as its xid, its index and its connection.
     open: VecDeque<(i32, RequestIndex, u32)>,
     /// Requests sent before the session was established.
     before_session: Vec<RequestIndex>,
@@ -561,7 +563,7 @@ impl<'h> PreparedHistory<'h> {
         self.session_index.get(&id).copied().unwrap_or(NO_SESSION)
     }
 
-    /// The xid of a request, by its record.
+    /// Returns the xid of the request in a record.
     pub fn xid_of(&self, invoke: u32) -> Option<i32> {
         match self.history.records.get(invoke as usize)?.body {
             Body::Invoke { xid, .. } => Some(xid),

@@ -1,12 +1,13 @@
 //! Checks that every rejected request was rejected for a valid reason.
 //!
-//! This module runs on every history and covers what needs no tree. The replay checks errors that
-//! depend on the tree, `expiry` checks SessionExpired against the session timeout, and `watches`
-//! checks NoWatcher. A lost connection is not a rejection, because it may happen at any time.
+//! This module runs on every history and covers the errors that can be checked without a tree. The
+//! replay checks errors that depend on the tree, `expiry` checks SessionExpired against the session
+//! timeout, and `watches` checks NoWatcher. A lost connection is not a rejection, because it may
+//! happen at any time.
 //!
 //! Some errors only come from options and limits that Gamekeeper does not have, or from its
-//! read-only mode, whose connections are not recorded. They are accepted if the header does not say
-//! `sync = quorum`.
+//! read-only mode, whose connections are not recorded. The checker accepts these errors unless the
+//! header says `sync = quorum`.
 //!
 //! In ZooKeeper: `PrepRequestProcessor`, `FinalRequestProcessor`, `ReadOnlyRequestProcessor`.
 

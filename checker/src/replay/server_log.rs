@@ -43,7 +43,8 @@ pub fn read_log(prepared: &PreparedHistory<'_>, candidates: &Candidates) -> Opti
 struct Reading<'r, 'h> {
     prepared: &'r PreparedHistory<'h>,
     candidates: &'r Candidates,
-    /// Indeterminate writes by session and xid, in the order sent, without those already found.
+    /// The indeterminate writes that have not been found in the log yet, keyed by session and xid,
+    /// in the order sent.
     sent: FxHashMap<(SessionIndex, i32), Vec<CandidateIndex>>,
     ambiguous: BTreeSet<CandidateIndex>,
 }
@@ -271,7 +272,7 @@ fn misplaced(
     prepared.violation(property, &indices, reason)
 }
 
-/// Turns a contradiction with a complete log into the verdict, if the search has not decided.
+/// If the search was inconclusive, reports a contradiction with a complete log as the verdict.
 pub fn decided_by_log(mut violation: Box<Violation>) -> Box<Violation> {
     violation.reason = format!(
         "according to the servers' own log, which has every transaction: {}",

@@ -321,9 +321,9 @@ fn check_synced(
     Ok(())
 }
 
-/// Returns a time such that Apache ZooKeeper's leader, when it handles a request sent at `call`,
-/// has certainly applied every write that clients had seen by that time. The leader may apply
-/// writes later than a follower does, but by less than a tick.
+/// Returns a cutoff time for a request sent at `call`. When Apache ZooKeeper's leader handles the
+/// request, it has certainly applied every write that clients had seen by the cutoff. The leader
+/// may apply writes later than a follower does, but by less than a tick.
 pub fn applied_until(prepared: &PreparedHistory<'_>, call: u64) -> u64 {
     let tick = prepared.history.header.tick_ms.saturating_mul(1_000_000);
     call.saturating_sub(tick)
@@ -369,7 +369,7 @@ fn check_connects(prepared: &PreparedHistory<'_>) -> Result<(), Box<Violation>> 
     Ok(())
 }
 
-/// P1 and P7: a write sent after a client saw a zxid has a greater one.
+/// Checks P1 and P7: a write that is sent after a client has seen a zxid must get a greater zxid.
 fn check_real_time(prepared: &PreparedHistory<'_>, times: &Times) -> Result<(), Box<Violation>> {
     let (mut transactions, mut anything) = (0, 0);
     for &index in &prepared.order {

@@ -106,7 +106,7 @@ pub fn of_mismatch(
     violation
 }
 
-/// A violation, before the request with the mismatch and the state of the tree are added to it.
+/// A partial violation, which still lacks the mismatched request and the state of the tree.
 struct Finding {
     property: Property,
     /// The node whose state the report shows.
@@ -338,7 +338,7 @@ fn finding_of(
     }
 }
 
-/// A value of a Stat field; zxids and sessions are hexadecimal.
+/// Formats the value of a Stat field. Zxids and session ids are formatted in hexadecimal.
 fn number(field: &str, value: i64) -> String {
     if field.ends_with("zxid") || field.ends_with("Owner") {
         format!("{value:#x}")

@@ -44,7 +44,7 @@ pub enum LogError {
     },
 }
 
-/// Reads one file `log.*` from a server's `version-2` directory. A new one may be empty.
+/// Reads one file `log.*` from a server's `version-2` directory. A newly created file may be empty.
 ///
 /// # Errors
 /// The file is not a transaction log, or is corrupt before its end.
@@ -118,7 +118,7 @@ fn has_failed(body: &mut Fields<'_>) -> Option<bool> {
     Some(failed)
 }
 
-/// Reads Jute fields; None at the end of the bytes.
+/// Reads Jute fields. Each method returns None at the end of the input.
 struct Fields<'b>(&'b [u8]);
 
 impl<'b> Fields<'b> {

@@ -27,7 +27,7 @@ use std::collections::{BTreeMap, BTreeSet};
 #[derive(Debug, Default, Clone)]
 pub struct Server {
     txns: BTreeMap<i64, Txn>,
-    /// Zxids of its snapshots and of its transactions.
+    /// The zxids of the server's snapshots and transactions.
     known: BTreeSet<i64>,
 }
 
@@ -62,7 +62,7 @@ pub struct Order {
 }
 
 impl Order {
-    /// The transactions of each order after the last common one.
+    /// Returns the transactions of each order that follow the last transaction that both share.
     fn after_common<'o>(&'o self, other: &'o Order) -> (&'o [Txn], &'o [Txn]) {
         let from = self.after.max(other.after);
         let later = |order: &'o Order| {
@@ -117,7 +117,8 @@ pub fn orders(servers: &[Server]) -> Vec<Order> {
     latest.map(|((_, order), _)| order).collect()
 }
 
-/// The order that ends with the last transaction of a server; None if it has none.
+/// Returns the order that ends with a server's last transaction, or None if the server has no
+/// transactions.
 fn order_of(server: &Server, servers: &[Server]) -> Option<Order> {
     let mut at = *server.known.last()?;
     let mut txns = Vec::new();

@@ -17,7 +17,8 @@ fn history(seed: u64) -> History {
     small::half_corrupted(history, seed)
 }
 
-/// The first verdict that contradicts the enumerator; None if all agree.
+/// Returns the first verdict that contradicts the enumerator, or None if all verdicts agree with
+/// it.
 fn disagreement(history: &History) -> Option<String> {
     let mut bare = history.clone();
     bare.txns.clear();
@@ -130,9 +131,9 @@ fn log_with_reused_xids_never_causes_a_wrong_verdict() {
     assert!(unknown * 100 < valid && invalid * 5 > valid);
 }
 
-/// Regression seeds. In 37254 a request was never tried at the zxid where its change was seen,
-/// because another request held that zxid. In the others a delete returned NoNode although the node
-/// existed.
+/// Runs seeds that once failed. With seed 37254, the search never tried a request at the zxid where
+/// clients saw its change, because another request held that zxid. With the other seeds, a delete
+/// returned NoNode although the node existed.
 #[test]
 fn checker_and_enumerator_agree_on_regression_seeds() {
     for seed in [168, 634, 1233, 37_254] {

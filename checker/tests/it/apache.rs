@@ -1,5 +1,6 @@
-//! Features of histories recorded with Apache ZooKeeper: dozens of sessions that expire together,
-//! recordings that begin with existing nodes, notifications without a zxid, and `sync = leader`.
+//! Tests features of histories recorded with Apache ZooKeeper: dozens of sessions that expire
+//! together, recordings that begin with existing nodes, notifications without a zxid, and
+//! `sync = leader`.
 
 use crate::handwritten::{create_with, stat, verify, with_tries};
 use crate::op;
@@ -105,8 +106,8 @@ fn mass_session_expiry_is_ordered_by_reads_of_ephemeral_nodes() {
         let path = format!("/q/e{client}");
         builder.create(client, &path, EPHEMERAL, 1 + i64::from(client));
     }
-    // Let the sessions time out. They end at zxids 101, 103 and so on, each before a write of the
-    // reader.
+    // Let the sessions time out. They end at zxids 101, 103 and so on, each directly before a write
+    // by the reading client.
     builder.time += 5_000_000_000;
     builder.create(1000, "/r", !EPHEMERAL, 100);
     let mut stat = stat(100, 100, 0, "");
@@ -200,8 +201,8 @@ fn a_start_node_without_an_acl_is_open_to_the_world() {
     builder.invalid("ACL");
 }
 
-/// For exists on a node without READ permission, either response is valid with `sync = leader`
-/// (ZOOKEEPER-2590), but Gamekeeper must reject the request.
+/// If a client calls `exists` on a node without READ permission, both success and NoAuth are valid
+/// with `sync = leader` (ZOOKEEPER-2590). Gamekeeper must reject the request.
 #[test]
 fn exists_requires_read_permission_only_on_gamekeeper() {
     let builder = |sync, reply: Result<Reply, ErrorCode>| {
@@ -222,8 +223,8 @@ fn exists_requires_read_permission_only_on_gamekeeper() {
     builder(SyncPromise::Quorum, reported()).invalid("forbids");
 }
 
-/// A multi may delete a node and create it again; the node exists afterwards, also in an open
-/// world.
+/// A multi may delete a node and create it again. The node exists afterwards, even in an open
+/// history.
 #[test]
 fn node_deleted_and_recreated_by_one_multi_exists_afterwards() {
     let mut builder = Builder::new(Header {
@@ -364,7 +365,7 @@ fn check_against_a_just_replaced_acl_is_a_known_bug() {
     let (mut denied, _) = builder(world_admin(), Acl::open().to_vec(), 0);
     write(&mut denied, Err(ErrorCode::NO_AUTH));
     known(&mut denied, Property::AccessControl);
-    // A tick later the leader has applied it.
+    // One tick later, the leader must have applied the setACL.
     let (mut late, _) = builder(world_admin(), Acl::open().to_vec(), 2001);
     late.history.header.sync = SyncPromise::Leader;
     write(&mut late, Err(ErrorCode::NO_AUTH));

@@ -182,8 +182,9 @@ fn sequential_node_may_have_an_empty_prefix() {
     assert_eq!(verdict.word(), "valid", "{verdict}");
 }
 
-/// If no response was lost, the zxids are the certificate. The verifier alone then rejects every
-/// mutation, by a rule related to the violated property. It does not check notifications.
+/// If no response was lost, the zxids of the replies determine the certificate. The verifier alone
+/// then rejects every mutation, by a rule related to the violated property. It does not check
+/// notifications.
 #[test]
 fn verifier_alone_rejects_mutated_histories() {
     let mut rules: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();

@@ -48,10 +48,11 @@ fn p8_quorum_sync_sees_every_completed_write() {
     let header = of(SyncPromise::Quorum);
     let reason = violates(&header, &missed(5, 1), Property::SyncThenRead);
     assert!(!reason.contains("leader"), "{reason}");
-    // A deposed leader may be the cause, but with `sync = quorum` it is still a violation.
+    // A deposed leader may be the cause, but with `sync = quorum` the stale read is still a
+    // violation.
     let reason = violates(&header, &missed(SECOND_EPOCH, 1), Property::SyncThenRead);
     assert!(reason.contains("may still have been alive"), "{reason}");
-    // The write completed at the instant the sync was sent, so not before it.
+    // The write completed at the same instant as the sync was sent, so the read need not see it.
     is_valid(&header, &missed(5, 0));
 }
 
@@ -68,8 +69,8 @@ fn p8_leader_sync_holds_while_there_is_one_leader() {
     assert_eq!(found.collect::<Vec<_>>(), [Property::SyncThenRead]);
 }
 
-/// The old leader stops responding after twice (syncLimit + 1) ticks, here 24 s, plus the session
-/// timeout of 4 s, counted from the new leader's first reply.
+/// The old leader may serve for twice (syncLimit + 1) ticks, here 24 s, plus the session timeout of
+/// 4 s. That period starts at the new leader's first reply.
 #[test]
 fn p8_deposed_leader_serves_for_a_bounded_time() {
     let header = of(SyncPromise::Leader);
@@ -78,7 +79,7 @@ fn p8_deposed_leader_serves_for_a_bounded_time() {
     is_valid(&header, &after(28_000));
     let reason = violates(&header, &after(28_001), Property::SyncThenRead);
     assert!(reason.contains("stepped down"), "{reason}");
-    // Clock drift and clock errors extend that time.
+    // Clock drift and clock errors extend the period in which the old leader may serve.
     let drifting = Header {
         clock_drift_ppm: 1000,
         ..header.clone()
@@ -115,8 +116,8 @@ fn clock_error(ms: u64) -> Header {
     }
 }
 
-/// Both recorders may have the clock error, so the order of two times is certain only if they
-/// differ by more than twice the error.
+/// Each recorded time may be off by the clock error, so the order of two times is certain only if
+/// they differ by more than twice the error.
 #[test]
 fn w1_times_within_the_clock_error_are_unordered() {
     let apart = |ms: u64| {
@@ -172,7 +173,8 @@ fn p14_expiry_allows_for_clock_drift_and_error() {
     violates(&clock_error(10), &expired(9_980), Property::NoEarlyExpiry);
 }
 
-/// The same tolerance applies if the expiry is visible only because an ephemeral node disappears.
+/// The tolerance for clock drift also applies if the expiry is visible only because an ephemeral
+/// node disappears.
 #[test]
 fn p14_ephemeral_deletion_allows_for_clock_drift() {
     let gone = |time: u64| {

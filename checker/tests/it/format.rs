@@ -5,7 +5,7 @@ use crate::op;
 use gamekeeper_checker::history::*;
 use std::sync::Arc;
 
-/// One record of every kind.
+/// Returns a history with one record of every kind.
 fn sample() -> History {
     let stat = Stat {
         czxid: 1 << 32 | 5,
@@ -311,7 +311,7 @@ fn the_documented_examples_are_read_and_written_as_documented() {
             }
         }
     }
-    // Everything that the reader knows has an example.
+    // The documentation must have an example of every name that the reader accepts.
     for (key, names) in [
         (
             "type",

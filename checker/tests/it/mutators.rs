@@ -12,8 +12,8 @@ use std::path::PathBuf;
 /// How often each mutator is tried on each run.
 const TRIES: u64 = 3;
 
-/// The results of one mutator over all runs: how often the checker named its property, and the
-/// other verdicts.
+/// The results of one mutator over all runs: how often the checker reported the expected property,
+/// and the other verdicts.
 #[derive(Default)]
 struct Tally {
     named: usize,

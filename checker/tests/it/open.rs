@@ -10,7 +10,8 @@ use recorded_client::{RecordedClient, seen, session, stat};
 use reference_service::{Workload, valid_history};
 use std::collections::BTreeSet;
 
-/// A valid history with only some of the clients, and only the records after some time.
+/// Returns a valid history that contains only some of the clients, and only the records after a
+/// certain time.
 fn with_some_clients(seed: u64) -> History {
     let mut history = valid_history(seed, Workload::default());
     history.header.world = World::Open;
@@ -161,7 +162,8 @@ fn p17_consecutive_stats_are_consistent() {
         changed(|stat| stat.ctime = 5),
         changed(|stat| stat.data_length = 2),
         changed(|stat| stat.mzxid = 26),
-        // A new node with czxid 15, although the client still saw the old node at zxid 20.
+        // This Stat shows a new node with czxid 15, although the client still saw the old node at
+        // zxid 20.
         Stat {
             czxid: 15,
             pzxid: 15,

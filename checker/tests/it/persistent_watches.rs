@@ -145,7 +145,7 @@ impl Followed {
         self.position = zxid.max(from);
     }
 
-    /// True if exactly the due notifications up to `zxid` have arrived.
+    /// True if all notifications that are due up to `zxid` have arrived, and no others.
     fn is_settled(&mut self, zxid: i64) -> bool {
         let newer = self
             .notified
@@ -159,8 +159,8 @@ impl Followed {
 
 /// Returns whether every client received the notifications it registered for: in order, once, and
 /// before any newer state. The history must have no losses and must have zxids in notifications.
-/// Returns None if a client received a response older than a preceding notification, which no
-/// server sends but no notification rule forbids.
+/// Returns None if a client received a response older than a preceding notification. No server
+/// sends such a response, but the rules for notifications do not forbid it.
 fn is_notified_correctly(history: &History, events: &[(i64, EventType, String)]) -> Option<bool> {
     let mut clients: BTreeMap<u32, Followed> = BTreeMap::new();
     let mut requests: BTreeMap<(u32, i32), Op> = BTreeMap::new();
@@ -264,7 +264,7 @@ fn corrupt(history: &mut History, rng: &mut Rng) -> Option<&'static str> {
             }
             "of another path"
         }
-        // Move it before or after another record of its client.
+        // Move the notification before or after another record of the same client.
         _ => {
             let near = own
                 .iter()

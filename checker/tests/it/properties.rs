@@ -6,7 +6,8 @@ use gamekeeper_checker::history::*;
 use gamekeeper_checker::{Options, Property, Verdict, check};
 use handwritten::*;
 
-/// Asserts that without line `index`, the history violates `property`, for each pair in `left`.
+/// For each pair `(index, property)` in `left`, asserts that the history violates `property` once
+/// line `index` is removed.
 fn assert_left(lines: &[Line], left: &[(usize, Property)]) {
     for &(index, property) in left {
         let mut rest = lines.to_vec();

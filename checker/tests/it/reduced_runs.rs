@@ -1,5 +1,5 @@
-//! For every property violated in a run of the simulator, the explanation has a reduced history of
-//! only a few records.
+//! Tests that each violation injected into a simulator run is reduced to a history of only a few
+//! records.
 
 use crate::mutate;
 use gamekeeper_checker::explain::{Budget, explain};

@@ -45,8 +45,9 @@ fn a_lost_delete_does_not_explain_the_state_before_it() {
     assert_valid(&[lost, gone(5)]);
 }
 
-/// Wrongly valid: the node once had an ACL that hides it, so the checker assumed that the
-/// notification might have been suppressed. But the notification did arrive, and was late.
+/// Wrongly valid: the node once had an ACL that denied the client read access, so the checker
+/// assumed that the notification might have been suppressed. But the notification did arrive, and
+/// was late.
 #[test]
 fn delivered_notification_is_not_treated_as_suppressed() {
     let acl = |acl: Vec<Acl>| op::set_acl("/a", &acl, -1);
@@ -101,7 +102,7 @@ fn a_lost_set_is_counted_before_a_multi_that_sets_twice() {
 }
 
 /// Wrongly invalid: a notification without a zxid was matched with the completed create, although
-/// an indeterminate one can have caused it. So another notification seemed to be late.
+/// an indeterminate create may have caused it. Another notification therefore seemed to be late.
 #[test]
 fn lost_write_may_explain_an_earlier_notification() {
     let watching = |path: &str, time| {
@@ -277,7 +278,8 @@ fn cursor_overflow_keeps_earlier_matches_possible() {
     assert_valid_with_uncertain_watch(lines);
 }
 
-/// Wrongly P7: a watch that was possibly unregistered was assumed to have fired for every write.
+/// Wrongly P7: the checker assumed that a watch had fired for every write, although the watch might
+/// not have been registered.
 #[test]
 fn uncertain_watch_may_not_have_fired() {
     let was = stat(2, 10, 1, "1");
@@ -296,8 +298,9 @@ fn add_watch(path: &str, mode: WatchMode, time: (u64, u64), zxid: i64) -> Line {
     request(1, time, Op::AddWatch { path, mode }, zxid, Ok(Reply::Done))
 }
 
-/// Wrongly invalid: for a persistent watch that may have been removed, only the last cursor was
-/// kept. So the next notification seemed to be a repetition.
+/// Wrongly invalid: for a persistent watch that may have been removed, the checker kept only the
+/// last cursor (possible position in the list of events). The next notification therefore looked
+/// like a duplicate.
 #[test]
 fn notification_of_a_lost_write_need_not_advance_the_cursor() {
     let lost = |op| indeterminate(2, (2, 99), op);
@@ -318,7 +321,7 @@ fn notification_of_a_lost_write_need_not_advance_the_cursor() {
     lines.push(set(3, (21, 22), "/x", "1", stat(2, 21, 1, "1")));
     lines.push(create(3, (22, 23), "/k", 22));
     lines.extend((15..30).map(|version| set_a(version, 8 + i64::from(version))));
-    // The lost create and delete came first.
+    // The indeterminate create and delete took effect first.
     let notified = |event, path| notify(1, 100, event, path, -1);
     lines.push(notified(EventType::NodeCreated, "/k"));
     lines.push(notified(EventType::NodeDeleted, "/k"));
@@ -327,8 +330,8 @@ fn notification_of_a_lost_write_need_not_advance_the_cursor() {
     assert_valid(&lines);
 }
 
-/// Wrongly invalid: the notification of a watch with an uncertain time of registration was matched
-/// with the first possible event, and so seemed to be late.
+/// Wrongly invalid: it was uncertain when a watch had been registered. The checker matched its
+/// notification with the first possible event, so the notification seemed to be late.
 #[test]
 fn watch_with_an_unknown_zxid_may_match_a_later_change() {
     let lines = [

@@ -1,5 +1,5 @@
-//! Tests that the checker accepts an error only if a server may return it. The histories reject
-//! requests that must succeed, with every error code.
+//! Tests that the checker accepts an error only if a server may return it. The tests try every
+//! error code on requests that must succeed.
 
 use crate::handwritten::*;
 use crate::op;
@@ -19,7 +19,8 @@ fn requests() -> Vec<Op> {
         op::set("/a", "1", 0),
         op::delete(path(), version),
     ];
-    // Each multi is tested with an error for the whole request, and with one in its first part.
+    // Each multi is tested with an error for the whole request, and with an error in its first
+    // part.
     let multi = |op: &Op| Op::Multi {
         ops: vec![op.clone(), op::set("/x", "1", -1)],
     };

@@ -65,8 +65,8 @@ fn node_from_an_indeterminate_create_has_its_own_ttl() {
     assert_eq!(verdict.word(), "valid", "{verdict}");
 }
 
-/// Without a log, the servers may have deleted the node as soon as it was eligible. A container
-/// must have had a child.
+/// Without a log, the servers may have deleted the node as soon as it was eligible. A container is
+/// eligible only once it has had a child.
 #[test]
 fn without_a_log_a_node_may_be_missing_after_its_ttl() {
     for (server_deletion, word) in [

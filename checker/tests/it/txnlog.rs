@@ -1,5 +1,5 @@
-//! Transaction logs of ZooKeeper servers: reading them, putting them into one order, and using them
-//! for indeterminate writes.
+//! Tests how the checker reads the transaction logs of ZooKeeper servers, merges them into one
+//! order, and uses them to resolve indeterminate writes.
 
 use crate::log_file::file;
 use crate::{handwritten, op};
@@ -261,7 +261,7 @@ fn acknowledged_write_missing_from_the_log_is_a_violation_if_the_search_is_incon
 
     // A verdict of the search takes precedence over the log.
     assert_eq!(check(&found, &Options::default()).word(), "valid");
-    // A log that ends before what clients saw proves nothing.
+    // A log proves nothing if it ends before the last zxid that clients saw.
     let found = with_logs(&bare, &options, &[logged(&log[..4])]);
     assert_eq!(found.header.txns, None);
     assert_eq!(check(&found, &options).word(), "unknown");

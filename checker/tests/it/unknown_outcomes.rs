@@ -1,4 +1,5 @@
-//! Indeterminate writes without the servers' log, which are resolved from what clients saw later.
+//! Tests how the checker resolves indeterminate writes without the servers' log, from what clients
+//! saw later.
 //!
 //! Each history is a reduced run of the simulator or of a real ensemble on which the checker was
 //! once undecided or wrong.
@@ -23,7 +24,7 @@ fn lost(session: i64, op: Op) -> Line {
     Lost { session, time, op }
 }
 
-/// A read of `/q` at `zxid`, when it has had `creates` children in total and currently has
+/// A read of `/q` at `zxid`, when the node has had `creates` children in total and currently has
 /// `children`.
 fn parent(zxid: i64, creates: i32, children: i32, pzxid: i64) -> Line {
     let stat = Stat {
@@ -96,8 +97,7 @@ fn next_sequence_number_reveals_lost_sequential_creates() {
     assert_eq!(queue(7), "invalid");
 }
 
-/// The number in the name of an indeterminate sequential create shows that earlier children
-/// existed.
+/// The sequence number of a node from an indeterminate create shows that earlier children existed.
 #[test]
 fn sequence_number_requires_earlier_lost_creates() {
     let scenario = |name: &str| {

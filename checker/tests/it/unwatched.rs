@@ -1,4 +1,5 @@
-//! Clients whose notifications the recorder omitted: everything except their watches is checked.
+//! Tests clients whose notifications the recorder omitted. The checker must still verify everything
+//! except their watches.
 
 use crate::handwritten::verify;
 use crate::{reference_service, rng};

@@ -140,7 +140,7 @@ async fn run(hosts: &str, root: &str) -> Result<(), Error> {
         .await
         .unwrap_err();
 
-    // All watch types: first without a server restart before the event, then with one.
+    // Test all watch types twice: without a server restart before the event, and then with one.
     for restart in [false, true] {
         let (_, _, data) = client.get_and_watch_data(&a).await?;
         let (_, _, children) = client.get_and_watch_children(root).await?;

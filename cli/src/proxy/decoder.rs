@@ -86,7 +86,7 @@ pub enum Decoded {
     OtherProtocolReply,
 }
 
-/// A hash of a session's password, to recognise it without storing it.
+/// A hash of a session's password, which lets the proxy recognise the password without storing it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Password(u64);
 

@@ -107,7 +107,7 @@ impl Proxy {
             loop {
                 tokio::time::sleep(WRITE_EVERY).await;
                 if let Err(error) = registry.flush() {
-                    // Connections are still forwarded.
+                    // The proxy stops recording, but keeps forwarding connections.
                     print_error(&format!("zkcli: {error}; recording has stopped"));
                     return;
                 }

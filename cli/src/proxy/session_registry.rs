@@ -260,7 +260,8 @@ impl Inner {
                 if !watches_unknown {
                     return;
                 }
-                // The client will set its watches again, but they are still unknown.
+                // The client will register its watches again, but the proxy still cannot record
+                // them.
                 Body::Session(SessionEvent::WatchesLeftOut)
             }
             Decoded::Expired { session } => {

@@ -33,7 +33,7 @@ enum ReadFailure {
 
 fn failure(path: &str, error: ClientError) -> ReadFailure {
     match error {
-        // Deleted after its parent's children were listed.
+        // The node was deleted after its parent's children were listed.
         ClientError::Server(ErrorCode::NoNode) => ReadFailure::Retry,
         ClientError::Server(ErrorCode::NoAuth) => {
             ReadFailure::Permanent(format!("NoAuth at {path} (use --auth-file)"))

@@ -120,7 +120,8 @@ impl Command {
     /// Whether a flag has a value; `None` for unknown flags.
     fn has_value(&self, flag: char) -> Option<bool> {
         let (_, after) = self.usage.split_once(&format!("-{flag}"))?;
-        // `-x y` or `-x|-z y`, but not `[-x]` or `[-x|-z]`.
+        // A flag has a value if its usage is `-x y` or `-x|-z y`, but not if it is `[-x]` or
+        // `[-x|-z]`.
         after.split(' ').next().map(|word| !word.ends_with(']'))
     }
 
@@ -255,7 +256,7 @@ impl Line {
         if members.is_none() && joining.is_none() && leaving.is_none() {
             return Err(self.command.usage_error());
         }
-        // In hexadecimal, as `config` shows it.
+        // The version is hexadecimal, as `config` prints it.
         let version = self.list('v').map(|text| i64::from_str_radix(&text, 16));
         let version = version.transpose().map_err(|_| {
             Failure::Usage(

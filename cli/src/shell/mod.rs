@@ -43,7 +43,7 @@ struct Shell {
     history: Vec<String>,
     has_quit: bool,
     /// The first failure to write a result or a notice. No further command runs, because a script
-    /// may then delete data that it believes it has printed.
+    /// could otherwise delete data that it has failed to print.
     output_error: Arc<OnceLock<String>>,
 }
 

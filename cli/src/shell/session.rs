@@ -117,7 +117,7 @@ impl Session {
         };
         tokio::select! {
             biased;
-            // If the session has ended, the request reports that.
+            // If the session has ended, the request itself returns the error.
             _ = self.client.ready() => Ok(()),
             () = time_out => Err(ClientError::NotSent),
         }
@@ -186,7 +186,7 @@ impl Session {
         while let Some(next) = unread.pop() {
             let gone = Failure::of(ClientError::Server(ErrorCode::NoNode), &next);
             let mut names = match self.children(&next, watch).await {
-                // Deleted since its parent was read.
+                // The node was deleted after its parent was read.
                 Err(error) if error == gone && next != path => continue,
                 names => names?,
             };

@@ -117,7 +117,7 @@ impl Tree {
             Ok(Response::Exists { stat }) => (Vec::new(), stat.data_length),
             Ok(other) => unreachable!("unexpected response type: {other:?}"),
             Err(ClientError::Server(ErrorCode::NoAuth)) => (Vec::new(), 0),
-            // Deleted since its parent was read.
+            // The node was deleted after its parent was read.
             Err(ClientError::Server(ErrorCode::NoNode)) if index > 0 => return Ok(()),
             Err(error) => return Err(error),
         };

@@ -1,4 +1,4 @@
-//! The command line of the built binary: exit codes and error messages.
+//! Tests the exit codes and error messages of the binary's command line.
 
 use std::process::{Command, Output};
 
@@ -40,7 +40,7 @@ fn usage_errors_exit_with_2_and_print_one_line() {
     record(&["--seconds", "-1"], "-1");
     record(&["--chroot", "here"], "absolute");
     record(&["--service", "etcd"], "etcd");
-    // Reported before any server is contacted.
+    // An unwritable output file is reported before any server is contacted.
     record(&[], "/nowhere/h: ");
 }
 

@@ -247,7 +247,8 @@ fn containers_and_ttl_nodes_are_decoded() {
     let container = Some(ServerDeletion::Container);
     for (xid, code, flags, ttl_ms, sequential, deletion) in [
         (1, 19, 4, None, false, container),
-        // The operation code makes it a container; the flags only say whether it is sequential.
+        // The operation code makes the node a container; the flags only say whether it is
+        // sequential.
         (2, 19, 3, None, true, container),
         (3, 21, 5, Some(5000), false, ttl),
         (4, 21, 6, Some(5000), true, ttl),
@@ -448,7 +449,7 @@ fn malformed_watch_requests_affect_only_watches() {
         assert!(left_out(&decoder.from_client(&raw(op, op, &[1, 2, 3]))));
         assert_eq!(decoder.from_server(&bare_reply(op, Code::Ok)), []);
     }
-    // setWatches2 without its lists, with the reserved xid.
+    // This setWatches2 has the reserved xid, but lacks its lists of paths.
     let again = raw(xid::SET_WATCHES, 105, &[0; 8]);
     assert!(left_out(&decoder.from_client(&again)));
     assert_eq!(

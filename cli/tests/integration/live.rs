@@ -101,7 +101,7 @@ async fn both_recorders_write_valid_histories_while_a_server_is_killed() {
         let recorded = recording.await.expect("no panic").expect("a recording");
         assert!(recorded.stats.ok > 50, "{recorded}");
         assert_eq!(recorded.read.missed, Vec::<u32>::new());
-        // This includes nodes whose ACL forbids deletion.
+        // The recorder has deleted all its nodes, even those whose ACL forbids deletion.
         assert_eq!(recorded.not_deleted, None);
     }
     let summary = proxy.close().await.expect("a recording");
@@ -136,7 +136,7 @@ async fn missing_chroot_is_named() {
     assert_eq!(error, "--chroot: \"/not/there\" does not exist");
 }
 
-/// Nodes that only their owner may read can be read with `--auth-file`.
+/// With `--auth-file`, the proxy can read nodes that are restricted to their owner.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn protected_nodes_are_read_with_credentials() {
     let cluster = Cluster::new(3);

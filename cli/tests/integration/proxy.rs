@@ -233,8 +233,8 @@ async fn wrong_password_does_not_take_over_a_session() {
     assert_eq!(count(&history, is_response), 1);
 }
 
-/// A port scanner must not make the history open, but a TLS client to which the server responds
-/// must.
+/// A port scanner must not cause the history to be marked as open. A TLS client must do so once the
+/// server responds to it.
 #[tokio::test]
 async fn response_to_another_protocol_makes_the_history_open() {
     let dir = tempfile::tempdir().expect("a directory");
@@ -265,7 +265,7 @@ async fn unknown_watches_leave_the_rest_of_the_session_recorded() {
     drop(client);
     expect_close(&mut first).await;
     drop(first);
-    // The watches are set again, and are still unknown.
+    // The client registers its watches again, and the proxy still cannot record them.
     let (mut again, mut second) = test.session(1, 77, 77).await;
     forward(&mut again, &mut second, &raw(xid::SET_WATCHES, 105, &[])).await;
     forward(&mut second, &mut again, &notification()).await;
@@ -305,7 +305,7 @@ async fn session_on_another_server_is_the_same_process() {
     forward(&mut second, &mut again, &reply(3)).await;
     // Messages on the first connection are not recorded any more.
     forward(&mut first, &mut client, &reply(2)).await;
-    // Another session is another process.
+    // A different session is recorded as a different process.
     let _other = test.session(1, 0, 78).await;
 
     let (summary, history) = test.finish().await;

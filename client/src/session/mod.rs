@@ -57,7 +57,7 @@ use watches::ActiveWatches;
 pub struct ClientSession {
     config: ClientConfig<()>,
     phase: ConnectionPhase,
-    /// `NONE` before the first connect response.
+    /// The session id, which is `NONE` before the first connect response.
     id: SessionId,
     password: Bytes,
     /// The negotiated timeout, or the requested one until the handshake completes.
@@ -112,7 +112,7 @@ enum Pending {
 struct Credential {
     scheme: String,
     secret: Bytes,
-    /// The caller that added the credential, until a server has responded to it.
+    /// The caller that added the credential, while that caller is waiting for a server's response.
     waiter: Option<RequestId>,
 }
 

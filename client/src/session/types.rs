@@ -11,8 +11,8 @@ use std::sync::Arc;
 /// The servers and timeouts of a session.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ClientConfig<A = SocketAddr> {
-    /// The servers, in the order in which they are tried. Shuffle them, or all clients connect to
-    /// the first.
+    /// The servers, in the order in which they are tried. Shuffle the list, because otherwise all
+    /// clients connect to the first server.
     pub servers: Vec<A>,
     /// The requested session timeout, in ms.
     pub timeout_ms: u32,

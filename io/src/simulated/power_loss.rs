@@ -19,7 +19,7 @@ const GARBAGE_IN: u64 = 8;
 enum Survival {
     Kept,
     Dropped,
-    /// Dropped, but the file is as long as if it had been kept.
+    /// The data is dropped, but the file still grows as if the write had been kept.
     LengthOnly,
     Torn,
 }

@@ -38,7 +38,8 @@ pub enum Event {
     EpochCurrent {
         epoch: u32,
     },
-    /// The log has a new last configuration. A quorum is a majority of each of these voter lists.
+    /// The latest configuration in the log has changed. A quorum needs a majority of each of these
+    /// voter lists.
     Members {
         since: Zxid,
         majorities: Vec<Vec<u16>>,
@@ -65,7 +66,7 @@ pub enum Event {
     /// A committed transaction was handed to the state machine.
     Delivered {
         zxid: Zxid,
-        /// CRC-32 of its payload.
+        /// CRC-32 of the transaction's payload.
         #[serde(with = "digits")]
         hash: u32,
     },

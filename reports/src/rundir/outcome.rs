@@ -107,7 +107,8 @@ impl fmt::Display for Verdict {
 /// Separates a server's status from the reason for which its previous process halted.
 pub const HALTED: &str = "; halted before: ";
 
-/// A line in `trace.log`. A crash logged for the same host and time was a deliberate stop.
+/// The text in `trace.log` that marks a stop by the operator. A crash that is logged for the same
+/// host and time is that deliberate stop.
 pub const OPERATOR_STOP: &str = "is stopped by the operator";
 
 const STALL: &str = "the stall began at ";
@@ -252,7 +253,7 @@ impl Outcome {
         }
     }
 
-    /// The word for the number that identifies a leadership.
+    /// Returns what the system under test calls a leader's term: "epoch" or "term".
     pub fn epoch_noun(&self) -> &'static str {
         if self.system.is_some() {
             "term"

@@ -6,9 +6,9 @@ use serde::{Deserialize, Serialize};
 /// The size of the cluster. Voters have server ids 1 to `voters`, followed by observers and spares.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Cluster {
-    /// 1 to 9.
+    /// The number of voters, from 1 to 9.
     pub voters: u16,
-    /// 0 to 9.
+    /// The number of observers, from 0 to 9.
     pub observers: u16,
     /// Machines that are initially stopped and belong to no ensemble; 0 to 9.
     #[serde(default)]
@@ -53,9 +53,9 @@ impl Cluster {
 pub struct Timing {
     /// `tickTime`.
     pub tick_ms: u64,
-    /// `initLimit`, ticks.
+    /// `initLimit`, in ticks.
     pub init_limit: u64,
-    /// `syncLimit`, ticks.
+    /// `syncLimit`, in ticks.
     pub sync_limit: u64,
     /// The session timeout that clients request.
     pub session_timeout_ms: u64,

@@ -82,7 +82,8 @@ pub async fn connections_are_independent<R: Runtime>(listener: &R, dialler: &R, 
     }
 }
 
-/// After both halves are dropped, everything written before arrives, then the end of the stream.
+/// After both halves are dropped, the peer receives all bytes written so far, and then the end of
+/// the stream.
 pub async fn bytes_written_before_a_close_arrive<R: Runtime>(
     listener: &R,
     dialler: &R,

@@ -557,7 +557,7 @@ impl Directory {
     }
 }
 
-/// Measures the file system of a directory. One that reports no size counts as unlimited.
+/// Measures the file system of a directory. A file system that reports no size counts as unlimited.
 ///
 /// # Errors
 /// If the file system does not report its status.

@@ -210,7 +210,7 @@ impl Runtime for TokioRuntime {
     }
 }
 
-/// Unix ms; negative before 1970.
+/// Returns the Unix time in milliseconds, which is negative before 1970.
 fn wall_ms() -> i64 {
     let millis = |d: Duration| i64::try_from(d.as_millis()).unwrap_or(i64::MAX);
     match SystemTime::now().duration_since(UNIX_EPOCH) {

@@ -2,7 +2,7 @@
 //!
 //! TLS records are decrypted on the thread that serves requests, before fair queueing applies. The
 //! sender chooses their cost: a `KeyUpdate` has 27 bytes and causes a key derivation. Tokio's own
-//! budget counts reads, not time, and would allow one connection about 20,000 of them per poll.
+//! budget counts reads, not time, and would allow one connection about 20,000 key updates per poll.
 
 use std::io::{self, IoSlice};
 use std::pin::Pin;

@@ -348,7 +348,8 @@ fn server_config(
     Ok(config)
 }
 
-/// A provider with only `suites`, and the TLS versions that have one of them.
+/// Returns a provider that is restricted to `suites`, and the TLS versions that those suites
+/// support.
 fn negotiable(suites: &Suites) -> (Arc<CryptoProvider>, Vec<&'static SupportedProtocolVersion>) {
     let mut versions = ALL_VERSIONS.to_vec();
     versions.retain(|version| suites.0.iter().any(|suite| suite.version() == *version));

@@ -105,7 +105,8 @@ impl Trust {
         }
     }
 
-    /// Whether the certificate, or a trusted CA with its issuer's name, has name constraints.
+    /// Whether the certificate has name constraints, or names as its issuer a trusted CA that has
+    /// them.
     fn is_constrained(&self, certificate: &CertificateDer<'_>) -> bool {
         let own = webpki::anchor_from_trusted_cert(certificate);
         let is_issuer = |subject: &[u8]| {

@@ -169,8 +169,8 @@ fn non_empty_intervals(elements: &[Element]) -> Vec<(Time, Time, u32)> {
 }
 
 /// Returns the elements in an order that is consistent with both their enqueues and their dequeues.
-/// Otherwise returns two elements of which the first was enqueued before the second but not
-/// dequeued before it.
+/// If there is no such order, returns two elements that violate FIFO order: the first was enqueued
+/// before the second, but was not dequeued before it.
 ///
 /// An element can go next if no other element must precede it: no other enqueue returned before its
 /// enqueue was called, and no other dequeue returned before its enqueue or dequeue was called. If

@@ -31,7 +31,7 @@ pub(super) fn decide(history: &[Timed]) -> Decision {
         let cluster = clusters.entry(value).or_insert(Cluster {
             write: None,
             reads: Vec::new(),
-            // The start value was written before everything.
+            // The initial value counts as written before every operation.
             first_return: (if value == 0 { i64::MIN } else { i64::MAX }, 0),
             last_call: (i64::MIN, 0),
         });

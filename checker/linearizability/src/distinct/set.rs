@@ -8,7 +8,7 @@ use super::{Access, Decision, Timed, contradiction};
 use rustc_hash::FxHashMap;
 
 pub(super) fn decide(history: &[Timed]) -> Decision {
-    // By element: its add operation, and whether a read has observed it.
+    // Maps each element to the operation that added it, and to whether a read has observed it.
     let mut additions: FxHashMap<u32, (u32, bool)> = FxHashMap::default();
     let mut reads: Vec<(&[u32], u32)> = Vec::new();
     for (index, one) in (0..).zip(history) {

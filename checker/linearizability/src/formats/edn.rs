@@ -15,7 +15,7 @@ pub(super) enum Form {
     Nil,
     /// Any other token: a keyword, number or symbol. Equal numbers are normalised to the same text.
     Atom(String),
-    /// `"text"`, escapes resolved.
+    /// `"text"`, with its escape sequences decoded.
     Text(String),
     /// `(...)` and `[...]`
     Seq(Vec<Form>),
@@ -262,7 +262,7 @@ impl Reader<'_> {
             match first {
                 b'\n' => self.line += 1,
                 b',' => {}
-                // The colon of a JSON object, after a blank.
+                // Skip the colon of a JSON object if it follows whitespace.
                 b':' if next.is_none_or(ends_token) => {}
                 b';' => {
                     let rest = &self.bytes[self.at..];
@@ -291,7 +291,7 @@ impl Reader<'_> {
     }
 
     /// Returns the error for a missing closing delimiter. Such an error is noticed far from the
-    /// mistake, so it names the line on which the form begins.
+    /// mistake, so the message names the line on which the form begins.
     fn unclosed(&self, reason: &str) -> FormatError {
         FormatError::new(self.form_line.unwrap_or(self.line), "form", reason)
     }

@@ -20,7 +20,7 @@ pub(super) enum Completion {
     CasFailed,
     /// The operation had no effect.
     Fail,
-    /// Indeterminate: it may have taken effect, or may still do so.
+    /// The operation is indeterminate: it may have taken effect, or may still do so.
     Info,
 }
 

@@ -1,7 +1,7 @@
 //! Finds the failed operation whose value another operation observed: an aborted read.
 //!
-//! Failed operations are not part of the checked history, so a violation cannot cite them by
-//! itself.
+//! Failed operations are not part of the checked history, so the search cannot cite them in a
+//! violation.
 
 use super::edn::Form;
 use super::events::{Call, Completion, effective};
@@ -21,7 +21,8 @@ struct Index<'a> {
     /// The failed calls by key and by the value that they would have written, oldest first. A
     /// failed addition to a counter is also listed under the sum of the failed additions so far.
     failed: BTreeMap<(String, String), Vec<&'a Call>>,
-    /// When the first call that may have written a value to a key was invoked.
+    /// For each key and value, the invocation time of the first call that may have written that
+    /// value.
     written: BTreeMap<(String, String), i64>,
 }
 
@@ -42,7 +43,7 @@ impl<'a> FailedWrites<'a> {
         let observer = *index.operations.get(observer)?;
         let failed = index.failed.get(&(key(observer), value.to_owned()))?;
         let mut in_time = failed.iter().filter(|call| Some(call.call) <= observer.ret);
-        // A compare-and-set cannot have taken effect unless its expected value was there.
+        // A compare-and-set cannot have taken effect unless the key held the expected value.
         let writer = in_time.rfind(|call| match &call.argument {
             Form::Seq(pair) if call.f == "cas" => (pair.first())
                 .is_some_and(|from| *from == Form::Nil || index.may_hold(observer, from)),
@@ -57,7 +58,8 @@ impl<'a> FailedWrites<'a> {
         ))
     }
 
-    /// Describes a failed call that is the only source of a value that an operation observed.
+    /// If an operation observed a value that only a failed call can have written, describes that
+    /// call.
     pub(super) fn describe_only_writer(&self, observer: usize) -> Option<String> {
         let index = self.index();
         let call = *index.operations.get(observer)?;

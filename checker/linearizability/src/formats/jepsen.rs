@@ -112,7 +112,7 @@ fn invalid(call: &Call, field: &str, reason: impl Into<String>) -> FormatError {
     FormatError::new(call.line, field, reason)
 }
 
-/// Returns an error in the value of a call's completion.
+/// Builds the error for a completion that has an invalid value.
 fn invalid_result(call: &Call, reason: impl Into<String>) -> FormatError {
     FormatError::new(call.end_line, ":value", reason)
 }
@@ -250,7 +250,8 @@ fn expand_drains(argument: Vec<Call>) -> Result<Vec<Call>, FormatError> {
     };
     let queue_of = |call: &Call| call.key.as_ref().map(Form::show);
     let mut calls = Vec::with_capacity(argument.len());
-    // Per queue: the first indeterminate drain, and how many elements it can have taken.
+    // For each queue, the first indeterminate drain and the number of elements that it may have
+    // taken.
     let mut indeterminate: BTreeMap<Option<String>, (Call, i64)> = BTreeMap::new();
     for call in argument {
         match &call.completion {
@@ -477,7 +478,7 @@ pub(super) fn mutexes(calls: &[Call]) -> Result<ModelHistory<Keyed<Mutex>>, Form
 /// last acquired a lock.
 pub(super) fn locks(calls: &[Call]) -> Result<ModelHistory<Keyed<Lock>>, FormatError> {
     let process = |number: u32| format!("process {number}");
-    // Holders that acquired without a value, keyed by their aliases.
+    // The holders whose acquire had no value, keyed by process number and by the acquire's result.
     let mut unnamed: BTreeMap<String, String> = BTreeMap::new();
     let mut named: BTreeSet<String> = BTreeSet::new();
     for call in effective(calls).filter(|call| call.f == "acquire") {

@@ -16,7 +16,7 @@ macro_rules! named {
         impl $name {
             pub const ALL: [$name; $count] = [$($name::$variant,)*];
 
-            /// Its name on the command line.
+            /// Returns the variant's name on the command line.
             pub fn name(self) -> &'static str {
                 match self { $($name::$variant => $text,)* }
             }
@@ -110,7 +110,8 @@ pub struct Settings {
     /// With `None`, objects start empty, but a history that is valid only with a different initial
     /// state is reported as unknown instead of invalid.
     pub start: Option<String>,
-    /// Without `start`: accept any initial state, which may differ between objects.
+    /// Whether to accept any initial state if `start` is not set. The state may differ between
+    /// objects.
     pub any_start: bool,
     /// Accept a tab-separated file that has zxids, and ignore them.
     pub ignore_zxid: bool,

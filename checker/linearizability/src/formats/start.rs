@@ -18,7 +18,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// Maximum number of initial states to try, besides those that the violating operation suggests.
 const UNLIKELY_STARTS_MAX: usize = 8;
-/// Maximum number of configurations (search states) to visit for each of those initial states.
+/// Maximum number of configurations (search states) to visit for each initial state that the
+/// violating operation does not suggest.
 const UNLIKELY_CONFIGURATIONS_MAX: u64 = 1_000_000;
 /// Maximum number of keys that a message lists.
 const KEYS_LISTED_MAX: usize = 4;
@@ -105,7 +106,7 @@ struct Judge<'a, M: Inferable> {
     failed: FailedWrites<'a>,
     /// The number of configurations that the search may still visit.
     left: u64,
-    /// The keys that are valid only if they had these initial states.
+    /// The keys whose histories are valid only with an assumed initial state, each with that state.
     assumed: Vec<(Symbol, Start<M::State>)>,
 }
 
@@ -253,7 +254,8 @@ impl Inferable for Register {
 }
 
 impl Inferable for Text {
-    /// The initial text is what an early `get` returned, or the part of that before an append.
+    /// Returns the possible initial strings: the result of each early `get`, and each prefix of
+    /// that result that is followed by an appended string.
     fn starts(object: &Object<Self>, violating: usize, _: &Symbols) -> Vec<Start<Self::State>> {
         let early = early::<Self>(object, violating, |one| {
             !matches!(one.op.1, TextOp::Append(_))
@@ -393,7 +395,8 @@ impl Inferable for Mutex {
 }
 
 impl Inferable for Lock {
-    /// Every operation that is legal on a held lock is also legal on a free one.
+    /// Returns no states, because every operation that is legal on a held lock is also legal on a
+    /// free one.
     fn starts(_: &Object<Self>, _: usize, _: &Symbols) -> Vec<Start<Self::State>> {
         Vec::new()
     }

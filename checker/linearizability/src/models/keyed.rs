@@ -1,4 +1,4 @@
-//! Many objects of one kind, by key.
+//! A map from keys to independent objects of the same model.
 
 use super::{NIL, Symbol, Symbols};
 use crate::{Access, Class, Model};

@@ -21,7 +21,7 @@ const FEW: u32 = 5;
 /// Which values are written.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Values {
-    /// One of five.
+    /// Each write chooses one of five values.
     Few,
     /// A unique value per write.
     Distinct,
@@ -40,7 +40,7 @@ pub struct Settings {
     pub values: Values,
     /// The number of indeterminate writes. Half of them take effect.
     pub indeterminate: u32,
-    /// Percent of the operations that are compare-and-set.
+    /// The percentage of operations that are compare-and-set operations.
     pub cas_percent: u32,
     /// Inserts one illegal read near the end.
     pub broken: bool,
@@ -260,7 +260,8 @@ impl<'a> World<'a> {
     }
 }
 
-/// Makes a read in the last tenth return a value that was definitely overwritten before its call.
+/// Makes a read in the last tenth of the history return a value that was definitely overwritten
+/// before its call.
 fn break_late(rows: &mut [Row]) {
     let from = rows.len() * 9 / 10;
     let Some(victim) = (from..rows.len()).find(|at| rows[*at].op == RegisterOp::Read) else {
@@ -274,8 +275,8 @@ fn break_late(rows: &mut [Row]) {
         RegisterOp::Read => None,
         RegisterOp::Write(value) | RegisterOp::Cas(_, value) => Some(*value),
     };
-    // A write may be visible if it was in flight within the last two maximum latencies, or never
-    // returned.
+    // A write may be visible to the read unless it returned more than twice the maximum latency
+    // before the read was called, or was called after the read returned.
     let visible = |row: &&Row| row.call <= ret && row.ret.is_none_or(|ret| ret >= call - 2200);
     let seen: Vec<Symbol> = rows
         .iter()

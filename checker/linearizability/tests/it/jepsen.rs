@@ -29,7 +29,7 @@ fn every_printed_form_of_an_event_is_read() {
     assert_eq!(verdict(plain), "valid");
     let broken = |text: &str| text.replace(":f :read, :value 1", ":f :read, :value 2");
     for text in [
-        // As jepsen.history prints operations, with index and time.
+        // Operations as `jepsen.history` prints them, with an index and a time.
         "#jepsen.history.Op{:index 0, :time 3, :type :invoke, :process 0, :f :write, :value 1}\n\
          #jepsen.history.Op{:index 1, :time 5, :type :ok, :process 0, :f :write, :value 1}\n\
          #jepsen.history.Op{:index 2, :time 6, :type :invoke, :process 1, :f :read, :value nil}\n\
@@ -168,7 +168,7 @@ fn unknown_operation_is_rejected_with_a_list_of_models() {
     assert!(reason.contains("Elle"), "{reason}");
 }
 
-/// A counter is read as a number, a set as a list.
+/// The checker tells a counter from a set by its reads, which return a number instead of a list.
 #[test]
 fn a_counter_that_lost_an_increment_is_found() {
     let (one, two) = (("increment", "nil", "1"), ("increment", "nil", "2"));
@@ -203,7 +203,7 @@ fn a_lock_ends_with_its_holders_session() {
     }
 }
 
-/// A holder that acquired without a value is identified by its process or by the acquire's result.
+/// If an acquire has no value, its process or its result identifies the holder.
 #[test]
 fn a_lock_taken_without_a_value_ends_with_its_session() {
     // The argument and result of the acquire, then the process and argument of the expiry.

@@ -212,7 +212,7 @@ fn agree<M: Model<Key = ()>>(
     assert_enough_cases(valid, invalid);
 }
 
-/// Asserts that the checker finds the history valid exactly if `truth` is set.
+/// Asserts that the checker finds the history valid if and only if `truth` is set.
 fn assert_verdict<M: Model<Key = ()>>(
     model: &M,
     history: &[OperationOf<M>],
@@ -481,7 +481,8 @@ fn sorting_agrees_with_the_search_on_sets() {
     sorting_agrees::<Set>(generate_op, respond, other);
 }
 
-/// Ten thousand operations, ten at a time: more orders than a search could hold.
+/// The history has ten thousand operations, with ten in flight at a time. That allows more orders
+/// than a search could keep in memory.
 #[test]
 fn busy_queues_of_distinct_values_are_decided_without_a_search() {
     const CONCURRENCY: u32 = 10;

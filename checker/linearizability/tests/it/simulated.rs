@@ -20,7 +20,7 @@ use std::sync::Arc;
 /// The number of operations per history.
 const OPERATIONS: usize = 1000;
 
-/// Seeds for each object in an ordinary run.
+/// The default seeds for each kind of object.
 const SEEDS: Range<u64> = 0..12;
 
 /// The parameters of a simulated workload.
@@ -50,7 +50,8 @@ impl Workload {
         }
     }
 
-    /// Returns the linearization point, client, call and return of each operation, in point order.
+    /// Returns the linearization point, client, call and return of each operation, sorted by
+    /// linearization point.
     fn intervals(&self, rng: &mut SmallRng) -> Vec<(i64, u32, i64, i64)> {
         let mut free = vec![0; self.clients];
         let mut generated = Vec::with_capacity(OPERATIONS);
@@ -146,8 +147,8 @@ fn texts_are_valid() {
 }
 
 /// Client 0 overwrites the register with its current value. That looks like a no-op, but it hides
-/// client 3's write, which would otherwise make the second compare-and-set fail. Found by a long
-/// run with five clients and five values.
+/// client 3's write, which would otherwise make the second compare-and-set fail. A long run with
+/// five clients and five values found this case.
 #[test]
 fn an_overwrite_that_changes_nothing_hides_others() {
     let history = [

@@ -143,8 +143,8 @@ impl Search<'_, '_, '_> {
         }
     }
 
-    /// Returns the candidates of which at least one must have taken effect before a mismatch, if
-    /// the mismatch can be explained at all.
+    /// Returns the candidates that could explain a mismatch. In any explanation, at least one of
+    /// them takes effect before the mismatch.
     fn candidates_for(&self, item: ItemKind, why: &Mismatch) -> Vec<CandidateIndex> {
         let mut found = match (why, item) {
             (Mismatch::NothingPlaced, ItemKind::Unclaimed(unclaimed)) => {
@@ -223,7 +223,8 @@ impl Search<'_, '_, '_> {
         (too_few || providers.iter().any(got_another_name)).then_some(created)
     }
 
-    /// Candidates that may have made the change seen at an unclaimed zxid.
+    /// Returns the candidates that may have made a change that clients saw but no completed request
+    /// made.
     pub(super) fn possible_causes(&self, unclaimed: usize) -> Vec<CandidateIndex> {
         let mut found = Vec::new();
         let Some(observation) = self.replay.unclaimed[unclaimed].1.first() else {
@@ -279,7 +280,8 @@ impl Search<'_, '_, '_> {
         of_session.map_or(&[], Vec::as_slice)
     }
 
-    /// True if a candidate can have made the change seen at an unclaimed zxid.
+    /// True if a candidate can have made the change that clients saw at a zxid without a completed
+    /// write.
     pub(super) fn fits_unclaimed(
         &self,
         number: CandidateIndex,

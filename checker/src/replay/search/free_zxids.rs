@@ -176,7 +176,8 @@ impl FreeZxids {
         false
     }
 
-    /// The greatest zxid in `(low, bound)` that is not taken; a candidate may have it.
+    /// Returns the greatest zxid in `(low, bound)` that is not taken. The result may already be
+    /// assigned to a candidate.
     fn untaken_between(&self, bound: i64, low: i64) -> Option<i64> {
         self.untaken_below(bound).filter(|&place| place > low)
     }

@@ -36,11 +36,11 @@ use needed_changes::{aspects, depends_on, diff_depends_on};
 
 /// A mismatch and the alternatives that could explain it.
 struct Decision {
-    /// Candidates and zxids that have not been tried, the best last.
+    /// The untried pairs of a candidate and a zxid, with the most likely pair last.
     rest: Vec<(CandidateIndex, i64)>,
     /// The alternative that is being tried.
     current: Option<(CandidateIndex, i64)>,
-    /// What `current` changes; sorted.
+    /// The sorted aspects of the state that `current` changes.
     changed: Vec<Aspect>,
     /// Why the alternatives tried so far failed.
     conflict: Conflict,
@@ -56,7 +56,7 @@ struct Decision {
 /// aspects or assigned one of these candidates.
 #[derive(Clone, Default)]
 struct Conflict {
-    /// What the mismatches depend on; sorted.
+    /// The sorted aspects of the state that the mismatches depend on.
     relevant: Vec<Aspect>,
     /// Assigned candidates that block a zxid which another candidate needs, either by occupying it
     /// or through the order of their session's requests; sorted.
@@ -214,7 +214,7 @@ impl Search<'_, '_, '_> {
         if let (ItemKind::Transaction(_), Mismatch::Differs(Diff::Outcome { expected: None, .. })) =
             (item, &why)
         {
-            // The write itself must not count as applied when alternatives are looked for.
+            // Undo the write itself before looking for alternatives.
             self.replay.tree.rewind(place);
         }
         let mut conflict = self.conflict(item, &why);
@@ -254,7 +254,7 @@ impl Search<'_, '_, '_> {
         self.advance(place)
     }
 
-    /// Tries the next alternative of the last decision that has one.
+    /// Tries the next alternative of the most recent decision that has any left.
     fn advance(&mut self, place: i64) -> Result<usize, Verdict> {
         let mut back_to = place;
         while let Some(last) = self.attempt.decisions.last_mut() {
@@ -308,8 +308,8 @@ impl Search<'_, '_, '_> {
         ))
     }
 
-    /// Drops the last decision, which has no alternatives left, and those before it that are
-    /// unrelated to its conflict.
+    /// Drops the last decision, which has no alternatives left. Also drops the preceding decisions
+    /// that are unrelated to the conflict.
     fn backtrack(&mut self, back_to: &mut i64) {
         let Some(failed) = self.attempt.decisions.pop() else {
             return;
@@ -367,7 +367,8 @@ impl Search<'_, '_, '_> {
         place
     }
 
-    /// What a mismatch depends on; decisions about anything else cannot resolve it.
+    /// Returns what a mismatch depends on. A decision that affects none of this cannot resolve the
+    /// mismatch.
     fn conflict(&mut self, item: ItemKind, why: &Mismatch) -> Conflict {
         let (mut relevant, mut holders) = (Vec::new(), Vec::new());
         let prepared = self.replay.prepared;
@@ -375,7 +376,7 @@ impl Search<'_, '_, '_> {
         let paths = &mut self.replay.tree.paths;
         match (why, item) {
             (Mismatch::Misplaced(number, _), _) => {
-                // The assigned write is wrong, not the item after it.
+                // The mismatch is in the assigned candidate, not in the item that follows it.
                 holders.push(*number);
                 let candidate = &self.replay.candidates.list[*number as usize];
                 match candidate.removed {
@@ -411,7 +412,8 @@ impl Search<'_, '_, '_> {
                     self.touched(number, &mut relevant);
                 }
             }
-            // `alternatives` adds the candidates that fit, but are assigned elsewhere.
+            // `alternatives` adds the candidates that could have made this change but are assigned
+            // to other zxids.
             (Mismatch::NothingPlaced, _) => {}
             (Mismatch::AfterEnd | Mismatch::OtherChange(_), _) => {
                 unreachable!(

@@ -1,4 +1,5 @@
-//! Determines which changes could explain a mismatch, and which earlier changes it depends on.
+//! Determines which changes could explain a mismatch, and which earlier changes the mismatch
+//! depends on.
 //!
 //! A mismatch requires a specific change: for example, a node must have been created or deleted, or
 //! its data must have been set once more. Every explanation of the mismatch includes a candidate
@@ -103,7 +104,8 @@ pub fn diff_depends_on(diff: &Diff, paths: &Paths<'_>, needed: &mut Vec<Aspect>)
     }
 }
 
-/// Changes that could explain a difference; none if no unseen change can.
+/// Returns the changes that could explain a difference. The result is empty if no unobserved change
+/// can explain it.
 pub fn needed_changes(diff: &Diff, paths: &Paths<'_>) -> Vec<Change> {
     match *diff {
         Diff::Missing(path) => vec![Change::Deleted(path)],
@@ -152,7 +154,8 @@ pub fn needed_changes(diff: &Diff, paths: &Paths<'_>) -> Vec<Change> {
     }
 }
 
-/// Returns the changes that can alter the ACL of a node, of its parent, or of a node that guards it.
+/// Returns the changes that can alter the ACL of a node, of its parent, or of one of the nodes that
+/// `quota_guards` returns for it.
 fn access_changes(path: PathId, paths: &Paths<'_>) -> impl Iterator<Item = Change> {
     let changes = [Change::AclChanged, Change::Deleted, Change::Created];
     let nodes = [path, paths.parent(path)]

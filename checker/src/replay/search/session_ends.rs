@@ -22,9 +22,9 @@ use rustc_hash::{FxHashMap, FxHashSet};
 /// An ephemeral node that exactly one request can have created.
 struct Ephemeral {
     session: SessionIndex,
-    /// Its czxid.
+    /// The node's czxid.
     from: i64,
-    /// The first zxid at which a request may have deleted it.
+    /// The first zxid at which a request may have deleted the node.
     until: i64,
 }
 

@@ -30,14 +30,14 @@ pub struct Connection<'h> {
     pub possible: BTreeSet<WatchKey<'h>>,
     /// setWatches requests without a reply.
     pub set_watches_pending: VecDeque<u32>,
-    /// The last reply to a setWatches.
+    /// The record of the last reply to a setWatches.
     pub set_watches_done: u32,
     /// Notifications that arrived while a setWatches was in flight. The last field is the record of
     /// the notification, or None if a registered watch already explains it.
     pub during_set_watches: Vec<(EventType, &'h str, Option<u32>)>,
     /// The zxid of the last notification.
     pub last_zxid: i64,
-    /// The greatest zxid in a reply, and the record.
+    /// The greatest zxid in any reply, and the record of that reply.
     pub newest_reply: Option<(i64, u32)>,
     /// The identities of the client at its last request.
     pub who: Option<ClientIdentities>,

@@ -120,7 +120,8 @@ fn ends_connection(body: &Body) -> bool {
     )
 }
 
-/// The watch that a read registers, and whether the node existed; None if it registers nothing.
+/// Returns the watch that a read registers and whether the node existed, or None if the read
+/// registers no watch.
 fn registers<T>(op: &Op, reply: Option<&Result<T, ErrorCode>>) -> Option<(Scope, NodeExistence)> {
     let (scope, waits_for_creation) = match op {
         Op::Exists { watch: true, .. } => (Scope::Data, true),

@@ -10,7 +10,8 @@ use crate::model::{Access, NO_PATH, READ};
 use crate::verdict::{Property, Violation};
 
 enum Cause {
-    /// A registered watch: the record that registered it, and the event if only one is possible.
+    /// The notification belongs to a registered watch. The fields are the record that registered
+    /// the watch and, if only one event can have fired it, that event.
     Watch(u32, Option<Trigger>),
     /// A watch that may be registered.
     PossibleWatch,
@@ -115,8 +116,8 @@ impl<'h> Watcher<'_, 'h> {
                     Cause::PossibleWatch | Cause::None => Cause::Watch(origin.record, sole),
                 };
             }
-            // All one-shot watches that see the event have fired: a second notification needs a new
-            // registration.
+            // The event consumes every one-shot watch that it fires, so a second notification needs
+            // a new registration.
             if once && of.is_some() {
                 drop(connection.consumed.insert(key, vec![origin.record, index]))
             } else {
@@ -180,7 +181,7 @@ impl<'h> Watcher<'_, 'h> {
         path: &'h str,
     ) -> Result<(), Box<Violation>> {
         let connection = &self.connections[&process];
-        // What was registered before the recording began is not known.
+        // Watches that were registered before the recording began are unknown.
         if self.order.is_none() && !connection.beginning_recorded {
             return Ok(());
         }

@@ -120,7 +120,7 @@ impl<'h> Watcher<'_, 'h> {
             by_set_watches: true,
             node: NodeExistence::default(),
         };
-        // The events that the server must have reported, and those that it may have.
+        // The events that the server must have reported, and those that it may have reported.
         let (mut due, mut possible) = (Vec::new(), Vec::new());
         for (key, for_creation) in entries(data, exist, child) {
             let order = self.order;

@@ -124,7 +124,7 @@ pub struct Trigger {
 /// A notification.
 #[derive(Debug, Clone, Copy)]
 pub struct Notification {
-    /// -1 if the server did not send it.
+    /// The zxid of the change, or -1 if the server did not send one.
     pub zxid: i64,
     pub event: EventType,
     pub path: PathId,
@@ -141,12 +141,13 @@ impl Notification {
 #[derive(Debug, Default)]
 pub struct Triggers {
     list: Vec<Trigger>,
-    /// For each event, the index of the first one from there on that cannot be skipped.
+    /// For each position in `list`, the index of the first event at or after it that cannot be
+    /// skipped.
     next_must: Vec<usize>,
 }
 
 impl Triggers {
-    /// `triggers` are sorted by zxid.
+    /// Creates the list from `triggers`, which must be sorted by zxid.
     pub fn new(triggers: Vec<Trigger>) -> Self {
         let mut next_must = vec![triggers.len(); triggers.len() + 1];
         for (at, trigger) in triggers.iter().enumerate().rev() {
@@ -182,7 +183,8 @@ impl Triggers {
         self.list.get(first)
     }
 
-    /// Adds the cursors that are possible after a notification; none if it does not fit.
+    /// Adds the cursors that are possible after a notification. Adds nothing if the notification
+    /// matches no event.
     fn steps(&self, from: &Cursor, notified: Notification, may_skip: bool, into: &mut Vec<Cursor>) {
         let mut cursor = from.clone();
         while cursor.at < self.list.len() && into.len() <= CURSORS_MAX {
@@ -299,8 +301,8 @@ impl Registration {
     }
 
     /// Handles a reply at `zxid` by dropping the cursors under which a notification up to `zxid`
-    /// would be missing. If it is uncertain whether the watch is registered, it keeps all its
-    /// cursors, because it need not fire.
+    /// would be missing. A watch that may not be registered keeps all its cursors, because it need
+    /// not fire.
     pub fn completed(&mut self, zxid: i64) {
         if !self.origin.sure {
             return;
@@ -343,7 +345,8 @@ impl Registration {
             self.origin.sure = false;
         }
         self.cursors = next;
-        // An uncertain watch was matched with the first possible event only; there may be others.
+        // If the watch may not be registered, the notification was matched only with the first
+        // possible event, although it may belong to a later one.
         if !self.origin.sure && notified.zxid <= 0 {
             of.clear();
         }

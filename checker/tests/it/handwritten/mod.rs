@@ -67,8 +67,8 @@ pub fn session_event(session: i64, time: u64, event: SessionEvent) -> Line {
     }
 }
 
-/// Returns a header whose start state, at zxid 4, has the nodes `/a`, `/x` and `/y` with data "0",
-/// `/q`, which has had three children, and `/secret`, which only its owner may access.
+/// Returns a header with a start state at zxid 4. The nodes `/a`, `/x` and `/y` have the data "0",
+/// `/q` has had three children, and only the owner of `/secret` may access that node.
 pub fn start() -> Header {
     let node = |path: &str, data: &str, zxid: i64, creates: i32| StartNode {
         path: path.into(),

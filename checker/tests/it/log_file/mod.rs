@@ -1,7 +1,7 @@
-//! Transaction logs of ZooKeeper servers.
+//! Builds transaction log files in ZooKeeper's format.
 
-/// Builds a log file from records of session, xid, zxid, type and body. Zeros follow, because
-/// servers preallocate the file.
+/// Builds a log file from records of session, xid, zxid, type and body. The file is padded with
+/// zeros, because servers preallocate their log files.
 pub fn file(records: &[(i64, i32, i64, i32, Vec<u8>)]) -> Vec<u8> {
     let mut bytes = [b"ZKLG".as_slice(), &[0, 0, 0, 2], &[0; 8]].concat();
     for (session, xid, zxid, kind, body) in records {

@@ -2,7 +2,7 @@
 //!
 //! A mutator searches for the places where one small change violates its property, chooses one at
 //! random and changes it. It returns None if there is no such place. It avoids nodes that
-//! indeterminate writes may have changed, because they might explain the change.
+//! indeterminate writes may have changed, because such a write might explain the mutation.
 
 mod node;
 mod order;
@@ -228,12 +228,12 @@ pub struct Invocation<'h> {
 }
 
 impl<'h> Invocation<'h> {
-    /// A completed write.
+    /// True for a completed write.
     pub fn is_write(&self) -> bool {
         self.op.is_transaction() && self.is_placed()
     }
 
-    /// A read whose reply has a zxid; not a sync.
+    /// True for a read whose reply has a zxid. A sync does not count as a read.
     pub fn is_read(&self) -> bool {
         !self.op.is_transaction() && !self.is_sync() && self.is_placed()
     }
@@ -259,7 +259,7 @@ impl<'h> Invocation<'h> {
         self.result?.as_ref().ok()?.stat()
     }
 
-    /// The greatest zxid in its Stat.
+    /// Returns the greatest zxid in the Stat of the response.
     pub fn newest(&self) -> Option<i64> {
         self.stat()
             .map(|stat| stat.czxid.max(stat.mzxid).max(stat.pzxid))
@@ -269,7 +269,7 @@ impl<'h> Invocation<'h> {
 /// A valid history, prepared for the mutators.
 pub struct Run<'h> {
     pub history: &'h History,
-    /// In the order sent.
+    /// All requests, in the order sent.
     pub requests: Vec<Invocation<'h>>,
     /// Requests of each session, in the order sent.
     pub sessions: BTreeMap<i64, Vec<usize>>,

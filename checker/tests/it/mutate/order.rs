@@ -76,9 +76,9 @@ pub fn out_of_order(run: &Run<'_>, rng: &mut Rng) -> Option<History> {
     Some(history)
 }
 
-/// Returns the reads that directly follow a write (or, if `write` is false, a read) of their
-/// session, and whose response would have been the same just before that request's zxid. Each read
-/// comes with that earlier zxid.
+/// Returns the reads that can be moved to just before the preceding request of their session
+/// without changing their response, each with that earlier zxid. The preceding request must be a
+/// write if `write` is set, and a read otherwise.
 fn right_after<'a, 'h>(run: &'a Run<'h>, write: bool) -> Vec<(&'a Invocation<'h>, i64)> {
     let mut targets = Vec::new();
     for list in run.sessions.values() {
@@ -118,7 +118,7 @@ pub fn back_in_time(run: &Run<'_>, rng: &mut Rng) -> Option<History> {
     Some(run.with_reply(read, zxid, read.result?))
 }
 
-/// P7: a write is sent only after a client has seen it.
+/// P7: a write is sent only after a client has seen its effect.
 pub fn seen_too_early(run: &Run<'_>, rng: &mut Rng) -> Option<History> {
     let mut targets = Vec::new();
     for &number in run.writes.values() {

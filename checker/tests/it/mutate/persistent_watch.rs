@@ -16,9 +16,9 @@ fn sees((path, mode): &(&str, WatchMode), event: EventType, other: &str) -> bool
     }
 }
 
-/// Returns the notifications that only a persistent watch of the same connection explains, and that
-/// a completed write caused on an unambiguous path. The flag is set if the connection may also
-/// watch the parent's child list.
+/// Returns the notifications that only a persistent watch of the same connection explains. Each was
+/// caused by a completed write, on a path that no indeterminate write can have changed. The flag is
+/// set if the connection may also watch the parent's child list.
 fn notified_with_parent_flag<'h>(run: &Run<'h>) -> Vec<(Notified<'h>, bool)> {
     let mut registered: BTreeMap<u32, BTreeSet<(&str, WatchMode)>> = BTreeMap::new();
     let replies: BTreeMap<usize, &Invocation<'_>> = run
@@ -98,7 +98,7 @@ pub fn twice(run: &Run<'_>, rng: &mut Rng) -> Option<History> {
     doubled(run, &notified(run), rng)
 }
 
-/// P12: a notification of a node that never existed.
+/// P12: a client is notified about a node that never existed.
 pub fn without_change(run: &Run<'_>, rng: &mut Rng) -> Option<History> {
     of_unknown_path(run, &notified(run), rng)
 }

@@ -10,7 +10,7 @@ fn unwritten_data(length: usize) -> Option<Value> {
     (length > 0).then(|| Value::from(vec![b'~'; length]))
 }
 
-/// P7: the bytes of a read are replaced.
+/// P7: a read returns data that was never written.
 pub fn invented(run: &Run<'_>, rng: &mut Rng) -> Option<History> {
     let targets = run
         .select(|read| data_length_read(read) > 0 && is_written(run, read) && run.is_alone(read));
@@ -53,8 +53,9 @@ fn with_other_bytes(run: &Run<'_>, read: &Invocation<'_>) -> Option<History> {
     Some(run.with_reply(read, read.zxid, &response))
 }
 
-/// Returns pairs of a read and an older read of the same node whose response can replace it. `fits`
-/// filters by the read and the write that it would then miss.
+/// Returns pairs of reads of the same node, in which the second, older read supplies a stale
+/// response for the first. `fits` selects pairs by the first read and the write that it would then
+/// miss.
 fn outdated<'a, 'h>(
     run: &'a Run<'h>,
     fits: impl Fn(&Invocation<'h>, &Invocation<'h>) -> bool,
@@ -116,7 +117,7 @@ pub fn misses_completed_write(run: &Run<'_>, rng: &mut Rng) -> Option<History> {
     })
 }
 
-/// P16: a read misses what a multi did to its path.
+/// P16: a read misses the change that a multi made to the node.
 pub fn misses_part_of_multi(run: &Run<'_>, rng: &mut Rng) -> Option<History> {
     missing(run, rng, |_, write| is_multi(write))
 }

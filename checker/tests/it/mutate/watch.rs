@@ -14,8 +14,8 @@ pub struct Notified<'h> {
     pub process: u32,
 }
 
-/// Returns the notifications that a completed write caused on an unambiguous path, for watches set
-/// by a completed read on the same connection.
+/// Returns the notifications for watches that a completed read set on the same connection. Each was
+/// caused by a completed write, on a path that no indeterminate write can have changed.
 fn notified<'h>(run: &Run<'h>) -> Vec<Notified<'h>> {
     let mut waiting: BTreeMap<(u32, &str), usize> = BTreeMap::new();
     let replies: BTreeMap<usize, &Invocation<'_>> = run
@@ -117,7 +117,7 @@ pub fn twice(run: &Run<'_>, rng: &mut Rng) -> Option<History> {
     doubled(run, &notified(run), rng)
 }
 
-/// P12: a notification of a node without a watch.
+/// P12: a client is notified about a node that it does not watch.
 pub fn without_watch(run: &Run<'_>, rng: &mut Rng) -> Option<History> {
     of_unknown_path(run, &notified(run), rng)
 }

@@ -39,7 +39,8 @@ struct Placed {
     ended: BTreeSet<i64>,
 }
 
-/// True if an order of the writes and prefixes for the reads explain the history.
+/// True if there is an order of the writes, and a prefix of that order for each read, that explains
+/// the history.
 pub fn consistent(history: &History) -> bool {
     let requests = pair_requests(history);
     let naive = Naive {
@@ -160,7 +161,7 @@ impl Naive<'_> {
             .filter(|request| request.reply.is_some() && !request.op.is_transaction())
     }
 
-    /// The rules for completed requests, whose zxids are known.
+    /// Checks the rules for completed requests, whose zxids are known.
     fn reply_rules_hold(&self) -> bool {
         let numbers: BTreeSet<i64> = self.transactions().map(|request| request.zxid).collect();
         let unique = numbers.len() == self.transactions().count();
@@ -334,7 +335,7 @@ fn same(expected: &Result<Reply, ErrorCode>, request: &Invocation<'_>) -> bool {
     Some(sorted(expected)) == request.reply.map(sorted)
 }
 
-/// A history for the message of a failed test, one record per line.
+/// Formats a history for a test's failure message, with one record per line.
 pub fn lines(history: &History) -> String {
     let line = |one: &Record| format!("{} @{} {:?}\n", one.process, one.time, one.body);
     history.records.iter().map(line).collect()

@@ -1,6 +1,6 @@
-//! A small reference ZooKeeper: one order of writes in memory, replicas that lag, and clients that
-//! pipeline requests, lose connections, watch and expire. Its histories are consistent by
-//! construction, and a seed determines them.
+//! A small reference implementation of ZooKeeper, with one in-memory order of writes and replicas
+//! that lag. Its clients pipeline requests, lose connections, set watches and let their sessions
+//! expire. The histories are consistent by construction, and are determined by a seed.
 //!
 //! It shares no code with the checker: its tree is a map that is copied at every write.
 
@@ -138,7 +138,7 @@ pub struct ReferenceService {
     value: u64,
 }
 
-/// A consistent history.
+/// Generates a consistent history.
 pub fn valid_history(seed: u64, workload: Workload) -> History {
     let mut history = valid_history_with_log(seed, workload);
     history.txns.clear();
@@ -146,7 +146,7 @@ pub fn valid_history(seed: u64, workload: Workload) -> History {
     history
 }
 
-/// A consistent history, and the log of its server.
+/// Generates a consistent history together with the server's log.
 pub fn valid_history_with_log(seed: u64, workload: Workload) -> History {
     let mut service = ReferenceService::new(seed, workload);
     for _ in 0..workload.steps {
@@ -227,7 +227,7 @@ impl ReferenceService {
         self.log.len() - 1
     }
 
-    /// Appends a transaction to the log, with the tree after it and the events that it fires.
+    /// Appends a transaction to the log, with the resulting tree and the events that it fires.
     fn append(&mut self, zxid: i64, tree: Rc<Tree>, events: Events) {
         self.log.push(Applied { zxid, events, tree });
     }

@@ -155,7 +155,7 @@ impl Client {
 }
 
 impl super::ReferenceService {
-    /// Everything that ever fired, in order.
+    /// Returns all watch events so far, in zxid order.
     pub fn events(&self) -> Vec<(i64, EventType, String)> {
         let all = self.log.iter().flat_map(|applied| {
             let fired = applied.events.iter();

@@ -104,8 +104,8 @@ impl Dense {
         }
     }
 
-    /// Performs a write that completes. No previously lost request of the session takes effect
-    /// after it.
+    /// Performs a write that completes. The session's earlier lost requests can no longer take
+    /// effect afterwards.
     fn ask(&mut self, session: i64) {
         if self.gone.contains(&session) {
             return;
@@ -168,7 +168,8 @@ impl Dense {
         model::is_failure(&model::write(self.state(), op, session, self.zxid + 1).1)
     }
 
-    /// Generates a write, usually one that would succeed. `multis` out of ten are multis.
+    /// Generates a write, usually one that would succeed. Each attempt generates a multi with
+    /// probability `multis` / 10.
     fn likely_op(&mut self, session: i64, multis: usize) -> Op {
         let mut op = self.op(multis);
         for _ in 0..5 {
@@ -188,7 +189,7 @@ impl Dense {
         let ops = match self.rng.below(6) {
             0 => vec![delete(), self.create(&path), self.set(&path)],
             1 => vec![self.set(&path), delete(), self.create(&path)],
-            // Two nodes at one path in one transaction.
+            // Create two successive nodes at the same path in one transaction.
             2 => {
                 let first = [self.create(&path), self.set(&path), delete()];
                 let second = [self.create(&path), self.set(&path)];

@@ -38,7 +38,8 @@ struct World {
     ephemeral: bool,
 }
 
-/// A consistent history of at most `requests_max` requests, with the servers' log beside it.
+/// Generates a consistent history of at most `requests_max` requests, together with the servers'
+/// log.
 pub fn valid(seed: u64, requests_max: usize) -> History {
     let mut rng = Rng(seed);
     let (state, start) = model::start();

@@ -1,5 +1,6 @@
-//! A tree of a few nodes without ACLs, copied at every step. The small histories are generated with
-//! it, and the enumerator replays them with it; it shares no code with the checker.
+//! A model of a tree with a few nodes and no ACLs, which is copied at every step. Both the
+//! generator of small histories and the enumerator use this model. It shares no code with the
+//! checker.
 
 use gamekeeper_checker::history::*;
 use std::collections::BTreeMap;
@@ -219,7 +220,7 @@ pub fn read(state: &State, op: &Op) -> Result<Reply, ErrorCode> {
                 .keys()
                 .filter(|below| *below != "/" && parent_of(below) == path);
             let names = below.map(|below| below.rsplit('/').next().expect("a last part").into());
-            // `/` has `/zookeeper` too, which nothing here touches.
+            // The root also has the child `/zookeeper`, which this model does not store.
             let hidden = (path == "/").then(|| "zookeeper".into());
             let mut names: Vec<Path> = names.chain(hidden).collect();
             names.sort();

@@ -21,7 +21,8 @@ const COMPRESSED: [(&[u8], &str, &str); 4] = [
 
 pub struct Input {
     name: PathBuf,
-    /// The first bytes; the whole first line unless it is longer.
+    /// The first bytes of the input. They include the whole first line, unless that line exceeds
+    /// the read-ahead limit.
     beginning: Vec<u8>,
     /// The unread input, until [`Input::bytes`] takes it.
     unread: Option<Unread>,
@@ -115,7 +116,7 @@ impl Input {
         &self.beginning
     }
 
-    /// The length of a file, which can be read again; `None` for a stream.
+    /// Returns the length of a regular file, or `None` for a stream, which cannot be read twice.
     pub fn length(&self) -> Option<u64> {
         self.length
     }

@@ -7,7 +7,7 @@ use std::fs::{self, File};
 use std::io::BufReader;
 use std::path::{Path, PathBuf};
 
-/// The subdirectory with the files of a server; the same for all versions so far.
+/// The subdirectory that holds a server's files. All ZooKeeper versions so far use this name.
 const VERSION: &str = "version-2";
 
 #[derive(Args, Debug)]

@@ -54,7 +54,7 @@ fn main() -> ExitCode {
     }
 }
 
-/// Prints one line to standard error and returns the exit code for it.
+/// Prints one line to standard error and returns the exit code for an error.
 fn report_error(line: &str) -> ExitCode {
     console::print_error(&format!("zkcheck: {}", plain(line)));
     ExitCode::from(EXIT_UNREADABLE)

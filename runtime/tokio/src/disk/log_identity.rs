@@ -14,16 +14,17 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
-/// Beside the log: its id and, during a renewal, its next id on a second line.
+/// The file beside the log that holds the log's id. During a renewal, a second line holds the next
+/// id.
 const ID_FILE: &str = "log-id";
 
-/// In the data directory: the fields of [`Expected`], one per line.
+/// The file in the data directory that holds the fields of [`Expected`], one per line.
 const EXPECTED_FILE: &str = "expected-log";
 
-/// Written by earlier versions: the same random number in both directories.
+/// A file that earlier versions wrote to both directories, with the same random number in each.
 const OLD_PAIR_FILE: &str = ".pair";
 
-/// Written by earlier versions: the separate log directory.
+/// A file in which earlier versions recorded the path of a separate log directory.
 const OLD_LOCATION_FILE: &str = ".log-dir";
 
 /// The unit that a disk writes atomically.
@@ -34,7 +35,8 @@ const SECTOR_BYTES: usize = 512;
 enum Stage {
     /// The directory is new, so the server might not have written the epoch files yet.
     New,
-    /// An import has begun. It writes the epoch files last, so without them it is incomplete.
+    /// An import has begun. An import writes the epoch files last, so it is incomplete if they are
+    /// missing.
     Importing,
     /// The directory has had epoch files, so missing ones were lost.
     Used,
@@ -93,7 +95,7 @@ impl Expected {
         })
     }
 
-    /// Reads [`EXPECTED_FILE`], and returns it only if the log has the id that it expects.
+    /// Reads [`EXPECTED_FILE`], and returns its content only if the log has the expected id.
     fn read_matching(dir: &Path, log: &Path) -> io::Result<Option<Expected>> {
         Ok(match Expected::read(dir)? {
             Some(expected) if expected.matches(log)? => Some(expected),
@@ -428,7 +430,7 @@ fn read(dir: &Path, name: &str) -> io::Result<Option<String>> {
 }
 
 /// Replaces a small file durably. On a full disk it overwrites the file in place, which needs no
-/// free space, because a server must be able to start and stop there.
+/// free space, because a server must be able to start and stop even when the disk is full.
 fn replace(dir: &Path, name: &str, content: &str) -> io::Result<()> {
     let temp = dir.join(format!("{name}.tmp"));
     let written = fs::write(&temp, content).and_then(|()| File::open(&temp)?.sync_all());

@@ -34,7 +34,7 @@ fn entries(dir: &Path, log: &Path) -> io::Result<Vec<(PathBuf, String)>> {
             }
             let path = dir.join(&name);
             let line = if is_epoch(&name) {
-                // An unreadable file is left to recovery.
+                // Ignore a read error here, because recovery handles unreadable files.
                 let content = fs::read(&path).unwrap_or_default();
                 let digits: String = content.iter().map(|byte| format!("{byte:02x}")).collect();
                 format!("{name} {digits}")

@@ -85,7 +85,7 @@ pub(super) struct Secret<'a> {
 }
 
 impl Secret<'_> {
-    /// OpenSSL's encoding of an absent password, which lacks the terminator of an empty one.
+    /// OpenSSL's encoding of an absent password. Unlike an empty password, it has no terminator.
     pub(super) const ABSENT: Secret<'static> = Secret {
         utf8: "",
         utf16: Vec::new(),
@@ -120,7 +120,7 @@ struct Scheme {
     function: Algorithm,
 }
 
-/// The parameters of PBKDF2. The schemes of PKCS12 have only the first two.
+/// The parameters of PBKDF2. The schemes of PKCS12 have only the first two fields.
 #[derive(Sequence)]
 struct Derivation {
     salt: OctetString,

@@ -19,7 +19,8 @@ pub(super) fn read(text: &str, password: &str) -> Result<Contents> {
     let mut contents = Contents::default();
     for (at, _) in text.match_indices(BEGIN) {
         // Skip a section that is commented out by text before the marker on the same line. A byte
-        // order mark or the previous end marker is no comment: concatenating files produces both.
+        // order mark or the previous end marker does not count as such text, because concatenating
+        // files can put either there.
         let before = text[..at].rsplit(['\n', '\r']).next().unwrap_or_default();
         let before = before.trim_matches([' ', '\t', '\u{feff}']);
         if !before.is_empty() && !before.ends_with("-----") {

@@ -27,7 +27,7 @@ fn names(certificates: &[CertificateDer<'_>]) -> String {
     names.join(" ").replace("CN=", "")
 }
 
-/// Each store with its password, its chain, and the certificates that it makes trusted.
+/// Each store with its password, its certificate chain and its trusted certificates.
 const STORES: [(&str, &str, &str, &str); 14] = [
     ("java-8.jks", "secret", "own issuer root", "other own"),
     ("java-8.p12", "secret", "own issuer root", "other own"),
