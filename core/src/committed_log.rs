@@ -84,7 +84,7 @@ impl Lineage {
     }
 }
 
-/// What a server knows about the next leader. It decides how long the server's clients wait.
+/// What a server knows about the next leader. This determines how long the server's clients wait.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum LeaderProspect {
     /// This server cannot expect to have a leader soon.

@@ -161,7 +161,8 @@ mod tests {
         HostConfig::new(ServerId(1), nowhere, None, "")
     }
 
-    /// Lets each address take as many of 300 slots as it can. True if `other` still gets two.
+    /// Lets each address take as many of 300 slots as it can. Returns true if the address `other`
+    /// can still take two slots.
     fn leaves_slots(
         greedy: impl Iterator<Item = IpAddr>,
         per_addr_max: usize,

@@ -427,7 +427,7 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
         let mut rest = None;
         match client.end.take().expect("reading has ended") {
             ReadEnd::Wire(error) => rest = self.handle_frame_error(now, &mut client, error),
-            // A TLS error.
+            // `InvalidData` indicates a TLS error.
             ReadEnd::Io(error) if error.kind() == io::ErrorKind::InvalidData => {
                 self.limiter.rejected(now, client.addr, &error);
             }

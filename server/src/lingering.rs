@@ -30,7 +30,7 @@ impl<W: AsyncWrite + Unpin> Closed<W> {
 }
 
 pub(crate) struct Lingering<W> {
-    /// Ordered by [`Closed::until`].
+    /// The closed connections, ordered by [`Closed::until`].
     sockets: VecDeque<Closed<W>>,
     timeout_ms: u64,
     /// The number of chunks produced so far.

@@ -27,7 +27,7 @@ const CONNECTIONS_MAX: usize = 16;
 const COMMAND_MS_MAX: u64 = 1_000;
 
 pub(crate) struct Overflow {
-    /// Oldest first. Dropping a sender closes its connection.
+    /// The waiting connections, oldest first. Dropping a sender closes its connection.
     waiting: VecDeque<oneshot::Sender<Infallible>>,
     commands: Arc<Semaphore>,
 }

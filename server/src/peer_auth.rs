@@ -125,7 +125,8 @@ struct Nonces {
 }
 
 impl Nonces {
-    /// The time is included in case the process is resumed twice from one VM snapshot.
+    /// Generates a nonce. The time is mixed in, so that nonces differ even if the process is
+    /// resumed twice from one VM snapshot.
     fn generate(&self, now: Now) -> Block {
         let mut mac = keyed(&self.seed);
         mac.update(&self.count.fetch_add(1, Ordering::Relaxed).to_be_bytes());

@@ -25,7 +25,7 @@ type Members = BTreeMap<ServerId, Vec<SocketAddr>>;
 
 #[derive(Default)]
 pub(crate) struct PendingLinks {
-    /// Oldest first. Dropping a sender closes its connection.
+    /// The pending connections, oldest first. Dropping a sender closes its connection.
     links: VecDeque<(IpAddr, oneshot::Sender<Infallible>)>,
     /// The members' addresses, resolved only when the number of links nears the limit.
     members: Arc<Mutex<Members>>,

@@ -15,13 +15,13 @@ use thiserror::Error;
 /// Why a stream cannot be read further.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Error)]
 pub enum FrameError {
-    /// "Len error" in ZooKeeper's log.
+    /// The frame length is invalid. ZooKeeper logs this as "Len error".
     #[error("{}", describe_length(*length))]
     Length { length: i64 },
     /// The frame's content or sequence number differs from what was sent.
     #[error("checksum mismatch in frame {sequence}")]
     Checksum {
-        /// Counted from 0.
+        /// The frame's sequence number, counted from 0.
         sequence: u64,
     },
 }

@@ -9,7 +9,7 @@ use gamekeeper_sim::Gamekeeper;
 use gamekeeper_sim::scenario::{INTENSITY_NORMAL, ScenarioFile};
 use std::time::Duration;
 
-/// Three voters, five voters, and a run with observers.
+/// Seeds that generate a run with three voters, one with five voters, and one with observers.
 const SEEDS: [u64; 3] = [1, 2, 7];
 const FILE: &str = "[phases]\nwarmup_ms = 3000\nchaos_ms = 12000\n";
 

@@ -66,7 +66,7 @@ const INVARIANTS: [(&str, &str, &str); 53] = [
 /// for an unknown name, such as one from another version.
 pub fn meaning(property: &str) -> Option<Meaning> {
     let property = match property {
-        // The name in older run directories.
+        // Older run directories use this name.
         "ExplainedDamage" => "ExplainedCorruption",
         current => current,
     };

@@ -187,9 +187,9 @@ pub const SORTED_NAME_BYTES_MAX: usize = 8 << 20;
 /// Beyond it the connections that are furthest behind are closed.
 pub const EVENT_LOG_BYTES_MAX: u64 = 64 << 20;
 
-/// The size of the events that a session's writes may add in one second to an event log that is
-/// more than half full, in bytes. Beyond it the session's connection is paced, whichever server has
-/// it.
+/// How many bytes of events a session's writes may add per second while the event log is more than
+/// half full. Beyond this limit the session's connection is paced, even if the client is connected
+/// to another server.
 pub const UNPACED_EVENT_BYTES: usize = 256 << 10;
 
 /// The interval between the writes of a paced connection, in ms. The responses to these writes keep
@@ -254,8 +254,8 @@ pub const MULTI_OP_BYTES: usize = 256;
 /// in bytes.
 pub const DECODED_PATH_BYTES: usize = 40;
 
-/// Maximum number of connections per address that the client has closed and whose writes still
-/// wait. The server discards the writes of a further connection unless it has forwarded them.
+/// Maximum number of closed connections per client address whose writes are still pending. For any
+/// further connection, the server discards the writes that it has not forwarded yet.
 pub const GONE_CONNS_MAX: usize = 60;
 
 /// Overhead charged for each request in fair queueing, in bytes.
@@ -272,8 +272,8 @@ pub const IDENTITIES_MAX: usize = 16;
 /// writes.
 pub const IDENTITIES_BYTES_MAX: usize = 64 << 10;
 
-/// The work of the outstanding proposals at which further requests wait, because the leader may
-/// have to apply all of them in one step.
+/// Limit on the total work of the outstanding proposals. Further requests wait, because the leader
+/// may have to apply all outstanding proposals in one step.
 pub const fn outstanding_work(request_work: usize) -> usize {
     request_work / 8
 }

@@ -42,7 +42,8 @@ pub type Seats = BTreeMap<ServerId, Seat>;
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct FormerMember {
     pub server: ServerId,
-    /// Its last line, against which its certificate is checked. It is never dialled.
+    /// The server's last `server.N` line. The address is used only to check the server's
+    /// certificate, and is never dialled.
     pub line: Option<Member>,
 }
 

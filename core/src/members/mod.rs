@@ -190,7 +190,7 @@ impl Roles {
 }
 
 impl FromIterator<(ServerId, bool)> for Roles {
-    /// Collects pairs of a server and whether it observes.
+    /// Collects pairs of a server id and a flag that is true for an observer.
     fn from_iter<I: IntoIterator<Item = (ServerId, bool)>>(servers: I) -> Roles {
         let mut roles = Roles::default();
         for (server, observes) in servers {

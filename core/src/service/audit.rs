@@ -38,7 +38,8 @@ pub struct Audit {
 }
 
 /// A write that was forwarded to the leader, and whose connection has been removed since. Without
-/// it, a client could evade the audit log by provoking a disconnection right after a write.
+/// this record, a client could evade the audit log by provoking a disconnection right after a
+/// write.
 #[derive(Debug)]
 pub struct Orphan {
     pub addr: IpAddr,
@@ -75,7 +76,8 @@ impl Audit {
         orphans.pop_front_if(|orphan| is_applied(&orphan.write))
     }
 
-    /// Drops the orphans of a session that has moved or ended, which the leader rejects.
+    /// Drops the orphaned writes of a session that has moved or ended, because the leader rejects
+    /// them.
     pub fn forget(&mut self, session: SessionId) {
         self.orphans.remove(&session);
     }
@@ -99,7 +101,8 @@ impl Audit {
         let Some(server) = &self.server else {
             return;
         };
-        // Session expiry, and the batches of deletes of a session with many ephemeral nodes.
+        // The leader initiates session expiry, and the batched deletes for a session with many
+        // ephemeral nodes.
         let by_leader = match applied.kind {
             OpCode::CloseSession => applied.header.cxid == 0,
             OpCode::Multi => applied.header.session == SessionId::NONE,

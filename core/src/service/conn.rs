@@ -60,7 +60,8 @@ pub struct Conn {
     /// True while reading from this connection is paused.
     pub paused: bool,
     pub traffic: ConnTraffic,
-    /// The last step that responded to this connection, and the work that it spent on that.
+    /// The number of the last step that responded to this connection, and the work that the step
+    /// spent on those responses.
     pub served: (u64, usize),
 }
 

@@ -16,9 +16,9 @@ struct Load {
 #[derive(Debug)]
 pub struct Credit {
     limit: Load,
-    /// Forwarded since the last mark.
+    /// The credit used since the last mark.
     unmarked: Load,
-    /// Forwarded before a mark that the leader has not yet acknowledged.
+    /// The credit used before a mark that the leader has not yet acknowledged.
     marked: Option<Load>,
 }
 
@@ -57,7 +57,8 @@ impl Credit {
         is_due
     }
 
-    /// Returns the credit before the mark, which the leader has acknowledged.
+    /// Releases the credit that was used before the mark, once the leader has acknowledged that
+    /// mark.
     pub fn refund(&mut self) {
         self.marked = None;
     }

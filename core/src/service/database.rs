@@ -207,7 +207,8 @@ impl Database {
     /// Estimates the size of a snapshot of the current state, in bytes. The estimate errs on the
     /// high side.
     pub fn snapshot_bytes(&self) -> u64 {
-        // The framing and the fixed fields of a node and of a session, and all other records.
+        // The first two constants cover the framing and fixed fields of one node and one session.
+        // The third covers all other records.
         const NODE_BYTES: usize = 84;
         const SESSION_BYTES: usize = 40;
         const OTHER_BYTES: usize = 4096;

@@ -114,7 +114,7 @@ pub enum LeaderReply {
     /// its leadership.
     Touched {
         sessions: Vec<SessionId>,
-        /// From the [`ForwardedRequest::Touch`].
+        /// The timestamp of the [`ForwardedRequest::Touch`] that this reply confirms.
         at: Mono,
         /// Every transaction that was committed before the time `at` has this zxid or a lower one.
         committed: Zxid,
@@ -210,7 +210,8 @@ impl ForwardedRequest {
         let (id, is_valid) = match self {
             ForwardedRequest::Write(write) => {
                 let fits = !matches!(&write.request, WriteRequest::Multi(ops) if ops.len() > MULTI_OPS_MAX);
-                // The leader's own writes skip the session check.
+                // A peer must not use the leader's request id, because writes with that id skip the
+                // session check.
                 let is_from_client = write.id != RequestId::LEADER;
                 (
                     write.id,

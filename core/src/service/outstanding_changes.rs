@@ -284,7 +284,8 @@ impl Draft<'_> {
         let allowed = self.countable;
         let before = self.meter().spent();
         let nodes = self.tree.count_up_to(limited, allowed);
-        // One subtree may have any size, because it could otherwise never get a quota.
+        // The first new quota of a request is exempt from the work limit, because a large subtree
+        // could otherwise never get a quota.
         self.new_quotas += 1;
         if self.new_quotas == 1 {
             self.work_begun += self.meter().spent() - before;

@@ -92,8 +92,8 @@ pub struct Proposer {
     last_proposed: Zxid,
     /// Transactions that are proposed but not applied, kept so that they need not be decoded again.
     proposed: VecDeque<(TxnHeader, Txn)>,
-    /// The work of preparing each of `proposed`, which estimates the work of applying it, and the
-    /// sum.
+    /// The work spent on preparing each transaction in `proposed`, and the total. It serves as an
+    /// estimate of the work of applying those transactions.
     proposed_work: VecDeque<usize>,
     outstanding_work: usize,
     /// The work of preparing the transaction that is proposed next.
@@ -263,8 +263,8 @@ impl Proposer {
         if let Some(close) = self.closes.pop_front() {
             self.write(self.me, &close, context);
         } else if let Some((path, found)) = self.expired.pop_first() {
-            // A later transaction for the node or a child may keep the node alive. If not, the
-            // next search finds it again.
+            // Skip the node if it or its children have changed since the search, because it may no
+            // longer be expired. If it still is, the next search finds it again.
             let is_unchanged = tree.get(&path).is_some_and(|node| *node.stored() == found);
             if !is_unchanged || self.outstanding.contains(&path) {
                 return;
@@ -322,7 +322,7 @@ impl Proposer {
                 }
             }
             ForwardedRequest::OpenSession { .. } | ForwardedRequest::Mark => {}
-            // These need no transaction.
+            // These requests need no transaction, so they bypass the backlog.
             ForwardedRequest::Begin { .. }
             | ForwardedRequest::Pace { .. }
             | ForwardedRequest::Sync { .. }
@@ -347,10 +347,11 @@ impl Proposer {
             {
                 let begun = meter.spent();
                 self.clean_up(context);
-                // The count includes requests that arrive before the leader can propose again. The
-                // branch below lowers it to the length of the backlog.
+                // `requests_before_cleanup` includes requests that arrive before the leader can
+                // propose again. The branch below lowers it to the length of the backlog.
                 if self.waits_for_quota() {
-                    // This cleanup needs a commit of its own, so the whole backlog goes next.
+                    // The leader can propose nothing else until this cleanup is applied, so process
+                    // the whole backlog before the next cleanup.
                     self.requests_before_cleanup = usize::MAX;
                 } else if !self.may_propose(context.database) || meter.is_exhausted() {
                     self.requests_before_cleanup = 1 + (meter.spent() - begun) / WRITE_WORK;

@@ -254,7 +254,7 @@ impl PendingRequest {
 
 #[derive(Debug, Default)]
 pub struct RequestQueue {
-    /// Oldest first.
+    /// The pending requests, oldest first.
     requests: VecDeque<PendingRequest>,
     /// The number of *passed* requests: those at the front of the queue that were forwarded or need
     /// no forwarding.
@@ -336,7 +336,7 @@ impl RequestQueue {
         if self.passed > 0 {
             self.passed -= 1;
             self.reserved_bytes -= completed.response_bytes;
-            // A write that is rejected after it was passed has reserved nothing.
+            // A write that was forwarded and then rejected has reserved nothing.
             self.reserved_work = self.reserved_work.saturating_sub(completed.local_work());
         }
         self.barrier = self.barrier.saturating_sub(1);

@@ -56,7 +56,7 @@ pub enum SnapshotError {
 #[derive(Clone, Debug)]
 pub(super) struct BodyWriter {
     digest: u64,
-    /// Encoded but not returned yet.
+    /// Bytes that are encoded but have not been returned yet.
     out: Writer,
     ended: bool,
 }

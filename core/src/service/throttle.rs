@@ -56,7 +56,7 @@ pub type Waiter = (Mono, ConnId);
 struct Address {
     /// When the debt will be paid.
     paid_at: Mono,
-    /// Oldest first.
+    /// The recent credentials from this address, oldest first.
     credentials: VecDeque<Credential>,
     waiting: BTreeSet<Waiter>,
 }
@@ -117,7 +117,8 @@ impl Throttle {
                 return false;
             };
             if only != credential && only.whole != 0 {
-                // A placeholder, because the guess itself must still be charged when it is checked.
+                // Store a placeholder instead of the guess, because the guess must still be charged
+                // when it is checked.
                 address.remember(Credential { whole: 0, ..only });
             }
             only == credential

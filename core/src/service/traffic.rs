@@ -15,7 +15,7 @@ const RECENT_MS: u64 = 60_000;
 /// Latency statistics: totals since the start, and histograms for recent quantiles.
 #[derive(Clone)]
 pub struct Durations {
-    /// Since the start.
+    /// The totals since the server started.
     pub all: Latency,
     /// Latencies in µs, for the most recent minute that had samples and the one before.
     recent: [Histogram<u64>; 2],
@@ -128,7 +128,7 @@ pub struct LastResponse {
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct ConnTraffic {
-    /// Unix ms.
+    /// When the connection was opened, in Unix ms.
     pub opened_ms: i64,
     pub all: Traffic,
     pub last: Option<LastResponse>,

@@ -48,7 +48,8 @@ pub struct CreateTxn {
     pub acl: Vec<Acl>,
     /// An ephemeral node belongs to the session in the header.
     pub ephemeral: bool,
-    /// The parent's child counter afterwards. -1 in older logs: increment it.
+    /// The parent's child counter after the create. Older logs have -1, which means that the
+    /// counter is incremented.
     pub parent_cversion: i32,
 }
 
@@ -87,12 +88,12 @@ pub enum Txn {
     },
     SetAcl {
         path: Arc<str>,
-        /// Normalised.
+        /// The new ACL, in normalised form.
         acl: Vec<Acl>,
         /// The new version of the ACL.
         version: i32,
     },
-    /// Only within a multi.
+    /// A version check, which occurs only within a multi.
     Check {
         path: Arc<str>,
         version: i32,

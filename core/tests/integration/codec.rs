@@ -354,7 +354,7 @@ proptest! {
     }
 }
 
-/// One create as ZooKeeper's own client writes it, byte by byte.
+/// Compares an encoded create request with the bytes that ZooKeeper's own client sends.
 #[test]
 fn create_is_laid_out_as_zookeeper_does() {
     let request = Request::Write(WriteRequest::Create(CreateRequest {
@@ -477,12 +477,12 @@ fn set_watches2_has_two_more_lists() {
 fn records_of_older_and_newer_logs_are_read() {
     let (header, create) = (database::header(1, 1), database::create("/a"));
     let bytes = txn::encode(&header, &create);
-    // Version 0 of the record ends before the parent's counter.
+    // Version 0 of the record lacks the last field, the parent's cversion.
     assert_eq!(
         txn::decode(&bytes[..bytes.len() - 4]),
         Ok((header, create.clone()))
     );
-    // A digest may follow.
+    // ZooKeeper may append a digest to the record.
     let mut with_digest = bytes.to_vec();
     with_digest.extend_from_slice(&[0, 0, 0, 2, 1, 2, 3, 4, 5, 6, 7, 8]);
     assert_eq!(txn::decode(&with_digest), Ok((header, create)));

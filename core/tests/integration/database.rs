@@ -355,7 +355,7 @@ impl Pair {
     }
 }
 
-/// Every second session has a password of its own.
+/// Returns the transaction that opens a session. Only sessions with an even id store a password.
 fn open(session: i64) -> Txn {
     let own = || Password::new(1, SessionId(session));
     Txn::CreateSession {
@@ -413,8 +413,8 @@ proptest! {
         }
     }
 
-    /// Several open snapshots, steps of a few bytes, writes in between, and some snapshots
-    /// cancelled.
+    /// Reads several open snapshots a few bytes at a time while writes continue, and cancels some
+    /// of the snapshots.
     #[test]
     fn a_snapshot_holds_the_state_at_its_start(
         steps in prop::collection::vec((step(), 0u8..8, 1usize..300), 0..80),

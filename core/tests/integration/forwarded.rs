@@ -111,7 +111,8 @@ fn delete(path: &str) -> DeleteRequest {
     DeleteRequest { path, version }
 }
 
-/// An ordinary id, and the owner fields of a persistent node, a container and a TTL node.
+/// An ordinary session id, and the ids that equal the `ephemeralOwner` values of a persistent node,
+/// a container and a TTL node.
 const SESSIONS: [SessionId; 4] = [
     SessionId(7),
     SessionId::NONE,

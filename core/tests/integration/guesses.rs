@@ -1,4 +1,4 @@
-//! Password guesses are throttled for each address, and other clients are not.
+//! Tests that password guesses are throttled per address, without delaying other clients.
 
 use crate::server::ONE;
 use crate::testbed::{Cluster, reattach};

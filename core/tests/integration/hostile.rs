@@ -44,7 +44,7 @@ fn ensemble() -> Cluster {
     c
 }
 
-/// Another client creates a node and reads it on every server.
+/// Checks that a new client on each server can create a node and read it back.
 fn other_clients_are_served(c: &mut Cluster) {
     for server in (1..=3).map(ServerId) {
         let (conn, _, _) = c.connect(server);

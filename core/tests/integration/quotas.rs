@@ -1,4 +1,4 @@
-//! Who may change a quota, and that no client can escape one.
+//! Tests which clients may change a quota, and that no client can bypass one.
 
 use crate::server::ONE;
 use crate::testbed::Cluster;

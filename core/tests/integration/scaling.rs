@@ -73,7 +73,8 @@ impl Loaded {
         self.call(conn, WriteRequest::CloseSession);
     }
 
-    /// The time of the shortest round, which is the least distorted by other processes.
+    /// Times several rounds of `operation` and returns the shortest time, which is the least
+    /// distorted by other processes.
     #[allow(
         clippy::disallowed_types,
         clippy::disallowed_methods,

@@ -496,7 +496,7 @@ impl SlowLeader {
         })
     }
 
-    /// Completes the commands that are outstanding, this many times.
+    /// Completes all outstanding proposals and confirmations, and does so `rounds` times.
     fn commit(&mut self, rounds: usize) {
         for _ in 0..rounds {
             for command in std::mem::take(&mut self.service.commands) {

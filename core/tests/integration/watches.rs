@@ -176,7 +176,8 @@ fn closing_a_session_fires_the_watches_of_its_ephemeral_nodes() {
     assert_eq!(tree.notifications(), expected);
 }
 
-/// The server checks an ACL before it sends an event: the node's (even if deleted) or its parent's.
+/// Before it sends an event, the server checks the ACL of the node or of its parent. This applies
+/// to deleted nodes too.
 #[test]
 fn every_event_has_the_acl_that_decides_who_gets_it() {
     let mut tree = DataTree::new();

@@ -117,7 +117,8 @@ impl Admin {
         })?;
         let admin = self.clone();
         tokio::spawn(async move {
-            // Oldest first. Snapshot downloads are exempt from eviction.
+            // The connections are ordered oldest first. Snapshot downloads are exempt from
+            // eviction.
             let mut open = VecDeque::<(AbortHandle, Download)>::new();
             loop {
                 let Ok((stream, client)) = listener.accept().await else {

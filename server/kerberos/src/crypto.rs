@@ -301,7 +301,8 @@ mod tests {
         }
     }
 
-    /// Each ciphertext follows its confounder. The plaintexts count up from 0.
+    /// Each test vector is a confounder followed by the ciphertext. The plaintext bytes are 0, 1, 2
+    /// and so on.
     #[test]
     fn encryption_and_checksums_match_rfc_8009() {
         let aes128 = [

@@ -116,7 +116,7 @@ fn entries(file: &[u8]) -> Option<Vec<Entry>> {
         let length = i32::from_be_bytes(take(&mut rest)?);
         let record = rest.split_off(..length.unsigned_abs() as usize)?;
         match length {
-            // A deleted entry.
+            // A negative length marks a deleted entry.
             ..0 => {}
             0 => break,
             1.. => entries.push(entry(record)?),

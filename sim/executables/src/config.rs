@@ -10,7 +10,7 @@ use std::path::{Component, Path, PathBuf};
 
 const SERVERS_MAX: usize = 9;
 const CLIENTS_MAX: usize = 100;
-/// One day.
+/// The maximum duration of a phase: one day.
 const PHASE_MS_MAX: u64 = 86_400_000;
 
 /// The kinds of faults that are generated unless the file skips them.

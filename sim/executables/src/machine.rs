@@ -216,7 +216,8 @@ impl Machine {
         for loss in &losses {
             *counts.entry(loss).or_default() += 1;
         }
-        // Omit the first losses, so that those of file contents, which come last, are logged.
+        // If there are too many losses to log, omit the first ones, because lost file contents are
+        // listed last and should be shown.
         let omitted = counts.len().saturating_sub(LOGGED_MAX);
         let distinct = losses.iter().filter_map(|loss| counts.remove_entry(loss));
         for (loss, count) in distinct.skip(omitted) {

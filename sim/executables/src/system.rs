@@ -53,7 +53,7 @@ impl Executables {
     /// One line, if the file is invalid or this machine does not allow tracing processes.
     pub fn open(path: &Path) -> Result<Executables, String> {
         let config = Config::read(path)?;
-        // A tracer pins its thread, so it gets a thread of its own.
+        // Run the check on a new thread, because a tracer pins its thread to one CPU.
         world::on_new_thread(0, check_tracing).unwrap_or(Ok(())).map_err(|reason| {
             format!(
                 "--system needs ptrace, seccomp, /proc and personality(ADDR_NO_RANDOMIZE), which this machine does not \

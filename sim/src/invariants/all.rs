@@ -176,7 +176,7 @@ mod tests {
         events.push((1, 1, acked(z(1, 2))));
         events.push((3, 1, delivered(z(1, 1), 11)));
         events.push((1, 1, delivered(z(1, 1), 11)));
-        // The leader crashes; 1.2 survives on server 1, which leads epoch 2.
+        // The leader crashes. Transaction 1.2 survives on server 1, which leads epoch 2.
         for server in 1..=2 {
             events.push((server, 1, Event::EpochAccepted(Epoch(2))));
             events.push((server, 1, Event::EpochCurrent(Epoch(2))));

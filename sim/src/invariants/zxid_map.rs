@@ -49,7 +49,7 @@ impl<T> ZxidMap<T> {
         }
         let place = &mut list[counter];
         if place.is_none() {
-            // It may have been inserted into `stray` before the list was this long.
+            // The zxid may have been inserted into `stray` while the list was shorter.
             *place = Some(match self.stray.remove(&zxid) {
                 Some(earlier) => earlier,
                 None => {

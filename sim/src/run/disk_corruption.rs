@@ -160,7 +160,7 @@ impl CorruptionSite {
 mod tests {
     use super::*;
 
-    /// 96 bytes of segment header, then records with 8 bytes of payload.
+    /// Builds a segment with a 96-byte header, followed by records with 8-byte payloads.
     fn segment(synced: &[u64]) -> Vec<u8> {
         let mut bytes = vec![0; 96];
         for upto in synced {

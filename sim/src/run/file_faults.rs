@@ -119,7 +119,8 @@ impl FileFaults {
         let file = EPOCH_COPIES[(random >> 8) as usize % 2];
         let len = disk.durable_bytes(file).map_or(0, |b| b.len() as u64);
         let pattern = match pattern_of(random) {
-            // Use garbage: the simulator cannot detect when an unreadable copy is rewritten.
+            // Write garbage instead, because the simulator cannot detect when an unreadable epoch
+            // file is rewritten.
             CorruptionPattern::Unreadable => CorruptionPattern::Garbage,
             pattern => pattern,
         };

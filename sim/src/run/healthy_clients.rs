@@ -84,7 +84,8 @@ pub struct HealthyClients {
     checked: (u64, Option<ServerId>),
     /// The most recent leader, even if it has stopped.
     last_leader: Option<ServerId>,
-    /// The last check before the current leader was established. `None` during an election.
+    /// The time of the last check before the current leader was established. `None` during an
+    /// election.
     led_after_ns: Option<u64>,
     calm_since_ns: u64,
 }

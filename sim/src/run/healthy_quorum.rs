@@ -219,7 +219,8 @@ pub mod tests {
         state
     }
 
-    /// Checks every second for longer than the bound.
+    /// Runs the check every second until the liveness deadline has passed. Returns true if it finds
+    /// a violation.
     fn finds(cluster_health: &ClusterHealth, state: &RunStateHandle) -> bool {
         let mut scenario = Gamekeeper::default().generate(1, 0);
         scenario.cluster.voters = 3;

@@ -126,7 +126,8 @@ impl WorldBuilder {
         let trigger = machine.trigger.clone();
         let monitor = ServerMonitor::new(server, state.clone(), trigger, context, server_log);
         let process = monitor.process();
-        // Copies of a server must not repeat its random numbers.
+        // Label the random stream with the machine name, so that a restored copy of a server gets
+        // different random numbers than the original.
         let label = format!("{} {process}", machine.name);
         let recovery_ms_max = scenario.settings.timing.recovery_ms_max;
         let recovery_ms =

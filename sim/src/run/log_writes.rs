@@ -26,7 +26,7 @@ impl LogWrites {
         let (first, last) = Segment::read(data).zxids()?;
         // The same records are written again if the disk was full.
         self.unacked.split_off(&first);
-        // A new segment gets its final name later.
+        // Record the write under the final file name, because a new segment is renamed later.
         let file = file.trim_end_matches(UNFINISHED_SUFFIX).to_string();
         let range = offset..offset + data.len() as u64;
         self.unacked.insert(first, (file, range));

@@ -41,8 +41,8 @@ const NS_PER_MS: u64 = 1_000_000;
 const TREE_CHECK_MS: u64 = 20;
 /// Timeout for the final reads of one server.
 const READ_MS_MAX: u64 = 30_000;
-/// Two hosts that belong to no workload: one writes after the faults ended, the other does the
-/// final reads.
+/// The addresses of two hosts that belong to no workload: one writes after the faults ended, the
+/// other does the final reads.
 const WRITER_IP: [u8; 4] = [10, 2, 0, 1];
 const READER_IP: [u8; 4] = [10, 2, 0, 2];
 /// Creating this node shows that the cluster commits again.

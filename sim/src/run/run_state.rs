@@ -258,7 +258,7 @@ impl RunStateHandle {
                 "server {server} handled more than {STEPS_PER_SECOND_MAX} inputs in second {second}"
             );
             self.violated("BoundedWork", vec![what]);
-            // The run cannot end while a task keeps waking itself.
+            // Stop the server, because the run cannot end while a task keeps waking itself.
             return Flow::Crash;
         }
         Flow::Continue

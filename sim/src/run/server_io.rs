@@ -128,7 +128,7 @@ pub fn describe_message(message: &Bytes) -> Option<String> {
             }
             PeerState::Elected { .. } => "Status: Elected".into(),
             PeerState::Unavailable => "Status: Unavailable".into(),
-            // These are resent every tick.
+            // Omit these statuses, because they are resent every tick.
             PeerState::Following { .. } | PeerState::Leading { .. } => return None,
         },
         Message::Duplicate => {

@@ -259,7 +259,7 @@ impl ServerMonitor {
                     && matches!(request.op, DiskOp::Sync { .. })
                     && file.starts_with(LOG_PREFIX)
             }
-            // These points are not at a disk operation.
+            // These crash points are not triggered by a disk operation.
             CrashPoint::AfterLogSync | CrashPoint::AfterUnsyncedMessage => false,
             CrashPoint::AfterEpochSync => {
                 let copy = file.get(.."epoch.x".len());
@@ -337,7 +337,8 @@ impl Monitor for ServerMonitor {
         if let Some(numbers) = numbers_of(event) {
             self.context.note(numbers);
         }
-        // Such a report is false: the operator never runs one server id twice in a deployment.
+        // Any report of a duplicate is false, because the operator never runs one server id twice
+        // in a deployment.
         if let Event::Notice(Notice::Problem(problem @ Problem::Duplicate(_))) = event {
             let what = format!("{by} is the only process with its id, but reports: {problem}");
             self.state.violated("NoFalseDuplicate", vec![what]);

@@ -230,7 +230,8 @@ impl ServiceChecks {
     /// Call this with each input before the server receives it.
     pub fn input(&mut self, now_ns: u64, input: &Input) {
         self.is_timer = *input == Input::Timer;
-        // The ledger has the last step's commits only now that its outputs have been executed.
+        // Check the previous step's expiry reports here, because the ledger receives a step's
+        // commits only after that step's outputs have been executed.
         while let Some(request) = self.denied.pop() {
             self.check_denied(now_ns, &request);
         }

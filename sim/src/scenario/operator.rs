@@ -58,8 +58,8 @@ pub struct PlannedAction {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(tag = "kind", rename_all = "kebab-case", deny_unknown_fields)]
 pub enum Action {
-    /// Does nothing. It only carries an [`Aim`], for example at the first configuration entry of
-    /// the bootstrap.
+    /// Does nothing. This action exists only to carry an [`Aim`], for example one that targets the
+    /// first configuration entry during bootstrap.
     Wait {},
     /// Adds voters: spares, or removed servers with their old data.
     Add {

@@ -279,8 +279,8 @@ fn set_values(scenario: &mut Scenario, feature: Feature, rng: &mut RandomStream)
                 // Slow the responses down, so that a failover can occur in the middle of a burst.
                 network.clients.base_us = network.clients.base_us.max(rng.range(1_000, 3_000));
             } else {
-                // A whole burst arrives before its first write is committed, and exceeds the
-                // buffer.
+                // Slow down fsync, so that a whole burst arrives before its first write is
+                // committed and exceeds the buffer.
                 disk.sync.base_us = disk.sync.base_us.max(5_000);
                 sizes.conn_requests_max = sizes.conn_requests_max.min(200);
                 sizes.client_backlog_bytes_max = (64 << 10) + client_bytes_min(sizes);
@@ -337,7 +337,7 @@ fn add_clients(scenario: &mut Scenario, rng: &mut RandomStream) {
         let workload = &mut settings.workloads[0];
         (workload.think_ms_min, workload.think_ms_max) = (chaos_ms / 30, chaos_ms / 4);
     } else if settings.has(Feature::Busy) {
-        // Several reads fall between two pings of the leader.
+        // Keep the pauses short, so that several reads fall between two pings of the leader.
         let think_ms = settings.timing.tick_ms.min(800) / 20;
         let reader = one(WorkloadKind::Reader, think_ms, 8, 1);
         settings.workloads.push(Workload {

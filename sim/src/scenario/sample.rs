@@ -58,7 +58,7 @@ fn cluster(rng: &mut RandomStream) -> Cluster {
     }
 }
 
-/// Mostly a new ensemble, sometimes one whose zxids are near a numeric limit.
+/// Generates the initial zxid. Most runs start a new ensemble, and some start near a numeric limit.
 fn start(rng: &mut RandomStream) -> Start {
     if !rng.chance(100) {
         return Start {
@@ -84,7 +84,7 @@ fn timing(rng: &mut RandomStream) -> Timing {
         notify_wait_ms_min,
         notify_wait_ms_max: notify_wait_ms_min * rng.range(4, 16),
         restart_ms: rng.log_range(50, 1500),
-        // Up to ten ticks, so that the other servers may time out in the meantime.
+        // Recovery takes up to ten ticks, so that the other servers may time out in the meantime.
         recovery_ms_max: if rng.chance(200) {
             tick_ms * rng.range(1, 10)
         } else {

@@ -13,7 +13,7 @@ pub struct Settings {
     pub profile: Vec<Feature>,
     pub start: Start,
     pub timing: Timing,
-    /// Small sizes make rare code paths frequent.
+    /// Size limits. Small values make rare code paths frequent.
     pub sizes: Sizes,
     pub workloads: Vec<Workload>,
     pub operator: Operator,

@@ -164,7 +164,8 @@ fn corrupt_run_directory_is_exit_code_2_and_names_the_file() {
         fails_with(&["replay", dir_text], name);
         let half = &whole[..whole.len() / 2];
         for broken in [&b""[..], half, b"\xff\xfe\x00\x01", b"{\"seed\":", b"[x"] {
-            // Skip valid cases: an empty history, event file or trace, and half of `version`.
+            // Skip the cases that are still valid: an empty history, event file or trace, and a
+            // `version` file that is truncated to half its length.
             let recorded = ["history.jsonl", "events.jsonl", "trace.log"].contains(&name);
             if (broken.is_empty() && recorded) || (broken == half && name == "version") {
                 continue;

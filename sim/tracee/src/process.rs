@@ -15,7 +15,8 @@ use std::time::Duration;
 /// A real process. It is killed when the last reference to it is dropped.
 pub struct Process {
     pub(crate) tracer: Rc<Tracer>,
-    /// The threads that have not been reaped, starting with the leader. Empty after `kill`.
+    /// The threads that have not been reaped, starting with the thread group leader. Empty after
+    /// `kill`.
     pub(crate) threads: RefCell<Vec<Pid>>,
 }
 
@@ -27,7 +28,8 @@ impl Process {
         process
     }
 
-    /// Fails after `kill`, because the number may then belong to an unrelated process.
+    /// Returns the real process id. Fails after `kill`, because the id may then belong to an
+    /// unrelated process.
     pub(crate) fn pid(&self) -> Result<Pid> {
         self.threads.borrow().first().copied().ok_or(Errno::ESRCH)
     }
@@ -115,7 +117,7 @@ impl Process {
         };
         self.tracer.ended_cpu.update(|sum| sum + self.cpu_time());
         let _ = kill(pid, Signal::SIGKILL);
-        // The leader can be reaped only after all other threads.
+        // The thread group leader can be reaped only after all other threads.
         for tid in self.threads.take().into_iter().rev() {
             while wait(tid) != Status::Gone {}
         }

@@ -62,8 +62,8 @@ fn is_instruction(code: &[u8], at: usize) -> bool {
 }
 
 impl Thread {
-    /// Makes the instructions fault in the executable of a new process. `random` is mixed into the
-    /// values that they return.
+    /// Makes `rdrand` and `rdseed` fault in the executable of a new process. `random` is mixed into
+    /// the values that they return.
     pub(crate) fn trap_rdrand_in_executable(&self, file: &File, random: [u8; 16]) -> Result<()> {
         let tracer = &self.process.tracer;
         tracer.rdrand.set(Some(hash((tracer.rdrand.get(), random))));
@@ -82,7 +82,7 @@ impl Thread {
         Ok(())
     }
 
-    /// Makes the instructions fault in a private mapping of `file` that starts at `offset`.
+    /// Makes `rdrand` and `rdseed` fault in a private mapping of `file` that starts at `offset`.
     pub(crate) fn trap_rdrand(&self, file: &File, offset: u64, mapped: Range<u64>) -> Result<()> {
         if self.process.tracer.rdrand.get().is_none() {
             return Ok(());
@@ -110,7 +110,8 @@ impl Thread {
         Ok(())
     }
 
-    /// Executes the next instruction if it is one that was made to fault. Returns `None` otherwise.
+    /// Emulates the next instruction if it is a patched `rdrand` or `rdseed`. Returns `None`
+    /// otherwise.
     pub(crate) fn emulate_rdrand(&mut self) -> Option<()> {
         const CARRY_FLAG: u64 = 1;
         const ARITHMETIC_FLAGS: u64 = 0x8d5;

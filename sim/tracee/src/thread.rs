@@ -227,7 +227,7 @@ impl Thread {
         }
     }
 
-    /// Emulates the next instruction if it is one that the tracer has made fault. Otherwise returns
+    /// Emulates the next instruction if the tracer traps it deliberately. Otherwise returns
     /// `fault`.
     fn emulate_instruction(&mut self, fault: Stop) -> Option<Stop> {
         if self.emulate_rdrand().is_some() {
@@ -351,8 +351,8 @@ impl Thread {
         Ok(child)
     }
 
-    /// Ends the thread. The leader stays stopped instead, because the memory of the process is
-    /// accessed through it.
+    /// Ends the thread. The thread group leader stays stopped instead, because the memory of the
+    /// process is accessed through it.
     pub fn exit(&mut self) {
         if self.process.pid().is_ok_and(|leader| leader != self.tid) {
             // The call does not return, so it always fails.
@@ -411,8 +411,8 @@ impl Thread {
 
     /// Like `inject`, with the instructions `syscall; int3` at `code`.
     pub(crate) fn inject_at(&mut self, code: u64, number: i64, args: [u64; 6]) -> Result<u64> {
-        // Every call is let through until the trap, so the process must not have replaced the
-        // instructions.
+        // Check that the process has not replaced these instructions, because the real kernel
+        // executes every system call until the thread reaches `int3`.
         if self.process.read(code, stub::SYSCALL_BYTES)? != stub::code()[..stub::SYSCALL_BYTES] {
             return Err(Errno::EFAULT);
         }

@@ -140,7 +140,8 @@ impl Tracer {
         let exceeds = |size: fn(&Process) -> u64| {
             all().map(|process| size(&process)).sum::<u64>() > self.limits.memory_bytes
         };
-        // The first measure is cheap, but it counts a shared page once for each process.
+        // Check the resident size first because it is cheap to read, although it counts a shared
+        // page once for each process.
         let is_exceeded = exceeds(Process::resident_bytes) && exceeds(Process::proportional_bytes);
         TICKS.with(|ticks| ticks.store(0, Relaxed));
         is_exceeded

@@ -153,7 +153,7 @@ impl<R: Runtime> Actor<R> {
     /// than the last one.
     pub(crate) async fn think(&mut self) {
         let (low, high) = (self.spec.think_ms_min, self.spec.think_ms_max);
-        // In microseconds, so that actors do not act at the same time.
+        // Sample the pause in microseconds, so that actors do not act at the same time.
         let us = self
             .rng
             .random_range(u64::from(low) * 1000..=u64::from(high) * 1000);

@@ -296,7 +296,8 @@ impl SessionRecorder {
     fn write(&self, body: Body) {
         let server = self.servers[self.server];
         let mut recording = self.recorder.lock();
-        // Taken under the lock: otherwise a record with a later time could come first.
+        // Read the clock under the lock, because a record with a later time could otherwise be
+        // appended first.
         let time = (self.recorder.clock)();
         recording.history.push_at(self.process, time, server, body);
     }

@@ -26,7 +26,7 @@ pub enum WorkloadKind {
     Reader,
     /// Only reads, each after a `sync`.
     SyncReader,
-    /// Also accepts servers in read-only mode. Not in the history.
+    /// A client that also accepts servers in read-only mode. It is not recorded in the history.
     ReadOnly,
     /// `reconfig` requests from one client. Gamekeeper only.
     Members,

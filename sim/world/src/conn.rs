@@ -77,7 +77,7 @@ impl Side {
     }
 }
 
-/// Side 0 dialled, side 1 accepted; pipe `i` carries what side `i` writes.
+/// A connection. Side 0 dialled it and side 1 accepted it. Pipe `i` carries what side `i` writes.
 pub(super) struct Conn {
     pub(super) serial: u64,
     pub(super) sides: [Side; 2],

@@ -29,9 +29,9 @@ pub(super) struct Backlog {
 /// The result of a connection request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum DialResult {
-    /// Established; the dialling side learns of it at this time.
+    /// The connection is established. The dialling side is notified at this time.
     Connected(ConnRef, u64),
-    /// Refused; the dialling side learns of it at this time.
+    /// The connection is refused. The dialling side is notified at this time.
     Refused(u64),
     Lost,
 }

@@ -60,8 +60,8 @@ where
         executor.block_on(conduct(config, main))
     }));
     let ran = ran.unwrap_or_else(|_| Err(take_panic("")));
-    // Tasks are kept alive by wakers in the world, and the world by the tasks; without this, the
-    // memory of a run would never be freed.
+    // Break the reference cycle between the tasks and the world, which holds their wakers.
+    // Otherwise the memory of a run would never be freed.
     let _ = catch_unwind(AssertUnwindSafe(|| executor.block_on(tear_down())));
     drop(executor);
     IN_RUN.set(false);
@@ -124,8 +124,8 @@ async fn tear_down() {
     drop(leftovers);
 }
 
-/// The only madsim plugin, because madsim calls multiple plugins in an order that differs between
-/// builds.
+/// The simulator's only madsim plugin. There must be no other, because madsim calls plugins in an
+/// order that differs between builds.
 ///
 /// `World` marks a process as dead before it kills the node. If a node is killed in another way,
 /// this plugin marks the process instead. It is called while executor locks are held, so it must

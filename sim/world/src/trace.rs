@@ -86,8 +86,8 @@ impl Trace {
 
     pub fn text(&mut self, at_ns: u64, host: u16, kind: TraceKind, text: fmt::Arguments<'_>) {
         self.fold(at_ns, host, kind);
-        // Hashed even if no log is kept: the fingerprint must not depend on the log's level of
-        // detail.
+        // Hash the text even if no log is kept, because the fingerprint must not depend on the
+        // log's level of detail.
         let text = text.to_string();
         for word in text.as_bytes().chunks(8) {
             let mut padded = [0; 8];

@@ -194,13 +194,11 @@ pub enum StoreEvent {
     /// Recovery has finished, and the store accepts commands.
     Recovered(Recovered),
     Log(LogEvent),
-    /// A snapshot of this server is durable. Older log segments and snapshots may have been
-    /// deleted.
+    /// A local snapshot is durable. Older log segments and snapshots may have been deleted.
     SnapshotDurable {
         zxid: Zxid,
     },
-    /// A snapshot of this server could not be written. Nothing is lost, and it can be retried
-    /// later.
+    /// A local snapshot could not be written. Nothing is lost, and it can be retried later.
     SnapshotFailed {
         zxid: Zxid,
     },

@@ -25,7 +25,7 @@ pub(super) enum FileKind {
     Snapshot {
         /// The log's generation when the snapshot was taken.
         generation: u64,
-        /// The last transaction in it.
+        /// The last transaction in the snapshot.
         zxid: Zxid,
     },
     /// A snapshot that was not finished.

@@ -99,7 +99,7 @@ pub(super) fn plan_repair(
     steps.extend(open_steps(&header, data));
     steps.extend(remove_obsolete(listing, contents, plan));
 
-    // If this attempt fails, the next one deletes these.
+    // If this attempt fails, the next attempt deletes these temporary files.
     listing.temps = vec![
         names::temp(MARK),
         names::segment_temp(id),

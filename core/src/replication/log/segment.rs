@@ -39,7 +39,7 @@ pub(super) fn format_of(file: &[u8]) -> Option<u32> {
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct SegmentHeader {
-    /// Never reused in a directory.
+    /// The segment id, which is never reused within a directory.
     pub id: u64,
     /// Increases whenever the log is replaced, for example by a leader's snapshot. Only snapshots
     /// of the same generation belong to this log.

@@ -208,7 +208,7 @@ impl SnapshotWriter {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum SnapshotProgress {
     None,
-    /// A snapshot of this server is durable.
+    /// A local snapshot is durable.
     LocalNamed(Zxid),
     /// The leader's snapshot, which starts this generation, is durable.
     InstallNamed(u64),
@@ -231,7 +231,8 @@ pub(super) struct Snapshots {
     is_confirmed: bool,
     /// The job that confirms the newest snapshot, and the serial number of the temporary name.
     confirming: Option<(JobId, u64)>,
-    /// That serial number if the job failed on a full disk. The file may have either name.
+    /// The serial number of the temporary name, if confirming the newest snapshot failed on a full
+    /// disk. The file may then have either its temporary or its final name.
     retry_serial: Option<u64>,
     local: Option<SnapshotWriter>,
     install: Option<SnapshotWriter>,
@@ -271,7 +272,7 @@ impl Snapshots {
         both.flat_map(|w| w.writes.values()).sum()
     }
 
-    /// Starts a snapshot of this server.
+    /// Starts a local snapshot.
     pub fn begin(&mut self, zxid: Zxid, generation: u64, jobs: &mut Jobs, out: &mut StoreOut) {
         assert!(self.local.is_none(), "a snapshot is already being written");
         let serial = self.serial();
@@ -307,7 +308,7 @@ impl Snapshots {
         self.newest_bytes
     }
 
-    /// True while a snapshot of this server is being written.
+    /// True while a local snapshot is being written.
     pub fn busy(&self) -> bool {
         self.local.is_some()
     }

@@ -82,8 +82,9 @@ pub(super) struct SpaceMonitor {
     reserve_bytes: u64,
     /// The size of a snapshot of the current state.
     state: SnapshotSize,
-    /// The expected size and [`Usage::logged`] when the current snapshot began. They are
-    /// kept until the deletions after that snapshot have been measured.
+    /// The expected size of the current snapshot, and the value of [`Usage::logged`] when it began.
+    /// Both are kept until the old files have been purged and the free space has been measured
+    /// again.
     writing: Option<(u64, u64)>,
     /// The size of the newest snapshot.
     pub snapshot_bytes: u64,

@@ -343,7 +343,7 @@ impl RunningStore {
             }
             return Ok(());
         }
-        // An operation of a dropped snapshot, or a deletion.
+        // The job either belonged to an abandoned snapshot or deleted files.
         match result {
             Err(failure) if failure.directory_unsynced() => Err(failure.fatal("snapshot")),
             Ok(_) | Err(_) => Ok(()),

@@ -46,7 +46,7 @@ pub(super) struct Indexed {
 /// The log after recovery.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct LogLayout {
-    /// Oldest first.
+    /// The closed segments, oldest first.
     pub closed: Vec<Closed>,
     pub active: SegmentHeader,
     /// Length of the active segment that is durable, bytes.
@@ -196,7 +196,7 @@ impl LogWriter {
     pub fn deadline(&self) -> Option<Mono> {
         match &self.work {
             LogWork::Full { until, .. } => Some(*until),
-            // Due immediately, so that records that arrived together form one batch.
+            // The timer is due immediately, so that records that arrived together form one batch.
             LogWork::Idle if matches!(self.queue.front(), Some(LogCommand::Append(_))) => {
                 (!self.is_delayed).then_some(Mono(0))
             }

@@ -108,7 +108,7 @@ impl RandomRun {
 
     fn network(&mut self) {
         let id = self.random_server();
-        // Statuses far outnumber all other messages.
+        // Deliver several messages in one step, because statuses far outnumber all other messages.
         for _ in 0..20 {
             let Some(link) = self.rng.pick(&self.cluster.ready(id)) else {
                 return;
@@ -185,7 +185,7 @@ impl RandomRun {
 }
 
 impl RandomRun {
-    /// Half of the faults hit the leader, where they matter most.
+    /// Chooses the server for a fault. Half of the faults hit the leader, where they matter most.
     fn fault_target(&mut self) -> ServerId {
         match self.cluster.leader() {
             Some(leader) if self.rng.one_in(2) => leader,
@@ -196,7 +196,7 @@ impl RandomRun {
     fn fault(&mut self) {
         let id = self.fault_target();
         if self.rng.one_in(2) {
-            // Proposals that may never reach a follower.
+            // Add proposals that may never reach a follower.
             self.cluster.propose(id);
             self.cluster.propose(id);
             let max = self.rng.below(4);
@@ -320,7 +320,8 @@ impl RandomRun {
                 self.cluster.start(id);
             }
         }
-        // With certificates, a server that was removed and added again waits for absent voters.
+        // If peers are identified by certificates, a server that was removed and added again is not
+        // admitted until the absent voters return.
         self.check_stable("a majority serves", !self.cluster.identifies_peers);
         for id in dispensable {
             self.cluster.start(id);
@@ -377,7 +378,7 @@ fn setting(name: &str) -> Option<String> {
     std::env::var(name).ok()
 }
 
-/// `ZAB_SEEDS=A..B` runs other seeds.
+/// Returns the seeds to run. Set `ZAB_SEEDS=A..B` to override the default range.
 fn seeds() -> std::ops::Range<u64> {
     let Some(range) = setting("ZAB_SEEDS") else {
         return 0..120;
@@ -386,7 +387,7 @@ fn seeds() -> std::ops::Range<u64> {
     from.parse().expect("a number")..to.parse().expect("a number")
 }
 
-/// Enough failing seeds to see a pattern.
+/// The limit on the number of failing seeds. It is high enough to reveal a pattern.
 const FAILURES_MAX: usize = 8;
 
 #[test]

@@ -291,7 +291,7 @@ impl Search {
     }
 }
 
-/// Far more than any search here needs.
+/// The limit on explored states, which is far higher than any search in this file needs.
 const STATES_MAX: usize = 1_000_000;
 
 /// Explores all executions with up to this many proposals and crashes.
@@ -337,7 +337,7 @@ fn serving(history_entries_max: usize) -> TestCluster {
     cluster
 }
 
-/// The first server was stopped while the others delivered a transaction.
+/// Returns a cluster whose first server was stopped while the others delivered a transaction.
 fn one_missed_a_transaction(history_entries_max: usize) -> TestCluster {
     let mut cluster = serving(history_entries_max);
     cluster.crash(IDS[0], 0, 0);

@@ -36,7 +36,8 @@ impl Removals {
         statuses: &BTreeMap<ServerId, Arc<Status>>,
         is_known: impl Fn(ServerId) -> bool,
     ) -> BTreeSet<ServerId> {
-        // For each removed server, the latest configuration that is known to lack it.
+        // Map each removed server to the latest configuration in which it is known not to be a
+        // member.
         let removed = self.removed.iter();
         let mut removed: BTreeMap<_, _> = removed.map(|id| (*id, self.configuration)).collect();
         // This server may have missed a removal, or lost the record of it with its disk.

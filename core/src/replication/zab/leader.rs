@@ -66,7 +66,7 @@ pub struct SyncedLearner {
     /// False for observers, and for voters whose incarnation is not admitted yet.
     pub voting: bool,
     pub since: Mono,
-    /// The last entry that was sent to it.
+    /// The last entry that was sent to the learner.
     pub sent: Zxid,
 }
 

@@ -522,8 +522,8 @@ impl Links {
                 return self.redial(server, now, out);
             } else {
                 link.trust = Trust::Displaced;
-                // Do not remember an excluded server's process id, because it could claim a
-                // member's.
+                // Do not record the process id of an excluded server as a duplicate, because that
+                // server could have sent the process id of a member.
                 if !self.excluded.contains(&server) {
                     if self.duplicates.len() == DUPLICATES_MAX {
                         self.duplicates.pop_front();

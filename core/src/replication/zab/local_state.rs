@@ -291,7 +291,8 @@ impl LocalState {
     }
 
     /// The configuration whose stored addresses this server may use. A server whose removal is not
-    /// known to be committed may still have to lead, so it keeps the previous configuration's.
+    /// known to be committed may still have to lead, so it keeps the addresses of the previous
+    /// configuration.
     fn addressed_configuration(&self) -> Option<&Configuration> {
         let mut all = self.configurations().map(Arc::as_ref);
         let last = all.next()?;

@@ -74,9 +74,9 @@ use std::net::IpAddr;
 pub struct ZabConfig {
     pub me: ServerId,
     pub file: ServerFile,
-    /// Random, and different in every process.
+    /// The random id of this process.
     pub process: ProcessId,
-    /// Random: the id of the ensemble if this process bootstraps one.
+    /// The random id that the ensemble gets if this process bootstraps one.
     pub new_ensemble: EnsembleId,
     /// If the data directory was imported: the position that the data had in the ensemble from
     /// which it came. The zxid of an import is derived from the clock, so that zxid does not show

@@ -73,7 +73,8 @@ pub(super) fn next_configuration(
     if !current.is_joint() || waits_for_listed_voters(local, current) {
         let mut roles = desired_roles(local, current, synced).unwrap_or_else(|| current.roles());
         if !current.may_change_to(&roles, admissible) {
-            // The current voters stay until enough of the returning servers may vote.
+            // Keep the current voters until enough of the servers that were added again can be
+            // admitted.
             roles.voters.extend(current.roles().voters);
             roles.observers.retain(|id| !roles.voters.contains(id));
         }

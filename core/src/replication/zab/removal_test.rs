@@ -263,7 +263,7 @@ fn without_reconfig_a_removed_server_rejoins_by_a_restart_unless_there_are_certi
     }
 }
 
-/// Steps a copy of a server, and returns the copy and its outputs.
+/// Passes inputs to a copy of a server, and returns the copy and its outputs.
 fn try_inputs(cluster: &TestCluster, id: ServerId, inputs: Vec<ZabInput>) -> (Zab, Vec<ZabOutput>) {
     let (mut copy, mut out) = (zab(cluster, id).clone(), Vec::new());
     for input in inputs {

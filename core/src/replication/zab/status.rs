@@ -22,7 +22,8 @@ pub struct Position {
 pub enum PeerState {
     /// The server is waiting for its disk, is backing off, or is retired or claimed.
     Unavailable,
-    /// Has not received a leader's epoch yet. A server that votes for itself is a candidate.
+    /// The server has not received a leader's epoch yet. A server that votes for itself is a
+    /// candidate.
     Looking {
         position: Position,
         vote: Option<ReplicaId>,
@@ -30,7 +31,7 @@ pub enum PeerState {
     Following {
         leader: ServerId,
     },
-    /// Has won an election, and its epoch is not established yet.
+    /// The server has won an election, but its epoch is not established yet.
     Elected {
         position: Position,
     },

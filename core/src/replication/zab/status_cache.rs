@@ -36,7 +36,7 @@ impl StatusCache {
         }
         let message = wire::decode(bytes)?;
         if let Message::Status(status) = &message {
-            // A copy, because the slice keeps the link's read buffer alive.
+            // Copy the bytes, because a slice would keep the link's whole read buffer alive.
             self.insert(status, Bytes::copy_from_slice(bytes));
         }
         Ok(message)

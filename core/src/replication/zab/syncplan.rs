@@ -92,8 +92,8 @@ mod tests {
         assert_eq!(plan(&[z(2, 3)], &[z(2, 5), z(3, 1)]), snap);
     }
 
-    /// Full logs from zxid 0, made as leaders make them: each leader keeps its log, copies a prefix
-    /// to some servers and truncates their tails.
+    /// Generates complete logs by simulating a series of leaders. Each leader keeps its own log,
+    /// copies a prefix of it to some servers, and truncates the rest of their logs.
     fn logs() -> impl Strategy<Value = Vec<Vec<Zxid>>> {
         let step = (0_usize..3, 1_u32..5, prop::collection::vec(0_usize..8, 3));
         prop::collection::vec(step, 1..8).prop_map(|steps| {
@@ -126,7 +126,7 @@ mod tests {
     }
 
     proptest! {
-        /// Compares the whole logs, entry by entry.
+        /// Checks the plan against an entry-by-entry comparison of the two logs.
         #[test]
         fn agrees_with_comparing_whole_logs(logs in logs(), floor in 0_usize..6) {
             let (learner, leader) = (&logs[0], &logs[1]);

@@ -131,7 +131,8 @@ pub enum Item {
 pub struct End {
     pub peer: ServerId,
     pub kind: LinkKind,
-    /// `None` while it is being dialled, and when the other side is gone.
+    /// The other end of the link. `None` while the link is being dialled, and after the other end
+    /// has closed.
     pub far: Option<LinkId>,
     pub dialling: bool,
     pub inbox: VecDeque<Item>,
@@ -139,7 +140,7 @@ pub struct End {
 
 #[derive(Clone, Debug, Default)]
 pub struct Server {
-    /// `None` while it is stopped.
+    /// `None` while the server is stopped.
     pub zab: Option<Zab>,
     pub disk: Disk,
     /// Everything delivered, from the first transaction on.
@@ -227,7 +228,8 @@ fn decode_state(bytes: Vec<u8>) -> Vec<Entry> {
 }
 
 impl TestCluster {
-    /// Voters 1 to `voters`, then observers; none is running.
+    /// Creates a cluster of stopped servers. The voters have the ids 1 to `voters`, and the
+    /// observers have the following ids.
     pub fn new(voters: u8, observers: u8) -> TestCluster {
         let members = Members::numbered(voters.into(), observers.into());
         let ids = || members.0.keys().copied();
@@ -249,7 +251,7 @@ impl TestCluster {
                 redial_wait_ms: (10, 100),
                 history_entries_max: 8,
                 history_bytes_max: 1 << 20,
-                // Small, so that a snapshot has several chunks.
+                // Use small chunks, so that every snapshot needs several of them.
                 snapshot_chunk_bytes: 96,
                 limits: Limits::default(),
             },

@@ -103,7 +103,7 @@ impl InvariantChecker {
         self.order.len() > self.imported
     }
 
-    /// Keeps a disk that is about to lose data.
+    /// Saves a copy of a disk that is about to lose data.
     pub fn remember(&mut self, id: ServerId, disk: &Disk) {
         self.former_disks.push((id, disk.clone()));
     }
@@ -328,7 +328,8 @@ fn check_message(id: ServerId, message: &Message, server: &Server) {
                 assert!(is_durable, "s{id} reports a position that is not durable");
             }
         }
-        // LeaderInfo promises nothing, so it may precede the leader's own record.
+        // LeaderInfo promises nothing, so the leader may send it before its own epoch record is
+        // durable.
         Message::NewLeader { epoch, .. } => {
             assert!(
                 epochs.accepted >= *epoch,

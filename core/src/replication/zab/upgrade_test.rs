@@ -1,5 +1,5 @@
 //! The feature level rises only if every member supports it, and a server whose release is too old
-//! stays out without disturbing the others.
+//! neither joins the ensemble nor disturbs it.
 
 use super::message::{LearnerInfo, Message};
 use super::test_cluster::{Disk, TestCluster, configuration_of};

@@ -33,7 +33,8 @@ impl ClientConnections {
             return self.hold(out.now.mono);
         }
         if self.serving == Serving::Everything && !self.credit.is_available() {
-            // The session must not expire because its client waits here. Heartbeats need no credit.
+            // Report the session as active, so that it does not expire while its client waits for
+            // credit. Heartbeats need no credit.
             let (sessions, session) = (out.database.sessions(), request.session);
             let given = Password::given(request.password.as_deref());
             if sessions.contains(session) && sessions.password(session) == given {

@@ -9,7 +9,7 @@ use std::ops::Bound::{Excluded, Unbounded};
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 struct OpenSession {
     timeout_ms: u32,
-    /// `None`: [`Password::computed`].
+    /// `None` means that the session has the password from [`Password::computed`].
     password: Option<Password>,
 }
 

@@ -29,7 +29,7 @@ pub enum SessionCheck {
 struct Tracked {
     timeout_ms: u32,
     password: Password,
-    /// The tick at which it expires.
+    /// The tick at which the session expires.
     deadline: Mono,
     owner: Option<SessionOwner>,
     closing: bool,

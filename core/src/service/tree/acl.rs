@@ -63,7 +63,8 @@ impl AclList {
 
     /// An upper bound of the size of the list in a snapshot, in bytes.
     pub fn encoded_bytes(&self) -> usize {
-        // The count, and for each entry the permissions, two lengths and the scheme.
+        // The encoding has an entry count, and each entry has permissions, two lengths and a
+        // scheme.
         4 + self.len() * (12 + "digest".len()) + self.bytes
     }
 
@@ -119,9 +120,10 @@ const TAG_ACL: u64 = 2;
 /// Every list in use, and the number of nodes that use it.
 #[derive(Clone, Debug, Default)]
 pub(super) struct AclTable {
-    /// By keyed hash and serial number.
+    /// Each list with its reference count, indexed by its keyed hash and its serial number.
     lists: BTreeMap<(u64, u64), (Arc<AclList>, usize)>,
-    /// The encoded size of all lists, counted once each and once for each use.
+    /// The encoded size of all lists. `distinct_bytes` counts each list once, and `used_bytes`
+    /// counts it once for each use.
     distinct_bytes: usize,
     used_bytes: usize,
     last_serial: u64,

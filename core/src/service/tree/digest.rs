@@ -30,7 +30,7 @@ impl Mix {
         self.word(word as u64)
     }
 
-    /// Two numbers in one word.
+    /// Hashes two numbers as one word.
     #[must_use]
     pub const fn ints(self, high: i32, low: i32) -> Mix {
         self.word((high as u32 as u64) << 32 | low as u32 as u64)

@@ -290,7 +290,8 @@ impl Node {
             ctime: stat.ctime,
             mtime: stat.mtime,
             version: stat.version,
-            // Creates plus deletes: twice the creates, minus the children that still exist.
+            // Clients see the number of child creates plus deletes. That equals twice the creates,
+            // minus the children that still exist.
             cversion: stat.cversion.wrapping_mul(2).wrapping_sub(num_children),
             aversion: stat.aversion,
             owner: stat.session(),

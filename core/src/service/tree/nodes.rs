@@ -52,7 +52,7 @@ pub(super) struct Links {
 #[derive(Clone, Debug)]
 pub(super) struct Nodes {
     chunks: Vec<Vec<Option<Node>>>,
-    /// All numbers are below this one.
+    /// The exclusive upper bound of the slot numbers.
     end: u32,
     free: Vec<u32>,
     /// The path index: pairs of path hash and slot number. Storing the hash lets a table grow

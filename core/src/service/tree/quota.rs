@@ -321,7 +321,7 @@ mod tests {
     }
 
     proptest! {
-        /// Holds for any sequence of creates, writes and deletes.
+        /// The reported usage matches the tree after any sequence of creates, writes and deletes.
         #[test]
         fn the_reported_usage_matches_the_tree(
             steps in prop::collection::vec((0usize..22, 0u8..4, 0u8..20), 1..120),

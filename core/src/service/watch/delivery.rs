@@ -2,8 +2,9 @@
 //!
 //! A transaction with E events and W watchers causes E × W notifications, which may be too many for
 //! one step. Applying it therefore only *publishes* its events: it appends them to a log that all
-//! connections share, and marks the watchers as *behind*. Each of them has a cursor into the log,
-//! and they advance in turns. A connection that is not behind is not delayed at all.
+//! connections share, and marks the watchers as *behind*. Each such watcher has a cursor into the
+//! log, and the cursors advance in round-robin order. A connection that is not behind is not
+//! delayed at all.
 //!
 //! A cursor compares an event with the connection's watches only when it reaches that event. The
 //! result is the same as at the time of the transaction, provided that the caller serves no read to
@@ -96,7 +97,7 @@ pub(super) struct EventLog {
     behind: BTreeMap<ConnId, Cursor>,
     /// The open connections that may have watches and are not behind.
     idle: BTreeSet<ConnId>,
-    /// The connection that had the last turn.
+    /// The connection that was served last in round-robin order.
     turn: Option<ConnId>,
     /// The watchers that were visited but not marked since all connections were last marked.
     vain_visits: usize,
@@ -538,7 +539,7 @@ mod tests {
         table.insert(unserved, "/other", Modes::DATA).unwrap();
         table.insert(slow, "/", Modes::RECURSIVE).unwrap();
         table.insert(other, "/other", Modes::DATA).unwrap();
-        // Makes the next event mark every connection.
+        // Force the next event to mark every connection as behind.
         table.log.vain_visits = 3 * VISITS_PER_MARK;
         let long = event(EventType::NodeDeleted, &"/long".repeat(200_000));
         for zxid in 1..=EVENT_LOG_BYTES_MAX.div_ceil(2_000_000) {

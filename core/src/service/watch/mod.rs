@@ -476,7 +476,7 @@ mod tests {
 
     const A: ConnId = ConnId(1);
     const B: ConnId = ConnId(2);
-    /// From another address.
+    /// A connection from a different address than `A` and `B`.
     const C: ConnId = ConnId(3);
 
     impl WatchTable {
@@ -604,7 +604,8 @@ mod tests {
         assert_eq!(add(B), 2, "existing watches can be added again");
     }
 
-    /// Thousands of clients may watch the same paths.
+    /// The memory of a path is charged only once, because thousands of clients may watch the same
+    /// path.
     #[test]
     fn a_path_is_counted_once() {
         let mut w = table(WatchLimits::default());

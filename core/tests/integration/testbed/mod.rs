@@ -148,7 +148,7 @@ pub struct Cluster {
 }
 
 impl Cluster {
-    /// `n` voters with ids from 1, started on empty disks.
+    /// Starts `n` voters on empty disks, with server ids from 1.
     pub fn new(n: u8) -> Cluster {
         Cluster::with_limits(n, Limits::default())
     }
@@ -469,7 +469,8 @@ impl Cluster {
         self.handshake(to, &request).expect("a new session")
     }
 
-    /// `None` when the connection was closed or the session has expired.
+    /// Sends a connect request. Returns `None` if the connection was closed or the session has
+    /// expired.
     pub fn handshake(
         &mut self,
         to: ServerId,

@@ -20,10 +20,11 @@ pub struct History {
     /// The zxid in the snapshot's name.
     start: Zxid,
     txns: Vec<LoggedTxn>,
-    /// The transactions that begin an epoch. The counter restarts with each epoch, so the zxids do
-    /// not reveal whether the end of the previous epoch is missing.
+    /// The first zxid of each epoch in the log. The counter restarts with each epoch, so the zxids
+    /// do not reveal whether the end of the previous epoch is missing.
     restarts: Vec<Zxid>,
-    /// The restarts that follow a [torn](Log::is_torn) file, which may have lost its end.
+    /// The entries of `restarts` that follow a [torn](Log::is_torn) file, which may have lost its
+    /// last transactions.
     suspect_restarts: Vec<Zxid>,
     /// The highest zxid in the logs that were read, or in their names.
     log_end: Zxid,
@@ -122,7 +123,8 @@ impl History {
     /// snapshot came from a leader and nothing has been written since. `state` is the result of
     /// [`History::replay`].
     pub fn has_outdated_log(&self, state: &State<'_>) -> bool {
-        // No transaction has the zxid of the start of an epoch.
+        // A snapshot's zxid with counter 0 marks the start of an epoch and is never logged, so in
+        // that case compare with the newest change in the tree.
         self.log_end < self.start
             && (self.start.counter() > 0 || self.log_end < state.newest_change())
     }

@@ -178,7 +178,8 @@ pub async fn import(
     check_sessions(&database)?;
     let (nodes, sessions) = (database.tree().node_count(), database.sessions().len());
     match check_space(cfg, &database) {
-        // A takeover can still be undone now, but not once the server rejects writes.
+        // Fail a takeover now, while it can still be undone. By the time the server rejects writes,
+        // an undo is no longer possible.
         Err(error) if purpose == Purpose::Takeover => return Err(error),
         Err(error) => warn!(%error, "this server may reject writes or be unable to join"),
         Ok(()) => {}

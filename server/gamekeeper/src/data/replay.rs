@@ -175,7 +175,8 @@ impl<'a> State<'a> {
         }
     }
 
-    /// Takes a node that was removed or replaced out of the digest and its owner's list.
+    /// Updates the digest and the owner's list of ephemeral nodes after a node was removed or
+    /// replaced.
     fn forget(&mut self, path: &str, old: &StoredNode<'_>) {
         self.digest = self.digest.wrapping_sub(old.digest(path));
         if let Some(owned) = self.ephemerals.get_mut(&old.stat.session()) {

@@ -25,7 +25,7 @@ const VERSION: i32 = 2;
 const HEADER_BYTES: usize = 16;
 /// The version of the digest in every release since 3.6.0.
 const DIGEST_VERSION: i32 = 2;
-/// Follows every record of a log.
+/// The marker that follows every record of a log.
 const RECORD_END: u8 = b'B';
 /// The ACL reference that denotes the open ACL.
 const OPEN_ACL: i64 = -1;
@@ -93,7 +93,8 @@ pub struct Snapshot {
     /// The offset of the first node.
     nodes_at: usize,
     pub sessions: SessionTable,
-    /// The digest at the moment when the last node had been written. Since ZooKeeper 3.6.
+    /// The digest at the moment when the last node had been written. ZooKeeper writes it since
+    /// version 3.6.
     pub digest: Option<Digest>,
 }
 
@@ -290,7 +291,8 @@ pub fn log_header() -> Bytes {
 pub struct LoggedTxn {
     pub header: TxnHeader,
     pub txn: Txn,
-    /// The digest of the leader's tree after this transaction. Since ZooKeeper 3.6.
+    /// The digest of the leader's tree after this transaction. ZooKeeper writes it since version
+    /// 3.6.
     pub digest: Option<u64>,
 }
 
@@ -410,7 +412,7 @@ mod tests {
 
     /// Length of a checksum and the end marker after it.
     const SEAL_BYTES: usize = 13;
-    /// Length of the digest and its seal.
+    /// Length of the digest, and of the checksum and end marker after it.
     const TRAILER_BYTES: usize = 20 + SEAL_BYTES;
 
     fn database() -> Database {

@@ -15,9 +15,9 @@ use std::path::Path;
 
 pub const FENCE_FILE: &str = "log.7fffffffffffffff";
 
-/// A second file of the fence, whose name explains it. ZooKeeper reads this file first and prints
-/// the name, so an operator does not mistake the fence for a corrupt log. It cannot be the only
-/// file, because old ZooKeeper versions ignore a name with two dots.
+/// A second file of the fence, whose name explains why ZooKeeper cannot start. ZooKeeper reads this
+/// file first and prints the name, so an operator does not mistake the fence for a corrupt log. It
+/// cannot be the only file, because old ZooKeeper versions ignore a name with two dots.
 const NOTICE_FILE: &str = "log.7ffffffffffffffe.taken-over-by-gamekeeper-do-not-delete";
 
 /// True for the files in `version-2` that belong to the fence.
@@ -49,7 +49,7 @@ impl Stage {
 /// Reads the stage, or returns `None` if there is no fence. Unrecognised text counts as
 /// [`Stage::Imported`], which is the safe choice because it preserves all data.
 pub fn read(cfg: &ZooCfg) -> Result<Option<Stage>, String> {
-    // The fence in `dataLogDir` counts if `dataDir` was lost.
+    // Also look for the fence in `dataLogDir`, in case `dataDir` was lost.
     let mut texts = roots(cfg).map(|root| read_text(&root.join(APACHE_DIR).join(FENCE_FILE)));
     let text = texts.find_map(Result::transpose).transpose()?;
     Ok(text.map(|text| {

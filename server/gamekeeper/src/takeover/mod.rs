@@ -30,11 +30,12 @@ use std::iter;
 use std::path::{Path, PathBuf};
 use tracing::{info, warn};
 
-/// In this server's directory: the [`apache::fingerprint`] of the files that the takeover imported.
+/// The file in this server's directory that holds the [`apache::fingerprint`] of the files that the
+/// takeover imported.
 const IMPORTED_FILE: &str = "takeover";
 
-/// In this server's directory: the [`apache::fingerprint`] at the start of a `gamekeeper import`
-/// that has finished.
+/// The file in this server's directory that marks a completed `gamekeeper import`. It holds the
+/// [`apache::fingerprint`] from the start of that import.
 const MANUAL_FILE: &str = "manual-import";
 
 /// The name of any file being written. (ZooKeeper would take `log.N.tmp` for a transaction log.)
@@ -64,7 +65,7 @@ pub fn is_due(cfg: &ZooCfg) -> Result<bool, String> {
     }
     let has_log = apache::has_log(cfg)?;
     let is_due = match stage {
-        // The disk may not be mounted, which the caller reports.
+        // A missing directory may mean that the disk is not mounted. The caller reports that case.
         None => cfg.creates_dir || apache.exists(),
         Some(Stage::Fenced) => has_log || cfg.takes_over,
         // Import again if ZooKeeper's files have changed since the import. That happens if the
@@ -184,7 +185,7 @@ pub async fn import_manually(
     cfg: &ZooCfg,
     import: impl Future<Output = Result<String, String>>,
 ) -> Result<String, String> {
-    // The import may not need ZooKeeper's directories, so they may be unreadable.
+    // Tolerate unreadable ZooKeeper directories, because the import may not need them.
     let fingerprint = apache::fingerprint(cfg).unwrap_or_default();
     let report = import.await?;
     let file = own_dir(&cfg.data_dir).join(MANUAL_FILE);
@@ -273,7 +274,7 @@ pub fn undo(cfg: &ZooCfg) -> Result<String, String> {
             own_dir(&cfg.data_dir).display()
         )));
     }
-    // `reset` rejects a server that has joined.
+    // If the server has joined an epoch, `reset` reports the error below.
     if !has_joined(cfg) {
         require_log(cfg)?;
     }

@@ -33,7 +33,8 @@ pub fn read(cfg: &ZooCfg) -> Result<Option<Position>, String> {
     match read_text(&file).map(|text| text.map(parse)) {
         Ok(Some(Some(origin))) => Ok(Some(origin)),
         Ok(None) => Ok(None),
-        // An established member no longer needs the file.
+        // Ignore a corrupt or unreadable file, because a server that has joined an epoch no longer
+        // needs its origin.
         _ if has_joined(cfg) => Ok(None),
         Ok(Some(None)) => Err(at(&file, "the file is corrupt: repeat the import")),
         Err(error) => Err(error),

@@ -288,7 +288,7 @@ mod tests {
         }
     }
 
-    /// The settings after a script, or `None` after an error.
+    /// Evaluates a script and returns the resulting settings, or `None` if the script is rejected.
     fn found(script: &str) -> Option<String> {
         let mut variables = Variables::from([("JVMFLAGS".into(), "-Dzookeeper.a=0".into())]);
         script::assign(script, &mut variables).ok()?;

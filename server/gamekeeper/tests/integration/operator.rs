@@ -286,7 +286,7 @@ async fn every_dashboard_series_changes_under_load() {
         assert!(!line.ends_with("requests of this type"), "{line}");
     }
 
-    // The same figures in `mntr`, with its prefixes.
+    // `mntr` reports the same metrics, with prefixes such as `zk_` and `sum_`.
     let mntr = server.ask("mntr");
     assert!(mntr.contains("\nzk_peer_state\tleading - broadcast\n"));
     let follows = servers[(leader + 1) % 3].ask("mntr");

@@ -232,7 +232,7 @@ impl Connection {
     }
 }
 
-/// kazoo counts xids from 1 on every connection of a session.
+/// A session can reuse an xid, because kazoo restarts its xids at 1 on every connection.
 #[test]
 fn the_end_of_a_reconfig_is_not_the_reply_to_a_later_write_with_the_same_xid() {
     let all = hosts::<3>();
@@ -317,7 +317,7 @@ fn one_outdated_file_does_not_revert_the_address_of_another_server() {
         RECONFIG,
     );
     start_all(&all);
-    // The outdated line may be used until server 1 has caught up.
+    // Poll, because server 1 may publish the outdated `server.N` line until it has caught up.
     wait_until("the current address", || {
         all[0].published_lines() == lines(&all)
     });

@@ -8,8 +8,8 @@ use gamekeeper_reports::rundir::{self, Role, ServerEvent, Verdict};
 /// The delay before a server that has exited is restarted. It doubles with each consecutive exit.
 const RESTART_NS: u64 = 50 * NS_PER_MS;
 const RESTART_DOUBLINGS_MAX: u32 = 6;
-/// The uptime from which an exit before the first fault counts as a crash. A server that fails
-/// sooner may only have started before a server that it depends on.
+/// Before the first fault, an exit counts as a crash only if the server has been up for this long.
+/// A server that fails sooner may merely have started before a server that it depends on.
 const STARTED_NS: u64 = 1_000 * NS_PER_MS;
 /// The uptime from which an exit no longer counts as part of a crash loop.
 const STABLE_NS: u64 = 5_000 * NS_PER_MS;
@@ -126,7 +126,8 @@ impl Conductor<'_> {
         Ok(())
     }
 
-    /// Without a term, the leader is the server that announced its leadership last.
+    /// Records that a server has announced its leadership. If announcements carry no term, the most
+    /// recent one determines the leader.
     fn handle_new_leader(&mut self, server: u16, term: Option<u64>) {
         let term = term.unwrap_or(self.leader.map_or(1, |(_, latest)| latest + 1));
         if self.leader.is_some_and(|(_, latest)| term <= latest) {
@@ -156,8 +157,9 @@ impl Conductor<'_> {
         });
     }
 
-    /// A server has ended when its last process has, or when its main process has failed. A main
-    /// process that exits with 0 may have left a daemon.
+    /// Handles the exit of one of a server's processes. The server counts as stopped once its last
+    /// process has exited or its main process has failed. A main process that exits with 0 may have
+    /// left a daemon running.
     fn handle_server_exit(
         &mut self,
         server: u16,

@@ -47,7 +47,7 @@ pub struct Export {
 }
 
 pub struct Finished {
-    /// The verdict does not cover the history yet.
+    /// The result of the run. Its verdict does not include the check of the history yet.
     pub run: Run,
     pub history: History,
     pub inputs: BTreeSet<PathBuf>,

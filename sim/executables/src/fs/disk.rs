@@ -99,7 +99,7 @@ pub struct Disk {
     sequence: Cell<u64>,
     /// The latest change that the journal is known to hold.
     committed: Cell<u64>,
-    /// The latest change at the start of the latest sync.
+    /// The value of `sequence` when the latest sync began.
     sync_began: Cell<u64>,
     /// The changes since `committed`, at most one per millisecond.
     recent: RefCell<Vec<Stamp>>,
@@ -192,7 +192,8 @@ impl Disk {
             .retain(|stamp| stamp.sequence > sequence);
         let only = inode.filter(|_| self.model == DiskModel::Posix);
         let mut changes = self.name_changes.take();
-        // A change can become durable only with the earlier changes to the same names.
+        // A directory change can become durable only together with all earlier changes to the same
+        // names.
         let (mut needed, mut synced) = (BTreeSet::new(), Vec::new());
         for index in (0..changes.len()).rev() {
             let is_covered = |place: (InodeId, Name)| {

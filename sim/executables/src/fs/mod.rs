@@ -364,8 +364,8 @@ impl FileSystem {
             metadata.is_file().then_some(Kind::HostFile { path, len })?
         };
         let inode = self.inode(Volume::Host, kind, metadata.mode());
-        // Python validates its bytecode cache with the time of a file. The time of a directory
-        // changes for reasons that have nothing to do with the run.
+        // Keep the real mtime of a file, because Python validates its bytecode cache against it.
+        // Hide the mtime of a directory, which changes for reasons unrelated to the run.
         let seconds = if metadata.is_file() {
             metadata.mtime()
         } else {
@@ -607,7 +607,8 @@ impl FileSystem {
 /// Returns the sorted names in a real directory, without the directories to which the simulator
 /// writes. Python lists the directory of its script, so those would otherwise change the run.
 pub fn host_names(directory: &Path) -> io::Result<Vec<Name>> {
-    // A new `--out` directory is empty until its run has ended.
+    // Treat empty directories as output too, because a new `--out` directory is empty until its run
+    // has ended.
     let is_output = |path: &Path| {
         path.ends_with("runs")
             || ["outcome.json", "results.jsonl"]

@@ -56,7 +56,7 @@ pub(super) enum Object {
 pub(super) struct Counter {
     pub(super) value: Cell<u64>,
     is_semaphore: bool,
-    /// The events for a reader and for a writer.
+    /// The readiness events for readers (`additions`) and for writers (`reads`).
     pub(super) additions: Edges,
     pub(super) reads: Edges,
 }
@@ -70,7 +70,7 @@ pub(super) struct Output {
 
 /// The memory that a call reads into or writes from.
 pub(super) enum Buffers {
-    /// Addresses and lengths.
+    /// Ranges of the process's memory, as pairs of address and length.
     Process(Vec<[u64; 2]>),
     /// Data that the kernel has read, for `sendfile`.
     Kernel(Vec<u8>),

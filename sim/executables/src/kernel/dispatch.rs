@@ -124,7 +124,8 @@ impl Task {
                 self.use_temporary_mask(d)?;
                 let deadline = self.deadline_after(c)?;
                 let ready = self.sys_poll(a, b as u32 as u64, deadline).await;
-                // The timeout may be in read-only memory.
+                // Ignore a failure to store the remaining time, because the timeout may be in
+                // read-only memory.
                 let _ = self.write_words(c, &fields(deadline.remaining_ns(kernel), TIMESPEC));
                 ready
             }

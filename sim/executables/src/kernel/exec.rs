@@ -98,7 +98,8 @@ impl Kernel {
         Ok(())
     }
 
-    /// Linux does not count the descriptor of a memfd, which has no name.
+    /// True if a process has the file open for writing. As on Linux, a memfd does not count; it is
+    /// recognised by having no name.
     fn is_open_for_writing(&self, inode: &Inode) -> bool {
         let writes = |it: &Descriptor| {
             it.file.is_writable() && it.file.node().is_ok_and(|node| node.inode.id == inode.id)

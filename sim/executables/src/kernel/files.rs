@@ -210,7 +210,7 @@ impl Task {
             SEEK_SET => Some(offset),
             SEEK_CUR => offset.checked_add(node.position.get() as i64),
             SEEK_END => offset.checked_add(size as i64),
-            // A file system may treat a whole file as data.
+            // Report no holes. A file system is allowed to treat a whole file as data.
             SEEK_DATA | SEEK_HOLE if offset as u64 >= size => return fail(Errno::ENXIO),
             SEEK_DATA => Some(offset),
             SEEK_HOLE => Some(size as i64),
@@ -273,7 +273,7 @@ impl Task {
                     Ok(0)
                 }
             }
-            // As on a file system that cannot punch holes.
+            // Behave like a file system that cannot punch holes.
             _ => fail(Errno::EOPNOTSUPP),
         }
     }

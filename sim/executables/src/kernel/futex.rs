@@ -16,7 +16,8 @@ const ROBUST_ENTRIES_MAX: usize = 2048;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Key {
-    /// With `FUTEX_PRIVATE_FLAG`. Such a futex never matches an operation without the flag.
+    /// A futex that is used with `FUTEX_PRIVATE_FLAG`. Such a futex never matches an operation
+    /// without the flag.
     Local {
         process: i32,
         address: u64,
@@ -160,7 +161,7 @@ impl Task {
                 let woken = kernel.wake_futex(key, ANY, value.max(1));
                 Ok(woken + kernel.wake_futex(key_at(other), ANY, count))
             }
-            // As in a kernel that was built without priority inheritance.
+            // Behave like a kernel that was built without priority inheritance.
             FUTEX_LOCK_PI | FUTEX_UNLOCK_PI | FUTEX_TRYLOCK_PI => fail(Errno::ENOSYS),
             other => unsupported(format!("operation {other} is not simulated")),
         }

@@ -105,7 +105,7 @@ impl Task {
                 (_, Some(host)) => host.clone(),
                 (Kind::File(contents), _) => contents.borrow_mut().mirror(is_writable)?,
                 (Kind::Device(Device::Zero), _) => {
-                    // Each mapping of this device is new memory.
+                    // Each mapping of `/dev/zero` gets its own memory.
                     inode = self.kernel.fs.inode(Volume::Memory, Kind::file(), 0);
                     self.kernel
                         .fs

@@ -175,7 +175,8 @@ impl Task {
             if socket.family == AF_UNIX {
                 return fail(Errno::EPIPE);
             }
-            // TCP accepts the data, and learns from the reset that the peer has closed.
+            // The write succeeds, because a TCP sender learns only from the subsequent reset that
+            // the peer has closed.
             socket.set_broken(Errno::EPIPE);
             return Ok(from.len() - done);
         }

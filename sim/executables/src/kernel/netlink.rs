@@ -151,7 +151,7 @@ impl Kernel {
                 });
                 Ok(vec![found.ok_or(Errno::ENODEV)?.link()])
             }
-            // Each kind of object has four types of requests, and all but one need privileges.
+            // Each kind of object has four request types, and only the GET request is unprivileged.
             _ if kind % 4 != RTM_GETLINK % 4 => fail(Errno::EPERM),
             _ => unsupported(format!("the netlink request {kind} is not simulated")),
         }

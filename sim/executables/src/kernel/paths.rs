@@ -125,7 +125,7 @@ impl Task {
     /// Like `resolve_last`, for an entry that is about to be changed.
     async fn entry_to_change(&self, at: At) -> Result<(Entry, bool)> {
         self.before_change(&self.resolve_last(at)?.0.parent).await;
-        // Other threads may have run.
+        // Resolve the path again, because other threads may have changed it during the wait.
         self.resolve_last(at)
     }
 
@@ -382,7 +382,7 @@ impl Task {
         match flags {
             RENAME_NOREPLACE if to.inode.is_some() => return fail(Errno::EEXIST),
             0 | RENAME_NOREPLACE => self.kernel.fs().rename(&from, &to)?,
-            // As on a file system that cannot exchange two files.
+            // Behave like a file system that cannot exchange two files.
             _ => return fail(Errno::EINVAL),
         }
         Ok(0)
@@ -405,7 +405,7 @@ impl Task {
         Ok(0)
     }
 
-    /// There is one user, who cannot give a file away.
+    /// Rejects any change of owner or group, because the only user is unprivileged.
     pub(super) fn sys_fchownat(&self, at: At, user: u32, group: u32, flags: i32) -> Result {
         self.own_inode(at, flags)?;
         let is_kept = |id| matches!(id, USER | u32::MAX);

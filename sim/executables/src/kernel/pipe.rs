@@ -19,7 +19,8 @@ const PIPE_BYTES: u64 = 64 << 10;
 /// A write of up to this size is atomic. A buffer is writable if it has this much free space.
 const ATOMIC_BYTES: u64 = 4096;
 
-/// The lower inode numbers belong to standard output and standard error.
+/// The first inode number for pipes and sockets. Lower numbers belong to standard output and
+/// standard error.
 const FIRST_NUMBER: u64 = 1 << 20;
 
 /// One direction of a pipe or a socket.
@@ -40,12 +41,12 @@ pub(super) struct Pipe {
     pub(super) is_read_closed: Cell<bool>,
     /// The pending error of the socket that reads from this buffer.
     pub(super) error: Cell<Option<Errno>>,
-    /// The events for the reader and for the writer.
+    /// The readiness events for the reader (`arrivals`) and for the writer (`drains`).
     pub(super) arrivals: Edges,
     pub(super) drains: Edges,
-    /// For a pipe, the open ends for reading and for writing.
+    /// For a pipe, the number of open read ends and of open write ends.
     ends: [Cell<u32>; 2],
-    /// How many such ends have ever been opened.
+    /// How many read ends and write ends have ever been opened.
     opens: [Cell<u64>; 2],
 }
 
@@ -138,7 +139,7 @@ impl Pipe {
 
     /// The result of reading from an empty buffer.
     fn nothing(&self) -> Result<(Vec<u8>, Envelope)> {
-        // This error is for the next write. It follows the end of the stream.
+        // Leave `EPIPE` pending for the next write. A read sees only the end of the stream.
         if self.error.get() == Some(Errno::EPIPE) {
             return Ok(Default::default());
         }
@@ -149,8 +150,8 @@ impl Pipe {
         }
     }
 
-    /// Returns up to `len` bytes of a stream, or none at its end. The bytes end with a message that
-    /// carries descriptors.
+    /// Returns up to `len` bytes of a stream, or none at its end. The read stops after a message
+    /// that carries descriptors.
     pub(super) fn take_bytes(&self, len: u64, keeps: bool) -> Result<(Vec<u8>, Envelope)> {
         if self.is_empty() && len > 0 {
             return self.nothing();

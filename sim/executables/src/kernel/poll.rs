@@ -79,7 +79,7 @@ fn watch(file: &OpenFile, wanted: i32, place: &Rc<Place>) {
         Object::Socket(socket) => watch(&socket.incoming.arrivals, &socket.outgoing().drains),
         Object::Counter(counter) => watch(&counter.additions, &counter.reads),
         Object::Timer(counter, _) => watch(&counter.additions, &counter.reads),
-        // These are enqueued when `epoll_wait` finds them ready.
+        // These kinds of files are enqueued only when `epoll_wait` finds them ready.
         Object::Node(_) | Object::Output(_) | Object::Signals(_) | Object::Epoll(_) => {}
     }
 }

@@ -95,7 +95,8 @@ impl Task {
             add(&directory, "task", Kind::directory()),
         );
         if process.id != self.process.id {
-            // As for a process that is not dumpable.
+            // Deny access to another process's descriptors, as Linux does if that process is not
+            // dumpable.
             descriptors.permissions.set(0);
         } else if rest.starts_with("fd") {
             for fd in process.descriptors.borrow().keys() {

@@ -28,7 +28,8 @@ struct Segment {
     /// Unix time of the creation, in seconds.
     created_s: u64,
     attachments: usize,
-    /// Unix time of the last attach and of the last detach, and the process that did either last.
+    /// The Unix times of the last attach and the last detach, and the process that attached or
+    /// detached most recently.
     attached_s: u64,
     detached_s: u64,
     last_user: i32,

@@ -34,7 +34,7 @@ pub(super) struct SignalInfo {
 
 impl SignalInfo {
     pub(super) fn new(signal: i32, code: i32, sender: i32, value: u64) -> SignalInfo {
-        // For a timer, the second field is the number of overruns.
+        // For a timer, the user id field holds the number of overruns instead.
         let origin = pair(sender as u32, if code == SI_TIMER { 0 } else { USER });
         SignalInfo {
             signal,

@@ -39,7 +39,7 @@ pub(super) enum Address {
 /// What a socket is bound to.
 #[derive(Clone, PartialEq, Eq)]
 pub(super) enum Endpoint {
-    /// With the type of the socket, because TCP and UDP have separate ports.
+    /// An IPv4 endpoint. It includes the socket type, because TCP and UDP have separate ports.
     Inet(i32, SocketAddrV4),
     /// The type and the port of a socket that is bound to `::`.
     Inet6(i32, u16),
@@ -424,7 +424,7 @@ impl Task {
             (AF_NETLINK, SOCK_DGRAM, NETLINK_ROUTE) => {}
             (AF_INET, SOCK_RAW, _) => return fail(Errno::EPERM),
             (AF_INET | AF_UNIX | AF_NETLINK, ..) => return fail(Errno::EPROTONOSUPPORT),
-            // As in a kernel without the other families.
+            // Behave like a kernel that was built without the other address families.
             _ => return fail(Errno::EAFNOSUPPORT),
         }
         let socket = Socket::new(&self.kernel, family, kind);

@@ -84,7 +84,8 @@ impl Task {
                 shown.push(text.map_or_else(|| number_text(*arg), |(_, text)| text.clone()));
                 decoded.retain(|(address, _)| address != arg);
             }
-            // The rest was reached through a pointer, such as the buffers of `writev`.
+            // The remaining buffers are not direct arguments. They were reached through a pointer,
+            // as in `writev`.
             if matches!(
                 call,
                 Some(Sysno::readv | Sysno::writev | Sysno::sendmsg | Sysno::recvmsg)

@@ -9,13 +9,14 @@ use nix::errno::Errno;
 
 /// The user id and group id of every process.
 pub const USER: u32 = 1000;
-/// The size that every machine reports.
+/// The number of CPUs and the memory size that every machine reports.
 pub const CPUS: u32 = 2;
 pub const MEMORY_BYTES: u64 = 4 << 30;
 
 const NAME_BYTES: usize = 16;
 
-/// True if a lower limit is enforced, or if no process could reach it.
+/// True if a process may lower a resource limit to this value: either the simulator enforces the
+/// limit, or no process could reach it.
 fn can_lower(resource: u32, limit: u64) -> bool {
     match resource {
         RLIMIT_NOFILE | RLIMIT_CORE | RLIMIT_RSS | RLIMIT_LOCKS => true,

@@ -62,7 +62,8 @@ impl Kernel {
             if accepting.is_some() {
                 return Poll::Pending;
             }
-            // The network wakes only one task, so a socket that shares the port has to take over.
+            // The network wakes only one task per listener, so wake the other sockets on this port
+            // to let one of them continue accepting.
             for other in kernel.bound_to(&endpoint) {
                 other.incoming.bell.ring();
             }

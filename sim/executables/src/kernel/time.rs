@@ -23,7 +23,7 @@ pub(super) const TIMEVAL: u64 = 1_000;
 const EXPIRY_SPACING_NS: u64 = 100_000;
 /// The greatest monotonic time that a deadline can have. A later time is never reached.
 const FOREVER_NS: u64 = 1 << 60;
-/// Linux checks the timers on CPU time once per tick.
+/// The length of a kernel tick. Linux checks CPU-time timers once per tick.
 const TICK_NS: u64 = 4_000_000;
 
 /// Reads the CPU time of a thread or a process.
@@ -213,7 +213,7 @@ impl Alarm {
         }
     }
 
-    /// Expires a timer on CPU time if it is due. Returns the CPU time until the next expiration.
+    /// Expires a CPU-time timer if it is due. Returns the CPU time until the next expiration.
     fn check_cpu_time(&self, kernel: &Kernel) -> Option<u64> {
         let (Deadline::CpuTime(due_ns), Some(read)) = (self.next.get(), &self.cpu_clock) else {
             return None;

@@ -12,7 +12,7 @@ const PRUNE_INTERVAL: usize = 1024;
 /// The closed connections of a machine. They outlive its processes, but not a power cut.
 #[derive(Default)]
 pub struct TimeWait {
-    /// By local port, local address and peer.
+    /// The closed connections, keyed by local port, local address and peer.
     connections: BTreeMap<(u16, Ipv4Addr, SocketAddrV4), Closed>,
 }
 
@@ -55,7 +55,8 @@ impl Socket {
         Some(())
     }
 
-    /// Frees the port of a peer that has closed, because it receives a reset or more data.
+    /// Ends the `TIME_WAIT` state of the peer's closed socket, which frees its port. This happens
+    /// when the peer receives a reset or more data.
     pub(super) fn end_time_wait_of_peer(&self) -> Option<()> {
         let ((local, peer), mut machine) = (self.ends()?, self.machine.upgrade()?);
         if !peer.ip().is_loopback() {

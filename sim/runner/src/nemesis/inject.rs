@@ -23,7 +23,7 @@ impl Nemesis {
         let fault = &planned.fault;
         let description = self.describe(planned);
         match self.try_inject(now_ns, planned, injector) {
-            // Counted when the server reaches the point and is killed.
+            // This fault is counted later, when the server reaches the crash point and is killed.
             Ok(()) if matches!(fault, Fault::KillAt { .. }) => {}
             Ok(()) => {
                 self.counts.inject(fault.kind());

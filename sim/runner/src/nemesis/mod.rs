@@ -42,9 +42,9 @@ const ARMED_AGAIN_NS: u64 = 1_000 * NS_PER_MS;
 pub struct Health {
     /// The server is running with an intact disk, and no fault pauses or slows it.
     pub works: bool,
-    /// The server is shutting down after SIGTERM, and would otherwise work.
+    /// The server is shutting down after SIGTERM, but is otherwise healthy.
     pub is_stopping: bool,
-    /// The faults on its links to other servers.
+    /// The faults on the server's links to other servers.
     pub links: BTreeSet<(u16, LinkFault)>,
     /// No client is partitioned from the server.
     pub reaches_clients: bool,
@@ -95,7 +95,7 @@ struct Counts {
     skipped: BTreeMap<String, u64>,
     /// Processes that ended, for any reason.
     killed: u64,
-    /// The part of `killed` that the operator or SIGTERM stopped.
+    /// How many of the processes in `killed` were stopped by the operator or by SIGTERM.
     stopped: u64,
 }
 

@@ -255,7 +255,7 @@ fn no_fault_is_active_after_heal() {
         scenario.phases.heal_core_only = seed % 2 == 0;
         let mut n = Nemesis::new(&scenario, &TestSystem.params(&scenario), 4, 0);
         let mut injector = RecordingInjector::default();
-        // In the middle of the plan, while many faults are active.
+        // Heal in the middle of the plan, while many faults are active.
         n.step(scenario.phases.chaos_ms * MS / 2, &mut injector);
         let survivors = n.heal(&mut injector);
         assert!(injector.on.is_empty(), "{:?}", injector.on);

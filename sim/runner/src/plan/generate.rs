@@ -282,7 +282,7 @@ impl PlanGenerator {
             self.rng.log_range(DURATION_MS.0, DURATION_MS.1) * self.duration_permille / 1000;
         let fault = self.fault(kind);
         let for_ms = match &fault {
-            // Slightly shorter or slightly longer than the failure detection timeout.
+            // Pause for slightly less or slightly more than the failure detection timeout.
             Fault::Pause { .. } if self.rng.chance(500) => {
                 self.params.election_timeout_ms * self.rng.range(70, 120) / 100
             }
@@ -304,7 +304,7 @@ impl PlanGenerator {
                     0
                 }
             }
-            // Short, because nothing can commit while all servers are down.
+            // Keep the outage short, because nothing can commit while all servers are down.
             Fault::KillAll { .. } => usual / 4 + 50,
             Fault::PartitionHalves { .. }
             | Fault::PartitionRing {}

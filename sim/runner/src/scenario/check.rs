@@ -15,9 +15,9 @@ pub const MS_MAX: u64 = 86_400_000;
 /// Default limit for sizes.
 pub const SIZE_MAX: u64 = 1 << 30;
 const FAULTS_MAX: u64 = 10_000;
-/// Ten years.
+/// The maximum jump of a wall clock: ten years.
 const WALL_JUMP_MS_MAX: u64 = 315_360_000_000;
-/// Exceeds the round-trip time between any two places on Earth.
+/// The maximum round-trip time of a link, which exceeds that between any two places on Earth.
 const ROUND_TRIP_MS_MAX: u64 = 500;
 /// Maximum clock drift, in parts per million.
 pub const DRIFT_PPM_MAX: u64 = 50_000;

@@ -5,7 +5,7 @@ use gamekeeper_reports::rundir::{Cluster, Phases};
 use serde::{Deserialize, Serialize};
 
 pub const INTENSITY_NORMAL: u32 = 1000;
-/// A hundred times the normal intensity.
+/// The maximum intensity: a hundred times the normal one.
 pub const INTENSITY_PERMILLE_MAX: u32 = 100_000;
 
 /// The input of one run. `S` holds the settings that are specific to the system under test.
@@ -33,7 +33,7 @@ pub struct Scenario<S> {
 #[serde(deny_unknown_fields)]
 pub struct Network {
     pub peers: Latency,
-    /// Between clients and servers.
+    /// The latency between clients and servers.
     pub clients: Latency,
     /// Long-distance links. If several links connect two servers, the one that covers the fewest
     /// pairs applies.
@@ -108,7 +108,7 @@ impl Latency {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct DiskLatency {
-    /// For writes and all other operations except syncs.
+    /// The latency of writes and of all other operations except syncs.
     pub write: Latency,
     pub sync: Latency,
 }

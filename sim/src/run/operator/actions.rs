@@ -391,7 +391,8 @@ impl Situation<'_> {
         // This is a documented limitation.
         let has_data = |id: &ServerId| self.state.statuses[id].has_served;
         let wipe = wipe && self.can_lose(&[server]) && self.current.voters.iter().all(has_data);
-        // The same applies if the server is already empty.
+        // A server that is already empty would also bootstrap a new ensemble, which another empty
+        // member could join.
         let is_other_empty = |id: ServerId| id != server && !has_data(&id);
         if !has_data(&server) && self.current.members().any(is_other_empty) {
             return Err(Obstacle::Temporary("several members are empty"));

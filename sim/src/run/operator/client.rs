@@ -227,8 +227,8 @@ fn client_config(servers: Vec<SocketAddr>, timeout_ms: u32) -> ClientConfig {
 impl Operator {
     pub(super) fn start_reconfig(&mut self, change: Change) {
         let deployment = self.state().deployment.clone();
-        // A change to a single member counts too, because the servers may rewrite their files
-        // before the operator has a reply.
+        // Shrinking the ensemble to one member also produces a file with one line, because the
+        // servers may rewrite their files before the operator has a reply.
         let has_one_line = deployment.files.values().any(|file| file.lines.len() == 1)
             || change.next.members().count() == 1;
         let reconfig = Reconfig {

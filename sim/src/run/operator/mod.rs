@@ -81,7 +81,7 @@ enum Step {
     Failover,
     /// Injects a fault for this many milliseconds, unless the faults have ended.
     Inject(Fault, u64),
-    /// Corrupts the leader's log, and crashes the voters other than these.
+    /// Corrupts the leader's log, and crashes all voters except the listed ones.
     CorruptLeader(Vec<ServerId>),
     /// The next start of this machine runs `gamekeeper recover`.
     SetRecovering(Option<ServerId>),

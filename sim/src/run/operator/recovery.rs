@@ -37,7 +37,7 @@ impl Operator {
         steps.extend(desired.members().map(Step::UpdateFile));
         steps.push(Step::SetRecovering(Some(survivor)));
         if rng.chance(500) {
-            // The command is killed, and run again.
+            // Kill `gamekeeper recover` soon after it starts. The following steps run it again.
             let killed = Step::Sleep(rng.log_range(1, 60));
             steps.extend([Step::Start(survivor), killed, Step::Stop(survivor)]);
         }

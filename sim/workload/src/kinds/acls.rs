@@ -111,7 +111,7 @@ fn acl<R: Runtime>(actor: &mut Actor<R>) -> Vec<Acl> {
             requests::acl(WRITE | ADMIN, "world", "anyone"),
             digest(READ),
         ],
-        // Rejected if the session has no identity.
+        // The server rejects this ACL if the session has no identity.
         80..95 => vec![requests::acl(ALL, "auth", "")],
         95..98 => vec![],
         _ => vec![requests::acl(ALL, "nonsense", "x")],

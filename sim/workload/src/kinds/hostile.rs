@@ -195,7 +195,7 @@ async fn move_session<R: Runtime>(
         0 => wrong.password = None,
         1 => wrong.password = Some(Bytes::from_static(&[0; 16])),
         2 => wrong.password = Some(old.session.password.slice(..15)),
-        // The session of another client, if there is one.
+        // Try the next session id, which may belong to another client.
         _ => wrong.session.0 += 1,
     }
     if let Some(wrong) = connect(actor, limit, &wrong.to_bytes()).await? {

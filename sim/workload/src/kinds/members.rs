@@ -34,7 +34,7 @@ pub(super) async fn work<R: Runtime>(actor: &mut Actor<R>) {
         }
         let request = ReconfigRequest {
             leaving: Some(UNKNOWN_SERVER.into()),
-            // No configuration has version 1.
+            // Sometimes provoke a version mismatch: no configuration has version 1.
             version: if actor.chance(80) { -1 } else { 1 },
             ..ReconfigRequest::default()
         };

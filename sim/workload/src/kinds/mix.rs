@@ -47,7 +47,8 @@ impl Memory {
         }
     }
 
-    /// The version seen last, any version, or a wrong one.
+    /// Chooses the expected version of a write: the version seen last, the wildcard -1, or a wrong
+    /// one.
     fn version<R: Runtime>(&self, actor: &mut Actor<R>, path: &str) -> i32 {
         let seen = self.versions.get(path).copied().unwrap_or(0);
         match actor.rng.random_range(0..10) {
@@ -73,7 +74,7 @@ pub(super) async fn work<R: Runtime>(actor: &mut Actor<R>) {
     }
 }
 
-/// A key, or sometimes a child of one.
+/// Chooses the path of a key, or sometimes of one of its children.
 fn place<R: Runtime>(actor: &mut Actor<R>) -> String {
     let key = format!("{ROOT}/k{}", actor.key());
     if actor.chance(25) {

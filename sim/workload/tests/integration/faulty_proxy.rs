@@ -13,9 +13,9 @@ use tokio::net::{TcpListener, TcpStream};
 /// The faults that the proxy injects.
 #[derive(Clone, Copy)]
 pub struct ConnectionFaults {
-    /// Each connection is broken at this frame from the client; 0: never.
+    /// The proxy breaks each connection at the client's n-th frame. 0 disables this fault.
     pub frames_max: u64,
-    /// On every n-th reconnect, the proxy first closes the client's session; 0: never.
+    /// On every n-th reconnect, the proxy first closes the client's session. 0 disables this fault.
     pub forget_every: u64,
 }
 

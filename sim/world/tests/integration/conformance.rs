@@ -7,7 +7,8 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 use std::task::Poll;
 
-/// A normal network, one with a tiny window and partial writes, one with slow and uneven latencies.
+/// Returns worlds with three kinds of network: a normal one, one with a tiny window and partial
+/// writes, and one with high and uneven latencies.
 fn worlds() -> Vec<WorldConfig> {
     let healthy = WorldConfig::new(1);
     let mut tiny = WorldConfig::new(2);

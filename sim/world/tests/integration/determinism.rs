@@ -87,7 +87,8 @@ async fn talk(runtime: &SimRuntime, mut read: SimRead, mut write: SimWrite) {
     }
 }
 
-/// A run with all kinds of faults. Returns fingerprint, number of events and the log.
+/// Runs a simulation with all kinds of faults. Returns the fingerprint, the number of events and
+/// the log.
 fn run(seed: u64, detail: LogDetail) -> (u64, u64, String) {
     let mut config = WorldConfig::new(seed);
     config.log = detail;

@@ -455,7 +455,7 @@ fn clocks_drift_and_jump_per_host() {
     });
     let (notes, true_ns) = seen.unwrap();
     assert_eq!(notes, ["7000"]);
-    // 10 s on a clock that is 1 % slow.
+    // 10 s on a clock that runs 1% slow take about 10.1 s of true time.
     let true_ms = true_ns / MS;
     assert!((10_101..10_103).contains(&true_ms), "{true_ms}");
 }

@@ -92,7 +92,8 @@ fn restarts_add_no_files() {
             fixture.recover_intact();
             counts.push(fixture.disk.listing().len());
         }
-        // Allow one more file with writes: an old segment may be retained when the next one begins.
+        // If the test writes records, allow one more file, because an old segment may be retained
+        // when the next one begins.
         let files_max = counts[2] + writes as usize;
         assert!(counts.iter().all(|n| *n <= files_max), "{counts:?}");
     }

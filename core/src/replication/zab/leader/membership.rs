@@ -56,9 +56,9 @@ impl Leader {
     ///
     /// A voter that has missed the return of a removed server still excludes that server. If peers
     /// are identified by certificates, the voter also ignores the server's own report of its
-    /// return, so a quorum that needs both could not elect a leader. A new voter must therefore
-    /// have logged the current membership, and a returning server votes only once every voter has
-    /// logged it too.
+    /// return, so a quorum that needs both servers could not elect a leader. A new voter must
+    /// therefore have logged the current membership, and a returning server votes only once every
+    /// voter has logged it too.
     fn is_admissible(&self, local: &LocalState, replica: ReplicaId) -> bool {
         let current = local.voters();
         let is_informed = |server: ServerId| {

@@ -128,7 +128,8 @@ impl Apache {
         self.dir.path().join(format!("{prefix}.{zxid:x}"))
     }
 
-    /// Writes the current state under a zxid, which is an earlier one for a fuzzy snapshot.
+    /// Writes the current state as a snapshot with the given zxid. Pass an earlier zxid to simulate
+    /// a fuzzy snapshot.
     fn snapshot(&self, zxid: u64) {
         let bytes = zookeeper::snapshot_of(&self.database);
         fs::write(self.file("snapshot", zxid), bytes).expect("writes");
