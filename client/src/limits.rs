@@ -11,8 +11,8 @@ pub const COMMANDS_MAX: usize = 64;
 /// eventually loses the connection.
 pub const EVENTS_MAX: usize = 4096;
 
-/// Largest frame accepted from a server, in bytes. Servers do not limit their responses (a list of
-/// children may be long), so this only protects against malformed lengths.
+/// Largest frame accepted from a server, in bytes. It is far above `jute.maxbuffer`, because a
+/// list of children may be long, and mainly protects against malformed lengths.
 pub const REPLY_BYTES_MAX: usize = 64 << 20;
 
 /// Maximum total size of the paths in one setWatches frame, in bytes. More watches are split across
