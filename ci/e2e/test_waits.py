@@ -279,6 +279,10 @@ def lists_of_children(port):
     repeat(connections(port, 50), request(GET_CHILDREN, text("/big") + b"\0"))
 
 
+def lists_behind_syncs(port):
+    repeat([Connection(port)], (request(SYNC, text("/")) + reads(GET_CHILDREN, "/big", 4)) * 490)
+
+
 def close_with_many_ephemerals(port):
     while True:
         connection = Connection(port)
@@ -298,6 +302,7 @@ PRODUCTS = [
     rejected_deletes,
     reads_between_writes,
     lists_of_children,
+    lists_behind_syncs,
     close_with_many_ephemerals,
 ]
 

@@ -113,6 +113,9 @@ pub struct ClientConnections {
     syncing: BTreeSet<(Zxid, ConnId)>,
     /// The number of the current step.
     step: u64,
+    /// The connection whose input this step handles, if any. The driver has chosen that connection
+    /// by fair queueing.
+    scheduled: Option<ConnId>,
     /// The work in this step for responses that could not wait for a later one.
     urgent_work: usize,
     /// The bytes that each session's writes have added to the congested event log, in the second
@@ -178,6 +181,7 @@ impl ClientConnections {
             fair_queue: FairQueue::default(),
             syncing: BTreeSet::new(),
             step: 0,
+            scheduled: None,
             urgent_work: 0,
             congesting: BTreeMap::new(),
             congesting_until: Mono(0),
@@ -317,6 +321,7 @@ impl ClientConnections {
     pub fn begin_step(&mut self, now: Mono, outbox: &mut Outbox) {
         self.step += 1;
         self.urgent_work = 0;
+        self.scheduled = None;
         self.close_expired(now, outbox);
     }
 
@@ -412,6 +417,7 @@ impl ClientConnections {
         if let Some(c) = self.conns.get_mut(&conn)
             && has_capacity
         {
+            self.scheduled = Some(conn);
             c.queue.set_needs_capacity(false);
             c.queue.record_drained();
             let budget = self.notification_budget(conn);
@@ -427,6 +433,7 @@ impl ClientConnections {
             // The connection is paused, so no frame should arrive.
             return self.close(conn, out.outbox);
         }
+        self.scheduled = Some(conn);
         self.meter.charge(frame.len());
         c.received_at = received;
         c.traffic.all.received += 1;

@@ -93,7 +93,7 @@ impl OutstandingChanges {
             countable: COUNTABLE_NODES_MAX,
             enforces_quotas: false,
             rejects_growth: false,
-            is_audited: false,
+            audit_work: 0,
         }
     }
 
@@ -220,8 +220,8 @@ pub struct Draft<'a> {
     pub enforces_quotas: bool,
     /// Whether to reject writes that grow the data, because disk space is low.
     pub rejects_growth: bool,
-    /// Whether each change causes an audit record (`audit.enable`).
-    pub is_audited: bool,
+    /// The work of the audit record for each change, or 0 without `audit.enable`.
+    pub audit_work: usize,
 }
 
 impl Draft<'_> {

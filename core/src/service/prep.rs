@@ -74,9 +74,7 @@ fn normalise_acl(
 /// Charges the work that the servers will do for a changed node: finding its quota and its
 /// watchers, writing its audit record, and freeing `old_bytes`.
 fn charge_change(draft: &Draft<'_>, path: &str, old_bytes: usize) {
-    if draft.is_audited {
-        draft.meter().charge(work::AUDIT_RECORD);
-    }
+    draft.meter().charge(draft.audit_work);
     draft
         .meter()
         .charge(work::levels(path) + work::scan(old_bytes));

@@ -651,7 +651,11 @@ impl Proposer {
         draft.countable = COUNTABLE_NODES_MAX.min(self.countable.1.saturating_add(more));
         draft.enforces_quotas = self.enforces_quotas;
         draft.rejects_growth = self.rejects_growth;
-        draft.is_audited = self.is_audited;
+        if self.is_audited {
+            // Each record looks up every identity in an ACL, and lists its name.
+            let lookups = write.identities.iter().count() * work::CHANGE;
+            draft.audit_work = work::AUDIT_RECORD + lookups + write.identities.bytes();
+        }
         draft.work_max = self.limits.request_work;
         let begun = tree.meter().spent();
         let prepared = prep::prepare(&mut draft, write);

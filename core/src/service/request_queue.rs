@@ -211,7 +211,7 @@ impl PendingRequest {
     }
 
     /// True for a read whose cost depends on more than one node.
-    fn is_long_read(&self) -> bool {
+    pub fn is_long_read(&self) -> bool {
         match &self.waiting {
             Waiting::Read(request) => matches!(
                 request,

@@ -225,6 +225,20 @@ fn a_multi_that_counts_its_own_nodes_repeatedly_is_rejected() {
 }
 
 #[test]
+fn a_long_read_behind_a_sync_or_a_write_waits_for_a_step_of_its_own() {
+    let mut c = cluster(3);
+    let (conn, ..) = c.connect(ONE);
+    for first in [Request::Sync { path: "/".into() }, set("/", "new")] {
+        c.send(ONE, conn, 1, &first);
+        c.send(ONE, conn, 2, &Request::get_children("/", false));
+        assert!(c.run_until(|c| !c.inbox[&conn].is_empty()));
+        assert_eq!(xids(&mut c, conn), [1]);
+        c.run_until_idle();
+        assert_eq!(xids(&mut c, conn), [2]);
+    }
+}
+
+#[test]
 fn a_multi_is_limited_by_its_audit_records() {
     for is_audited in [false, true] {
         let mut c = Cluster::configured(1, |config| {

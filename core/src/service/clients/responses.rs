@@ -347,6 +347,12 @@ impl ClientConnections {
                 }
                 continue;
             }
+            // Commits and confirmations arrive in batches that bypass fair queueing, so they must not
+            // trigger long reads. Such a read can always wait, because no write overtakes it.
+            if next.is_long_read() && self.scheduled != Some(conn) {
+                c.queue.set_needs_capacity(true);
+                break;
+            }
             let is_read = matches!(next.waiting, Waiting::Read(_) | Waiting::SetWatches { .. });
             if is_read && self.meter.is_exhausted() {
                 if !is_urgent {
