@@ -17,7 +17,15 @@ const UNFINISHED_MAX: usize = 5;
 const OBSOLETE_SEGMENTS_MAX: usize = 1;
 
 /// Checks the files of a server against the limits of the scenario.
-pub fn check(scenario: &Scenario, server: ServerId, disk: &DiskControl) -> Result<(), Violation> {
+///
+/// A server whose disk space `was_limited` needs to retain only its newest snapshot. It may still
+/// have an older one without a log, because a power loss can undo the deletion.
+pub fn check(
+    scenario: &Scenario,
+    server: ServerId,
+    disk: &DiskControl,
+    was_limited: bool,
+) -> Result<(), Violation> {
     let files = disk.files();
     let sizes = &scenario.settings.sizes;
     let names = files.iter().map(|(name, _)| name);
@@ -46,6 +54,7 @@ pub fn check(scenario: &Scenario, server: ServerId, disk: &DiskControl) -> Resul
     let first_segment = names.clone().find(|name| name.starts_with(LOG_PREFIX));
     // The zxid that precedes the first one of an epoch is unknown.
     if let Some((first, _)) = first_segment.and_then(|name| zxids_in(name))
+        && !was_limited
         && first.counter() > 1
         && first.0 - 1 > oldest.0
     {

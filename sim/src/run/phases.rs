@@ -274,7 +274,8 @@ impl Conductor {
     fn find_disk_overuse(&self, survivors: &[ServerId]) -> Option<Violation> {
         survivors.iter().find_map(|server| {
             let disk = self.world.disk(self.servers[usize::from(server.0) - 1]);
-            disk_use::check(&self.scenario, *server, &disk).err()
+            let was_limited = self.state.lock().limited_disks.contains(server);
+            disk_use::check(&self.scenario, *server, &disk, was_limited).err()
         })
     }
 

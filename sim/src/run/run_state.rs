@@ -111,6 +111,8 @@ impl fmt::Display for ServerStatus {
 pub struct RunState {
     pub(super) invariants: Ensembles,
     pub(super) deployment: Deployment,
+    /// The servers whose disks have ever reported little free space.
+    pub(super) limited_disks: BTreeSet<ServerId>,
     /// Operator actions that were executed, by kind; and those that were not, by kind and
     /// reason.
     pub(super) actions: BTreeMap<String, u64>,

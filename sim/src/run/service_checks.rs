@@ -253,6 +253,9 @@ impl ServiceChecks {
             Input::Disk(done) => {
                 if let Ok(DiskValue::Space(space)) = done.result {
                     self.free_bytes = space.data.free_bytes;
+                    if self.free_bytes < FREE_BYTES_AMPLE {
+                        self.state.lock().limited_disks.insert(self.server);
+                    }
                 }
                 self.epoch_op.take_if(|token| *token == done.token);
                 self.snapshot_ops.pop_front_if(|token| *token == done.token);

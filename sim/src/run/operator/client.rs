@@ -144,7 +144,12 @@ impl Reconfig {
         let Some((roster, version)) = parse(client.get(CONFIG, false).await?.0) else {
             return Ok(false);
         };
-        if roster == self.change.next {
+        // A member whose address is unknown is missing from the text, and so looks removed.
+        let is_misleading = {
+            let state = self.state.lock();
+            state.deployment.settings.wildcard && !state.has_desired_membership()
+        };
+        if roster == self.change.next && !is_misleading {
             if let Some(code) = self.rejection.filter(|_| !self.is_in_doubt) {
                 self.violated(format!(
                     "a reconfig was rejected with {code:?}, but took effect"
