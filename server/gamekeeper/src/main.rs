@@ -235,7 +235,7 @@ async fn execute(command: &Command) -> Result<ExitCode, String> {
                 ends_sessions: *end_sessions,
             };
             let import = data::import(&cfg, store(&cfg), from, from_logs, purpose, options);
-            print_line(&takeover::import_manually(&cfg, import).await?);
+            print_line(&takeover::import_manually(&cfg, options, import).await?);
         }
         Command::UndoTakeover {
             config,

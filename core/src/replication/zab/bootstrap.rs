@@ -15,8 +15,8 @@ use crate::committed_log::Entry;
 use crate::members::{Configuration, Seat};
 use std::collections::BTreeSet;
 
-/// An initial voter. The greatest one in this type's order writes the first configuration, so its
-/// data replaces that of the others.
+/// An initial voter. The [`most_recent`] one writes the first configuration, so its data replaces
+/// that of the others.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct InitialVoter {
     origin: Option<Position>,
@@ -121,6 +121,19 @@ fn is_incomplete(origin: Position) -> bool {
     origin.current < origin.last.epoch() || origin == Position::default()
 }
 
+/// The voter with the most recent data, or with the highest id among equals.
+///
+/// A ZooKeeper follower stores its current epoch before it has logged that epoch's history
+/// (ZOOKEEPER-4643). Current epochs are therefore compared only if every voter has a complete
+/// import, because that includes the epoch's leader. Otherwise the highest last zxid decides.
+fn most_recent(voters: &[InitialVoter]) -> Option<ReplicaId> {
+    let complete = |voter: &InitialVoter| voter.origin.filter(|origin| !is_incomplete(*origin));
+    let is_any_missing = voters.iter().any(|voter| complete(voter).is_none());
+    let last = |voter| complete(voter).filter(|_| is_any_missing).map(|it| it.last);
+    let best = voters.iter().max_by_key(|voter| (last(voter), *voter));
+    best.map(|voter| voter.replica)
+}
+
 /// Checks that every voter has fenced a server of the old ensemble. A voter that has mounted the
 /// wrong disk fails this check. A majority must also have complete imports, so that every old
 /// quorum is represented.
@@ -155,7 +168,7 @@ pub(super) fn try_bootstrap(local: &mut LocalState, now: Now, out: &mut Vec<ZabO
     let Ok(voters) = initial_voters(local, now.mono) else {
         return;
     };
-    if voters.iter().max().map(|voter| voter.replica) != Some(local.replica()) {
+    if most_recent(&voters) != Some(local.replica()) {
         return;
     }
     let highest = voters.iter().map(|voter| voter.position.last).max();

@@ -58,9 +58,6 @@ fn the_most_recent_data_wins_whichever_server_imported_it() {
     for (recent, older) in [
         (Some((2, 2, 9)), Some((2, 2, 5))),
         (Some((3, 3, 1)), Some((2, 2, 9))),
-        // The first server joined epoch 3, whose history lacks the second server's proposal of
-        // epoch 2. Epoch 3 has no transactions, so the more recent data has the lower zxid.
-        (Some((3, 1, 5)), Some((2, 2, 1))),
         // The second server stored epoch 3 before it had that epoch's history (ZOOKEEPER-4643).
         (Some((3, 1, 5)), Some((3, 1, 2))),
     ] {
@@ -112,4 +109,13 @@ fn an_import_from_an_outdated_log_does_not_count_toward_the_majority() {
     cluster.start_all();
     cluster.wait(5_000);
     assert_eq!(cluster.leader(), None);
+}
+
+#[test]
+fn current_epochs_decide_only_if_every_voter_has_a_log() {
+    // Either the history of epoch 3 lacks the proposal of epoch 2, or the first server has stored
+    // epoch 3 before that history (ZOOKEEPER-4643). Only the leader of epoch 3 can show which.
+    let (joined, longer) = (Some((3, 1, 5)), Some((2, 2, 1)));
+    must_serve(takeover([joined, longer, longer], ServerId(1)));
+    must_serve(takeover([joined, longer, NO_LOG], ServerId(2)));
 }

@@ -228,8 +228,8 @@ impl History {
         }
         if let Some(zxid) = unconfirmed {
             self.report_loss(format!(
-                "the log file before zxid {zxid} is incomplete, and no digest shows that nothing is missing: run \
-                 ZooKeeper until it has written a newer snapshot"
+                "the log file before zxid {zxid} is incomplete, and no digest shows that nothing is missing: use \
+                 the data of the other voters (see \"If the takeover does not finish\" in MIGRATING.md)"
             ))?;
         }
         // A fuzzy snapshot may contain some of the transactions applied while it was written. The

@@ -3,6 +3,7 @@
 use super::{at, is_fence};
 use crate::data::APACHE_DIR;
 use crate::zoo_cfg::ZooCfg;
+use gamekeeper_core::base::Zxid;
 use gamekeeper_runtime::Runtime;
 use gamekeeper_tokio::TokioRuntime;
 use std::collections::BTreeSet;
@@ -56,6 +57,15 @@ fn files(dir: &Path, prefix: &str) -> Result<Vec<(u64, Metadata)>, String> {
 /// lack the most recent writes, and the log is probably missing only because `dataLogDir` is wrong.
 pub fn has_log(cfg: &ZooCfg) -> Result<bool, String> {
     Ok(!files(&log_dir(cfg), "log")?.is_empty())
+}
+
+/// The highest zxid of a transaction in a snapshot's name, or zero. A name can also be the start
+/// of an epoch, which is not a transaction.
+pub fn last_snapshot(cfg: &ZooCfg) -> Result<Zxid, String> {
+    let mut zxids = files(&dir(cfg), "snapshot")?
+        .into_iter()
+        .map(|(zxid, _)| Zxid(zxid));
+    Ok(zxids.rfind(|zxid| zxid.counter() > 0).unwrap_or_default())
 }
 
 /// True if there is a transaction log or a snapshot.

@@ -38,6 +38,9 @@ const IMPORTED_FILE: &str = "takeover";
 /// [`apache::fingerprint`] from the start of that import.
 const MANUAL_FILE: &str = "manual-import";
 
+/// In this server's directory: exists if the manual import had `--accept-loss` or `--until`.
+const ACCEPTED_LOSS_FILE: &str = "accepted-loss";
+
 /// The name of any file being written. (ZooKeeper would take `log.N.tmp` for a transaction log.)
 const TEMPORARY_FILE: &str = "takeover.tmp";
 
@@ -81,7 +84,21 @@ pub fn is_due(cfg: &ZooCfg) -> Result<bool, String> {
     }
     if is_due && has_log {
         check_membership(cfg)?;
-        manual_import(cfg)?;
+        // A sole voter has no peer whose import could replace an incomplete one.
+        let is_sole_voter = cfg.servers.iter().filter(|(_, it)| !it.observes).count() <= 1;
+        let own = own_dir(&cfg.data_dir);
+        if manual_import(cfg)?.is_some()
+            && is_sole_voter
+            && !own.join(ACCEPTED_LOSS_FILE).exists()
+            && origin_if_behind(cfg)?.is_some()
+        {
+            return Err(at(
+                &own,
+                "this manual import may lack writes that Apache ZooKeeper has logged here: move the directory \
+                 `gamekeeper` out of dataDir and dataLogDir, so that the takeover imports the current files. To use \
+                 the older data anyway, repeat the import with --accept-loss --end-sessions",
+            ));
+        }
     }
     Ok(is_due)
 }
@@ -167,11 +184,24 @@ pub async fn take_over(cfg: &ZooCfg, store: StoreConfig) -> Result<(), String> {
     })
 }
 
-/// Marks a manual import as incomplete if it may lack writes that this server has acknowledged, for
-/// example because it came from a lagging server.
+/// The origin of a manual import that may lack writes which the local ZooKeeper server has
+/// acknowledged, for example because the import came from a lagging server.
+fn origin_if_behind(cfg: &ZooCfg) -> Result<Option<Position>, String> {
+    let Some(origin) = origin::read(cfg)?.filter(|_| data::has_data(cfg)) else {
+        return Ok(None);
+    };
+    let is_behind = if apache::has_log(cfg)? {
+        !data::has_log_within(&apache::log_dir(cfg), origin.last)
+            || apache::last_snapshot(cfg)? > origin.last
+    } else {
+        apache::has_files(cfg)?
+    };
+    Ok(is_behind.then_some(origin))
+}
+
+/// Marks a manual import as incomplete if it is [behind](origin_if_behind).
 fn demote_if_behind(cfg: &ZooCfg) -> Result<(), String> {
-    let is_behind = |origin: &Position| !data::has_log_within(&apache::log_dir(cfg), origin.last);
-    let Some(mut origin) = origin::read(cfg)?.filter(is_behind) else {
+    let Some(mut origin) = origin_if_behind(cfg)? else {
         return Ok(());
     };
     warn!(zxid = %origin.last, "the manual import may lack writes that Apache ZooKeeper has logged here");
@@ -183,11 +213,16 @@ fn demote_if_behind(cfg: &ZooCfg) -> Result<(), String> {
 /// Runs the operator's `import`, and marks its result so that a takeover does not replace it.
 pub async fn import_manually(
     cfg: &ZooCfg,
+    options: data::ReadOptions,
     import: impl Future<Output = Result<String, String>>,
 ) -> Result<String, String> {
     // Tolerate unreadable ZooKeeper directories, because the import may not need them.
     let fingerprint = apache::fingerprint(cfg).unwrap_or_default();
     let report = import.await?;
+    if options.accept_loss || options.until.is_some() {
+        let file = own_dir(&cfg.data_dir).join(ACCEPTED_LOSS_FILE);
+        write_text(&file, "").map_err(|error| at(&file, error))?;
+    }
     let file = own_dir(&cfg.data_dir).join(MANUAL_FILE);
     write_text(&file, &fingerprint).map_err(|error| at(&file, error))?;
     Ok(report)
@@ -217,6 +252,7 @@ fn fence_without_import(cfg: &ZooCfg) -> Result<(), String> {
         drop(reset(cfg)?);
     }
     fence::write(cfg, Stage::Fenced)?;
+    demote_if_behind(cfg)?;
     let dir = apache::log_dir(cfg);
     warn!(dir = %dir.display(), "found no transaction log of Apache ZooKeeper to import");
     // A snapshot shows that this is the old server's directory. Without one, the wrong disk may be

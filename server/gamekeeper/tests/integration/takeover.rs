@@ -309,6 +309,10 @@ async fn a_manual_import_is_kept_unless_zookeeper_wrote_afterwards() {
         assert_eq!(run(&["import", &site.cfg(), "--from", &from]).0, Some(0));
         site
     });
+    must_fail(&[&kept.cfg()], "this manual import may lack writes");
+    fs::remove_dir_all(data(&kept, "gamekeeper")).expect("deletes");
+    let accepted = run(&["import", &kept.cfg(), "--from", &from, "--accept-loss"]);
+    assert_eq!(accepted.0, Some(0));
     assert!(!has_node(&kept.spawn(), "/new").await);
     assert!(data(&kept, FENCE).exists());
     install(&source, "new", &outdated);
