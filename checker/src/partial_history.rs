@@ -289,7 +289,7 @@ impl<'h> PartialChecker<'_, 'h> {
             if let Some((other, paths)) = self.wrote.get(&written)
                 && !paths.contains(path)
             {
-                let why = "the write at a zxid in its Stat changed a different node";
+                let why = "its czxid or mzxid refers to a write that did not create or set it";
                 return wrong(Property::StatArithmetic, Some(*other), why);
             }
         }
@@ -349,7 +349,7 @@ impl<'h> PartialChecker<'_, 'h> {
         );
         if sets < recorded(&self.sets) || changes < recorded(&self.children) {
             return Some(
-                "its versions count fewer changes than were recorded since it was last seen",
+                "since it was last seen, its version or cversion has grown by less than the number of recorded changes",
             );
         }
         if grown(new.aversion, old.aversion) < 0

@@ -57,7 +57,7 @@ const INVARIANTS: [(&str, &str, &str); 53] = [
     ("NothingLeft", "a server keeps no state for clients whose sessions have ended", "a table entry that is not removed when its client leaves"),
     ("DiskReserve", "a server is low on disk space only while its disk reports little free space", "a measurement that is not repeated, or a state that does not end"),
     ("Succession", "if no fault interferes, the server to which the leadership is transferred becomes the next leader", "a leader that steps down before the successor has its log, or a voter that does not wait for the successor"),
-    ("BoundedDisk", "the files on a disk stay within their bounds", "old logs or snapshots that are not deleted"),
+    ("BoundedDisk", "a server's disk usage is bounded, and its log reaches back to the oldest snapshot that it must retain", "old logs or snapshots that are not deleted, or a log segment that is deleted too early"),
     ("certificate", "an independent verifier confirms the order of writes that the checker found", "a bug in the checker or in the verifier"),
     ("recorder", "the recorded history is one that clients can observe", "a bug in the recorder, not in the servers"),
 ];

@@ -11,7 +11,8 @@
 //! | `/readyz` | 200 while this server serves clients and, if it is a voter, can vote; else 503 |
 //!
 //! The server's event loop (the driver) computes the responses between two steps of the state
-//! machine, long ones in chunks as the client reads them. A snapshot is read from disk.
+//! machine. It produces a long response in chunks, as the client reads it. A snapshot is read from
+//! disk.
 
 mod control;
 mod feature_level;
@@ -365,7 +366,7 @@ impl Admin {
     }
 }
 
-/// Loads the stores of a port.
+/// Loads the port's TLS keystore and truststore, if it uses TLS.
 pub fn encryption(port: &HttpPort) -> Result<Encryption, String> {
     let Some(settings) = &port.tls else {
         return Ok(Encryption::Plain);

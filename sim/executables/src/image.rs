@@ -195,9 +195,12 @@ fn install_real(fs: &FileSystem, real: &Path, at: &Path) -> Result<()> {
     install(fs, at, |_| inode).map(drop)
 }
 
-/// Finds the real entries of the temporary directories that the machine needs: those that contain
-/// the system file, a file that the command or the environment names, or a directory of a search
-/// path such as `PATH`.
+/// The machine's temporary directories hide the real ones. Returns the top-level entries of the
+/// real directories that must stay visible. Such an entry is, or contains, one of the following:
+///
+/// * the system file;
+/// * a file named in the command, the environment or the contents of `node.files`;
+/// * a directory on a search path such as `PATH`.
 fn hidden_inputs(config: &Config, node: &Node) -> BTreeSet<PathBuf> {
     let texts = [&node.command]
         .into_iter()

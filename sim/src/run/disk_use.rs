@@ -60,7 +60,7 @@ pub fn check(
     {
         return Err(grew(
             server,
-            format!("snapshot {oldest}, but its log only from {first}"),
+            format!("snapshot {oldest}, but its log does not start until {first}"),
         ));
     }
     let is_obsolete = |name: &&String| zxids_in(name).is_some_and(|(_, last)| last < oldest);
