@@ -113,7 +113,7 @@ enum Command {
         until: Option<Until>,
         /// Import a Gamekeeper log up to its first corrupt transaction, or Apache ZooKeeper's files
         /// although their digests or their snapshots show that transactions are missing. Also accept
-        /// the directory of an import that has never joined an ensemble
+        /// the directory of an import that has never joined an ensemble. Implies --end-sessions
         #[arg(long)]
         accept_loss: bool,
     },

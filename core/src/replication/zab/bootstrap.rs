@@ -123,13 +123,10 @@ fn is_incomplete(origin: Position) -> bool {
 
 /// The voter with the most recent data, or with the highest id among equals.
 ///
-/// A ZooKeeper follower stores its current epoch before it has logged that epoch's history
-/// (ZOOKEEPER-4643). Current epochs are therefore compared only if every voter has a complete
-/// import, because that includes the epoch's leader. Otherwise the highest last zxid decides.
+/// The last zxid of a complete import counts before its current epoch, because a ZooKeeper follower
+/// stores an epoch before it has logged that epoch's history (ZOOKEEPER-4643).
 fn most_recent(voters: &[InitialVoter]) -> Option<ReplicaId> {
-    let complete = |voter: &InitialVoter| voter.origin.filter(|origin| !is_incomplete(*origin));
-    let is_any_missing = voters.iter().any(|voter| complete(voter).is_none());
-    let last = |voter| complete(voter).filter(|_| is_any_missing).map(|it| it.last);
+    let last = |voter: &InitialVoter| Some(voter.origin.filter(|it| !is_incomplete(*it))?.last);
     let best = voters.iter().max_by_key(|voter| (last(voter), *voter));
     best.map(|voter| voter.replica)
 }

@@ -60,6 +60,8 @@ fn the_most_recent_data_wins_whichever_server_imported_it() {
         (Some((3, 3, 1)), Some((2, 2, 9))),
         // The second server stored epoch 3 before it had that epoch's history (ZOOKEEPER-4643).
         (Some((3, 1, 5)), Some((3, 1, 2))),
+        (Some((1, 1, 9)), Some((3, 1, 5))),
+        (Some((2, 2, 1)), Some((3, 1, 5))),
     ] {
         for winner in 0..3 {
             for third in [older, NO_LOG] {
@@ -109,13 +111,4 @@ fn an_import_from_an_outdated_log_does_not_count_toward_the_majority() {
     cluster.start_all();
     cluster.wait(5_000);
     assert_eq!(cluster.leader(), None);
-}
-
-#[test]
-fn current_epochs_decide_only_if_every_voter_has_a_log() {
-    // Either the history of epoch 3 lacks the proposal of epoch 2, or the first server has stored
-    // epoch 3 before that history (ZOOKEEPER-4643). Only the leader of epoch 3 can show which.
-    let (joined, longer) = (Some((3, 1, 5)), Some((2, 2, 1)));
-    must_serve(takeover([joined, longer, longer], ServerId(1)));
-    must_serve(takeover([joined, longer, NO_LOG], ServerId(2)));
 }

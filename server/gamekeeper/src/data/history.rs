@@ -61,10 +61,6 @@ impl History {
                 None => at(dir, "no snapshot found"),
             }));
         };
-        if logs.is_empty() && start != Zxid::ZERO {
-            let hint = "specify the dataLogDir with --from-logs";
-            return Err(at(log_dir, format!("no transaction log found: {hint}")));
-        }
         let mut history = History {
             snapshot,
             start,
@@ -75,6 +71,10 @@ impl History {
             accept_loss: options.accept_loss,
             is_incomplete: Cell::new(false),
         };
+        if logs.is_empty() && start != Zxid::ZERO {
+            let hint = "specify the dataLogDir with --from-logs";
+            history.report_loss(at(log_dir, format!("no transaction log found: {hint}")))?;
+        }
         let seen = history.read_logs(&logs, bound)?;
         // A snapshot from a leader contains transactions that this server has never logged. So the
         // log has a gap unless it contains the zxid of every later snapshot up to `bound`.
@@ -170,7 +170,8 @@ impl History {
                 }
                 if !is_next(last, zxid) && bound != Some(last) {
                     let error = format!("transactions between zxids {last} and {zxid} are missing");
-                    return Err(at(path, format!("{error}: {RESTORE_LOG}")));
+                    self.report_loss(at(path, format!("{error}: {RESTORE_LOG}")))?;
+                    return Ok(last);
                 }
                 if bound.is_some_and(|bound| zxid > bound) {
                     return Ok(zxid);

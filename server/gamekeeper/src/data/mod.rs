@@ -58,6 +58,13 @@ pub struct ReadOptions {
     pub accept_loss: bool,
 }
 
+impl ReadOptions {
+    /// True if the operator has agreed that the result may lack acknowledged writes.
+    pub fn may_lose_writes(self) -> bool {
+        self.accept_loss || self.until.is_some()
+    }
+}
+
 /// Why data is imported.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Purpose {
@@ -163,13 +170,8 @@ pub async fn import(
         )?
     };
     // Clients may hold locks that they acquired after the restored point.
-    if matches!(
-        purpose,
-        Purpose::Manual {
-            ends_sessions: true
-        }
-    ) || options.until.is_some()
-    {
+    let is_requested = matches!(purpose, Purpose::Manual { ends_sessions } if ends_sessions);
+    if is_requested || options.may_lose_writes() {
         if let Err(error) = check_sessions(&database) {
             warn!(%error, "delete the ephemeral nodes of server 255's sessions by hand");
         }

@@ -298,18 +298,18 @@ pub struct LoggedTxn {
 
 /// The content of a log file.
 pub struct Log {
-    /// The transactions up to the first incomplete record, in order.
+    /// The transactions up to the first incomplete or corrupt record, in order.
     pub txns: Vec<LoggedTxn>,
     /// True if there is an incomplete record or header, which a crash can leave.
     pub is_torn: bool,
-    /// Describes the corruption, if intact records follow the incomplete one.
+    /// Describes the corruption if a checksum is wrong, or intact records follow an incomplete one.
     pub corruption: Option<String>,
 }
 
 /// Reads a log file.
 ///
 /// # Errors
-/// If a complete record is corrupt.
+/// If the file cannot be read, or its header or an intact record cannot be decoded.
 pub fn read_log(path: &Path) -> Result<Log, String> {
     let bytes = std::fs::read(path).map_err(|error| error.to_string())?;
     // A server that stopped while it created the file leaves no complete header (ZOOKEEPER-2332).
@@ -327,7 +327,11 @@ pub fn read_log(path: &Path) -> Result<Log, String> {
     while let Some((sum, payload)) = next_record(&mut from) {
         at = bytes.len() - from.left();
         if sum != i64::from(adler2::adler32_slice(payload)) {
-            return Err(format!("the record that ends at byte {at} is corrupt"));
+            return Ok(Log {
+                txns,
+                is_torn: true,
+                corruption: Some(format!("the record that ends at byte {at} is corrupt")),
+            });
         }
         let txn = decode(payload);
         txns.push(txn.map_err(|error| format!("the record that ends at byte {at}: {error}"))?);

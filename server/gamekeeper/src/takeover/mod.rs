@@ -84,21 +84,24 @@ pub fn is_due(cfg: &ZooCfg) -> Result<bool, String> {
     }
     if is_due && has_log {
         check_membership(cfg)?;
-        // A sole voter has no peer whose import could replace an incomplete one.
-        let is_sole_voter = cfg.servers.iter().filter(|(_, it)| !it.observes).count() <= 1;
-        let own = own_dir(&cfg.data_dir);
-        if manual_import(cfg)?.is_some()
-            && is_sole_voter
-            && !own.join(ACCEPTED_LOSS_FILE).exists()
-            && origin_if_behind(cfg)?.is_some()
-        {
-            return Err(at(
-                &own,
-                "this manual import may lack writes that Apache ZooKeeper has logged here: move the directory \
-                 `gamekeeper` out of dataDir and dataLogDir, so that the takeover imports the current files. To use \
-                 the older data anyway, repeat the import with --accept-loss --end-sessions",
-            ));
-        }
+        manual_import(cfg)?;
+    }
+    // The takeover demotes a manual import that is behind. That does not help if the takeover has
+    // already run, or if there is no peer whose import could replace it.
+    let has_peers = cfg.servers.iter().filter(|(_, it)| !it.observes).count() > 1;
+    let own = own_dir(&cfg.data_dir);
+    let is_unchecked = has_log && !(is_due && has_peers) && !imported_file(cfg).exists();
+    if is_unchecked
+        && own.join(MANUAL_FILE).exists()
+        && !own.join(ACCEPTED_LOSS_FILE).exists()
+        && origin_if_behind(cfg)?.is_some()
+    {
+        return Err(at(
+            &own,
+            "this manual import may lack writes that Apache ZooKeeper has logged here: move the directory \
+             `gamekeeper` out of dataDir and dataLogDir. Then import this server's own files, or repeat the earlier \
+             import with --accept-loss",
+        ));
     }
     Ok(is_due)
 }
@@ -219,7 +222,7 @@ pub async fn import_manually(
     // Tolerate unreadable ZooKeeper directories, because the import may not need them.
     let fingerprint = apache::fingerprint(cfg).unwrap_or_default();
     let report = import.await?;
-    if options.accept_loss || options.until.is_some() {
+    if options.may_lose_writes() {
         let file = own_dir(&cfg.data_dir).join(ACCEPTED_LOSS_FILE);
         write_text(&file, "").map_err(|error| at(&file, error))?;
     }

@@ -1,8 +1,8 @@
 //! The origin of imported data: the current epoch and the last zxid that it had in its old
 //! ensemble.
 //!
-//! Bootstrap compares origins as an election in Apache ZooKeeper compares votes, so the most recent
-//! data wins regardless of when each server imported it.
+//! Bootstrap compares origins, so the most recent data wins regardless of when each server imported
+//! it.
 
 use super::{at, has_joined, read_text, write_text};
 use crate::data::own_dir;

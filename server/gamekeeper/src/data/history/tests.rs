@@ -380,3 +380,21 @@ fn a_log_that_ends_before_the_snapshot_is_rejected_or_ranks_last() {
         assert_eq!(origin, Default::default());
     }
 }
+
+#[test]
+fn accepting_the_loss_stops_at_a_corrupt_record_and_needs_no_log() {
+    let mut apache = Apache::new();
+    apache.log(1, &[create("/a"), create("/b")]);
+    apache.log(3, &[create("/c")]);
+    let mut bytes = fs::read(apache.file("log", 1)).expect("reads");
+    *bytes.iter_mut().nth_back(1).expect("is not empty") ^= 1;
+    fs::write(apache.file("log", 1), bytes).expect("writes");
+    assert!(apache.names(None, false).contains("is corrupt"));
+    assert_eq!(apache.names(None, true), "a");
+    apache.snapshot(3);
+    for zxid in [1, 3] {
+        fs::remove_file(apache.file("log", zxid)).expect("deletes");
+    }
+    assert!(apache.names(None, false).contains("no transaction log"));
+    assert_eq!(apache.names(None, true), "abc");
+}
