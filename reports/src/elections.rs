@@ -29,7 +29,6 @@ pub struct Election {
 
 pub(crate) fn elections(events: &[ServerEvent], servers: &[ServerLane]) -> Vec<Election> {
     let mut found: Vec<Election> = Vec::new();
-    let mut learners: BTreeMap<(u32, u16), BTreeSet<u16>> = BTreeMap::new();
     let mut commits: BTreeMap<u32, BTreeSet<(Zxid, u16, u32)>> = BTreeMap::new();
     for event in events {
         match event.event {
@@ -49,10 +48,11 @@ pub(crate) fn elections(events: &[ServerEvent], servers: &[ServerLane]) -> Vec<E
                 });
             }
             Event::Role(Role::Following { epoch, leader } | Role::Observing { epoch, leader }) => {
-                learners
-                    .entry((epoch, leader))
-                    .or_default()
-                    .insert(event.server);
+                // A server can lead the same epoch in two ensembles, but not concurrently.
+                let is_followed = |it: &&mut Election| (it.epoch, it.leader) == (epoch, leader);
+                if let Some(election) = found.iter_mut().rfind(is_followed) {
+                    election.learners.insert(event.server);
+                }
             }
             Event::Delivered { zxid, .. } => {
                 let delivery = (zxid, event.server, event.process);
@@ -64,7 +64,6 @@ pub(crate) fn elections(events: &[ServerEvent], servers: &[ServerLane]) -> Vec<E
     let repeated = repeated_epochs(&found);
     for election in &mut found {
         let (epoch, leader) = (election.epoch, election.leader);
-        election.learners = learners.remove(&(epoch, leader)).unwrap_or_default();
         let deliveries = commits.get(&epoch).into_iter().flatten();
         let own = deliveries.filter(|(_, server, process)| {
             !repeated.contains(&epoch) || (*server, *process) == (leader, election.process)
