@@ -283,6 +283,17 @@ def lists_behind_syncs(port):
     repeat([Connection(port)], (request(SYNC, text("/")) + reads(GET_CHILDREN, "/big", 4)) * 490)
 
 
+def syncs_behind_notifications(port):
+    # The watchers may not read the node, so their events cost an ACL check but fill no socket.
+    writer, watchers = Connection(port), connections(port, 50)
+    writer.ask(request(1, create_body("/p", acl=acl_of([(2, "world", "anyone")]))))
+    for watcher in watchers:
+        watcher.ask(request(ADD_WATCH, text("/p") + struct.pack(">i", 1)))
+    for _ in range(3):
+        writer.ask(sets(["/p"] * 30000))
+    repeat(watchers, request(SYNC, text("/")) * 900)
+
+
 def close_with_many_ephemerals(port):
     while True:
         connection = Connection(port)
@@ -303,6 +314,7 @@ PRODUCTS = [
     reads_between_writes,
     lists_of_children,
     lists_behind_syncs,
+    syncs_behind_notifications,
     close_with_many_ephemerals,
 ]
 

@@ -5,7 +5,7 @@ use crate::wire::take_client_frame;
 use crate::write_buffer::WriteBuffer;
 use bytes::Bytes;
 use gamekeeper_core::base::Mono;
-use gamekeeper_core::base::limits::unread_bytes;
+use gamekeeper_core::base::limits::{immediate_response_bytes, unread_bytes};
 use std::collections::VecDeque;
 use std::net::SocketAddr;
 use tokio::io::AsyncWrite;
@@ -32,6 +32,8 @@ pub(crate) struct ClientSocket<W> {
     pub(crate) paused: bool,
     /// The client is in the driver's queue of clients that wait for memory for a large response.
     pub(crate) needs_capacity: bool,
+    /// False if the client is in that queue only to get a step of its own.
+    pub(crate) needs_memory: bool,
     /// Limit on the bytes that wait to be written to the client.
     backlog_bytes_max: usize,
     /// Bytes that the client has read since its progress was last reported.
@@ -56,6 +58,7 @@ impl<W: AsyncWrite + Unpin> ClientSocket<W> {
             sent_frame: false,
             paused: false,
             needs_capacity: false,
+            needs_memory: false,
             backlog_bytes_max,
             read: 0,
             waiting: VecDeque::new(),
@@ -95,7 +98,8 @@ impl<W: AsyncWrite + Unpin> ClientSocket<W> {
         let backlog_bytes_max = if self.buffer.has_capacity() {
             self.backlog_bytes_max
         } else {
-            0
+            // The state machine sends some responses without waiting for memory.
+            2 * immediate_response_bytes(self.backlog_bytes_max)
         };
         self.buffer.admits_frame(frame_bytes, backlog_bytes_max)
     }

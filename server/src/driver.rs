@@ -389,11 +389,11 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
             let Some(client) = self.clients.get_mut(&conn) else {
                 continue;
             };
-            client.needs_capacity = !client.has_capacity();
+            let has_capacity = client.has_capacity();
+            client.needs_capacity = client.needs_memory && !has_capacity;
             if client.needs_capacity {
                 blocked.push((conn, client.addr.ip()));
             } else {
-                let has_capacity = true;
                 self.step(now, Input::ClientReads { conn, has_capacity });
                 self.end_client(now, conn);
                 now = self.shared.runtime.now();
@@ -674,10 +674,12 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
                     self.resumed.push(conn);
                 }
             }
-            Output::ClientNeedsCapacity { conn } => {
-                if let Some(client) = self.clients.get_mut(&conn)
-                    && !mem::replace(&mut client.needs_capacity, true)
-                {
+            Output::ClientNeedsCapacity { conn, needs_memory } => {
+                let Some(client) = self.clients.get_mut(&conn) else {
+                    return;
+                };
+                client.needs_memory = needs_memory;
+                if !mem::replace(&mut client.needs_capacity, true) {
                     self.awaiting_capacity.wait(conn, client.addr.ip(), 1);
                 }
             }

@@ -47,8 +47,9 @@ pub enum Input {
         /// When the frame arrived. It may have been queued since then.
         received: Mono,
     },
-    /// A client has read part of its responses while its requests were paused. `has_capacity` is true
-    /// if memory is available for the large response announced by [`Output::ClientNeedsCapacity`].
+    /// A client has read part of its responses while its requests were paused, or the driver grants
+    /// an [`Output::ClientNeedsCapacity`]. `has_capacity` is true if memory is available for a
+    /// large response.
     ClientReads {
         conn: ConnId,
         has_capacity: bool,
@@ -123,6 +124,8 @@ pub enum Output {
     /// its budget. The server produces it after [`Input::ClientReads`].
     ClientNeedsCapacity {
         conn: ConnId,
+        /// If false, the input is also due while there is no capacity.
+        needs_memory: bool,
     },
     /// Connect to a server, and report the result with `LinkUp` or `LinkDown`.
     Dial {

@@ -415,10 +415,13 @@ impl ClientConnections {
     pub fn reads(&mut self, conn: ConnId, has_capacity: bool, out: &mut StepContext<'_>) {
         self.record_activity(conn, out.now.mono);
         if let Some(c) = self.conns.get_mut(&conn)
-            && has_capacity
+            && (std::mem::take(&mut c.awaits_step) || has_capacity)
         {
             self.scheduled = Some(conn);
             c.queue.set_needs_capacity(false);
+            if !has_capacity {
+                return self.advance(conn, out);
+            }
             c.queue.record_drained();
             let budget = self.notification_budget(conn);
             self.respond_within(conn, self.limits.response_bytes_max, budget, out);

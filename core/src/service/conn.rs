@@ -59,6 +59,8 @@ pub struct Conn {
     pub in_fair_queue: bool,
     /// True while reading from this connection is paused.
     pub paused: bool,
+    /// The next read waits for a step of its own, but not for memory.
+    pub awaits_step: bool,
     pub traffic: ConnTraffic,
     /// The number of the last step that responded to this connection, and the work that the step
     /// spent on those responses.
@@ -84,6 +86,7 @@ impl Conn {
             queue,
             in_fair_queue: false,
             paused: false,
+            awaits_step: false,
             traffic: ConnTraffic::new(now),
             served: (0, 0),
         }

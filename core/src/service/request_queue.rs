@@ -203,14 +203,10 @@ impl PendingRequest {
             Waiting::Reconfigured => true,
             _ => false,
         };
-        let has_unknown_length = matches!(self.waiting, Waiting::Read(ReadRequest::GetAcl { .. }));
-        changes_members
-            || has_unknown_length
-            || matches!(self.waiting, Waiting::Sync { .. })
-            || self.is_long_read()
+        changes_members || matches!(self.waiting, Waiting::Sync { .. }) || self.is_long_read()
     }
 
-    /// True for a read whose cost depends on more than one node.
+    /// True for a read whose cost depends on more than one node, or on the size of an ACL.
     pub fn is_long_read(&self) -> bool {
         match &self.waiting {
             Waiting::Read(request) => matches!(
@@ -218,6 +214,7 @@ impl PendingRequest {
                 ReadRequest::GetChildren(_)
                     | ReadRequest::GetChildren2(_)
                     | ReadRequest::MultiRead(_)
+                    | ReadRequest::GetAcl { .. }
                     | ReadRequest::GetEphemerals { .. }
                     | ReadRequest::GetAllChildrenNumber { .. }
             ),

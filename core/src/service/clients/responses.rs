@@ -213,12 +213,17 @@ impl ClientConnections {
     }
 
     /// The work that may be spent now on the notifications that precede a connection's responses:
-    /// the rest of this step's budget or of the connection's [`work::TURN`], whichever is greater.
+    /// the rest of the connection's [`work::TURN`]. Only a step that handles the connection's own
+    /// input offers its whole budget, because other steps come in batches of hundreds.
     pub(super) fn notification_budget(&self, conn: ConnId) -> usize {
         let served = self.conns.get(&conn).map(|c| c.served);
         let spent = served.filter(|(step, _)| *step == self.step);
         let turn = work::TURN.saturating_sub(spent.map_or(0, |(_, work)| work));
-        turn.max(self.meter.left())
+        if self.scheduled == Some(conn) {
+            turn.max(self.meter.left())
+        } else {
+            turn
+        }
     }
 
     /// Sends a connection its notifications, and the responses to the ready requests at the front
@@ -280,7 +285,9 @@ impl ClientConnections {
         c.served = (self.step, earlier + work);
         c.queue.set_awaits_notifications(!is_done);
         if c.queue.needs_capacity() && !needed_capacity {
-            out.outbox.push(Output::ClientNeedsCapacity { conn });
+            let needs_memory = !c.awaits_step;
+            out.outbox
+                .push(Output::ClientNeedsCapacity { conn, needs_memory });
         }
         self.resume_reading(conn, out.outbox);
         self.send_waiting(conn, out);
@@ -350,6 +357,7 @@ impl ClientConnections {
             // Commits and confirmations arrive in batches that bypass fair queueing, so they must not
             // trigger long reads. Such a read can always wait, because no write overtakes it.
             if next.is_long_read() && self.scheduled != Some(conn) {
+                c.awaits_step = true;
                 c.queue.set_needs_capacity(true);
                 break;
             }

@@ -402,8 +402,8 @@ impl Cluster {
                     self.inbox.entry(conn).or_default().push_back(Bytes::new());
                 }
                 Output::ClientPause { .. } | Output::PeerAddresses(_) | Output::Listen(_) => {}
-                Output::ClientNeedsCapacity { conn } => {
-                    let has_capacity = true;
+                Output::ClientNeedsCapacity { conn, needs_memory } => {
+                    let has_capacity = needs_memory;
                     self.queue
                         .push_back((id, Input::ClientReads { conn, has_capacity }));
                 }

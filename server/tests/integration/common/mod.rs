@@ -91,7 +91,10 @@ impl ScriptedMachine {
             // Like `flood`, but waits until memory is granted.
             "long" => {
                 self.long.insert(conn, rest.parse().expect("a length"));
-                out.push(Output::ClientNeedsCapacity { conn });
+                out.push(Output::ClientNeedsCapacity {
+                    conn,
+                    needs_memory: true,
+                });
             }
             "alarm" => {
                 let at = now.mono.plus_ms(rest.parse().expect("milliseconds"));
