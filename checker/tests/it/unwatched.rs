@@ -18,14 +18,14 @@ fn unwatched(history: &History, seed: u64, is_marked: bool) -> History {
     let mut lost = BTreeSet::new();
     for record in &history.records {
         let process = record.process;
-        let remove_groups = |recorded: &mut History| {
+        let mark_omission = |recorded: &mut History| {
             if is_marked {
                 recorded.push(process, record.time, LEFT_OUT);
             }
         };
         if !lost.contains(&process) && process % 4 != 0 && rng.one_in(8) {
             lost.insert(process);
-            remove_groups(&mut recorded);
+            mark_omission(&mut recorded);
         }
         let of_watches = matches!(
             record.body,
@@ -40,7 +40,7 @@ fn unwatched(history: &History, seed: u64, is_marked: bool) -> History {
         recorded.records.push(record.clone());
         let connected = matches!(record.body, Body::Session(SessionEvent::Connected { .. }));
         if connected && lost.contains(&process) {
-            remove_groups(&mut recorded);
+            mark_omission(&mut recorded);
         }
     }
     recorded.txns = history.txns.clone();

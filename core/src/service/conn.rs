@@ -59,7 +59,8 @@ pub struct Conn {
     pub in_fair_queue: bool,
     /// True while reading from this connection is paused.
     pub paused: bool,
-    /// The next read waits for a step of its own, but not for memory.
+    /// True if the next request is a long read that has been deferred to a separate step. The
+    /// connection is waiting only to be scheduled, not for memory to become available.
     pub awaits_step: bool,
     pub traffic: ConnTraffic,
     /// The number of the last step that responded to this connection, and the work that the step

@@ -99,7 +99,7 @@ impl Process {
         self.stat_fields([24])[0] * 4096
     }
 
-    /// The resident memory, in which each shared page is divided among its users.
+    /// The proportional set size (PSS), or the resident set size if the PSS is unavailable.
     pub(crate) fn proportional_bytes(&self) -> u64 {
         let kilobytes = || {
             let text = fs::read_to_string(format!("/proc/{}/smaps_rollup", self.pid().ok()?));

@@ -164,7 +164,7 @@ fn access_changes(path: PathId, paths: &Paths<'_>) -> impl Iterator<Item = Chang
     nodes.flat_map(move |path| changes.map(|change| change(path)))
 }
 
-/// The [`quota_guards`] of a path that occur in the history.
+/// Returns the [`quota_guards`] of `path`, omitting those that do not occur in the history.
 fn guards_of(path: PathId, paths: &Paths<'_>) -> Vec<PathId> {
     let guards = quota_guards(paths.name(path));
     guards

@@ -92,8 +92,8 @@ pub struct Disk {
     /// The data directories, with the paths at which they are mounted.
     pub roots: RefCell<Vec<(PathBuf, Rc<Inode>)>>,
     pub(super) inodes: Cell<u64>,
-    /// The last inode number on the other volumes. It survives a power cut, because a data
-    /// directory may contain real files.
+    /// The last inode number allocated on the host and memory volumes. A power cut does not reset
+    /// this counter, because a data directory may still refer to inodes of the host volume.
     pub(super) other_inodes: Cell<u64>,
     /// The number of the latest change.
     sequence: Cell<u64>,

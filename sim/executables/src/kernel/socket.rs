@@ -532,7 +532,8 @@ impl Task {
         self.add_object(Object::Socket(socket), O_RDWR | flags)
     }
 
-    /// Waits with the timeout `option`. A call with a timeout is not restarted after a signal.
+    /// Retries `attempt` until it completes or times out. `option` selects the timeout:
+    /// `SO_RCVTIMEO` or `SO_SNDTIMEO`. A call with a timeout is not restarted after a signal.
     async fn wait_on_socket<T>(
         &self,
         file: &OpenFile,
