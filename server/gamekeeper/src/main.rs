@@ -146,7 +146,7 @@ enum Command {
         #[arg(long, value_name = "ZXID|TIME")]
         until: Option<Until>,
         /// Stop before the first transaction that is corrupt or cannot be applied, and discard the
-        /// rest. Also accept imported data that has never joined an ensemble
+        /// rest. End all sessions. Also accept imported data that has never joined an ensemble
         #[arg(long)]
         accept_loss: bool,
     },

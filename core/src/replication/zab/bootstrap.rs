@@ -123,10 +123,25 @@ fn is_incomplete(origin: Position) -> bool {
 
 /// The voter with the most recent data, or with the highest id among equals.
 ///
-/// The last zxid of a complete import counts before its current epoch, because a ZooKeeper follower
-/// stores an epoch before it has logged that epoch's history (ZOOKEEPER-4643).
+/// Any majority of complete imports has every acknowledged write, in the import with the highest
+/// zxid. This uses the majority with the latest current epoch, whose history lacks the proposals
+/// that the old ensemble has discarded. One voter's epoch proves nothing, because a ZooKeeper
+/// follower stores an epoch before it has logged that epoch's history (ZOOKEEPER-4643).
 fn most_recent(voters: &[InitialVoter]) -> Option<ReplicaId> {
-    let last = |voter: &InitialVoter| Some(voter.origin.filter(|it| !is_incomplete(*it))?.last);
+    let complete = |voter: &InitialVoter| voter.origin.filter(|it| !is_incomplete(*it));
+    let mut epochs: Vec<_> = voters
+        .iter()
+        .map(|voter| Some(complete(voter)?.current))
+        .collect();
+    epochs.sort();
+    let established = *epochs.iter().nth_back(voters.len() / 2)?;
+    let last = |voter| {
+        Some(
+            complete(voter)
+                .filter(|it| Some(it.current) >= established)?
+                .last,
+        )
+    };
     let best = voters.iter().max_by_key(|voter| (last(voter), *voter));
     best.map(|voter| voter.replica)
 }

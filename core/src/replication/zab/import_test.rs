@@ -60,8 +60,6 @@ fn the_most_recent_data_wins_whichever_server_imported_it() {
         (Some((3, 3, 1)), Some((2, 2, 9))),
         // The second server stored epoch 3 before it had that epoch's history (ZOOKEEPER-4643).
         (Some((3, 1, 5)), Some((3, 1, 2))),
-        (Some((1, 1, 9)), Some((3, 1, 5))),
-        (Some((2, 2, 1)), Some((3, 1, 5))),
     ] {
         for winner in 0..3 {
             for third in [older, NO_LOG] {
@@ -111,4 +109,14 @@ fn an_import_from_an_outdated_log_does_not_count_toward_the_majority() {
     cluster.start_all();
     cluster.wait(5_000);
     assert_eq!(cluster.leader(), None);
+}
+
+#[test]
+fn a_current_epoch_decides_only_if_a_majority_has_it() {
+    let (joined, longer) = (Some((2, 1, 5)), Some((1, 1, 9)));
+    // Epoch 2 was established without the last four proposals.
+    must_serve(takeover([joined, joined, longer], ServerId(2)));
+    // The last server may have stored epoch 2 before its history.
+    must_serve(takeover([longer, longer, joined], ServerId(2)));
+    must_serve(takeover([NO_LOG, longer, joined], ServerId(2)));
 }

@@ -8,6 +8,7 @@ use crate::zoo_cfg::ZooCfg;
 use bytes::Bytes;
 use gamekeeper_core::base::Zxid;
 use gamekeeper_core::replication::log::StoreConfig;
+use gamekeeper_core::server::recover::close_sessions;
 use gamekeeper_tokio::disk::create_dir_durably;
 use jiff::{SignedDuration, Timestamp};
 use nix::unistd::Uid;
@@ -48,7 +49,11 @@ pub async fn export(
     // Query the server first, so that the copy is at least as recent as its response.
     let quorum = status::check_quorum(cfg);
     let dirs = StoreDirs::of(cfg);
-    let data = dirs.read_copy(config, to, EXPORT_COPY, options).await?;
+    let mut data = dirs.read_copy(config, to, EXPORT_COPY, options).await?;
+    // Clients may hold locks whose znodes were in the lost part of the log.
+    if options.accept_loss {
+        close_sessions(&mut data.database, data.time_ms);
+    }
     let zxid = data.database.last_zxid();
     let files = [
         ("acceptedEpoch".into(), data.accepted.0.to_string().into()),

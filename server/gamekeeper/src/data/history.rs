@@ -71,7 +71,7 @@ impl History {
             accept_loss: options.accept_loss,
             is_incomplete: Cell::new(false),
         };
-        if logs.is_empty() && start != Zxid::ZERO {
+        if logs.is_empty() {
             let hint = "specify the dataLogDir with --from-logs";
             history.report_loss(at(log_dir, format!("no transaction log found: {hint}")))?;
         }
@@ -153,7 +153,10 @@ impl History {
         let first = logs.iter().rposition(|(zxid, _)| *zxid <= next);
         let mut is_suspect = false;
         for (named, path) in &logs[first.unwrap_or(0)..] {
-            let log = read_log(*named, path)?;
+            let log = match read_log(*named, path) {
+                Ok(log) => log,
+                Err(error) => return self.report_loss(error).map(|()| self.last()),
+            };
             if let Some(error) = log.corruption {
                 let hint = "leave the file unchanged. Import the data of another server";
                 self.report_loss(at(path, format!("{error}: {hint}")))?;

@@ -99,8 +99,8 @@ pub fn is_due(cfg: &ZooCfg) -> Result<bool, String> {
         return Err(at(
             &own,
             "this manual import may lack writes that Apache ZooKeeper has logged here: move the directory \
-             `gamekeeper` out of dataDir and dataLogDir. Then import this server's own files, or repeat the earlier \
-             import with --accept-loss",
+             `gamekeeper` out of dataDir and dataLogDir. Then import this server's own files. To use the older data anyway, \
+             follow \"Accepting a loss\" in MIGRATING.md on every server",
         ));
     }
     Ok(is_due)
@@ -193,6 +193,12 @@ fn origin_if_behind(cfg: &ZooCfg) -> Result<Option<Position>, String> {
     let Some(origin) = origin::read(cfg)?.filter(|_| data::has_data(cfg)) else {
         return Ok(None);
     };
+    // Data from a later epoch includes everything that the local server has seen committed.
+    let current = read_text(&apache::dir(cfg).join("currentEpoch"))?;
+    let current = current.map_or(0, |text| text.trim().parse().unwrap_or(u32::MAX));
+    if origin.last.epoch() > apache::last_snapshot(cfg)?.epoch().max(Epoch(current)) {
+        return Ok(None);
+    }
     let is_behind = if apache::has_log(cfg)? {
         !data::has_log_within(&apache::log_dir(cfg), origin.last)
             || apache::last_snapshot(cfg)? > origin.last
