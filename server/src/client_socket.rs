@@ -99,7 +99,8 @@ impl<W: AsyncWrite + Unpin> ClientSocket<W> {
             self.backlog_bytes_max
         } else {
             // The state machine sends some responses without waiting for memory.
-            2 * immediate_response_bytes(self.backlog_bytes_max)
+            unread_bytes(self.backlog_bytes_max)
+                + 2 * immediate_response_bytes(self.backlog_bytes_max)
         };
         self.buffer.admits_frame(frame_bytes, backlog_bytes_max)
     }

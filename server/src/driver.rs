@@ -390,11 +390,12 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
                 continue;
             };
             let has_capacity = client.has_capacity();
-            client.needs_capacity = client.needs_memory && !has_capacity;
+            client.needs_capacity =
+                !has_capacity && (client.needs_memory || client.buffer.backlog() > 0);
             if client.needs_capacity {
                 blocked.push((conn, client.addr.ip()));
             } else {
-                self.step(now, Input::ClientReads { conn, has_capacity });
+                self.step(now, Input::ClientScheduled { conn, has_capacity });
                 self.end_client(now, conn);
                 now = self.shared.runtime.now();
             }
@@ -845,8 +846,7 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
                         .get_mut(&conn)
                         .is_some_and(|client| client.record_progress(read))
                 {
-                    let has_capacity = false;
-                    self.reports.push(Input::ClientReads { conn, has_capacity });
+                    self.reports.push(Input::ClientReads { conn });
                 }
             }
         }

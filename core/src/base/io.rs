@@ -47,10 +47,13 @@ pub enum Input {
         /// When the frame arrived. It may have been queued since then.
         received: Mono,
     },
-    /// A client has read part of its responses while its requests were paused, or the driver grants
-    /// an [`Output::ClientNeedsCapacity`]. `has_capacity` is true if memory is available for a
-    /// large response.
+    /// A client has read part of its responses while its requests were paused.
     ClientReads {
+        conn: ConnId,
+    },
+    /// The driver grants the step that [`Output::ClientNeedsCapacity`] has requested. `has_capacity`
+    /// is true if memory is available for a large response.
+    ClientScheduled {
         conn: ConnId,
         has_capacity: bool,
     },
@@ -121,10 +124,10 @@ pub enum Output {
         pause: bool,
     },
     /// The client's next response is deferred, because it is large or because this step has spent
-    /// its budget. The server produces it after [`Input::ClientReads`].
+    /// its budget. The server produces it after [`Input::ClientScheduled`].
     ClientNeedsCapacity {
         conn: ConnId,
-        /// If false, the input is also due while there is no capacity.
+        /// If false, the step needs no memory, provided that the client has no unread responses.
         needs_memory: bool,
     },
     /// Connect to a server, and report the result with `LinkUp` or `LinkDown`.

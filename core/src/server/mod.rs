@@ -244,8 +244,9 @@ impl Machine for Server {
                 frame,
                 received,
             } => service.client_frame(now, conn, frame, received, out),
-            Input::ClientReads { conn, has_capacity } => {
-                service.client_reads(now, conn, has_capacity, out);
+            Input::ClientReads { conn } => service.client_reads(now, conn),
+            Input::ClientScheduled { conn, has_capacity } => {
+                service.client_scheduled(now, conn, has_capacity, out);
             }
             Input::ClientClosed { conn } => service.client_closed(now, conn, out),
             Input::LinkUp {

@@ -410,13 +410,12 @@ impl ClientConnections {
         }
     }
 
-    /// Records that a client is reading its responses, which keeps its session alive. See
-    /// [`Input::ClientReads`].
-    pub fn reads(&mut self, conn: ConnId, has_capacity: bool, out: &mut StepContext<'_>) {
+    /// Continues with a connection's deferred read. See
+    /// [`Input::ClientScheduled`](crate::base::Input::ClientScheduled).
+    pub fn resume(&mut self, conn: ConnId, has_capacity: bool, out: &mut StepContext<'_>) {
         self.record_activity(conn, out.now.mono);
-        if let Some(c) = self.conns.get_mut(&conn)
-            && (std::mem::take(&mut c.awaits_step) || has_capacity)
-        {
+        if let Some(c) = self.conns.get_mut(&conn) {
+            c.awaits_step = false;
             self.scheduled = Some(conn);
             c.queue.set_needs_capacity(false);
             if !has_capacity {

@@ -284,10 +284,21 @@ impl Service {
         self.settle(now, out);
     }
 
-    pub fn client_reads(&mut self, now: Now, conn: ConnId, has_capacity: bool, out: &mut Outbox) {
+    pub fn client_scheduled(
+        &mut self,
+        now: Now,
+        conn: ConnId,
+        has_capacity: bool,
+        out: &mut Outbox,
+    ) {
         let (clients, _, mut context) = self.parts(now, out);
-        clients.reads(conn, has_capacity, &mut context);
+        clients.resume(conn, has_capacity, &mut context);
         self.settle(now, out);
+    }
+
+    /// Records that a client is reading its responses, which keeps its session alive.
+    pub fn client_reads(&mut self, now: Now, conn: ConnId) {
+        self.clients.record_activity(conn, now.mono);
     }
 
     pub fn client_closed(&mut self, now: Now, conn: ConnId, out: &mut Outbox) {

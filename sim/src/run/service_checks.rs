@@ -240,7 +240,9 @@ impl ServiceChecks {
                 let request = ConnectRequest::from_slice(frame).ok();
                 self.connecting.insert(*conn, request);
             }
-            Input::ClientFrame { conn, .. } | Input::ClientReads { conn, .. } => {
+            Input::ClientFrame { conn, .. }
+            | Input::ClientReads { conn }
+            | Input::ClientScheduled { conn, .. } => {
                 if let Some(granted) = self.conns.get(conn) {
                     self.state.lock().ledger.touch(granted.session, now_ns);
                 }

@@ -67,7 +67,7 @@ impl ClientConnections {
     }
 
     /// Records a heartbeat from the client.
-    pub(super) fn record_activity(&mut self, conn: ConnId, now: Mono) {
+    pub fn record_activity(&mut self, conn: ConnId, now: Mono) {
         let Some(c) = self.conns.get_mut(&conn) else {
             return;
         };

@@ -364,6 +364,7 @@ impl ClientConnections {
             let is_read = matches!(next.waiting, Waiting::Read(_) | Waiting::SetWatches { .. });
             if is_read && self.meter.is_exhausted() {
                 if !is_urgent {
+                    c.awaits_step = true;
                     c.queue.set_needs_capacity(true);
                     break;
                 } else if self.meter.spent() >= end {

@@ -405,7 +405,7 @@ impl Cluster {
                 Output::ClientNeedsCapacity { conn, needs_memory } => {
                     let has_capacity = needs_memory;
                     self.queue
-                        .push_back((id, Input::ClientReads { conn, has_capacity }));
+                        .push_back((id, Input::ClientScheduled { conn, has_capacity }));
                 }
                 Output::Dial { link, to, kind, .. } => self.dial(id, link, to, kind),
                 Output::LinkSend { link, message } => {

@@ -234,13 +234,13 @@ impl Machine for ScriptedMachine {
                     out.push(Output::ClientSend { conn, frame });
                 }
             }
-            Input::ClientReads { conn, has_capacity } if has_capacity => {
+            Input::ClientScheduled { conn, .. } => {
                 let length = self.long.remove(&conn).expect("memory was requested");
                 self.note(format!("granted {}", conn.0));
                 let frame = Bytes::from(vec![b'~'; length]);
                 out.push(Output::ClientSend { conn, frame });
             }
-            Input::ClientReads { conn, .. } => self.note(format!("reads {}", conn.0)),
+            Input::ClientReads { conn } => self.note(format!("reads {}", conn.0)),
             Input::ClientCertified { .. }
             | Input::FileRewritten(_)
             | Input::LinkActive { .. }
