@@ -418,10 +418,10 @@ impl ClientConnections {
             c.awaits_step = false;
             self.scheduled = Some(conn);
             c.queue.set_needs_capacity(false);
+            c.queue.record_drained();
             if !has_capacity {
                 return self.advance(conn, out);
             }
-            c.queue.record_drained();
             let budget = self.notification_budget(conn);
             self.respond_within(conn, self.limits.response_bytes_max, budget, out);
         }

@@ -473,6 +473,8 @@ impl ClientConnections {
             return capacity;
         }
         if !c.queue.has_write_in_flight() {
+            // The response may need no extra memory once the earlier ones are sent.
+            c.awaits_step = c.queue.unread_bytes() > 0;
             c.queue.set_needs_capacity(true);
             return 0;
         }
