@@ -56,6 +56,12 @@ pub enum Problem {
     )]
     TakeoverLacksLogs(Vec<ServerId>),
     #[error(
+        "the takeover cannot determine whether Apache ZooKeeper's last election discarded some proposals, because \
+         servers {} have no current log. See \"If the takeover does not finish\" in MIGRATING.md",
+        id_list(.0)
+    )]
+    TakeoverAmbiguous(Vec<ServerId>),
+    #[error(
         "this server is empty and servers {} have data, so it waits for their leader. If a majority of the disks \
          is lost, run `gamekeeper recover` on a survivor. To restore a backup, import it on every server",
         id_list(.0)

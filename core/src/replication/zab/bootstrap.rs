@@ -146,6 +146,20 @@ fn most_recent(voters: &[InitialVoter]) -> Option<ReplicaId> {
     best.map(|voter| voter.replica)
 }
 
+/// True if the voters without a complete import may have helped to establish an epoch that the
+/// [`most_recent`] voter has not reached. That epoch would have discarded the voter's last proposals.
+fn is_ambiguous(voters: &[InitialVoter]) -> bool {
+    let epoch = |voter: &InitialVoter| Some(voter.origin.filter(|it| !is_incomplete(*it))?.current);
+    let chosen = most_recent(voters);
+    let chosen = voters
+        .iter()
+        .find(|voter| Some(voter.replica) == chosen)
+        .and_then(epoch);
+    let later = voters.iter().filter(|voter| epoch(voter) > chosen).count();
+    let unknown = voters.iter().filter(|voter| epoch(voter).is_none()).count();
+    later > 0 && 2 * (later + unknown) > voters.len()
+}
+
 /// Checks that every voter has fenced a server of the old ensemble. A voter that has mounted the
 /// wrong disk fails this check. A majority must also have complete imports, so that every old
 /// quorum is represented.
@@ -165,6 +179,8 @@ fn check_takeover(voters: &[InitialVoter]) -> Result<(), Problem> {
         Err(Problem::TakeoverLacksFiles(without_files))
     } else if 2 * without_log.len() >= voters.len() {
         Err(Problem::TakeoverLacksLogs(without_log))
+    } else if is_ambiguous(voters) {
+        Err(Problem::TakeoverAmbiguous(without_log))
     } else {
         Ok(())
     }

@@ -89,6 +89,7 @@ fn a_takeover_needs_files_on_every_voter_and_logs_on_a_majority() {
             [data, Some((0, 2, 20)), NO_LOG],
             "TakeoverLacksLogs([s2, s3])",
         ),
+        ([data, Some((3, 2, 5)), NO_LOG], "TakeoverAmbiguous([s3])"),
         ([data, NO_LOG, NO_LOG], "TakeoverLacksLogs([s2, s3])"),
     ] {
         let mut cluster = takeover(origins, ServerId(1));
@@ -118,5 +119,4 @@ fn a_current_epoch_decides_only_if_a_majority_has_it() {
     must_serve(takeover([joined, joined, longer], ServerId(2)));
     // The last server may have stored epoch 2 before its history.
     must_serve(takeover([longer, longer, joined], ServerId(2)));
-    must_serve(takeover([NO_LOG, longer, joined], ServerId(2)));
 }

@@ -19,6 +19,7 @@ use crate::data::{self, APACHE_DIR, own_dir};
 use crate::zoo_cfg::ZooCfg;
 use fence::{FENCE_FILE, Stage};
 use gamekeeper_core::base::Epoch;
+use gamekeeper_core::base::limits::EPOCHS_AHEAD_MAX;
 use gamekeeper_core::members::Member;
 use gamekeeper_core::replication::log::{StoreConfig, read_epochs};
 use gamekeeper_core::replication::zab::status::Position;
@@ -193,10 +194,11 @@ fn origin_if_behind(cfg: &ZooCfg) -> Result<Option<Position>, String> {
     let Some(origin) = origin::read(cfg)?.filter(|_| data::has_data(cfg)) else {
         return Ok(None);
     };
-    // Data from a later epoch includes everything that the local server has seen committed.
+    // Elections cannot raise the epoch this far, so such data is from after an earlier import.
     let current = read_text(&apache::dir(cfg).join("currentEpoch"))?;
     let current = current.map_or(0, |text| text.trim().parse().unwrap_or(u32::MAX));
-    if origin.last.epoch() > apache::last_snapshot(cfg)?.epoch().max(Epoch(current)) {
+    let known = apache::last_snapshot(cfg)?.epoch().0.max(current);
+    if origin.last.epoch().0 > known.saturating_add(EPOCHS_AHEAD_MAX) {
         return Ok(None);
     }
     let is_behind = if apache::has_log(cfg)? {
