@@ -393,7 +393,7 @@ fn a_long_user_name_hides_no_other_name_in_the_audit_log() {
 #[test]
 fn a_short_pipeline_continues_while_other_clients_use_all_request_memory() {
     let limits = Limits {
-        request_bytes: 100_000,
+        request_bytes: 500_000,
         ..Limits::default()
     };
     let mut c = Cluster::with_limits(3, limits);
@@ -402,7 +402,7 @@ fn a_short_pipeline_continues_while_other_clients_use_all_request_memory() {
     let follower = c.others(leader)[0];
     let conns = [(); 2].map(|()| c.connect(follower).0);
     c.pause(leader);
-    for (conn, bytes) in conns.into_iter().zip([200_000, 10]) {
+    for (conn, bytes) in conns.into_iter().zip([300_000, 10]) {
         c.send(follower, conn, 1, &create_node(&"/n".repeat(bytes)));
     }
     c.run_until_idle();
