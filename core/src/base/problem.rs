@@ -56,11 +56,11 @@ pub enum Problem {
     )]
     TakeoverLacksLogs(Vec<ServerId>),
     #[error(
-        "the takeover cannot determine whether Apache ZooKeeper's last election discarded some proposals, because \
-         servers {} have no current log. See \"If the takeover does not finish\" in MIGRATING.md",
-        id_list(.0)
+        "cannot bootstrap: server {0} has imported the highest zxid, but a later election may have discarded its \
+         last proposals. On every server, move the directory `gamekeeper` away, and import the files that server \
+         {0} has imported, with --end-sessions. See \"If the takeover does not finish\" in MIGRATING.md"
     )]
-    TakeoverAmbiguous(Vec<ServerId>),
+    ImportsAmbiguous(ServerId),
     #[error(
         "this server is empty and servers {} have data, so it waits for their leader. If a majority of the disks \
          is lost, run `gamekeeper recover` on a survivor. To restore a backup, import it on every server",

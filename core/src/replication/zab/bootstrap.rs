@@ -111,7 +111,8 @@ pub(super) fn initial_voters(local: &LocalState, now: Mono) -> Result<Vec<Initia
     } else if local.config.file.needs_imports {
         check_takeover(&voters).map(|()| voters)
     } else {
-        Ok(voters)
+        // Manual imports may be copies of each other, so their majority proves nothing.
+        check_agreement(&voters).map(|()| voters)
     }
 }
 
@@ -160,6 +161,20 @@ fn is_ambiguous(voters: &[InitialVoter]) -> bool {
     later > 0 && 2 * (later + unknown) > voters.len()
 }
 
+/// Checks that the complete import with the highest zxid also has the latest current epoch.
+fn check_agreement(voters: &[InitialVoter]) -> Result<(), Problem> {
+    let imports = voters
+        .iter()
+        .filter_map(|voter| Some((voter.origin?, voter.replica.server)));
+    let mut complete = imports.filter(|(origin, _)| !is_incomplete(*origin));
+    match complete.clone().max_by_key(|(it, _)| (it.last, it.current)) {
+        Some((longest, server)) if complete.any(|(it, _)| it.current > longest.current) => {
+            Err(Problem::ImportsAmbiguous(server))
+        }
+        Some(_) | None => Ok(()),
+    }
+}
+
 /// Checks that every voter has fenced a server of the old ensemble. A voter that has mounted the
 /// wrong disk fails this check. A majority must also have complete imports, so that every old
 /// quorum is represented.
@@ -180,7 +195,7 @@ fn check_takeover(voters: &[InitialVoter]) -> Result<(), Problem> {
     } else if 2 * without_log.len() >= voters.len() {
         Err(Problem::TakeoverLacksLogs(without_log))
     } else if is_ambiguous(voters) {
-        Err(Problem::TakeoverAmbiguous(without_log))
+        check_agreement(voters)
     } else {
         Ok(())
     }

@@ -89,7 +89,7 @@ fn a_takeover_needs_files_on_every_voter_and_logs_on_a_majority() {
             [data, Some((0, 2, 20)), NO_LOG],
             "TakeoverLacksLogs([s2, s3])",
         ),
-        ([data, Some((3, 2, 5)), NO_LOG], "TakeoverAmbiguous([s3])"),
+        ([data, Some((3, 2, 5)), NO_LOG], "ImportsAmbiguous(s1)"),
         ([data, NO_LOG, NO_LOG], "TakeoverLacksLogs([s2, s3])"),
     ] {
         let mut cluster = takeover(origins, ServerId(1));
@@ -119,4 +119,14 @@ fn a_current_epoch_decides_only_if_a_majority_has_it() {
     must_serve(takeover([joined, joined, longer], ServerId(2)));
     // The last server may have stored epoch 2 before its history.
     must_serve(takeover([longer, longer, joined], ServerId(2)));
+}
+
+#[test]
+fn manual_imports_need_one_that_has_both_the_latest_epoch_and_the_highest_zxid() {
+    let (joined, longer) = (Some((2, 1, 5)), Some((1, 1, 9)));
+    let mut cluster = takeover([joined, longer, joined], ServerId(2));
+    cluster.config.file.needs_imports = false;
+    cluster.start_all();
+    cluster.wait(5_000);
+    assert_eq!(cluster.leader(), None);
 }

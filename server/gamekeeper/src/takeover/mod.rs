@@ -91,7 +91,7 @@ pub fn is_due(cfg: &ZooCfg) -> Result<bool, String> {
     // already run, or if there is no peer whose import could replace it.
     let has_peers = cfg.servers.iter().filter(|(_, it)| !it.observes).count() > 1;
     let own = own_dir(&cfg.data_dir);
-    let is_unchecked = has_log && !(is_due && has_peers) && !imported_file(cfg).exists();
+    let is_unchecked = !(is_due && has_peers || imported_file(cfg).exists());
     if is_unchecked
         && own.join(MANUAL_FILE).exists()
         && !own.join(ACCEPTED_LOSS_FILE).exists()
@@ -204,6 +204,7 @@ fn origin_if_behind(cfg: &ZooCfg) -> Result<Option<Position>, String> {
     let is_behind = if apache::has_log(cfg)? {
         !data::has_log_within(&apache::log_dir(cfg), origin.last)
             || apache::last_snapshot(cfg)? > origin.last
+            || current > origin.current.0
     } else {
         apache::has_files(cfg)?
     };
