@@ -56,9 +56,9 @@ pub enum Problem {
     )]
     TakeoverLacksLogs(Vec<ServerId>),
     #[error(
-        "cannot bootstrap: server {0} has imported the highest zxid, but a later election may have discarded its \
-         last proposals. On every server, move the directory `gamekeeper` away, and import the files that server \
-         {0} has imported, with --end-sessions. See \"If the takeover does not finish\" in MIGRATING.md"
+        "cannot bootstrap: server {0} has imported the highest zxid, but its import is incomplete, or a later \
+         election may have discarded its last proposals. Follow \"Accepting a loss\" in MIGRATING.md on every \
+         server, with the files that server {0} has imported"
     )]
     ImportsAmbiguous(ServerId),
     #[error(

@@ -108,11 +108,16 @@ pub(super) fn initial_voters(local: &LocalState, now: Mono) -> Result<Vec<Initia
         Err(Problem::BootstrapListsDiffer(differing))
     } else if !missing.is_empty() {
         Err(Problem::BootstrapWaits(missing))
-    } else if local.config.file.needs_imports {
-        check_takeover(&voters).map(|()| voters)
     } else {
+        let file = &local.config.file;
+        if file.needs_imports {
+            check_takeover(&voters)?;
+        }
         // Manual imports may be copies of each other, so their majority proves nothing.
-        check_agreement(&voters).map(|()| voters)
+        if !file.needs_imports || file.has_manual_import {
+            check_agreement(&voters)?;
+        }
+        Ok(voters)
     }
 }
 
@@ -161,13 +166,18 @@ fn is_ambiguous(voters: &[InitialVoter]) -> bool {
     later > 0 && 2 * (later + unknown) > voters.len()
 }
 
-/// Checks that the complete import with the highest zxid also has the latest current epoch.
+/// Checks that the complete import with the highest zxid also has the latest current epoch. Unless
+/// a majority is complete, no incomplete import may have a higher zxid either.
 fn check_agreement(voters: &[InitialVoter]) -> Result<(), Problem> {
     let imports = voters
         .iter()
         .filter_map(|voter| Some((voter.origin?, voter.replica.server)));
-    let mut complete = imports.filter(|(origin, _)| !is_incomplete(*origin));
-    match complete.clone().max_by_key(|(it, _)| (it.last, it.current)) {
+    let mut complete = imports
+        .clone()
+        .filter(|(origin, _)| !is_incomplete(*origin));
+    let has_majority = 2 * complete.clone().count() > voters.len();
+    let candidates = imports.filter(|(origin, _)| !has_majority || !is_incomplete(*origin));
+    match candidates.max_by_key(|(it, _)| (it.last, it.current)) {
         Some((longest, server)) if complete.any(|(it, _)| it.current > longest.current) => {
             Err(Problem::ImportsAmbiguous(server))
         }

@@ -124,9 +124,17 @@ fn a_current_epoch_decides_only_if_a_majority_has_it() {
 #[test]
 fn manual_imports_need_one_that_has_both_the_latest_epoch_and_the_highest_zxid() {
     let (joined, longer) = (Some((2, 1, 5)), Some((1, 1, 9)));
-    let mut cluster = takeover([joined, longer, joined], ServerId(2));
-    cluster.config.file.needs_imports = false;
-    cluster.start_all();
-    cluster.wait(5_000);
-    assert_eq!(cluster.leader(), None);
+    let incomplete = Some((0, 1, 20));
+    for (origins, needs_imports) in [
+        ([joined, longer, joined], false),
+        ([joined, longer, joined], true),
+        ([longer, incomplete, incomplete], false),
+    ] {
+        let mut cluster = takeover(origins, ServerId(2));
+        cluster.config.file.needs_imports = needs_imports;
+        cluster.config.file.has_manual_import = true;
+        cluster.start_all();
+        cluster.wait(5_000);
+        assert_eq!(cluster.leader(), None);
+    }
 }

@@ -133,7 +133,8 @@ impl History {
     pub fn report_loss(&self, error: String) -> Result<(), String> {
         if !self.accept_loss {
             return Err(format!(
-                "{error}, or accept the loss with `gamekeeper import --accept-loss`"
+                "{error}, or accept the loss with `gamekeeper import --accept-loss`. If you use other data or accept \
+                 the loss, import the same files on every server: see \"Accepting a loss\" in MIGRATING.md"
             ));
         }
         warn!(%error, "importing incomplete data");

@@ -93,7 +93,7 @@ pub fn is_due(cfg: &ZooCfg) -> Result<bool, String> {
     let own = own_dir(&cfg.data_dir);
     let is_unchecked = !(is_due && has_peers || imported_file(cfg).exists());
     if is_unchecked
-        && own.join(MANUAL_FILE).exists()
+        && has_manual_import(cfg)
         && !own.join(ACCEPTED_LOSS_FILE).exists()
         && origin_if_behind(cfg)?.is_some()
     {
@@ -231,6 +231,10 @@ pub async fn import_manually(
     // Tolerate unreadable ZooKeeper directories, because the import may not need them.
     let fingerprint = apache::fingerprint(cfg).unwrap_or_default();
     let report = import.await?;
+    // The takeover does not run again to check this import.
+    if fence::read(cfg) == Ok(Some(Stage::Imported)) {
+        demote_if_behind(cfg)?;
+    }
     if options.may_lose_writes() {
         let file = own_dir(&cfg.data_dir).join(ACCEPTED_LOSS_FILE);
         write_text(&file, "").map_err(|error| at(&file, error))?;
@@ -441,6 +445,11 @@ fn has_joined(cfg: &ZooCfg) -> bool {
         return data::has_data(cfg) && !TokioDisk::has_incomplete_import(&dir) && !is_new;
     }
     records.iter().any(|record| record.accepted > Epoch::ZERO)
+}
+
+/// True if this server's data directory was created by `gamekeeper import`.
+pub fn has_manual_import(cfg: &ZooCfg) -> bool {
+    own_dir(&cfg.data_dir).join(MANUAL_FILE).exists()
 }
 
 fn imported_file(cfg: &ZooCfg) -> PathBuf {
