@@ -324,6 +324,7 @@ impl TestCluster {
         config.file.reconfig_enabled = self.reconfig_enabled;
         config.file.identifies_peers = self.identifies_peers;
         config.file.needs_imports = self.config.file.needs_imports;
+        config.file.has_manual_import = self.config.file.has_manual_import;
         let clock = self.clock();
         let server = self.server(id);
         let mut boot = server.disk.recover(id, Incarnation::new(random));
