@@ -72,8 +72,10 @@ Watcher DELETED_EVENT state = CONNECTED_STATE for path /a
 /a: rc = 0
 """
 
-# Output that varies between runs, and output that the shell prints before it has a reply.
-NOISE = re.compile(r"Creating |Error |Got a new|time = |\s*(ctime|mtime|czxid|mzxid)|\s*$")
+# Lines of the shell's main thread. They can appear in the middle of a line of its completion thread.
+MAIN_THREAD = re.compile(r"(Creating|Error) .*\n")
+# Output that varies between runs.
+NOISE = re.compile(r"Got a new|time = |\s*(ctime|mtime|czxid|mzxid)|\s*$")
 
 
 class CShell(KazooTestCase):
@@ -87,4 +89,5 @@ class CShell(KazooTestCase):
             shell.stdin.write(COMMANDS)
             shell.stdin.flush()
             printed = takewhile(lambda line: not line.startswith("/end:"), shell.stderr)
-            assert "".join(line for line in printed if not NOISE.match(line)) == EXPECTED
+            lines = MAIN_THREAD.sub("", "".join(printed)).splitlines(keepends=True)
+            assert "".join(line for line in lines if not NOISE.match(line)) == EXPECTED
