@@ -342,6 +342,8 @@ impl Learner {
             (Message::UpToDate { committed }, LearnerStage::NewLeaderAcked) => {
                 self.committed = self.committed.max(committed);
                 self.stage = LearnerStage::CatchingUp { upto: committed };
+                // The shorter leader timeout applies from now on, even if nothing else arrives.
+                self.link_active(local, now, out);
                 self.deliver(local, out);
                 Transition::None
             }
