@@ -24,10 +24,12 @@ pub(super) struct InitialVoter {
     replica: ReplicaId,
 }
 
-/// The peers that belong to an ensemble, except for ensembles that some peer reports as retired.
+/// The connected servers that belong to an ensemble, including those that exclude this server.
+/// Ensembles that some peer reports as retired do not count.
 fn peers_with_data(local: &LocalState) -> impl Iterator<Item = &Status> {
     let is_retired = |id| local.links.peers().any(|peer| peer.retired.contains(&id));
-    let peers = local.links.peers();
+    let excluding = local.links.excluded_by.iter().map(|status| &**status);
+    let peers = local.links.peers().chain(excluding);
     peers.filter(move |peer| peer.ensemble.is_some_and(|id| !is_retired(id)))
 }
 
@@ -61,7 +63,7 @@ pub(super) fn listens_until(local: &LocalState, now: Mono) -> Option<Mono> {
 /// # Errors
 /// The problem that prevents bootstrap.
 pub(super) fn initial_voters(local: &LocalState, now: Mono) -> Result<Vec<InitialVoter>, Problem> {
-    if local.links.is_excluded {
+    if !local.links.excluded_by.is_empty() {
         return Err(Problem::Removed);
     }
     let with_data = local.links.peers().filter(|peer| peer.ensemble.is_some());

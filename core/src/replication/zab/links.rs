@@ -106,8 +106,8 @@ pub struct Links {
     peers: BTreeMap<ServerId, Arc<Status>>,
     pub(super) removals: Removals,
     pub(super) excluded: BTreeSet<ServerId>,
-    /// True if a peer excludes this server, and this server has no later configuration.
-    pub(super) is_excluded: bool,
+    /// The statuses of the servers that exclude this one, unless this one has a later configuration.
+    pub(super) excluded_by: Vec<Arc<Status>>,
     /// The last addresses of removed servers, for certificate checks.
     pub(super) former: Addresses,
     /// The last [`Output::PeerAddresses`].
@@ -141,7 +141,7 @@ impl Links {
             peers: BTreeMap::new(),
             removals: Removals::default(),
             excluded: BTreeSet::new(),
-            is_excluded: false,
+            excluded_by: Vec::new(),
             former: Addresses::new(),
             reported: Addresses::new(),
             duplicates: VecDeque::new(),
@@ -566,8 +566,10 @@ impl Links {
         self.excluded.remove(&self.me);
         peers.retain(|server, _| !self.excluded.contains(server));
         let excludes_me = |status: &Status| status.excluded.contains(&self.me);
-        self.is_excluded = (peers.values())
-            .any(|peer| excludes_me(peer) && peer.configuration >= self.removals.configuration);
+        self.excluded_by = (peers.values())
+            .filter(|peer| excludes_me(peer) && peer.configuration >= self.removals.configuration)
+            .cloned()
+            .collect();
         peers.retain(|_, status| !excludes_me(status));
         self.peers = peers;
     }

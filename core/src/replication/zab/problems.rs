@@ -26,7 +26,7 @@ pub(super) fn diagnose(local: &LocalState, role: Role, now: Mono) -> Vec<Problem
     let is_removed = if role.serves() {
         local.is_removed()
     } else {
-        links.is_excluded
+        !links.excluded_by.is_empty()
     };
     if is_removed {
         problems.push(Problem::Removed);
