@@ -333,6 +333,10 @@ impl Store {
         if start < visible {
             let (live, durable) = (&mut file.live, &file.durable);
             live[start..visible].copy_from_slice(&durable[start..visible]);
+            // Pending changes will replace the corrupted bytes, so they stay visible.
+            for change in &file.pending {
+                change.apply(live);
+            }
         }
         true
     }

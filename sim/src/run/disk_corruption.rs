@@ -18,6 +18,8 @@ pub const SNAPSHOT_PREFIX: &str = "snap.";
 /// The name suffix of unfinished files.
 pub const UNFINISHED_SUFFIX: &str = ".tmp";
 
+/// The position of the field *base* in a segment's header.
+const BASE_FIELD: Range<usize> = 48..56;
 const RECORD_MAGIC: [u8; 4] = 0x474b_5231_u32.to_le_bytes();
 const HEAD_BYTES: usize = 32;
 const ALIGN: usize = 8;
@@ -106,6 +108,13 @@ impl Segment {
         };
         let synced_upto_max = self.synced_upto_max.get(after).copied().unwrap_or(0);
         range.start >= first && synced_upto_max >= last.end as u64
+    }
+
+    /// The zxid after which a segment continues the log, according to its header.
+    pub fn base(bytes: &[u8]) -> Option<Zxid> {
+        Some(Zxid(u64::from_le_bytes(
+            bytes.get(BASE_FIELD)?.try_into().ok()?,
+        )))
     }
 
     /// The first and the last zxid.

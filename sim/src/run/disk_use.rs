@@ -52,15 +52,13 @@ pub fn check(
     };
     let zxids_in = |name: &str| disk.inspect_visible(name, |bytes| Segment::read(bytes).zxids())?;
     let first_segment = names.clone().find(|name| name.starts_with(LOG_PREFIX));
-    // The zxid that precedes the first one of an epoch is unknown.
-    if let Some((first, _)) = first_segment.and_then(|name| zxids_in(name))
+    if let Some(base) = first_segment.and_then(|name| disk.inspect_visible(name, Segment::base)?)
         && !was_limited
-        && first.counter() > 1
-        && first.0 - 1 > oldest.0
+        && base > oldest
     {
         return Err(grew(
             server,
-            format!("snapshot {oldest}, but its log does not start until {first}"),
+            format!("snapshot {oldest}, but its log starts after {base}"),
         ));
     }
     let is_obsolete = |name: &&String| zxids_in(name).is_some_and(|(_, last)| last < oldest);
