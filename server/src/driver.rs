@@ -50,6 +50,9 @@ use tracing::debug;
 const CLIENT_BYTES_PER_ROUND: usize = 256 << 10;
 const CLIENT_MS_PER_ROUND: u64 = 5;
 
+/// Budget for disk completions in one round.
+const DISK_MS_PER_ROUND: u64 = 5;
+
 /// Budget for one client's time slice, in bytes and in time. The more clients wait, the shorter the
 /// slice is, so that they share one round.
 const TIME_SLICE_BYTES: usize = 64 << 10;
@@ -233,7 +236,7 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
             self.report(now);
             let has_link_events = self.take_link_events(cx);
             let mut more = has_link_events;
-            more |= self.take_completions(self.shared.runtime.now(), cx);
+            more |= self.take_completions(cx);
             more |= self.check_timer(cx);
             more |= self.take_client_events(cx);
             self.link_events_taken += self.shared.config.drain_max;
@@ -450,11 +453,19 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
         true
     }
 
-    fn take_completions(&mut self, now: Now, cx: &mut Context<'_>) -> bool {
+    /// Handles disk completions, and returns true if more may be ready. The time is limited because
+    /// under load each completion starts the next write, which a fast disk finishes meanwhile.
+    fn take_completions(&mut self, cx: &mut Context<'_>) -> bool {
+        let mut now = self.shared.runtime.now();
+        let ends = now.mono.plus_ms(DISK_MS_PER_ROUND);
         for _ in 0..self.shared.config.drain_max {
             match self.disk.poll_done(cx) {
                 Poll::Ready(done) => self.step(now, Input::Disk(done)),
                 Poll::Pending => return false,
+            }
+            now = self.shared.runtime.now();
+            if now.mono >= ends {
+                break;
             }
         }
         true
