@@ -258,6 +258,8 @@ pub struct RequestQueue {
     passed: usize,
     /// The number of requests that must complete before the next write is forwarded.
     barrier: usize,
+    /// The position of the last confirmed sync, where the search for the next one starts.
+    last_confirmed: usize,
     /// The sum of [`PendingRequest::bytes`].
     bytes: usize,
     /// The largest write since the queue was last empty, in bytes.
@@ -337,6 +339,7 @@ impl RequestQueue {
             self.reserved_work = self.reserved_work.saturating_sub(completed.local_work());
         }
         self.barrier = self.barrier.saturating_sub(1);
+        self.last_confirmed = self.last_confirmed.saturating_sub(1);
         if self.requests.is_empty() {
             self.write_bytes_max = 0;
         }
@@ -453,12 +456,29 @@ impl RequestQueue {
         let first = passed()
             .take_while(|request| request.has_response())
             .count();
-        let len = passed().skip(first).position(PendingRequest::is_write);
+        let len = passed()
+            .skip(first)
+            .take_while(|request| request.is_write() || !request.delays_writes())
+            .position(PendingRequest::is_write);
         first..first + len.unwrap_or(0)
     }
 
     pub fn get(&self, at: usize) -> Option<&PendingRequest> {
         self.requests.get(at)
+    }
+
+    /// Records the leader's confirmation of a sync. The sync completes once `zxid` is applied.
+    pub fn confirm_sync(&mut self, sync: RequestId, zxid: Zxid) {
+        let start = self.last_confirmed.min(self.len());
+        for at in (start..self.len()).chain(0..start) {
+            if let Waiting::Sync { id, upto, .. } = &mut self.requests[at].waiting
+                && *id == sync
+            {
+                *upto = Some(zxid);
+                self.last_confirmed = at;
+                return;
+            }
+        }
     }
 
     /// Stores the response to the request at this position; see [`Waiting::Evaluated`].

@@ -59,18 +59,7 @@ impl ClientConnections {
         let Some(c) = self.conns.get_mut(&conn) else {
             return;
         };
-        for pending in c.queue.iter_mut() {
-            if let Waiting::Sync {
-                id: other,
-                upto: known,
-                ..
-            } = &mut pending.waiting
-                && *other == id
-            {
-                *known = Some(upto);
-                break;
-            }
-        }
+        c.queue.confirm_sync(id, upto);
         if upto > out.database.last_zxid() {
             self.syncing.insert((upto, conn));
         }
