@@ -56,6 +56,12 @@ pub enum Problem {
     )]
     TakeoverLacksLogs(Vec<ServerId>),
     #[error(
+        "servers {} have no complete import, and the manual imports of other servers may be copies of the same \
+         data, so acknowledged writes may be missing. See \"Importing by hand\" in MIGRATING.md",
+        id_list(.0)
+    )]
+    TakeoverMayHaveCopies(Vec<ServerId>),
+    #[error(
         "cannot bootstrap: server {0} has imported the highest zxid, but its import is incomplete, or a later \
          election may have discarded its last proposals. Follow \"Accepting a loss\" in MIGRATING.md on every \
          server, with the files that server {0} has imported"

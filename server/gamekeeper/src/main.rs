@@ -618,7 +618,6 @@ fn server_config(cfg: &ZooCfg, now: Now) -> ServerConfig {
     config.zab.file.reconfig_enabled = cfg.may_reconfigure;
     config.zab.file.may_bootstrap = cfg.may_bootstrap;
     config.zab.file.needs_imports = cfg.takes_over;
-    config.zab.file.has_manual_import = takeover::has_manual_import(cfg);
     config.zab.file.identifies_peers = cfg
         .peer_tls
         .as_ref()

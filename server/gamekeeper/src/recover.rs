@@ -144,7 +144,7 @@ fn is_more_recent(peer: Position, own: Position) -> bool {
 
 /// The last zxid that a peer's imported data had in its old ensemble.
 fn last_imported(status: &Status) -> Option<Zxid> {
-    let last = status.origin.map(|origin| origin.last);
+    let last = status.origin.map(|origin| origin.position.last);
     last.filter(|last| *last != Zxid::ZERO)
 }
 

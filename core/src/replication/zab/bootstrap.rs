@@ -9,7 +9,7 @@
 use super::ZabOutput;
 use super::local_state::LocalState;
 use super::reconfiguration::refresh_addresses;
-use super::status::{PeerState, Position, Status};
+use super::status::{Origin, PeerState, Position, Status};
 use crate::base::{EnsembleId, Epoch, Event, Mono, Now, Problem, ReplicaId, ServerId, Zxid};
 use crate::committed_log::Entry;
 use crate::members::{Configuration, Seat};
@@ -22,6 +22,24 @@ pub(super) struct InitialVoter {
     origin: Option<Position>,
     position: Position,
     replica: ReplicaId,
+    /// See [`Origin::is_manual`].
+    is_manual: bool,
+}
+
+impl InitialVoter {
+    fn new(replica: ReplicaId, position: Position, origin: Option<Origin>) -> InitialVoter {
+        InitialVoter {
+            origin: origin.map(|origin| origin.position),
+            position,
+            replica,
+            is_manual: origin.is_some_and(|origin| origin.is_manual),
+        }
+    }
+
+    /// The origin of this voter's import, if that import is complete.
+    fn complete(&self) -> Option<Position> {
+        self.origin.filter(|origin| !is_incomplete(*origin))
+    }
 }
 
 /// The connected servers that belong to an ensemble, including those that exclude this server.
@@ -90,18 +108,14 @@ pub(super) fn initial_voters(local: &LocalState, now: Mono) -> Result<Vec<Initia
     for &server in &roles.voters {
         let peer = local.links.peer(server);
         match peer.map(|peer| (peer, peer.state)) {
-            _ if server == local.me() => voters.push(InitialVoter {
-                origin: local.origin(),
-                position: local.position(),
-                replica: local.replica(),
-            }),
+            _ if server == local.me() => voters.push(InitialVoter::new(
+                local.replica(),
+                local.position(),
+                local.origin(),
+            )),
             Some((peer, _)) if peer.file.roles() != roles => differing.push(server),
             Some((peer, PeerState::Looking { position, vote })) if vote.is_none() => {
-                voters.push(InitialVoter {
-                    origin: peer.origin,
-                    position,
-                    replica: peer.replica,
-                });
+                voters.push(InitialVoter::new(peer.replica, position, peer.origin));
             }
             Some(_) | None => missing.push(server),
         }
@@ -111,12 +125,13 @@ pub(super) fn initial_voters(local: &LocalState, now: Mono) -> Result<Vec<Initia
     } else if !missing.is_empty() {
         Err(Problem::BootstrapWaits(missing))
     } else {
-        let file = &local.config.file;
-        if file.needs_imports {
+        // One server's takeover binds all, because any of them may be the one that bootstraps.
+        let takes_over = |voter: &InitialVoter| voter.origin.is_some() && !voter.is_manual;
+        if local.config.file.needs_imports || voters.iter().any(takes_over) {
             check_takeover(&voters)?;
         }
         // Manual imports may be copies of each other, so their majority proves nothing.
-        if !file.needs_imports || file.has_manual_import {
+        if voters.iter().any(|voter| voter.is_manual) || is_ambiguous(&voters) {
             check_agreement(&voters)?;
         }
         Ok(voters)
@@ -136,19 +151,15 @@ fn is_incomplete(origin: Position) -> bool {
 /// that the old ensemble has discarded. One voter's epoch proves nothing, because a ZooKeeper
 /// follower stores an epoch before it has logged that epoch's history (ZOOKEEPER-4643).
 fn most_recent(voters: &[InitialVoter]) -> Option<ReplicaId> {
-    let complete = |voter: &InitialVoter| voter.origin.filter(|it| !is_incomplete(*it));
     let mut epochs: Vec<_> = voters
         .iter()
-        .map(|voter| Some(complete(voter)?.current))
+        .map(|voter| Some(voter.complete()?.current))
         .collect();
     epochs.sort();
     let established = *epochs.iter().nth_back(voters.len() / 2)?;
-    let last = |voter| {
-        Some(
-            complete(voter)
-                .filter(|it| Some(it.current) >= established)?
-                .last,
-        )
+    let last = |voter: &InitialVoter| {
+        let origin = voter.complete()?;
+        (Some(origin.current) >= established).then_some(origin.last)
     };
     let best = voters.iter().max_by_key(|voter| (last(voter), *voter));
     best.map(|voter| voter.replica)
@@ -157,7 +168,7 @@ fn most_recent(voters: &[InitialVoter]) -> Option<ReplicaId> {
 /// True if the voters without a complete import may have helped to establish an epoch that the
 /// [`most_recent`] voter has not reached. That epoch would have discarded the voter's last proposals.
 fn is_ambiguous(voters: &[InitialVoter]) -> bool {
-    let epoch = |voter: &InitialVoter| Some(voter.origin.filter(|it| !is_incomplete(*it))?.current);
+    let epoch = |voter: &InitialVoter| Some(voter.complete()?.current);
     let chosen = most_recent(voters);
     let chosen = voters
         .iter()
@@ -189,7 +200,8 @@ fn check_agreement(voters: &[InitialVoter]) -> Result<(), Problem> {
 
 /// Checks that every voter has fenced a server of the old ensemble. A voter that has mounted the
 /// wrong disk fails this check. A majority must also have complete imports, so that every old
-/// quorum is represented.
+/// quorum is represented. Manual imports count toward that majority only if no voter lacks a
+/// complete import.
 fn check_takeover(voters: &[InitialVoter]) -> Result<(), Problem> {
     let ids = |is_wanted: fn(&InitialVoter) -> bool| -> Vec<ServerId> {
         let wanted = voters.iter().filter(|voter| is_wanted(voter));
@@ -202,12 +214,13 @@ fn check_takeover(voters: &[InitialVoter]) -> Result<(), Problem> {
     } else {
         ids(|voter| voter.position.last == Zxid::ZERO || voter.origin.is_some_and(is_incomplete))
     };
+    let independent = ids(|voter| voter.complete().is_some() && !voter.is_manual);
     if !without_files.is_empty() {
         Err(Problem::TakeoverLacksFiles(without_files))
     } else if 2 * without_log.len() >= voters.len() {
         Err(Problem::TakeoverLacksLogs(without_log))
-    } else if is_ambiguous(voters) {
-        check_agreement(voters)
+    } else if !without_log.is_empty() && 2 * independent.len() <= voters.len() {
+        Err(Problem::TakeoverMayHaveCopies(without_log))
     } else {
         Ok(())
     }

@@ -1,19 +1,19 @@
 //! Bootstrap from imports that differ between the servers.
 
-use super::status::Position;
+use super::status::{Origin, Position};
 use super::test_cluster::{Disk, TestCluster, last_of};
 use crate::base::{Epoch, ServerId, Zxid};
 use crate::committed_log::Entry;
 
 /// The current epoch of a server in the old ensemble, and the epoch and counter of its last zxid.
-type Origin = (u32, u32, u32);
+type OldPosition = (u32, u32, u32);
 
 /// The origin of a server whose takeover fenced ZooKeeper, but found no log to import.
-pub const NO_LOG: Option<Origin> = Some((0, 0, 0));
+pub const NO_LOG: Option<OldPosition> = Some((0, 0, 0));
 
 /// Three stopped servers that take over this data. Each imports one minute after the previous one.
 /// The invariants fail unless the ensemble continues the data of `expected`.
-pub fn takeover(origins: [Option<Origin>; 3], expected: ServerId) -> TestCluster {
+pub fn takeover(origins: [Option<OldPosition>; 3], expected: ServerId) -> TestCluster {
     let mut cluster = TestCluster::new(3, 0);
     cluster.config.file.needs_imports = true;
     for (id, origin) in cluster.ids().into_iter().zip(origins) {
@@ -21,7 +21,7 @@ pub fn takeover(origins: [Option<Origin>; 3], expected: ServerId) -> TestCluster
             continue;
         };
         if origin == NO_LOG {
-            cluster.server(id).disk.origin = Some(Position::default());
+            cluster.server(id).disk.origin = Some(Origin::default());
             continue;
         }
         let import = Entry {
@@ -31,9 +31,12 @@ pub fn takeover(origins: [Option<Origin>; 3], expected: ServerId) -> TestCluster
         cluster.server(id).disk = Disk {
             snapshot: vec![import],
             imported: true,
-            origin: Some(Position {
-                current: Epoch(current),
-                last: Zxid::new(Epoch(epoch), counter),
+            origin: Some(Origin {
+                position: Position {
+                    current: Epoch(current),
+                    last: Zxid::new(Epoch(epoch), counter),
+                },
+                is_manual: false,
             }),
             ..Disk::default()
         };
@@ -105,8 +108,8 @@ fn a_takeover_needs_files_on_every_voter_and_logs_on_a_majority() {
 #[test]
 fn an_import_from_an_outdated_log_does_not_count_toward_the_majority() {
     let mut cluster = takeover([Some((2, 2, 9)); 3], ServerId(1));
-    cluster.server(ServerId(3)).disk.origin = Some(Position::default());
-    cluster.server(ServerId(2)).disk.origin = Some(Position::default());
+    cluster.server(ServerId(3)).disk.origin = Some(Origin::default());
+    cluster.server(ServerId(2)).disk.origin = Some(Origin::default());
     cluster.start_all();
     cluster.wait(5_000);
     assert_eq!(cluster.leader(), None);
@@ -121,20 +124,41 @@ fn a_current_epoch_decides_only_if_a_majority_has_it() {
     must_serve(takeover([longer, longer, joined], ServerId(2)));
 }
 
+/// Marks the imports of these servers as manual.
+fn by_hand(mut cluster: TestCluster, ids: &[u16]) -> TestCluster {
+    for id in ids {
+        let origin = cluster.server(ServerId(*id)).disk.origin.as_mut();
+        origin.expect("the server has an import").is_manual = true;
+    }
+    cluster
+}
+
 #[test]
-fn manual_imports_need_one_that_has_both_the_latest_epoch_and_the_highest_zxid() {
+fn a_manual_import_is_never_taken_for_a_second_voter() {
     let (joined, longer) = (Some((2, 1, 5)), Some((1, 1, 9)));
     let incomplete = Some((0, 1, 20));
-    for (origins, needs_imports) in [
-        ([joined, longer, joined], false),
-        ([joined, longer, joined], true),
-        ([longer, incomplete, incomplete], false),
+    for (origins, manual) in [
+        ([joined, longer, joined], &[1, 2, 3][..]),
+        ([longer, incomplete, incomplete], &[1, 2, 3]),
+        // Server 3 would bootstrap, and its own import is automatic.
+        ([joined, longer, joined], &[1]),
+        ([longer, NO_LOG, longer], &[1]),
+        ([longer, None, longer], &[3]),
     ] {
-        let mut cluster = takeover(origins, ServerId(2));
-        cluster.config.file.needs_imports = needs_imports;
-        cluster.config.file.has_manual_import = true;
-        cluster.start_all();
-        cluster.wait(5_000);
-        assert_eq!(cluster.leader(), None);
+        for needs_imports in [false, true] {
+            let mut cluster = by_hand(takeover(origins, ServerId(1)), manual);
+            cluster.config.file.needs_imports = needs_imports;
+            cluster.start_all();
+            cluster.wait(5_000);
+            assert_eq!(cluster.leader(), None, "{origins:?} {manual:?}");
+        }
+    }
+}
+
+#[test]
+fn a_manual_import_can_replace_a_lost_voter() {
+    let (recent, older) = (Some((2, 2, 9)), Some((2, 2, 5)));
+    for copy in [older, Some((0, 2, 5))] {
+        must_serve(by_hand(takeover([recent, older, copy], ServerId(1)), &[3]));
     }
 }

@@ -9,7 +9,7 @@ use super::links::Links;
 use super::message::Message;
 use super::recent_log::{HistoryLimits, RecentLog};
 use super::reconfiguration::waits_for_listed_voters;
-use super::status::{PeerState, Position, Status};
+use super::status::{Origin, PeerState, Position, Status};
 use super::{Boot, ZabConfig, ZabOutput};
 use crate::base::event::{Event, Notice};
 use crate::base::limits::{EPOCH_MAX, EPOCHS_AHEAD_MAX};
@@ -487,10 +487,10 @@ impl LocalState {
 
     /// The origin of this empty server's imported data. It is zero if corruption has destroyed that
     /// data.
-    pub(super) fn origin(&self) -> Option<Position> {
-        let origin = self.config.origin.filter(|_| self.ensemble().is_none())?;
+    pub(super) fn origin(&self) -> Option<Origin> {
+        let mut origin = self.config.origin.filter(|_| self.ensemble().is_none())?;
         if self.log.last() == Zxid::ZERO {
-            return Some(Position::default());
+            origin.position = Position::default();
         }
         Some(origin)
     }

@@ -67,7 +67,7 @@ use crate::members::Members;
 use crate::replication::log::{LogCommand, LogEvent, StoreCommand};
 use bytes::Bytes;
 use message::Message;
-use status::Position;
+use status::Origin;
 use std::net::IpAddr;
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -82,7 +82,7 @@ pub struct ZabConfig {
     /// which it came. The zxid of an import is derived from the clock, so that zxid does not show
     /// which data is more recent. The position is zero if a takeover has fenced the old server, but
     /// found no log to import.
-    pub origin: Option<Position>,
+    pub origin: Option<Origin>,
     /// [`FeatureLevel::LATEST`], unless a test runs this server as an earlier release.
     pub level_max: FeatureLevel,
     /// `tickTime`, ms.

@@ -23,8 +23,6 @@ pub struct ServerFile {
     pub may_bootstrap: bool,
     /// `gamekeeper.takeover`: an ensemble is created only from the data of the old one.
     pub needs_imports: bool,
-    /// This server's data comes from `gamekeeper import`, so it may be a copy of another voter's.
-    pub has_manual_import: bool,
     /// True if a peer must prove its server id with a certificate. Otherwise a removed server could
     /// use any id, so nothing is gained by distrusting what it reports about itself.
     pub identifies_peers: bool,
@@ -40,7 +38,6 @@ impl ServerFile {
             reconfig_enabled: false,
             may_bootstrap: true,
             needs_imports: false,
-            has_manual_import: false,
             identifies_peers: false,
         }
     }

@@ -17,6 +17,16 @@ pub struct Position {
     pub last: Zxid,
 }
 
+/// Where imported data comes from.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct Origin {
+    /// The position that the data had in its old ensemble.
+    pub position: Position,
+    /// True if the data comes from `gamekeeper import`, so it may be a copy of another voter's.
+    /// False if a takeover has read this server's own files.
+    pub is_manual: bool,
+}
+
 /// A server's part in the election. In ZooKeeper: `QuorumPeer.ServerState`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum PeerState {
@@ -67,7 +77,7 @@ pub struct Status {
     /// The ensembles that the sender's ensemble has replaced.
     pub retired: Vec<EnsembleId>,
     /// The origin of the sender's imported data, while the sender is empty.
-    pub origin: Option<Position>,
+    pub origin: Option<Origin>,
     pub state: PeerState,
     /// The zxid of the last configuration in the sender's log, or zero.
     pub configuration: Zxid,
@@ -131,10 +141,7 @@ impl Status {
         write_replica(self.replica, out);
         out.long(self.ensemble.map_or(0, EnsembleId::to_wire));
         out.vector(&self.retired, |out, id| out.long(id.to_wire()));
-        out.bool(self.origin.is_some());
-        if let Some(origin) = self.origin {
-            write_position(origin, out);
-        }
+        write_origin(self.origin, out);
         write_state(self.state, out);
         self.level.write(out);
         self.level_max.write(out);
@@ -160,7 +167,7 @@ impl Status {
             replica: read_replica(from)?,
             ensemble: EnsembleId::from_wire(from.long()?),
             retired: read_list(from, |from| read_id(from, EnsembleId::from_wire))?,
-            origin: from.bool()?.then(|| read_position(from)).transpose()?,
+            origin: read_origin(from)?,
             state: read_state(from)?,
             level: FeatureLevel::read(from)?,
             level_max: FeatureLevel::read(from)?,
@@ -222,6 +229,27 @@ fn read_position(from: &mut Reader<'_>) -> Result<Position, JuteError> {
         current: Epoch(from.int()? as u32),
         last: Zxid::from_wire(from.long()?),
     })
+}
+
+fn write_origin(origin: Option<Origin>, out: &mut Writer) {
+    out.byte(origin.map_or(0, |origin| 1 + u8::from(origin.is_manual)));
+    if let Some(origin) = origin {
+        write_position(origin.position, out);
+    }
+}
+
+fn read_origin(from: &mut Reader<'_>) -> Result<Option<Origin>, JuteError> {
+    let is_manual = match from.byte()? {
+        0 => return Ok(None),
+        1 => false,
+        2 => true,
+        other => return Err(JuteError::BadValue(other.into(), "kind of origin")),
+    };
+    let position = read_position(from)?;
+    Ok(Some(Origin {
+        position,
+        is_manual,
+    }))
 }
 
 fn write_state(state: PeerState, out: &mut Writer) {

@@ -9,7 +9,7 @@
 //! Every output is passed to the [`InvariantChecker`].
 
 use super::message::Message;
-use super::status::Position;
+use super::status::Origin;
 use super::test_invariants::InvariantChecker;
 use super::{Boot, LinkKind, ServerFile, Zab, ZabConfig, ZabInput, ZabOutput};
 use crate::base::event::{DiskCondition, Event, Notice};
@@ -50,7 +50,7 @@ pub struct Disk {
     /// The snapshot is an import.
     pub imported: bool,
     /// See [`ZabConfig::origin`].
-    pub origin: Option<Position>,
+    pub origin: Option<Origin>,
 }
 
 pub fn last_of(entries: &[Entry]) -> Zxid {
@@ -324,7 +324,6 @@ impl TestCluster {
         config.file.reconfig_enabled = self.reconfig_enabled;
         config.file.identifies_peers = self.identifies_peers;
         config.file.needs_imports = self.config.file.needs_imports;
-        config.file.has_manual_import = self.config.file.has_manual_import;
         let clock = self.clock();
         let server = self.server(id);
         let mut boot = server.disk.recover(id, Incarnation::new(random));

@@ -291,7 +291,7 @@ mod tests {
     use super::*;
     use crate::base::FeatureLevel;
     use crate::members::Members;
-    use crate::replication::zab::status::{PeerState, Position};
+    use crate::replication::zab::status::{Origin, PeerState, Position};
     use proptest::prelude::*;
 
     fn status() -> impl Strategy<Value = Status> {
@@ -321,9 +321,12 @@ mod tests {
                 replica,
                 ensemble: EnsembleId::from_wire(c as i64 % 2),
                 retired: vec![EnsembleId::new(d)],
-                origin: (b % 2 == 0).then_some(Position {
-                    current: Epoch(c as u32),
-                    last: Zxid(d),
+                origin: (b % 2 == 0).then_some(Origin {
+                    position: Position {
+                        current: Epoch(c as u32),
+                        last: Zxid(d),
+                    },
+                    is_manual: c % 2 == 0,
                 }),
                 state: states[state],
                 level: FeatureLevel(1 + a as u32 % 3),

@@ -23,7 +23,7 @@ use gamekeeper_core::base::disk::SnapshotSize;
 use gamekeeper_core::base::limits::{EPOCH_MAX, EPOCHS_AHEAD_MAX};
 use gamekeeper_core::base::{Epoch, SessionId, Zxid};
 use gamekeeper_core::replication::log::{EpochRecord, StoreConfig, import_bytes};
-use gamekeeper_core::replication::zab::status::Position;
+use gamekeeper_core::replication::zab::status::{Origin, Position};
 use gamekeeper_core::server::recover::close_sessions;
 use gamekeeper_core::service::database::Database;
 use gamekeeper_core::service::tree::{DataTree, Owner, StoredStat, path};
@@ -188,7 +188,12 @@ pub async fn import(
     }
     become_owner(cfg)?;
     let disk = TokioDisk::open_for_import(&dir, log_dir.as_deref());
-    let disk = disk.and_then(|disk| origin::write(&dir, position).map(|()| disk));
+    let is_manual = purpose != Purpose::Takeover;
+    let origin = Origin {
+        position,
+        is_manual,
+    };
+    let disk = disk.and_then(|disk| origin::write(&dir, origin).map(|()| disk));
     // The default record is that of a server that has never been in an ensemble.
     let written = store::write(&dir, disk, config, database, EpochRecord::default()).await;
     written.map_err(|error| {

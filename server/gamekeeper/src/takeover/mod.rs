@@ -22,7 +22,7 @@ use gamekeeper_core::base::Epoch;
 use gamekeeper_core::base::limits::EPOCHS_AHEAD_MAX;
 use gamekeeper_core::members::Member;
 use gamekeeper_core::replication::log::{StoreConfig, read_epochs};
-use gamekeeper_core::replication::zab::status::Position;
+use gamekeeper_core::replication::zab::status::Origin;
 use gamekeeper_tokio::disk::{DirectoryLock, TokioDisk, create_dir_durably};
 use std::fmt::Display;
 use std::fs::{self, File};
@@ -93,7 +93,8 @@ pub fn is_due(cfg: &ZooCfg) -> Result<bool, String> {
     let own = own_dir(&cfg.data_dir);
     let is_unchecked = !(is_due && has_peers || imported_file(cfg).exists());
     if is_unchecked
-        && has_manual_import(cfg)
+        && origin::read(cfg)?.is_some_and(|origin| origin.is_manual)
+        && !TokioDisk::has_incomplete_import(&own)
         && !own.join(ACCEPTED_LOSS_FILE).exists()
         && origin_if_behind(cfg)?.is_some()
     {
@@ -190,7 +191,7 @@ pub async fn take_over(cfg: &ZooCfg, store: StoreConfig) -> Result<(), String> {
 
 /// The origin of a manual import that may lack writes which the local ZooKeeper server has
 /// acknowledged, for example because the import came from a lagging server.
-fn origin_if_behind(cfg: &ZooCfg) -> Result<Option<Position>, String> {
+fn origin_if_behind(cfg: &ZooCfg) -> Result<Option<Origin>, String> {
     let Some(origin) = origin::read(cfg)?.filter(|_| data::has_data(cfg)) else {
         return Ok(None);
     };
@@ -198,13 +199,13 @@ fn origin_if_behind(cfg: &ZooCfg) -> Result<Option<Position>, String> {
     let current = read_text(&apache::dir(cfg).join("currentEpoch"))?;
     let current = current.map_or(0, |text| text.trim().parse().unwrap_or(u32::MAX));
     let known = apache::last_snapshot(cfg)?.epoch().0.max(current);
-    if origin.last.epoch().0 > known.saturating_add(EPOCHS_AHEAD_MAX) {
+    if origin.position.last.epoch().0 > known.saturating_add(EPOCHS_AHEAD_MAX) {
         return Ok(None);
     }
     let is_behind = if apache::has_log(cfg)? {
-        !data::has_log_within(&apache::log_dir(cfg), origin.last)
-            || apache::last_snapshot(cfg)? > origin.last
-            || current > origin.current.0
+        !data::has_log_within(&apache::log_dir(cfg), origin.position.last)
+            || apache::last_snapshot(cfg)? > origin.position.last
+            || current > origin.position.current.0
     } else {
         apache::has_files(cfg)?
     };
@@ -216,8 +217,8 @@ fn demote_if_behind(cfg: &ZooCfg) -> Result<(), String> {
     let Some(mut origin) = origin_if_behind(cfg)? else {
         return Ok(());
     };
-    warn!(zxid = %origin.last, "the manual import may lack writes that Apache ZooKeeper has logged here");
-    origin.current = Epoch::ZERO;
+    warn!(zxid = %origin.position.last, "the manual import may lack writes that Apache ZooKeeper has logged here");
+    origin.position.current = Epoch::ZERO;
     let own = own_dir(&cfg.data_dir);
     origin::write(&own, origin).map_err(|error| at(&own, error))
 }
@@ -276,7 +277,7 @@ fn fence_without_import(cfg: &ZooCfg) -> Result<(), String> {
     if apache::has_files(cfg)? && origin::read(cfg)?.is_none() {
         let own = own_dir(&cfg.data_dir);
         create_dir_durably(&own)
-            .and_then(|()| origin::write(&own, Position::default()))
+            .and_then(|()| origin::write(&own, Origin::default()))
             .map_err(|error| at(&own, error))?;
     }
     Ok(())
@@ -445,11 +446,6 @@ fn has_joined(cfg: &ZooCfg) -> bool {
         return data::has_data(cfg) && !TokioDisk::has_incomplete_import(&dir) && !is_new;
     }
     records.iter().any(|record| record.accepted > Epoch::ZERO)
-}
-
-/// True if this server's data directory was created by `gamekeeper import`.
-pub fn has_manual_import(cfg: &ZooCfg) -> bool {
-    own_dir(&cfg.data_dir).join(MANUAL_FILE).exists()
 }
 
 fn imported_file(cfg: &ZooCfg) -> PathBuf {

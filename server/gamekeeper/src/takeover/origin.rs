@@ -8,26 +8,35 @@ use super::{at, has_joined, read_text, write_text};
 use crate::data::own_dir;
 use crate::zoo_cfg::ZooCfg;
 use gamekeeper_core::base::{Epoch, Zxid};
-use gamekeeper_core::replication::zab::status::Position;
+use gamekeeper_core::replication::zab::status::{Origin, Position};
 use std::io;
 use std::path::Path;
 
 const ORIGIN_FILE: &str = "origin";
+const MANUAL_SUFFIX: &str = " manual";
 
 /// Stores the origin in this server's directory. Call this before the import is complete.
-pub fn write(dir: &Path, origin: Position) -> io::Result<()> {
-    let text = format!("{} {:x}\n", origin.current.0, origin.last.0);
+pub fn write(dir: &Path, origin: Origin) -> io::Result<()> {
+    let Position { current, last } = origin.position;
+    let suffix = if origin.is_manual { MANUAL_SUFFIX } else { "" };
+    let text = format!("{} {:x}{suffix}\n", current.0, last.0);
     write_text(&dir.join(ORIGIN_FILE), &text)
 }
 
 /// The origin of this server's data, if that is an import.
-pub fn read(cfg: &ZooCfg) -> Result<Option<Position>, String> {
+pub fn read(cfg: &ZooCfg) -> Result<Option<Origin>, String> {
     let file = own_dir(&cfg.data_dir).join(ORIGIN_FILE);
     let parse = |text: String| {
-        let (current, last) = text.strip_suffix('\n')?.split_once(' ')?;
-        Some(Position {
+        let line = text.strip_suffix('\n')?;
+        let is_manual = line.ends_with(MANUAL_SUFFIX);
+        let (current, last) = line.trim_end_matches(MANUAL_SUFFIX).split_once(' ')?;
+        let position = Position {
             current: Epoch(current.parse().ok()?),
             last: Zxid(u64::from_str_radix(last, 16).ok()?),
+        };
+        Some(Origin {
+            position,
+            is_manual,
         })
     };
     match read_text(&file).map(|text| text.map(parse)) {
