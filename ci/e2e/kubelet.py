@@ -178,7 +178,7 @@ class Pod:
 class Cluster:
     """One Helm release. The caller must be in a network namespace of its own, and call `wait` to make progress."""
 
-    def __init__(self, directory, programs):
+    def __init__(self, directory, binaries):
         self.directory, self.addresses = directory, itertools.count(2)
         self.pods, self.objects, self.statefulset = {}, [], None
         self.is_dns_stale = False
@@ -186,8 +186,8 @@ class Cluster:
         run(f"ip address add {SERVICE_ADDRESS}/24 dev pods")
         for name in ("bin", "essential"):
             (directory / name).mkdir()
-        for program in programs:
-            shutil.copy(program, directory / "bin")
+        for binary in binaries:
+            shutil.copy(binary, directory / "bin")
         for path in map(pathlib.Path, subprocess.check_output(["dpkg", "-L", *ESSENTIAL], text=True).splitlines()):
             if str(path.parent) in ("/bin", "/usr/bin"):
                 (directory / "essential" / path.name).symlink_to(path)

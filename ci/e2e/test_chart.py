@@ -40,8 +40,8 @@ def cluster(binary, tmp_path):
     with open("/proc/thread-self/ns/net") as original:
         assert libc.unshare(CLONE_NEWNET) == 0, "cannot create a network namespace: run as root"
         try:
-            programs = [binary, binary.with_name("zkcli"), CHART.parents[1] / "entrypoint.sh"]
-            with contextlib.closing(Cluster(tmp_path, programs)) as created:
+            binaries = [binary, binary.with_name("zkcli"), CHART.parents[1] / "entrypoint.sh"]
+            with contextlib.closing(Cluster(tmp_path, binaries)) as created:
                 yield created
         finally:
             libc.setns(original.fileno(), CLONE_NEWNET)

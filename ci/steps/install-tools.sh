@@ -6,11 +6,11 @@ set -euo pipefail
 cd "$(dirname "$0")/../.."
 prefix=$(realpath -m "${CARGO_TARGET_DIR:-target}/tools")
 packages=(mdbook=0.5.2 lychee=0.23.0 actionlint=1.7.12 shellcheck=0.11.0 cargo-deny=0.19.0 kubernetes-helm=4.2.0)
-programs=(mdbook lychee actionlint shellcheck cargo-deny helm)
+binaries=(mdbook lychee actionlint shellcheck cargo-deny helm)
 
 if [ -e "$prefix/packages" ]; then
     [ "$(cat "$prefix/packages")" != "${packages[*]}" ] || exit 0
-elif hash "${programs[@]}" 2>/dev/null; then
+elif hash "${binaries[@]}" 2>/dev/null; then
     exit 0
 fi
 installer=$(command -v micromamba || command -v mamba || command -v conda) || {

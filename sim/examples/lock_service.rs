@@ -5,9 +5,9 @@
 //! ```
 //!
 //! `Lock` is ordinary client code. It depends only on the trait `Runtime`, as the built-in
-//! workloads do, so the same code runs on tokio against real servers. `use_lock` is what each
-//! simulated client does with it. A failed assertion ends the run, and the report shows what
-//! happened before.
+//! workloads do, so the same code runs on tokio against real servers. Each simulated client runs
+//! `use_lock`. A failed assertion ends the run, and the report shows the events that led to the
+//! failure.
 
 use gamekeeper_client::{Client, ClientConfig, ClientError, Events, State};
 use gamekeeper_core::proto::{Acl, CreateMode, ErrorCode};

@@ -15,7 +15,7 @@ pub fn execute(cli: &Cli) -> Result<u8, String> {
     }
 }
 
-/// Reports on a run directory of either kind.
+/// Reports on a run directory, whether the run tested Gamekeeper or external executables.
 pub fn report(arguments: &RunArguments) -> Result<u8, String> {
     let done = match system_file(&arguments.dir) {
         Some(_) => executables::report(arguments),

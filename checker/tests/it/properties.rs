@@ -1,5 +1,6 @@
 //! Tests each property with a minimal history that violates it. The tests also remove single lines,
-//! and check that the rest is valid or violates the expected other property.
+//! and check that the remaining history either is valid or violates the property that the test
+//! specifies.
 
 use crate::{handwritten, op};
 use gamekeeper_checker::history::*;
@@ -65,7 +66,7 @@ fn p4_a_session_reads_its_writes() {
 }
 
 #[test]
-fn p5_a_session_never_goes_back() {
+fn p5_reads_of_a_session_are_monotonic() {
     let one = stat(1, 5, 1, "1");
     let two = stat(1, 6, 2, "2");
     let lines = [
@@ -232,8 +233,9 @@ fn p14_expiry_is_not_reported_early() {
     assert_valid(&[lines[0].clone(), lines[1].clone(), longer, reported(120)]);
 }
 
-/// A follower without a leader responds for at most twice (syncLimit + 1) ticks, here 24 s. If it
-/// responds for longer, it must have reported the first ping to the leader.
+/// A follower that has lost its leader keeps responding to clients for at most 2 * (syncLimit + 1)
+/// ticks plus 1 s, here 25 s. If the follower still responds more than 25 s after the first ping,
+/// it had a leader at the time of that ping, and must have reported the ping.
 #[test]
 fn p14_follower_may_respond_without_renewing_the_session() {
     let ping = |sent, time| Note {
@@ -355,7 +357,7 @@ fn each_part_of_a_multi_is_checked_against_the_known_identities() {
 }
 
 #[test]
-fn a_lost_write_may_have_happened_or_not() {
+fn an_indeterminate_write_may_or_may_not_take_effect() {
     let one = stat(1, 5, 1, "1");
     let lost = indeterminate(1, (0, 10), op::set("/a", "1", -1));
     assert_valid(&[lost.clone(), get(2, (20, 21), "/a", "1", one, 5)]);
@@ -368,7 +370,7 @@ fn a_lost_write_may_have_happened_or_not() {
 }
 
 #[test]
-fn a_lost_write_is_fenced_by_its_sessions_next_transaction() {
+fn an_indeterminate_write_is_fenced_by_its_sessions_next_transaction() {
     let lost = indeterminate(1, (0, 10), op::set("/a", "1", -1));
     let next = create(1, (11, 12), "/m", 5);
     let late = get(2, (20, 21), "/a", "1", stat(1, 6, 1, "1"), 6);

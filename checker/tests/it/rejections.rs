@@ -70,7 +70,8 @@ fn scenario(op: &Op, result: Result<Reply, ErrorCode>) -> Vec<Line> {
     ]
 }
 
-/// Returns the rejections that the checker accepts, as the error and the names of the requests.
+/// Returns one line for each error code that the checker considers valid for some request. The line
+/// contains the error code and the names of those requests.
 fn accepted(header: Header) -> Vec<String> {
     let mut accepted = Vec::new();
     for code in (-130..=0).rev().map(ErrorCode) {

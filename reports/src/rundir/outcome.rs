@@ -316,7 +316,7 @@ impl Outcome {
             );
             line(
                 "",
-                "Unknown operations lost their connection. The checker validates all three kinds.",
+                "An outcome is unknown if the connection was lost. The checker validates all operations.",
             );
         }
         line("time", &self.time());

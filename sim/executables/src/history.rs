@@ -325,7 +325,7 @@ impl Interpreter for JsonHistory {
             ),
             "determinism" => (
                 "a scenario always produces the same run",
-                "a program that uses `rdrand` or `cpuid` directly, or a real file that has changed",
+                "a binary that uses `rdrand` or `cpuid` directly, or a real file that has changed",
             ),
             _ => return Generic.meaning(property),
         };

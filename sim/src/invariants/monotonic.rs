@@ -1,5 +1,5 @@
-//! `MonotonicEpochs`: on a disk neither epoch ever decreases, the current epoch is never greater
-//! than the accepted one, and both are still there after recovery.
+//! `MonotonicEpochs`: a server's persisted accepted epoch and current epoch never decrease, even
+//! across a restart, and the current epoch never exceeds the accepted epoch.
 //!
 //! A server that detects corruption continues as a new incarnation, whose epochs are tracked from
 //! scratch.

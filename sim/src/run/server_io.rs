@@ -132,7 +132,7 @@ pub fn describe_message(message: &Bytes) -> Option<String> {
             PeerState::Following { .. } | PeerState::Leading { .. } => return None,
         },
         Message::Duplicate => {
-            "Duplicate: another process responds at the receiver's address".into()
+            "Duplicate: rejects the receiver because another process has its server id".into()
         }
         Message::DiskLow(true) => "DiskLow: the free space is below the reserve".into(),
         Message::DiskLow(false) => "DiskLow: the free space has recovered".into(),
@@ -163,7 +163,7 @@ pub fn describe_message(message: &Bytes) -> Option<String> {
             let changes: Vec<String> = entries.iter().map(|entry| change(&entry.payload)).collect();
             let before = match entries.len() {
                 0 | 1 => String::new(),
-                count => format!("and {} before it: ", count - 1),
+                count => format!("(last in a batch of {count}): "),
             };
             format!(
                 "Propose {} {before}{}",

@@ -9,7 +9,7 @@ use super::host_id::HostId;
 use super::route::purpose;
 use gamekeeper_reports::rundir::TraceKind;
 
-/// Each side of a broken connection misses the break with probability 1 / `UNNOTICED_IN`.
+/// Each side fails to detect a broken connection with probability 1 / `UNNOTICED_IN`.
 const UNNOTICED_IN: u64 = 4;
 
 /// How the end of a process appears to its peers.
@@ -176,8 +176,8 @@ impl Net {
         broken
     }
 
-    /// Drops the connections from `forgetter` to `other`, which is not notified and receives no
-    /// responses. Returns their number.
+    /// Creates half-open connections: `forgetter` drops its connections to `other`, which is not
+    /// notified and receives no responses. Returns the number of connections.
     pub(super) fn forget_between(
         &mut self,
         env: &mut Env<'_>,

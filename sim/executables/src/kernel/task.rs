@@ -117,7 +117,7 @@ impl Task {
             }
             Err(_) => {
                 let what = "was killed by the real kernel: the real machine is out of memory, or \
-                            the program has made a 32-bit system call";
+                            the process has made a 32-bit system call";
                 let text = format!("{} {what}", self.describe());
                 return self.end_run(Event::Unsupported(text)).await;
             }

@@ -139,7 +139,7 @@ impl Kernel {
             write,
             buffer: vec![0; CHUNK_BYTES],
             has_peer_closed: false,
-            heard_ns: self.monotonic_ns(),
+            alive_ns: self.monotonic_ns(),
             failed_probes: 0,
             unacknowledged_ns: None,
             timer: self.runtime.timer(),
@@ -160,7 +160,7 @@ struct Connection {
     buffer: Vec<u8>,
     has_peer_closed: bool,
     /// When the peer last sent data or acknowledged a keepalive probe.
-    heard_ns: u64,
+    alive_ns: u64,
     failed_probes: u64,
     /// The time since which sent data has remained unacknowledged.
     unacknowledged_ns: Option<u64>,
@@ -235,7 +235,7 @@ impl Connection {
                     .incoming
                     .push(into.filled().to_vec(), Envelope::default()),
             }
-            (self.heard_ns, self.failed_probes) = (self.kernel.monotonic_ns(), 0);
+            (self.alive_ns, self.failed_probes) = (self.kernel.monotonic_ns(), 0);
         }
         // After the end of the stream, reads no longer report a reset, so poll for one separately.
         if self.write.poll_reset(cx).is_ready() {
@@ -251,7 +251,7 @@ impl Connection {
         loop {
             let probe_ns = (socket.option(SOL_SOCKET, SO_KEEPALIVE) != 0).then(|| {
                 let seconds = tcp(TCP_KEEPIDLE).max(1) + self.failed_probes * tcp(TCP_KEEPINTVL);
-                self.heard_ns
+                self.alive_ns
                     .saturating_add(seconds.saturating_mul(1_000_000_000))
             });
             let expiry_ns = self.unacknowledged_ns.map(|since_ns| {
@@ -271,7 +271,7 @@ impl Connection {
             }
             match self.write.peer_state() {
                 PeerState::Responds => {
-                    (self.heard_ns, self.failed_probes, self.unacknowledged_ns) = (now_ns, 0, None)
+                    (self.alive_ns, self.failed_probes, self.unacknowledged_ns) = (now_ns, 0, None)
                 }
                 PeerState::Resets => return Err(Errno::ECONNRESET),
                 PeerState::Unreachable

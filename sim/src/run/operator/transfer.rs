@@ -57,14 +57,14 @@ impl Transfer {
         let Some((leader, epoch)) = leader(&state) else {
             return self.calm != Some(nemesis.cluster_health());
         };
-        let is_undisturbed = self.calm == Some(nemesis.cluster_health());
+        let stayed_healthy = self.calm == Some(nemesis.cluster_health());
         if epoch == self.epoch {
             let is_pending = is_fit || state.statuses[&from].command.is_some();
-            return !is_undisturbed || abandoned > self.counts[1] || !is_pending;
+            return !stayed_healthy || abandoned > self.counts[1] || !is_pending;
         }
         drop(state);
         let is_next = transferred > self.counts[0] && epoch.0 == self.epoch.0 + 1;
-        if is_undisturbed && is_next && leader != to {
+        if stayed_healthy && is_next && leader != to {
             let what = format!(
                 "server {from} transferred the leadership to server {to}, but server {leader} leads epoch {epoch}"
             );

@@ -1,8 +1,8 @@
 //! The transfer of the leadership to a voter that the operator has named.
 //!
-//! The leader pauses its proposals until the successor has the whole log, names the successor to
-//! its learners, and steps down. In the election that follows, the successor is preferred among the
-//! candidates with the most recent log (see `election`). The preference only breaks ties, so a
+//! The leader pauses its proposals until the successor has the whole log, announces the successor
+//! to all learners, and steps down. In the election that follows, the successor is preferred among
+//! the candidates with the most recent log (see `election`). The preference only breaks ties, so a
 //! transfer is as safe as any other election.
 //!
 //! In the Raft thesis: section 3.10. ZooKeeper has no equivalent.
@@ -44,7 +44,8 @@ pub enum TransferError {
 pub(super) struct Handover {
     successor: ReplicaId,
     began_at: Mono,
-    /// The round of pings that followed [`Message::Successor`], once that is sent.
+    /// The ping round that the leader started immediately after it sent [`Message::Successor`].
+    /// `None` until the leader has sent that message.
     announced_in: Option<u64>,
 }
 
@@ -54,8 +55,8 @@ impl Leader {
         self.handover.map(|handover| handover.successor.server)
     }
 
-    /// Returns the replica of server `to` if it can become the leader. That may be the leader
-    /// itself.
+    /// Checks that server `to` can become the leader, and returns its replica id. `to` may be the
+    /// current leader.
     pub fn check_transfer(
         &self,
         local: &LocalState,
