@@ -100,6 +100,8 @@ public class Recipes {
         CuratorFramework client = clients.get(0);
         DistributedAtomicLong total =
                 new DistributedAtomicLong(client, "/total", new ExponentialBackoffRetry(10, 15, 500));
+        // A write makes this client's server catch up. Curator's sync does not wait.
+        client.create().orSetData().forPath("/caught-up");
         long counted = total.get().postValue();
         // If the response to an increment is lost, Curator may retry it.
         check(counted >= added, counted + " of " + added);

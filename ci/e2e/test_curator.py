@@ -13,6 +13,7 @@ SOURCE = pathlib.Path(__file__).with_name("Recipes.java")
 ROUNDS = 150
 
 
+@pytest.mark.timeout(240)
 @pytest.mark.skipif(os.environ["ZOOKEEPER_CLUSTER_SIZE"] != "3", reason="runs in only one suite")
 def test_recipes_work_while_servers_are_killed(tmp_path):
     members = "".join(f"server.{n}=127.0.0.1:{PORT + n}:{PORT + n}\n" for n in (1, 2, 3))

@@ -3,6 +3,7 @@
 import os
 import re
 import subprocess
+import time
 
 import pytest
 from kazoo.client import KazooClient
@@ -152,10 +153,12 @@ NEW_OPTIONS = re.compile(r" \[-[bx]\]")
 
 
 class JavaShell(KazooTestCase):
-    def same(self, hosts, lines):
+    def same(self, hosts, lines, before_each=lambda: None):
         options = dict(stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
-        shells = [[os.environ["ZKCLI"]], ZKCLI_SH]
-        ran = [subprocess.run([*sh, "-server", hosts], input=lines, **options) for sh in shells]
+        ran = []
+        for shell in [[os.environ["ZKCLI"]], ZKCLI_SH]:
+            before_each()
+            ran.append(subprocess.run([*shell, "-server", hosts], input=lines, **options))
         # The two shells print different banners.
         printed = [shell.stdout[shell.stdout.index("Created /a\n") :] for shell in ran]
         printed = [NEW_OPTIONS.sub("", text) for text in printed]
@@ -174,7 +177,15 @@ class JavaShell(KazooTestCase):
         port = self.servers.split(",")[2].split(":")[1]
         # Server 3 closes its connections when it is removed, so the shells must not use it.
         staying = self.servers.rsplit(",", 1)[0]
-        self.same(staying, RECONFIG.format(third=f"{third};{port}"))
+        self.same(staying, RECONFIG.format(third=f"{third};{port}"), self.wait_until_third_votes)
+
+    def wait_until_third_votes(self):
+        """The leader admits a re-added server with a reconfiguration, during which `reconfig` fails."""
+        client = KazooClient(self.servers.split(",")[2])
+        client.start(timeout=30)
+        while "observing" in client.command(b"mntr"):
+            time.sleep(0.02)
+        client.stop()
 
     def test_quotas(self):
         self.same(self.servers, QUOTAS)

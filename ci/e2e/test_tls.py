@@ -153,6 +153,7 @@ def test_a_running_ensemble_migrates_to_tls(ensemble, tmp_path):
             through.start(timeout=30)
             through.create(f"/{step}-{number}")
             through.stop()
+    steady.retry(steady.sync, "/")
     assert steady.retry(steady.exists, "/steady").ephemeralOwner == session[0]
     assert len(steady.get_children("/")) == 11
     steady.stop()

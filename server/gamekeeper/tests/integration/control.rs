@@ -29,7 +29,10 @@ async fn the_leadership_is_transferred_to_a_voter_only() {
     let sites = [1, 2, 3].map(|id| {
         let http = free_addr();
         let lines = format!("{lines}{SUPER_DIGEST}\nadmin.serverPort={}", http.port());
-        (Site::member(id, &format!("{lines}\nsyncLimit=20")), http)
+        (
+            Site::member(id, &format!("{lines}\nsyncLimit=20\ntickTime=4000")),
+            http,
+        )
     });
     let servers = sites.each_ref().map(|(site, _)| site.spawn());
     servers.iter().for_each(|server| server.wait());

@@ -152,6 +152,12 @@ async fn every_dashboard_series_changes_under_load() {
     assert_eq!(command(follower, "zabstate")["is_leader"], false);
 
     let before = series(http);
+    // Several connections, because `before` may include a file that was open only briefly.
+    let _idle = [
+        connect(server).await,
+        connect(server).await,
+        connect(server).await,
+    ];
     let client = connect(server).await;
     let node = |n: usize| format!("/n{n}");
     for n in 0..30 {
@@ -173,7 +179,8 @@ async fn every_dashboard_series_changes_under_load() {
     // The server counts its open files only once a second, so poll until the count has risen.
     let files = "open_file_descriptor_count";
     let mut rounds = 0;
-    while rounds < 50 || highest[files] <= before[files] {
+    while rounds < 50 || highest[files] <= before[files] || highest["outstanding_requests"] == 0.0 {
+        assert!(!load.is_finished(), "a write failed");
         rounds += 1;
         for (name, value) in series(http) {
             let seen = highest.entry(name).or_insert(value);
@@ -306,6 +313,7 @@ async fn every_dashboard_series_changes_under_load() {
     assert_eq!(voters.as_object().expect("a map").len(), 3);
     let digest = |http| command(http, "hash")["digests"][0].clone();
     assert!(digest(http)["digest"].is_u64());
+    while digest(follower).is_null() {}
     assert_eq!(digest(http), digest(follower));
 
     for other in 1..3 {

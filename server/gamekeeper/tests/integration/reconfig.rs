@@ -236,7 +236,7 @@ impl Connection {
 #[test]
 fn the_end_of_a_reconfig_is_not_the_reply_to_a_later_write_with_the_same_xid() {
     let all = hosts::<3>();
-    bootstrap(&all, &format!("{RECONFIG}\nsyncLimit=1000"));
+    bootstrap(&all, &format!("{RECONFIG}\nsyncLimit=1000\ntickTime=4000"));
     let leader = leader(&all);
     let followers = || all.iter().filter(|host| host.id != leader.id);
     let request = ReconfigRequest {
