@@ -275,6 +275,16 @@ def reads_between_writes(port):
     repeat(connections(port, 120), set_data("/big") + request(EXISTS, text("/big") + b"\0") * 400)
 
 
+def acl_checks_between_writes(port):
+    clients, user = connections(port, 250), "u" * 4000
+    acl = acl_of([(31, "digest", f"{user}{i:03}:{'x' * 28}") for i in range(199)])
+    clients[0].ask(request(1, create_body("/p", acl=acl)))
+    for i in range(15):
+        for client in clients:
+            client.ask(request(AUTH, struct.pack(">i", 0) + text("digest") + text(f"{user}{i:03}:p"), -4))
+    repeat(clients, set_data("/big") + request(EXISTS, text("/p") + b"\0") * 300)
+
+
 def lists_of_children(port):
     repeat(connections(port, 50), request(GET_CHILDREN, text("/big") + b"\0"))
 
@@ -312,6 +322,7 @@ PRODUCTS = [
     children_with_long_names,
     rejected_deletes,
     reads_between_writes,
+    acl_checks_between_writes,
     lists_of_children,
     lists_behind_syncs,
     syncs_behind_notifications,

@@ -32,6 +32,8 @@ pub struct PendingRequest {
     pub cost_bytes: usize,
     /// The expected length of the response to a read, in bytes; 0 for other requests.
     pub response_bytes: usize,
+    /// The [`acl_check_work`] of the connection when the request arrived.
+    pub check_work: usize,
     pub waiting: Waiting,
 }
 
@@ -126,6 +128,11 @@ const WORK_PER_CREDIT_BYTE: usize = 16;
 /// Maximum surcharge, in bytes. The leader rejects a request before it has caused that much work.
 const SURCHARGE_BYTES_MAX: usize = 8 << 20;
 
+/// The work of checking these identities against the longest ACL.
+pub fn acl_check_work(identities: &auth::Identities) -> usize {
+    identities.len() * work::LOOKUP + identities.bytes() / 2
+}
+
 /// What a request is charged in addition to its size, in credit and in fair queueing, for work on
 /// the leader that its size does not reflect.
 pub fn surcharge_bytes(waiting: &Waiting) -> usize {
@@ -133,7 +140,7 @@ pub fn surcharge_bytes(waiting: &Waiting) -> usize {
         return 0;
     };
     let identities = &write.identities;
-    let check = identities.len() * work::LOOKUP + identities.bytes() / 2;
+    let check = acl_check_work(identities);
     let operation = |path: &str, acl: Option<&[Acl]>| {
         let acl_bytes = acl.map_or(0, |acl| auth::normalised_bytes_max(acl, identities));
         check + work::levels(path) + acl_bytes * work::ACL_BYTE
@@ -169,7 +176,7 @@ impl PendingRequest {
     fn local_work(&self) -> usize {
         match self.waiting {
             Waiting::Write(_) | Waiting::Written(_) | Waiting::Reconfigured => 0,
-            _ => 2 * work::CHANGE + 2 * self.bytes + self.response_bytes,
+            _ => 2 * work::CHANGE + 2 * self.bytes + self.response_bytes + self.check_work,
         }
     }
 
@@ -352,6 +359,10 @@ impl RequestQueue {
 
     pub fn set_needs_capacity(&mut self, needs_capacity: bool) {
         self.needs_capacity = needs_capacity;
+    }
+
+    pub fn awaits_notifications(&self) -> bool {
+        self.awaits_notifications
     }
 
     pub fn set_awaits_notifications(&mut self, awaits: bool) {
@@ -539,6 +550,7 @@ mod tests {
             received_at: Mono(0),
             bytes: 10,
             cost_bytes: 10,
+            check_work: 0,
             response_bytes,
             waiting,
         }

@@ -134,6 +134,8 @@ impl ClientConnections {
             let c = &self.conns[&conn];
             if auth::check(&notification.acl, perms::READ, &c.identities, &self.meter).is_ok() {
                 self.send(conn, notification.frame, outbox);
+            } else {
+                self.meter.charge(work::FRAME);
             }
         }
         true

@@ -13,7 +13,7 @@ use crate::proto::{
 use crate::service::auth::{self, sasl};
 use crate::service::conn::ConnectionStage;
 use crate::service::forwarding::{ForwardedRequest, ForwardedWrite};
-use crate::service::request_queue::{PendingRequest, Waiting, surcharge_bytes};
+use crate::service::request_queue::{PendingRequest, Waiting, acl_check_work, surcharge_bytes};
 use crate::service::watch::SetWatchesProgress;
 use crate::service::{StepContext, reply};
 use bytes::Bytes;
@@ -321,6 +321,7 @@ impl ClientConnections {
         };
         c.queue.push(PendingRequest {
             response_bytes,
+            check_work: acl_check_work(&c.identities),
             cost_bytes: bytes + surcharge_bytes(&waiting),
             xid: header.xid,
             op: header.op,

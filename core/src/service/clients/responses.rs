@@ -63,7 +63,10 @@ impl ClientConnections {
         if upto > out.database.last_zxid() {
             self.syncing.insert((upto, conn));
         }
-        self.advance(conn, out);
+        // Otherwise each of a thousand pipelined syncs would give the connection another turn.
+        if !c.queue.awaits_notifications() {
+            self.advance(conn, out);
+        }
     }
 
     /// Handles a request that the leader rejected. The connection's earlier requests still

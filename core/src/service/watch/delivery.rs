@@ -312,8 +312,8 @@ impl WatchTable {
         let logged = self.log.event(at);
         let (id, fires) = (logged.id, fired_by(logged.event.kind));
         let mut lookups = 1;
-        let is_direct = self.modes(conn, id).has(fires);
-        let is_fired = is_direct
+        let modes = self.modes(conn, id);
+        let is_fired = modes.has(fires)
             || logged.above.iter().any(|above| {
                 lookups += 1;
                 self.modes(conn, *above).has(Modes::RECURSIVE)
@@ -324,8 +324,9 @@ impl WatchTable {
             self.log.advance(conn, at, to);
             return None;
         }
-        if is_direct {
-            self.take(id, conn, Modes(fires.0 & Modes::ONCE.0));
+        let one_shot = Modes(fires.0 & Modes::ONCE.0);
+        if modes.has(one_shot) {
+            self.take(id, conn, one_shot);
         }
         let logged = self.log.event_mut(at);
         let (TreeEvent { kind, path, acl }, zxid) = (&logged.event, logged.zxid);
