@@ -52,6 +52,10 @@ use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
 use zoo_cfg::{AuditTarget, Diagnostics, ZooCfg};
 
+/// How many connections are read between two rounds of the driver. With tokio's default of 61, a
+/// request would wait for one more round for every 61 busy connections.
+const TASKS_PER_ROUND: u32 = 256;
+
 /// The allocator. A write request allocates a few dozen times, and takes about 17% less time with
 /// mimalloc than with glibc's allocator.
 #[global_allocator]
@@ -356,7 +360,7 @@ fn start(arguments: &Arguments) -> Result<ExitCode, String> {
     };
     // One thread serves all sockets, because handing a request to another thread takes longer than
     // handling it.
-    let serving = threads(&mut Builder::new_current_thread())?;
+    let serving = threads(Builder::new_current_thread().event_interval(TASKS_PER_ROUND))?;
     // A separate thread keeps the HTTP endpoints responsive while the server loads its data.
     let operators = threads(Builder::new_multi_thread().worker_threads(1))?;
     let handshakes = threads(Builder::new_multi_thread().worker_threads(1))?;
