@@ -500,3 +500,16 @@ fn no_server_can_exhaust_the_epochs() {
         );
     }
 }
+
+#[test]
+fn the_leader_timeout_applies_directly_after_synchronisation() {
+    let (mut cluster, follower, leader) = (TestCluster::new(3, 0), ServerId(1), ServerId(3));
+    cluster.start_all();
+    cluster.wait(1_000);
+    cluster.crash(follower, 0, 0);
+    cluster.start(follower);
+    cluster.run_until(1_000, "all serve", TestCluster::is_serving);
+    cluster.partitions.insert((follower, leader));
+    cluster.wait(cluster.config.leader_timeout_ms() + 1);
+    assert!(!cluster.servers[&follower].serving);
+}

@@ -76,6 +76,37 @@ fn a_removed_server_gets_no_data_and_knows_why_until_it_is_added_again() {
 }
 
 #[test]
+fn a_removed_empty_server_does_not_adopt_the_data_of_a_standalone_server() {
+    let mut cluster = four_voters(false);
+    reconfigure(&mut cluster, &[1, 2, 3]);
+    cluster.crash(FOUR, 0, 0);
+    cluster.corrupt(FOUR, |disk| *disk = Disk::default());
+    let stray = Status {
+        ensemble: Some(EnsembleId::new(99)),
+        state: PeerState::Leading { epoch: Epoch(1) },
+        members: vec![ONE],
+        excluded: Vec::new(),
+        ..zab(&cluster, ONE).status().clone()
+    };
+    cluster.start(FOUR);
+    cluster.wait(2_000);
+    let message = Message::Status(
+        Status {
+            sequence: u64::MAX,
+            ..stray
+        }
+        .into(),
+    );
+    let ends = cluster.servers[&FOUR].ends.iter();
+    let inputs = ends.filter(|(_, end)| end.peer == ONE).map(|(&link, _)| {
+        let message = message.clone();
+        ZabInput::Message { link, message }
+    });
+    let (after, _) = try_inputs(&cluster, FOUR, inputs.collect());
+    assert_eq!(after.role(), zab(&cluster, FOUR).role());
+}
+
+#[test]
 fn a_server_that_missed_its_removal_learns_of_it() {
     let mut cluster = four_voters(true);
     cluster.crash(ONE, 0, 0);
