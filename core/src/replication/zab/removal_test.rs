@@ -4,6 +4,7 @@ use super::message::{LearnerInfo, Message};
 use super::status::{PeerState, Status};
 use super::test_cluster::{Disk, TestCluster, configuration_of};
 use super::{LinkKind, Zab, ZabInput, ZabOutput};
+use crate::base::event::Role;
 use crate::base::{Addresses, EnsembleId, Epoch, LinkId, Output, Problem, ServerId, Zxid};
 use crate::committed_log::Update;
 use crate::members::{Members, Roles};
@@ -82,6 +83,7 @@ fn a_removed_empty_server_does_not_adopt_the_data_of_a_standalone_server() {
     cluster.crash(FOUR, 0, 0);
     cluster.corrupt(FOUR, |disk| *disk = Disk::default());
     let stray = Status {
+        sequence: u64::MAX,
         ensemble: Some(EnsembleId::new(99)),
         state: PeerState::Leading { epoch: Epoch(1) },
         members: vec![ONE],
@@ -90,20 +92,14 @@ fn a_removed_empty_server_does_not_adopt_the_data_of_a_standalone_server() {
     };
     cluster.start(FOUR);
     cluster.wait(2_000);
-    let message = Message::Status(
-        Status {
-            sequence: u64::MAX,
-            ..stray
-        }
-        .into(),
-    );
-    let ends = cluster.servers[&FOUR].ends.iter();
-    let inputs = ends.filter(|(_, end)| end.peer == ONE).map(|(&link, _)| {
-        let message = message.clone();
-        ZabInput::Message { link, message }
-    });
-    let (after, _) = try_inputs(&cluster, FOUR, inputs.collect());
-    assert_eq!(after.role(), zab(&cluster, FOUR).role());
+    let mut ends = cluster.servers[&FOUR].ends.iter();
+    let (&link, _) = ends
+        .find(|(_, end)| end.peer == ONE)
+        .expect("it has a link");
+    let message = Message::Status(stray.into());
+    cluster.step(FOUR, ZabInput::Message { link, message });
+    cluster.finish_save(FOUR);
+    assert_eq!(zab(&cluster, FOUR).role(), Role::Looking);
 }
 
 #[test]
