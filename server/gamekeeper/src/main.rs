@@ -459,7 +459,7 @@ async fn run(cfg: &ZooCfg, encrypted: Encrypted, operators: &Handle) -> Result<E
     let cfg = &check_quorum_port(cfg, &runtime).await;
     let mut settings = server_config(cfg, runtime.now());
     settings.service.accounts.gssapi = cfg.kerberos.as_ref().map(kerberos::start).transpose()?;
-    settings.zab.origin = takeover::origin::read(cfg)?;
+    settings.zab.origin = takeover::origin::reported(cfg)?;
     let server = Server::new(settings);
     let mut config = host_config(cfg);
     // Reserve half of the file descriptors for the log, peers and operators.

@@ -365,6 +365,10 @@ impl ZooCfg {
         Members(self.servers.clone())
     }
 
+    pub fn has_several_voters(&self) -> bool {
+        self.servers.values().filter(|it| !it.observes).count() > 1
+    }
+
     /// True if ZooKeeper would run in standalone mode.
     pub fn is_standalone(&self) -> bool {
         self.servers.is_empty() || self.standalone && self.servers.len() == 1

@@ -192,6 +192,17 @@ impl History {
         Ok(self.last())
     }
 
+    /// Checks that the log does not skip `end`, the last transaction in a fuzzy snapshot.
+    fn check_logged(&self, end: Zxid) -> Result<(), String> {
+        let is_passed = self.start < end && end < self.last() && end.counter() > 0;
+        if is_passed && !self.txns.iter().any(|txn| txn.header.zxid == end) {
+            return self.report_loss(format!(
+                "the snapshot contains zxid {end}, but the log skips that transaction: {RESTORE_LOG}"
+            ));
+        }
+        Ok(())
+    }
+
     /// Returns the state after the last transaction, and its zxid.
     ///
     /// A digest that differs from ZooKeeper's is usually only a warning, as it is in ZooKeeper,
@@ -199,6 +210,7 @@ impl History {
     /// begins where a log file may be missing.
     pub fn replay(&self) -> Result<(State<'_>, Zxid), String> {
         let mut state = State::of_snapshot(&self.snapshot, &self.txns);
+        self.check_logged(snapshot_end(&self.snapshot, &state))?;
         let mut is_verified = match self.snapshot.digest {
             Some(digest) if digest.zxid == self.start => Some(digest.value == state.digest()),
             // The snapshot is named after the start of an epoch, and its digest may be outdated.

@@ -166,7 +166,7 @@ pub async fn import(
             &apache_dir(from),
             &apache_dir(from_logs),
             options,
-            purpose == Purpose::Takeover && !cfg.is_standalone(),
+            purpose == Purpose::Takeover && has_other_voter(cfg),
         )?
     };
     // Clients may hold locks that they acquired after the restored point.
@@ -205,9 +205,14 @@ pub async fn import(
     ))
 }
 
+/// True if another server's import can replace this one's.
+fn has_other_voter(cfg: &ZooCfg) -> bool {
+    !cfg.is_standalone() && (cfg.servers.iter()).any(|(id, it)| *id != cfg.me && !it.observes)
+}
+
 /// Reads Apache ZooKeeper's directories like [`import`], but only counts the nodes.
 pub fn count_nodes(cfg: &ZooCfg, dir: &Path, log_dir: &Path) -> Result<usize, String> {
-    let (database, _) = read_apache(dir, log_dir, ReadOptions::default(), !cfg.is_standalone())?;
+    let (database, _) = read_apache(dir, log_dir, ReadOptions::default(), has_other_voter(cfg))?;
     check_sessions(&database)?;
     check_space(cfg, &database)?;
     Ok(database.tree().node_count())
@@ -428,6 +433,13 @@ fn read_apache(
             dir = %log_dir.display(),
             "the log ends before the snapshot begins, so this server counts as having no log; check that this is \
              the current log directory"
+        );
+        origin = Position::default();
+    } else if counts_logs && !dir.join("currentEpoch").exists() {
+        warn!(
+            dir = %dir.display(),
+            "currentEpoch is missing, so the snapshots may come from another server, and this server counts as \
+             having no log"
         );
         origin = Position::default();
     }

@@ -11,7 +11,7 @@ use gamekeeper_tokio::disk::create_dir_durably;
 use std::fs::{self, File};
 use std::io;
 use std::os::unix::fs::MetadataExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 pub const FENCE_FILE: &str = "log.7fffffffffffffff";
 
@@ -19,6 +19,10 @@ pub const FENCE_FILE: &str = "log.7fffffffffffffff";
 /// file first and prints the name, so an operator does not mistake the fence for a corrupt log. It
 /// cannot be the only file, because old ZooKeeper versions ignore a name with two dots.
 const NOTICE_FILE: &str = "log.7ffffffffffffffe.taken-over-by-gamekeeper-do-not-delete";
+
+/// Exists in `dataDir` during [`Stage::Imported`]. An operator who moves `log.*` away and back also
+/// restores an older [`FENCE_FILE`], which must not reset the stage.
+const FINISHED_FILE: &str = "gamekeeper-takeover-finished";
 
 /// True for the files in `version-2` that belong to the fence.
 pub fn is_fence(name: &str) -> bool {
@@ -31,9 +35,9 @@ const EXPLANATION: &str = "Gamekeeper has taken over this directory, and this fi
 /// The progress of the takeover: the first line of the fence in `dataDir`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Stage {
-    /// The import is unfinished or is being undone, or there was nothing to import.
+    /// The import is unfinished or is being undone, or ZooKeeper has no files here.
     Fenced,
-    /// The import was finished, and the server may have run.
+    /// The import was finished, or ZooKeeper has only snapshots here. The server may have run.
     Imported,
 }
 
@@ -53,7 +57,7 @@ pub fn read(cfg: &ZooCfg) -> Result<Option<Stage>, String> {
     let mut texts = roots(cfg).map(|root| read_text(&root.join(APACHE_DIR).join(FENCE_FILE)));
     let text = texts.find_map(Result::transpose).transpose()?;
     Ok(text.map(|text| {
-        if text.lines().next() == Some(Stage::Fenced.name()) {
+        if text.lines().next() == Some(Stage::Fenced.name()) && !finished_file(cfg).exists() {
             Stage::Fenced
         } else {
             Stage::Imported
@@ -71,7 +75,24 @@ pub fn write(cfg: &ZooCfg, stage: Stage) -> Result<(), String> {
             .and_then(|()| write_text(&dir.join(NOTICE_FILE), EXPLANATION))
             .map_err(|error| at(&dir, format!("cannot write the fence: {error}")))?;
     }
-    Ok(())
+    let file = finished_file(cfg);
+    let result = match stage {
+        Stage::Fenced => remove_file(&file),
+        Stage::Imported => write_text(&file, EXPLANATION),
+    };
+    result.map_err(|error| at(&file, error))
+}
+
+fn finished_file(cfg: &ZooCfg) -> PathBuf {
+    cfg.data_dir.join(APACHE_DIR).join(FINISHED_FILE)
+}
+
+/// Removes a file durably, if it exists.
+fn remove_file(path: &Path) -> io::Result<()> {
+    match fs::remove_file(path) {
+        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
+        Ok(()) | Err(_) => File::open(path.parent().expect("a file is in a directory"))?.sync_all(),
+    }
 }
 
 /// Removes the fence. The file in `dataDir` is removed last, because it records that there is a
@@ -87,11 +108,8 @@ fn remove_from(dir: &Path) -> io::Result<()> {
     if !dir.try_exists()? {
         return Ok(());
     }
-    for name in [TEMPORARY_FILE, NOTICE_FILE, FENCE_FILE] {
-        match fs::remove_file(dir.join(name)) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-            Ok(()) | Err(_) => File::open(dir)?.sync_all()?,
-        }
+    for name in [TEMPORARY_FILE, FINISHED_FILE, NOTICE_FILE, FENCE_FILE] {
+        remove_file(&dir.join(name))?;
     }
     // Remove an empty directory that only its owner can access. `write` has probably created it,
     // and ZooKeeper could not use it if it runs as another user.

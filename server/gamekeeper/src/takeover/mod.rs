@@ -7,7 +7,7 @@
 //! Invariants: a server never runs on Apache ZooKeeper's data before the fence is in the stage
 //! [`Stage::Imported`], so an interrupted takeover can start over. From that stage on, deleting
 //! this server's own directory does not cause another import, because ZooKeeper's files may be
-//! outdated by then. Nothing is deleted on a server that may have joined (accepted) an epoch.
+//! outdated by then. Nothing is deleted on a server that may have joined an epoch.
 
 mod apache;
 mod fence;
@@ -73,7 +73,7 @@ pub fn is_due(cfg: &ZooCfg) -> Result<bool, String> {
         None => cfg.creates_dir || apache.exists(),
         Some(Stage::Fenced) => has_log || cfg.takes_over,
         // Import again if ZooKeeper's files have changed since the import. That happens if the
-        // takeover failed to detect a running ZooKeeper process.
+        // takeover failed to detect a running ZooKeeper process, or if a missing log has appeared.
         Some(Stage::Imported) => match read_text(&imported_file(cfg))? {
             Some(imported) => has_log && imported != apache::fingerprint(cfg)?,
             None => false,
@@ -89,9 +89,8 @@ pub fn is_due(cfg: &ZooCfg) -> Result<bool, String> {
     }
     // The takeover demotes a manual import that is behind. That does not help if the takeover has
     // already run, or if there is no peer whose import could replace it.
-    let has_peers = cfg.servers.iter().filter(|(_, it)| !it.observes).count() > 1;
     let own = own_dir(&cfg.data_dir);
-    let is_unchecked = !(is_due && has_peers || imported_file(cfg).exists());
+    let is_unchecked = !(is_due && cfg.has_several_voters() || imported_file(cfg).exists());
     if is_unchecked
         && origin::read(cfg)?.is_some_and(|origin| origin.is_manual)
         && !TokioDisk::has_incomplete_import(&own)
@@ -272,15 +271,13 @@ fn fence_without_import(cfg: &ZooCfg) -> Result<(), String> {
     demote_if_behind(cfg)?;
     let dir = apache::log_dir(cfg);
     warn!(dir = %dir.display(), "found no transaction log of Apache ZooKeeper to import");
-    // A snapshot shows that this is the old server's directory. Without one, the wrong disk may be
-    // mounted, so this server gets no origin and can only join an existing ensemble.
-    if apache::has_files(cfg)? && origin::read(cfg)?.is_none() {
-        let own = own_dir(&cfg.data_dir);
-        create_dir_durably(&own)
-            .and_then(|()| origin::write(&own, Origin::default()))
-            .map_err(|error| at(&own, error))?;
+    if !apache::has_files(cfg)? {
+        return Ok(());
     }
-    Ok(())
+    // This server can now take part in the bootstrap; see `origin::reported`.
+    let own = own_dir(&cfg.data_dir);
+    create_dir_durably(&own).map_err(|error| at(&own, error))?;
+    finish(cfg, &apache::fingerprint(cfg)?)
 }
 
 async fn import(cfg: &ZooCfg, store: StoreConfig) -> Result<(), String> {
@@ -432,8 +429,9 @@ fn remove_files(dir: &Path, is_wanted: fn(&str) -> bool) -> io::Result<()> {
     File::open(dir)?.sync_all()
 }
 
-/// True unless this server's files prove that it has never accepted an epoch. One intact copy of
-/// the epoch record is proof, because a server acts on a record only once both copies are durable.
+/// True unless this server's files prove that it has never joined an epoch. A server joins when it
+/// has accepted the epoch and holds its ensemble's data. One intact copy of the epoch record is
+/// proof, because a server acts on a record only once both copies are durable.
 fn has_joined(cfg: &ZooCfg) -> bool {
     let dir = own_dir(&cfg.data_dir);
     let records = read_epochs(|name| fs::read(dir.join(name)).ok());
@@ -445,7 +443,9 @@ fn has_joined(cfg: &ZooCfg) -> bool {
         let is_new = !has_epochs && data::check_files(cfg).is_ok();
         return data::has_data(cfg) && !TokioDisk::has_incomplete_import(&dir) && !is_new;
     }
-    records.iter().any(|record| record.accepted > Epoch::ZERO)
+    records.iter().any(|record| {
+        record.current > Epoch::ZERO || record.accepted > Epoch::ZERO && record.ensemble.is_some()
+    })
 }
 
 fn imported_file(cfg: &ZooCfg) -> PathBuf {

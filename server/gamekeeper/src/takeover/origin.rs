@@ -4,7 +4,8 @@
 //! Bootstrap compares origins, so the most recent data wins regardless of when each server imported
 //! it.
 
-use super::{at, has_joined, read_text, write_text};
+use super::fence::{self, Stage};
+use super::{apache, at, has_joined, read_text, write_text};
 use crate::data::own_dir;
 use crate::zoo_cfg::ZooCfg;
 use gamekeeper_core::base::{Epoch, Zxid};
@@ -21,6 +22,19 @@ pub fn write(dir: &Path, origin: Origin) -> io::Result<()> {
     let suffix = if origin.is_manual { MANUAL_SUFFIX } else { "" };
     let text = format!("{} {:x}{suffix}\n", current.0, last.0);
     write_text(&dir.join(ORIGIN_FILE), &text)
+}
+
+/// The origin that this server reports for the bootstrap.
+///
+/// It is zero if the server has fenced ZooKeeper's files, but has no import. A server without such
+/// files may have mounted the wrong disk, so it reports no origin and can only join an ensemble.
+pub fn reported(cfg: &ZooCfg) -> Result<Option<Origin>, String> {
+    let stored = read(cfg)?;
+    if stored.is_some() || !cfg.takes_over {
+        return Ok(stored);
+    }
+    let is_taken_over = fence::read(cfg)? == Some(Stage::Imported) && apache::has_files(cfg)?;
+    Ok(is_taken_over.then(Origin::default))
 }
 
 /// The origin of this server's data, if that is an import.

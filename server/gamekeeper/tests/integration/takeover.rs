@@ -116,7 +116,7 @@ async fn the_most_recent_data_is_taken_over_once() {
         fs::remove_dir_all(data(site, "gamekeeper")).expect("deletes");
     }
     let mut servers = sites.each_ref().map(Site::spawn);
-    servers[0].logs("servers [1,3] have taken over no files");
+    servers[0].logs("servers [1,2,3] have none");
     servers[0].signal("-KILL");
     must_fail(&["undo-takeover", &sites[0].cfg()], "may have joined");
 }
@@ -164,13 +164,13 @@ async fn undo_restores_both_directories() {
     // zoo.cfg lacks `dataLogDir`, so the server finds no log. It must import nothing, so that the
     // operator can still correct zoo.cfg.
     run_alone(&site);
-    assert!(!data(&site, "gamekeeper/takeover").exists());
+    assert!(!data(&site, "gamekeeper/origin").exists());
     must_fail(&["undo-takeover", &site.cfg()], "no transaction log here");
     add_line(&site, &format!("dataLogDir={}/data/logs", site.dir()));
     let (_, text) = run(&["check", &site.cfg()]);
     assert!(text.contains("nodes can be taken over"), "{text}");
     run_alone(&site);
-    assert!(data(&site, "gamekeeper/takeover").exists());
+    assert!(data(&site, "gamekeeper/origin").exists());
     assert!(data(&site, "logs").join(FENCE).exists());
     for _ in 0..2 {
         assert_eq!(run(&["undo-takeover", &site.cfg()]).0, Some(0));
@@ -194,7 +194,7 @@ async fn a_first_start_that_stopped_before_its_epoch_files_does_not_prevent_the_
     }
     fs::rename(&aside, &log).expect("moves");
     run_alone(&site);
-    assert!(data(&site, "gamekeeper/takeover").exists());
+    assert!(data(&site, "gamekeeper/origin").exists());
 }
 
 #[tokio::test]
@@ -351,4 +351,28 @@ async fn the_fence_in_the_log_directory_outlives_the_data_directory() {
     must_fail(&["undo-takeover", &site.cfg()], "may have joined");
     let (code, text) = run(&["check", &site.cfg()]);
     assert!(code == Some(0) && !text.contains("take"), "{text}");
+}
+
+#[tokio::test]
+async fn a_voter_that_ran_without_its_log_cannot_undo_after_losing_its_data() {
+    let [site, ..] = ensemble(TAKEOVER);
+    install(&source().await, "new", &site);
+    let (log, aside) = (apache_log(&site), data(&site, "aside"));
+    fs::rename(&log, &aside).expect("moves");
+    run_alone(&site);
+    fs::remove_dir_all(data(&site, "gamekeeper")).expect("deletes");
+    // Moving `log.*` back also restores the fence of the failed import.
+    fs::rename(&aside, &log).expect("moves");
+    fs::write(data(&site, FENCE), "fenced\n").expect("writes");
+    must_fail(&["undo-takeover", &site.cfg()], "may have joined");
+}
+
+#[tokio::test]
+async fn a_sole_voter_does_not_take_over_an_outdated_log() {
+    let (source, quorum) = (source().await, free_addr());
+    let line = format!("server.1={quorum}:{}", free_addr().port());
+    let site = Site::member(1, &format!("{line}\nstandaloneEnabled=false\n{TAKEOVER}"));
+    install(&source, "new", &site);
+    fs::rename(apache_log(&site), data(&site, "version-2/log.1")).expect("moves");
+    must_fail(&["check", &site.cfg()], "the log ends before the snapshot");
 }

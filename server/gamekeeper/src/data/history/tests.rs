@@ -228,6 +228,24 @@ fn the_log_must_reach_the_end_of_a_fuzzy_snapshot() {
 }
 
 #[test]
+fn a_snapshot_of_another_server_does_not_hide_a_gap_in_the_log() {
+    let mut apache = Apache::new();
+    apache.log(EPOCH + 1, &[create("/a"), create("/b")]);
+    apache.snapshot(EPOCH + 1);
+    apache.log(2 * EPOCH + 1, &[create("/c")]);
+    let dir = apache.dir.path();
+    let counts = || {
+        let (_, origin) = read_apache(dir, dir, ReadOptions::default(), true).expect("imports");
+        origin != Default::default()
+    };
+    assert!(!counts());
+    fs::write(dir.join("currentEpoch"), "2").expect("writes");
+    assert!(counts());
+    fs::remove_file(apache.file("log", EPOCH + 1)).expect("deletes");
+    assert!(apache.names(None, false).contains("the log skips"));
+}
+
+#[test]
 fn a_restore_uses_a_snapshot_that_was_complete_at_its_point() {
     let mut apache = Apache::new();
     apache.log(1, &[create("/a"), create("/b")]);
@@ -376,6 +394,7 @@ fn a_log_that_ends_before_the_snapshot_is_rejected_or_ranks_last() {
         fs::remove_file(apache.file("log", 2)).expect("deletes");
         assert!(apache.names(None, false).contains("before the snapshot"));
         let dir = apache.dir.path();
+        fs::write(dir.join("currentEpoch"), "1").expect("writes");
         let (_, origin) = read_apache(dir, dir, ReadOptions::default(), true).expect("imports");
         assert_eq!(origin, Default::default());
     }
