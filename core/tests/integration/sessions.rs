@@ -526,6 +526,23 @@ impl SlowLeader {
 }
 
 #[test]
+fn confirmed_syncs_renew_the_lease_of_a_paused_connection() {
+    let mut leader = SlowLeader::new();
+    let conn = leader.open_session(2_000);
+    let sync = Request::Sync { path: "/".into() };
+    let requests = Limits::default().conn_requests as i32;
+    (1..=requests).for_each(|xid| leader.send(conn, sync.frame(xid)));
+    let committed = leader.service.database().last_zxid();
+    for _ in 0..50 {
+        leader.update(Update::Confirmed { committed });
+        leader.wait(100);
+        let at = leader.now.mono;
+        leader.update(Update::Followed { at, committed });
+    }
+    assert_eq!(leader.service.clients().conns().len(), 1);
+}
+
+#[test]
 fn a_saturated_leader_closes_expired_sessions() {
     let mut leader = SlowLeader::new();
     for _ in 0..20 {

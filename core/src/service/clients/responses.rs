@@ -56,6 +56,7 @@ impl ClientConnections {
     /// and still be waiting for its own disk.
     fn synced(&mut self, id: RequestId, upto: Zxid, out: &mut StepContext<'_>) {
         let conn = id.conn;
+        self.record_progress(conn, out.now.mono);
         let Some(c) = self.conns.get_mut(&conn) else {
             return;
         };
@@ -148,13 +149,17 @@ impl ClientConnections {
         self.audit
             .applied(write, self.leads, applied, tree, out.outbox);
         if let Some((conn, ..)) = written {
-            // This server sees no pings from a client that is paused or has sent its last request,
-            // so a completed write counts as activity.
-            let c = &self.conns[&conn];
-            if c.paused || c.stage != ConnectionStage::Open {
-                self.record_activity(conn, out.now.mono);
-            }
+            self.record_progress(conn, out.now.mono);
             self.advance(conn, out);
+        }
+    }
+
+    /// Counts the result of a write or a sync as activity if this server cannot see the client's
+    /// pings, because the connection is paused or the client has sent its last request.
+    fn record_progress(&mut self, conn: ConnId, now: Mono) {
+        let hides_pings = |c: &Conn| c.paused || c.stage != ConnectionStage::Open;
+        if self.conns.get(&conn).is_some_and(hides_pings) {
+            self.record_activity(conn, now);
         }
     }
 
