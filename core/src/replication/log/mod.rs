@@ -60,6 +60,7 @@ pub use missing_files::{MissingFile, check_complete};
 pub use record::span as record_bytes;
 pub use space::import_bytes;
 pub use store::Store;
+pub use version::{HEADERS_BYTES_MAX, check_format};
 
 use crate::base::FeatureLevel;
 use crate::base::disk::{DiskError, DiskRequest};
@@ -246,7 +247,7 @@ pub enum StoreError {
     },
     #[error(
         "the data directory is at feature level {level}, but this release supports only levels up to \
-         {level_max}; nothing was changed. Do not delete the directory: start the release that wrote it"
+         {level_max}; no data was changed. Do not delete the directory: start the release that wrote it"
     )]
     UnknownLevel {
         level: FeatureLevel,

@@ -6,7 +6,7 @@
 //! result and `repair` performs the necessary writes. [`StoreEvent::Recovered`] is reported at the
 //! end. Nothing is written until everything has been read.
 
-use super::epochs::{self, COPY_BYTES_MAX, EpochCopy};
+use super::epochs::{COPY_BYTES_MAX, EpochCopy};
 use super::high_water_mark::{self, HighWaterMark};
 use super::jobs::{Failure, JobId, JobResult, JobStep, Jobs};
 use super::names::{self, EPOCH_A, EPOCH_B, FileKind, MARK};
@@ -175,36 +175,10 @@ impl Recovery {
         Ok(None)
     }
 
-    /// Rejects an intact file in another format, which the repair would replace as corrupt.
-    fn check_format(
-        &self,
-        target: ReadTarget,
-        file: String,
-        bytes: &[u8],
-    ) -> Result<(), StoreError> {
-        let (found, supported) = match target {
-            ReadTarget::EpochCopy(_) => match epochs::format_of(bytes) {
-                Some(1) if self.config.reads_format_1 => return Ok(()),
-                Some(1) => return Err(StoreError::Format1),
-                found => (found, epochs::FORMAT),
-            },
-            ReadTarget::HighWaterMark => {
-                (high_water_mark::format_of(bytes), high_water_mark::VERSION)
-            }
-            ReadTarget::Header(_) | ReadTarget::Segment(..) => {
-                (segment::format_of(bytes), segment::VERSION)
-            }
-            ReadTarget::SnapshotHeader(..) | ReadTarget::Snapshot(..) => {
-                (snapshot_files::format_of(bytes), snapshot_files::VERSION)
-            }
-        };
-        match found {
-            Some(found) if found != supported => Err(StoreError::UnknownFormat {
-                file,
-                found,
-                supported,
-            }),
-            Some(_) | None => Ok(()),
+    fn check_format(&self, file: &str, bytes: &[u8]) -> Result<(), StoreError> {
+        match super::check_format(file, bytes) {
+            Err(StoreError::Format1) if self.config.reads_format_1 => Ok(()),
+            result => result,
         }
     }
 
@@ -397,7 +371,7 @@ impl Recovery {
     fn read(&mut self, target: ReadTarget, reader: FileReader) -> Result<(), StoreError> {
         let file = reader.file().to_owned();
         let (bytes, unreadable_end) = reader.finish();
-        self.check_format(target, file, &bytes)?;
+        self.check_format(&file, &bytes)?;
         match target {
             ReadTarget::EpochCopy(n) => self.contents.copies[n] = EpochCopy::decode(&bytes),
             ReadTarget::SnapshotHeader(..) => {}

@@ -7,7 +7,8 @@ use crate::zoo_cfg::ZooCfg;
 use gamekeeper_core::base::Zxid;
 use gamekeeper_core::base::limits::DISK_RESERVE_BYTES;
 use gamekeeper_core::replication::log::{
-    FileContent, MissingFile, StoreConfig, check_complete, read_file,
+    FileContent, HEADERS_BYTES_MAX, MissingFile, StoreConfig, StoreError, check_complete,
+    check_format, read_file,
 };
 use gamekeeper_core::txn::{self, TxnHeader};
 use gamekeeper_tokio::disk::{TokioDisk, volume_of};
@@ -81,14 +82,17 @@ impl StoreDirs {
     /// Checks that every file that recovery needs is present.
     pub fn check_complete(&self) -> Result<(), MissingFile> {
         let paths = self.files();
-        let read = |name: &str, length: usize| {
-            let mut bytes = Vec::new();
-            let file = File::open(&paths[name]);
-            let read = file.and_then(|file| file.take(length as u64).read_to_end(&mut bytes));
-            read.map_or_else(|_| Vec::new(), |_| bytes)
-        };
         let names: Vec<String> = paths.keys().cloned().collect();
-        check_complete(&names, read)
+        check_complete(&names, |name, length| read_start(&paths[name], length))
+    }
+
+    /// The error for a file that a later release has written, if there is such a file.
+    pub fn find_unknown_format(&self) -> Option<StoreError> {
+        let files = self.files();
+        let mut errors = files.iter().filter_map(|(name, path)| {
+            check_format(name, &read_start(path, HEADERS_BYTES_MAX)).err()
+        });
+        errors.find(|error| matches!(error, StoreError::UnknownFormat { .. }))
     }
 
     /// Reads a temporary copy of the files, created in `within`.
@@ -245,4 +249,11 @@ impl StoreDirs {
             _ => Ok(()),
         }
     }
+}
+
+/// Reads up to `length` bytes from the start of a file. Returns nothing if they are unreadable.
+fn read_start(path: &Path, length: usize) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    let read = File::open(path).and_then(|file| file.take(length as u64).read_to_end(&mut bytes));
+    read.map_or_else(|_| Vec::new(), |_| bytes)
 }

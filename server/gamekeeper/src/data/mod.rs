@@ -85,11 +85,14 @@ pub fn has_data(cfg: &ZooCfg) -> bool {
     StoreDirs::of(cfg).has_data()
 }
 
-/// Checks that every file that recovery needs is present. Changes nothing.
+/// Checks that every file that recovery needs is present and has a known format. Changes nothing.
 pub fn check_files(cfg: &ZooCfg) -> Result<(), String> {
     let (dir, log_dir) = (own_dir(&cfg.data_dir), cfg.log_dir.as_deref().map(own_dir));
     if TokioDisk::has_incomplete_import(&dir) {
         return require_data(cfg);
+    }
+    if let Some(error) = StoreDirs::of(cfg).find_unknown_format() {
+        return Err(at(&dir, error));
     }
     let Err(missing) = StoreDirs::of(cfg).check_complete() else {
         return Ok(());

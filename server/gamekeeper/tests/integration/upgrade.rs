@@ -1,5 +1,6 @@
 //! Raising the feature level, and the data directories that each release has written.
 
+use crate::binary::{Site, run};
 use crate::deployment::{
     Host, assert_nodes, bootstrap, hosts, kill_all, leader, start_all, wait_for, wait_until,
 };
@@ -192,4 +193,32 @@ fn write_fixtures() {
             &host,
         );
     }
+}
+
+#[test]
+fn a_file_of_a_later_release_stops_the_server_before_it_changes_any_file() {
+    let site = Site::new("");
+    assert_eq!(site.start().signal("-TERM"), Some(0));
+    let dir = format!("{}/data/gamekeeper", site.dir());
+    let mut bytes = fs::read(format!("{dir}/epoch.b")).expect("reads");
+    let (body, crc) = bytes.split_last_chunk_mut().expect("has a checksum");
+    body[8] = 99;
+    *crc = crc32fast::hash(body).to_le_bytes();
+    fs::write(format!("{dir}/epoch.b"), bytes).expect("writes");
+    let files = || -> BTreeSet<_> {
+        let paths = fs::read_dir(&dir)
+            .expect("lists")
+            .flatten()
+            .map(|file| file.path());
+        paths
+            .map(|path| (fs::read(&path).expect("reads"), path))
+            .collect()
+    };
+    let before = files();
+    let (code, text) = run(&[&site.cfg()]);
+    assert!(
+        code != Some(0) && text.contains("format version 99"),
+        "{text}"
+    );
+    assert!(files() == before, "a file has changed");
 }
