@@ -86,8 +86,9 @@ pub fn sweep(system: &impl System, options: &SweepOptions) -> Result<SweepSummar
         .minutes_max
         .map(|minutes| Instant::now() + Duration::from_secs(minutes * 60));
     let todo = Mutex::new(runs(options));
+    let exits = Arc::new(AtomicBool::new(false));
     let interrupted =
-        interruption().map_err(|error| format!("cannot install signal handlers: {error}"))?;
+        interruption(&exits).map_err(|error| format!("cannot install signal handlers: {error}"))?;
     let stopped = AtomicBool::new(false);
     let should_continue = || {
         let is_stopped = interrupted.load(Ordering::Relaxed) || stopped.load(Ordering::Relaxed);
@@ -130,14 +131,14 @@ pub fn sweep(system: &impl System, options: &SweepOptions) -> Result<SweepSummar
                 break;
             }
         }
+        // Set only now, because `timeout` sends two signals together.
+        exits.store(true, Ordering::Relaxed);
         let mut done = Ok(());
         for worker in workers {
             done = done.and(worker.join().expect("a worker does not panic"));
         }
         done
     })?;
-    // Nothing polls the flag after the sweep, so the next signal must exit the process.
-    interrupted.store(true, Ordering::Relaxed);
     bar.finish_and_clear();
     let results = results.into_inner().expect("a worker does not panic");
     Ok(results.tally.summary())
@@ -155,12 +156,12 @@ fn report_running(running: &BTreeSet<(u64, Option<&str>)>) {
 }
 
 /// Returns a flag that SIGINT or SIGTERM sets, so that the sweep stops starting runs and prints its
-/// summary. A second signal exits the process immediately.
-fn interruption() -> std::io::Result<Arc<AtomicBool>> {
+/// summary. Once `exits` is set, a signal exits the process immediately.
+fn interruption(exits: &Arc<AtomicBool>) -> std::io::Result<Arc<AtomicBool>> {
     const EXIT_INTERRUPTED: i32 = 130;
     let interrupted = Arc::new(AtomicBool::new(false));
     for signal in [SIGINT, SIGTERM] {
-        flag::register_conditional_shutdown(signal, EXIT_INTERRUPTED, interrupted.clone())?;
+        flag::register_conditional_shutdown(signal, EXIT_INTERRUPTED, exits.clone())?;
         flag::register(signal, interrupted.clone())?;
     }
     Ok(interrupted)
