@@ -41,7 +41,8 @@ impl<'a> FailedWrites<'a> {
     pub(super) fn describe_writer(&self, observer: usize, value: &str) -> Option<String> {
         let index = self.index();
         let observer = *index.operations.get(observer)?;
-        let failed = index.failed.get(&(key(observer), value.to_owned()))?;
+        let failed = index.failed.get(&(key(observer), value.to_owned()));
+        let failed = failed.or_else(|| index.find_appends(observer, value))?;
         let mut in_time = failed.iter().filter(|call| Some(call.call) <= observer.ret);
         // A compare-and-set cannot have taken effect unless the key held the expected value.
         let writer = in_time.rfind(|call| match &call.argument {
@@ -114,6 +115,32 @@ impl<'a> Index<'a> {
         index
     }
 
+    /// If the quoted string `value` is a concatenation of failed appends, returns the calls that
+    /// would have appended its first part.
+    fn find_appends(&self, observer: &Call, value: &str) -> Option<&Vec<&'a Call>> {
+        let (key, text) = (key(observer), unquoted(value)?);
+        let of_key = self.failed.range((key.clone(), String::new())..);
+        let parts: Vec<_> = (of_key.take_while(|((other, _), _)| *other == key))
+            .filter(|(_, calls)| calls.iter().any(|call| call.f == "append"))
+            .filter_map(|((_, part), calls)| Some((unquoted(part)?, calls)))
+            .filter(|(part, _)| !part.is_empty())
+            .collect();
+        // The lengths of the prefixes that are such concatenations, each with its first part.
+        let mut prefixes = BTreeMap::from([(0, None)]);
+        while let Some((end, first)) = prefixes.pop_first() {
+            if end == text.len() {
+                return first;
+            }
+            for (part, calls) in parts
+                .iter()
+                .filter(|(part, _)| text[end..].starts_with(part))
+            {
+                prefixes.insert(end + part.len(), first.or(Some(*calls)));
+            }
+        }
+        None
+    }
+
     /// Returns whether a call that did not fail, or `--start`, may have written `value` before
     /// `observer` returned.
     fn may_hold(&self, observer: &Call, value: &Form) -> bool {
@@ -121,6 +148,10 @@ impl<'a> Index<'a> {
         first(key(observer)).is_some_and(|first| Some(first) <= observer.ret)
             || first(Form::Nil.show()) == Some(0)
     }
+}
+
+fn unquoted(text: &str) -> Option<&str> {
+    text.strip_prefix('"')?.strip_suffix('"')
 }
 
 fn key(call: &Call) -> String {

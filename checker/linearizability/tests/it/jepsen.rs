@@ -393,6 +393,11 @@ fn observed_effect_of_a_failed_write_is_a_violation_that_names_the_write() {
         failed("enqueue", "3") + &dequeue("0") + &dequeue("3"),
         keyed(failed("put", "\"a\"") + &request(0, ("get", "nil", "\"a\""))),
         keyed(failed("append", "\"a\"") + &request(0, ("get", "nil", "\"a\""))),
+        keyed(
+            failed("append", "\"a\"")
+                + &failed("append", "\"b\"")
+                + &request(0, ("get", "nil", "\"ab\"")),
+        ),
     ] {
         let report = report(&text);
         let is_named = report.contains(" on line 1 failed, but ");

@@ -64,7 +64,8 @@ fn read(directories: &Path) -> Result<Server, String> {
     }
     if logs.is_empty() {
         return Err(format!(
-            "{text}: contains no `log.*` files; pass a server's dataDir, or `DIR,DIR` with its dataLogDir"
+            "{text}: contains no `log.*` files; pass the dataDir of an Apache ZooKeeper server, or `DIR,DIR` \
+             with its dataLogDir. Gamekeeper's log format is not supported"
         ));
     }
     logs.sort_unstable();

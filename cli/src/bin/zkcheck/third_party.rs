@@ -27,7 +27,7 @@ pub struct ThirdPartyArguments {
     /// #{1 2}, or `nil` for empty. For a lock, give the holder.
     #[arg(long, value_name = "VALUE", allow_hyphen_values = true)]
     pub start: Option<String>,
-    /// Accept any initial state in a third-party history, which may differ between keys.
+    /// Infer the initial state of each key in a third-party history.
     #[arg(long, conflicts_with = "start")]
     pub any_start: bool,
     /// Check a tab-separated history for linearizability although it has zxids.
