@@ -586,7 +586,7 @@ pub fn describe_event(event: &Event) -> Option<String> {
         }
         Event::EpochCurrent { epoch } => format!("has current epoch {epoch} on disk"),
         Event::Established { epoch, last } => {
-            format!("established epoch {epoch} on a history up to {last}")
+            format!("established epoch {epoch}, its history ends at {last}")
         }
         Event::Proposed { zxid, .. } => format!("proposes {zxid}"),
         Event::Logged { zxid } => format!("writes its log up to {zxid}"),

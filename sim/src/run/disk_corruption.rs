@@ -152,8 +152,9 @@ pub struct CorruptionSite {
 }
 
 impl CorruptionSite {
-    /// True while the durable bytes of the file (`None` if it does not exist) still contain the
-    /// corruption. Unreadable bytes count until the file is deleted.
+    /// True if the corruption is still on the disk. `durable` is the file's durable content, or
+    /// `None` if the file does not exist. An unreadable range is considered corrupt until the file
+    /// is deleted.
     pub fn is_present(&self, durable: Option<&[u8]>) -> bool {
         match (durable, &self.left) {
             (None, _) => false,

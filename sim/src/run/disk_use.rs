@@ -19,7 +19,8 @@ const OBSOLETE_SEGMENTS_MAX: usize = 1;
 /// Checks the files of a server against the limits of the scenario.
 ///
 /// A server whose disk space `was_limited` needs to retain only its newest snapshot. It may still
-/// have an older one without a log, because a power loss can undo the deletion.
+/// have an older snapshot whose log segments are gone, because a power loss can undo the deletion
+/// of that snapshot.
 pub fn check(
     scenario: &Scenario,
     server: ServerId,

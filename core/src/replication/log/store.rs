@@ -168,8 +168,9 @@ impl Store {
         });
     }
 
-    /// Applies the disk reserve to the current state, whose snapshot would have this `size`. A
-    /// store on which this is never called neither measures the free space nor purges early.
+    /// Configures and enforces the disk reserve. `size` is the expected size of a snapshot of the
+    /// current state. Until this method is called, the store does not measure the free space or
+    /// purge old files early.
     pub fn keep_reserve(&mut self, reserve_bytes: u64, size: SnapshotSize, out: &mut StoreOut) {
         if let StorePhase::Running(running) = &mut self.phase {
             running.space.configure(reserve_bytes, size);
@@ -260,7 +261,7 @@ impl Store {
     fn with(&mut self, command: impl FnOnce(&mut RunningStore, &mut Jobs)) {
         match &mut self.phase {
             StorePhase::Running(running) => command(running, &mut self.jobs),
-            StorePhase::Recovering(_) => panic!("a command before recovery was done"),
+            StorePhase::Recovering(_) => panic!("received a command during recovery"),
             StorePhase::Failed => {}
         }
     }
@@ -343,7 +344,7 @@ impl RunningStore {
             }
             return Ok(());
         }
-        // The job either belonged to an abandoned snapshot or deleted files.
+        // The job was either a file deletion or part of an abandoned snapshot.
         match result {
             Err(failure) if failure.directory_unsynced() => Err(failure.fatal("snapshot")),
             Ok(_) | Err(_) => Ok(()),
@@ -396,7 +397,7 @@ impl RunningStore {
         (self.log).restrict(segment_bytes_max, self.space.delays_appends(usage));
     }
 
-    /// Deletes the files that are not needed any more, and measures the result.
+    /// Deletes the files that are not needed any more, and measures the free space again.
     fn purge(&mut self, jobs: &mut Jobs, out: &mut StoreOut) {
         self.retire(jobs, out);
         self.space.invalidate(self.usage(), jobs, out);

@@ -44,13 +44,15 @@ impl ClientConnections {
         }
     }
 
-    /// When a server without a leader disconnects a client, although its lease is still valid.
+    /// Returns the time at which a server without a leader disconnects the client, even if the
+    /// session lease is still valid.
     ///
     /// A new leader restarts every session's timeout, but this server cannot report the client's
     /// activity until it has caught up. It therefore waits for at most two thirds of the timeout,
     /// which leaves the client one third to reach another server. Once this server knows that a new
-    /// leader is established, it waits for at most one third, because the client needs the other
-    /// two thirds to notice if this server freezes instead of closing the connection.
+    /// leader is established, it waits for at most one third from then on. The other two thirds are
+    /// a safety margin: if this server freezes instead of closing the connection, the client takes
+    /// that long to notice.
     fn end_of_hold(&self, c: &Conn) -> Option<Mono> {
         let (since, timeout_ms) = (self.leaderless_since?, u64::from(c.timeout_ms));
         let end = since.plus_ms(timeout_ms * 2 / 3);

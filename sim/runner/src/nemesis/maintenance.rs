@@ -23,7 +23,8 @@ impl Nemesis {
         if !self.server_mut(server).down {
             lock(&self.counts.0).stopped += 1;
             self.mark_down(server, injector);
-            // With an odd `random`, the injector closes the connections, as a process exit does.
+            // The last argument is normally a random number. An odd value makes the injector close
+            // the server's connections, as a process exit does.
             injector.kill(server, KillMode::Crash, 1);
         }
     }

@@ -1,5 +1,5 @@
-//! A client that only reads. No write of its own extends its session, so it depends on its lease
-//! alone.
+//! A client that only reads. Because it sends no writes, only lease renewals keep its session
+//! alive.
 //!
 //! The `sync-reader` variant syncs before each read. It never blocks on a write, so it still sends
 //! syncs to a leader that has been deposed (P8).
