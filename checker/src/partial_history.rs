@@ -368,14 +368,14 @@ impl<'h> PartialChecker<'_, 'h> {
     }
 }
 
-/// Returns the node states that a response shows, as of the end of a multi. If several parts refer
-/// to one path, the last one counts.
+/// Returns the node states that a response shows. For a multi, these are the states after its last
+/// part. If several parts refer to one path, the last of those parts determines the state.
 fn nodes_shown_by(zxid: i64, parts: Vec<Part<'_>>) -> Vec<NodeSeen<'_>> {
     let mut all: Vec<NodeSeen<'_>> = Vec::new();
     // Nodes created (1) and deleted (-1) by the parts after the current one.
     let mut later: Vec<(&str, i32)> = Vec::new();
-    // Nodes that a later part created without returning a Stat. What earlier parts show of these
-    // paths belongs to a previous node, and is skipped.
+    // Nodes that a later part created without returning a Stat. Earlier parts with the same path
+    // are skipped, because they describe a previous node at that path.
     let mut created = Vec::new();
     for part in parts.into_iter().rev() {
         let Some(path) = subject(part) else {

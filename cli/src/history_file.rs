@@ -94,7 +94,7 @@ pub struct HistoryFile {
 
 impl HistoryFile {
     /// Checks that a file can be written, before other work is done. An existing file is not
-    /// changed, and a new one is removed again.
+    /// changed. If the file does not exist, the check creates it and then removes it.
     ///
     /// # Errors
     ///

@@ -21,8 +21,9 @@ pub struct Host {
 }
 
 impl Host {
-    /// Parses `host`, `host:port`, `[address]` or `[address]:port`. As in ZooKeeper, the last colon
-    /// of an IPv6 address without brackets begins the port, and an empty host is the local one.
+    /// Parses `host`, `host:port`, `[address]` or `[address]:port`. As in ZooKeeper, an empty host
+    /// means the local host. If an IPv6 address has no brackets, the text after its last colon is
+    /// the port, unless that would leave an invalid address, as with `::1`.
     ///
     /// # Errors
     ///
@@ -102,7 +103,7 @@ pub struct ConnectString {
 }
 
 impl ConnectString {
-    /// Parses a connect string. Spaces around an entry and empty entries are ignored.
+    /// Parses a connect string. Empty entries are ignored, and so are spaces around an entry.
     ///
     /// # Errors
     ///

@@ -1,8 +1,8 @@
 //! Entry point of `zkcli`.
 //!
-//! `zkcli record` and `zkcli proxy` exit with 0 when the recording is complete. They exit with 2
-//! and print one line on standard error after a usage error, a write error, or if the cluster does
-//! not respond. For the shell's exit codes see [`shell::run`].
+//! `zkcli record` and `zkcli proxy` exit with 0 when the recording is complete. If there is a usage
+//! error or a write error, or the cluster does not respond, they print one line on standard error
+//! and exit with 2. For the shell's exit codes see [`shell::run`].
 
 use clap::Parser;
 use gamekeeper_cli::arguments::{Arguments, Command, accept_single_dashes, parse_error_line};

@@ -25,7 +25,7 @@ pub struct Checked {
 /// Finds the operation that wrote the value that another operation read.
 type Source<M> = fn(&ModelHistory<M>, usize) -> Option<usize>;
 
-/// Reads and checks a history. With a `budget`, explains a violation.
+/// Reads and checks a history. If a `budget` is given, also explains any violation.
 ///
 /// # Errors
 /// The format is unknown, the bytes do not follow it, or the model does not fit the requests.
@@ -174,8 +174,8 @@ fn reduce<M: Model>(
     })
 }
 
-/// Returns the last write of the value that `reader` observed, among those called before it
-/// returned.
+/// Returns the last write of the value that `reader` observed. Only writes that were invoked before
+/// `reader` returned are considered.
 fn writer(input: &ModelHistory<Keyed<Register>>, reader: usize) -> Option<usize> {
     let read = &input.history[reader];
     let value = match (read.op.1, read.outcome) {

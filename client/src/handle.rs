@@ -149,7 +149,7 @@ impl Client {
 
     /// Moves the session to the next server in the list. Pending requests are lost, as if the
     /// connection had failed. Without a connection nothing happens. Until the driver has handled
-    /// this, [`Client::ready`] may still report the old connection.
+    /// the switch, [`Client::ready`] may still report the old connection.
     ///
     /// # Errors
     ///

@@ -1,5 +1,5 @@
-//! What a driver shares with the handles of its session: the state, and the queue of watch events
-//! for the application.
+//! The data that a driver shares with its session's handles: the session state, and the queue of
+//! watch events for the application.
 //!
 //! This uses plain mutexes and wakes waiting tasks in FIFO order. Library channels may choose the
 //! order at random, which would make simulator runs irreproducible.

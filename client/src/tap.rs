@@ -7,9 +7,9 @@
 use crate::session::Output;
 use std::io;
 
-/// Observes one session. The driver calls it synchronously: for [`Output::Send`] before the first
-/// byte is sent, for a reply after its last byte has arrived and before the caller of the request
-/// gets it.
+/// Observes one session. The driver calls the tap synchronously. The tap sees an [`Output::Send`]
+/// before the first byte is sent. It sees a reply after the last byte has arrived, but before the
+/// reply is returned to the caller.
 pub trait Tap: Send + 'static {
     fn on_output(&mut self, output: &Output);
 

@@ -28,7 +28,7 @@ impl fmt::Debug for Entry {
 }
 
 impl Entry {
-    /// The entry of a configuration that no client requested.
+    /// Creates the log entry for a configuration that no client requested.
     pub fn of_configuration(configuration: Configuration, time_ms: i64) -> Entry {
         let zxid = configuration.zxid;
         let header = TxnHeader {
@@ -151,7 +151,8 @@ pub enum Update {
         at: Mono,
         committed: Zxid,
     },
-    /// What this server knows about the next leader has changed. Initially [`LeaderProspect::None`].
+    /// This server's prospect of getting a leader has changed. The initial value is
+    /// [`LeaderProspect::None`].
     Prospect(LeaderProspect),
     /// The replicas that are caught up with this leader, the leader included.
     Synced(BTreeMap<ServerId, Incarnation>),
@@ -159,7 +160,8 @@ pub enum Update {
     /// (false).
     Pause(bool),
     /// Reject writes that grow the data (true), because no quorum has disk space for them, or
-    /// accept them again (false). It may precede [`Update::Lead`], and ends with [`Update::Stop`].
+    /// accept them again (false). This update may precede [`Update::Lead`], and its effect ends
+    /// with [`Update::Stop`].
     RejectGrowth(bool),
     /// Open a snapshot of the state, which is at this zxid.
     SnapshotBegin {

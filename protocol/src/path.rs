@@ -84,7 +84,8 @@ pub fn is_protected(path: &str) -> bool {
     matches!(path, ROOT | ZOOKEEPER | QUOTA | CONFIG)
 }
 
-/// The path of a sequential node: ten digits of the parent's counter, which may be negative.
+/// Returns the path of a sequential node: `path` followed by the parent's counter, zero-padded to
+/// ten characters. The counter may be negative.
 pub fn with_sequence(path: &str, counter: i32) -> String {
     format!("{path}{counter:010}")
 }

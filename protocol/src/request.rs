@@ -110,8 +110,9 @@ pub struct CreateRequest {
 
 impl CreateRequest {
     /// Returns the create mode, or the error code for invalid flags or an invalid TTL. As in
-    /// ZooKeeper, the operation determines the kind of node, not the flags. Within a multi the
-    /// flags determine the kind, so [`CreateRequest::in_multi`] derives the operation from them.
+    /// ZooKeeper, the kind of node is determined by the operation rather than by the flags. Within
+    /// a multi the flags determine the kind, so [`CreateRequest::in_multi`] derives the operation
+    /// from them.
     pub fn mode(&self) -> Result<CreateMode, ErrorCode> {
         let mode = match (self.op, self.flags) {
             (CreateOp::CreateTtl { ttl_ms }, FLAGS_TTL | FLAGS_TTL_SEQUENTIAL) => {

@@ -20,7 +20,7 @@ pub struct NightlyRun {
     pub failures: Vec<String>,
 }
 
-/// When one failure occurred: the most recent streak of consecutive nightly runs that had it.
+/// The most recent streak of consecutive nightly runs in which a given failure occurred.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Seen {
     pub since: String,

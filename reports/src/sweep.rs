@@ -34,7 +34,7 @@ pub struct Failure {
     pub replay: String,
     /// The run directories that were written, starting with the run that `replay` reproduces.
     pub kept: Vec<String>,
-    /// When earlier nightly runs had this failure.
+    /// The most recent streak of earlier nightly runs that had this failure.
     pub seen: Option<Seen>,
     /// Whether this is a listed known failure, which does not fail the sweep.
     pub known: bool,
@@ -57,7 +57,8 @@ pub struct SweepSummary {
     #[serde(default)]
     pub empty_files: Vec<String>,
     pub verdicts: BTreeMap<String, u64>,
-    /// The share of runs with a leader change, a recovery, a partition and a disk fault, per mille.
+    /// For each coverage goal, such as a leader change or a disk fault, the share of runs that
+    /// reached it, per mille.
     pub coverage_permille: BTreeMap<String, u64>,
     pub chaos_s_median: u64,
     pub commits_median: u64,

@@ -32,7 +32,8 @@ pub(crate) struct ClientSocket<W> {
     pub(crate) paused: bool,
     /// The client is in the driver's queue of clients that wait for memory for a large response.
     pub(crate) needs_capacity: bool,
-    /// False if the client is in that queue only to get a step of its own.
+    /// False if the client is queued (see `needs_capacity`) only because its next response was
+    /// deferred to a separate step of the state machine.
     pub(crate) needs_memory: bool,
     /// Limit on the bytes that wait to be written to the client.
     backlog_bytes_max: usize,

@@ -73,7 +73,8 @@ const LINK_IDLE_MS: u64 = 2;
 /// A link transfers little per round, so a series of long rounds would delay lease renewals.
 #[derive(Clone, Copy)]
 struct LinkPriority {
-    /// The period lasts at most as long as the clients' work did.
+    /// The latest end of the period. Its duration is limited to the time that the round spent on
+    /// clients.
     limit: Mono,
     /// When a link last sent or received bytes.
     progress_at: Mono,
@@ -224,9 +225,9 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
         }
     }
 
-    /// Runs rounds until one finds no work. Yields early if a source may have more work than its
-    /// budget allowed or the time budget is spent, so that reader tasks run and the simulator can
-    /// inject a crash.
+    /// Runs rounds until one finds no work. Yields early if the time budget is spent, or if an
+    /// event source has used up its own budget and may have more work. Yielding lets the reader
+    /// tasks run, and lets the simulator inject a crash.
     fn rounds(&mut self, cx: &mut Context<'_>) {
         let mut now = self.shared.runtime.now();
         let ends = now.mono.plus_ms(CLIENT_MS_PER_ROUND);

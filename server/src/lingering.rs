@@ -15,7 +15,7 @@ struct Closed<W> {
     outgoing: Outgoing<W>,
     /// The output that follows the buffered bytes.
     rest: Option<Box<dyn Report>>,
-    /// When the connection is dropped unless it has made progress.
+    /// The deadline at which the connection is dropped unless it has made progress.
     until: Mono,
     /// Whether the other side has accepted bytes since `until` was set.
     has_progressed: bool,
@@ -59,7 +59,7 @@ impl<W: AsyncWrite + Unpin> Lingering<W> {
         }
     }
 
-    /// When [`Lingering::expire`] is needed next.
+    /// The time at which [`Lingering::expire`] must be called next.
     pub(crate) fn deadline(&self) -> Option<Mono> {
         self.sockets.front().map(|closed| closed.until)
     }

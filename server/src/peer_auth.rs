@@ -200,7 +200,8 @@ enum Label {
     AcceptorKey = 4,
 }
 
-/// An HMAC under the user's key that has absorbed the handshake. All parts have a fixed length.
+/// An HMAC over the hellos, the nonces and the hash of the user name, keyed with the user's key.
+/// Each of these inputs has a fixed length.
 struct Transcript(Hmac<Sha256>);
 
 impl Transcript {

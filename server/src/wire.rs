@@ -45,7 +45,7 @@ pub struct WholeFrames {
     pub next: Result<usize, FrameError>,
 }
 
-/// How to find the frames of one direction of a connection.
+/// Finds the frame boundaries in one direction of a connection.
 pub trait Framing: Send {
     /// Whether the driver is notified of bytes that do not complete a frame.
     const REPORTS_PROGRESS: bool;

@@ -3,8 +3,8 @@
 use gamekeeper_checker::Property;
 use gamekeeper_reports::system::Meaning;
 
-/// Name in a verdict, requirement and usual cause for each invariant. Many are named after the
-/// property in Zab's TLA+ specification.
+/// One row per invariant: its name in verdicts, what it requires, and the usual cause of a
+/// violation. Many invariants are named after the property in Zab's TLA+ specification.
 #[rustfmt::skip]
 const INVARIANTS: [(&str, &str, &str); 53] = [
     ("Leadership1", "an epoch has at most one established leader", "a forgotten epoch, or two quorums that do not overlap"),

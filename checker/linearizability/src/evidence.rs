@@ -76,7 +76,8 @@ impl<M: Model, const W: usize> Search<'_, M, W> {
                 _ => " or another state",
             },
         );
-        // The last update in one of the remaining orders produced the current state.
+        // Take one of the orders that are still valid, and report its last update as the operation
+        // that produced the current state.
         let best = self.best();
         let steps = self.chains.read(best.chain).into_iter().rev();
         let mut changes =

@@ -125,8 +125,8 @@ pub trait Model {
         None
     }
 
-    /// Returns the value that the operation writes, reads or removes. A reduction removes
-    /// operations on the same value together.
+    /// Returns the value that the operation writes, reads or removes. When a failing history is
+    /// reduced to a smaller one, operations on the same value are dropped together.
     fn related(&self, op: &Self::Op, outcome: Option<&Self::Outcome>) -> Option<u32> {
         match self.access(op, outcome)? {
             Access::Read(value) | Access::Write(value) => Some(value),
@@ -179,8 +179,8 @@ pub enum Class {
     Update,
 }
 
-/// How an operation accesses a register, a queue or a set. Values are arbitrary numbers that
-/// identify them.
+/// How an operation accesses a register, a queue or a set. Each value or element is represented by
+/// an arbitrary number that identifies it.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub enum Access {
     /// Register: read this value. 0 is the initial value.

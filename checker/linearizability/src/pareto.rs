@@ -1,4 +1,4 @@
-//! The Pareto front of the search's configurations, which omits those that another one dominates.
+//! The Pareto front of the search: the configurations that no other configuration dominates.
 //!
 //! A configuration is a state and the set of in-flight operations that have been applied. It can
 //! also mark a completed update as *either*: the update has already taken effect unobserved, or is
@@ -68,7 +68,8 @@ pub(super) struct ParetoFront<const W: usize> {
     entries: Vec<Configuration<W>>,
     /// Per entry: the previous entry with the same state, and whether this entry is dominated.
     links: Vec<(u32, bool)>,
-    /// Per state: a stamp and the last entry. The entry is valid only if the stamp equals `stamp`.
+    /// For each state, a stamp and the index of the last entry with that state. The index is valid
+    /// only if its stamp equals `self.stamp`.
     last: Vec<(u32, u32)>,
     stamp: u32,
     /// The identities of all entries, once there are more than [`COMPARED_MAX`].

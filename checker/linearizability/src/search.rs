@@ -190,8 +190,8 @@ impl<'a, M: Model, const W: usize> Search<'a, M, W> {
         self.model.class(&operation.op, operation.outcome.as_ref())
     }
 
-    /// Charges examined slots to the budget. With hundreds of in-flight operations examining slots
-    /// dominates the running time.
+    /// Charges examined slots to the budget. When hundreds of operations are in flight, examining
+    /// slots dominates the running time.
     fn charge(&mut self, times: usize) {
         self.words += times * W;
         self.visited += (self.words / WORDS_PER_VISIT) as u64;
@@ -417,7 +417,8 @@ impl<'a, M: Model, const W: usize> Search<'a, M, W> {
             && goal.class != Class::Update
             && self.applicable(&after).without(goal.slot).is_empty()
         {
-            // Only an `Update` could still make use of this configuration.
+            // Drop this configuration. It ends with an unobserved overwrite, so only an `Update`
+            // could extend it, and none is applicable.
             return;
         }
         let front = if done { &mut self.next } else { &mut self.work };

@@ -1,6 +1,7 @@
 //! Interns the states of an object, so that the search compares indices instead of states.
 //!
-//! The result of a step is cached if calling the model again would be slower.
+//! If states own heap memory, the result of each `Update` step is cached to avoid calling the model
+//! again.
 
 use super::{Class, Model, OperationOf};
 use hashbrown::HashTable;

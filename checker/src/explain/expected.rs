@@ -6,7 +6,7 @@ use crate::history::{Body, ErrorCode, History, Op, Reply, StartNode};
 use crate::replay::{Options, end_state_of};
 use crate::verdict::{Property, Violation};
 
-/// Longer histories are not replayed for an explanation.
+/// Maximum number of records in a history that is replayed for an explanation.
 const RECORDS_MAX: usize = 5_000_000;
 
 /// Search limit for the replay: the number of zxids tried, and of steps per request.
@@ -52,7 +52,8 @@ pub fn expected(
     }
 }
 
-/// Returns all nodes after the writes up to `zxid`. Reads are omitted because they may be wrong.
+/// Returns all nodes after the writes up to `zxid`. The replay omits reads, because their responses
+/// may be wrong.
 fn tree_at(
     history: &History,
     options: &Options,

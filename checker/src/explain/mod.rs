@@ -26,11 +26,11 @@ use effect::Unit;
 use serde::Serialize;
 use std::fmt;
 
-/// How many effects of the reduced history are printed.
+/// Maximum number of effects of the reduced history to print.
 const EFFECTS_MAX: usize = 40;
-/// How many writes before the violation are shown.
+/// Maximum number of preceding writes to show with a violation.
 const WRITES_MAX: usize = 5;
-/// How many nodes of the start state are printed.
+/// Maximum number of nodes of the start state to print.
 const NODES_MAX: usize = 12;
 
 #[derive(Debug, Clone, Serialize)]

@@ -1,8 +1,9 @@
 //! Reduces a failing history by delta debugging: remove a part, check the rest, and keep the
 //! removal if the rest fails in the same way.
 //!
-//! The caller defines "in the same way". It must be stricter than "still invalid", because removing
-//! a write makes every later read of it wrong, regardless of the original violation.
+//! The caller defines "in the same way". That definition must be stricter than "still invalid",
+//! because removing a write makes every later read of it wrong, regardless of the original
+//! violation.
 //!
 //! Spec: Zeller and Hildebrandt, *Simplifying and Isolating Failure-Inducing Input*.
 
@@ -11,7 +12,7 @@ use std::collections::BTreeMap;
 /// Limits of a reduction. They count work rather than time, so that the result is deterministic.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Budget {
-    /// How many histories are checked.
+    /// Maximum number of histories to check.
     pub checks: u32,
     /// The total work: the steps of all searches, plus the size of every history that is checked.
     pub steps: u64,

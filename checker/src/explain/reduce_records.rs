@@ -26,7 +26,7 @@ pub struct Reduction {
     pub spent: Option<&'static str>,
 }
 
-/// What can be reduced besides the records.
+/// The parts of a history, other than its records, that the reduction can shrink.
 #[derive(Clone)]
 struct Context {
     start: Start,

@@ -85,7 +85,7 @@ impl History {
         self.header.txns == Some(self.txns.len() as u64)
     }
 
-    /// Appends the record that client `process` observed `body` at `time` (nanoseconds since the
+    /// Appends a record of `body`, which client `process` observed at `time` (nanoseconds since the
     /// start of the recording). Records must be appended in the order of observation.
     pub fn push(&mut self, process: u32, time: u64, body: Body) {
         let server = None;

@@ -218,7 +218,7 @@ impl WatchMode {
 }
 
 named! {
-    /// Which watches on a path are removed (`WatcherType`).
+    /// The type of watches that a removeWatches request removes from a path (`WatcherType`).
     WatchKind {
         /// Watches set by getChildren; before 3.9, all watches that report changes of the child
         /// list.

@@ -17,7 +17,8 @@ pub const LINE_BYTES_MAX: usize = 16 << 20;
 /// object becomes a struct of hundreds of bytes, so [`LINE_BYTES_MAX`] alone would allow gigabytes.
 const OBJECTS_MAX: usize = 1 << 18;
 
-/// Maximum number of characters shown of a reason, which may quote hostile input.
+/// Maximum length of the reason in an error message, in characters. The reason may quote hostile
+/// input.
 const REASON_CHARS_MAX: usize = 300;
 
 /// Some editors write this at the start of a file.

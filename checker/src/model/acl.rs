@@ -3,7 +3,7 @@
 //! A server authenticates a connection when the auth packet arrives, independently of the request
 //! queue. The client therefore knows only bounds: the identities that were certainly added before a
 //! request was sent, and those that may have been added before it completed. If a permission
-//! depends on the difference, either response is valid.
+//! depends on an identity that is only in the second set, the server may either grant or deny it.
 
 use crate::history::{Acl, Identity};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -56,8 +56,8 @@ enum Address {
 }
 
 impl ClientIdentities {
-    /// Combines the identities when a request was sent (`self`) with those when it completed
-    /// (`completed`).
+    /// Combines the identities that the client had when it sent a request (`self`) with those that
+    /// it had when the request completed (`completed`).
     pub fn until(self, completed: ClientIdentities) -> ClientIdentities {
         let is_known = self.address == Address::Known;
         ClientIdentities {

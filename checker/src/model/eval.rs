@@ -64,7 +64,7 @@ pub enum Diff {
     NameTwice { path: PathId, child: PathId },
     /// Different ACL.
     Acl(PathId),
-    /// Something was allowed that the ACL forbids, or the reverse.
+    /// The server allowed a request that the ACL forbids, or denied one that the ACL permits.
     Access {
         /// The node whose ACL applies.
         path: PathId,

@@ -3,8 +3,8 @@
 //! Indeterminate writes (those without a response) and session ends are *candidates*: they may or
 //! may not have taken effect. A candidate is applied at the zxid that the servers' log or the
 //! search assigns to it. A response that differs from the tree is a [`Mismatch`]. A valid verdict
-//! is sound however the zxids were found, because the final replay compares every response against
-//! one order.
+//! is sound regardless of how the zxids were found, because the final replay compares every
+//! response against one order.
 
 use super::candidates::{self, Candidate, CandidateIndex, Candidates, Placements};
 use super::changes::creates_ephemeral;
@@ -18,7 +18,7 @@ use crate::model::{AclTable, Caller, Diff, NO_PATH, PathId, Paths, Tree};
 use crate::verdict::{Property, Violation};
 use std::collections::BTreeSet;
 
-/// What is compared with the tree at a zxid.
+/// A request or an observed change that the replay compares with the tree at a zxid.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum ItemKind {
     /// A change that clients saw, but that no completed request made. The value is an index into
@@ -73,7 +73,7 @@ pub struct Replay<'c, 'h> {
 }
 
 impl<'c, 'h> Replay<'c, 'h> {
-    /// Takes the paths and ACLs out of the prepared history.
+    /// Creates a replay. Moves the path and ACL tables from `prepared` into the replay's tree.
     pub fn new(prepared: &'c mut PreparedHistory<'h>, times: &Times, options: &'c Options) -> Self {
         let mut paths = std::mem::replace(&mut prepared.paths, Paths::new());
         let acls = std::mem::replace(&mut prepared.acls, AclTable::new());
@@ -195,8 +195,8 @@ impl<'c, 'h> Replay<'c, 'h> {
         self.items.partition_point(|&(at, _)| at < zxid)
     }
 
-    /// Fixes the zxids of candidates according to the servers' log. The search then assigns zxids
-    /// only to the candidates in `open`, which the log cannot tell apart.
+    /// Pins the candidates to the zxids that the servers' log gives them. The search then assigns
+    /// zxids only to the candidates in `open`, which the log cannot tell apart.
     pub fn fix_logged(&mut self, placed: &Placements, open: &BTreeSet<CandidateIndex>) {
         self.assign_all(placed);
         for (number, candidate) in (0..).zip(&mut self.candidates.list) {

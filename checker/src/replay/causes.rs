@@ -6,7 +6,7 @@ use super::changes::{Change, causes, may_create_name};
 use crate::history::EventType;
 use crate::model::{NO_PATH, PathId, SessionIndex};
 
-/// Which ephemeral nodes of a session count as deleted by its end.
+/// Selects the ephemeral nodes that the end of a session is considered to delete.
 #[derive(Clone, Copy)]
 pub enum Reach {
     /// Those that exist now.
@@ -45,7 +45,8 @@ impl Replay<'_, '_> {
         }
     }
 
-    /// Adds the ends of the sessions that own an ephemeral node at a matching path, within `reach`.
+    /// Adds to `found` the end of each session that owns an ephemeral node whose path satisfies
+    /// `at`. `reach` determines whether nodes that no longer exist count too.
     fn ends(&self, found: &mut Vec<CandidateIndex>, reach: Reach, at: impl Fn(PathId) -> bool) {
         for (session, &end) in self.candidates.end_of.iter().enumerate() {
             let session = session as SessionIndex;

@@ -132,8 +132,9 @@ fn check_closed_world(
     replay.check_unique().map_err(Verdict::Invalid)?;
     check_seen(&replay).map_err(Verdict::Invalid)?;
     let found = find_order(&mut replay, history, steps);
-    // A server-side deletion that would explain a mismatch can be missing from an incomplete log.
-    // Without a log it can be missing if no client learned the name of the node.
+    // A mismatch may result from a server-side deletion that the checker does not know about. That
+    // is possible if the log is incomplete, or if there is no log and no client learned the name of
+    // the deleted node.
     let is_explained = !history.has_complete_log()
         && if history.txns.is_empty() {
             replay.prepared.has_unnamed_removable_nodes()
@@ -163,8 +164,8 @@ fn check_closed_world(
     }
 }
 
-/// Replays the history in the order of the servers' log or, if that does not explain it or there is
-/// none, in an order found by the search. Returns the number of matched notifications.
+/// Replays the history in the order of the servers' log. If there is no log, or the log does not
+/// explain the history, searches for an order instead. Returns the number of matched notifications.
 fn find_order(
     replay: &mut Replay<'_, '_>,
     history: &History,
@@ -192,8 +193,8 @@ fn find_order(
 }
 
 /// Replays the history in the order of the servers' log. `Err(Some)` is a violation that holds
-/// however the log is matched to the requests, and `Err(None)` is inconclusive. After an error, the
-/// replay is back in its previous state.
+/// regardless of how the log is matched to the requests, and `Err(None)` is inconclusive. After an
+/// error, the replay is back in its previous state.
 fn order_from_log(
     replay: &mut Replay<'_, '_>,
     log: LogReading,

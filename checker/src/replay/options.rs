@@ -13,7 +13,7 @@ pub struct Options {
     /// The search's step budget per request in the history. Replaying one request is one step, and
     /// backtracking replays requests repeatedly.
     pub steps_per_item_max: u64,
-    /// The step budget that the search gets however short the history is.
+    /// The minimum step budget of the search, regardless of the length of the history.
     pub steps_min: u64,
 }
 

@@ -73,9 +73,9 @@ pub struct Session {
     pub renewed: Option<u64>,
     /// The record of the request that determines `renewed`.
     pub renewed_record: u32,
-    /// The send time of the latest request that a follower must have reported to the leader. That
-    /// is certain once the follower has kept responding for longer than it can without a leader
-    /// (see [`lag_ns`]).
+    /// The send time of the latest request that a follower must have reported to the leader. A
+    /// request must have been reported if the follower then kept responding for longer than is
+    /// possible without a leader (see [`lag_ns`]).
     pub completed: Option<u64>,
     /// The record of the request that determines `completed`.
     pub reply_record: u32,

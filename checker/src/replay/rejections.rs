@@ -106,8 +106,9 @@ fn may_reject(
             _ => false,
         },
         ErrorCode::SESSION_EXPIRED => *op != Op::Close,
-        // Apache closes the connection instead, but returned this error in a multi before 3.5.4
-        // (ZOOKEEPER-2886). An attempt to reattach counts even if it got no response.
+        // Apache ZooKeeper closes the connection instead of returning this error, except in a multi
+        // before 3.5.4 (ZOOKEEPER-2886). Any attempt to reattach may have moved the session, even
+        // an attempt that got no response.
         ErrorCode::SESSION_MOVED => {
             let latest = request
                 .ret

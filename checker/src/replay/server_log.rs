@@ -125,7 +125,7 @@ impl Reading<'_, '_> {
         sent.pop()
     }
 
-    /// The removal of a node by the servers at a zxid.
+    /// Returns a candidate for a server-side node removal whose range contains `zxid`.
     fn removal(&self, zxid: i64) -> Option<CandidateIndex> {
         let mut candidates = (0..).zip(&self.candidates.list);
         candidates.find_map(|(number, each)| {
@@ -216,7 +216,8 @@ fn check_completed(
     Ok(())
 }
 
-/// Checks that times and replies do not rule out the candidate's zxid.
+/// Checks that `zxid` is within the candidate's range, which is derived from the recorded times and
+/// replies.
 fn check_window(
     prepared: &PreparedHistory<'_>,
     candidate: &Candidate,

@@ -114,10 +114,10 @@ impl Times {
     }
 }
 
-/// Returns the violations that are known bugs.
+/// Checks the zxids and times of all replies. Returns the violations that known bugs explain.
 ///
 /// # Errors
-/// The first other violation.
+/// The first violation that no known bug explains.
 pub fn check(
     prepared: &PreparedHistory<'_>,
     times: &Times,

@@ -1,6 +1,6 @@
 //! Determines which property a mismatch violates, and describes the reason.
 //!
-//! The history is invalid regardless of the property, which only helps to find the cause.
+//! The choice of property does not affect the verdict. It only helps the user to find the cause.
 
 use super::apply::{ItemKind, Mismatch, Replay};
 use super::candidates::Placements;

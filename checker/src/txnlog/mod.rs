@@ -91,8 +91,9 @@ impl Order {
     }
 }
 
-/// Returns the distinct orders of the servers, with the most frequent last. Omits orders that
-/// another order continues, and transactions that were logged but never committed.
+/// Returns the distinct transaction orders in the servers' logs, with the most frequent last. An
+/// order is omitted if another order extends it. Transactions that were logged but never committed
+/// are omitted too.
 pub fn orders(servers: &[Server]) -> Vec<Order> {
     let mut counted: Vec<(usize, Order)> = Vec::new();
     for server in servers {

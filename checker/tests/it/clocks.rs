@@ -69,8 +69,8 @@ fn p8_leader_sync_holds_while_there_is_one_leader() {
     assert_eq!(found.collect::<Vec<_>>(), [Property::SyncThenRead]);
 }
 
-/// The old leader may serve for twice (syncLimit + 1) ticks, here 24 s, plus the session timeout of
-/// 4 s. That period starts at the new leader's first reply.
+/// The old leader may serve for 2 * (syncLimit + 1) ticks, here 24 s, plus the session timeout of 4
+/// s. That period starts at the new leader's first reply.
 #[test]
 fn p8_deposed_leader_serves_for_a_bounded_time() {
     let header = of(SyncPromise::Leader);

@@ -91,7 +91,8 @@ fn assert_identified(
             .iter()
             .take(2)
             .for_each(|words| println!("  {words}"));
-        // A mutator need not apply to runs other than the stored fixtures.
+        // With `RUNS`, a mutator may find nothing to mutate. With the stored fixtures, that is a
+        // failure.
         let missing = *named == 0 && std::env::var_os("RUNS").is_none();
         failures += otherwise.len() + usize::from(missing);
     }

@@ -94,8 +94,9 @@ fn p7_one_mzxid_is_one_value() {
         .violates(Property::NoFutureReads);
 }
 
-/// The first part of a multi returns the Stat of a node before the second part creates a child
-/// under it; the other fields are still checked. (Recorded on an Apache ensemble, where a client
+/// The first part of a multi returns the Stat of a node, and the second part creates a child of
+/// that node, so the Stat does not count the child yet. The checker must accept that, and still
+/// check the fields that are unrelated to children. (Recorded on an Apache ensemble, where a client
 /// created a container and its child in one multi.)
 #[test]
 fn p17_later_parts_of_a_multi_show_in_the_next_stat() {

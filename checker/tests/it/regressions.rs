@@ -17,7 +17,7 @@ fn completed(op: Op, zxid: i64, result: Result<Reply, ErrorCode>) -> Line {
     request(1, (20, 21), op, zxid, result)
 }
 
-/// Wrongly valid: the checker ignored errors that a read cannot have.
+/// Wrongly valid: the checker accepted reads that failed with an error that only writes return.
 #[test]
 fn reads_and_syncs_cannot_fail_with_write_errors() {
     let path: Path = "/a".into();

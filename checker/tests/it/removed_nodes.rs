@@ -45,7 +45,8 @@ fn node_whose_deletion_is_logged_may_be_missing() {
     assert_eq!(verdict.word(), "valid", "{verdict}");
 }
 
-/// Regression test: the checker applied the TTL of the first node to the second.
+/// Regression test: when an indeterminate create recreated a node with a shorter TTL, the checker
+/// still used the TTL of the deleted node.
 #[test]
 fn node_from_an_indeterminate_create_has_its_own_ttl() {
     let delete = op::delete("/c", -1);

@@ -25,7 +25,7 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 /// Maximum number of pending requests of one connection.
 pub const PENDING_MAX: usize = 1 << 16;
 
-/// The prefix of the user that ZooKeeper may exempt from all ACLs
+/// The prefix of the superuser's digest identity. ZooKeeper may exempt this user from all ACLs
 /// (`DigestAuthenticationProvider.superDigest`).
 const SUPER: &str = "super:";
 

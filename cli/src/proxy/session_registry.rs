@@ -20,7 +20,7 @@ const SESSIONS_MAX: usize = 1 << 20;
 /// Maximum number of pending pings tracked per connection.
 const PINGS_MAX: usize = 64;
 
-/// What was recorded and what was not.
+/// A summary of what the proxy recorded and what it left out.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct ProxySummary {
     pub records: u64,
@@ -115,7 +115,7 @@ impl SessionRegistry {
         self.inner.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Registers a new connection to this server and returns its number.
+    /// Registers a new connection to `server` and returns the connection's number.
     pub fn begin(&self, server: u32) -> u64 {
         let mut inner = self.lock();
         inner.summary.connections += 1;

@@ -230,7 +230,7 @@ impl Line {
         self.flags.iter().any(|(given, _)| *given == flag)
     }
 
-    /// The values of a flag that may be repeated, separated by commas.
+    /// Returns all values of a repeatable flag, joined with commas.
     fn list(&self, flag: char) -> Option<String> {
         let given = self.flags.iter().filter(|(given, _)| *given == flag);
         let values: Vec<&str> = given.map(|(_, value)| value.as_str()).collect();

@@ -487,7 +487,8 @@ fn other_protocols_are_recognised() {
     ));
 }
 
-/// A client of another protocol cannot have changed anything until the server responds.
+/// A client that speaks another protocol, such as TLS, counts as a possible writer only after the
+/// server has responded to it.
 #[test]
 fn other_protocol_may_write_once_the_server_responds() {
     assert!(!LeftOutReason::OtherProtocol.may_write());

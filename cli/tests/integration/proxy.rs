@@ -233,8 +233,8 @@ async fn wrong_password_does_not_take_over_a_session() {
     assert_eq!(count(&history, is_response), 1);
 }
 
-/// A port scanner must not cause the history to be marked as open. A TLS client must do so once the
-/// server responds to it.
+/// The history must be marked as open (unrecorded clients may have changed the tree) once the
+/// server responds to a TLS client, but not when a port scanner connects.
 #[tokio::test]
 async fn response_to_another_protocol_makes_the_history_open() {
     let dir = tempfile::tempdir().expect("a directory");

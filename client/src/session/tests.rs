@@ -121,7 +121,7 @@ fn line(output: &Output) -> String {
     }
 }
 
-/// Describes a frame after checking that its bytes match the description.
+/// Checks that the frame's bytes match `what`, and returns a description of the frame.
 fn sent(frame: &Bytes, what: &Sent) -> String {
     let (length, body) = frame.split_at(4);
     assert_eq!(length, (body.len() as u32).to_be_bytes());

@@ -26,8 +26,8 @@ impl FeatureLevel {
         self.0 as i32 + 2
     }
 
-    /// The level that a release needs in order to load a snapshot body, even one of a later
-    /// release.
+    /// Returns the feature level that is required to load a snapshot body. This works even if a
+    /// later release wrote the snapshot.
     pub fn of_snapshot(body: &[u8]) -> FeatureLevel {
         let version = (body.get(4..))
             .and_then(|record| record.strip_prefix(SNAPSHOT_BEGIN)?.first_chunk())

@@ -127,7 +127,8 @@ pub enum Output {
     /// its budget. The server produces it after [`Input::ClientScheduled`].
     ClientNeedsCapacity {
         conn: ConnId,
-        /// If false, the step needs no memory, provided that the client has no unread responses.
+        /// If false, the driver may grant the step without waiting for memory, provided that the
+        /// client has no unread responses.
         needs_memory: bool,
     },
     /// Connect to a server, and report the result with `LinkUp` or `LinkDown`.

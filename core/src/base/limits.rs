@@ -69,9 +69,9 @@ impl Default for Limits {
 }
 
 impl Limits {
-    /// True if [`Limits::request_bytes`] applies to a connection, given the size of all pending
-    /// requests and of its own. Short pipelines are exempt, so that one client cannot slow down all
-    /// others.
+    /// True if [`Limits::request_bytes`] applies to a connection. `total_bytes` is the size of all
+    /// clients' pending requests, and `own_bytes` is the size of this connection's. Short pipelines
+    /// are exempt, so that one client cannot slow down all others.
     pub fn stops_pipeline(&self, total_bytes: usize, own_bytes: usize) -> bool {
         total_bytes >= self.request_bytes && own_bytes >= self.request_bytes / 2048
     }
@@ -109,8 +109,9 @@ pub const fn txn_bytes_max(frame_bytes_max: usize) -> usize {
 /// Delay before the store retries a write on a full disk, in ms.
 pub const LOG_RETRY_MS: u64 = 200;
 
-/// The default of `gamekeeper.diskReserveBytes`, the fixed part of the disk reserve's margin. It
-/// has space for the outstanding proposals twice: in the log and in the next snapshot.
+/// The default of `gamekeeper.diskReserveBytes`, the fixed part of the disk reserve's margin. It is
+/// large enough to store the outstanding proposals twice: once in the log and once in the next
+/// snapshot.
 pub const DISK_RESERVE_BYTES: u64 = 64 << 20;
 
 /// Interval between two measurements of the free disk space, in ms.
@@ -183,8 +184,8 @@ pub const SMALL_RESPONSE_BYTES: usize = 256;
 pub const SORTED_CHILDREN_MAX: usize = 100_000;
 pub const SORTED_NAME_BYTES_MAX: usize = 8 << 20;
 
-/// Maximum size of the events whose notifications are not sent yet, with their ACLs, in bytes.
-/// Beyond it the connections that are furthest behind are closed.
+/// Maximum total size of the watch events that are waiting to be sent, including their ACLs, in
+/// bytes. Beyond it the connections that are furthest behind are closed.
 pub const EVENT_LOG_BYTES_MAX: u64 = 64 << 20;
 
 /// How many bytes of events a session's writes may add per second while the event log is more than
@@ -206,10 +207,10 @@ pub const CLIENTS_MAX: usize = 16 * 1024;
 /// Maximum number of accepted links per server whose peer has identified itself.
 pub const LINKS_ACCEPTED_MAX: usize = 256;
 
-/// How far a peer's epoch may exceed the greatest plausible epoch. That is the greatest epoch that
-/// this server knows, or the epoch that an import would now derive from the clock if that is
-/// greater. Each epoch takes an election, so a correct peer is never this far ahead. Without the
-/// bound, a faulty peer could use up all epochs, because accepting an epoch cannot be undone.
+/// Maximum amount by which a peer's epoch may exceed the greater of two values: the greatest epoch
+/// that this server knows, and the epoch that an import would now derive from the clock. Each epoch
+/// takes an election, so a correct peer is never this far ahead. Without the bound, a faulty peer
+/// could use up all epochs, because accepting an epoch cannot be undone.
 pub const EPOCHS_AHEAD_MAX: u32 = 10_000;
 
 /// The greatest usable epoch, because clients read zxids as signed integers.
@@ -237,13 +238,13 @@ pub const SNAPSHOT_ACLS_MAX: i32 = 65_536;
 /// filled a frame.
 pub const SNAPSHOT_RECORD_BYTES_MAX: usize = 4 * FRAME_BYTES_CEILING;
 
-/// The memory charged for one connection's watch, and for a watched path in addition to its text,
-/// in bytes.
+/// The memory charged for each watch of a connection, and the overhead charged for each watched
+/// path on top of the path's length, in bytes.
 pub const WATCH_BYTES: usize = 40;
 pub const WATCHED_PATH_BYTES: usize = 140;
 
-/// Maximum number of one client's watches that are registered, or removed with its connection, in
-/// one step.
+/// Maximum number of one client's watches that the server registers in one step, or removes in one
+/// step after the client's connection has closed.
 pub const WATCHES_PER_STEP: usize = 1000;
 
 /// Overhead charged for each operation of a multi, in bytes, so that a client has at most one large

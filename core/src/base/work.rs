@@ -44,8 +44,8 @@ pub fn levels(path: &str) -> usize {
     path.bytes().filter(|byte| *byte == b'/').count() * LEVEL
 }
 
-/// The bound on the work of one step of a server that is serving clients. It contains no product of
-/// two sizes that clients choose, and is the sum of:
+/// The bound on the work of one step of a server that is serving clients. The bound never
+/// multiplies two client-controlled sizes. It is the sum of:
 ///
 /// * the budget of each activity that can wait, and the last item that each of them began;
 /// * the outstanding transactions, and the reads that must precede them;

@@ -156,7 +156,8 @@ impl Configuration {
         self
     }
 
-    /// True if the server was removed and has not become a voter again. It may be a member again.
+    /// True if the server was removed and has not become a voter again. It may have rejoined as a
+    /// member that does not vote.
     pub fn was_removed(&self, server: ServerId) -> bool {
         self.removed.iter().any(|former| former.server == server)
     }
@@ -213,7 +214,8 @@ impl Configuration {
         reached.min().expect("there is at least one side")
     }
 
-    /// True if `server` may use the stored addresses while its file has one of these fingerprints.
+    /// True if one of `files` matches a fingerprint recorded for `server`, which allows that server
+    /// to use the stored addresses.
     pub fn has_addresses_for(&self, server: ServerId, files: &[Fingerprint]) -> bool {
         let seat = self.seat(server);
         seat.is_some_and(|seat| seat.files.iter().any(|file| files.contains(file)))

@@ -83,8 +83,9 @@ impl Member {
         self.client.iter().chain(&self.secure_client)
     }
 
-    /// Takes the client addresses of `other` if this line has none. They are taken together, so that
-    /// a line with only a TLS address never gains a plaintext one.
+    /// Copies the client addresses of `other` if this line has none. The plaintext and TLS
+    /// addresses are copied only as a pair, so that a line with only a TLS address never gains a
+    /// plaintext one.
     pub fn inherit_client_addresses(&mut self, other: Option<&Member>) {
         if let Some(other) = other.filter(|_| self.client_addresses().next().is_none()) {
             self.client.clone_from(&other.client);

@@ -32,7 +32,7 @@ use std::net::IpAddr;
 pub enum ReplicationError {
     #[error(transparent)]
     Store(#[from] StoreError),
-    /// Zab halted, or rejected the recovered state, with this message for the operator.
+    /// Zab halted or rejected the recovered state. The string is the message for the operator.
     #[error("{0}")]
     Halted(String),
 }
@@ -338,8 +338,8 @@ impl Replication {
         let zxid = self.zab()?.delivered();
         let is_due = self.schedule.is_due()
             || self.schedule.has_changes() && self.store.wants_snapshot(zxid);
-        // The size of a snapshot is an estimate, so try to write one anyway once the log is
-        // blocked.
+        // Once the log is blocked by a full disk, try to write a snapshot even if it is not
+        // expected to fit, because its size is only an estimate.
         let may_fit = || self.schedule.log_full || self.store.has_snapshot_space();
         if !is_due || self.store.snapshot_busy() || !may_fit() {
             return None;

@@ -24,8 +24,9 @@ pub struct ServerConfig {
 }
 
 impl ServerConfig {
-    /// ZooKeeper's defaults where it has them. `members` are the server lines, none for a standalone server.
-    /// `session_seed` must differ in every process; the random ids are derived from it until
+    /// Creates a configuration with ZooKeeper's defaults for the settings that ZooKeeper also has.
+    /// `members` holds the `server.N` lines, and is empty for a standalone server. `session_seed`
+    /// must differ in every process; the random ids are derived from it until
     /// [`ServerConfig::set_random_ids`] is called.
     pub fn new(me: ServerId, members: Members, tick_ms: u32, session_seed: u64) -> ServerConfig {
         ServerConfig {

@@ -41,7 +41,8 @@ pub trait Machine: Send + 'static {
     /// Handles one input and appends the resulting outputs.
     fn step(&mut self, now: Now, input: Input, out: &mut Outbox);
 
-    /// When [`Input::Timer`] is needed next, if at all. A time in the past means immediately.
+    /// The time at which the next [`Input::Timer`] is due, if any. A time in the past means
+    /// immediately.
     fn deadline(&self) -> Option<Mono>;
 
     /// The server that the four-letter words report on; `None` if this machine is not one.
@@ -108,13 +109,15 @@ impl Server {
         self.replication.zab()
     }
 
-    /// The voters and observers of the last configuration, or of the file while there is none.
+    /// The voters and observers of the latest configuration. If there is no configuration yet, they
+    /// are taken from the `server.N` lines in the configuration file.
     pub fn roles(&self) -> Roles {
         let configuration = self.zab().and_then(Zab::configuration);
         configuration.map_or_else(|| self.config.zab.file.roles(), |last| last.roles())
     }
 
-    /// The lines of those members, with the addresses that this server may use.
+    /// The `server.N` lines of the voters and observers, with the addresses that this server may
+    /// use.
     pub fn members(&self) -> Members {
         let view = |zab: &Zab| Some(zab.file().view(zab.configuration()?));
         let view = self.zab().and_then(view);

@@ -64,8 +64,8 @@ pub fn force_new_ensemble(
     })
 }
 
-/// Closes every session, with transactions that continue the epoch of the last one until its
-/// counter is exhausted.
+/// Closes every session, with one transaction each. The zxids continue from the database's last
+/// zxid, and move to the next epoch only if the counter overflows.
 pub fn close_sessions(database: &mut Database, time_ms: i64) {
     let sessions: Vec<SessionId> = database.sessions().iter().map(|(id, _)| id).collect();
     for session in sessions {

@@ -23,9 +23,9 @@ use std::collections::{BTreeMap, VecDeque};
 use std::net::IpAddr;
 use std::sync::Arc;
 
-/// Maximum length of a digest user name, which any client can choose, and of any other name. The
-/// names are repeated in every line of a multi. Each has its own limit, so that it cannot displace
-/// the others.
+/// Maximum logged length of a digest user name, which any client can choose. `NAME_BYTES_MAX`
+/// applies to all other names. Names are repeated in every line of a multi. Each name is truncated
+/// separately, so that a long name cannot displace the others.
 const DIGEST_NAME_BYTES_MAX: usize = 48;
 const NAME_BYTES_MAX: usize = 256;
 
@@ -66,7 +66,7 @@ impl Audit {
         }
     }
 
-    /// Takes the session's oldest orphan if `is_applied` accepts its write.
+    /// Removes and returns the session's oldest orphaned write, if `is_applied` is true for it.
     pub fn take_orphan(
         &mut self,
         session: SessionId,
@@ -163,7 +163,8 @@ impl Users<'_> {
         }
     }
 
-    /// The user list of one line. The ACL of the node `guard` verifies digest names.
+    /// Formats the user list of one audit line. A digest user gets the prefix `?`, unless the ACL
+    /// of the node at `guard` contains that identity or the client is a superuser.
     fn text(&self, tree: &DataTree, guard: &str) -> String {
         let acl = tree.get(guard).map(|node| node.acl());
         let is_listed = |id| acl.is_some_and(|acl| acl.perms_of(id, tree.meter()).is_some());

@@ -75,10 +75,10 @@ pub struct ClientConnections {
     session_ids: SessionIds,
     serving: Serving,
     prospect: LeaderProspect,
-    /// When this server, while without a leader, first saw that one is established. Losing the link
-    /// to that leader does not reset it.
+    /// The time at which this server, after losing its leader, first learned of a new established
+    /// leader. Losing the link to the new leader does not reset this time.
     established_at: Option<Mono>,
-    /// When the clients that wait for a leader are disconnected.
+    /// The time at which to disconnect the clients that are waiting for a leader.
     release_at: Option<Mono>,
     /// See [`leader_wait_ms`].
     leader_wait_ms: u64,
@@ -91,7 +91,7 @@ pub struct ClientConnections {
     /// `standaloneEnabled`.
     may_be_standalone: bool,
     freshness: Freshness,
-    /// When the next report to the leader is due even if no client was active.
+    /// The time at which the next report to the leader is due, even if no client was active.
     report_at: Mono,
     /// How long to wait without a leader before entering read-only mode, in ms; `None` disables it.
     read_only_wait_ms: Option<u64>,
@@ -124,7 +124,7 @@ pub struct ClientConnections {
     congesting_until: Mono,
     /// The paced connections, each with the number of intervals for which it stays paced.
     paced: BTreeMap<ConnId, u8>,
-    /// When the paced connections may forward their next write.
+    /// The time at which the paced connections may forward their next write.
     paced_write_at: Mono,
     /// Sessions whose clients were active since the last report to the leader.
     touched: BTreeSet<SessionId>,
@@ -296,7 +296,7 @@ impl ClientConnections {
         &self.watches
     }
 
-    /// Counts over all connections since the start.
+    /// The traffic counters of all connections since the server started.
     pub fn traffic(&self) -> &ServerTraffic {
         &self.traffic
     }
@@ -325,7 +325,7 @@ impl ClientConnections {
         self.close_expired(now, outbox);
     }
 
-    /// When [`ClientConnections::timer`] is needed next.
+    /// The time at which [`ClientConnections::timer`] must next be called.
     pub fn deadline(&self) -> Option<Mono> {
         if self.watches.needs_clean_up() || self.watches.has_events() {
             return Some(Mono::default());

@@ -101,8 +101,8 @@ impl Conn {
         }
     }
 
-    /// The size of the next request to forward to the leader; `None` if there is none or it is
-    /// blocked.
+    /// The size that is charged for the next request to forward to the leader; `None` if there is
+    /// none or it is blocked.
     pub fn waits_to_send(&mut self) -> Option<usize> {
         if self.stage == ConnectionStage::Fresh {
             return self.connect.as_ref().map(Bytes::len);

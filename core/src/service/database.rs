@@ -217,7 +217,8 @@ impl Database {
         (nodes + self.sessions.len() * SESSION_BYTES + OTHER_BYTES) as u64
     }
 
-    /// [`Database::snapshot_bytes`], and the sizes if all or none of the ACLs are deduplicated.
+    /// Returns three estimates of the snapshot size: [`Database::snapshot_bytes`], the size with
+    /// every ACL deduplicated, and the size with no ACL deduplicated.
     pub fn snapshot_size(&self) -> SnapshotSize {
         let expected = self.snapshot_bytes();
         let others = expected - self.tree.acl_bytes() as u64;

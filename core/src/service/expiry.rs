@@ -17,7 +17,7 @@ use std::sync::Arc;
 pub struct Expiry {
     /// Time between two searches, in ms.
     check_ms: u64,
-    /// When the next batch of the search is due, and the path after which it starts.
+    /// The time at which the next batch of the search is due, and the path after which it starts.
     next: (Mono, Arc<str>),
     /// For each node, its mzxid and the time at which that mzxid was first seen.
     unchanged: BTreeMap<Arc<str>, (Zxid, Mono)>,
@@ -32,7 +32,7 @@ impl Expiry {
         }
     }
 
-    /// When [`Expiry::search`] is needed next.
+    /// The time at which [`Expiry::search`] must next be called.
     pub fn deadline(&self) -> Mono {
         self.next.0
     }

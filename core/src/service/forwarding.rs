@@ -16,7 +16,8 @@ use crate::service::tree::Owner;
 use bytes::Bytes;
 use std::sync::Arc;
 
-/// The client's connection, and the request's number among those that its server forwards.
+/// Identifies a forwarded request by its client connection and a number that the forwarding server
+/// assigns.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct RequestId {
     pub conn: ConnId,
@@ -201,10 +202,12 @@ fn mono(r: &mut Reader<'_>) -> Result<Mono, JuteError> {
 }
 
 impl ForwardedRequest {
-    /// The id of a request that no correct server sends, and whose transaction could be impossible
-    /// to log or to apply. The leader validates everything else as it does for its own clients.
+    /// Returns the request's id if the request is invalid: no correct server would send it, and its
+    /// transaction might be impossible to log or to apply. The leader validates everything else as
+    /// it does for its own clients.
     pub fn invalid_id(&self) -> Option<RequestId> {
-        // A node stores its owner in a field in which some values mark other kinds of nodes.
+        // Some values of a node's owner field denote persistent, container or TTL nodes, so they
+        // cannot be used as session ids.
         let can_own_nodes =
             |session: SessionId| Owner::of_stored(session.0) == Owner::Session(session);
         let (id, is_valid) = match self {

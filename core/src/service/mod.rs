@@ -204,7 +204,8 @@ impl Service {
         &self.limits
     }
 
-    /// The work of the current step, or of the last one between steps.
+    /// The meter for the work of the current step. Between steps, it shows the work of the last
+    /// step.
     pub fn meter(&self) -> &Meter {
         &self.meter
     }
@@ -589,7 +590,7 @@ impl Service {
     }
 }
 
-/// Puts an emptied list back to reuse its allocation, unless it has been filled again meanwhile.
+/// Replaces `list` with `emptied` to reuse that allocation, unless `list` has new items.
 fn reuse_buffer<T>(list: &mut Vec<T>, emptied: Vec<T>) {
     if list.is_empty() {
         *list = emptied;

@@ -36,7 +36,8 @@ pub struct ChangeRecord {
     pub acl: Arc<AclList>,
 }
 
-/// The last outstanding transaction that changes a path, and the node after it.
+/// The zxid of the last outstanding transaction that changes a path, and the resulting state of the
+/// node.
 type LastChange = (Zxid, Option<ChangeRecord>);
 
 #[derive(Debug, Default)]
@@ -213,8 +214,8 @@ pub struct Draft<'a> {
     work_begun: usize,
     /// The number of quotas that this request creates.
     new_quotas: usize,
-    /// The remaining number of nodes that may be counted to compute the usage of quotas that this
-    /// request creates.
+    /// The remaining budget, in nodes, for computing the usage of the quotas that this request
+    /// creates.
     pub countable: usize,
     /// Whether to reject writes that would exceed a hard quota (`enforceQuota`).
     pub enforces_quotas: bool,
@@ -300,8 +301,8 @@ impl Draft<'_> {
         }
     }
 
-    /// Adds nodes and bytes to the usage of the quotas that cover this path. Each of them
-    /// counts as work, because applying the change rewrites its `zookeeper_stats`.
+    /// Adds nodes and bytes to the usage of the quotas that cover this path. Each such quota adds
+    /// to the request's work, because applying the change rewrites its `zookeeper_stats`.
     ///
     /// # Errors
     /// [`ErrorCode::QuotaExceeded`] when that would exceed a hard limit.

@@ -98,7 +98,7 @@ pub struct Proposer {
     outstanding_work: usize,
     /// The work of preparing the transaction that is proposed next.
     prepared_work: usize,
-    /// The last step has spent its budget before the backlog was empty.
+    /// True if the last step exhausted its budget before the backlog was empty.
     is_deferred: bool,
     /// The encoded size of `proposed`, in bytes.
     outstanding_bytes: usize,
@@ -114,7 +114,8 @@ pub struct Proposer {
     configuration: Option<Arc<Configuration>>,
     /// The replicas that are caught up.
     pub synced: BTreeMap<ServerId, Incarnation>,
-    /// Rate limiter for new quotas: a time, and how many nodes could be counted at that time.
+    /// A token bucket that limits how many nodes are counted for new quotas: the time of its last
+    /// update, and the number of nodes that remained in the budget.
     countable: (Mono, usize),
     proposal_bytes: Option<[usize; 3]>,
 }
@@ -209,7 +210,7 @@ impl Proposer {
         self.tracker.detect_pause(now.mono);
     }
 
-    /// When [`Proposer::timer`] is needed next.
+    /// The time at which [`Proposer::timer`] must next be called.
     pub fn deadline(&self) -> Option<Mono> {
         if self.is_deferred {
             return Some(Mono::default());
@@ -332,8 +333,8 @@ impl Proposer {
         self.process_backlog(context);
     }
 
-    /// Processes the backlog while there is capacity for more proposals. Once the step has spent its
-    /// budget, the timer continues.
+    /// Processes the backlog while there is capacity for more proposals. If the step exhausts its
+    /// budget, processing resumes on the next timer call.
     pub fn process_backlog(&mut self, context: &mut StepContext<'_>) {
         let meter = context.database.tree().meter();
         self.is_deferred = false;
@@ -652,7 +653,8 @@ impl Proposer {
         draft.enforces_quotas = self.enforces_quotas;
         draft.rejects_growth = self.rejects_growth;
         if self.is_audited {
-            // Each record looks up every identity in an ACL, and lists its name.
+            // Writing an audit record takes an ACL lookup for every identity, and logs every
+            // identity's name.
             let lookups = write.identities.iter().count() * work::CHANGE;
             draft.audit_work = work::AUDIT_RECORD + lookups + write.identities.bytes();
         }

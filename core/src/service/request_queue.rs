@@ -133,8 +133,8 @@ pub fn acl_check_work(identities: &auth::Identities) -> usize {
     identities.len() * work::LOOKUP + identities.bytes() / 2
 }
 
-/// What a request is charged in addition to its size, in credit and in fair queueing, for work on
-/// the leader that its size does not reflect.
+/// Returns the bytes to add to a request's size for credit and fair queueing. This surcharge covers
+/// work on the leader that the size does not reflect.
 pub fn surcharge_bytes(waiting: &Waiting) -> usize {
     let Waiting::Write(write) = waiting else {
         return 0;
@@ -400,8 +400,8 @@ impl RequestQueue {
         Some((request, bytes))
     }
 
-    /// Skips the requests that need no forwarding. Returns the size of the next one, unless it is
-    /// blocked.
+    /// Skips the requests that need no forwarding. Returns the `cost_bytes` of the next request to
+    /// forward, or `None` if there is no such request or it is blocked.
     pub fn skip_to_next(&mut self) -> Option<usize> {
         while let Some(next) = self.requests.get(self.passed) {
             match next.waiting {

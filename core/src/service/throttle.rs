@@ -125,8 +125,9 @@ impl Throttle {
         })
     }
 
-    /// Records a `digest` credential, and charges for it unless it is known. Returns true if it
-    /// counts as a failure: it is new, and either `is_wrong` or another password for a known user.
+    /// Records a `digest` credential. If the credential is new for this address, adds to the
+    /// address's debt. Returns true if the attempt counts as a failure: the credential is new, and
+    /// either `is_wrong` is set or the address has presented another password for the same user.
     pub fn present(
         &mut self,
         addr: IpAddr,
@@ -164,7 +165,7 @@ impl Throttle {
         self.update(addr, |address| address.waiting.remove(&waiter));
     }
 
-    /// When [`Throttle::take_due`] or [`Throttle::forget_idle`] is needed next.
+    /// The time at which [`Throttle::take_due`] or [`Throttle::forget_idle`] must next be called.
     pub fn deadline(&self) -> Option<Mono> {
         earlier(self.due.first().map(|(at, _)| *at), self.forget_at)
     }

@@ -37,7 +37,7 @@ fn is_prompt(c: &mut Cluster, credential: &str) -> bool {
     c.reply(conn).is_some()
 }
 
-/// The failures that were counted. They must all have been reported to the log.
+/// Returns the server's count of authentication failures, and asserts that each one was logged.
 fn failures(c: &Cluster) -> u64 {
     let is_failure = |(_, event): &&_| matches!(event, Event::Notice(Notice::AuthFailed { .. }));
     let counted = c.server(ONE).clients().traffic().auth_failures;

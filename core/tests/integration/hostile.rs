@@ -54,7 +54,8 @@ fn other_clients_are_served(c: &mut Cluster) {
     }
 }
 
-/// Malformed UTF-8 triples in size, so credentials of a legal size can exceed the limit together.
+/// Decoding can triple the size of malformed UTF-8, so credentials that each have a legal size can
+/// exceed the limit on the total size of identities.
 #[test]
 fn identities_are_limited_in_bytes() {
     let mut c = Cluster::new(1);

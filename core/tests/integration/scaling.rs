@@ -15,8 +15,8 @@ const RATIO_MAX: f64 = 10.0;
 const EPHEMERAL: i32 = 1;
 const CONTAINER: i32 = 4;
 
-/// A server with one parent that has a quota, and `nodes` persistent, ephemeral and container
-/// children.
+/// A server whose znode `/app` has a quota and `nodes` children. The children are a mix of
+/// persistent, ephemeral and container nodes.
 struct Loaded {
     cluster: Cluster,
     conn: ConnId,

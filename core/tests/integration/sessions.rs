@@ -1,4 +1,4 @@
-//! How clients open, keep and lose their sessions, including while there is no leader.
+//! Tests how clients open, keep and lose their sessions, including while there is no leader.
 
 use crate::server::{CLOSE, ONE, create, create_node, get, set};
 use crate::testbed::{Cluster, reattach};

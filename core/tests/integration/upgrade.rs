@@ -1,4 +1,4 @@
-//! What complete servers do with the data and the messages of another release.
+//! Tests how complete servers handle the data and the messages of another release.
 
 use crate::server::{ONE, create_node, get};
 use crate::testbed::Cluster;

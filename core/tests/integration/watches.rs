@@ -1,4 +1,4 @@
-//! Which watches each transaction fires.
+//! Tests which watches each transaction fires.
 
 use crate::database::{create, create_with, delete, header, set};
 use gamekeeper_core::base::ConnId;

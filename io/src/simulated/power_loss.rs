@@ -11,7 +11,8 @@ use super::store::{Change, Error, Inode, SECTOR_BYTES, Store, put};
 use std::ops::Range;
 use std::sync::Arc;
 
-/// One in this many sectors that were allocated but never written contains random bytes.
+/// A sector that was allocated but never written contains random bytes with a probability of 1 /
+/// `GARBAGE_IN`.
 const GARBAGE_IN: u64 = 8;
 
 /// What happens to a pending change.

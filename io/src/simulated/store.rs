@@ -333,7 +333,8 @@ impl Store {
         if start < visible {
             let (live, durable) = (&mut file.live, &file.durable);
             live[start..visible].copy_from_slice(&durable[start..visible]);
-            // Pending changes will replace the corrupted bytes, so they stay visible.
+            // Reapply the pending changes, which must stay visible because they will overwrite the
+            // corrupted bytes.
             for change in &file.pending {
                 change.apply(live);
             }

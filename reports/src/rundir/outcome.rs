@@ -54,8 +54,9 @@ impl Verdict {
         }
     }
 
-    /// Returns a string that is equal for failures that are probably the same bug: the property
-    /// with either the panic location or the first record with its numbers masked.
+    /// Returns a signature that groups failures which are probably the same bug. For a violation,
+    /// it consists of the property and either the panic location or the first record. Numbers in
+    /// the record are masked.
     pub fn signature(&self) -> String {
         match self {
             Verdict::Valid => "valid".into(),

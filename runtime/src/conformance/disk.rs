@@ -166,7 +166,7 @@ pub async fn truncate_shrinks_and_extends<R: Runtime>(runtime: &R, dir: &str) {
     disk.assert_content("a", "0123\0\0").await;
 }
 
-/// `Rename` removes the old name and replaces a file with the new name.
+/// `Rename` removes the old name and replaces any file that already has the new name.
 pub async fn rename_replaces<R: Runtime>(runtime: &R, dir: &str) {
     let mut disk = TestDisk::open(runtime, dir, "rename");
     disk.file("old", "new content").await;

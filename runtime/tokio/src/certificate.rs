@@ -94,7 +94,8 @@ impl Certificate {
         Ok(is_old_root || constraints.is_some_and(|(_, found)| found.ca))
     }
 
-    /// Whether the issuer of this certificate is the subject of `other`, in any string encoding.
+    /// Returns true if this certificate's issuer name equals the subject of `other`, ignoring
+    /// differences in string encoding.
     pub(crate) fn names_issuer(&self, other: &Certificate) -> bool {
         let issuer = crate::subject::format(self.0.tbs_certificate().issuer());
         issuer.is_ok() && issuer == other.subject()

@@ -153,7 +153,8 @@ impl TokioDisk {
         })
     }
 
-    /// Returns an error message for a `problem` with these directories' files, with its remedies.
+    /// Appends the suggested remedies to `problem`, an error message about the files in these
+    /// directories.
     ///
     /// # Errors
     /// If the data directory cannot be read.

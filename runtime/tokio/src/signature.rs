@@ -192,7 +192,8 @@ pub(crate) fn signing_key(key: &PrivateKeyDer<'_>) -> Result<Arc<dyn SigningKey>
     if let Ok(key) = any_supported_type(key) {
         return Ok(key);
     }
-    // Java omits the public key, which ring requires. Encoding the key again adds it.
+    // Java omits the public key, which ring requires. Re-encoding the private key adds the public
+    // key.
     let der = key.secret_der();
     let completed = match (
         p256::SecretKey::from_der(der),

@@ -76,7 +76,8 @@ pub struct TlsFiles {
     pub client_names: ClientNames,
 }
 
-/// The content of [`TlsFiles`], reloaded when the files change.
+/// The keys and certificates that are loaded from [`TlsFiles`]. They are reloaded when the files
+/// change.
 #[derive(Debug)]
 pub struct Tls {
     files: TlsFiles,

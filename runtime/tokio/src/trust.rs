@@ -105,8 +105,8 @@ impl Trust {
         }
     }
 
-    /// Whether the certificate has name constraints, or names as its issuer a trusted CA that has
-    /// them.
+    /// True if the certificate has name constraints, or if its stated issuer is a trusted CA with
+    /// name constraints.
     fn is_constrained(&self, certificate: &CertificateDer<'_>) -> bool {
         let own = webpki::anchor_from_trusted_cert(certificate);
         let is_issuer = |subject: &[u8]| {

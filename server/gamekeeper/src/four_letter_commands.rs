@@ -82,7 +82,8 @@ pub fn respond(
     Some((Listing::new(vec![out.into()]), input))
 }
 
-/// The response to a command whose length depends on the clients, or `None` for other commands.
+/// Returns the response to a command that lists or counts connections, sessions or watches, or
+/// `None` for any other command.
 fn list(word: &str, server: &Server) -> Option<Vec<Part>> {
     let connections =
         |brief| listing::connections("", move |conn, _| text(|out| connection(out, conn, brief)));

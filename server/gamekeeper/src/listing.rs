@@ -1,4 +1,5 @@
-//! Responses whose size clients control: lists of connections, sessions, watches and ephemeral nodes.
+//! Responses that grow with client activity: lists of connections, sessions, watches and ephemeral
+//! nodes.
 //!
 //! A [`Listing`] is produced in chunks, between the steps of the state machine, and holds cursors
 //! instead of a copy of the state. It is therefore not a snapshot: an entry that changes meanwhile
@@ -246,7 +247,7 @@ pub fn watches_by_path(format: Format) -> Part {
     grouped(format, path_watches())
 }
 
-/// The numbers of connections, paths and watches in the data table.
+/// The number of data watches, and the numbers of connections and paths that have one.
 #[derive(Default)]
 pub struct WatchCounts {
     pub connections: usize,

@@ -115,8 +115,8 @@ enum Command {
         /// (2026-03-01T09:30:00Z), inclusive. Implies --end-sessions
         #[arg(long, value_name = "ZXID|TIME")]
         until: Option<Until>,
-        /// Import a Gamekeeper log up to its first corrupt transaction, or Apache ZooKeeper's files
-        /// although their digests or their snapshots show that transactions are missing. Also accept
+        /// Import a Gamekeeper log up to its first corrupt transaction. Import Apache ZooKeeper's
+        /// files even if their digests or snapshots show that transactions are missing. Also accept
         /// the directory of an import that has never joined an ensemble. Implies --end-sessions
         #[arg(long)]
         accept_loss: bool,
@@ -541,8 +541,8 @@ async fn rewrite_files(
     }
 }
 
-/// Fails if a `server.N` line makes this server listen on an address that its host does not have, or
-/// needs TLS settings that it lacks. A file with that line would prevent the next start.
+/// Fails if a `server.N` line names a listen address that does not belong to this host, or requires
+/// TLS settings that are not configured. A file with that line would prevent the next start.
 fn check_is_local(line: &Member, cfg: &ZooCfg) -> std::io::Result<()> {
     if line.secure_client.is_some() && cfg.client_tls.is_none() {
         let why = "its line has a secure client port, but client TLS is not configured";

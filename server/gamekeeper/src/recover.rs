@@ -75,8 +75,9 @@ pub async fn recover(
     Ok(())
 }
 
-/// Queries the status of the other servers: those in `zoo.cfg`, the members whose address in the
-/// stored configuration this server may use, and those whose addresses the queried servers report.
+/// Queries the status of the other servers. Their addresses come from `zoo.cfg`, from the stored
+/// configuration (where this server may use them), and from the responses of the servers already
+/// queried.
 async fn survey(cfg: &ZooCfg, runtime: &TokioRuntime, old: &Configuration) -> Survey {
     let mut file = ServerFile::new(cfg.me, cfg.members());
     file.reconfig_enabled = cfg.may_reconfigure;

@@ -26,9 +26,9 @@ pub const NOT_SERVING: &str = "This ZooKeeper instance is not currently serving 
 /// ZooKeeper's default trace mask. Gamekeeper has no trace mask.
 pub const TRACE_MASK: u32 = 306;
 
-/// How long after its start a follower delays its readiness for voters that cannot reach it, in ms.
-/// Without the delay, a rolling restart that changes IP addresses could leave a majority whose
-/// members cannot reach each other.
+/// The maximum time after startup, in ms, during which a follower reports that it is not ready
+/// because a voter has not connected to it yet. Without the delay, a rolling restart that changes
+/// IP addresses could leave a majority whose members cannot reach each other.
 const DNS_CACHE_MS_MAX: u64 = 90_000;
 
 /// Whether the server serves clients, possibly in read-only mode.

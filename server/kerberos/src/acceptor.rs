@@ -22,7 +22,7 @@ pub const TOKEN_BYTES_MAX: usize = 64 << 10;
 const TICKET_INVALID: usize = 7;
 const TICKET_TRANSIT_CHECKED: usize = 12;
 
-/// The checksum type whose value holds GSS-API's flags, and those flags.
+/// The type of the checksum that carries the GSS-API flags. The next constants are the flag bits.
 pub(crate) const GSS_CHECKSUM: i32 = 0x8003;
 pub(crate) const GSS_MUTUAL: u8 = 2;
 pub(crate) const GSS_REPLAY_OR_SEQUENCE: u8 = 4 | 8;

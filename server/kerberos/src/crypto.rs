@@ -210,8 +210,9 @@ fn derive_with_aes(key: &[u8], constant: &[u8]) -> Vec<u8> {
     derived
 }
 
-/// The function n-fold of RFC 3961, section 5.1: the ones' complement sum of the `N`-byte pieces of
-/// repetitions of the input, each rotated right by 13 bits more than the one before.
+/// The function n-fold of RFC 3961, section 5.1. It repeats the input, rotating each copy right by
+/// 13 more bits than the previous one. It then splits the result into `N`-byte pieces and returns
+/// their ones' complement sum.
 fn n_fold<const N: usize>(input: &[u8]) -> [u8; N] {
     let bits = 8 * input.len();
     let bit_at = |position: usize| {

@@ -31,7 +31,8 @@ pub(crate) struct WrapKey {
 }
 
 impl WrapKey {
-    /// The header as the checksum covers it, with zeros for the checksum's length and the rotation.
+    /// Builds the header for the checksum calculation, in which the fields for the checksum length
+    /// and the rotation count are zero.
     fn header(&self, sender: Sender, sequence: u64) -> [u8; 16] {
         let mut flags = match sender {
             Sender::Initiator => 0,

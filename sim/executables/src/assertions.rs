@@ -48,8 +48,8 @@ fn yes() -> bool {
 pub struct Assertions(BTreeMap<String, u64>);
 
 impl Assertions {
-    /// Records a line. Returns false if the line is not an assertion, and a verdict if an assertion
-    /// fails. `origin` is the first record of that verdict.
+    /// Records a line. Returns `Ok(false)` if the line is not an assertion. If the assertion fails,
+    /// returns the verdict as an error. `origin` is the first record of that verdict.
     pub fn record(&mut self, line: &str, origin: impl FnOnce() -> String) -> Result<bool, Verdict> {
         if !line.contains("\"antithesis_assert\"") {
             return Ok(false);

@@ -1,5 +1,5 @@
-//! Generates faults that hit a server while it starts or stops. Both take only milliseconds, so
-//! faults at independent times rarely hit them.
+//! Generates faults that hit a server while it starts or stops. Startup and shutdown take only
+//! milliseconds, so independently timed faults rarely coincide with them.
 
 use crate::system::Settings;
 use gamekeeper_runner::plan::{CrashPoint, Fault, KillMode, PlannedFault, Target};

@@ -22,8 +22,8 @@ use std::time::Duration;
 /// The timeouts that the generated faults assume. They are typical of replicated systems.
 const STEP_DOWN_MS: u64 = 2_000;
 const ELECTION_TIMEOUT_MS: u64 = 1_000;
-/// The probability that a run has no warm-up, in thousandths, and the duration of the crash point
-/// that is then armed for the first start of a server.
+/// The probability that a run has no warm-up, in thousandths. In such a run, a crash point is armed
+/// on each server for the first `FIRST_START_MS`.
 const EARLY_FAULTS_PERMILLE: u64 = 200;
 const FIRST_START_MS: u64 = 3_000;
 /// The real kernel loads this file, so the simulator does not see it being opened.

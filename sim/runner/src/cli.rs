@@ -509,8 +509,8 @@ fn origin_of(dir: &Path) -> String {
     format!("`{}`", dir.display())
 }
 
-/// Shrinks a failing scenario, writes the result to `out` and its run to the directory `name` under
-/// `runs`, and prints the failure.
+/// Shrinks a failing scenario and prints the failure. Writes the shrunk scenario to `out`, and
+/// saves its run directory as `name` under `runs`.
 fn shrink_to<S: System>(
     system: &S,
     out: &Path,

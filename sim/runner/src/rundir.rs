@@ -21,7 +21,7 @@ pub static REVISION: LazyLock<String> = LazyLock::new(|| {
     format!("{}-{checksum:08x}", env!("GAMEKEEPER_REVISION"))
 });
 
-/// Created and removed again to test whether a directory is writable.
+/// The name of a file that is created and then removed to test whether a directory is writable.
 const WRITE_PROBE: &str = ".write-probe";
 
 /// A run as recorded in its run directory.

@@ -101,8 +101,8 @@ impl FailureMode {
                     }
                     _ => property.clone(),
                 },
-                // The location is followed by the task in parentheses, which may run on another
-                // server.
+                // Strip the task name, which follows the location in parentheses, because the same
+                // panic may occur on another server.
                 place: (place.as_deref())
                     .map(|place| place.split(" (").next().unwrap_or_default().to_string()),
             }),
@@ -206,7 +206,8 @@ impl<S: System> Shrinker<'_, S> {
         }
         for at in 0..self.best.scenario.plan.len() {
             // Move this fault and all later ones earlier, by all or half of the pause before it.
-            // Try first to shorten the phase by the same amount, then to keep its length.
+            // First try this with the phase shortened by the same amount, then with its length
+            // unchanged.
             for (part, shorter) in [(1, true), (2, true), (1, false), (2, false)] {
                 self.try_with(|s| {
                     let before_ms = at.checked_sub(1).map_or(0, |before| s.plan[before].at_ms);

@@ -131,7 +131,8 @@ pub fn sweep(system: &impl System, options: &SweepOptions) -> Result<SweepSummar
                 break;
             }
         }
-        // Set only now, because `timeout` sends two signals together.
+        // From here on, a signal exits the process. This is not enabled earlier because the
+        // `timeout` command sends two signals in quick succession.
         exits.store(true, Ordering::Relaxed);
         let mut done = Ok(());
         for worker in workers {
@@ -144,7 +145,8 @@ pub fn sweep(system: &impl System, options: &SweepOptions) -> Result<SweepSummar
     Ok(results.tally.summary())
 }
 
-/// Names the runs in progress, because the process may be killed before a stalled run ends.
+/// Prints the runs that are in progress, because the process may be killed before a stalled run
+/// ends.
 fn report_running(running: &BTreeSet<(u64, Option<&str>)>) {
     for (seed, file) in running {
         let file = file.map_or(String::new(), |file| format!(" of {file}"));

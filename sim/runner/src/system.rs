@@ -43,8 +43,8 @@ pub trait System: Sync + Sized {
         binary_name()
     }
 
-    /// The file that describes the system, if it consists of executables. Their determinism is not
-    /// guaranteed, so a sweep then repeats some valid runs.
+    /// Returns the system file, if the system consists of external executables. Executables may be
+    /// nondeterministic, so a sweep of such a system repeats some valid runs.
     fn file(&self) -> Option<&Path> {
         None
     }

@@ -73,7 +73,8 @@ impl Invariant for Monotonic {
         self.promise(by, epoch, current)
     }
 
-    /// Both epochs may be written in one record, so the current one can be reported first.
+    /// Also raises the accepted epoch if necessary. Both epochs may be written in one record, so a
+    /// server can report the current epoch before the accepted epoch.
     fn epoch_current(&mut self, by: EventSource, epoch: Epoch) -> Result<(), Violation> {
         let (accepted, _) = self.known(by.server);
         self.promise(by, accepted.max(epoch), epoch)

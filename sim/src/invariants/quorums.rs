@@ -37,7 +37,8 @@ impl Quorums {
         self.replicas.remove(&server);
     }
 
-    /// True if the server of this replica still has that incarnation, as far as it has reported.
+    /// True if the replica's server still has the replica's incarnation, according to the server's
+    /// latest report.
     pub fn exists(&self, replica: &Replica) -> bool {
         self.replicas.get(&replica.server) == Some(replica)
     }
@@ -83,7 +84,7 @@ impl Quorums {
         }
     }
 
-    /// Checks a server that discards its log after `zxid`.
+    /// Checks `CommittedIsKept` when a server discards the log entries after `zxid`.
     fn check_kept(&mut self, by: EventSource, zxid: Zxid, how: &str) -> Result<(), Violation> {
         let replica = self.replicas.get(&by.server);
         let held = replica.and_then(|replica| self.durable.get(replica));

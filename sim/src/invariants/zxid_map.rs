@@ -67,7 +67,7 @@ impl<T> ZxidMap<T> {
         listed.or_else(|| self.stray.get(&zxid))
     }
 
-    /// The greatest zxid of a range that has a value.
+    /// Returns the greatest zxid in `range` for which the map has a value.
     pub fn last_of(&self, range: RangeInclusive<Zxid>) -> Option<Zxid> {
         let (first, last) = (*range.start(), *range.end());
         if first > last {

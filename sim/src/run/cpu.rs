@@ -178,7 +178,7 @@ impl Cpu {
         }
     }
 
-    /// The CPU time that was completed by the earlier time `at`.
+    /// Returns the total CPU time that the process had used as of `at`, a time in the past.
     fn done_ns(&self, at: Mono, work_ns: u64) -> u64 {
         let next = self.begun.partition_point(|(begun, _)| *begun <= at);
         let next_ns = self

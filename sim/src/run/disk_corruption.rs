@@ -78,7 +78,7 @@ fn head(bytes: &[u8], at: usize) -> Option<Head> {
 #[derive(Clone, Debug)]
 pub struct Segment {
     heads: Vec<Head>,
-    /// For each record: the greatest `synced_upto` of it and all later ones.
+    /// For each record, the greatest `synced_upto` among that record and all later records.
     synced_upto_max: Vec<u64>,
 }
 

@@ -200,7 +200,7 @@ pub fn explain_history(history: &[u8]) -> Option<Explanation> {
     })
 }
 
-/// The reason, if the run tested nothing.
+/// If the run tested nothing, returns the reason.
 fn vacuous(planned: usize, outcome: &Outcome) -> Option<&'static str> {
     if outcome.elections == 0 {
         Some("no leader was elected")

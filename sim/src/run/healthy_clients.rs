@@ -4,9 +4,10 @@
 //! and connected. The cluster is **calm** once it has had no fault, operator action or
 //! reconfiguration for some time. The checks are:
 //!
-//! * A healthy server closes no client connection. It is excused if it has been unavailable for
-//!   longer than the session's lease or `syncLimit` allows, if it could not reach a quorum, if it
-//!   has installed a snapshot, or if it needs a third of the session timeout to join a new leader.
+//! * A healthy server closes no client connection. A server is exempt if it has been unavailable
+//!   for longer than the session's lease or `syncLimit` allows, if it could not reach a quorum, if
+//!   it has installed a snapshot, or if it needs a third of the session timeout to join a new
+//!   leader.
 //! * An available server responds to pings and requests within a deadline.
 //! * While the cluster is calm, no server stops serving.
 //! * While the cluster is calm, the session of an unresponsive client expires.
@@ -44,8 +45,8 @@ struct Outage {
 struct ServerHistory {
     breaks: u64,
     snapshots: u64,
-    /// Since when the server has been healthy, and since when it has also been reachable by all
-    /// clients.
+    /// The time at which the server became healthy, and the time at which it also became reachable
+    /// by all clients.
     healthy_since: Option<u64>,
     reachable_since: Option<u64>,
     /// Like `healthy_since`, except that a graceful shutdown does not count as a fault.
@@ -301,8 +302,8 @@ impl HealthyClients {
         (self.delays.renewal_ms() + self.delays.commit_ms()) * NS_PER_MS
     }
 
-    /// Since when a server has been available. Returns `None` if it is not, or if a fault may have
-    /// broken a connection that began at `connected`.
+    /// Returns the time at which a server became available. Returns `None` if the server is
+    /// unavailable, or if a fault may have broken a connection that began at `connected`.
     fn available_since(&self, server: u32, connected: u64) -> Option<u64> {
         let history = self.servers.get(&ServerId(server as u16))?;
         let is_intact = history.reachable_since? <= connected;

@@ -30,7 +30,7 @@ pub struct HealthyQuorum {
     sets: Vec<VoterSet>,
     bound_ns: u64,
     before: ClusterHealth,
-    /// Since when each voter of the quorum has been healthy.
+    /// For each voter of the quorum, the time since which it has been healthy.
     members: BTreeMap<ServerId, u64>,
     leaderless_since_ns: Option<u64>,
 }
@@ -91,7 +91,7 @@ impl HealthyQuorum {
         self.healthy_since().is_some()
     }
 
-    /// Since when a quorum of the members has been healthy.
+    /// Returns the time since which a quorum of the members has been healthy.
     fn healthy_since(&self) -> Option<u64> {
         let mut quorum_ns = 0;
         for set in &self.sets {
@@ -140,8 +140,8 @@ impl HealthyQuorum {
         group.unwrap_or_default()
     }
 
-    /// Since when the ensemble has had no leader, or has committed nothing despite outstanding
-    /// proposals.
+    /// Returns the start time of the current stall, if any. The ensemble is stalled while it has no
+    /// leader, or while it has outstanding proposals and commits none of them.
     fn stalled_since(
         &mut self,
         now_ns: u64,

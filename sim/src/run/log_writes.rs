@@ -24,7 +24,8 @@ impl LogWrites {
     /// Records a log write. Returns the last zxid in it, if it contains any record.
     pub fn wrote(&mut self, file: &str, offset: u64, data: &[u8]) -> Option<Zxid> {
         let (first, last) = Segment::read(data).zxids()?;
-        // The same records are written again if the disk was full.
+        // Forget earlier writes of these records, because the server repeats a write if the disk
+        // was full.
         self.unacked.split_off(&first);
         // Record the write under the final file name, because a new segment is renamed later.
         let file = file.trim_end_matches(UNFINISHED_SUFFIX).to_string();

@@ -69,7 +69,8 @@ pub(super) struct Conductor {
     /// stall.
     stall_ns: u64,
     stop: Stop,
-    /// The client that has written after the faults, and its node.
+    /// The host of the client that wrote after the faults ended, and the path of the znode that it
+    /// created.
     writer: Option<(HostId, String)>,
     client_results: Arc<Mutex<ClientResults>>,
     pub(super) liveness_failure: Option<LivenessFailure>,
@@ -146,7 +147,7 @@ impl Conductor {
         }
     }
 
-    /// Runs all phases, or until an invariant is violated.
+    /// Runs all phases. Stops early if an invariant is violated.
     pub(super) async fn run(&mut self) {
         let phases = self.scenario.phases;
         for host in self.servers.iter().chain(&self.clients) {
@@ -327,9 +328,9 @@ impl Conductor {
         let quorum = self.healthy_quorum.as_mut()?;
         let mut state = self.state.lock();
         let mut lost = self.recorder.take_lost_connections();
-        // Excuse a close by the server if the log has more connects for the session than the client
-        // has completed. A server may have forwarded an old connect request late, which moves the
-        // session to that server and closes the current connection.
+        // Ignore a connection that the server closed if the log has more connect requests for the
+        // session than the client has completed. A server may have forwarded an old connect request
+        // late, which moves the session to that server and closes the current connection.
         lost.retain(|lost| {
             lost.since < lost.until || self.server_log.opened(lost.session) <= lost.connects
         });
@@ -572,7 +573,8 @@ impl Conductor {
     }
 }
 
-/// During a name outage, a process can dial only the peers that it has reached before.
+/// Marks the links that a name resolution outage affects. During such an outage, a process can dial
+/// only the peers that it has reached before.
 fn add_unresolved(cluster_health: &mut ClusterHealth, state: &RunState) {
     let knows = |a: u16, b: u16| {
         let host = &state.deployment.hosts[&ServerId(b)];

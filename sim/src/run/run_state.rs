@@ -56,7 +56,7 @@ pub struct ServerStatus {
     pub applied: Option<(Zxid, Option<u64>)>,
     /// The current second, and the inputs handled in it.
     steps: (u64, u64),
-    /// Why a process halted since the server last served clients.
+    /// The reason for the server's latest halt, if it has not served clients since.
     halted: Option<String>,
     /// The number of snapshots received from leaders, across all processes of the server.
     pub snapshots_installed: u64,
@@ -121,7 +121,8 @@ pub struct RunState {
     pub(super) statuses: BTreeMap<ServerId, ServerStatus>,
     pub(super) probes: BTreeMap<&'static str, u64>,
     pub(super) ledger: Ledger,
-    /// How often a running server has stopped serving, and the last one that did.
+    /// The number of times that a running server has stopped serving, and the id of the last server
+    /// to do so.
     pub(super) role_losses: (u64, u16),
     /// Whether the cluster was calm at the last liveness check; see `healthy_clients`.
     pub(super) is_calm: bool,
@@ -266,7 +267,8 @@ impl RunStateHandle {
         Flow::Continue
     }
 
-    /// Reports a violation that no event shows. Only the first one of a run counts.
+    /// Reports a violation that was not detected from a server event. Only the first violation of a
+    /// run counts.
     pub fn violated(&self, invariant: &'static str, records: Vec<String>) {
         let violation = Violation::new(invariant, records);
         self.check(&mut self.lock(), |_| Err(violation));
@@ -404,8 +406,8 @@ impl RunState {
         self.lines.take().unwrap_or_default()
     }
 
-    /// The time since which no outstanding proposal has been delivered; `None` if none is
-    /// outstanding.
+    /// Returns the time since which proposals have been outstanding without any being delivered, or
+    /// `None` if no proposal is outstanding.
     pub(super) fn outstanding_since_ns(&self) -> Option<u64> {
         (self.delivered < self.proposed).then_some(self.progress_ns)
     }

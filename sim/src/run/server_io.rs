@@ -61,7 +61,7 @@ impl ServerIo {
                 }
             }
             Input::Disk(DiskDone { token, result }) => match (self.disk.remove(token), result) {
-                // Servers look for files that need not exist.
+                // Ignore `NotFound`, because servers also look for optional files.
                 (Some(operation), Err(error)) if *error != DiskError::NotFound => {
                     let error = error.to_string();
                     Event::DiskFailed { operation, error }

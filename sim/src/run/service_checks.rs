@@ -5,7 +5,7 @@
 //!   frame to its client, and the first such step closes the connection.
 //! * `FinalExpiry`: a server reports a session as expired only once the session's end is committed.
 //! * `SessionPassword`: a server attaches a session only for a client that has its password.
-//! * `ReadOnlyEnds`: a server that has a leader has no connection of read-only mode.
+//! * `ReadOnlyEnds`: once a server has a leader, it has no read-only connections.
 //! * `RestoredWatchAccess`: `setWatches` reports no change of a znode that the client may not read.
 //! * `EarlyTtl`: a TTL node is deleted no earlier than its TTL after the last write to it.
 //! * `BoundedHold`: a server without a leader serves a client for at most two thirds of the
@@ -181,14 +181,14 @@ pub struct ServiceChecks {
     /// The connections on which the next frame is the connect response, each with its connect
     /// request if that has arrived.
     connecting: BTreeMap<ConnId, Option<ConnectRequest>>,
-    /// The connect requests that the last step has reported as expired.
+    /// The connect requests to which the last step responded that the session has expired.
     denied: Vec<ConnectRequest>,
-    /// Since when the server has had no leader, on its own clock.
+    /// The time since which the server has had no leader, measured on the server's clock.
     leaderless_since: Option<Mono>,
     /// How many entries of [`Ledger::expired`] this process has been checked against.
     expired_seen: usize,
-    /// The outstanding operations on the log, and when the last one completed or the first one
-    /// began.
+    /// The queue of outstanding log operations, and the last time at which an operation completed
+    /// or the queue became non-empty.
     log_ops: VecDeque<DiskToken>,
     log_progress_ns: u64,
     /// The last outstanding operation on an epoch record.
@@ -289,7 +289,7 @@ impl ServiceChecks {
         let mut state = handle.lock();
         let expired = &state.ledger.expired[self.expired_seen..];
         self.expired_seen += expired.len();
-        // Read-only mode promises no lease.
+        // Exempt read-only connections, because session leases do not apply to them.
         let is_expired =
             |granted: &Granted| expired.contains(&granted.session) && !granted.is_read_only;
         let mut must_close = Vec::new();
@@ -449,7 +449,8 @@ impl ServiceChecks {
         })
     }
 
-    /// Checks the last status that a step has sent.
+    /// Checks that the server does not take part in an election before its epoch record is durable.
+    /// Inspects only the last `Status` message that the step has sent.
     fn check_candidacy(
         &self,
         server: &Server,

@@ -1,4 +1,5 @@
-//! Which servers an ensemble needs, for the corruption budget and for the liveness checks.
+//! Determines which servers an ensemble needs. The corruption budget and the liveness checks use
+//! the result.
 
 use super::deployment::Roster;
 use super::run_state::RunState;

@@ -41,8 +41,9 @@ fn follower_response_ms(scenario: &Scenario) -> u64 {
         .max(FOLLOWER_RESPONSE_MS_MIN)
 }
 
-/// The shortest session timeout with which clients can connect. Servers grant a minimum number of
-/// ticks, and a client gives each server an equal share of the timeout to open the session.
+/// The shortest session timeout with which clients can connect. Servers never grant less than a
+/// minimum number of ticks. In addition, a client divides its timeout equally among the servers,
+/// and the session must open within one such share.
 fn session_ms_min(scenario: &Scenario, servers: u16) -> u64 {
     // The request travels to the server, is forwarded to the leader, and is committed there.
     let open_ms = (scenario.network.clients.usual_us() / 1000)
@@ -67,8 +68,9 @@ pub(super) fn link_bytes_min(sizes: &Sizes) -> u64 {
         .saturating_add(sizes.backlog_bytes_max)
 }
 
-/// The size of short responses to all requests that a client may have in flight. With a smaller
-/// backlog limit the client would be disconnected repeatedly, however fast it reads.
+/// The minimum backlog limit for a client connection: enough for a short response to every request
+/// that the client may have in flight. With a smaller backlog limit the client would be
+/// disconnected repeatedly, however fast it reads.
 pub(super) fn client_bytes_min(sizes: &Sizes) -> u64 {
     (sizes.conn_requests_max).saturating_mul(2 * SMALL_RESPONSE_BYTES as u64)
 }
@@ -165,8 +167,8 @@ pub(crate) fn adjust(scenario: &mut Scenario, is_set: &dyn Fn(&str) -> bool) {
     let phases = &mut scenario.phases;
     if !is_set("phases.converge_ms_max") {
         let elections_ms = election_ms_max(timing).min(ELECTION_MS_MAX) * 3;
-        // A client finishes its pause and its step, and waits up to four timeouts for each
-        // response.
+        // Allow time for each client to finish its pause and its current step. A client waits up to
+        // four session timeouts for each response.
         let workloads = scenario.settings.workloads.iter();
         let think_ms = workloads.map(|w| w.think_ms_max).max();
         let finish_ms =

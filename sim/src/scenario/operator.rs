@@ -27,8 +27,8 @@ const MACHINES_MAX: u16 = 8;
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Operator {
-    /// `reconfigEnabled`. The operator changes the membership with `reconfig` requests if it is
-    /// set, and by editing the files if not.
+    /// `reconfigEnabled`. If this is set, the operator changes the membership with `reconfig`
+    /// requests. Otherwise the operator edits the configuration files.
     pub reconfig_enabled: bool,
     /// `standaloneEnabled`.
     pub standalone_enabled: bool,
@@ -218,7 +218,8 @@ pub(super) fn is_operated(seed: u64) -> bool {
     fork(seed, "operated").chance(OPERATED_PERMILLE)
 }
 
-/// Generates a plan, and the cluster and warm-up for it unless the scenario file sets them.
+/// Generates the operator's plan. Also generates a matching cluster and warm-up, unless the
+/// scenario file sets them.
 pub(super) fn generate_plan(scenario: &mut Scenario, is_set: &dyn Fn(&str) -> bool) {
     let rng = &mut fork(scenario.seed, "operator");
     let voters = 1 + rng.weighted(&[5, 4, 8, 3, 3, 1, 1]) as u16;

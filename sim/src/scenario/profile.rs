@@ -204,7 +204,8 @@ pub(crate) fn fit_cluster(scenario: &mut Scenario, is_set: &dyn Fn(&str) -> bool
     }
     let operator = &scenario.settings.operator;
     if !operator.plan.is_empty() || operator.recover {
-        // The operator's clients connect to individual servers, which may include the leader.
+        // The leader must serve clients, because the operator's clients connect to specific
+        // servers, which may include the leader.
         let profile = &mut scenario.settings.profile;
         profile.retain(|feature| *feature != Feature::LeaderDoesNotServe);
     }
@@ -280,7 +281,7 @@ fn set_values(scenario: &mut Scenario, feature: Feature, rng: &mut RandomStream)
                 network.clients.base_us = network.clients.base_us.max(rng.range(1_000, 3_000));
             } else {
                 // Slow down fsync, so that a whole burst arrives before its first write is
-                // committed and exceeds the buffer.
+                // committed. The responses then exceed the buffer.
                 disk.sync.base_us = disk.sync.base_us.max(5_000);
                 sizes.conn_requests_max = sizes.conn_requests_max.min(200);
                 sizes.client_backlog_bytes_max = (64 << 10) + client_bytes_min(sizes);

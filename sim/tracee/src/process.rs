@@ -65,7 +65,8 @@ impl Process {
         Ok(String::from_utf8_lossy(&maps).into_owned())
     }
 
-    /// Returns fields of the real `/proc/PID/stat` by their numbers in proc(5), or zeros.
+    /// Returns fields of the real `/proc/PID/stat` by their numbers in proc(5). Returns zeros if
+    /// the file cannot be read.
     fn stat_fields<const N: usize>(&self, numbers: [usize; N]) -> [u64; N] {
         let read = |pid| fs::read_to_string(format!("/proc/{pid}/stat")).ok();
         let stat = self.pid().ok().and_then(read).unwrap_or_default();

@@ -29,7 +29,7 @@ const TEST_DISTANCE: usize = 5;
 /// The device, inode and modification time of a file, and a range of its bytes.
 type Part = [u64; 6];
 
-/// The results of [`find_opcodes`], because most processes map the same libraries.
+/// Caches the results of [`find_opcodes`], because most processes map the same libraries.
 static FOUND: Mutex<BTreeMap<Part, Vec<usize>>> = Mutex::new(BTreeMap::new());
 
 /// Returns the offsets of the opcodes of `rdrand` and `rdseed`.
@@ -40,8 +40,9 @@ fn find_opcodes(code: &[u8]) -> Vec<usize> {
     candidates.filter(|at| is_instruction(code, *at)).collect()
 }
 
-/// Distinguishes an instruction from the same bytes within other instructions or data: decoding the
-/// preceding bytes must lead to it, and the carry flag, which reports success, must be tested next.
+/// True if the opcode at `at` is a real `rdrand` or `rdseed`, and not part of another instruction
+/// or of data. Decoding from an earlier offset must yield this instruction, and one of the next few
+/// instructions must test the carry flag, which reports success.
 fn is_instruction(code: &[u8], at: usize) -> bool {
     let (start, end) = (at.saturating_sub(LEAD_BYTES), at as u64 + 3);
     let mut decoder = Decoder::with_ip(64, &code[start..], start as u64, DecoderOptions::NONE);

@@ -40,7 +40,7 @@ macro_rules! step {
 }
 
 impl Thread {
-    /// Executes one instruction. Breaks with `None` if the instruction had to be emulated.
+    /// Executes one instruction. Returns `Break(None)` if the instruction had to be emulated.
     fn step(&mut self) -> Result<ControlFlow<Option<Stop>, State>> {
         let status = loop {
             match self.run(libc::PTRACE_SINGLESTEP, 0)? {

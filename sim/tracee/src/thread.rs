@@ -21,8 +21,8 @@ const SYSCALL_BYTES: u64 = 2;
 /// The value of `orig_rax` that makes the kernel skip a system call.
 const NO_CALL: u64 = u64::MAX;
 const TRAP_FLAG: u64 = 1 << 8;
-/// The number of ticks before a running thread is first inspected, and the limit to which that
-/// interval doubles.
+/// The number of ticks before a running thread is first inspected, and the maximum number between
+/// inspections. The interval doubles after each inspection.
 const INSPECT_TICKS: (u32, u32) = (2, 64);
 
 /// Why a thread has stopped.
@@ -321,7 +321,7 @@ impl Thread {
         self.inject(libc::SYS_munmap, args).map(drop)
     }
 
-    /// Creates a thread or a process that continues after the requested system call with result 0.
+    /// Creates a thread or a process. In the child, the requested system call returns 0.
     pub fn create_child(&mut self, request: &CloneRequest) -> Result<Thread> {
         // A new process becomes a child of the tracer, which reaps it.
         let mut flags = if request.is_thread {

@@ -193,8 +193,8 @@ impl<R: Runtime> Actor<R> {
         self.rng.random_range(0..self.spec.keys)
     }
 
-    /// The current session; opens a new one if there is none or it has ended. `None` if it is not
-    /// connected yet: the caller pauses and tries again.
+    /// Returns the client of the current session, first opening a new session if there is no live
+    /// one. Returns `None` if the client is not connected yet; the caller then pauses and retries.
     pub(crate) async fn attached(&mut self) -> Option<Client> {
         if self
             .session
@@ -255,7 +255,7 @@ impl<R: Runtime> Actor<R> {
         self.session = Some(Client::open(&self.rt, config, tap));
     }
 
-    /// `None` without a connection.
+    /// Returns the session id, or `None` if the client is not connected.
     pub(crate) fn session_id(&self) -> Option<SessionId> {
         match self.session.as_ref()?.0.state() {
             State::Connected { session, .. } => Some(session),

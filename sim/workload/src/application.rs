@@ -1,8 +1,8 @@
 //! Checks a client library against what its application submitted and received.
 //!
-//! The history contains only what the library sent and received. This module checks that this
-//! matches what the application requested, and that the library restores the right watches after a
-//! reconnect.
+//! The history contains only what the library sent and received. This module checks that the
+//! library's traffic matches what the application requested, and that the library restores the
+//! right watches after a reconnect.
 
 use bytes::Bytes;
 use gamekeeper_client::WatchLists;

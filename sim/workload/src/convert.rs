@@ -10,8 +10,8 @@ use gamekeeper_protocol::{
 };
 use std::sync::Arc;
 
-/// Converts a request to history operations: usually one, one per read of a multiRead, or none if
-/// the history format cannot express it.
+/// Converts a request to history operations. Most requests yield one operation, and a multiRead
+/// yields one per read. A request that the history format cannot express yields none.
 pub fn ops(request: &Request) -> Vec<Op> {
     if let Request::Read(ReadRequest::MultiRead(reads)) = request {
         let read = |read: &ReadOp| match read.clone() {
@@ -39,7 +39,8 @@ pub fn results(request: &Request, result: &Result<Response, ErrorCode>) -> Vec<s
     }
 }
 
-/// `None` if the history format cannot express the request as one operation.
+/// Converts a request to a single history operation. Returns `None` if the history format cannot
+/// express the request as one operation.
 pub fn op(request: &Request) -> Option<Op> {
     Some(match request {
         Request::Write(WriteRequest::Create(r)) => create(r)?,

@@ -1,8 +1,8 @@
 //! Workloads for the simulator and for real clusters.
 //!
-//! The workloads are generic over the runtime, so both get exactly the same requests. A recorder
-//! writes a history of what the clients observed, for the checker. A client's requests depend only
-//! on its specification, its random stream and the responses.
+//! The workloads are generic over the runtime, so simulated and real clusters get exactly the same
+//! requests. A recorder writes a history of what the clients observed, for the checker. A client's
+//! requests depend only on its specification, its random stream and the responses.
 //!
 //! | module | content |
 //! |---|---|

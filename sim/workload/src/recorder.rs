@@ -94,8 +94,8 @@ pub struct LostConnection {
     pub timeout_ms: u64,
     /// When the client began to connect, in ns.
     pub connected: u64,
-    /// When the server closed the connection or, after a timeout, when it last sent anything, in
-    /// ns.
+    /// The time in ns at which the server closed the connection. If the client timed out instead,
+    /// the time at which the server last sent anything.
     pub since: u64,
     pub until: u64,
 }
@@ -286,8 +286,8 @@ pub struct SessionRecorder {
 }
 
 impl SessionRecorder {
-    /// Also checks what the client library sends and returns against what the application
-    /// submitted.
+    /// Enables checks of the client library: what the library sends and returns must match the
+    /// requests that `application` submitted.
     pub(crate) fn for_application(mut self, application: Application) -> SessionRecorder {
         self.application = Some(application);
         self

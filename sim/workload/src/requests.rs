@@ -1,4 +1,4 @@
-//! Constructors for requests that `Request` does not have, and accessors for responses.
+//! Request constructors that the `Request` type does not provide, and accessors for responses.
 
 use bytes::Bytes;
 use gamekeeper_protocol::{
@@ -103,7 +103,7 @@ pub(crate) fn own_ephemerals(prefix: &str) -> Request {
     Request::Read(ReadRequest::GetEphemerals { prefix })
 }
 
-/// Makes a read set a watch.
+/// Sets the watch flag of a read request.
 pub(crate) fn set_watch(request: &mut Request) {
     if let Request::Read(
         ReadRequest::Exists(read)

@@ -15,8 +15,8 @@ use tokio::sync::mpsc;
 pub struct ClientTask<R> {
     pub rt: R,
     pub spec: WorkloadSpec,
-    /// Unique among the clients of a run with the same kind of workload: it is part of every name
-    /// and value they write.
+    /// The client's index, which is part of every name and value that the client writes. It is
+    /// unique among the run's clients that have the same kind of workload.
     pub index: u32,
     pub servers: Vec<Server>,
     pub rng: ChaCha8Rng,

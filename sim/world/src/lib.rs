@@ -11,8 +11,8 @@
 //! opposed to the drifting clocks that processes read. "Row D1" and similar references are to the
 //! fault model in `docs/SIMULATION.md`.
 //!
-//! A world runs on one thread. Every random choice depends only on the seed and on its purpose. A
-//! process that was killed can no longer read, write or start anything.
+//! A world runs on one thread. Every random choice depends only on the seed and on what is being
+//! chosen. A process that was killed can no longer read, write or start anything.
 //!
 //! ```
 //! use gamekeeper_runtime::Runtime;

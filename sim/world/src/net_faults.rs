@@ -276,8 +276,8 @@ impl Net {
 }
 
 impl Conn {
-    /// The side that writes from one host to the other. `None` for a host that is connected to
-    /// itself, whose route is never blocked.
+    /// Returns the side that writes from host `from` to host `to`, or `None` if the connection is
+    /// not between these hosts.
     fn side_towards(&self, from: HostId, to: HostId) -> Option<usize> {
         (0..2).find(|side| self.sides[*side].host == from && self.sides[1 - side].host == to)
     }

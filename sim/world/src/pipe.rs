@@ -33,7 +33,7 @@ pub(super) struct Pipe {
     deliveries: VecDeque<Delivery>,
     /// Bytes that count against the window: in flight, unread, or read but not yet acknowledged.
     taken: usize,
-    /// Bytes read whose acknowledgement waits for a blocked route.
+    /// Bytes that have been read but not acknowledged, because the return route is blocked.
     unacked: usize,
     window: usize,
     last_due_ns: u64,

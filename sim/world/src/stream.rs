@@ -66,7 +66,7 @@ impl Drop for SimRead {
     }
 }
 
-/// What a kernel knows about a connection beyond its stream of bytes.
+/// Kernel-level operations on a connection, such as sending and detecting resets.
 impl SimWrite {
     pub fn peer_state(&self) -> PeerState {
         let state = (self.process).act(|state, env| state.net.peer_state(env.now_ns, self.conn));

@@ -1,9 +1,9 @@
 //! Timers on the true time of the simulation.
 //!
-//! All timers share one madsim `Sleep`, because a new `Sleep` lasts at least 1 ms whereas a reset
-//! one has no minimum. Each pending poll registers a timer that cannot be cancelled, so the `Sleep`
-//! is polled only once per timer. A [`Waiter`] remembers its earliest timer and registers no second
-//! one for a later time.
+//! All timers share one madsim `Sleep`, because a new `Sleep` lasts at least 1 ms, whereas an
+//! existing `Sleep` can be reset to any deadline. Each pending poll registers a timer that cannot
+//! be cancelled, so the `Sleep` is polled only once per timer. A [`Waiter`] remembers its earliest
+//! timer and registers no second one for a later time.
 
 use madsim::time::{Instant, Sleep, TimeHandle};
 use std::future::{Future, poll_fn};

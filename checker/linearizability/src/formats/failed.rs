@@ -125,7 +125,8 @@ impl<'a> Index<'a> {
             .filter_map(|((_, part), calls)| Some((unquoted(part)?, calls)))
             .filter(|(part, _)| !part.is_empty())
             .collect();
-        // The lengths of the prefixes that are such concatenations, each with its first part.
+        // For each prefix of `text` that is a concatenation of failed appends, maps the length of
+        // the prefix to the calls that would have appended its first part.
         let mut prefixes = BTreeMap::from([(0, None)]);
         while let Some((end, first)) = prefixes.pop_first() {
             if end == text.len() {

@@ -169,7 +169,7 @@ fn is_independent(calls: &[Call]) -> Result<bool, FormatError> {
     }
 }
 
-/// Returns the elements of a list or vector, and none for any other form.
+/// Returns the elements of a list or vector, or an empty slice for any other form.
 fn elements_of(form: &Form) -> &[Form] {
     match form {
         Form::Seq(elements) => elements,
@@ -474,8 +474,8 @@ pub(super) fn mutexes(calls: &[Call]) -> Result<ModelHistory<Keyed<Mutex>>, Form
 /// none.
 ///
 /// A release or session expiry can identify the holder by that value, by the acquiring process, or
-/// by the result of the acquire. Without a value, it refers to the holder for which the process
-/// last acquired a lock.
+/// by the result of the acquire. A release or expiry without a value refers to the holder in the
+/// same process's most recent acquire.
 pub(super) fn locks(calls: &[Call]) -> Result<ModelHistory<Keyed<Lock>>, FormatError> {
     let process = |number: u32| format!("process {number}");
     // The holders whose acquire had no value, keyed by process number and by the acquire's result.

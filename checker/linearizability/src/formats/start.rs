@@ -16,10 +16,11 @@ use crate::models::{
 use crate::{Budget, Linearization, Model, OperationOf, Verdict, Violation, check_within};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Maximum number of initial states to try, besides those that the violating operation suggests.
+/// Maximum number of initial states to try, in addition to those with a value that the violating
+/// operation observed.
 const UNLIKELY_STARTS_MAX: usize = 8;
-/// Maximum number of configurations (search states) to visit for each initial state that the
-/// violating operation does not suggest.
+/// Maximum number of configurations (search states) to visit for an initial state if the violating
+/// operation observed none of its values.
 const UNLIKELY_CONFIGURATIONS_MAX: u64 = 1_000_000;
 /// Maximum number of keys that a message lists.
 const KEYS_LISTED_MAX: usize = 4;
@@ -355,9 +356,9 @@ fn preexisting<M: Inferable<State: FromIterator<Symbol>>>(
 }
 
 impl Inferable for Counter {
-    /// Returns the initial values that are consistent with the first observed sum, depending on
-    /// which concurrent additions it includes. Negative values are excluded, because they would
-    /// mask a counter that loses additions.
+    /// Returns initial values that are consistent with the first observed sum. There can be
+    /// several, because the sum may or may not include each concurrent addition. Negative values
+    /// are excluded, because they would mask a counter that loses additions.
     fn starts(object: &Object<Self>, _: usize, _: &Symbols) -> Vec<Start<i64>> {
         let all = object.iter().enumerate();
         let sums = all.filter_map(|(index, one)| Some((index, one, one.outcome??)));

@@ -17,8 +17,8 @@ pub enum MutexOp {
 
 impl Model for Mutex {
     type Op = MutexOp;
-    /// Whether the operation succeeded. A failed acquire or release has no effect, and shows that
-    /// the lock was held or free, respectively.
+    /// Whether the operation succeeded. A failed acquire shows that the lock was held, and a failed
+    /// release shows that it was free. Neither has any effect.
     type Outcome = bool;
     type State = bool;
     type Key = ();

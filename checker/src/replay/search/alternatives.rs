@@ -118,8 +118,8 @@ impl Search<'_, '_, '_> {
         self.add_competitors(number, bound, blockers);
     }
 
-    /// Adds to `blockers` the candidates that occupy a zxid whose observed change this candidate
-    /// could also have made.
+    /// Finds the zxids at which clients saw a change that this candidate could have made, and adds
+    /// the candidates that occupy those zxids to `blockers`.
     fn add_competitors(
         &self,
         number: CandidateIndex,

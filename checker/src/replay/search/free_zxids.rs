@@ -14,16 +14,16 @@ use crate::replay::candidates::{CandidateIndex, Placements};
 use crate::replay::prepared_history::Role;
 use std::collections::BTreeMap;
 
-/// How many zxids after the last one seen in an epoch are considered.
+/// Maximum number of zxids to consider beyond the last zxid seen in an epoch.
 const TAIL_MAX: i64 = 64;
 
-/// How many zxids are tried for one indeterminate write to explain one mismatch.
+/// Maximum number of zxids to try for each indeterminate write at one mismatch.
 const PLACES_MAX: usize = 512;
 
-/// How many zxids are examined to find the lowest free zxid of a range.
+/// Maximum number of zxids to examine when looking for the lowest free zxid of a range.
 const LOOK_AHEAD: usize = 64;
 
-/// How far [`FreeZxids::nth_free`] searches.
+/// Maximum distance, in zxids, that [`FreeZxids::nth_free`] searches.
 const FAR_MAX: i64 = 1024;
 
 pub struct FreeZxids {

@@ -7,7 +7,8 @@ use super::Search;
 use super::free_zxids::Window;
 use crate::replay::candidates::CandidateIndex;
 
-/// How many indeterminate writes before and after this one on its connection are considered.
+/// Maximum number of neighbouring indeterminate writes on the same connection to consider, in each
+/// direction.
 const BURST_MAX: i64 = 64;
 
 impl Search<'_, '_, '_> {

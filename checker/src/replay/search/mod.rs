@@ -46,7 +46,7 @@ struct Decision {
     conflict: Conflict,
     /// The item with the mismatch.
     at: usize,
-    /// How many earlier decisions made this one necessary.
+    /// The length of the chain of earlier decisions that caused this mismatch.
     depth: u32,
     /// Whether some alternatives were pruned, in which case failure here proves nothing.
     pruned: bool,
@@ -453,7 +453,7 @@ impl Search<'_, '_, '_> {
     }
 }
 
-/// What the removal of a container or TTL node changes or depends on.
+/// Returns the aspects that the removal of a container or TTL node changes or depends on.
 fn removal_touches(path: PathId, parent: PathId) -> [Aspect; 6] {
     [
         node_state(path),

@@ -13,13 +13,13 @@ use crate::history::{ErrorCode, Op};
 use crate::model::{Diff, NO_PATH, PathId, Paths, quota_guards};
 use crate::replay::changes::{Aspect, Change, child_list, create_counter, each_change, node_state};
 
-/// Everything that a write changes or that its outcome depends on.
+/// Adds to `aspects` every aspect that a write changes or that its outcome depends on.
 pub fn aspects<'h>(op: &'h Op, paths: &mut Paths<'h>, aspects: &mut Vec<Aspect>) {
     each_change(op, paths, &mut |change| aspects.extend(change.aspects()));
     depends_on(op, paths, aspects);
 }
 
-/// What the outcome of a write depends on.
+/// Adds to `needed` the aspects that the outcome of a write depends on.
 pub fn depends_on<'h>(op: &'h Op, paths: &mut Paths<'h>, needed: &mut Vec<Aspect>) {
     if let Op::Multi { ops } = op {
         return ops.iter().for_each(|op| depends_on(op, paths, needed));
@@ -54,7 +54,7 @@ pub fn depends_on<'h>(op: &'h Op, paths: &mut Paths<'h>, needed: &mut Vec<Aspect
     }
 }
 
-/// What a difference depends on.
+/// Adds to `needed` the aspects that `diff` depends on.
 pub fn diff_depends_on(diff: &Diff, paths: &Paths<'_>, needed: &mut Vec<Aspect>) {
     // The name of a sequential node comes from its parent's counter.
     let existence = |path: PathId, needed: &mut Vec<Aspect>| {
@@ -179,7 +179,7 @@ pub fn number_of(name: &str) -> Option<i64> {
     name.get(digits..)?.parse().ok()
 }
 
-/// Changes after which a request no longer fails with this error.
+/// Collects the changes that could prevent a request from failing with this error.
 fn undo_error(
     expected: Option<ErrorCode>,
     path: PathId,
@@ -202,7 +202,7 @@ fn undo_error(
     }
 }
 
-/// Changes after which a request fails with this error.
+/// Collects the changes that could make a request fail with the error `got`.
 fn cause_error(got: Option<ErrorCode>, path: PathId, paths: &Paths<'_>, needed: &mut Vec<Change>) {
     let parent = paths.parent(path);
     match got {

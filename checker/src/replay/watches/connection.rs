@@ -115,7 +115,8 @@ impl<'h> Connection<'h> {
         found.map(|(_, each)| each.origin.record)
     }
 
-    /// Marks the watches that this one may have replaced, on servers that keep one mode per path.
+    /// Marks the watches that the given watch may have replaced as possibly removed. This applies
+    /// only to servers that keep one watch mode per path.
     pub fn displace_others(&mut self, (scope, path): WatchKey<'h>) {
         if !self.sends_zxids {
             let others = scope.displaces().iter();

@@ -335,7 +335,8 @@ impl<'c, 'h> Watcher<'c, 'h> {
         self.violation(property, &indices, reason)
     }
 
-    /// Finds the notification of `trigger` among the connection's records after `records`.
+    /// Finds a notification for `trigger` that arrived on the same connection after the last of
+    /// `records`.
     fn comes_after(
         &self,
         process: u32,

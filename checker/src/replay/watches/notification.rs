@@ -19,7 +19,8 @@ enum Cause {
 }
 
 impl NodeExistence {
-    /// True if `event` can be the first event of a one-shot watch.
+    /// True if `event` can fire a one-shot watch, given whether the node existed when the watch was
+    /// registered.
     fn fits(self, event: EventType) -> bool {
         match event {
             EventType::NodeCreated => self.absent,

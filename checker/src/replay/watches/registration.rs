@@ -301,8 +301,8 @@ impl Registration {
     }
 
     /// Handles a reply at `zxid` by dropping the cursors under which a notification up to `zxid`
-    /// would be missing. A watch that may not be registered keeps all its cursors, because it need
-    /// not fire.
+    /// would be missing. If it is uncertain whether the watch is registered, all cursors are kept,
+    /// because the watch need not fire.
     pub fn completed(&mut self, zxid: i64) {
         if !self.origin.sure {
             return;
@@ -345,8 +345,8 @@ impl Registration {
             self.origin.sure = false;
         }
         self.cursors = next;
-        // If the watch may not be registered, the notification was matched only with the first
-        // possible event, although it may belong to a later one.
+        // If the watch's registration is uncertain, the notification was matched only with the
+        // first possible event, although it may belong to a later one.
         if !self.origin.sure && notified.zxid <= 0 {
             of.clear();
         }
@@ -364,7 +364,7 @@ impl Registration {
             .collect()
     }
 
-    /// Why [`Registration::accept`] returned None.
+    /// Returns the reason why [`Registration::accept`] rejected a notification.
     pub fn why_unexpected(&self, notified: Notification) -> Unexpected {
         let Some(cursor) = self.cursors.first() else {
             return Unexpected::NoTrigger;

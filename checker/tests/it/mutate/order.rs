@@ -29,7 +29,7 @@ pub fn sent_too_late(run: &Run<'_>, rng: &mut Rng) -> Option<History> {
     Some(run.delaying(early.process, early.invoke, by))
 }
 
-/// P2: the request expects another version.
+/// P2: a conditional set or delete succeeds although its expected version is wrong.
 pub fn wrong_version(run: &Run<'_>, rng: &mut Rng) -> Option<History> {
     let targets = run.select(|request| {
         let named = matches!(request.op, Op::Set { version, .. } | Op::Delete { version, .. } if *version >= 0);

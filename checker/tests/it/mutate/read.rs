@@ -53,9 +53,8 @@ fn with_other_bytes(run: &Run<'_>, read: &Invocation<'_>) -> Option<History> {
     Some(run.with_reply(read, read.zxid, &response))
 }
 
-/// Returns pairs of reads of the same node, in which the second, older read supplies a stale
-/// response for the first. `fits` selects pairs by the first read and the write that it would then
-/// miss.
+/// Returns pairs `(read, older)` of reads of the same node. Giving `read` the response of `older`
+/// makes it miss a write. A pair is included only if `fits` accepts `read` and that write.
 fn outdated<'a, 'h>(
     run: &'a Run<'h>,
     fits: impl Fn(&Invocation<'h>, &Invocation<'h>) -> bool,

@@ -89,15 +89,16 @@ pub struct Workload {
     pub clients: usize,
     pub steps: usize,
     pub paths: usize,
-    /// One step in this many loses a connection; 0 means never.
+    /// Each step drops a connection with probability 1 / `losses`; 0 means never.
     pub losses: usize,
-    /// One read in this many sets a watch; 0 means never.
+    /// Each read sets a watch with probability 1 / `watches`; 0 means never.
     pub watches: usize,
     pub acls: bool,
     /// Whether clients create sequential nodes. They are never deleted explicitly, so the tree
     /// grows with the history.
     pub sequential: bool,
-    /// One read in this many is an addWatch or removeWatches instead; 0 means never.
+    /// Each read is replaced by an addWatch or removeWatches with probability 1 /
+    /// `persistent_one_in`; 0 means never.
     pub persistent_one_in: usize,
     /// Whether notifications carry their zxid and a connection can hold watches of several modes on
     /// one path, as in 3.9 and later.

@@ -145,7 +145,7 @@ impl EpochSaver {
         self.full
     }
 
-    /// When [`EpochSaver::timer`] is needed next.
+    /// The time at which [`EpochSaver::timer`] must next be called.
     pub fn deadline(&self) -> Option<Mono> {
         self.retry_at
     }

@@ -119,7 +119,7 @@ impl HighWaterMarkWriter {
         }
     }
 
-    /// When [`HighWaterMarkWriter::timer`] is needed next.
+    /// The time at which [`HighWaterMarkWriter::timer`] must next be called.
     pub fn deadline(&self) -> Option<Mono> {
         self.due.filter(|_| self.job.is_none())
     }

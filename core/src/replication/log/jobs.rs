@@ -222,7 +222,7 @@ fn verb(op: &DiskOp) -> &'static str {
     }
 }
 
-/// Steps that replace a file durably, or leave it as it is.
+/// Returns the steps that replace a file atomically and durably.
 pub(super) fn replace_file(name: &str, temp: String, data: bytes::Bytes) -> Vec<JobStep> {
     vec![
         JobStep::all(vec![

@@ -6,9 +6,9 @@
 //! snapshot.
 //!
 //! Invariants: nothing is reported durable ([`LogEvent`]) before the disk has confirmed it.
-//! Recovery keeps every record whose sync returned. It distinguishes a corrupt log from a torn tail
-//! by what other records and files prove to have been durable, never by a heuristic (rows D1 to D16
-//! of the fault model in `docs/SIMULATION.md`).
+//! Recovery keeps every record whose sync returned. To distinguish a corrupt log from a torn tail,
+//! it relies on other records and files that prove how far the log was durable, never on a
+//! heuristic (rows D1 to D16 of the fault model in `docs/SIMULATION.md`).
 //!
 //! Each module depends only on those above it. The file formats are in `docs/FORMATS.md`.
 //!
@@ -88,7 +88,8 @@ pub struct EpochRecord {
     pub has_met_peers: bool,
     /// This server has been a member of the ensemble.
     pub was_member: bool,
-    /// Another ensemble listed this server while it was the sole voter of its own.
+    /// True if another ensemble listed this server as a member while this server was the sole voter
+    /// of its own ensemble.
     pub is_claimed: bool,
     /// `gamekeeper recover` has replaced the ensemble on another server.
     pub is_retired: bool,

@@ -99,7 +99,7 @@ impl Recovery {
         self.full
     }
 
-    /// When [`Recovery::timer`] is needed next.
+    /// The time at which [`Recovery::timer`] must next be called.
     pub fn deadline(&self) -> Option<Mono> {
         match &self.work {
             RecoveryWork::Full(until) => Some(*until),

@@ -435,12 +435,12 @@ impl Snapshots {
         }
     }
 
-    /// Makes the newest snapshot durable if recovery found it, so that the older ones can be
-    /// deleted. After a failed sync of the directory (row D5), the snapshot's name may be visible
-    /// without being durable, so the file is renamed away and back. If the process crashes in
-    /// between, recovery uses the previous snapshot and the log, which begins after `log_base`. If
-    /// the log does not reach back that far, the older files are useless and nothing has to be
-    /// done.
+    /// Ensures that the newest snapshot is durable, so that the older ones can be deleted. This is
+    /// needed only for a snapshot that recovery found on disk. After a failed sync of the directory
+    /// (row D5), the snapshot's name may be visible without being durable, so the file is renamed
+    /// away and back. If the process crashes in between, recovery uses the previous snapshot and
+    /// the log, which begins after `log_base`. If the log does not reach back to the previous
+    /// snapshot, the older files are useless and nothing has to be done.
     pub fn confirm_newest(&mut self, log_base: Zxid, jobs: &mut Jobs, out: &mut StoreOut) {
         let mut files = self.files.iter().rev().copied();
         let Some((generation, zxid)) = files.next() else {

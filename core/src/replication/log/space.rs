@@ -32,8 +32,8 @@ const TIGHT_CHECKS: u32 = 60;
 /// The lower bound of the segment size on a disk that is nearly full, in bytes.
 const SEGMENT_BYTES_MIN: u64 = 4096;
 
-/// The margin of a volume that stores snapshots of this size, in bytes. It grows with the state,
-/// which bounds the cost of the snapshots.
+/// The margin of a volume that stores snapshots of this size, in bytes. The margin grows with the
+/// snapshot size in order to bound the cost of writing snapshots.
 fn margin(reserve_bytes: u64, volume: Volume, snapshot_bytes: u64) -> u64 {
     reserve_bytes.min(volume.total_bytes / VOLUME_PARTS) + snapshot_bytes / 8
 }
@@ -60,7 +60,7 @@ pub(super) struct Usage {
 #[derive(Clone, Copy, Debug)]
 struct Headroom {
     bytes: i128,
-    /// The space that writes which are already accepted may take.
+    /// The additional space that already accepted writes may need.
     pending: i128,
     margin: i128,
 }
@@ -254,12 +254,14 @@ impl SpaceMonitor {
     /// The size at which a segment is closed early, because only closed segments can be deleted.
     pub fn segment_bytes_max(&self, usage: Usage) -> Option<u64> {
         let [data, log] = self.headroom(usage)?;
-        // If no snapshot fits, keep the segment open: its preallocated end may be the last space.
+        // If no snapshot fits, keep the segment open: its preallocated tail may be the only space
+        // left for appends.
         (self.is_tight() && data.bytes >= 0).then(|| SEGMENT_BYTES_MIN.max(self.gain_min(log) / 2))
     }
 
-    /// True if a snapshot would free enough space on a tight disk. It would make `log_bytes` of
-    /// the log obsolete, and replace `snapshots` snapshots.
+    /// True if a snapshot would free enough space on a tight disk. `log_bytes` is the size of the
+    /// log that would become obsolete, and `snapshots` is the number of snapshots that would be
+    /// replaced.
     pub fn wants_snapshot(&self, usage: Usage, log_bytes: u64, snapshots: u64) -> bool {
         let (Some([data, log]), Some((space, _))) = (self.headroom(usage), self.measured) else {
             return false;

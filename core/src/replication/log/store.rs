@@ -115,7 +115,7 @@ impl Store {
         self.advance(now, out);
     }
 
-    /// When [`Store::timer`] is needed next.
+    /// The time at which [`Store::timer`] must next be called.
     pub fn deadline(&self) -> Option<Mono> {
         match &self.phase {
             StorePhase::Recovering(recovery) => recovery.deadline(),

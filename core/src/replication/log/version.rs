@@ -9,7 +9,7 @@ use super::names::{self, FileKind};
 use super::record::{u32_at, u64_at};
 use super::{StoreError, epochs, high_water_mark, segment, snapshot_files};
 
-/// The length of the start of a file that contains all of its headers, in bytes.
+/// The number of bytes to read from the start of a file in order to get all of its headers.
 pub const HEADERS_BYTES_MAX: usize = high_water_mark::FILE_BYTES as usize;
 
 /// Checks the format version of a file, given the bytes at its start.

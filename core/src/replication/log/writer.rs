@@ -192,7 +192,7 @@ impl LogWriter {
         self.is_delayed = is_delayed;
     }
 
-    /// When [`LogWriter::timer`] is needed next.
+    /// The time at which [`LogWriter::timer`] must next be called.
     pub fn deadline(&self) -> Option<Mono> {
         match &self.work {
             LogWork::Full { until, .. } => Some(*until),
@@ -409,7 +409,7 @@ impl LogWriter {
         })
     }
 
-    /// The last zxid on disk, or being written, without queued commands.
+    /// The last zxid that is on disk or is being written. Queued commands are not counted.
     fn written_last(&self) -> Zxid {
         match &self.work {
             LogWork::Batch { entries, .. } => entries.last().map_or(self.layout.last, |e| e.zxid),

@@ -125,12 +125,14 @@ pub(super) fn initial_voters(local: &LocalState, now: Mono) -> Result<Vec<Initia
     } else if !missing.is_empty() {
         Err(Problem::BootstrapWaits(missing))
     } else {
-        // One server's takeover binds all, because any of them may be the one that bootstraps.
+        // If any voter is taking over from ZooKeeper, every voter runs the takeover checks, because
+        // any of them may be the one that bootstraps.
         let takes_over = |voter: &InitialVoter| voter.origin.is_some() && !voter.is_manual;
         if local.config.file.needs_imports || voters.iter().any(takes_over) {
             check_takeover(&voters)?;
         }
-        // Manual imports may be copies of each other, so their majority proves nothing.
+        // Manual imports may be copies of each other, so a majority that includes them may still
+        // lack acknowledged writes.
         if voters.iter().any(|voter| voter.is_manual) || is_ambiguous(&voters) {
             check_agreement(&voters)?;
         }
@@ -146,10 +148,11 @@ fn is_incomplete(origin: Position) -> bool {
 
 /// The voter with the most recent data, or with the highest id among equals.
 ///
-/// Any majority of complete imports has every acknowledged write, in the import with the highest
-/// zxid. This uses the majority with the latest current epoch, whose history lacks the proposals
-/// that the old ensemble has discarded. One voter's epoch proves nothing, because a ZooKeeper
-/// follower stores an epoch before it has logged that epoch's history (ZOOKEEPER-4643).
+/// In any majority of voters with complete imports, the import with the highest zxid has every
+/// acknowledged write. This function considers only the voters that have reached the latest current
+/// epoch that a majority has reached, because their histories omit the proposals that the old
+/// ensemble has discarded. One voter's epoch proves nothing, because a ZooKeeper follower stores an
+/// epoch before it has logged that epoch's history (ZOOKEEPER-4643).
 fn most_recent(voters: &[InitialVoter]) -> Option<ReplicaId> {
     let mut epochs: Vec<_> = voters
         .iter()
@@ -180,7 +183,8 @@ fn is_ambiguous(voters: &[InitialVoter]) -> bool {
 }
 
 /// Checks that the complete import with the highest zxid also has the latest current epoch. Unless
-/// a majority is complete, no incomplete import may have a higher zxid either.
+/// a majority of the voters has complete imports, incomplete imports are also considered when
+/// finding the highest zxid.
 fn check_agreement(voters: &[InitialVoter]) -> Result<(), Problem> {
     let imports = voters
         .iter()
@@ -200,7 +204,7 @@ fn check_agreement(voters: &[InitialVoter]) -> Result<(), Problem> {
 
 /// Checks that every voter has fenced a server of the old ensemble. A voter that has mounted the
 /// wrong disk fails this check. A majority must also have complete imports, so that every old
-/// quorum is represented. Manual imports count toward that majority only if no voter lacks a
+/// quorum is represented. Manual imports count toward that majority only if every voter has a
 /// complete import.
 fn check_takeover(voters: &[InitialVoter]) -> Result<(), Problem> {
     let ids = |is_wanted: fn(&InitialVoter) -> bool| -> Vec<ServerId> {
@@ -208,7 +212,8 @@ fn check_takeover(voters: &[InitialVoter]) -> Result<(), Problem> {
         wanted.map(|voter| voter.replica.server).collect()
     };
     let without_files = ids(|voter| voter.origin.is_none());
-    // A sole voter has no alternative to an incomplete import, whose loss the operator has accepted.
+    // A sole voter may use an incomplete import, because no other copy exists and the operator has
+    // accepted the data loss.
     let without_log = if voters.len() == 1 {
         ids(|voter| voter.position.last == Zxid::ZERO)
     } else {
@@ -252,7 +257,8 @@ pub(super) fn try_bootstrap(local: &mut LocalState, now: Now, out: &mut Vec<ZabO
         .chain(observers.map(|observer| (observer, seat(true, None))));
     let last = local.log.last();
     // An import's zxid comes from the clock, so older data that was imported later has a higher
-    // zxid. The first configuration must exceed it, or that voter would not vote for this server.
+    // zxid. The first configuration's zxid must exceed every voter's last zxid, because a voter
+    // with a higher zxid would not vote for this server.
     let highest = highest.unwrap_or(last);
     let zxid = match last.counter().checked_add(1) {
         Some(counter) if last == highest => Zxid::new(last.epoch(), counter),

@@ -86,9 +86,9 @@ impl Election {
     }
 }
 
-/// The deadline until which a newly started server waits for its first dials. A peer may report
-/// that `gamekeeper recover` has replaced this server's ensemble, and servers of the old ensemble
-/// that restart together must learn that before they elect a leader.
+/// The deadline until which a newly started server waits for the result of its first dial to each
+/// peer. A peer may report that `gamekeeper recover` has replaced this server's ensemble, and
+/// servers of the old ensemble that restart together must learn that before they elect a leader.
 fn dials_until(local: &LocalState, now: Mono) -> Option<Mono> {
     let until = (local.started_at).plus_ms(local.config.leader_timeout_ms());
     (now < until && !local.links.has_tried_all()).then_some(until)

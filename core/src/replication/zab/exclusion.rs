@@ -40,7 +40,7 @@ impl Removals {
         // member.
         let removed = self.removed.iter();
         let mut removed: BTreeMap<_, _> = removed.map(|id| (*id, self.configuration)).collect();
-        // This server may have missed a removal, or lost the record of it with its disk.
+        // This server may have missed a removal, or forgotten it when its disk was lost.
         for (sender, status) in statuses.iter().filter(|(id, _)| is_known(**id)) {
             if status.configuration <= self.configuration || self.removed.contains(sender) {
                 continue;

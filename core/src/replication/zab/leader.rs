@@ -93,11 +93,12 @@ pub struct Leader {
     /// The pending confirmations: the ping round that each waits for, and the commit index at the
     /// time of the request.
     confirming: VecDeque<(u64, Zxid)>,
-    /// Until the epoch is established: when this server's log, or a learner's, last made progress.
+    /// The time at which this server's log or a learner's log last made progress. It is used only
+    /// until the epoch is established.
     progress_at: Mono,
     elected_at: Mono,
-    /// When a quorum of other servers completed the current phase. From then on, the leader is
-    /// waiting only for its own disk.
+    /// The time at which a quorum of other servers completed the current phase. From then on, the
+    /// leader is waiting only for its own disk.
     overtaken_at: Option<Mono>,
     handover: Option<Handover>,
     /// The last [`Update::RejectGrowth`].
@@ -193,8 +194,8 @@ impl Leader {
         }
     }
 
-    /// Rejects writes that grow the data while the responsive voters whose disks are not low are
-    /// too few for a quorum.
+    /// Rejects writes that grow the data when the responsive voters with enough disk space do not
+    /// form a quorum.
     fn review_disks(&mut self, local: &LocalState, now: Now, out: &mut Vec<ZabOutput>) {
         let timeout_ms = local.config.quorum_timeout_ms();
         let window_bytes = local.config.limits.window_bytes;
@@ -222,7 +223,7 @@ impl Leader {
         }
     }
 
-    /// True if a replica is this leader or its learner, or is going to connect to it.
+    /// True if the replica is this leader, is one of its learners, or is expected to become one.
     fn may_count_on(&self, local: &LocalState, replica: ReplicaId) -> bool {
         let is_coming = |peer: &Status| match peer.state {
             PeerState::Looking { position, vote } => {

@@ -68,12 +68,12 @@ pub struct Learner {
     stage: LearnerStage,
     epoch: Epoch,
     committed: Zxid,
-    /// This server has committed entries that the leader lacks.
+    /// True if the leader lacks entries that are committed on this server.
     is_ahead: bool,
     /// The last value of [`Message::DiskLow`] that the leader was sent.
     is_reported_low: bool,
-    /// When the learner times out. During discovery, this is one deadline for the whole phase.
-    /// Afterwards it is the deadline for the leader's next message.
+    /// The time at which the learner times out. During discovery, this is one deadline for the
+    /// whole phase. Afterwards it is the deadline for the leader's next message.
     timeout_at: Mono,
     /// The last pong, and when it was sent.
     pong: (Message, Mono),
@@ -253,8 +253,8 @@ impl Learner {
         )
     }
 
-    /// Records that bytes have arrived from the leader. Its pings may be queued behind a long
-    /// message, so the learner resends its last pong.
+    /// Records that bytes have arrived from the leader. The leader's pings may be queued behind a
+    /// long message, so the learner resends its last pong.
     pub(super) fn link_active(&mut self, local: &LocalState, now: Now, out: &mut Vec<ZabOutput>) {
         let Some(ms) = self.stage.timeout_ms(&local.config) else {
             return;

@@ -106,7 +106,8 @@ pub struct Links {
     peers: BTreeMap<ServerId, Arc<Status>>,
     pub(super) removals: Removals,
     pub(super) excluded: BTreeSet<ServerId>,
-    /// The statuses of the servers that exclude this one, unless this one has a later configuration.
+    /// The statuses of the peers that exclude this server. A peer is omitted if its configuration
+    /// is older than this server's.
     pub(super) excluded_by: Vec<Arc<Status>>,
     /// The last addresses of removed servers, for certificate checks.
     pub(super) former: Addresses,
@@ -115,7 +116,8 @@ pub struct Links {
     /// Known duplicates: processes that used a peer's server id while another process responded at
     /// that peer's address. A duplicate is trusted again only once it responds at that address.
     duplicates: VecDeque<ProcessId>,
-    /// When a link to each server last ended because the two ends had no address in common.
+    /// For each server, the last time that a link was closed because the two ends had no address in
+    /// common.
     unrecognised: BTreeMap<ServerId, Mono>,
     /// The earliest `dial_at`, which is read far more often than it changes.
     dial_at: Option<Mono>,
@@ -166,7 +168,8 @@ impl Links {
         self.peers.values().map(Arc::as_ref)
     }
 
-    /// The trusted servers of other ensembles, each with whether it has dialled this server.
+    /// The trusted servers of other ensembles. The flag is true if the other server dialled the
+    /// link.
     pub fn other_ensemble_peers(&self) -> impl Iterator<Item = (&Status, bool)> {
         self.links.iter().filter_map(|(id, link)| {
             let status = link.status.as_deref()?;
@@ -175,12 +178,12 @@ impl Links {
         })
     }
 
-    /// True if this server has dialled the peer, so it can also open a learner link.
+    /// True if this server has dialled the peer, and can therefore also open a learner link to it.
     pub fn can_dial(&self, server: ServerId) -> bool {
         self.dialled_peer(server).is_some()
     }
 
-    /// True if the peer has dialled this server, so it can also open a learner link.
+    /// True if the peer has dialled this server, and can therefore also open a learner link to it.
     pub fn is_dialled_by(&self, peer: &Status) -> bool {
         let accepted = self.accepted(peer.replica.server);
         let mut statuses = accepted.filter_map(|(_, link)| link.status.as_ref());
@@ -226,8 +229,8 @@ impl Links {
         unrelated.map(|status| status.process).collect()
     }
 
-    /// True if the sender knows some server by an address from this server's file or log. The
-    /// relation is symmetric.
+    /// True if, for at least one server id, the sender reports an address that this server's file
+    /// or log also lists for that id. The relation is symmetric.
     fn shares_address(&self, status: &Status) -> bool {
         status.addresses.iter().any(|(server, theirs)| {
             let ours = self.configured.get(server);
@@ -431,7 +434,8 @@ impl Links {
         self.links.get_mut(&id).expect("the link is open").waiting = Some(info);
     }
 
-    /// Takes the waiting learners whose process is the trusted one of their server.
+    /// Removes and returns each waiting learner whose process is the one that this server trusts
+    /// for the learner's server id.
     pub fn take_learners(&mut self) -> Vec<(LinkId, ServerId, LearnerInfo)> {
         let mut learners = Vec::new();
         for (id, link) in &mut self.links {
@@ -475,7 +479,8 @@ impl Links {
         }
     }
 
-    /// Decides which process is each peer, learns addresses, and dials what is due. Called after every change.
+    /// Decides which process to trust for each server id, updates the peers' addresses, and starts
+    /// the dials that are due. Called after every change.
     pub fn reconcile(&mut self, now: Mono, out: &mut Vec<ZabOutput>) {
         // Remember an unrecognised server until the next dial to the same address.
         let remember_ms = ADDRESSES_MAX as u64 * (self.wait_ms.1 + self.verify_ms);
@@ -721,7 +726,7 @@ impl Links {
         self.links.insert(id, link);
     }
 
-    /// When [`Links::reconcile`] has a link to dial.
+    /// The time at which [`Links::reconcile`] must be called to start the next dial.
     pub fn deadline(&self) -> Option<Mono> {
         self.dial_at
     }

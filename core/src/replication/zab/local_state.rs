@@ -74,7 +74,8 @@ pub struct LocalState {
     /// The leaders that this server has abandoned. The last status of each may be stale, so it is
     /// ignored until a new one arrives.
     pub(super) suspects: BTreeSet<ServerId>,
-    /// Processes that led with a history that lacks entries committed here.
+    /// The leader processes that this server has rejected because their history lacks entries that
+    /// are committed on this server.
     pub(super) contradicting: BTreeMap<ServerId, ProcessId>,
     /// A connected server of another ensemble lists this sole voter as a member.
     has_claimant: bool,
@@ -158,7 +159,7 @@ impl LocalState {
         in_log.or(self.epochs.ensemble)
     }
 
-    /// The configurations from the last one back to the delivered one.
+    /// The undelivered configurations, newest first, followed by the last delivered configuration.
     fn configurations(&self) -> impl Iterator<Item = &Arc<Configuration>> {
         let delivered = &self.delivered.configuration;
         self.undelivered.iter().rev().chain(delivered)
@@ -204,8 +205,9 @@ impl LocalState {
     }
 
     /// True if this replica may become the leader. A voter may, and so may a removed voter until it
-    /// knows that its removal is committed. Its log may be the only one with that entry, in which
-    /// case no other server can win an election (Raft thesis, section 4.2.2).
+    /// knows that its removal is committed. The removed voter may be the only server that has
+    /// logged the removal, in which case no other server can win an election (Raft thesis, section
+    /// 4.2.2).
     pub(super) fn may_lead(&self) -> bool {
         let mut configurations = self.configurations();
         configurations.next().is_some_and(|last| {
@@ -605,7 +607,8 @@ impl LocalState {
 
     // --- the epoch record ---------------------------------------------------------------------------
 
-    /// Stores what recovery has to know about the committed configuration even if the log is corrupt.
+    /// Copies the ensemble id and the sole-voter flag from the last delivered configuration to the
+    /// epoch record, because recovery needs them even if the log is corrupt.
     fn save_membership(&mut self, out: &mut Vec<ZabOutput>) {
         let Some(delivered) = &self.delivered.configuration else {
             return;

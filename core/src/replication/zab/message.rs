@@ -45,9 +45,9 @@ pub enum Message {
         /// False when the learner had accepted this epoch before.
         promised: bool,
         current: Epoch,
-        /// The last delivered zxid, then the last zxid of every later epoch in its log, ascending.
-        /// The list is empty if the learner holds only imported data, which a snapshot has to
-        /// replace.
+        /// The last delivered zxid, then the last zxid of each epoch that has undelivered entries
+        /// in the learner's log, ascending. The list is empty if the learner holds only imported
+        /// data, which a snapshot has to replace.
         history: Vec<Zxid>,
     },
     /// Leader to learner: the learner's log is a prefix of the leader's.

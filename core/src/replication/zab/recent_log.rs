@@ -160,20 +160,20 @@ impl RecentLog {
         self.kept_bytes = 0;
     }
 
-    /// Summarises the entries that a leader can send: the floor, then the last zxid of every later
-    /// epoch, ascending.
+    /// Summarises the entries that a leader can send: the floor, then the last zxid of each epoch
+    /// that has entries after the floor, ascending.
     pub fn history(&self) -> Vec<Zxid> {
         self.history_from(self.floor)
     }
 
     /// Summarises the entries that a learner may have to truncate: the last delivered zxid, then
-    /// the last zxid of every later epoch, ascending. Delivered entries are omitted, because every
-    /// later leader has them.
+    /// the last zxid of each epoch that has undelivered entries, ascending. Delivered entries are
+    /// omitted, because every later leader has them.
     pub fn history_undelivered(&self) -> Vec<Zxid> {
         self.history_from(self.delivered)
     }
 
-    /// `base`, then the last zxid of every later epoch, ascending.
+    /// Returns `base`, then the last zxid of each epoch that has entries after `base`, ascending.
     pub fn history_from(&self, base: Zxid) -> Vec<Zxid> {
         let mut history = vec![base];
         for entry in self.after(base) {

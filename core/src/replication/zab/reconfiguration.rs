@@ -87,8 +87,8 @@ pub(super) fn next_configuration(
     (next != *current).then_some(next)
 }
 
-/// The membership that the files ask for. A majority of the current voters and a majority of the
-/// desired voters must all report it.
+/// The desired membership according to the servers' files. It must be listed by both a majority of
+/// the current voters and a majority of the desired voters.
 fn desired_roles(
     local: &LocalState,
     current: &Configuration,

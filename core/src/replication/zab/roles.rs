@@ -35,7 +35,8 @@ enum RoleState {
 pub struct Zab {
     local: LocalState,
     state: RoleState,
-    /// The role has ended, for this reason, but a truncation or a snapshot is still being written.
+    /// The reason why the role has ended. It is set while the server waits for a truncation or a
+    /// snapshot to be written before it leaves the role.
     stepping_down: Option<&'static str>,
     /// The lineage of a snapshot that is being installed.
     loaded: Lineage,
@@ -44,7 +45,7 @@ pub struct Zab {
     prospect: Option<LeaderProspect>,
     /// The status that the peers were sent last.
     status: Arc<Status>,
-    /// When the status is next resent, idle links are closed and problems are reported.
+    /// The time of the next tick, which resends the status, closes idle links and reports problems.
     tick_at: Mono,
     /// The problems that were reported, and when to repeat each.
     reported: Vec<(Problem, Mono)>,
@@ -342,7 +343,8 @@ impl Zab {
             }
         };
         // This server may follow another established leader before the step ends. The prospect is
-        // then unchanged, but the service needs it to start the deadline for catching up.
+        // then unchanged, but must be reported again so that the service starts the deadline for
+        // catching up.
         if self.role.serves() {
             self.prospect = None;
         }
@@ -512,7 +514,7 @@ impl Zab {
 
     // --- commands of the service ------------------------------------------------------------
 
-    /// When [`ZabInput::Timer`] is needed next.
+    /// The time at which the caller must next pass [`ZabInput::Timer`].
     pub fn deadline(&self) -> Option<Mono> {
         if self.halted {
             return None;
@@ -596,7 +598,7 @@ impl Zab {
     /// Checks that [`ZabInput::RaiseLevel`] would propose this level.
     ///
     /// # Errors
-    /// Why it would be ignored.
+    /// The reason why the input would be ignored.
     pub fn check_raise(&self, level: FeatureLevel) -> Result<(), RaiseError> {
         match &self.state {
             RoleState::Leading(leader) if leader.serves() => leader.check_raise(&self.local, level),

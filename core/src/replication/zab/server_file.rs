@@ -15,7 +15,8 @@ pub(super) const FINGERPRINTS_MAX: usize = 8;
 pub struct ServerFile {
     me: ServerId,
     members: Members,
-    /// The fingerprint at the start of the process, then those after the latest rewrites.
+    /// The file's fingerprint when the process started, followed by its fingerprint after each of
+    /// the most recent rewrites.
     fingerprints: Vec<Fingerprint>,
     /// `reconfigEnabled`: clients decide the membership. Otherwise the files do.
     pub reconfig_enabled: bool,

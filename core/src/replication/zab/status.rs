@@ -193,7 +193,8 @@ fn read_list<T, C: FromIterator<T>>(
     Ok(from.vector(read)?.into_iter().flatten().collect())
 }
 
-/// The list is bounded, because the leader copies it into a configuration entry.
+/// Decodes a list of fingerprints. Its length is limited, because the leader copies the list into a
+/// configuration entry.
 fn read_fingerprints(from: &mut Reader<'_>) -> Result<Vec<Fingerprint>, JuteError> {
     let list: Vec<_> = read_list(from, |from| Ok(Fingerprint(from.long()? as u64)))?;
     if list.len() > FINGERPRINTS_MAX {

@@ -1,11 +1,11 @@
 //! Chooses DIFF, TRUNC or SNAP by comparing the histories of learner and leader.
 //!
 //! A *history* here is a summary of a log, produced by [`super::recent_log::RecentLog`]. It starts
-//! with a zxid up to which everything is delivered, and then lists the last zxid of every later
-//! epoch. The zxids of one epoch are contiguous from counter 1 and come from one leader, so two
-//! logs that contain the same zxid contain the same transactions of that epoch up to it. The last
-//! common zxid is therefore computed, not inferred from lying "between min and max"
-//! (ZOOKEEPER-1154, ZOOKEEPER-2832).
+//! with a zxid up to which everything is delivered, and then lists the last zxid of each epoch that
+//! has entries after that point. The zxids of one epoch are contiguous from counter 1 and come from
+//! one leader, so two logs that contain the same zxid contain the same transactions of that epoch
+//! up to it. The last common zxid is therefore computed, not inferred from lying "between min and
+//! max" (ZOOKEEPER-1154, ZOOKEEPER-2832).
 //!
 //! In ZooKeeper: `LearnerHandler.syncFollower`.
 

@@ -136,8 +136,8 @@ impl TestCluster {
         })
     }
 
-    /// True when one server leads and all other running servers serve under it, except for removed
-    /// servers, which must not.
+    /// True if there is a leader, every other running member serves clients under that leader, and
+    /// no removed server is serving.
     pub fn is_serving(&self) -> bool {
         let Some(leader) = self.leader() else {
             return false;

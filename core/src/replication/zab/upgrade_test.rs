@@ -54,8 +54,8 @@ fn raise(cluster: &mut TestCluster, id: ServerId, level: FeatureLevel) -> Result
     checked
 }
 
-/// The leader has logged the new level, and the servers in `stopped` have stopped before they could
-/// receive it.
+/// Returns a cluster whose leader has logged the new feature level. The servers in `stopped`
+/// crashed before they could receive that entry.
 fn raised_without(stopped: &[ServerId]) -> TestCluster {
     let mut cluster = upgraded();
     for id in stopped {

@@ -11,10 +11,10 @@ pub struct Grants {
     /// The permissions of `world:anyone`.
     anyone: i32,
     networks: Vec<(Network, i32)>,
-    /// The permissions of all `sasl` entries together, which the SASL user `super` has.
+    /// The combined permissions of all `sasl` entries. They are granted to the SASL user `super`.
     of_sasl: i32,
-    /// Every other id, as its position in the ACL, in the order of [`sort_key`]. Each id is listed
-    /// once, with the permissions of all its entries.
+    /// The ids other than `world:anyone` and `ip` ids, stored as positions in the ACL and sorted by
+    /// [`sort_key`]. Each id is listed once, with the permissions of all its entries.
     names: Vec<(usize, i32)>,
 }
 

@@ -1,8 +1,9 @@
 //! Client identities, and the permissions that an ACL grants them.
 //!
-//! Supported schemes: `world`; `ip`, added to every connection; `x509`, added to those with a
-//! certificate; `digest`; `sasl`; and the pseudo scheme `auth`. A connection with the identity
-//! `super` passes every check, and the SASL user `super` matches every `sasl` entry.
+//! The supported schemes are `world`, `ip`, `x509`, `digest`, `sasl` and the pseudo scheme `auth`.
+//! Every connection has an `ip` identity, and a connection with a client certificate also has an
+//! `x509` identity. A connection with the identity `super` passes every check, and the SASL user
+//! `super` matches every `sasl` entry.
 //!
 //! In ZooKeeper: `ZooKeeperServer.checkACL`, `PrepRequestProcessor.fixupACL`,
 //! `DigestAuthenticationProvider`, `IPAuthenticationProvider`, `X509AuthenticationProvider`.

@@ -36,7 +36,8 @@ impl ClientConnections {
         self.close(conn, out.outbox);
     }
 
-    /// Returns the token for the client. The last one is null, which Java's client waits for.
+    /// Advances the exchange and returns the token to send to the client. Once the client has
+    /// authenticated, the token is null (`None`); the Java client waits for this final token.
     fn step_exchange(
         &mut self,
         conn: ConnId,

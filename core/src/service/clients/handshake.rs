@@ -117,8 +117,9 @@ impl ClientConnections {
         } else {
             Password::new(self.accounts.secret, c.session)
         };
-        // After a restart this server has only what is in its last snapshot. An import does not
-        // count, because its zxid comes from the clock and says nothing about the age of its data.
+        // After a restart this server has only what is in its last snapshot. It does not serve
+        // reads from an imported snapshot, because its zxid comes from the clock and says nothing
+        // about the age of its data.
         if out.database.configuration().is_none() {
             let reason = "this server has no leader and no snapshot of an ensemble";
             self.reject(conn, reason, out.outbox);

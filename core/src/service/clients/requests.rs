@@ -1,4 +1,5 @@
-//! Requests: which are forwarded to the leader, which wait, and in which order they complete.
+//! Request handling: decides which requests are forwarded to the leader, which must wait, and in
+//! which order they complete.
 
 use super::{ClientConnections, Serving};
 use crate::base::Output;
@@ -299,9 +300,9 @@ impl ClientConnections {
         waiting: Waiting,
         out: &mut StepContext<'_>,
     ) {
-        // Reads that a write overtakes cannot wait, so all connections share half of `request_work`
-        // for them. A connection that is behind on notifications gets no share: its reads must
-        // wait.
+        // Once a later write has been forwarded, the reads before it cannot be deferred. Half of
+        // `request_work` is divided among all connections for such reads. A connection that is
+        // behind on notifications gets no share, because its reads must be deferred.
         let is_behind = self.watches.next_event_zxid(conn).is_some();
         let share = if is_behind {
             0

@@ -210,8 +210,9 @@ impl ClientConnections {
     }
 
     /// The work that may be spent now on the notifications that precede a connection's responses:
-    /// the rest of the connection's [`work::TURN`]. Only a step that handles the connection's own
-    /// input offers its whole budget, because other steps come in batches of hundreds.
+    /// the rest of the connection's [`work::TURN`]. If the step handles this connection's own
+    /// input, the step's whole remaining budget may be used. Other steps do not allow this, because
+    /// they come in batches of hundreds.
     pub(super) fn notification_budget(&self, conn: ConnId) -> usize {
         let served = self.conns.get(&conn).map(|c| c.served);
         let spent = served.filter(|(step, _)| *step == self.step);

@@ -25,8 +25,8 @@ impl SessionIds {
     }
 
     /// Returns the next free id, which is never 0 or `i64::MIN`. As in ZooKeeper, its high byte is
-    /// the low byte of the server id. That byte is never 0xff, which marks the owner field of a TTL
-    /// node.
+    /// the low byte of the server id. The exception is 0xff, which is replaced by 0, because an
+    /// owner field that begins with 0xff denotes a TTL node.
     pub fn next(&mut self, taken: impl Fn(SessionId) -> bool) -> SessionId {
         let server = match self.server.0 as u8 {
             0xff => 0,

@@ -1,11 +1,12 @@
 //! The leader's session tracker: when each session expires, and which connection owns it.
 //!
 //! Expiry times are rounded up to the next tick. Sessions that expire at the same tick share a
-//! bucket, so checking costs one lookup per tick. A session expires between its timeout and one
-//! tick later.
+//! bucket, so checking costs one lookup per tick. A session therefore expires up to one tick after
+//! its timeout has elapsed.
 //!
-//! Invariants: no session expires before its full timeout after its last request; a closing session
-//! stays closing until its transaction is applied, whatever arrives for it (ZOOKEEPER-1496).
+//! Invariants: no session expires until its full timeout has elapsed since its last request; a
+//! closing session stays closing until its transaction is applied, whatever arrives for it
+//! (ZOOKEEPER-1496).
 //!
 //! In ZooKeeper: `SessionTrackerImpl`, `ExpiryQueue`, `LeaderSessionTracker`.
 
@@ -199,7 +200,7 @@ impl SessionTracker {
         is_first.then_some(tracked.password)
     }
 
-    /// When [`SessionTracker::detect_pause`] is needed next.
+    /// The time by which [`SessionTracker::detect_pause`] must next be called.
     pub fn pause_check_at(&self) -> Mono {
         Mono(self.last_step_at.0 + self.tick_ns / 2)
     }
@@ -265,7 +266,7 @@ impl SessionTracker {
         self.sessions.is_empty()
     }
 
-    /// When [`SessionTracker::expire_due`] is needed next.
+    /// The time at which [`SessionTracker::expire_due`] must next be called.
     pub fn deadline(&self) -> Option<Mono> {
         self.buckets.keys().next().copied()
     }

@@ -3,7 +3,8 @@
 //! Most nodes share a few lists. A node holds a reference, and the table counts the references; a
 //! list is removed with its last node. The table finds a list by its hash under a secret key,
 //! because clients can construct lists whose digests collide. A list may be as large as a request,
-//! so only adding it reads its content. Everything else identifies it by its serial number.
+//! so the table reads its entries only when the list is added. All other operations identify the
+//! list by its serial number.
 //!
 //! In ZooKeeper: `ReferenceCountedACLCache`.
 
@@ -194,7 +195,7 @@ impl AclTable {
         }
     }
 
-    /// The size of all lists if a snapshot deduplicates all of them, and if it deduplicates none.
+    /// Returns two sizes of the lists in a snapshot: with full deduplication, and with none.
     pub fn snapshot_bytes_limits(&self) -> [usize; 2] {
         [self.distinct_bytes, self.used_bytes]
     }

@@ -166,7 +166,7 @@ impl DataTree {
         self.acls.snapshot_bytes()
     }
 
-    /// The size of the ACLs if a snapshot deduplicates all of them, and if it deduplicates none.
+    /// Returns two sizes of the ACLs in a snapshot: with full deduplication, and with none.
     pub fn acl_bytes_limits(&self) -> [usize; 2] {
         self.acls.snapshot_bytes_limits()
     }

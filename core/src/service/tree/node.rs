@@ -121,8 +121,8 @@ impl Record for StoredStat {
 }
 
 /// The encoding of [`FeatureLevel::COMPACT_STATS`](crate::base::FeatureLevel::COMPACT_STATS):
-/// czxid, ctime, a byte with a bit for each other field that differs from its value in a new
-/// persistent node, and then those fields.
+/// czxid and ctime are followed by a one-byte bitmap, and then by the fields whose bits are set. A
+/// bit is set if the field differs from its value in a new persistent node.
 impl StoredStat {
     pub fn write_compact(&self, out: &mut Writer) {
         let czxid = self.czxid.to_wire();

@@ -138,7 +138,7 @@ impl DataTree {
         nodes: impl IntoIterator<Item = (&'a str, Option<&'a [u8]>, &'a [Acl], StoredStat)>,
     ) -> Result<DataTree, LoadError> {
         let mut tree = DataTree::empty(zxid, 0);
-        // Nodes share their lists, so each list is read only once.
+        // Nodes share ACL slices. Cache the slices by address, so that each is read only once.
         let mut interned = BTreeMap::new();
         for (path, data, acl, stat) in nodes {
             if path::validate(path).is_err() {

@@ -118,7 +118,7 @@ pub struct Quota<'a> {
     pub usage: Usage,
 }
 
-/// Returns the path whose usage `node` holds, if `node` is a `zookeeper_stats`. The root,
+/// If `node` is a `zookeeper_stats` node, returns the path to which its quota applies. The root,
 /// ZooKeeper's own nodes and very deep nodes cannot have quotas.
 pub fn limited_path(node: &str) -> Option<&str> {
     limited_by(node, "/zookeeper_stats")
@@ -166,7 +166,7 @@ impl QuotaNode<'_> {
     }
 }
 
-/// The paths on which a quota covers `path`, innermost first.
+/// Returns the paths whose quotas, if set, would apply to `path`, innermost first.
 fn covering(path: &str) -> impl Iterator<Item = &str> {
     // Skip ancestors deeper than `QUOTA_DEPTH_MAX`. Slash 0 is the leading slash.
     let deeper = path.match_indices('/').nth(QUOTA_DEPTH_MAX);

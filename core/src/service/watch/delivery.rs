@@ -193,7 +193,7 @@ impl EventLog {
     }
 }
 
-/// The watches on an event's own path that the event fires.
+/// Returns the watch modes that this type of event fires on the event's own path.
 fn fired_by(event: EventType) -> Modes {
     match event {
         EventType::NodeChildrenChanged => Modes::IN_CHILD,
@@ -263,8 +263,9 @@ impl WatchTable {
         (hasher.id(), above)
     }
 
-    /// Marks the connections that watch a path in one of these modes as behind, from the event that
-    /// is about to be appended. Returns how many were not behind already.
+    /// Finds the connections that watch a path in one of these modes, and marks them as behind.
+    /// Their cursors start at the event that is about to be appended. Returns the number of newly
+    /// marked connections.
     ///
     /// Many events can have the same watchers. Once the repeated visits have cost as much as
     /// marking every connection would, this function marks them all, and later events cost nothing.

@@ -32,7 +32,8 @@ impl WatchTable {
         })
     }
 
-    /// A connection's watch on the path that follows `after`, or its first one.
+    /// Returns a connection's next watch after the path `after`, or its first watch if `after` is
+    /// `None`.
     pub fn watch_of(&self, conn: ConnId, after: Option<PathId>) -> Option<ListedWatch<'_>> {
         let paths = &self.clients.get(&conn)?.paths;
         let &id = paths

@@ -7,8 +7,9 @@
 //!
 //! Invariants:
 //!
-//! * The memory of all watches is limited. Once half of it is used, one client address may hold no
-//!   more than remains free, so there is always capacity for other addresses.
+//! * The memory of all watches is limited. Once half of it is used, a watch is rejected if its
+//!   client address would then hold more memory than remains free. This leaves capacity for other
+//!   addresses.
 //! * An event costs one pass over its path, however many of its ancestors are watched, because
 //!   paths are looked up by an incremental hash ([`PathId`]).
 //! * Long lists are registered in batches ([`SetWatchesProgress`]), and the watches of a closed

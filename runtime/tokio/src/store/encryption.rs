@@ -135,7 +135,8 @@ impl Encrypted {
     }
 }
 
-/// Interprets the result of decrypting a key. A wrong password can produce valid padding.
+/// Parses a decrypted key. A parse failure is reported as a wrong password, because decrypting with
+/// a wrong password can still produce valid padding.
 pub(super) fn decrypted_key(bytes: Result<Vec<u8>>) -> Result<PrivateKeyDer<'static>> {
     match bytes.map(PrivateKeyDer::try_from) {
         Ok(Ok(key)) => Ok(key),

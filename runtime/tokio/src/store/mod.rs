@@ -123,7 +123,7 @@ enum Role {
 
 impl Store {
     /// The store at `path`, with the values of ZooKeeper's `password` and `passwordPath` settings.
-    /// The file takes precedence, and the default is the empty password.
+    /// `passwordPath` takes precedence. If neither is set, the password is empty.
     pub fn new(path: &str, password: Option<&str>, password_path: Option<&str>) -> Store {
         Store {
             path: path.into(),

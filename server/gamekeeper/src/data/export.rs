@@ -80,7 +80,8 @@ pub async fn export(
     ))
 }
 
-/// Says how old the data of a server may be if the ensemble has continued without it.
+/// Returns a warning that states how stale an export may be, for a server that is not known to have
+/// a quorum.
 pub fn describe_staleness(time_ms: i64) -> String {
     let age_ms = Timestamp::now().as_millisecond().saturating_sub(time_ms);
     let (age, time) = (

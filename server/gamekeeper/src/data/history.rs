@@ -146,7 +146,8 @@ impl History {
         self.txns.last().map_or(self.start, |txn| txn.header.zxid)
     }
 
-    /// Adds the transactions after the snapshot, up to `bound`. Returns the last zxid that it saw.
+    /// Adds the transactions after the snapshot, up to `bound`. Returns the last zxid that was
+    /// read.
     fn read_logs(&mut self, logs: &Files, bound: Option<Zxid>) -> Result<Zxid, String> {
         // Replay starts with the log file that should hold the first transaction after the
         // snapshot.
@@ -213,7 +214,8 @@ impl History {
         self.check_logged(snapshot_end(&self.snapshot, &state))?;
         let mut is_verified = match self.snapshot.digest {
             Some(digest) if digest.zxid == self.start => Some(digest.value == state.digest()),
-            // The snapshot is named after the start of an epoch, and its digest may be outdated.
+            // The zxid in the snapshot's name marks the start of an epoch, so the digest may be
+            // outdated.
             Some(digest) if digest.zxid < self.start => {
                 (digest.value == state.digest()).then_some(true)
             }

@@ -208,7 +208,7 @@ pub async fn import(
     ))
 }
 
-/// True if another server's import can replace this one's.
+/// True if the ensemble has another voter, whose import could replace this server's import.
 fn has_other_voter(cfg: &ZooCfg) -> bool {
     !cfg.is_standalone() && (cfg.servers.iter()).any(|(id, it)| *id != cfg.me && !it.observes)
 }
@@ -404,8 +404,9 @@ fn read_single(file: &Path, options: ReadOptions) -> Result<Imported, String> {
     imported(state, last, file)
 }
 
-/// Reads Apache ZooKeeper's directories. An outdated log is an error unless `counts_logs` is set,
-/// which means that bootstrap will require a current log on a majority of several voters.
+/// Reads Apache ZooKeeper's directories. An outdated log is an error unless `counts_logs` is set. A
+/// takeover sets that flag if there are other voters, because bootstrap then requires a majority of
+/// the voters to have a current log.
 fn read_apache(
     dir: &Path,
     log_dir: &Path,

@@ -120,7 +120,7 @@ fn replay(snapshot: Option<&[u8]>, log: &[Entry], accept_loss: bool) -> Result<D
     Ok(database)
 }
 
-/// Replaces the content of a data directory. When this returns, it is durable.
+/// Replaces the content of a data directory. The new content is durable when this function returns.
 pub async fn write(
     dir: &Path,
     disk: io::Result<TokioDisk>,

@@ -51,8 +51,9 @@ impl Until {
         })
     }
 
-    /// True if the log must also be intact after the resolved zxid. This holds for a time, because
-    /// a corrupt record after that zxid could be a transaction from before the requested time.
+    /// True if the log must also be intact after the resolved zxid. That is required for a restore
+    /// to a timestamp, because a corrupt record after that zxid could be a transaction from before
+    /// the requested time.
     pub fn needs_successor(self) -> bool {
         matches!(self, Until::Time(_))
     }

@@ -200,8 +200,8 @@ fn decompress(bytes: Vec<u8>) -> io::Result<Vec<u8>> {
     Ok(plain)
 }
 
-/// The files of a directory whose name is `prefix`, a dot and a zxid, ascending. Compressed
-/// snapshots have one more suffix.
+/// Lists the files in `dir` that are named `PREFIX.ZXID`, in ascending order of their zxids.
+/// Compressed snapshots have one more suffix.
 pub fn files(dir: &Path, prefix: &str) -> io::Result<Vec<(Zxid, PathBuf)>> {
     let mut files = Vec::new();
     for entry in dir.read_dir()? {
@@ -358,8 +358,9 @@ fn decode(payload: &[u8]) -> Result<LoggedTxn, TxnError> {
         Some(OpCode::Reconfig) => {
             txn::decode(&[start, &OpCode::SetData.to_wire().to_be_bytes(), body].concat())?
         }
-        // With `closeSessionTxn.enabled=false`, the digest takes the place of the list of paths. No
-        // list of two paths is as short as a digest.
+        // With `closeSessionTxn.enabled=false`, the digest takes the place of the list of paths. A
+        // digest begins with its version, 2, which looks like the length of a list. There is no
+        // ambiguity, because a list of two paths is always longer than a digest.
         Some(OpCode::CloseSession) if digest_in(body).is_some() => {
             txn::decode(&payload[..txn::HEADER_BYTES])?
         }

@@ -59,8 +59,8 @@ pub fn has_log(cfg: &ZooCfg) -> Result<bool, String> {
     Ok(!files(&log_dir(cfg), "log")?.is_empty())
 }
 
-/// The highest zxid of a transaction in a snapshot's name, or zero. A name can also be the start
-/// of an epoch, which is not a transaction.
+/// The highest zxid in the snapshots' file names, or zero if there is none. Zxids with counter 0
+/// are skipped, because they mark the start of an epoch and are not transactions.
 pub fn last_snapshot(cfg: &ZooCfg) -> Result<Zxid, String> {
     let mut zxids = files(&dir(cfg), "snapshot")?
         .into_iter()

@@ -39,7 +39,8 @@ const IMPORTED_FILE: &str = "takeover";
 /// [`apache::fingerprint`] from the start of that import.
 const MANUAL_FILE: &str = "manual-import";
 
-/// In this server's directory: exists if the manual import had `--accept-loss` or `--until`.
+/// A marker file in this server's directory. It exists if the manual import had `--accept-loss` or
+/// `--until`.
 const ACCEPTED_LOSS_FILE: &str = "accepted-loss";
 
 /// The name of any file being written. (ZooKeeper would take `log.N.tmp` for a transaction log.)
@@ -87,8 +88,8 @@ pub fn is_due(cfg: &ZooCfg) -> Result<bool, String> {
         check_membership(cfg)?;
         manual_import(cfg)?;
     }
-    // The takeover demotes a manual import that is behind. That does not help if the takeover has
-    // already run, or if there is no peer whose import could replace it.
+    // If a manual import is behind ZooKeeper's files, the takeover marks it as incomplete. That
+    // does not help if the takeover has already run, or if no peer can supply a better import.
     let own = own_dir(&cfg.data_dir);
     let is_unchecked = !(is_due && cfg.has_several_voters() || imported_file(cfg).exists());
     if is_unchecked
@@ -194,7 +195,8 @@ fn origin_if_behind(cfg: &ZooCfg) -> Result<Option<Origin>, String> {
     let Some(origin) = origin::read(cfg)?.filter(|_| data::has_data(cfg)) else {
         return Ok(None);
     };
-    // Elections cannot raise the epoch this far, so such data is from after an earlier import.
+    // If the import's epoch is far above ZooKeeper's, its data was written after an earlier import
+    // and is not behind. Elections alone cannot raise the epoch that far.
     let current = read_text(&apache::dir(cfg).join("currentEpoch"))?;
     let current = current.map_or(0, |text| text.trim().parse().unwrap_or(u32::MAX));
     let known = apache::last_snapshot(cfg)?.epoch().0.max(current);
@@ -231,7 +233,7 @@ pub async fn import_manually(
     // Tolerate unreadable ZooKeeper directories, because the import may not need them.
     let fingerprint = apache::fingerprint(cfg).unwrap_or_default();
     let report = import.await?;
-    // The takeover does not run again to check this import.
+    // A finished takeover does not run again, so check here whether this import is behind.
     if fence::read(cfg) == Ok(Some(Stage::Imported)) {
         demote_if_behind(cfg)?;
     }

@@ -123,7 +123,7 @@ fn split(value: &str, has_quotes: bool) -> Vec<String> {
 fn may_hide_a_flag(word: &str) -> bool {
     let name = word.split('=').next().unwrap_or_default();
     // A flag that is set under a condition ends with `UNKNOWN`. If the flag has no value, that
-    // marker follows the name, which is nevertheless known.
+    // marker directly follows the name. Remove the marker, because the name itself is known.
     let name = if name == word {
         name.trim_end_matches(UNKNOWN)
     } else {

@@ -148,8 +148,9 @@ impl File<'_> {
         ))
     }
 
-    /// The stores that are configured under `prefix`. The trust store is used only if `peer` needs
-    /// it, and `alternative` explains to the operator how to do without one.
+    /// The stores that are configured under `prefix`. The trust store is used only if `peer`
+    /// enables certificate verification. `alternative` is appended to the error for a missing trust
+    /// store, and tells the operator how to run without one.
     fn stores(&self, prefix: &str, peer: PeerCertificate, alternative: &str) -> Result<TlsFiles> {
         let keys = self.store(&format!("{prefix}keyStore"));
         if keys.is_none() {

@@ -91,7 +91,8 @@ fn a_server_that_bootstrapped_alone_stops_serving_when_its_ensemble_claims_it() 
     assert!(!all[0].serves());
     assert_nodes(&all[1..], &["data"]);
 
-    // The server is still in the claimed state after a restart, even with its peers down.
+    // After a restart, the server remembers that another ensemble lists it as a member, even though
+    // its peers are down.
     all[0].signal("-TERM");
     all[0].wait_exit();
     kill_all(&all);

@@ -152,7 +152,8 @@ async fn every_dashboard_series_changes_under_load() {
     assert_eq!(command(follower, "zabstate")["is_leader"], false);
 
     let before = series(http);
-    // Several connections, because `before` may include a file that was open only briefly.
+    // Open several connections, so that the number of open files rises even if `before` counted a
+    // file that was open only briefly.
     let _idle = [
         connect(server).await,
         connect(server).await,

@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 const TAKEOVER: &str = "gamekeeper.takeover=true\nsyncLimit=20";
 const FENCE: &str = "version-2/log.7fffffffffffffff";
 
-/// A server whose exports `old` and `new` differ in the node `/new`.
+/// Creates a site with two exports, `old` and `new`. Only `new` contains the node `/new`.
 async fn source() -> Site {
     let site = Site::new("");
     let server = site.start();

@@ -89,7 +89,8 @@ impl LastLines {
         self.panic = announced_exit(line).or(self.panic);
         self.lines.push_back(shortened(line));
         if self.lines.len() > QUOTED_LINES {
-            // Go does not indent the functions in a stack trace, whose names may look like errors.
+            // An error line must not replace a panic message. Go does not indent the function names
+            // in a stack trace, so `is_error` may mistake them for errors.
             let is_panic = |line: &str| announced_exit(line).is_some();
             let has_panic = self.error.as_deref().is_some_and(is_panic);
             let is_kept = |line: &String| is_panic(line) || !has_panic && is_error(line);
@@ -104,7 +105,8 @@ impl LastLines {
     }
 }
 
-/// Returns the exit status that follows a line with which Go or Rust reports a panic.
+/// If the line is a Go or Rust panic message, returns the status with which the process is expected
+/// to exit.
 fn announced_exit(line: &str) -> Option<Status> {
     if line.starts_with("panic: ") || line.starts_with("fatal error: ") {
         return Some(GO_PANIC);

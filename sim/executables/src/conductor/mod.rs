@@ -31,7 +31,7 @@ use std::task::{Poll, Waker};
 const NS_PER_MS: u64 = 1_000_000;
 const OUT_OF_MEMORY: &str = "out of memory";
 
-/// What a replay shows of a run. It has no effect on the run.
+/// Options for inspecting a run during a replay. They have no effect on the run.
 #[derive(Default)]
 pub struct Observation {
     pub printed_calls: Option<SyscallFilter>,

@@ -142,7 +142,7 @@ impl Contents {
         }
     }
 
-    /// Returns a real file that has the same contents from now on.
+    /// Returns a real file whose contents are kept identical to those of this simulated file.
     pub fn mirror(&mut self, is_writable: bool) -> Result<Rc<File>, Errno> {
         self.is_mapped_writable |= is_writable;
         if let Some(mirror) = &self.mirror {
@@ -270,8 +270,9 @@ impl Contents {
         biased(rng, least.map_or(0, |index| index as u64 + 1), most as u64) as usize
     }
 
-    /// Applies parts of the pending writes, and the lengths of the first `metadata` changes.
-    /// Returns the indices of the changes that are lost wholly or in part.
+    /// Makes some sectors of the pending writes durable. `metadata` is the number of pending
+    /// changes, oldest first, that the file's length must reflect. Returns the indices of the
+    /// changes that are lost wholly or in part.
     fn persist_some_sectors(
         &mut self,
         mut metadata: usize,

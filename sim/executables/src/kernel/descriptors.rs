@@ -175,7 +175,8 @@ impl Buffers {
     }
 }
 
-/// Returns the parts of `parts` that hold `len` bytes, after skipping `skip` bytes.
+/// Treats `parts` as one buffer, and returns the memory ranges of up to `len` bytes at offset
+/// `skip`.
 fn window(parts: &[[u64; 2]], mut skip: u64, mut len: u64) -> impl Iterator<Item = [u64; 2]> {
     parts.iter().filter_map(move |[address, size]| {
         let skipped = skip.min(*size);
@@ -479,8 +480,8 @@ impl Task {
         }
     }
 
-    /// Calls `put` with the number of bytes written so far until all are written. `put` returns how
-    /// many more it has written.
+    /// Calls `put` repeatedly until all bytes are written. `put` receives the number of bytes
+    /// written so far, and returns the number of additional bytes that it wrote.
     pub(super) async fn write_stream(
         &self,
         deadline: Deadline,

@@ -419,7 +419,7 @@ fn allocated_len(inode: &Inode) -> u64 {
     }
 }
 
-/// Rejects a misaligned transfer of a file on the disk that is open with `O_DIRECT`.
+/// Rejects a misaligned `O_DIRECT` read or write. Applies only to files on the simulated disk.
 pub(super) fn check_alignment(file: &OpenFile, buffers: &Buffers, offset: u64) -> Result<()> {
     let (Object::Node(node), Buffers::Process(parts)) = (&file.object, buffers) else {
         return Ok(());

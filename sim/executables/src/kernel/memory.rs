@@ -131,7 +131,8 @@ impl Task {
         Ok(address)
     }
 
-    /// Creates a shared mapping of a whole file, at a free `address` or anywhere for 0.
+    /// Creates a shared mapping of a whole file at `address`, which must be free. If `address` is
+    /// 0, the real kernel chooses the address.
     pub(super) fn map_whole(&self, inode: &Rc<Inode>, address: u64, is_writable: bool) -> Result {
         let Kind::File(contents) = &inode.kind else {
             return fail(Errno::ENODEV);

@@ -64,7 +64,7 @@ struct Interest {
     place: Rc<Place>,
 }
 
-/// Makes the `wanted` events of a file enqueue `place`.
+/// Registers `place` with a file, so that each `wanted` event adds it to the ready list.
 fn watch(file: &OpenFile, wanted: i32, place: &Rc<Place>) {
     let watch = |for_reader: &Edges, for_writer: &Edges| {
         if wanted & (EPOLLIN | EPOLLRDNORM | EPOLLRDHUP) != 0 {

@@ -16,7 +16,8 @@ impl Kernel {
         self.fs.resolve(&self.fs.root, b"/proc", true).ok()?.inode
     }
 
-    /// Generates `/proc/{name}` if it is a file of the machine whose contents are not constant.
+    /// Generates `/proc/{name}` if it is a machine-wide file with variable contents, such as
+    /// `uptime`.
     fn refresh_machine_file(&self, name: &str) -> Option<()> {
         let (fs, path) = (self.fs(), format!("/proc/{name}"));
         let find = || fs.resolve(&fs.root, path.as_bytes(), true).ok()?.inode;

@@ -9,7 +9,7 @@ use std::cell::RefMut;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-/// The bit in the mode of a segment that is destroyed when its last process detaches.
+/// The mode bit that marks a segment for destruction once the last process has detached.
 const SHM_DEST: u32 = 0o1000;
 const SHM_LOCKED: u32 = 0o2000;
 

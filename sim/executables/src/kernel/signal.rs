@@ -44,7 +44,8 @@ impl SignalInfo {
         }
     }
 
-    /// Adds expirations of a timer for which no signal is sent.
+    /// Adds `count` to a timer signal's overrun count, which is the number of expirations that did
+    /// not produce a signal of their own.
     pub(super) fn with_overruns(mut self, count: u64) -> SignalInfo {
         let overruns = (self.origin >> 32)
             .saturating_add(count)
@@ -257,7 +258,8 @@ impl Task {
         }
     }
 
-    /// Ends a temporary mask. A signal that only this mask has unblocked stays pending.
+    /// Restores the signal mask that a temporary mask replaced. A signal that was unblocked only by
+    /// the temporary mask stays pending.
     pub(super) fn restore_mask(&self) {
         if let Some(mask) = self.thread.saved_mask.take() {
             self.set_mask(mask);

@@ -699,7 +699,7 @@ impl Task {
             }
         }
         socket.incoming.notify(&socket.incoming.arrivals);
-        // An unconnected UDP socket reports an error, although the call has its effect.
+        // On an unconnected UDP socket, `shutdown` takes effect but still returns an error.
         if (socket.family, socket.kind, socket.state.get()) == (AF_INET, SOCK_DGRAM, State::Idle) {
             return fail(Errno::ENOTCONN);
         }

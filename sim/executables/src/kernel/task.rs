@@ -39,7 +39,8 @@ pub(super) struct Task {
     polling_stops: Cell<u64>,
 }
 
-/// What else ends a wait, apart from its condition and its deadline.
+/// The kind of a wait. It determines when the condition is checked, and whether a signal ends the
+/// wait.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Wait {
     /// The condition is checked when the kernel's bell rings. A signal ends the wait.
@@ -101,7 +102,8 @@ impl Task {
         match stop {
             Ok(Stop::Syscall { number, args }) => return self.handle_call(number, args).await,
             Ok(Stop::ReadTimestampCounter) => {}
-            // A spin loop is slow to single-step, so skip the shortest delays.
+            // Single-stepping a spin loop is slow, so raise the count to make `pass_time` advance
+            // virtual time in larger steps.
             Ok(Stop::Spinning) => self.polling_stops.update(|stops| stops.max(120)),
             Ok(Stop::Fault(info)) => self.raise_fault(info),
             Ok(Stop::Computing) => {
@@ -347,7 +349,8 @@ pub(super) fn pair(first: u32, second: u32) -> u64 {
     u64::from(first) | u64::from(second) << 32
 }
 
-/// Adapts the result of a wait for a call that is never restarted after a signal handler.
+/// Converts an interrupted wait to `EINTR`. Used by calls that are never restarted after a signal
+/// handler.
 pub(super) fn without_restart<T>(result: Result<T>) -> Result<T> {
     match result {
         Err(Failure::Interrupted) => fail(Errno::EINTR),
@@ -355,7 +358,7 @@ pub(super) fn without_restart<T>(result: Result<T>) -> Result<T> {
     }
 }
 
-/// Adapts the result of a wait for a call that returns 0 at its deadline.
+/// Converts a wait that timed out to the result 0, and an interrupted wait to `EINTR`.
 pub(super) fn zero_at_deadline(result: Result) -> Result {
     match result {
         Err(Failure::Errno(Errno::EAGAIN)) => Ok(0),

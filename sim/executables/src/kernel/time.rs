@@ -29,7 +29,7 @@ const TICK_NS: u64 = 4_000_000;
 /// Reads the CPU time of a thread or a process.
 type CpuClock = Box<dyn Fn() -> u64>;
 
-/// When a wait ends.
+/// The time at which a wait ends.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(super) enum Deadline {
     /// The call does not block.
@@ -269,7 +269,7 @@ impl Task {
         }
     }
 
-    /// Returns a clock for which [`is_cpu_time`] holds.
+    /// Returns a function that reads a CPU-time clock. `clock` must satisfy [`is_cpu_time`].
     fn cpu_clock(&self, clock: i32) -> Result<CpuClock> {
         const PER_THREAD: i32 = 4;
         let (id, is_thread) = match clock {
@@ -345,8 +345,8 @@ impl Task {
         zero_at_deadline(result)
     }
 
-    /// Sets a timer from the `itimerspec` or `itimerval` at `new`, after writing its setting to
-    /// `old`. Either address may be null.
+    /// Sets a timer from the `itimerspec` or `itimerval` at `new`, and writes its previous setting
+    /// to `old`. Either address may be null.
     fn exchange(&self, alarm: &Rc<Alarm>, flags: i32, [new, old]: [u64; 2], unit: u64) -> Result {
         let before = alarm.get(&self.kernel, unit);
         if new != 0 {

@@ -144,7 +144,8 @@ impl CorruptionBudget {
         self.corrupted.keys().filter(|s| **s <= self.voters).count()
     }
 
-    /// How many more voters may stay down after the cluster is healed.
+    /// Returns the number of voters that may stay down after the cluster is healed: the tolerated
+    /// number minus the number of corrupt voters.
     pub fn remaining_failures(&self) -> usize {
         self.tolerated.saturating_sub(self.corrupt_voters())
     }

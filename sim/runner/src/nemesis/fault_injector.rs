@@ -30,7 +30,7 @@ pub enum Condition {
     DiskFull(u16),
     /// The server's disk completes no operations.
     DiskStuck(u16),
-    /// No host name resolves. If true, each attempt fails only after a timeout.
+    /// No host name resolves. If the field is true, each lookup fails only after a timeout.
     NameOutage(bool),
     /// A crash point is *armed*: the server stops when it reaches the point, and the nemesis then
     /// kills it.

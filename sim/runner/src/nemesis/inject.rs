@@ -406,8 +406,8 @@ impl Nemesis {
         }
     }
 
-    /// Splits the servers into `server` with up to `keeps` others (observers first) and the rest,
-    /// which has a quorum of voters.
+    /// Splits the servers into two groups. The first contains `server` and up to `keeps` others,
+    /// observers first. The second contains the rest, which include a quorum of voters.
     fn split(&self, server: u16, keeps: u16) -> (Vec<u16>, Vec<u16>) {
         let is_voter = |s: &u16| self.voters.contains(s);
         let spare = (self.voters.len() - 1) / 2;

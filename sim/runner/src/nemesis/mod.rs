@@ -351,9 +351,9 @@ impl Nemesis {
         }
     }
 
-    /// Ends all faults and restarts the servers that are down. With `heal_core_only`, it instead
-    /// leaves down, or kills, up to as many voters as the ensemble can tolerate losing. Returns the
-    /// servers that must be available from now on.
+    /// Ends all faults and restarts the servers that are down. With `heal_core_only`, some voters
+    /// are killed or left down instead, but no more than the ensemble can tolerate losing. Returns
+    /// the servers that must be available from now on.
     pub fn heal(&mut self, injector: &mut dyn FaultInjector) -> Vec<u16> {
         self.end_faults(self.heal_core_only, injector)
     }
@@ -585,7 +585,7 @@ impl Nemesis {
         }
     }
 
-    /// The leader with the latest epoch, or the first running voter if there is none.
+    /// The leader with the latest epoch, or the first running voter if there is no leader.
     fn leader(&self) -> u16 {
         let led = self.tracked.iter().filter(|(_, p)| !p.down);
         let latest = led.max_by_key(|(_, p)| p.leading);

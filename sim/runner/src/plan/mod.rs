@@ -18,9 +18,10 @@ use std::str::FromStr;
 pub struct PlannedFault {
     /// Milliseconds after the start of the fault phase.
     pub at_ms: u64,
-    /// The time until the partition heals, the server restarts, or the disk recovers. Corruption
-    /// with a duration also kills the server for that time; without one, it stays latent until it
-    /// is read. Ignored by faults that have no duration.
+    /// The time until the partition heals, the server restarts, or the disk recovers. A corruption
+    /// fault with a duration also kills the server and keeps it down for that time. Without a
+    /// duration, the corruption stays latent until the data is read. Instantaneous faults ignore
+    /// this field.
     #[serde(default)]
     pub for_ms: u64,
     pub fault: Fault,
@@ -128,8 +129,8 @@ pub enum CrashPoint {
     AfterSnapshotRename,
     /// After a few more disk operations of any kind.
     AmongDiskOperations,
-    /// Soon after the server has sent a message while its disk had a change that it had not begun
-    /// to sync.
+    /// Soon after the server sends a message, if it has changed its disk and has not yet begun to
+    /// sync that change.
     AfterUnsyncedMessage,
 }
 

@@ -11,8 +11,8 @@ pub const INTENSITY_PERMILLE_MAX: u32 = 100_000;
 /// The input of one run. `S` holds the settings that are specific to the system under test.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Scenario<S> {
-    /// Source of everything that the scenario file does not set, and of all random choices during
-    /// the run.
+    /// The random seed. It determines every value that the scenario file does not set, and all
+    /// random choices during the run.
     #[serde(with = "seed_text")]
     pub seed: u64,
     /// The number of faults in the plan, in thousandths of the normal number.

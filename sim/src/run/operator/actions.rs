@@ -38,7 +38,8 @@ struct Situation<'s> {
     scenario: &'s Scenario,
     state: &'s mut RunState,
     nemesis: &'s Nemesis,
-    /// Depends only on the seed and the action, so the shrinker can remove other actions.
+    /// The action's random stream. It depends only on the seed and the action, so it does not
+    /// change when the shrinker removes other actions.
     rng: RandomStream,
     current: Roster,
 }
@@ -431,7 +432,7 @@ impl Situation<'_> {
         Ok(steps)
     }
 
-    /// Returns to service a server that may have bootstrapped an ensemble of its own.
+    /// Puts a server back into service. The server may have bootstrapped an ensemble of its own.
     fn reinstate(&mut self, server: ServerId) -> [Step; 6] {
         [
             Step::Stop(server),

@@ -72,7 +72,8 @@ impl Change {
         parse(data).is_some_and(|(roster, _)| roster == self.next)
     }
 
-    /// True if every member in this text is a requested one, in the requested role.
+    /// True if every member listed in `data`, the text of `/zookeeper/config`, is in the requested
+    /// membership with the same role.
     fn is_partly_shown_by(&self, data: Option<Bytes>) -> bool {
         parse(data).is_some_and(|(roster, _)| {
             roster.voters.is_subset(&self.next.voters)

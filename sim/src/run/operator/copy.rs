@@ -18,7 +18,7 @@ use std::net::IpAddr;
 
 pub struct RestoredCopy {
     original: WorldBuilder,
-    /// Empty for an heir.
+    /// The hosts of the original ensemble; empty if this is an heir.
     original_hosts: Vec<HostId>,
     state: RunStateHandle,
     hosts: Vec<HostId>,

@@ -52,8 +52,8 @@ enum Step {
     Rename(ServerId),
     /// Installs the release with this highest feature level, for the machine's next start.
     Install(ServerId, FeatureLevel),
-    /// Asks the leader to raise the feature level until it has logged the new level, for at most
-    /// this many milliseconds.
+    /// Asks the leader to raise the feature level. Repeats the request until the leader has logged
+    /// the new level, or until this many milliseconds have passed.
     RaiseLevel(u64),
     SetMoving(Option<ServerId>),
     ForbidBootstrap(ServerId),
@@ -99,8 +99,9 @@ enum Step {
     AwaitCopy,
     StopCopy,
     AwaitTransfer(transfer::Transfer),
-    /// Limits the size from which a disk computes its free space. The pair is `(permille, spare)`,
-    /// and the limit is that share of the used space plus `spare` bytes. `None` removes the limit.
+    /// Limits the capacity that a disk uses to compute its free space. The pair is
+    /// `(permille, spare)`, and the limit is `permille` thousandths of the used space plus `spare`
+    /// bytes. `None` removes the limit.
     LimitDisk(ServerId, Option<(u64, u64)>),
     /// Waits until no leader rejects writes that grow the data.
     AwaitGrowth,
@@ -112,7 +113,7 @@ pub struct Operator {
     recorder: Recorder,
     plan: VecDeque<PlannedAction>,
     steps: VecDeque<Step>,
-    /// When the first of `steps` began, or the last action ended.
+    /// The time at which the current step began or the last action ended.
     since_ns: u64,
     aim: Option<Aim>,
     are_faults_over: bool,

@@ -2,8 +2,8 @@
 //!
 //! A *trial* builds a subtree, ACLs, identities and watches, and then sends one kind of request.
 //! Its [`Shape`] holds every size that a client can choose. The client tries random shapes first,
-//! and then climbs: it mutates the best shape so far, and keeps the result if the servers report
-//! more work for one step. The simulator's `BoundedStep` invariant checks that work.
+//! and then uses hill climbing: it mutates the best shape so far, and keeps the result if the
+//! servers report more work for one step. The simulator's `BoundedStep` invariant checks that work.
 //!
 //! Trials are not recorded in the history. They write only below [`COSTLY_ROOTS`], which other
 //! clients have no permission to read.

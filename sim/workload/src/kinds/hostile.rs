@@ -296,7 +296,8 @@ impl<R: Runtime> Connection<R> {
         }
     }
 
-    /// Appends a request to `bytes`, or in some cases one that the server cannot decode.
+    /// Appends a request to `bytes`. Sometimes corrupts the request first, so that the server
+    /// cannot decode it.
     fn append_request(
         &mut self,
         actor: &mut Actor<R>,

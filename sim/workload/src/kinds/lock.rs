@@ -66,8 +66,8 @@ async fn clear_leftovers<R: Runtime>(actor: &mut Actor<R>) -> bool {
     clean
 }
 
-/// Creates an entry and returns its name. If the response is lost, the entry is searched by its
-/// label, because a second create could add another one.
+/// Creates an entry and returns its name. If the response is lost, looks the entry up by its label,
+/// because retrying the create could add a duplicate.
 async fn enqueue<R: Runtime>(actor: &mut Actor<R>, label: &str) -> Option<String> {
     let path = format!("{LOCK}/{label}");
     let value = actor.value();

@@ -2,8 +2,8 @@
 //!
 //! `/multi/x<k>` and `/multi/y<k>` are always written together with the same value, so a read of a
 //! half-applied multi is detected (P16). Some multis fail after a sequential create; the next
-//! sequential create must not skip a number (ZOOKEEPER-1624). In some, a part depends on an earlier
-//! one (ZOOKEEPER-4219).
+//! sequential create must not skip a number (ZOOKEEPER-1624). In some multis, an operation depends
+//! on an earlier one (ZOOKEEPER-4219).
 
 use crate::actor::Actor;
 use crate::requests::{self, Mode};

@@ -21,7 +21,7 @@ const BYTES_MAX: usize = 60;
 struct Nodes {
     /// The client's session count when the model was read. A new session invalidates the model.
     sessions: u64,
-    /// The number of nodes above the children that count toward the quota.
+    /// The number of ancestor nodes that count toward the quota, in addition to `children`.
     ancestors: usize,
     /// For each node, the size of its data and whether it is ephemeral.
     children: BTreeMap<String, (usize, bool)>,
@@ -92,7 +92,7 @@ pub(super) async fn work<R: Runtime>(actor: &mut Actor<R>) {
         let (pipeline, expected): (Vec<Request>, Vec<Expected>) = generated.unzip();
         let low_disk_ns = actor.recorder.low_disk_until_ns();
         let outcomes = actor.submit_all(pipeline.clone()).await;
-        // After a request with an unknown outcome the nodes are unknown too.
+        // If the outcome of a request is unknown, the state of the nodes is unknown too.
         let replies: Vec<_> = outcomes.into_iter().map_while(reply_of).collect();
         if nodes.sessions != actor.stats.sessions {
             continue;

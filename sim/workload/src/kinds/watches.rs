@@ -65,7 +65,7 @@ fn generate<R: Runtime>(actor: &mut Actor<R>) -> Request {
     }
 }
 
-/// Waits for events and sets fired watches again.
+/// Waits for events, and re-registers the watches that have fired.
 async fn rearm<R: Runtime>(actor: &mut Actor<R>) {
     for _ in 0..REARMED_MAX {
         let Some(watched) = actor.event(WAIT_MS).await else {

@@ -78,8 +78,9 @@ impl Cluster {
         let (rt, monitor) = (self.rt.clone(), RoleMonitor(me, self.roles.clone()));
         let task = tokio::spawn(async move {
             let end = serve(rt, host_config, peer, monitor, pending()).await;
-            // A panic would end only this task, and the test would wait for the server forever.
-            // The test harness captures `eprintln!`, but not a direct write.
+            // Exit the process, because a panic would end only this task, and the test would wait
+            // for the server forever. Write to stderr directly, because the test harness captures
+            // `eprintln!`.
             let end = end.map(|halted| halted.reason);
             let _ = writeln!(std::io::stderr(), "server {me} stopped: {end:?}");
             std::process::exit(101);

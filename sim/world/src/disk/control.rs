@@ -86,8 +86,8 @@ impl DiskControl {
         });
     }
 
-    /// Limits the size from which the disk computes its free space. Writes beyond it still succeed,
-    /// as they do for root on a file system with reserved blocks.
+    /// Limits the capacity that the disk uses to compute its free space. Writes beyond the limit
+    /// still succeed, as they do for root on a file system with reserved blocks.
     pub fn set_soft_limit(&self, bytes: Option<u64>) {
         self.with(|directory, env| {
             Self::trace(env, self.host, format_args!("soft limit {bytes:?}"));

@@ -40,13 +40,13 @@ pub(super) struct SnapshotTransfer {
     pub(super) crc: crc32fast::Hasher,
 }
 
-/// When to close the link of a removed learner. The learner still receives the entry that removes
-/// it, so that it can reply to a client that requested the removal.
+/// The conditions for closing the link of a removed learner. The learner still receives the entry
+/// that removes it, so that it can reply to a client that requested the removal.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Dismissal {
     /// The last entry to send. The link is closed once the learner has acknowledged it.
     pub(super) last: Zxid,
-    /// When the link is closed regardless.
+    /// The time at which the link is closed even without that acknowledgement.
     pub(super) deadline: Mono,
 }
 

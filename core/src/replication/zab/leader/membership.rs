@@ -1,4 +1,4 @@
-//! When an established leader begins to serve, and when it proposes a configuration.
+//! Decides when an established leader begins to serve, and when it proposes a configuration.
 //!
 //! Invariant: a configuration is drafted only while the previous one is committed, so at most one
 //! reconfiguration is in flight.
@@ -120,7 +120,8 @@ impl Leader {
         next
     }
 
-    /// Lets the service lead, with `configuration` as its first proposal, and lets the learners serve.
+    /// Notifies the service that this server leads, and sends UpToDate to the synchronised
+    /// learners. `configuration`, if given, must be the service's first proposal.
     fn serve(
         &mut self,
         local: &mut LocalState,

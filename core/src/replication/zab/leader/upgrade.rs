@@ -87,8 +87,9 @@ impl Leader {
         out.push(Update::Configure(draft).into());
     }
 
-    /// Disconnects the learners that cannot read this leader's log. A server does not follow such a
-    /// leader, but it may have chosen the leader from a status that was out of date.
+    /// Disconnects the learners that cannot read this leader's log. A server normally avoids a
+    /// leader whose feature level it does not support, but it may have chosen this leader from a
+    /// status that was out of date.
     pub fn drop_too_old(&mut self, local: &mut LocalState, now: Now, out: &mut Vec<ZabOutput>) {
         let learners = self.learners.iter();
         let too_old = learners.filter(|(_, learner)| learner.level_max < local.level());
