@@ -387,11 +387,12 @@ impl Situation<'_> {
         if self.current.voters.len() < 2 {
             return Err(WRONG_SIZE);
         }
-        // Wipe only if every voter has data. The wiped server bootstraps a new ensemble, and
-        // another empty voter would join that ensemble if it could reach no other server with data.
+        // Wipe only if every member has data. The wiped server bootstraps a new ensemble, and
+        // an empty member would join that ensemble if it could reach no other server with data.
         // This is a documented limitation.
         let has_data = |id: &ServerId| self.state.statuses[id].has_served;
-        let wipe = wipe && self.can_lose(&[server]) && self.current.voters.iter().all(has_data);
+        let wipe =
+            wipe && self.can_lose(&[server]) && self.current.members().all(|id| has_data(&id));
         // A server that is already empty would also bootstrap a new ensemble, which another empty
         // member could join.
         let is_other_empty = |id: ServerId| id != server && !has_data(&id);

@@ -363,9 +363,10 @@ impl Operator {
                 self.state().invariants.allow_bootstrap(*server, false)
             }
             Step::AllowBootstrapIfEmpty(server) => {
-                let invariants = &mut self.state().invariants;
-                if invariants.of(*server).is_none() {
-                    invariants.allow_bootstrap(*server, true);
+                let mut state = self.state();
+                // Until a server has served, its first configuration may not be durable.
+                if state.invariants.of(*server).is_none() || !state.statuses[server].has_served {
+                    state.invariants.allow_bootstrap(*server, true);
                 }
             }
             Step::Sleep(_) => return is_over,
