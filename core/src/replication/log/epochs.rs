@@ -50,6 +50,7 @@ impl EpochCopy {
             record.is_retired,
             record.has_met_peers,
             record.server.is_some(),
+            record.has_lost_data,
         ];
         let flags = flags
             .iter()
@@ -87,6 +88,7 @@ impl EpochCopy {
                 is_claimed: flag(2),
                 is_retired: flag(3),
                 has_met_peers: flag(4),
+                has_lost_data: flag(6),
                 server: flag(5).then(|| ServerId(u16::from_le_bytes([bytes[14], bytes[15]]))),
             },
         })

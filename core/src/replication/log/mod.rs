@@ -93,6 +93,9 @@ pub struct EpochRecord {
     pub is_claimed: bool,
     /// `gamekeeper recover` has replaced the ensemble on another server.
     pub is_retired: bool,
+    /// Recovery has found corruption at some time, so the other fields may understate what this
+    /// server has acknowledged.
+    pub has_lost_data: bool,
 }
 
 /// Limits of the store. The simulator uses small ones.

@@ -282,6 +282,7 @@ impl DiskContents {
             let last = plan.last().epoch();
             let copy = plan.epochs.get_or_insert_default();
             copy.seq += 1;
+            copy.record.has_lost_data = true;
             copy.record.incarnation = Some(incarnation);
             copy.record.accepted = copy.record.accepted.max(last);
             // A current epoch asserts that the log holds that epoch's history, which may no longer

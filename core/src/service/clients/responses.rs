@@ -64,7 +64,7 @@ impl ClientConnections {
         if upto > out.database.last_zxid() {
             self.syncing.insert((upto, conn));
         }
-        // Otherwise each of a thousand pipelined syncs would give the connection another turn.
+        // A connection that waits for notifications must not get an extra turn for every sync.
         if !c.queue.awaits_notifications() {
             self.advance(conn, out);
         }

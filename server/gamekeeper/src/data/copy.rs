@@ -143,8 +143,8 @@ impl StoreDirs {
         if data.is_unjoined && !options.accept_loss {
             return Err(at(
                 dir,
-                "this imported data has never joined an ensemble, so it lacks every write since the import: use \
-                 a voter that has served clients, or accept the loss with --accept-loss",
+                "this server has never joined an ensemble since its data was imported or repaired, so it may lack \
+                 writes: use a voter that has served clients, or accept the loss with --accept-loss",
             ));
         }
         if let Some(until) = options.until {

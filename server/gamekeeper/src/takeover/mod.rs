@@ -112,7 +112,11 @@ pub fn is_due(cfg: &ZooCfg) -> Result<bool, String> {
 pub fn rehearse(cfg: &ZooCfg) -> Result<String, String> {
     if !apache::has_log(cfg)? {
         let dir = apache::log_dir(cfg);
-        return Ok(at(&dir, "there is no transaction log to take over"));
+        return Ok(at(
+            &dir,
+            "there is no transaction log to take over, but a majority of the voters needs one. Check \
+             dataLogDir. If this server has just received a snapshot, make one write first",
+        ));
     }
     if manual_import(cfg)?.is_some() {
         let own = own_dir(&cfg.data_dir);
@@ -256,8 +260,9 @@ fn manual_import(cfg: &ZooCfg) -> Result<Option<String>, String> {
     match read_text(&own.join(MANUAL_FILE))? {
         Some(then) if then != apache::fingerprint(cfg)? => Err(at(
             &own,
-            "Apache ZooKeeper's files have changed since this manual import: move the directory `gamekeeper` \
-             out of dataDir and dataLogDir on this server, so that the takeover imports the current files",
+            "Apache ZooKeeper's files have changed since this manual import: run `gamekeeper undo-takeover \
+             ZOO.CFG` on this server. If the directory `gamekeeper` remains, move it out of dataDir and dataLogDir. \
+             The next start imports the current files",
         )),
         found => Ok(found),
     }
@@ -365,10 +370,18 @@ pub fn undo_after_majority(cfg: &ZooCfg) -> Result<String, String> {
     Ok(report)
 }
 
-/// Fails if ZooKeeper has no transaction log here. A ZooKeeper voter without its log could help to
+/// Fails if ZooKeeper has lost its files here. A ZooKeeper voter without its log could help to
 /// elect a leader that lacks acknowledged writes. The fence must therefore stay, and the operator
 /// must not count this server among those on which the undo succeeded.
 fn require_log(cfg: &ZooCfg) -> Result<(), String> {
+    if cfg.has_several_voters() && !apache::dir(cfg).join("currentEpoch").exists() {
+        return Err(at(
+            &apache::dir(cfg),
+            "cannot undo the takeover, because currentEpoch is missing. Check the mounts. If this server has lost \
+             its dataDir, its log is useless with another server's snapshots: count this server as a failure, and \
+             see \"If the takeover does not finish\" in MIGRATING.md",
+        ));
+    }
     if apache::has_log(cfg)? {
         return Ok(());
     }
@@ -446,7 +459,9 @@ fn has_joined(cfg: &ZooCfg) -> bool {
         return data::has_data(cfg) && !TokioDisk::has_incomplete_import(&dir) && !is_new;
     }
     records.iter().any(|record| {
-        record.current > Epoch::ZERO || record.accepted > Epoch::ZERO && record.ensemble.is_some()
+        record.has_lost_data
+            || record.current > Epoch::ZERO
+            || record.accepted > Epoch::ZERO && record.ensemble.is_some()
     })
 }
 

@@ -376,3 +376,23 @@ async fn a_sole_voter_does_not_take_over_an_outdated_log() {
     fs::rename(apache_log(&site), data(&site, "version-2/log.1")).expect("moves");
     must_fail(&["check", &site.cfg()], "the log ends before the snapshot");
 }
+
+#[tokio::test]
+async fn a_voter_whose_epoch_files_were_lost_cannot_undo() {
+    let (source, [grafted, repaired, _]) = (source().await, ensemble(TAKEOVER));
+    for site in [&grafted, &repaired] {
+        install(&source, "new", site);
+        run_alone(site);
+    }
+    fs::remove_file(data(&grafted, "version-2/currentEpoch")).expect("deletes");
+    must_fail(
+        &["undo-takeover", &grafted.cfg()],
+        "currentEpoch is missing",
+    );
+    for name in ["gamekeeper/epoch.a", "gamekeeper/epoch.b"] {
+        let file = data(&repaired, name);
+        fs::write(&file, vec![0; fs::read(&file).expect("reads").len()]).expect("writes");
+    }
+    repaired.spawn().logs("recovery complete");
+    must_fail(&["undo-takeover", &repaired.cfg()], "joined an epoch");
+}
