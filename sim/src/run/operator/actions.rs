@@ -399,6 +399,10 @@ impl Situation<'_> {
         if !has_data(&server) && self.current.members().any(is_other_empty) {
             return Err(Obstacle::Temporary("several members are empty"));
         }
+        // That bootstrap costs the real ensemble a voter, as a wipe does.
+        if !has_data(&server) && !self.can_lose(&[server]) {
+            return Err(NO_QUORUM);
+        }
         let mistake = ServerFile {
             standalone_enabled: true,
             is_hidden: true,
