@@ -51,7 +51,7 @@ pub const FRAME_HEADER_BYTES: usize = 4;
 /// incomplete, returns the length of the header.
 ///
 /// # Errors
-/// The length of the payload, if it is outside of `bounds`.
+/// Returns the payload length as the error if that length is outside `bounds`.
 pub fn frame_bytes(stream: &[u8], bounds: RangeInclusive<usize>) -> Result<usize, i32> {
     let Some(header) = stream.first_chunk::<FRAME_HEADER_BYTES>() else {
         return Ok(FRAME_HEADER_BYTES);

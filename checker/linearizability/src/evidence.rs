@@ -4,8 +4,9 @@ use super::search::Search;
 use super::verdict::{PRECEDING_WRITER, Violation};
 use super::{Class, Model};
 
-/// Maximum number of states that a violation stores, and that its reason lists.
+/// Maximum number of states that a violation stores.
 const STATES_KEPT_MAX: usize = 256;
+/// Maximum number of states that are listed in a violation's `reason`.
 const STATES_NAMED_MAX: usize = 8;
 
 /// Maximum number of other operations that a violation lists.
@@ -41,8 +42,9 @@ impl<M: Model, const W: usize> Search<'_, M, W> {
                     gaps[gap][0].push(step.op);
                     break;
                 }
-                // Only an overwrite can be placed here without regard to the other hidden
-                // operations.
+                // The operation would change the state here, so the next visible step must
+                // overwrite its effect. The operation must also be an overwrite itself, because
+                // other hidden operations in this gap may change the state before it runs.
                 let overwrites = |class| class == Class::Overwrite;
                 if overwrites(class) && gap < ahead && overwrites(self.class(seen[gap])) {
                     gaps[gap][1].push(step.op);
@@ -57,7 +59,8 @@ impl<M: Model, const W: usize> Search<'_, M, W> {
             .collect()
     }
 
-    /// Builds the violation at the return of `op`, after `returned` other returns.
+    /// Builds the violation for `op`, which cannot be linearized. `returned` is the number of
+    /// operations that returned before `op`.
     pub(super) fn violation(&self, op: u32, returned: usize) -> Violation {
         let mut states: Vec<u32> = self.live.iter().map(|entry| entry.state).collect();
         states.sort_unstable();

@@ -404,7 +404,8 @@ fn an_idle_session_pings_and_disconnects_from_an_unresponsive_server() {
     client.outputs();
     assert_eq!(client.sleep(), 4000);
     assert_eq!(client.outputs(), ["send ping"]);
-    // The server ignores this ping, so the client disconnects 4 s after the last frame (2000 ms).
+    // The server ignores this ping. The client received its last frame at 2 s, so it disconnects
+    // 4 s later, at 6 s.
     assert_eq!(client.sleep(), 6000);
     assert_eq!(
         client.outputs(),

@@ -262,7 +262,8 @@ impl Pair {
                 for path in &own {
                     self.model.delete(path, z);
                 }
-                // Half of the transactions list their paths, as newer logs do.
+                // For even session ids, the transaction lists the session's ephemeral nodes, as it
+                // does in newer logs.
                 let paths = own.iter().map(|p| p.as_str().into()).collect();
                 let paths = (session % 2 == 0).then_some(paths);
                 Some((*session, Txn::CloseSession { paths }))
@@ -647,7 +648,7 @@ fn closing_a_session_deletes_all_its_ephemeral_nodes() {
 }
 
 #[test]
-fn deep_trees_need_no_stack() {
+fn deep_trees_do_not_overflow_the_stack() {
     let mut database = Database::new();
     let mut path = String::new();
     for _ in 0..3000 {

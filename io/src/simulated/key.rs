@@ -1,4 +1,4 @@
-//! Keyed random numbers, which depend on their purpose and not on the order of generation.
+//! Keyed random numbers, which depend on a key and not on the order in which they are generated.
 //!
 //! Each number is a hash of the seed and a key, such as a route, a connection and the index of a
 //! chunk. Removing one connection or one disk operation from a run therefore changes no other

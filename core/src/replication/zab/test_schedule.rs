@@ -42,7 +42,7 @@ impl TestCluster {
         }
     }
 
-    /// Proposes a transaction on a server that must be the leader.
+    /// Proposes a transaction on `leader`. Panics if that server does not accept proposals.
     pub fn must_propose(&mut self, leader: ServerId) -> Zxid {
         self.propose(leader).expect("the leader accepts proposals")
     }

@@ -213,7 +213,7 @@ fn creation(path: &str, acl: Vec<Acl>, is_ephemeral: bool) -> MultiOp {
 
 struct Trial {
     shape: Shape,
-    /// A chain of nodes from the top down. The last one is the parent of the children.
+    /// A chain of nodes from the top down. The trial creates its child nodes under the last one.
     chain: Vec<String>,
     /// The directory of the quota on the first node of the chain.
     quota: String,
@@ -280,7 +280,8 @@ impl Trial {
         let close = [WriteRequest::CloseSession.into()];
         for connection in &mut connections {
             send(actor, &mut limit, connection, &close).await?;
-            // If the server has lost power, each further connection would take a full timeout.
+            // Stop when the workload ends: if the server has lost power, closing each remaining
+            // session would block for a full timeout.
             if !actor.should_continue() {
                 break;
             }
@@ -420,7 +421,8 @@ fn encode(requests: &[Request]) -> Vec<u8> {
 }
 
 /// Sends requests, and reads until a response with the xid [`LAST`] arrives, the connection ends or
-/// the time is up. Checks only that a notification precedes any response that shows its change.
+/// the time is up. Checks only that the notification for a change arrives before any response that
+/// reflects the change.
 async fn send<R: Runtime>(
     actor: &mut Actor<R>,
     limit: &mut TimeLimit<R>,
