@@ -283,6 +283,7 @@ def test_takeover_and_undo_survive_a_kill_at_every_change_of_a_directory(tmp_pat
         has_recovered = lambda: "recovery complete" in site.log.read_text()
         wait_until(lambda: has_recovered() or site.process.poll() is not None, "the import")
         site.kill()
+        site.cfg.write_text(alone)
         return has_recovered()
 
     def assert_can_undo_and_finish():
@@ -291,7 +292,6 @@ def test_takeover_and_undo_survive_a_kill_at_every_change_of_a_directory(tmp_pat
         assert files() == original
         restore("killed")
         shutil.rmtree(tmp_path / "killed")
-        site.cfg.write_text(alone)
         site.start(GAMEKEEPER)
         assert_serves_the_data(site)
         restore("original")

@@ -134,6 +134,10 @@ enum Command {
         /// of the voters
         #[arg(long)]
         majority_undone: bool,
+        /// Lift the fence even if ZooKeeper's log is corrupt or has a gap. ZooKeeper may then lose
+        /// acknowledged writes
+        #[arg(long)]
+        accept_loss: bool,
     },
     /// Export a snapshot in Apache ZooKeeper's format; the server may be running
     ///
@@ -244,10 +248,11 @@ async fn execute(command: &Command) -> Result<ExitCode, String> {
         Command::UndoTakeover {
             config,
             majority_undone,
+            accept_loss,
         } => print_line(&if *majority_undone {
-            takeover::undo_after_majority(&read(config)?)?
+            takeover::undo_after_majority(&read(config)?, *accept_loss)?
         } else {
-            takeover::undo(&read(config)?)?
+            takeover::undo(&read(config)?, *accept_loss)?
         }),
         Command::Export {
             config,

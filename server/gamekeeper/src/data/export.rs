@@ -75,6 +75,18 @@ pub async fn export(
     {
         warn!(%reason, "{}", describe_staleness(data.time_ms));
     }
+    if let Some(stored) = data.database.configuration().map(|last| last.roles())
+        && !cfg.servers.is_empty()
+        && stored
+            != (cfg.servers.iter())
+                .map(|(id, line)| (*id, line.observes))
+                .collect()
+    {
+        warn!(
+            membership = %stored,
+            "zoo.cfg lists a different membership; correct it before you start ZooKeeper or restore this export"
+        );
+    }
     Ok(format!(
         "exported {nodes} nodes and {sessions} sessions up to zxid {zxid} ({time}) to {dir}"
     ))

@@ -221,6 +221,12 @@ pub fn count_nodes(cfg: &ZooCfg, dir: &Path, log_dir: &Path) -> Result<usize, St
     Ok(database.tree().node_count())
 }
 
+/// True if Apache ZooKeeper's files have no corruption or gap that an import would detect.
+pub fn is_intact(dir: &Path, log_dir: &Path) -> bool {
+    History::read(dir, log_dir, ReadOptions::default())
+        .is_ok_and(|history| history.replay().is_ok())
+}
+
 /// True if Apache ZooKeeper's log in `log_dir` is known to end at `zxid` or earlier.
 pub fn has_log_within(log_dir: &Path, zxid: Zxid) -> bool {
     let Ok(logs) = zookeeper::files(log_dir, "log") else {

@@ -186,9 +186,9 @@ pub async fn take_over(cfg: &ZooCfg, store: StoreConfig) -> Result<(), String> {
     info!(dir = %apache::dir(cfg).display(), "fenced Apache ZooKeeper's data");
     import(cfg, store).await.map_err(|error| {
         format!(
-            "{error}. The takeover is unfinished: fix the cause and start the server again, or run `gamekeeper \
-             undo-takeover ZOO.CFG`. If a majority of the voters has intact data, you can instead move this \
-             server's log.* files out of {APACHE_DIR}"
+            "{error}. The takeover is unfinished: fix the cause and start the server again. If a majority of the \
+             voters has intact data, you can instead move this server's log.* files out of {APACHE_DIR}. Otherwise, \
+             see \"If the takeover does not finish\" in MIGRATING.md"
         )
     })
 }
@@ -316,13 +316,13 @@ fn finish(cfg: &ZooCfg, fingerprint: &str) -> Result<(), String> {
 }
 
 /// Deletes the import and lifts the fence. If interrupted, it can be repeated.
-pub fn undo(cfg: &ZooCfg) -> Result<String, String> {
+pub fn undo(cfg: &ZooCfg, accepts_loss: bool) -> Result<String, String> {
     let dir = apache::dir(cfg);
     let Some(stage) = fence::read(cfg)? else {
         if has_joined(cfg) {
             return Err(cannot_undo(JOINED));
         }
-        require_log(cfg)?;
+        require_log(cfg, accepts_loss)?;
         return Ok(at(&dir, "not fenced, so there is nothing to undo"));
     };
     if stage == Stage::Imported && !imported_file(cfg).exists() {
@@ -333,7 +333,7 @@ pub fn undo(cfg: &ZooCfg) -> Result<String, String> {
     }
     // If the server has joined an epoch, `reset` reports the error below.
     if !has_joined(cfg) {
-        require_log(cfg)?;
+        require_log(cfg, accepts_loss)?;
     }
     data::become_owner(cfg)?;
     let _lock = reset(cfg)?;
@@ -348,8 +348,8 @@ pub fn undo(cfg: &ZooCfg) -> Result<String, String> {
 /// Lifts the fence on a server that may have joined an epoch, and moves Gamekeeper's files aside.
 /// ZooKeeper's files are kept, because this server may be the only member of a future ZooKeeper
 /// quorum that has the last writes. If interrupted, the undo can be repeated.
-pub fn undo_after_majority(cfg: &ZooCfg) -> Result<String, String> {
-    require_log(cfg)?;
+pub fn undo_after_majority(cfg: &ZooCfg, accepts_loss: bool) -> Result<String, String> {
+    require_log(cfg, accepts_loss)?;
     data::become_owner(cfg)?;
     let _lock = lock(cfg)?;
     let mut report = at(&apache::dir(cfg), "lifted the fence");
@@ -373,23 +373,26 @@ pub fn undo_after_majority(cfg: &ZooCfg) -> Result<String, String> {
 /// Fails if ZooKeeper has lost its files here. A ZooKeeper voter without its log could help to
 /// elect a leader that lacks acknowledged writes. The fence must therefore stay, and the operator
 /// must not count this server among those on which the undo succeeded.
-fn require_log(cfg: &ZooCfg) -> Result<(), String> {
-    if cfg.has_several_voters() && !apache::dir(cfg).join("currentEpoch").exists() {
-        return Err(at(
-            &apache::dir(cfg),
-            "cannot undo the takeover, because currentEpoch is missing. Check the mounts. If this server has lost \
-             its dataDir, its log is useless with another server's snapshots: count this server as a failure, and \
-             see \"If the takeover does not finish\" in MIGRATING.md",
-        ));
-    }
-    if apache::has_log(cfg)? {
+fn require_log(cfg: &ZooCfg, accepts_loss: bool) -> Result<(), String> {
+    let (dir, log_dir) = (apache::dir(cfg), apache::log_dir(cfg));
+    let (path, why) = if cfg.has_several_voters() && !dir.join("currentEpoch").exists() {
+        (
+            &dir,
+            "currentEpoch is missing, so the snapshots may come from another server",
+        )
+    } else if !apache::has_log(cfg)? {
+        (&log_dir, "ZooKeeper has no transaction log here")
+    } else if cfg.has_several_voters() && !accepts_loss && !data::is_intact(&dir, &log_dir) {
+        (&log_dir, "ZooKeeper's files are corrupt or have a gap")
+    } else {
         return Ok(());
-    }
+    };
     Err(at(
-        &apache::log_dir(cfg),
-        "cannot undo the takeover, because ZooKeeper has no transaction log here. Check the mounts, move back any \
-         log files that you have moved away, and repeat the command. If the log is lost, count this server as a \
-         failure, and see \"If the takeover does not finish\" in MIGRATING.md",
+        path,
+        format!(
+            "cannot undo the takeover, because {why}. Check zoo.cfg and the mounts. If they are correct, count this \
+             server as a failure, and see \"If the takeover does not finish\" in MIGRATING.md"
+        ),
     ))
 }
 

@@ -396,3 +396,16 @@ async fn a_voter_whose_epoch_files_were_lost_cannot_undo() {
     repaired.spawn().logs("recovery complete");
     must_fail(&["undo-takeover", &repaired.cfg()], "joined an epoch");
 }
+
+#[tokio::test]
+async fn the_undo_does_not_return_a_corrupt_log_to_zookeeper() {
+    let [site, ..] = ensemble(TAKEOVER);
+    install(&source().await, "new", &site);
+    fs::write(apache_log(&site), [7; 100]).expect("writes");
+    let cfg = site.cfg();
+    must_fail(&[&cfg], "The takeover is unfinished");
+    must_fail(&["undo-takeover", &cfg], "are corrupt");
+    must_fail(&["undo-takeover", &cfg, "--majority-undone"], "are corrupt");
+    assert!(data(&site, FENCE).exists());
+    assert_eq!(run(&["undo-takeover", &cfg, "--accept-loss"]).0, Some(0));
+}
