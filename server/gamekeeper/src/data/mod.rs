@@ -222,9 +222,14 @@ pub fn count_nodes(cfg: &ZooCfg, dir: &Path, log_dir: &Path) -> Result<usize, St
 }
 
 /// True if Apache ZooKeeper's files have no corruption or gap that an import would detect.
+/// This includes the logs before the newest snapshot, which a leader sends to lagging followers.
 pub fn is_intact(dir: &Path, log_dir: &Path) -> bool {
-    History::read(dir, log_dir, ReadOptions::default())
-        .is_ok_and(|history| history.replay().is_ok())
+    let is_readable = |(_, path): &(Zxid, PathBuf)| {
+        zookeeper::read_log(path).is_ok_and(|log| log.corruption.is_none())
+    };
+    zookeeper::files(log_dir, "log").is_ok_and(|logs| logs.iter().all(is_readable))
+        && History::read(dir, log_dir, ReadOptions::default())
+            .is_ok_and(|history| history.replay().is_ok())
 }
 
 /// True if Apache ZooKeeper's log in `log_dir` is known to end at `zxid` or earlier.

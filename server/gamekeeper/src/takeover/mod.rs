@@ -382,7 +382,7 @@ fn require_log(cfg: &ZooCfg, accepts_loss: bool) -> Result<(), String> {
         )
     } else if !apache::has_log(cfg)? {
         (&log_dir, "ZooKeeper has no transaction log here")
-    } else if cfg.has_several_voters() && !accepts_loss && !data::is_intact(&dir, &log_dir) {
+    } else if !accepts_loss && !data::is_intact(&dir, &log_dir) {
         (&log_dir, "ZooKeeper's files are corrupt or have a gap")
     } else {
         return Ok(());

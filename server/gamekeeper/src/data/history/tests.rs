@@ -411,6 +411,11 @@ fn accepting_the_loss_stops_at_a_corrupt_record_and_needs_no_log() {
     assert!(apache.names(None, false).contains("is corrupt"));
     assert_eq!(apache.names(None, true), "a");
     apache.snapshot(3);
+    assert_eq!(apache.names(None, false), "abc");
+    assert!(!crate::data::is_intact(
+        apache.dir.path(),
+        apache.dir.path()
+    ));
     for zxid in [1, 3] {
         fs::remove_file(apache.file("log", zxid)).expect("deletes");
     }
