@@ -23,9 +23,6 @@ pub struct History {
     /// The first zxid of each epoch in the log. The counter restarts with each epoch, so the zxids
     /// do not reveal whether the end of the previous epoch is missing.
     restarts: Vec<Zxid>,
-    /// The entries of `restarts` that follow a [torn](Log::is_torn) file, which may have lost its
-    /// last transactions.
-    suspect_restarts: Vec<Zxid>,
     /// The highest zxid in the logs that were read, or in their names.
     log_end: Zxid,
     accept_loss: bool,
@@ -66,7 +63,6 @@ impl History {
             start,
             txns: Vec::new(),
             restarts: Vec::new(),
-            suspect_restarts: Vec::new(),
             log_end: Zxid::ZERO,
             accept_loss: options.accept_loss,
             is_incomplete: Cell::new(false),
@@ -183,8 +179,14 @@ impl History {
                 }
                 if zxid.0 != last.0 + 1 {
                     self.restarts.push(zxid);
-                    self.suspect_restarts
-                        .extend(follows_suspect.then_some(zxid));
+                    // A matching digest would prove nothing here, because digests cover neither
+                    // sessions nor the nodes below `/zookeeper`.
+                    if follows_suspect {
+                        self.report_loss(at(path, format!(
+                            "the log file before zxid {zxid} is incomplete: use the data of the other voters (see \
+                                 \"If the takeover does not finish\" in MIGRATING.md)"
+                        )))?;
+                    }
                 }
                 self.txns.push(txn);
             }
@@ -222,15 +224,12 @@ impl History {
             Some(_) => None,
             None => (self.start == Zxid::ZERO).then_some(true),
         };
-        let (mut restart, mut unconfirmed) = (None, None);
+        let mut restart = None;
         for txn in &self.txns {
             let zxid = txn.header.zxid;
             state.apply(&txn.header, &txn.txn);
             if self.restarts.binary_search(&zxid).is_ok() {
                 restart = Some(zxid);
-            }
-            if self.suspect_restarts.contains(&zxid) {
-                unconfirmed.get_or_insert(zxid);
             }
             let Some(digest) = txn.digest else { continue };
             let is_equal = digest == state.digest();
@@ -243,13 +242,6 @@ impl History {
                 ))?;
             }
             is_verified = Some(is_equal);
-            unconfirmed.take_if(|_| is_equal);
-        }
-        if let Some(zxid) = unconfirmed {
-            self.report_loss(format!(
-                "the log file before zxid {zxid} is incomplete, and no digest shows that nothing is missing: use \
-                 the data of the other voters (see \"If the takeover does not finish\" in MIGRATING.md)"
-            ))?;
         }
         // A fuzzy snapshot may contain some of the transactions applied while it was written. The
         // log must contain the rest.

@@ -222,7 +222,8 @@ pub fn count_nodes(cfg: &ZooCfg, dir: &Path, log_dir: &Path) -> Result<usize, St
 }
 
 /// True if Apache ZooKeeper's files have no corruption or gap that an import would detect.
-/// This includes the logs before the newest snapshot, which a leader sends to lagging followers.
+/// A leader also sends the logs before the newest snapshot to lagging followers, so those are checked
+/// for corruption too, but not for gaps.
 pub fn is_intact(dir: &Path, log_dir: &Path) -> bool {
     let is_readable = |(_, path): &(Zxid, PathBuf)| {
         zookeeper::read_log(path).is_ok_and(|log| log.corruption.is_none())

@@ -360,27 +360,21 @@ fn an_import_with_a_gap_ranks_below_an_older_complete_one() {
 }
 
 #[test]
-fn a_torn_log_before_a_new_epoch_needs_a_matching_digest() {
+fn a_torn_log_before_a_new_epoch_is_rejected_even_if_the_digests_match() {
     let (whole, next) = (log(&[1, 2]), (EPOCH + 1, log(&[EPOCH + 1])));
     for length in [0, whole.len() - 70] {
         let error = error_of(0, &[], &[(1, whole[..length].to_vec()), next.clone()]);
-        assert!(error.contains("no digest shows"), "{error}");
+        assert!(error.contains("is incomplete"), "{error}");
     }
     let mut apache = Apache::new();
     apache.log(1, &[create("/a")]);
     apache.log(EPOCH + 1, &[create("/b")]);
     let first = fs::read(apache.file("log", 1)).expect("reads");
     fs::write(apache.file("log", 1), [&first[..], b"torn"].concat()).expect("writes");
-    assert_eq!(apache.names(None, false), "ab");
-    // ZooKeeper logs no digest with a rejected write.
-    let first = 2 * EPOCH + 1;
-    apache.log(first, &[Txn::Error { code: -101 }]);
-    apache.log(first + 1, &[create("/c")]);
-    fs::write(apache.file("log", EPOCH + 2), b"ZKL").expect("writes");
-    fs::write(apache.file("log", first), log(&[first])).expect("writes");
-    assert_eq!(apache.names(None, false), "abc");
+    assert!(apache.names(None, false).contains("is incomplete"));
+    assert_eq!(apache.names(None, true), "ab");
     let is_within = |zxid| crate::data::has_log_within(apache.dir.path(), Zxid(zxid));
-    assert_eq!([first, first + 1].map(is_within), [false, true]);
+    assert_eq!([EPOCH, EPOCH + 1].map(is_within), [false, true]);
 }
 
 #[test]
