@@ -382,7 +382,10 @@ async fn a_voter_whose_epoch_files_were_lost_cannot_undo() {
     let (source, [grafted, repaired, _]) = (source().await, ensemble(TAKEOVER));
     for site in [&grafted, &repaired] {
         install(&source, "new", site);
-        run_alone(site);
+        // After a clean stop, the server would reject the changed files instead of repairing them.
+        let mut server = site.spawn();
+        server.logs("role changed");
+        server.signal("-KILL");
     }
     fs::remove_file(data(&grafted, "version-2/currentEpoch")).expect("deletes");
     must_fail(
@@ -393,7 +396,7 @@ async fn a_voter_whose_epoch_files_were_lost_cannot_undo() {
         let file = data(&repaired, name);
         fs::write(&file, vec![0; fs::read(&file).expect("reads").len()]).expect("writes");
     }
-    repaired.spawn().logs("recovery complete");
+    repaired.spawn().logs("role changed");
     must_fail(&["undo-takeover", &repaired.cfg()], "joined an epoch");
 }
 
