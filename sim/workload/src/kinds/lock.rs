@@ -134,6 +134,10 @@ async fn use_protected<R: Runtime>(actor: &mut Actor<R>) {
         actor
             .submit(Request::set_data(PROTECTED, value, stat.version))
             .await;
+        // The deadline for finishing allows for one pause, which may already have passed.
+        if !actor.should_continue() {
+            return;
+        }
         actor.think().await;
     }
 }
