@@ -206,6 +206,51 @@ def test_sessions_and_writes_survive(tmp_path, stack, step):
             site.assert_fenced()
 
 
+def test_a_voter_that_lost_a_session_does_not_release_its_lock(tmp_path, stack):
+    sites = [Site(tmp_path, id, IDS) for id in IDS]
+    victim = sites[-1]
+    logs = lambda: sorted((victim.data / "version-2").glob("log.?????????"))
+
+    def kill_all():
+        for site in reversed(sites):
+            site.kill()
+
+    def start_with_victim_as_follower():
+        start_apache(stack, sites[:-1])
+        start_apache(stack, [victim])
+
+    def wait_until_logged(text):
+        wait_until(lambda: any(text in log.read_bytes() for log in logs()), "the write is logged")
+
+    start_with_victim_as_follower()
+    with connect(sites) as client:
+        client.create("/first")
+    holder = stack.enter_context(connect(sites))
+    session = holder.client_id[0].to_bytes(8, "big")
+    wait_until_logged(session)
+    kill_all()
+    start_with_victim_as_follower()
+    wait_until(lambda: holder.connected, "the client reconnects")
+    holder.create("/lock", ephemeral=True)
+    wait_until_logged(b"/lock")
+    kill_all()
+    # Remove the epoch's last record, which created the session. A checksum and a length precede the session id.
+    os.truncate(logs()[0], logs()[0].read_bytes().rindex(session) - 12)
+
+    for site in sites:
+        site.start(GAMEKEEPER)
+    wait_until(lambda: victim.mode() or "If the imports differ" in victim.log.read_text(), "the comparison")
+    assert not any(site.mode() for site in sites)
+    kill_all()
+    subprocess.run([GAMEKEEPER, "undo-takeover", victim.cfg], check=True)
+    for log in logs():
+        log.unlink()
+    for site in sites:
+        site.start(GAMEKEEPER)
+    wait_until(lambda: holder.connected, "the client reconnects")
+    assert holder.exists("/lock").ephemeralOwner == holder.client_id[0]
+
+
 def run_standalone(stack, site):
     """Leaves the node /kept in the files of a stopped Apache ZooKeeper server."""
     start_apache(stack, [site])

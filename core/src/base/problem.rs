@@ -68,6 +68,13 @@ pub enum Problem {
     )]
     ImportsAmbiguous(ServerId),
     #[error(
+        "cannot choose among the imports: server {0} has the most recent data, but servers {others} had different \
+         data at the same zxid, so some of these servers have lost writes. Follow \"If the imports differ\" in \
+         MIGRATING.md",
+        others = id_list(.1)
+    )]
+    ImportsDiffer(ServerId, Vec<ServerId>),
+    #[error(
         "this server is empty and servers {} have data, so it waits for their leader. If a majority of the disks \
          is lost, run `gamekeeper recover` on a survivor. To restore a backup, import it on every server",
         id_list(.0)

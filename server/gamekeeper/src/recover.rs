@@ -145,7 +145,7 @@ fn is_more_recent(peer: Position, own: Position) -> bool {
 
 /// The last zxid that a peer's imported data had in its old ensemble.
 fn last_imported(status: &Status) -> Option<Zxid> {
-    let last = status.origin.map(|origin| origin.position.last);
+    let last = status.origin.as_ref().map(|origin| origin.position.last);
     last.filter(|last| *last != Zxid::ZERO)
 }
 

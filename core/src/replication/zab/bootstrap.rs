@@ -9,7 +9,7 @@
 use super::ZabOutput;
 use super::local_state::LocalState;
 use super::reconfiguration::refresh_addresses;
-use super::status::{Origin, PeerState, Position, Status};
+use super::status::{Checksums, Origin, PeerState, Position, Status};
 use crate::base::{EnsembleId, Epoch, Event, Mono, Now, Problem, ReplicaId, ServerId, Zxid};
 use crate::committed_log::Entry;
 use crate::members::{Configuration, Seat};
@@ -17,28 +17,37 @@ use std::collections::BTreeSet;
 
 /// An initial voter. The [`most_recent`] one writes the first configuration, so its data replaces
 /// that of the others.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct InitialVoter {
     origin: Option<Position>,
     position: Position,
     replica: ReplicaId,
     /// See [`Origin::is_manual`].
     is_manual: bool,
+    checksums: Checksums,
 }
 
 impl InitialVoter {
     fn new(replica: ReplicaId, position: Position, origin: Option<Origin>) -> InitialVoter {
         InitialVoter {
-            origin: origin.map(|origin| origin.position),
+            origin: origin.as_ref().map(|origin| origin.position),
             position,
             replica,
-            is_manual: origin.is_some_and(|origin| origin.is_manual),
+            is_manual: origin.as_ref().is_some_and(|origin| origin.is_manual),
+            checksums: origin.unwrap_or_default().checksums,
         }
     }
 
     /// The origin of this voter's import, if that import is complete.
     fn complete(&self) -> Option<Position> {
         self.origin.filter(|origin| !is_incomplete(*origin))
+    }
+
+    /// The latest zxid for which both voters have a checksum, if both imports are complete.
+    fn last_comparable(&self, other: &InitialVoter) -> Option<Zxid> {
+        self.complete().and(other.complete())?;
+        let mut zxids = self.checksums.keys().copied();
+        zxids.rfind(|zxid| other.checksums.contains_key(zxid))
     }
 }
 
@@ -115,7 +124,11 @@ pub(super) fn initial_voters(local: &LocalState, now: Mono) -> Result<Vec<Initia
             )),
             Some((peer, _)) if peer.file.roles() != roles => differing.push(server),
             Some((peer, PeerState::Looking { position, vote })) if vote.is_none() => {
-                voters.push(InitialVoter::new(peer.replica, position, peer.origin));
+                voters.push(InitialVoter::new(
+                    peer.replica,
+                    position,
+                    peer.origin.clone(),
+                ));
             }
             Some(_) | None => missing.push(server),
         }
@@ -136,6 +149,7 @@ pub(super) fn initial_voters(local: &LocalState, now: Mono) -> Result<Vec<Initia
         if voters.iter().any(|voter| voter.is_manual) || is_ambiguous(&voters) {
             check_agreement(&voters)?;
         }
+        check_content(&voters)?;
         Ok(voters)
     }
 }
@@ -200,6 +214,35 @@ fn check_agreement(voters: &[InitialVoter]) -> Result<(), Problem> {
         }
         Some(_) | None => Ok(()),
     }
+}
+
+/// Checks that no import contradicts the [`most_recent`] one, unless a majority of the voters
+/// confirms that one from their own files. Imports differ if a log has lost transactions without
+/// a trace, or if the old replicas had diverged.
+///
+/// Bootstrap does not choose another import instead, because a checksum does not show which of two
+/// imports is wrong.
+fn check_content(voters: &[InitialVoter]) -> Result<(), Problem> {
+    let chosen = most_recent(voters);
+    let Some(chosen) = voters.iter().find(|voter| Some(voter.replica) == chosen) else {
+        return Ok(());
+    };
+    let (equal, differing): (Vec<_>, Vec<_>) = (voters.iter())
+        .filter_map(|voter| Some((voter, voter.last_comparable(chosen)?)))
+        .partition(|(voter, zxid)| voter.checksums[zxid] == chosen.checksums[zxid]);
+    let Some(disputed) = differing.iter().map(|(_, zxid)| *zxid).max() else {
+        return Ok(());
+    };
+    // A lagging voter confirms nothing, because the difference may have arisen later.
+    let confirming = (equal.iter()).filter(|(voter, zxid)| !voter.is_manual && *zxid >= disputed);
+    if 2 * confirming.count() > voters.len() {
+        return Ok(());
+    }
+    let differing = differing.iter().map(|(voter, _)| voter.replica.server);
+    Err(Problem::ImportsDiffer(
+        chosen.replica.server,
+        differing.collect(),
+    ))
 }
 
 /// Checks that every voter has fenced a server of the old ensemble. A voter that has mounted the

@@ -36,7 +36,7 @@ pub fn takeover(origins: [Option<OldPosition>; 3], expected: ServerId) -> TestCl
                     current: Epoch(current),
                     last: Zxid::new(Epoch(epoch), counter),
                 },
-                is_manual: false,
+                ..Origin::default()
             }),
             ..Disk::default()
         };
@@ -160,5 +160,42 @@ fn a_manual_import_can_replace_a_lost_voter() {
     let (recent, older) = (Some((2, 2, 9)), Some((2, 2, 5)));
     for copy in [older, Some((0, 2, 5))] {
         must_serve(by_hand(takeover([recent, older, copy], ServerId(1)), &[3]));
+    }
+}
+
+/// A takeover in which server 3 has the most recent data. Each server has a checksum for each of
+/// its zxids, which is given as one letter. A space stands for a zxid without a checksum.
+fn with_checksums(checksums: [&str; 3]) -> TestCluster {
+    let origins = checksums.map(|letters| Some((1, 1, letters.len() as u32)));
+    let mut cluster = takeover(origins, ServerId(3));
+    for (id, letters) in cluster.ids().into_iter().zip(checksums) {
+        let known = (1..).zip(letters.bytes()).filter(|(_, it)| *it != b' ');
+        let origin = cluster.server(id).disk.origin.as_mut();
+        origin.expect("the server has an import").checksums = known
+            .map(|(counter, letter)| (Zxid::new(Epoch(1), counter), letter.into()))
+            .collect();
+    }
+    cluster
+}
+
+#[test]
+fn a_contradicted_import_wins_only_if_a_majority_confirms_it() {
+    for checksums in [["a", "ab", "abc"], ["aX", "ab", "abc"], ["a", "ab", "  c"]] {
+        must_serve(with_checksums(checksums));
+    }
+    for (checksums, manual, differing) in [
+        (["ab", "ab", "aX"], &[][..], "[s1, s2]"),
+        (["ab", "ab", "aXY"], &[], "[s1, s2]"),
+        (["a", "ab", "aX"], &[], "[s2]"),
+        (["a", "ab", " X"], &[], "[s2]"),
+        (["aX", "ab", "aX"], &[1], "[s2]"),
+    ] {
+        let mut cluster = by_hand(with_checksums(checksums), manual);
+        cluster.logging = true;
+        cluster.start_all();
+        cluster.wait(5_000);
+        assert_eq!(cluster.leader(), None, "{checksums:?}");
+        let line = format!("s1 reports ImportsDiffer(s3, {differing})");
+        assert!(cluster.transcript.contains(&line), "{line}");
     }
 }

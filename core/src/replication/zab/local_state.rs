@@ -490,7 +490,8 @@ impl LocalState {
     /// The origin of this empty server's imported data. It is zero if corruption has destroyed that
     /// data.
     pub(super) fn origin(&self) -> Option<Origin> {
-        let mut origin = self.config.origin.filter(|_| self.ensemble().is_none())?;
+        let origin = self.config.origin.as_ref();
+        let mut origin = origin.filter(|_| self.ensemble().is_none())?.clone();
         if self.log.last() == Zxid::ZERO {
             origin.position = Position::default();
         }

@@ -8,6 +8,7 @@ use crate::base::{
 };
 use crate::jute::{JuteError, Reader, Writer};
 use crate::members::{Fingerprint, Members};
+use std::collections::BTreeMap;
 use std::fmt;
 
 /// How recent a log is. Positions are compared by current epoch, then by last zxid (ZOOKEEPER-1419).
@@ -17,14 +18,19 @@ pub struct Position {
     pub last: Zxid,
 }
 
+/// Checksums of the content that imported data had at some zxids of its old ensemble.
+pub type Checksums = BTreeMap<Zxid, u64>;
+
 /// Where imported data comes from.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Origin {
     /// The position that the data had in its old ensemble.
     pub position: Position,
     /// True if the data comes from `gamekeeper import`, so it may be a copy of another voter's.
     /// False if a takeover has read this server's own files.
     pub is_manual: bool,
+    /// Empty unless the data comes from the directories of Apache ZooKeeper.
+    pub checksums: Checksums,
 }
 
 /// A server's part in the election. In ZooKeeper: `QuorumPeer.ServerState`.
@@ -141,7 +147,7 @@ impl Status {
         write_replica(self.replica, out);
         out.long(self.ensemble.map_or(0, EnsembleId::to_wire));
         out.vector(&self.retired, |out, id| out.long(id.to_wire()));
-        write_origin(self.origin, out);
+        write_origin(self.origin.as_ref(), out);
         write_state(self.state, out);
         self.level.write(out);
         self.level_max.write(out);
@@ -232,24 +238,41 @@ fn read_position(from: &mut Reader<'_>) -> Result<Position, JuteError> {
     })
 }
 
-fn write_origin(origin: Option<Origin>, out: &mut Writer) {
-    out.byte(origin.map_or(0, |origin| 1 + u8::from(origin.is_manual)));
-    if let Some(origin) = origin {
-        write_position(origin.position, out);
+fn write_origin(origin: Option<&Origin>, out: &mut Writer) {
+    let Some(origin) = origin else {
+        return out.byte(0);
+    };
+    let has_checksums = !origin.checksums.is_empty();
+    out.byte(1 + u8::from(origin.is_manual) + 2 * u8::from(has_checksums));
+    write_position(origin.position, out);
+    if has_checksums {
+        out.count(origin.checksums.len());
+        for (zxid, checksum) in &origin.checksums {
+            out.long(zxid.to_wire());
+            out.long(*checksum as i64);
+        }
     }
 }
 
 fn read_origin(from: &mut Reader<'_>) -> Result<Option<Origin>, JuteError> {
-    let is_manual = match from.byte()? {
+    let flags = match from.byte()? {
         0 => return Ok(None),
-        1 => false,
-        2 => true,
+        kind @ 1..=4 => kind - 1,
         other => return Err(JuteError::BadValue(other.into(), "kind of origin")),
     };
+    let (is_manual, has_checksums) = (flags & 1 != 0, flags & 2 != 0);
     let position = read_position(from)?;
+    let checksums = if has_checksums {
+        read_list(from, |from| {
+            Ok((Zxid::from_wire(from.long()?), from.long()? as u64))
+        })?
+    } else {
+        Checksums::new()
+    };
     Ok(Some(Origin {
         position,
         is_manual,
+        checksums,
     }))
 }
 

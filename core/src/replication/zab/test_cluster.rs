@@ -318,7 +318,7 @@ impl TestCluster {
             file: ServerFile::new(id, self.files[&id].clone()),
             process: ProcessId::new(random),
             new_ensemble: EnsembleId::new(random),
-            origin: self.servers[&id].disk.origin,
+            origin: self.servers[&id].disk.origin.clone(),
             ..self.config.clone()
         };
         config.file.reconfig_enabled = self.reconfig_enabled;

@@ -327,6 +327,7 @@ mod tests {
                         last: Zxid(d),
                     },
                     is_manual: c % 2 == 0,
+                    checksums: (0..d % 3).map(|n| (Zxid(a ^ n), c)).collect(),
                 }),
                 state: states[state],
                 level: FeatureLevel(1 + a as u32 % 3),

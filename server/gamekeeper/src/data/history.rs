@@ -5,8 +5,10 @@ use super::replay::State;
 use super::zookeeper::{self, Log, LoggedTxn, Snapshot};
 use super::{ReadOptions, at};
 use gamekeeper_core::base::Zxid;
+use gamekeeper_core::replication::zab::status::Checksums;
 use gamekeeper_core::service::database::Database;
 use std::cell::Cell;
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use tracing::warn;
 
@@ -27,6 +29,14 @@ pub struct History {
     log_end: Zxid,
     accept_loss: bool,
     is_incomplete: Cell<bool>,
+}
+
+/// The result of [`History::replay`].
+pub struct Replayed<'a> {
+    /// The state after the transaction `last`.
+    pub state: State<'a>,
+    pub last: Zxid,
+    pub checksums: Checksums,
 }
 
 impl History {
@@ -206,14 +216,44 @@ impl History {
         Ok(())
     }
 
-    /// Returns the state after the last transaction, and its zxid.
+    /// Chooses the zxids from `first` on at which the voters compare their content: for each power
+    /// of two, the last two zxids whose counters are multiples of it. Voters whose logs end close
+    /// to each other therefore have a recent zxid in common.
+    fn choose_compared(&self, first: Zxid) -> BTreeSet<Zxid> {
+        let logged = self.txns.iter().map(|txn| txn.header.zxid);
+        let logged = logged.flat_map(|zxid| epoch_start(zxid).into_iter().chain([zxid]));
+        let start = Some(self.start).filter(|start| start.counter() > 0);
+        let newest_first = start.into_iter().chain(logged).rev();
+        let (mut chosen, mut multiples) = (BTreeSet::new(), [0_u64; u32::BITS as usize + 1]);
+        for zxid in newest_first.take_while(|zxid| *zxid >= first) {
+            let exponent = zxid.counter().trailing_zeros() as usize;
+            multiples[..=exponent]
+                .iter_mut()
+                .for_each(|seen| *seen += 1);
+            if multiples[exponent] <= 2 {
+                chosen.insert(zxid);
+            }
+        }
+        chosen
+    }
+
+    /// Applies the transactions to the snapshot.
     ///
     /// A digest that differs from ZooKeeper's is usually only a warning, as it is in ZooKeeper,
     /// because some of its bugs leave such a difference forever. It is an error if the difference
     /// begins where a log file may be missing.
-    pub fn replay(&self) -> Result<(State<'_>, Zxid), String> {
+    pub fn replay(&self) -> Result<Replayed<'_>, String> {
         let mut state = State::of_snapshot(&self.snapshot, &self.txns);
-        self.check_logged(snapshot_end(&self.snapshot, &state))?;
+        let end = snapshot_end(&self.snapshot, &state);
+        self.check_logged(end)?;
+        // The state is exact only from the end of the fuzzy snapshot on.
+        let (compared, mut checksums) = (self.choose_compared(end), Checksums::new());
+        let mut record = |zxid, state: &State<'_>| {
+            if compared.contains(&zxid) {
+                checksums.insert(zxid, state.checksum());
+            }
+        };
+        record(self.start, &state);
         let mut is_verified = match self.snapshot.digest {
             Some(digest) if digest.zxid == self.start => Some(digest.value == state.digest()),
             // The zxid in the snapshot's name marks the start of an epoch, so the digest may be
@@ -227,7 +267,11 @@ impl History {
         let mut restart = None;
         for txn in &self.txns {
             let zxid = txn.header.zxid;
+            if let Some(start) = epoch_start(zxid) {
+                record(start, &state);
+            }
             state.apply(&txn.header, &txn.txn);
+            record(zxid, &state);
             if self.restarts.binary_search(&zxid).is_ok() {
                 restart = Some(zxid);
             }
@@ -257,8 +301,17 @@ impl History {
                 "the data does not match ZooKeeper's digest; ZooKeeper's replicas may have diverged"
             );
         }
-        Ok((state, last.max(newest)))
+        Ok(Replayed {
+            state,
+            last: last.max(newest),
+            checksums,
+        })
     }
+}
+
+/// The zxid that marks the start of an epoch, if `zxid` is the epoch's first transaction.
+fn epoch_start(zxid: Zxid) -> Option<Zxid> {
+    (zxid.counter() == 1).then(|| Zxid::new(zxid.epoch(), 0))
 }
 
 /// The last transaction that is known to have been applied before the snapshot was complete.

@@ -38,7 +38,7 @@ use std::time::SystemTime;
 use tracing::{info, warn};
 
 use copy::StoreDirs;
-use history::{History, snapshot_end};
+use history::{History, Replayed, snapshot_end};
 use replay::State;
 use zookeeper::{Snapshot, StoredNode};
 
@@ -48,7 +48,7 @@ pub const APACHE_DIR: &str = "version-2";
 const SNAPSHOT_COPY: &str = "gamekeeper-snapshot.";
 
 /// The data to import, and its [`origin`].
-type Imported = (Database, Position);
+type Imported = (Database, Origin);
 
 /// Selects how much of a log is read.
 #[derive(Clone, Copy, Default)]
@@ -160,7 +160,7 @@ pub async fn import(
         let hint = "move it away to replace it";
         return Err(format!("{} already contains data: {hint}", dir.display()));
     }
-    let (mut database, position) = if from.is_file() {
+    let (mut database, mut origin) = if from.is_file() {
         read_single(from, options)?
     } else if let Some(dirs) = find_store(from, from_logs)? {
         read_store(cfg, config, &dirs, options).await?
@@ -191,12 +191,8 @@ pub async fn import(
     }
     become_owner(cfg)?;
     let disk = TokioDisk::open_for_import(&dir, log_dir.as_deref());
-    let is_manual = purpose != Purpose::Takeover;
-    let origin = Origin {
-        position,
-        is_manual,
-    };
-    let disk = disk.and_then(|disk| origin::write(&dir, origin).map(|()| disk));
+    origin.is_manual = purpose != Purpose::Takeover;
+    let disk = disk.and_then(|disk| origin::write(&dir, &origin).map(|()| disk));
     // The default record is that of a server that has never been in an ensemble.
     let written = store::write(&dir, disk, config, database, EpochRecord::default()).await;
     written.map_err(|error| {
@@ -395,7 +391,7 @@ async fn read_store(
         database.map_err(|error| at(&dirs.dir, error))?,
         data.current,
     );
-    Ok((database, Position { current, last }))
+    Ok((database, origin_at(current, last)))
 }
 
 fn read_single(file: &Path, options: ReadOptions) -> Result<Imported, String> {
@@ -427,7 +423,11 @@ fn read_apache(
 ) -> Result<Imported, String> {
     let history = History::read(dir, log_dir, options)?;
     let replayed = history.replay();
-    let (state, last) = replayed.map_err(|error| at(log_dir, error))?;
+    let Replayed {
+        state,
+        last,
+        checksums,
+    } = replayed.map_err(|error| at(log_dir, error))?;
     if options.until.is_some() {
         info!(zxid = %last, "read the last transaction");
     }
@@ -440,24 +440,25 @@ fn read_apache(
         ))?;
     }
     let (database, mut origin) = imported(state, last, dir)?;
+    origin.checksums = checksums;
     // Data with a gap may have a high last zxid and still lack writes. Epoch zero makes the
     // bootstrap prefer any complete import.
     if history.is_incomplete() {
-        origin.current = Epoch::ZERO;
+        origin.position.current = Epoch::ZERO;
     } else if has_outdated_log {
         warn!(
             dir = %log_dir.display(),
             "the log ends before the snapshot begins, so this server counts as having no log; check that this is \
              the current log directory"
         );
-        origin = Position::default();
+        origin = Origin::default();
     } else if counts_logs && !dir.join("currentEpoch").exists() {
         warn!(
             dir = %dir.display(),
             "currentEpoch is missing, so the snapshots may come from another server, and this server counts as \
              having no log"
         );
-        origin = Position::default();
+        origin = Origin::default();
     }
     Ok((database, origin))
 }
@@ -477,7 +478,14 @@ fn imported(mut state: State<'_>, last: Zxid, from: &Path) -> Result<Imported, S
     let zxid = Zxid::new(epoch_of_import(known), last.counter());
     let database = database_of(state, zxid).map_err(|error| at(from, error))?;
     let current = epoch("currentEpoch").max(last.epoch());
-    Ok((database, Position { current, last }))
+    Ok((database, origin_at(current, last)))
+}
+
+fn origin_at(current: Epoch, last: Zxid) -> Origin {
+    Origin {
+        position: Position { current, last },
+        ..Origin::default()
+    }
 }
 
 /// Chooses the epoch for imported data: derived from the current time, but always above `known`.

@@ -17,6 +17,7 @@ use gamekeeper_core::service::tree::{Owner, StoredStat, path};
 use gamekeeper_core::txn::{CreateTxn, Txn, TxnHeader};
 use indexmap::IndexMap;
 use std::collections::{BTreeMap, BTreeSet, HashSet};
+use std::num::Wrapping;
 
 type PathAndNode<'a> = (&'a str, StoredNode<'a>);
 
@@ -35,6 +36,25 @@ impl<'a> Source<'a> {
     }
 }
 
+/// The sums of [`StoredNode::digest`] and [`StoredNode::checksum`] over all nodes.
+#[derive(Default, PartialEq, Debug)]
+struct Sums {
+    digest: Wrapping<u64>,
+    checksum: Wrapping<u64>,
+}
+
+impl Sums {
+    fn add(&mut self, path: &str, node: &StoredNode<'_>) {
+        self.digest += node.digest(path);
+        self.checksum += node.checksum(path);
+    }
+
+    fn remove(&mut self, path: &str, node: &StoredNode<'_>) {
+        self.digest -= node.digest(path);
+        self.checksum -= node.checksum(path);
+    }
+}
+
 /// Nodes and sessions that need not form a tree yet.
 ///
 /// Copying or indexing millions of nodes would prolong a migration's downtime. The nodes therefore
@@ -50,8 +70,7 @@ pub struct State<'a> {
     nodes: IndexMap<&'a str, StoredNode<'a>>,
     /// The ephemeral nodes of each session.
     ephemerals: BTreeMap<SessionId, BTreeSet<&'a str>>,
-    /// ZooKeeper's digest of all nodes.
-    digest: u64,
+    sums: Sums,
     pub sessions: SessionTable,
 }
 
@@ -112,7 +131,7 @@ impl<'a> State<'a> {
             newest_final: Zxid::ZERO,
             nodes: IndexMap::with_capacity(named.len()),
             ephemerals: BTreeMap::new(),
-            digest: 0,
+            sums: Sums::default(),
             sessions: sessions.clone(),
         };
         for (path, node) in source.nodes() {
@@ -124,7 +143,7 @@ impl<'a> State<'a> {
                 && !named.contains(path);
             state.is_final.push(is_final);
             if is_final {
-                state.digest = state.digest.wrapping_add(node.digest(path));
+                state.sums.add(path, &node);
                 state.newest_final = state.newest_final.max(newest_in(path, node.stat));
             } else {
                 state.insert(path, node);
@@ -152,8 +171,18 @@ impl<'a> State<'a> {
         found.map(|(path, _)| *path)
     }
 
+    /// ZooKeeper's digest of all nodes.
     pub fn digest(&self) -> u64 {
-        self.digest
+        self.sums.digest.0
+    }
+
+    /// A checksum of the nodes that an import of this state would keep. It omits the ephemeral
+    /// nodes of unknown sessions, so it reveals the loss of a session that holds a lock.
+    pub fn checksum(&self) -> u64 {
+        let lost = (self.ephemerals.iter()).filter(|(owner, _)| !self.sessions.contains(**owner));
+        let lost = lost.flat_map(|(_, paths)| paths);
+        lost.map(|path| self.nodes[path].checksum(path))
+            .fold(self.sums.checksum.0, u64::wrapping_sub)
     }
 
     /// The greatest zxid in the nodes.
@@ -168,17 +197,17 @@ impl<'a> State<'a> {
         if let Some(old) = self.nodes.insert(path, node) {
             self.forget(path, &old);
         }
-        self.digest = self.digest.wrapping_add(node.digest(path));
+        self.sums.add(path, &node);
         let session = node.stat.session();
         if session != SessionId::NONE {
             self.ephemerals.entry(session).or_default().insert(path);
         }
     }
 
-    /// Updates the digest and the owner's list of ephemeral nodes after a node was removed or
+    /// Updates the sums and the owner's list of ephemeral nodes after a node was removed or
     /// replaced.
     fn forget(&mut self, path: &str, old: &StoredNode<'_>) {
-        self.digest = self.digest.wrapping_sub(old.digest(path));
+        self.sums.remove(path, old);
         if let Some(owned) = self.ephemerals.get_mut(&old.stat.session()) {
             owned.remove(path);
         }
@@ -187,9 +216,9 @@ impl<'a> State<'a> {
     /// Changes a node. A node that is missing was deleted while the snapshot was being written.
     fn edit(&mut self, path: &str, change: impl FnOnce(&mut StoredNode<'a>)) {
         if let Some(node) = self.nodes.get_mut(path) {
-            self.digest = self.digest.wrapping_sub(node.digest(path));
+            self.sums.remove(path, node);
             change(node);
-            self.digest = self.digest.wrapping_add(node.digest(path));
+            self.sums.add(path, node);
         }
     }
 
@@ -441,7 +470,7 @@ mod tests {
             });
             assert_eq!(sorted[0], sorted[1], "seed {seed}");
             assert_eq!(state.sessions, expected.sessions, "seed {seed}");
-            assert_eq!(state.digest, expected.digest, "seed {seed}");
+            assert_eq!(state.sums, expected.sums, "seed {seed}");
             assert_eq!(state.end_lost_sessions(Zxid::ZERO), 0, "seed {seed}");
         }
     }

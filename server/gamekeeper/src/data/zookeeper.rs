@@ -71,6 +71,25 @@ impl StoredNode<'_> {
         crc.update(&fields);
         crc.finalize().into()
     }
+
+    /// The node's part of the checksum by which voters compare their imports. Unlike ZooKeeper's
+    /// digest, it covers quota limits. It omits what can differ between healthy ZooKeeper servers:
+    /// `pzxid`, `cversion`, the membership and quota usage.
+    pub fn checksum(&self, path: &str) -> u64 {
+        if path == path::CONFIG {
+            return 0;
+        }
+        let stat = &self.stat;
+        let [czxid, mzxid] = [stat.czxid, stat.mzxid].map(Zxid::to_wire);
+        let fields = [czxid, mzxid, stat.aversion.into(), stat.ephemeral_owner];
+        let mut crc = crc32fast::Hasher::new();
+        crc.update(path.as_bytes());
+        if !(path.starts_with(path::QUOTA) && path.ends_with("/zookeeper_stats")) {
+            crc.update(self.data.unwrap_or_default());
+        }
+        crc.update(fields.map(i64::to_be_bytes).as_flattened());
+        crc.finalize().into()
+    }
 }
 
 /// The root is stored as the empty path, because `/` ends the list of nodes.

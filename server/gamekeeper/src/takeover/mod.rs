@@ -225,7 +225,7 @@ fn demote_if_behind(cfg: &ZooCfg) -> Result<(), String> {
     warn!(zxid = %origin.position.last, "the manual import may lack writes that Apache ZooKeeper has logged here");
     origin.position.current = Epoch::ZERO;
     let own = own_dir(&cfg.data_dir);
-    origin::write(&own, origin).map_err(|error| at(&own, error))
+    origin::write(&own, &origin).map_err(|error| at(&own, error))
 }
 
 /// Runs the operator's `import`, and marks its result so that a takeover does not replace it.
@@ -383,6 +383,13 @@ fn require_log(cfg: &ZooCfg, accepts_loss: bool) -> Result<(), String> {
     } else if !apache::has_log(cfg)? {
         (&log_dir, "ZooKeeper has no transaction log here")
     } else if !accepts_loss && !data::is_intact(&dir, &log_dir) {
+        if !cfg.has_several_voters() {
+            return Err(at(
+                &log_dir,
+                "cannot undo the takeover, because ZooKeeper's files are corrupt or have a gap. Check zoo.cfg and the \
+                 mounts. To let ZooKeeper start from these files anyway, repeat the command with --accept-loss",
+            ));
+        }
         (&log_dir, "ZooKeeper's files are corrupt or have a gap")
     } else {
         return Ok(());

@@ -17,10 +17,13 @@ const ORIGIN_FILE: &str = "origin";
 const MANUAL_SUFFIX: &str = " manual";
 
 /// Stores the origin in this server's directory. Call this before the import is complete.
-pub fn write(dir: &Path, origin: Origin) -> io::Result<()> {
+pub fn write(dir: &Path, origin: &Origin) -> io::Result<()> {
     let Position { current, last } = origin.position;
     let suffix = if origin.is_manual { MANUAL_SUFFIX } else { "" };
-    let text = format!("{} {:x}{suffix}\n", current.0, last.0);
+    let mut text = format!("{} {:x}{suffix}\n", current.0, last.0);
+    for (zxid, checksum) in &origin.checksums {
+        text += &format!("{:x} {checksum:x}\n", zxid.0);
+    }
     write_text(&dir.join(ORIGIN_FILE), &text)
 }
 
@@ -40,17 +43,24 @@ pub fn reported(cfg: &ZooCfg) -> Result<Option<Origin>, String> {
 /// The origin of this server's data, if that is an import.
 pub fn read(cfg: &ZooCfg) -> Result<Option<Origin>, String> {
     let file = own_dir(&cfg.data_dir).join(ORIGIN_FILE);
+    let parse_hex = |text: &str| u64::from_str_radix(text, 16).ok();
+    let parse_checksum = |line: &str| {
+        let (zxid, checksum) = line.split_once(' ')?;
+        Some((Zxid(parse_hex(zxid)?), parse_hex(checksum)?))
+    };
     let parse = |text: String| {
-        let line = text.strip_suffix('\n')?;
+        let mut lines = text.strip_suffix('\n')?.lines();
+        let line = lines.next()?;
         let is_manual = line.ends_with(MANUAL_SUFFIX);
         let (current, last) = line.trim_end_matches(MANUAL_SUFFIX).split_once(' ')?;
         let position = Position {
             current: Epoch(current.parse().ok()?),
-            last: Zxid(u64::from_str_radix(last, 16).ok()?),
+            last: Zxid(parse_hex(last)?),
         };
         Some(Origin {
             position,
             is_manual,
+            checksums: lines.map(parse_checksum).collect::<Option<_>>()?,
         })
     };
     match read_text(&file).map(|text| text.map(parse)) {

@@ -164,6 +164,12 @@ impl Apache {
             .map(|(database, _)| database)
     }
 
+    fn checksums(&self) -> Checksums {
+        let dir = self.dir.path();
+        let imported = read_apache(dir, dir, ReadOptions::default(), false);
+        imported.expect("imports").1.checksums
+    }
+
     /// The imported nodes that the test has created, or the error.
     fn names(&self, until: Option<&str>, accept_loss: bool) -> String {
         let names = self.import(until, accept_loss).map(|database| {
@@ -346,7 +352,7 @@ fn an_import_with_a_gap_ranks_below_an_older_complete_one() {
     let origin = |apache: &Apache| {
         let (dir, until, accept_loss) = (apache.dir.path(), None, true);
         let imported = read_apache(dir, dir, ReadOptions { until, accept_loss }, false);
-        imported.expect("the loss is accepted").1
+        imported.expect("the loss is accepted").1.position
     };
     let mut apache = Apache::new();
     apache.snapshot(0);
@@ -415,4 +421,50 @@ fn accepting_the_loss_stops_at_a_corrupt_record_and_needs_no_log() {
     }
     assert!(apache.names(None, false).contains("no transaction log"));
     assert_eq!(apache.names(None, true), "abc");
+}
+
+#[test]
+fn checksums_reveal_the_losses_that_digests_miss() {
+    let session = Txn::CreateSession {
+        timeout_ms: 9000,
+        password: None,
+        owner: None,
+    };
+    let mut lock = create("/lock");
+    if let Txn::Create(create) = &mut lock {
+        create.ephemeral = true;
+    }
+    for (lost, later) in [
+        (session, lock),
+        (create("/zookeeper/quota/a"), create("/b")),
+    ] {
+        let mut apache = Apache::new();
+        apache.snapshot(0);
+        apache.log(EPOCH + 1, &[create("/a")]);
+        apache.log(EPOCH + 2, &[lost]);
+        apache.log(2 * EPOCH + 1, &[later]);
+        let (intact, last) = (apache.checksums(), Zxid(2 * EPOCH + 1));
+        fs::remove_file(apache.file("log", EPOCH + 2)).expect("deletes");
+        assert_ne!(apache.checksums()[&last], intact[&last]);
+    }
+}
+
+#[test]
+fn voters_with_different_snapshots_and_logs_share_a_recent_checksum() {
+    let txns: Vec<Txn> = (0..100).map(|n| create(&format!("/{n}"))).collect();
+    let checksums = |snapshot_end: usize, last: usize| {
+        let mut apache = Apache::new();
+        apache.log(1, &txns[..snapshot_end]);
+        apache.snapshot(1);
+        apache.log(snapshot_end as u64 + 1, &txns[snapshot_end..last]);
+        apache.checksums()
+    };
+    let recent = checksums(1, 100);
+    assert!(recent.len() < 16);
+    for lag in 0..20 {
+        let mut common = checksums(40, 100 - lag);
+        common.retain(|zxid, _| recent.contains_key(zxid));
+        assert!(common.iter().all(|(zxid, it)| recent[zxid] == *it));
+        assert!(common.keys().any(|zxid| zxid.0 >= 100 - 3 * lag as u64));
+    }
 }
