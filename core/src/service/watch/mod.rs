@@ -234,6 +234,8 @@ impl WatchTable {
 
     fn insert(&mut self, conn: ConnId, path: &str, modes: Modes) -> Result<(), TooManyWatches> {
         let id = self.id(path);
+        // Searching the tables takes most of the time, so an existing watch costs as much as a new one.
+        self.meter.charge(work::CHANGE);
         let client = self
             .clients
             .get_mut(&conn)
@@ -254,7 +256,6 @@ impl WatchTable {
                 self.rejected += 1;
                 return Err(TooManyWatches);
             }
-            self.meter.charge(work::CHANGE);
             self.log.add_watcher(conn);
             client.paths.insert(id);
             client.bytes += alone;
