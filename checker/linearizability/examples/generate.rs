@@ -4,7 +4,8 @@
 //! cargo run --release --example generate -- operations=100000 values=distinct indeterminate=20
 //! ```
 //!
-//! Further settings are `clients=5`, `seed=1`, `cas=10` (percent), `broken` and `stale`.
+//! Further settings are `clients=5`, `seed=1`, `cas=10` (percent), `broken` (insert one illegal
+//! read) and `stale` (serve reads from a lagging replica).
 
 #[path = "../tests/generate/mod.rs"]
 mod generate;

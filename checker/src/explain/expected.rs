@@ -9,7 +9,8 @@ use crate::verdict::{Property, Violation};
 /// Maximum number of records in a history that is replayed for an explanation.
 const RECORDS_MAX: usize = 5_000_000;
 
-/// Search limit for the replay: the number of zxids tried, and of steps per request.
+/// Search limit for the replay. It caps both the number of zxids that the search tries and the
+/// number of search steps per request.
 const EFFORT: u64 = 200;
 
 /// Describes the correct response to the request in `unit`. Returns an empty string if the actual

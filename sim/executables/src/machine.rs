@@ -319,7 +319,7 @@ impl Machine {
         );
         if is_armed && self.disk().has_unsynced_changes() {
             self.crash_point.set(None);
-            self.log(format_args!("fault: a power cut follows, because it has sent data while its disk has unsynced changes"));
+            self.log(format_args!("fault: a power cut follows, because the server sent data while its disk had unsynced changes"));
             self.report(Event::CrashPoint(
                 self.chance
                     .borrow_mut()

@@ -1,5 +1,5 @@
-//! The store as one state machine: recovery first, then the log, snapshots, epochs and high-water
-//! mark together.
+//! The store's state machine. It first recovers from disk, and then manages the log, the snapshots,
+//! the epochs and the high-water mark.
 //!
 //! The store takes completions ([`Store::step`]) and timeouts ([`Store::timer`]) and returns disk
 //! operations and events. The log, snapshot and epoch writers are independent, and this file

@@ -348,7 +348,7 @@ impl Cluster {
         true
     }
 
-    /// The next server whose timer is due before `end`, and when.
+    /// The next server whose timer is due at or before `end`, and when.
     fn next_timer(&self, end: Mono) -> Option<(Mono, ServerId)> {
         let running = self.hosts.iter();
         let next = running

@@ -234,7 +234,7 @@ impl Connection {
 
 /// A session can reuse an xid, because kazoo restarts its xids at 1 on every connection.
 #[test]
-fn the_end_of_a_reconfig_is_not_the_reply_to_a_later_write_with_the_same_xid() {
+fn a_later_write_with_the_same_xid_does_not_get_the_reconfig_reply() {
     let all = hosts::<3>();
     bootstrap(&all, &format!("{RECONFIG}\nsyncLimit=1000\ntickTime=4000"));
     let leader = leader(&all);
@@ -326,7 +326,7 @@ fn one_outdated_file_does_not_revert_the_address_of_another_server() {
 
 /// Behind NAT, a server's own line differs from the line that its peers have for it.
 #[test]
-fn a_reconfig_leaves_the_lines_that_it_does_not_name_as_each_file_has_them() {
+fn a_reconfig_preserves_the_lines_of_unaffected_servers_in_each_file() {
     let all = hosts::<4>();
     let view = |own: &Host, hosts: &[Host]| -> String {
         let line = |host: &Host| {
@@ -377,7 +377,7 @@ fn a_server_does_not_write_a_port_that_is_in_use_into_its_file() {
 }
 
 #[test]
-fn edits_of_requested_addresses_survive_a_rolling_restart() {
+fn manual_edits_override_reconfig_addresses_after_a_rolling_restart() {
     let all = hosts::<3>();
     bootstrap(&all[..1], RECONFIG);
     for (index, host) in all.iter().enumerate().skip(1) {
