@@ -1,6 +1,6 @@
 //! Membership problems that need an operator's attention.
 
-use super::{FeatureLevel, ServerId};
+use super::{FeatureLevel, ServerId, Zxid};
 use crate::members::{Roles, id_list};
 use thiserror::Error;
 
@@ -68,12 +68,16 @@ pub enum Problem {
     )]
     ImportsAmbiguous(ServerId),
     #[error(
-        "cannot choose among the imports: server {0} has the most recent data, but servers {others} had different \
-         data at the same zxid, so some of these servers have lost writes. Follow \"If the imports differ\" in \
-         MIGRATING.md",
-        others = id_list(.1)
+        "cannot choose among the imports: server {chosen} has the most recent data, but at or before zxid {zxid} its \
+         data differed from that of servers {}. Either side may have lost writes. Follow \"If the imports differ\" \
+         in MIGRATING.md",
+        id_list(.differing)
     )]
-    ImportsDiffer(ServerId, Vec<ServerId>),
+    ImportsDiffer {
+        chosen: ServerId,
+        differing: Vec<ServerId>,
+        zxid: Zxid,
+    },
     #[error(
         "this server is empty and servers {} have data, so it waits for their leader. If a majority of the disks \
          is lost, run `gamekeeper recover` on a survivor. To restore a backup, import it on every server",

@@ -239,10 +239,11 @@ fn check_content(voters: &[InitialVoter]) -> Result<(), Problem> {
         return Ok(());
     }
     let differing = differing.iter().map(|(voter, _)| voter.replica.server);
-    Err(Problem::ImportsDiffer(
-        chosen.replica.server,
-        differing.collect(),
-    ))
+    Err(Problem::ImportsDiffer {
+        chosen: chosen.replica.server,
+        differing: differing.collect(),
+        zxid: disputed,
+    })
 }
 
 /// Checks that every voter has fenced a server of the old ensemble. A voter that has mounted the

@@ -195,7 +195,7 @@ fn a_contradicted_import_wins_only_if_a_majority_confirms_it() {
         cluster.start_all();
         cluster.wait(5_000);
         assert_eq!(cluster.leader(), None, "{checksums:?}");
-        let line = format!("s1 reports ImportsDiffer(s3, {differing})");
+        let line = format!("s1 reports ImportsDiffer {{ chosen: s3, differing: {differing},");
         assert!(cluster.transcript.contains(&line), "{line}");
     }
 }

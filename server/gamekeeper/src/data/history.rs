@@ -94,7 +94,7 @@ impl History {
                 );
                 history.report_loss(format!(
                     "{error}, and the logs do not contain its zxid {zxid}: leave this snapshot in place, because \
-                     it shows that the logs have a gap. Import the data of another server"
+                     it shows that the logs may have a gap. Import the data of another server"
                 ))?;
             }
         }
@@ -216,6 +216,19 @@ impl History {
         Ok(())
     }
 
+    /// The first zxid at which the replayed state contains no later change from the fuzzy snapshot.
+    /// `end` is the [`snapshot_end`].
+    fn first_exact(&self, end: Zxid) -> Zxid {
+        if self.snapshot.digest.is_some() || self.start.counter() == 0 {
+            return end;
+        }
+        // Without a digest, the snapshot may have ended after `end`, because a delete or an ACL
+        // change need not leave its zxid in the snapshot.
+        let next_epoch = self.restarts.iter().find(|zxid| **zxid > end);
+        let next_epoch = next_epoch.and_then(|zxid| epoch_start(*zxid));
+        next_epoch.unwrap_or(self.last()).max(end)
+    }
+
     /// Chooses the zxids from `first` on at which the voters compare their content: for each power
     /// of two, the last two zxids whose counters are multiples of it. Voters whose logs end close
     /// to each other therefore have a recent zxid in common.
@@ -246,8 +259,8 @@ impl History {
         let mut state = State::of_snapshot(&self.snapshot, &self.txns);
         let end = snapshot_end(&self.snapshot, &state);
         self.check_logged(end)?;
-        // The state is exact only from the end of the fuzzy snapshot on.
-        let (compared, mut checksums) = (self.choose_compared(end), Checksums::new());
+        let compared = self.choose_compared(self.first_exact(end));
+        let mut checksums = Checksums::new();
         let mut record = |zxid, state: &State<'_>| {
             if compared.contains(&zxid) {
                 checksums.insert(zxid, state.checksum());

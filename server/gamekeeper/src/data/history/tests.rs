@@ -468,3 +468,17 @@ fn voters_with_different_snapshots_and_logs_share_a_recent_checksum() {
         assert!(common.keys().any(|zxid| zxid.0 >= 100 - 3 * lag as u64));
     }
 }
+
+#[test]
+fn a_fuzzy_snapshot_without_a_digest_yields_no_wrong_checksum() {
+    let mut apache = Apache::new();
+    let (path, acl, version) = ("/a".into(), Acl::read_only(), 1);
+    apache.log(1, &[create("/a"), Txn::SetAcl { path, acl, version }]);
+    let exact = apache.checksums();
+    apache.snapshot(1);
+    let dir = apache.dir.path();
+    let mut history = History::read(dir, dir, ReadOptions::default()).expect("reads");
+    history.snapshot.digest = None;
+    let checksums = history.replay().expect("replays").checksums;
+    assert_eq!(checksums, [(Zxid(2), exact[&Zxid(2)])].into());
+}
