@@ -313,8 +313,8 @@ fn notifications_without_a_zxid_are_matched_in_order() {
     builder(EventType::NodeDataChanged, 2).invalid("came before the transaction at 0x8 was sent");
 }
 
-/// Asserts that only a known bug of Apache ZooKeeper explains the history: the bug is reported with
-/// the valid verdict, is a violation in strict mode, and is a violation for Gamekeeper.
+/// Asserts that only a known bug of Apache ZooKeeper explains the history: by default, the verdict
+/// is valid and lists the bug. In strict mode, or with Gamekeeper's guarantees, it is invalid.
 fn known(builder: &mut Builder, property: Property) {
     builder.history.header.sync = SyncPromise::Leader;
     let Verdict::Valid(summary) = verify(&builder.history) else {

@@ -48,8 +48,8 @@ struct Shell {
 }
 
 /// Runs one command or, without one, the commands on standard input. Returns the exit code of the
-/// last command: 0 for success, 1 if the server rejected it, 2 for a usage error. If the output
-/// cannot be written, the exit code is 2.
+/// last command: 0 for success, 1 if the command or the connection failed, 2 for a usage error. If
+/// the output cannot be written, the exit code is 2.
 pub fn run(runtime: &Runtime, options: ShellOptions, command: &[String]) -> ExitCode {
     let mut shell = Shell {
         options,

@@ -36,7 +36,8 @@ pub fn generate(scenario: &Scenario<Settings>) -> Vec<PlannedFault> {
     plan
 }
 
-/// Generates kills in quick succession, and then interrupts the last start or a graceful shutdown.
+/// Generates kills in quick succession, followed by a fault that hits the server either during its
+/// last startup or during a graceful shutdown.
 /// Each kill is independently a crash or a power cut, because a power cut after a crash exposes a
 /// server that trusts files that it has not synced.
 fn series(rng: &mut RandomStream, target: Target, mut at_ms: u64) -> Vec<PlannedFault> {

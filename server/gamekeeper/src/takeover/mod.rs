@@ -88,8 +88,9 @@ pub fn is_due(cfg: &ZooCfg) -> Result<bool, String> {
         check_membership(cfg)?;
         manual_import(cfg)?;
     }
-    // If a manual import is behind ZooKeeper's files, the takeover marks it as incomplete. That
-    // does not help if the takeover has already run, or if no peer can supply a better import.
+    // If a manual import is behind ZooKeeper's files, the takeover marks it as incomplete. The
+    // takeover cannot do so if it has already run, and the mark is useless if no peer can supply a
+    // more recent import. In those cases, refuse to start.
     let own = own_dir(&cfg.data_dir);
     let is_unchecked = !(is_due && cfg.has_several_voters() || imported_file(cfg).exists());
     if is_unchecked
@@ -114,8 +115,9 @@ pub fn rehearse(cfg: &ZooCfg) -> Result<String, String> {
         let dir = apache::log_dir(cfg);
         return Ok(at(
             &dir,
-            "there is no transaction log to take over, but a majority of the voters needs one. Check \
-             dataLogDir. If this server has just received a snapshot, make one write first",
+            "there is no transaction log to take over, but a majority of the voters must have a log. Check \
+             dataLogDir. If this server has just received a snapshot, write to any znode so that ZooKeeper \
+             creates a log",
         ));
     }
     if manual_import(cfg)?.is_some() {
@@ -157,7 +159,8 @@ fn check_membership(cfg: &ZooCfg) -> Result<(), String> {
     if lines.lines().any(|line| adds_voter(line) == Some(true)) {
         return Err(format!(
             "{} holds a reconfiguration that adds voters and may have been committed: run Apache ZooKeeper until \
-             `config` shows the membership of this server's files. If it already does, delete that file",
+             the `config` command of zkCli.sh shows the same members as this server's server.N lines. If they \
+             already match, delete the .dynamic.next file",
             next.display()
         ));
     }
@@ -397,8 +400,9 @@ fn require_log(cfg: &ZooCfg, accepts_loss: bool) -> Result<(), String> {
     Err(at(
         path,
         format!(
-            "cannot undo the takeover, because {why}. Check zoo.cfg and the mounts. If they are correct, count this \
-             server as a failure, and see \"If the takeover does not finish\" in MIGRATING.md"
+            "cannot undo the takeover, because {why}. Check zoo.cfg and the mounts. If they are correct, do not count \
+             this server among the voters on which the undo succeeded, and see \
+             \"If the takeover does not finish\" in MIGRATING.md"
         ),
     ))
 }
@@ -407,9 +411,9 @@ fn require_log(cfg: &ZooCfg, accepts_loss: bool) -> Result<(), String> {
 fn cannot_undo(why: &str) -> String {
     format!(
         "cannot undo the takeover: {why}. Leave {APACHE_DIR} in place. If the other voters that you can reach are \
-         a majority, run this command on them, and count those on which it succeeds without --majority-undone.\n\
-         * More than half of the voters: Gamekeeper has committed no write. Repeat the command here with \
-         --majority-undone.\n\
+         a majority, run this command on each of them without --majority-undone.\n\
+         * If it succeeds on more than half of all voters: Gamekeeper has committed no write. Repeat the command \
+         here with --majority-undone.\n\
          * Otherwise: ZooKeeper's data may be outdated, so do not start ZooKeeper. Follow \"Rolling back\" in \
          MIGRATING.md"
     )
@@ -456,7 +460,8 @@ fn remove_files(dir: &Path, is_wanted: fn(&str) -> bool) -> io::Result<()> {
 
 /// True unless this server's files prove that it has never joined an epoch. A server joins when it
 /// has accepted the epoch and holds its ensemble's data. One intact copy of the epoch record is
-/// proof, because a server acts on a record only once both copies are durable.
+/// enough to prove that the server has not joined, because a server acts on a new record only once
+/// both copies are durable.
 fn has_joined(cfg: &ZooCfg) -> bool {
     let dir = own_dir(&cfg.data_dir);
     let records = read_epochs(|name| fs::read(dir.join(name)).ok());

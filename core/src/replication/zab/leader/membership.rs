@@ -54,11 +54,11 @@ impl Leader {
 
     /// True if a server that is caught up may become a voter.
     ///
-    /// A voter that has missed the return of a removed server still excludes that server. If peers
-    /// are identified by certificates, the voter also ignores the server's own report of its
-    /// return, so a quorum that needs both servers could not elect a leader. A new voter must
-    /// therefore have logged the current membership, and a returning server votes only once every
-    /// voter has logged it too.
+    /// Suppose that server S was removed and then added again. A voter that has missed the second
+    /// reconfiguration still excludes S. If peers are identified by certificates, that voter also
+    /// ignores S's own claim to be a member again, so a quorum that needs both the voter and S
+    /// could not elect a leader. A new voter must therefore have logged the current membership, and
+    /// S votes only once every voter has logged it too.
     fn is_admissible(&self, local: &LocalState, replica: ReplicaId) -> bool {
         let current = local.voters();
         let is_informed = |server: ServerId| {
