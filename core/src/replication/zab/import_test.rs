@@ -196,6 +196,7 @@ fn a_contradicted_import_wins_only_if_a_majority_confirms_it() {
         cluster.wait(5_000);
         assert_eq!(cluster.leader(), None, "{checksums:?}");
         let line = format!("s1 reports ImportsDiffer {{ chosen: s3, differing: {differing},");
-        assert!(cluster.transcript.contains(&line), "{line}");
+        let mut transcript = cluster.transcript.iter();
+        assert!(transcript.any(|it| it.starts_with(&line)), "{line}");
     }
 }
