@@ -157,12 +157,16 @@ impl Moment {
         own.into_iter().chain(self.to.iter().map(|(to, _)| *to))
     }
 
+    fn is_server_crash(&self) -> bool {
+        matches!(self.who, Actor::Server(_))
+            && matches!(self.text.as_str(), "crashes" | "loses power")
+    }
+
     fn concerns(&self, servers: &BTreeSet<u16>, clients: &BTreeSet<u32>) -> bool {
         match self.who {
             // A fault on one server affects the other servers too.
             Actor::Server(_) => {
-                let is_fault = self.text.starts_with("fault: ")
-                    || matches!(self.text.as_str(), "crashes" | "loses power");
+                let is_fault = self.text.starts_with("fault: ") || self.is_server_crash();
                 is_fault || self.servers().any(|id| servers.contains(&id))
             }
             Actor::Client(process) => clients.contains(&process),
@@ -389,6 +393,10 @@ pub fn choose(run: &Run, evidence: &Evidence, all: &[Moment]) -> Vec<usize> {
             && moment.concerns(&servers, &clients)
     });
     chosen.extend(last.take(LAST));
+    // Show each server's last crash, which the messages of the next election would displace.
+    let crashes = (0..all.len()).filter(|index| all[*index].is_server_crash());
+    let crashes: BTreeMap<Actor, usize> = crashes.map(|index| (all[index].who, index)).collect();
+    chosen.extend(crashes.into_values());
     // The election of the current leader is irrelevant to violations that concern clients.
     let established = if ABOUT_CLIENTS.contains(&property_of(run)) {
         all.iter()
@@ -740,6 +748,19 @@ mod tests {
         );
         assert!(lost.contains("SnapEnd  (not received by s2)"), "{text}");
         assert!(role.starts_with('!'), "{text}");
+    }
+
+    #[test]
+    fn later_events_do_not_displace_a_crash() {
+        let dir = Directory::new();
+        let fault = |n| format!("     2400.0000{n}  s2          note        fault: number {n}\n");
+        let faults: String = (10..10 + MOMENTS_MAX).map(fault).collect();
+        dir.put(
+            "trace.log",
+            &format!("     2300.000000  s3          crash       1 0 0\n{faults}"),
+        );
+        let text = timeline(&dir);
+        assert!(text.contains("2.300000  s3"), "{text}");
     }
 
     #[test]
