@@ -59,8 +59,8 @@ class Site:
         with open(self.log, "w") as log:
             self.process = subprocess.Popen([*command, self.cfg], stdout=log, stderr=log)
 
-    def start_apache(self):
-        self.start(*JAVA, "org.apache.zookeeper.server.quorum.QuorumPeerMain")
+    def start_apache(self, *flags):
+        self.start(*JAVA, *flags, "org.apache.zookeeper.server.quorum.QuorumPeerMain")
 
     def kill(self):
         if self.process:
@@ -85,10 +85,10 @@ def stack():
         yield stack
 
 
-def start_apache(stack, sites):
+def start_apache(stack, sites, *flags):
     for site in sites:
         stack.callback(site.kill)
-        site.start_apache()
+        site.start_apache(*flags)
     wait_until(lambda: all(site.mode() for site in sites), "Apache ZooKeeper serves")
 
 
@@ -249,6 +249,37 @@ def test_a_voter_that_lost_a_session_does_not_release_its_lock(tmp_path, stack):
         site.start(GAMEKEEPER)
     wait_until(lambda: holder.connected, "the client reconnects")
     assert holder.exists("/lock").ephemeralOwner == holder.client_id[0]
+
+
+@pytest.mark.parametrize("charset", ["US-ASCII", "ISO-8859-1"])
+def test_digests_match_after_the_charset_changed(tmp_path, stack, charset):
+    sites = [Site(tmp_path, id, IDS) for id in IDS]
+    for name in ["UTF-8", charset]:
+        start_apache(stack, sites, f"-Dfile.encoding={name}")
+        with connect(sites) as client:
+            client.create(f"/café-€-{name}")
+        for site in sites:
+            site.kill()
+    for site in sites:
+        check = subprocess.run([GAMEKEEPER, "check", site.cfg], capture_output=True, text=True)
+        assert check.returncode == 0 and "ZooKeeper's digest" not in check.stdout + check.stderr, check
+
+
+def test_voters_may_list_different_observers(tmp_path, stack):
+    sites = [Site(tmp_path, id, IDS) for id in [*IDS, 4]]
+    observer = sites[-1]
+    # Server 3 does not list the observer, and writes the first configuration unless it lags.
+    for site in [*sites[:2], observer]:
+        site.cfg.write_text(site.cfg.read_text() + f"server.4=127.0.0.1:{PORT + 14}:{PORT + 24}:observer\n")
+    start_apache(stack, sites[:3])
+    with connect(sites[:3]) as client:
+        client.create("/kept")
+    for site in sites:
+        site.kill()
+    stack.callback(observer.kill)
+    for site in sites:
+        site.start(GAMEKEEPER)
+    assert_serves_the_data(observer)
 
 
 def run_standalone(stack, site):

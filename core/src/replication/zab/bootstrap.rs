@@ -12,7 +12,7 @@ use super::reconfiguration::refresh_addresses;
 use super::status::{Checksums, Origin, PeerState, Position, Status};
 use crate::base::{EnsembleId, Epoch, Event, Mono, Now, Problem, ReplicaId, ServerId, Zxid};
 use crate::committed_log::Entry;
-use crate::members::{Configuration, Seat};
+use crate::members::{Configuration, Roles, Seat};
 use std::collections::BTreeSet;
 
 /// An initial voter. The [`most_recent`] one writes the first configuration, so its data replaces
@@ -113,6 +113,11 @@ pub(super) fn initial_voters(local: &LocalState, now: Mono) -> Result<Vec<Initia
         return Err(Problem::BootstrapListens);
     }
     let roles = local.config.file.roles();
+    // ZooKeeper runs with files that list different observers, so a takeover must accept them.
+    let differs = |other: Roles| {
+        other.voters != roles.voters
+            || other.observers != roles.observers && !local.config.file.needs_imports
+    };
     let (mut voters, mut missing, mut differing) = (Vec::new(), Vec::new(), Vec::new());
     for &server in &roles.voters {
         let peer = local.links.peer(server);
@@ -122,7 +127,7 @@ pub(super) fn initial_voters(local: &LocalState, now: Mono) -> Result<Vec<Initia
                 local.position(),
                 local.origin(),
             )),
-            Some((peer, _)) if peer.file.roles() != roles => differing.push(server),
+            Some((peer, _)) if differs(peer.file.roles()) => differing.push(server),
             Some((peer, PeerState::Looking { position, vote })) if vote.is_none() => {
                 voters.push(InitialVoter::new(
                     peer.replica,

@@ -268,11 +268,11 @@ impl History {
         };
         record(self.start, &state);
         let mut is_verified = match self.snapshot.digest {
-            Some(digest) if digest.zxid == self.start => Some(digest.value == state.digest()),
+            Some(digest) if digest.zxid == self.start => Some(state.has_digest(digest.value)),
             // The zxid in the snapshot's name marks the start of an epoch, so the digest may be
             // outdated.
             Some(digest) if digest.zxid < self.start => {
-                (digest.value == state.digest()).then_some(true)
+                state.has_digest(digest.value).then_some(true)
             }
             Some(_) => None,
             None => (self.start == Zxid::ZERO).then_some(true),
@@ -289,13 +289,14 @@ impl History {
                 restart = Some(zxid);
             }
             let Some(digest) = txn.digest else { continue };
-            let is_equal = digest == state.digest();
+            let is_equal = state.has_digest(digest);
             if let Some(zxid) = restart
                 .take()
                 .filter(|_| is_verified == Some(true) && !is_equal)
             {
                 self.report_loss(format!(
-                    "ZooKeeper's digests show that transactions before zxid {zxid} are missing: {RESTORE_LOG}"
+                    "ZooKeeper's digests stop matching the data, so transactions before zxid {zxid} are probably \
+                     missing: {RESTORE_LOG}"
                 ))?;
             }
             is_verified = Some(is_equal);

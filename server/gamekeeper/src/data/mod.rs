@@ -401,7 +401,10 @@ fn read_single(file: &Path, options: ReadOptions) -> Result<Imported, String> {
     }
     let snapshot = Snapshot::read(file).map_err(|error| at(file, error))?;
     let state = State::of_snapshot(&snapshot, &[]);
-    if snapshot.digest.is_some_and(|it| it.value != state.digest()) {
+    if snapshot
+        .digest
+        .is_some_and(|it| !state.has_digest(it.value))
+    {
         warn!(
             file = %file.display(),
             "the snapshot does not match its digest, so it probably contains only some of the writes that were \

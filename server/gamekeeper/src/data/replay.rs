@@ -8,7 +8,7 @@
 //!
 //! In ZooKeeper: `FileTxnSnapLog.restore` and `DataTree.processTxn`.
 
-use super::zookeeper::{LoggedTxn, Snapshot, StoredNode};
+use super::zookeeper::{CHARSETS, LoggedTxn, Snapshot, StoredNode};
 use gamekeeper_core::base::{SessionId, Zxid};
 use gamekeeper_core::proto::CreateOp;
 use gamekeeper_core::service::database::Database;
@@ -36,21 +36,25 @@ impl<'a> Source<'a> {
     }
 }
 
-/// The sums of [`StoredNode::digest`] and [`StoredNode::checksum`] over all nodes.
+/// The sums of [`StoredNode::digest_per_charset`] and [`StoredNode::checksum`] over all nodes.
 #[derive(Default, PartialEq, Debug)]
 struct Sums {
-    digest: Wrapping<u64>,
+    digests: [Wrapping<u64>; CHARSETS],
     checksum: Wrapping<u64>,
 }
 
 impl Sums {
     fn add(&mut self, path: &str, node: &StoredNode<'_>) {
-        self.digest += node.digest(path);
+        for (sum, part) in self.digests.iter_mut().zip(node.digest_per_charset(path)) {
+            *sum += part;
+        }
         self.checksum += node.checksum(path);
     }
 
     fn remove(&mut self, path: &str, node: &StoredNode<'_>) {
-        self.digest -= node.digest(path);
+        for (sum, part) in self.digests.iter_mut().zip(node.digest_per_charset(path)) {
+            *sum -= part;
+        }
         self.checksum -= node.checksum(path);
     }
 }
@@ -171,9 +175,9 @@ impl<'a> State<'a> {
         found.map(|(path, _)| *path)
     }
 
-    /// ZooKeeper's digest of all nodes.
-    pub fn digest(&self) -> u64 {
-        self.sums.digest.0
+    /// True if `digest` is ZooKeeper's digest of all nodes in one of the known charsets.
+    pub fn has_digest(&self, digest: u64) -> bool {
+        self.sums.digests.contains(&Wrapping(digest))
     }
 
     /// A checksum of the nodes that an import of this state would keep. It omits the ephemeral

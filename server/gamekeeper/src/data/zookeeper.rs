@@ -50,10 +50,31 @@ impl<'a> From<&'a Node> for StoredNode<'a> {
     }
 }
 
+/// The number of charsets in [`StoredNode::digest_per_charset`].
+pub const CHARSETS: usize = 3;
+
 impl StoredNode<'_> {
     /// The node's part of ZooKeeper's digest, which is the wrapping sum of these parts.
     pub fn digest(&self, path: &str) -> u64 {
-        if path.starts_with("/zookeeper/") {
+        self.digest_of_encoded(stored_path(path).as_bytes())
+    }
+
+    /// The node's [digest](Self::digest) in UTF-8, US-ASCII and ISO-8859-1. ZooKeeper's
+    /// `DigestCalculator` encodes the path in the JVM's default charset, which depends on the locale
+    /// before Java 18. The charset of the logged digests can therefore change with the leader.
+    pub fn digest_per_charset(&self, path: &str) -> [u64; CHARSETS] {
+        if path.is_ascii() {
+            return [self.digest(path); CHARSETS];
+        }
+        let [ascii, latin1] = ['\x7f', '\u{ff}'].map(|highest| {
+            let encode = |c: char| if c <= highest { c as u8 } else { b'?' };
+            self.digest_of_encoded(&path.chars().map(encode).collect::<Vec<u8>>())
+        });
+        [self.digest(path), ascii, latin1]
+    }
+
+    fn digest_of_encoded(&self, path: &[u8]) -> u64 {
+        if path.starts_with(b"/zookeeper/") {
             return 0;
         }
         let stat = &self.stat;
@@ -66,7 +87,7 @@ impl StoredNode<'_> {
         fields[40..52].copy_from_slice(versions.map(i32::to_be_bytes).as_flattened());
         fields[52..].copy_from_slice(&{ stat.ephemeral_owner }.to_be_bytes());
         let mut crc = crc32fast::Hasher::new();
-        crc.update(stored_path(path).as_bytes());
+        crc.update(path);
         crc.update(self.data.unwrap_or_default());
         crc.update(&fields);
         crc.finalize().into()

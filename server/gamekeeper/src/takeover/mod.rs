@@ -202,22 +202,30 @@ fn origin_if_behind(cfg: &ZooCfg) -> Result<Option<Origin>, String> {
     let Some(origin) = origin::read(cfg)?.filter(|_| data::has_data(cfg)) else {
         return Ok(None);
     };
-    // If the import's epoch is far above ZooKeeper's, its data was written after an earlier import
-    // and is not behind. Elections alone cannot raise the epoch that far.
-    let current = read_text(&apache::dir(cfg).join("currentEpoch"))?;
-    let current = current.map_or(0, |text| text.trim().parse().unwrap_or(u32::MAX));
-    let known = apache::last_snapshot(cfg)?.epoch().0.max(current);
-    if origin.position.last.epoch().0 > known.saturating_add(EPOCHS_AHEAD_MAX) {
+    if is_after_takeover(cfg, &origin)? {
         return Ok(None);
     }
     let is_behind = if apache::has_log(cfg)? {
         !data::has_log_within(&apache::log_dir(cfg), origin.position.last)
             || apache::last_snapshot(cfg)? > origin.position.last
-            || current > origin.position.current.0
+            || apache_epoch(cfg)? > origin.position.current.0
     } else {
         apache::has_files(cfg)?
     };
     Ok(is_behind.then_some(origin))
+}
+
+/// ZooKeeper's `currentEpoch`. A corrupt file counts as the highest epoch.
+fn apache_epoch(cfg: &ZooCfg) -> Result<u32, String> {
+    let text = read_text(&apache::dir(cfg).join("currentEpoch"))?;
+    Ok(text.map_or(0, |text| text.trim().parse().unwrap_or(u32::MAX)))
+}
+
+/// True if the imported data was written by Gamekeeper after the takeover. Its epoch is then far
+/// above ZooKeeper's, and elections alone cannot raise the epoch that far.
+fn is_after_takeover(cfg: &ZooCfg, origin: &Origin) -> Result<bool, String> {
+    let known = apache_epoch(cfg)?.max(apache::last_snapshot(cfg)?.epoch().0);
+    Ok(origin.position.last.epoch().0 > known.saturating_add(EPOCHS_AHEAD_MAX))
 }
 
 /// Marks a manual import as incomplete if it is [behind](origin_if_behind).
@@ -243,6 +251,16 @@ pub async fn import_manually(
     // A finished takeover does not run again, so check here whether this import is behind.
     if fence::read(cfg) == Ok(Some(Stage::Imported)) {
         demote_if_behind(cfg)?;
+        if let Some(origin) = origin::read(cfg)?
+            && !is_after_takeover(cfg, &origin)?
+        {
+            warn!(
+                zxid = %origin.position.last,
+                "this import predates the takeover, so it lacks every write that Gamekeeper has acknowledged since. \
+                 If Gamekeeper has served clients, do not start the ensemble from this import: restore the previous \
+                 directory `gamekeeper`, or import a backup that Gamekeeper made"
+            );
+        }
     }
     if options.may_lose_writes() {
         let file = own_dir(&cfg.data_dir).join(ACCEPTED_LOSS_FILE);

@@ -412,3 +412,14 @@ async fn the_undo_does_not_return_a_corrupt_log_to_zookeeper() {
     assert!(data(&site, FENCE).exists());
     assert_eq!(run(&["undo-takeover", &cfg, "--accept-loss"]).0, Some(0));
 }
+
+#[tokio::test]
+async fn an_import_warns_if_it_predates_the_takeover() {
+    let site = Site::new(TAKEOVER);
+    install(&source().await, "new", &site);
+    assert!(has_node(&site.spawn(), "/new").await);
+    fs::remove_dir_all(data(&site, "gamekeeper")).expect("deletes");
+    let (code, text) = run(&["import", &site.cfg()]);
+    assert_eq!(code, Some(0), "{text}");
+    assert!(text.contains("predates the takeover"), "{text}");
+}

@@ -148,7 +148,9 @@ impl Apache {
             };
             let applied = self.database.apply_txn(zxid, header, txn.clone());
             applied.expect("applies");
-            let digest = State::from(&self.database).digest().to_be_bytes();
+            let state = State::from(&self.database);
+            let parts = state.nodes().map(|(path, node)| node.digest(path));
+            let digest = parts.sum::<u64>().to_be_bytes();
             let payload = [&txn::encode(&header, txn)[..], &[0, 0, 0, 2], &digest].concat();
             out.long(i64::from(adler2::adler32_slice(&payload)));
             out.buffer(Some(&payload[..]));
