@@ -79,7 +79,7 @@ NOISE = re.compile(r"Got a new|time = |\s*(ctime|mtime|czxid|mzxid)|\s*$")
 
 
 class CShell(KazooTestCase):
-    def test_conversation(self):
+    def test_scripted_session_prints_the_expected_output(self):
         command = ["/usr/lib/zookeeper/bin/cli_mt", "-h", self.hosts]
         pipes = dict(stdin=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
         with subprocess.Popen(command, **pipes) as shell:

@@ -164,7 +164,7 @@ class JavaShell(KazooTestCase):
         printed = [NEW_OPTIONS.sub("", text) for text in printed]
         assert NUMBERS.sub("N", printed[0]) == NUMBERS.sub("N", printed[1])
 
-    def test_both_print_the_same(self):
+    def test_zkcli_output_matches_the_java_shell(self):
         self.same(self.hosts, LINES)
 
     @pytest.mark.skipif(os.environ["ZOOKEEPER_CLUSTER_SIZE"] != "3", reason="needs three servers")

@@ -337,7 +337,7 @@ def killed_at(call, number):
 
 
 @pytest.mark.parametrize("call", ["rename", "unlink"])
-def test_takeover_and_undo_survive_a_kill_at_every_change_of_a_directory(tmp_path, stack, call):
+def test_takeover_and_undo_survive_a_kill_at_every_rename_and_unlink(tmp_path, stack, call):
     site = Site(tmp_path, 1, has_log_dir=True)
     run_standalone(stack, site)
     (site.data / "myid").write_text("1")

@@ -420,5 +420,5 @@ def test_latency_is_bounded(binary, size, kind):
 
 @pytest.mark.parametrize("attack", PRODUCTS)
 @pytest.mark.parametrize("size", [1, 3])
-def test_no_product_of_sizes_stalls_a_server(binary, size, attack):
+def test_requests_with_multiplicative_cost_do_not_stall_a_server(binary, size, attack):
     assert measure(binary, size, attack.__name__, attack, is_cpu_time=True) < CPU_MS_MAX

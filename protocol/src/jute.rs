@@ -376,7 +376,7 @@ mod tests {
     }
 
     #[test]
-    fn framed_counts_only_its_body() {
+    fn frame_length_prefix_counts_only_the_body() {
         let mut out = Writer::new();
         out.byte(9);
         out.framed(|out| out.long(1));

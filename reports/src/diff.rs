@@ -144,7 +144,7 @@ mod tests {
     }
 
     #[test]
-    fn difference_covers_failures_and_changed_runs() {
+    fn sweep_diff_reports_resolved_failures_and_changed_runs() {
         let (old, mut new) = (
             results(0, ["P1", "P2", "P3"]),
             results(1, ["P2", "P3", "P2"]),

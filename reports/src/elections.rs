@@ -100,7 +100,7 @@ mod tests {
     use crate::testing::Directory;
 
     #[test]
-    fn elections_have_learners_commits_and_gaps() {
+    fn elections_record_their_learners_commit_count_and_leaderless_time() {
         let elections = Directory::new().lanes().elections;
         assert_eq!(elections.len(), 2);
         assert_eq!(

@@ -412,7 +412,7 @@ mod tests {
     }
 
     #[test]
-    fn summary_has_the_numbers_of_the_files() {
+    fn summary_statistics_match_the_run_directory() {
         let summary = summary(&Directory::new());
         let server = &summary.servers[0];
         assert_eq!(server.processes, 2);
@@ -494,7 +494,7 @@ mod tests {
     }
 
     #[test]
-    fn strip_shows_the_longest_state() {
+    fn each_strip_column_shows_the_state_that_lasted_longest() {
         let span = |state, from, until| Span {
             until,
             ..Span::open(from, state, None, None)

@@ -655,7 +655,7 @@ mod tests {
     }
 
     #[test]
-    fn failure_that_is_gone_or_needlessly_listed_is_reported() {
+    fn earlier_or_known_failure_that_does_not_occur_is_reported_as_absent() {
         let earlier = [summary(vec![run(1, stale(1))]).nightly_run("yesterday")];
         let mut now = summary((1..10).map(|seed| run(seed, Verdict::Valid)).collect());
         now.compare(&earlier, &["P9: a typing error".into()]);

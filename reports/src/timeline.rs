@@ -783,7 +783,7 @@ mod tests {
     }
 
     #[test]
-    fn names_are_zxids_sessions_and_paths() {
+    fn zxids_session_ids_and_paths_are_extracted_from_text() {
         let text =
             "at 1.2 s: session 0x11 asks create /a (xid 7), zxid 0x100000005: /b/c, mzxid 0x22.";
         let names: Vec<&str> = names_in(text).collect();
@@ -791,7 +791,7 @@ mod tests {
     }
 
     #[test]
-    fn claim_beyond_the_disk_is_marked() {
+    fn message_that_claims_a_zxid_beyond_the_log_on_disk_is_marked() {
         let message = "AckEpoch: accepts the epoch, current epoch 1, history up to 0x20";
         assert_eq!(false_claim(message, Some(Zxid(0x20))), "");
         let marked = false_claim(message, Some(Zxid(0x1f)));

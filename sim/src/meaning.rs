@@ -93,7 +93,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn properties_and_invariants_have_a_meaning() {
+    fn properties_and_invariants_have_an_explanation() {
         let property = meaning("P5 monotonic-reads").unwrap();
         assert!(property.requires.contains("never sees an older state"));
         assert_eq!(property.usual_cause, None);

@@ -74,7 +74,7 @@ fn p2_conditional_set_returns_the_next_version() {
 }
 
 #[test]
-fn p7_one_mzxid_is_one_value() {
+fn p7_same_mzxid_implies_same_data() {
     seen()
         .get(25, "y", stat(12, 2))
         .violates(Property::NoFutureReads);
@@ -99,7 +99,7 @@ fn p7_one_mzxid_is_one_value() {
 /// check the fields that are unrelated to children. (Recorded on an Apache ensemble, where a client
 /// created a container and its child in one multi.)
 #[test]
-fn p17_later_parts_of_a_multi_show_in_the_next_stat() {
+fn p17_stat_within_a_multi_excludes_its_later_operations() {
     let child = |client: RecordedClient, stat: Stat| {
         let create = op::create("/p/a/b", "x");
         let set = op::set("/p/a", "y", -1);
@@ -185,7 +185,7 @@ fn p17_consecutive_stats_are_consistent() {
 }
 
 #[test]
-fn p18_one_zxid_is_one_state() {
+fn p18_reads_at_the_same_zxid_see_the_same_state() {
     seen().get(20, "x", stat(12, 2)).valid();
     seen()
         .get(20, "x", stat(11, 1))
@@ -194,7 +194,7 @@ fn p18_one_zxid_is_one_state() {
 }
 
 #[test]
-fn p19_two_requests_are_not_one_transaction() {
+fn p19_two_writes_cannot_share_a_zxid() {
     let mut client = RecordedClient::new().create("/p/a", 25);
     client.0.push(2, 5, session(8));
     let (session, xid, op) = (8, 1, op::create("/p/b", "x"));

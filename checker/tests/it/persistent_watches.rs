@@ -283,7 +283,7 @@ fn corrupt(history: &mut History, rng: &mut Rng) -> Option<&'static str> {
 }
 
 #[test]
-fn checker_agrees_with_a_naive_server_when_half_is_corrupted() {
+fn checker_agrees_with_a_naive_server_on_intact_and_corrupted_histories() {
     let mut seen: BTreeMap<(&str, bool), usize> = BTreeMap::new();
     let mut properties: BTreeMap<Property, usize> = BTreeMap::new();
     for seed in 0..500 {

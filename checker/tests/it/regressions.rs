@@ -73,7 +73,7 @@ fn delivered_notification_is_not_treated_as_suppressed() {
 
 /// Wrongly valid: an indeterminate create got a zxid with the counter 0.
 #[test]
-fn nothing_happens_at_the_start_of_an_epoch() {
+fn no_transaction_has_a_zxid_with_counter_zero() {
     let lost = indeterminate(2, (0, 10), create_with("/a/k", false, false));
     let parent = Stat {
         num_children: 1,

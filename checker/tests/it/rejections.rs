@@ -329,7 +329,7 @@ fn a_registered_watch_is_found() {
 }
 
 #[test]
-fn the_first_part_that_fails_is_named() {
+fn failed_multi_must_report_its_first_failing_operation() {
     let ops = |version| Op::Multi {
         ops: vec![
             op::set("/a", "1", version),

@@ -270,7 +270,7 @@ fn acknowledged_write_missing_from_the_log_is_a_violation_if_the_search_is_incon
 /// The servers' logs give two orders. The history is valid if either order explains the responses,
 /// even the one that fewer servers have.
 #[test]
-fn one_order_that_explains_all_is_enough() {
+fn history_is_valid_if_any_logged_order_explains_it() {
     let (bare, options) = hard(&lost_children());
     let right = logged(&LOG);
     let wrong = logged(&[(5, 2, 2), (6, 1, 1), (7, 4, 4), (8, 3, 3), (9, 5, 5)]);

@@ -140,7 +140,7 @@ fn aversion_and_final_acl_reveal_lost_acl_changes() {
 /// Session 1's two indeterminate creates must have zxids 5 and 6. Session 2's indeterminate set
 /// could also have one of these zxids, so the search must assign it a later one.
 #[test]
-fn candidate_yields_its_zxid_to_two_consecutive_writes() {
+fn indeterminate_write_gets_a_later_zxid_if_other_writes_need_the_earlier_ones() {
     let lines = [
         lost(1, create_with("/q/e", false, false)),
         lost(1, create_with("/q/f", false, false)),
@@ -167,7 +167,7 @@ fn deleted(session: i64, time: u64, path: &str, zxid: i64) -> Line {
 /// two sessions, and the end of the first session, which deletes six nodes. Many other sessions
 /// could have ended too.
 #[test]
-fn lost_creates_and_a_lost_end_are_placed_where_their_sum_is_exact() {
+fn indeterminate_creates_and_session_end_together_explain_the_parent_stat() {
     let mut lines = Vec::new();
     for session in 20..60 {
         let (zxid, path) = (4 * session, format!("/q/own-{session}"));

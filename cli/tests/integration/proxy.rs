@@ -177,7 +177,7 @@ async fn all_bytes_are_forwarded_unchanged() {
 }
 
 #[tokio::test]
-async fn closed_connection_is_closed_on_the_other_side() {
+async fn connection_close_is_propagated_in_both_directions() {
     let mut test = TestProxy::new(1).await;
     let (mut client, mut server) = test.connect(0).await;
     forward(&mut client, &mut server, &connect_request(0)).await;

@@ -458,7 +458,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn reached_agrees_with_counting(held in prop::collection::vec(0_u32..20, 1..8)) {
+        fn reached_returns_the_highest_value_that_a_majority_has_reached(held in prop::collection::vec(0_u32..20, 1..8)) {
             let counted = (0..20)
                 .rev()
                 .find(|v| held.iter().filter(|value| *value >= v).count() > held.len() / 2);

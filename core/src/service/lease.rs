@@ -164,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn a_confirmation_counts_once_its_transactions_are_applied() {
+    fn a_confirmation_extends_freshness_only_after_its_zxid_is_applied() {
         let mut freshness = Freshness::new(1_000);
         freshness.confirm(at(100), Zxid(5), Zxid(5));
         freshness.confirm(at(200), Zxid(7), Zxid(5));

@@ -593,7 +593,7 @@ mod tests {
     }
 
     #[test]
-    fn a_write_passes_only_reads_whose_responses_fit() {
+    fn a_write_is_forwarded_ahead_of_reads_only_if_their_responses_fit() {
         let mut queue = queue_of([write(1), read(600), write(2), read(600), write(3)]);
         assert_eq!(forward_all(&mut queue), 2);
         queue.pop();

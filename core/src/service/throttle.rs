@@ -218,7 +218,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_state_is_bounded_and_keeps_the_greatest_debt() {
+    fn throttle_state_is_bounded_and_keeps_the_most_throttled_address() {
         let (mut throttle, now) = (Throttle::new(1), Mono(0));
         let guesser = IpAddr::from([192, 0, 2, 1]);
         for n in 0..1000_u32 {

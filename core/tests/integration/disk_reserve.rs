@@ -56,7 +56,7 @@ fn restart_all(c: &mut Cluster) {
 }
 
 #[test]
-fn full_disks_are_escaped_by_deleting() {
+fn deleting_nodes_recovers_from_full_disks() {
     for (voters, small, log_capacity) in [
         (1, &[1][..], None),
         (1, &[1], Some(CAPACITY / 2)),

@@ -46,7 +46,7 @@ fn failures(c: &Cluster) -> u64 {
 }
 
 #[test]
-fn every_kind_of_guess_is_throttled_across_connections_and_an_ipv6_prefix() {
+fn all_password_guessing_is_throttled_across_connections_and_an_ipv6_prefix() {
     let guesses: [fn(&mut Cluster, u16); 4] = [
         |c, n| _ = present(c, &format!("super:{n}")),
         |c, n| _ = present(c, &format!("ann:{n}")),
@@ -95,7 +95,7 @@ fn the_right_password_waits_like_a_wrong_one_and_is_then_accepted() {
 }
 
 #[test]
-fn other_clients_are_not_delayed_by_guesses() {
+fn password_guessing_does_not_delay_other_clients() {
     let mut c = server();
     assert!((0..1000).all(|n| is_prompt(&mut c, &format!("app{}:p", n % 100))));
     assert_eq!(failures(&c), 0);
@@ -117,7 +117,7 @@ fn one_password_cannot_be_tried_on_any_number_of_users() {
 }
 
 #[test]
-fn an_address_is_remembered_only_while_it_is_connected_or_in_debt() {
+fn throttle_state_of_an_address_expires_only_after_it_disconnects() {
     let mut c = server();
     let first = present(&mut c, "ann:1");
     c.run(3 * FORGET_MS);

@@ -112,7 +112,7 @@ fn only_the_owner_of_a_node_can_change_its_quota() {
 }
 
 #[test]
-fn no_client_can_occupy_the_place_of_a_future_quota() {
+fn no_client_can_block_a_future_quota_by_creating_its_nodes_first() {
     let mut t = Tenants::new();
     let future = "/zookeeper/quota/apps/future";
     t.expect(t.eve, 0, &[create("/zookeeper/quota/apps"), create(future)]);

@@ -13,7 +13,7 @@ fn check(c: &Cluster, at: ServerId, to: ServerId) -> Result<(), TransferError> {
 }
 
 #[test]
-fn every_voter_can_take_over_while_all_clients_write() {
+fn leadership_can_be_transferred_to_every_voter_while_all_clients_write() {
     for voters in [2, 3, 5] {
         let (mut c, _) = Cluster::with_leader(voters);
         let ids = c.others(ServerId(0));
@@ -48,7 +48,7 @@ fn every_voter_can_take_over_while_all_clients_write() {
 }
 
 #[test]
-fn a_reconfig_that_waits_for_its_server_to_lead_finds_a_quorum() {
+fn a_reconfig_sent_to_the_successor_during_a_leadership_transfer_succeeds() {
     let mut c = Cluster::configured(3, |config| {
         config.zab.file.reconfig_enabled = true;
         config.service.accounts.skips_acls = true;

@@ -36,7 +36,7 @@ fn restart_as(c: &mut Cluster, level_max: FeatureLevel) {
 }
 
 #[test]
-fn a_rollback_works_until_the_level_is_raised_and_then_changes_no_file() {
+fn rollback_works_until_the_feature_level_is_raised_then_halts_with_files_intact() {
     let mut c = Cluster::configured(1, |config| config.snapshot_txns = 20);
     c.run(1_000);
     assert_eq!(write_snapshot(&mut c), FeatureLevel::FIRST);

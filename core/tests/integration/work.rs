@@ -157,7 +157,7 @@ fn a_watcher_that_is_behind_gets_its_frames_in_the_order_of_the_log() {
 }
 
 #[test]
-fn the_leader_works_off_a_backlog_in_several_steps() {
+fn the_leader_processes_a_backlog_in_several_steps() {
     let mut c = cluster(1);
     let (conn, ..) = c.connect(ONE);
     add_identities(&mut c, conn);
@@ -205,7 +205,7 @@ fn reads_behind_the_writes_of_many_connections_take_several_steps() {
 }
 
 #[test]
-fn a_multi_that_counts_its_own_nodes_repeatedly_is_rejected() {
+fn a_multi_that_forces_repeated_quota_recounts_is_rejected() {
     let mut c = cluster(1);
     let (conn, ..) = c.connect(ONE);
     c.expect_ok(ONE, conn, 1, &create_node("/q", 0));
@@ -278,7 +278,7 @@ fn listing_children_does_not_read_the_path_of_their_parent() {
 }
 
 #[test]
-fn a_connection_whose_overtaken_reads_have_become_expensive_is_closed() {
+fn a_connection_is_closed_if_reads_queued_before_a_write_become_too_expensive() {
     let mut c = cluster(3);
     let (conn, ..) = c.connect(ONE);
     let long = |n| Id::new("digest", format!("{}{n:03}:x", "u".repeat(4000)));

@@ -102,7 +102,7 @@ mod tests {
     }
 
     #[test]
-    fn the_horizon_follows_a_clock_that_is_set_back() {
+    fn replay_cache_accepts_new_authenticators_after_the_clock_is_set_back() {
         let bob = Principal::parse("bob", "A").unwrap();
         let mut cache = ReplayCache::new([0; 32], 1000);
         assert_eq!(cache.record(&bob, 9, b"", 10), Freshness::Unknown);

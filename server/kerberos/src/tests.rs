@@ -35,7 +35,7 @@ fn every_encryption_type_authenticates_the_name_in_the_ticket() {
 }
 
 #[test]
-fn each_check_has_its_reason_and_its_boundary() {
+fn ticket_validation_has_exact_limits_and_reports_each_rejection_reason() {
     let long = "x".repeat(256).leak();
     let transited = |flags| client(|c| (c.transited, c.ticket_flags) = ("B", flags));
     let named = |components: &[&'static str]| client(|c| c.components = components.to_vec());
@@ -160,7 +160,7 @@ fn an_oversized_token_is_not_decrypted() {
 }
 
 #[test]
-fn rotation_keeps_the_listed_versions_and_the_replay_cache() {
+fn keytab_rotation_keeps_the_listed_key_versions_and_the_replay_cache() {
     let mut acceptor = acceptor(LONG_AGO_S);
     let mut run_with = |versions: &[u32], key_version, clock_s| {
         acceptor.set_keytab(Keytab::parse(&keytab_file(versions, &[18]), &service()).unwrap());
@@ -195,7 +195,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(2000))]
 
     #[test]
-    fn no_edit_panics_or_changes_the_identity(
+    fn a_mutated_token_never_causes_a_panic_or_changes_the_identity(
         variant: u8,
         part in prop::sample::select(&Part::ALL[..]),
         at: usize,
@@ -206,7 +206,7 @@ proptest! {
     }
 
     #[test]
-    fn no_edit_of_a_keytab_panics(at: prop::sample::Index, byte: u8) {
+    fn a_mutated_keytab_never_causes_a_panic(at: prop::sample::Index, byte: u8) {
         let mut file = keytab_file(&[1, 2], &[17, 18]);
         *at.get_mut(&mut file) = byte;
         let _ = Keytab::parse(&file, &service());

@@ -115,7 +115,7 @@ fn auth_error(result: Result<LinkKeys, LinkError>) -> AuthError {
 }
 
 #[tokio::test]
-async fn adjacent_steps_of_the_rolling_switch_connect_and_no_step_is_downgraded() {
+async fn adjacent_steps_of_the_quorum_auth_rollout_connect_without_a_downgrade() {
     for dialler in 0..=3 {
         for acceptor in 0..=3 {
             let done = handshake(at_step(dialler, 1).as_ref(), at_step(acceptor, 2).as_ref()).await;
@@ -272,7 +272,7 @@ async fn a_record_is_valid_only_in_its_own_direction_of_its_own_link() {
 }
 
 #[test]
-fn guesses_are_throttled_for_each_address() {
+fn authentication_failures_are_throttled_per_address() {
     let (failures, wrong) = (Failures::default(), AuthError::UnknownUser(HELLO.from));
     let attempt = |host, ms, result: Result<(), AuthError>| {
         let in_one_subnet = [0xfd00_u16, 0, 0, 0, 0, 0, 0, host].into();

@@ -190,7 +190,7 @@ fn each_kind_of_failure_has_its_verdict() {
 }
 
 #[test]
-fn memory_leak_ends_the_run_and_repeats() {
+fn memory_leak_ends_the_run_deterministically() {
     let text = "memory_limit_mb = 50\n[phases]\nwarmup_ms = 9000000\n\
                 [[server]]\ncommand = '{dir}/misbehave leak'";
     let Some((system, _)) = system("leak", text) else {
@@ -276,7 +276,7 @@ fn sometimes_assertion_is_unmet_until_it_holds() {
 }
 
 #[test]
-fn program_changes_nothing_real() {
+fn tracee_cannot_affect_host_files_processes_or_sockets() {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let (port, pid) = (listener.local_addr().unwrap().port(), std::process::id());
     let script = format!(
@@ -344,7 +344,7 @@ fn missing_sync_is_found_and_shrunk_and_runs_repeat() {
 }
 
 #[test]
-fn random_numbers_of_the_processor_depend_only_on_the_seed() {
+fn cpu_random_numbers_depend_only_on_the_seed() {
     let text = format!("{IDLE}[check]\ncommand = '{{dir}}/misbehave random'");
     let Some((system, _)) = system("rdrand", &text) else {
         return;

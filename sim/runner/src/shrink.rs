@@ -273,7 +273,7 @@ mod tests {
     }
 
     #[test]
-    fn panics_are_equal_if_their_location_is() {
+    fn panics_at_the_same_source_location_are_the_same_failure() {
         let at = |place: &str| Verdict::Invalid {
             property: "panic".into(),
             records: vec![],

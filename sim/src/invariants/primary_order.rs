@@ -95,7 +95,7 @@ mod tests {
     }
 
     #[test]
-    fn leader_without_a_delivered_transaction_is_a_violation() {
+    fn leader_that_lacks_a_delivered_transaction_is_a_violation() {
         let events = [
             (1, 1, delivered(z(1, 2), 0)),
             (2, 1, established(2, z(1, 1))),

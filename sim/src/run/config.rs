@@ -333,7 +333,7 @@ mod tests {
     }
 
     #[test]
-    fn clients_of_two_workloads_of_a_kind_have_different_numbers() {
+    fn clients_of_identical_workloads_have_distinct_indices() {
         let mut scenario = Gamekeeper::default().generate(1, 1000);
         let clients = 2;
         let workload = Workload {

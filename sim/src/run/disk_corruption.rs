@@ -185,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn record_is_proved_by_a_later_one_synced_past_its_end() {
+    fn record_is_corruptible_only_if_a_later_record_proves_it_was_synced() {
         // Three batches, of two, two and one records. The `synced_upto` of each record is the
         // offset at which its batch starts.
         let bytes = segment(&[96, 96, 176, 176, 256]);
@@ -197,14 +197,14 @@ mod tests {
     }
 
     #[test]
-    fn last_batch_is_not_proved() {
+    fn last_batch_is_not_corruptible() {
         for bytes in [segment(&[96, 96, 96]), segment(&[]), Vec::new()] {
             assert!(Segment::read(&bytes).corruptible().is_empty());
         }
     }
 
     #[test]
-    fn range_must_leave_the_proving_record_intact() {
+    fn corrupted_range_must_spare_the_header_and_the_record_that_proves_the_sync() {
         let segment = Segment::read(&segment(&[96, 96, 176, 176, 256]));
         assert!(segment.may_corrupt(&(100..200)));
         assert!(segment.may_corrupt(&(96..256)));

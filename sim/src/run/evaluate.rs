@@ -244,7 +244,7 @@ mod tests {
     use gamekeeper_checker::history::Txn;
 
     #[test]
-    fn a_transaction_names_its_node() {
+    fn transaction_description_includes_the_request_and_its_path() {
         let mut history = History::default();
         let (session, xid, zxid) = (0x11, 7, 1 << 32 | 5);
         let op = Op::Delete {

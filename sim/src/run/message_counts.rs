@@ -60,7 +60,7 @@ mod tests {
     use gamekeeper_core::replication::zab::wire;
 
     #[test]
-    fn index_is_the_type_on_the_wire() {
+    fn message_names_are_indexed_by_wire_type() {
         let mut named = 0;
         for kind in 0..=u8::MAX {
             // Enough zeros for the longest fixed part of any message.

@@ -617,7 +617,7 @@ mod tests {
     use gamekeeper_runner::System;
 
     #[test]
-    fn a_third_of_the_runs_have_production_defaults_and_most_meet_the_conditions() {
+    fn a_third_of_runs_use_production_defaults_and_most_meet_the_stability_conditions() {
         let generate = |seed| Gamekeeper::default().generate(seed, INTENSITY_NORMAL);
         let all: Vec<Scenario> = (0..1000).map(generate).collect();
         let count = |feature| all.iter().filter(|s| s.settings.has(feature)).count();

@@ -49,7 +49,7 @@ fn an_empty_file_changes_nothing() {
 }
 
 #[test]
-fn file_replaces_its_values_and_changes_no_others() {
+fn scenario_file_overrides_only_the_values_that_it_sets() {
     let generated = sample(7);
     let fixed = complete("[cluster]\nvoters = 5\nobservers = 2\n").unwrap();
     assert_eq!((fixed.cluster.voters, fixed.cluster.observers), (5, 2));
@@ -239,7 +239,7 @@ fn shrink_with(
 }
 
 #[test]
-fn everything_irrelevant_is_removed_and_the_failure_stays_the_same() {
+fn shrinking_removes_everything_irrelevant_and_preserves_the_failure() {
     let shrunk = shrink_with(&failing(), RUNS_MAX, verdict).unwrap();
     let s = &shrunk.scenario;
     let mut kinds: Vec<_> = s.plan.iter().map(|f| f.fault.kind()).collect();

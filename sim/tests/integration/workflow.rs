@@ -86,7 +86,7 @@ fn last_script() -> String {
 }
 
 #[test]
-fn failure_fails_every_nightly_run_until_it_is_gone_or_listed() {
+fn nightly_runs_fail_until_a_failure_is_fixed_or_listed_as_known() {
     let runner = Runner(TempDir::new().unwrap());
     let (fails, valid) = ([false, true], [true, true]);
     let expect = |number, runs: &[bool], listed, code, text: &str| {

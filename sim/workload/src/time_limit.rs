@@ -48,7 +48,7 @@ mod tests {
     use std::future::{pending, ready};
 
     #[tokio::test]
-    async fn wait_ends_with_its_work_or_at_its_limit() {
+    async fn time_limit_returns_the_result_of_the_future_or_times_out() {
         let rt = TokioRuntime::new();
         let mut time_limit = TimeLimit::new(rt.clone());
         assert_eq!(time_limit.run(20, ready(7)).await, Some(7));

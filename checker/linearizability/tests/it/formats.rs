@@ -160,7 +160,7 @@ fn zxids_are_rejected_unless_they_are_explicitly_ignored() {
 }
 
 #[test]
-fn one_process_may_crash_and_come_back() {
+fn process_may_invoke_again_without_completing_its_previous_operation() {
     let text = "{:process 0 :type :invoke :f :write :value 1}\n{:process 0 :type :invoke :f :read :value nil}\n{:process 0 :type :ok :f :read :value 1}";
     assert_eq!(verdict(text), "valid");
 }
@@ -234,7 +234,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 400, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn no_bytes_make_the_reader_panic(bytes in prop_oneof![nearly_valid(), prop::collection::vec(any::<u8>(), 0..200)]) {
+    fn arbitrary_bytes_never_make_the_reader_panic(bytes in prop_oneof![nearly_valid(), prop::collection::vec(any::<u8>(), 0..200)]) {
         let budget = Budget { configurations: 10_000, ..Budget::default() };
         let _ = check(&bytes, &Settings { budget, ..Settings::default() });
         for format in Format::ALL {

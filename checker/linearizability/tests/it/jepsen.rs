@@ -189,7 +189,7 @@ fn a_counter_that_lost_an_increment_is_found() {
 
 /// Only the end of the holder's own session frees a lock.
 #[test]
-fn a_lock_ends_with_its_holders_session() {
+fn a_lock_is_released_when_its_holders_session_expires() {
     let [first, second] = [":a", ":b"].map(|holder| update("acquire", holder));
     let expire = |holder| update("expire", holder);
     let release = |holder| update("release", holder);
@@ -205,7 +205,7 @@ fn a_lock_ends_with_its_holders_session() {
 
 /// If an acquire has no value, its process or its result identifies the holder.
 #[test]
-fn a_lock_taken_without_a_value_ends_with_its_session() {
+fn a_lock_acquired_without_a_value_is_released_when_its_session_expires() {
     // The argument and result of the acquire, then the process and argument of the expiry.
     for (argument, result, process, holder, expected) in [
         ("nil", "nil", 0, "nil", "valid"),
@@ -353,7 +353,7 @@ fn equal_values_are_equal_however_they_were_written() {
 }
 
 #[test]
-fn depth_is_bounded() {
+fn edn_nesting_depth_is_bounded() {
     for deep in ["[", "#_", "#a ", "^a ", "^"] {
         let settings = Settings {
             format: Some(Format::Edn),

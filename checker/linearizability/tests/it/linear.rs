@@ -278,7 +278,7 @@ impl<M: Model> Model for Searched<M> {
 }
 
 #[test]
-fn zones_and_searches_agree_on_busy_registers() {
+fn register_fast_paths_agree_with_the_search_on_concurrent_histories() {
     let base = Settings {
         clients: 5,
         operations: 40,
@@ -341,7 +341,7 @@ fn registers_without_cas_agree_with_the_enumerator() {
 }
 
 #[test]
-fn texts_agree_with_the_enumerator() {
+fn text_model_agrees_with_the_enumerator() {
     let word = |rng: &mut SmallRng| ["a", "b", "c"][rng.random_range(0..3)].into();
     let generate_op = |rng: &mut SmallRng| match rng.random_range(0..10) {
         0..4 => TextOp::Get,
@@ -524,7 +524,7 @@ fn locks_agree_with_the_enumerator() {
 }
 
 #[test]
-fn intervals_are_closed() {
+fn operations_whose_intervals_share_an_endpoint_are_concurrent() {
     let history = |call| [write(0, 0, Some(5), 1), read(1, (call, 9), NIL.0)];
     assert_eq!(check(&Register::default(), &history(5)).word(), "valid");
     assert_eq!(check(&Register::default(), &history(6)).word(), "invalid");

@@ -127,7 +127,7 @@ fn registers_are_valid() {
 }
 
 #[test]
-fn texts_are_valid() {
+fn simulated_histories_of_the_text_model_are_valid() {
     for seed in rng::seeds("SIMULATED", SEEDS) {
         let mut rng = SmallRng::seed_from_u64(seed);
         let workload = Workload::generated(&mut rng);
@@ -150,7 +150,7 @@ fn texts_are_valid() {
 /// client 3's write, which would otherwise make the second compare-and-set fail. A long run with
 /// five clients and five values found this case.
 #[test]
-fn an_overwrite_that_changes_nothing_hides_others() {
+fn write_of_the_current_value_may_overwrite_a_concurrent_write() {
     let history = [
         write(0, 0, Some(60), 2),
         cas(1, (10, 30), 3, 2, true),

@@ -282,7 +282,7 @@ mod tests {
     }
 
     #[test]
-    fn holder_is_visited_unless_both_sides_have_a_free_zxid() {
+    fn assigned_zxid_is_visited_unless_both_sides_have_a_free_zxid() {
         let free_zxids = free_zxids(&[1, 2, 6, 7], &[7], 0);
         let window = Window {
             low: 0,

@@ -286,7 +286,7 @@ fn reduced_registers_fail_at_the_same_operation() {
 }
 
 #[test]
-fn write_of_a_stale_value_is_kept() {
+fn reduction_keeps_the_write_that_a_stale_read_observed() {
     let text = "# a register\n1\t0\t10\tw\tx\ta\t-\t-\t-1\n1\t20\t30\tw\tx\tb\t-\t-\t-1\n\
                 2\t40\t50\tr\tx\t-\t-\ta\t-1\n3\t0\t50\tw\tx\tc\t-\t-\t-1\n";
     let small = small(&explained(text));

@@ -241,7 +241,7 @@ mod tests {
     }
 
     #[test]
-    fn the_header_of_a_corrupt_payload_still_counts() {
+    fn scan_uses_the_intact_header_of_a_record_with_a_corrupt_payload() {
         let mut buf = BytesMut::from(&header().encode_with(&[]).1[..]);
         let position = LogPosition {
             segment: 5,

@@ -302,7 +302,7 @@ mod tests {
     }
 
     #[test]
-    fn growth_stops_at_the_highest_estimate_and_snapshots_at_the_lowest() {
+    fn low_disk_uses_the_highest_size_estimate_and_snapshot_space_the_lowest() {
         for (sizes, is_low, has_space) in [
             ([100, 100, 100], false, true),
             ([100, 100, 4500], true, true),

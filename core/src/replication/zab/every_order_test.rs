@@ -514,7 +514,7 @@ fn a_server_that_missed_the_addition_of_the_leader_returns() {
 /// Server 1 has not yet received a status in which server 3 is a candidate. Servers 2 and 3 then
 /// commit a transaction and crash, and server 3 loses that transaction to corruption.
 #[test]
-fn a_stale_vote_meets_a_corrupt_candidate() {
+fn a_stale_vote_for_a_candidate_with_a_corrupt_log_is_safe() {
     let mut cluster = serving(8);
     IDS[1..].iter().for_each(|id| cluster.crash(*id, 0, 0));
     cluster.run_until_idle();

@@ -116,7 +116,7 @@ fn an_import_from_an_outdated_log_does_not_count_toward_the_majority() {
 }
 
 #[test]
-fn a_current_epoch_decides_only_if_a_majority_has_it() {
+fn a_higher_current_epoch_beats_a_longer_log_only_if_a_majority_has_it() {
     let (joined, longer) = (Some((2, 1, 5)), Some((1, 1, 9)));
     // Epoch 2 was established without the last four proposals.
     must_serve(takeover([joined, joined, longer], ServerId(2)));
@@ -134,7 +134,7 @@ fn by_hand(mut cluster: TestCluster, ids: &[u16]) -> TestCluster {
 }
 
 #[test]
-fn a_manual_import_is_never_taken_for_a_second_voter() {
+fn a_manual_import_does_not_count_as_an_independent_voter() {
     let (joined, longer) = (Some((2, 1, 5)), Some((1, 1, 9)));
     let incomplete = Some((0, 1, 20));
     for (origins, manual) in [
@@ -179,7 +179,7 @@ fn with_checksums(checksums: [&str; 3]) -> TestCluster {
 }
 
 #[test]
-fn a_contradicted_import_wins_only_if_a_majority_confirms_it() {
+fn with_conflicting_checksums_an_import_wins_only_if_a_majority_confirms_it() {
     for checksums in [["a", "ab", "abc"], ["aX", "ab", "abc"], ["a", "ab", "  c"]] {
         must_serve(with_checksums(checksums));
     }

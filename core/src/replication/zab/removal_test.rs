@@ -57,7 +57,7 @@ fn assert_excluded(cluster: &mut TestCluster, id: ServerId) {
 }
 
 #[test]
-fn a_removed_server_gets_no_data_and_knows_why_until_it_is_added_again() {
+fn a_removed_server_is_excluded_until_it_is_re_added() {
     for identifies_peers in [false, true] {
         for (removed, others) in [(ONE, [2, 3, 4]), (FOUR, [1, 2, 3])] {
             let mut cluster = four_voters(identifies_peers);
@@ -141,7 +141,7 @@ fn removed_servers_count_as_connected_only_if_every_voter_stays() {
 /// Server 4 is removed, and added again while server 1 is down. In the end only servers 1 and 4
 /// run. They are a majority, but the log of server 1 still says that server 4 is removed.
 #[test]
-fn a_returned_server_and_a_voter_that_missed_its_return_elect_a_leader() {
+fn a_re_added_server_and_a_voter_that_missed_the_addition_elect_a_leader() {
     let mut cluster = four_voters(false);
     reconfigure(&mut cluster, &[1, 2, 3]);
     cluster.crash(ONE, 0, 0);
@@ -154,7 +154,7 @@ fn a_returned_server_and_a_voter_that_missed_its_return_elect_a_leader() {
 }
 
 #[test]
-fn with_certificates_a_returned_server_votes_once_every_voter_knows_of_its_return() {
+fn with_certificates_a_re_added_server_votes_once_all_voters_know_of_the_addition() {
     let mut cluster = four_voters(true);
     reconfigure(&mut cluster, &[1, 2, 3]);
     cluster.crash(ONE, 0, 0);
@@ -166,7 +166,7 @@ fn with_certificates_a_returned_server_votes_once_every_voter_knows_of_its_retur
 }
 
 #[test]
-fn with_certificates_a_lagging_observer_votes_only_once_it_knows_of_a_return() {
+fn with_certificates_observer_promotion_waits_until_it_knows_of_a_re_added_server() {
     let observer = ServerId(5);
     let mut cluster = TestCluster::new(4, 1);
     cluster.config.sync_limit = 50;
@@ -214,7 +214,7 @@ fn a_sole_voter_does_not_wait_for_absent_servers_that_it_has_added_again() {
 }
 
 #[test]
-fn the_absent_voter_for_which_returned_servers_wait_can_be_removed() {
+fn a_crashed_voter_that_blocks_the_admission_of_re_added_servers_can_be_removed() {
     let mut cluster = TestCluster::new(5, 0);
     (cluster.reconfig_enabled, cluster.identifies_peers) = (true, true);
     cluster.start_all();
@@ -249,7 +249,7 @@ fn restart_with(cluster: &mut TestCluster, servers: &[u16], listed: &[u16]) {
 }
 
 #[test]
-fn without_reconfig_a_returned_server_also_waits_for_every_voter() {
+fn without_reconfig_admission_of_a_re_added_server_waits_for_every_voter() {
     let mut cluster = scaled_down();
     cluster.crash(ONE, 0, 0);
     restart_with(&mut cluster, &[2, 3, 4, 5], &[1, 2, 3, 4, 5]);
@@ -260,7 +260,7 @@ fn without_reconfig_a_returned_server_also_waits_for_every_voter() {
 }
 
 #[test]
-fn returned_servers_can_replace_a_majority_of_the_voters() {
+fn re_added_servers_can_replace_a_majority_of_the_voters() {
     let mut cluster = scaled_down();
     restart_with(&mut cluster, &[3, 4, 5, 2], &[3, 4, 5]);
     let voters = [1, 2, 3, 4, 5].map(|id| zab(&cluster, ServerId(id)).may_vote());
@@ -311,7 +311,7 @@ fn link_from_four(number: u64, kind: LinkKind, message: Message) -> [ZabInput; 2
 }
 
 #[test]
-fn a_removed_server_cannot_lie_its_way_back() {
+fn a_removed_server_cannot_rejoin_with_forged_messages() {
     let mut cluster = four_voters(true);
     let honest = zab(&cluster, FOUR).status().clone();
     cluster.crash(ONE, 0, 0);
@@ -383,7 +383,7 @@ fn a_removed_server_cannot_lie_its_way_back() {
 }
 
 #[test]
-fn an_empty_server_does_not_believe_what_a_removed_server_says_about_others() {
+fn an_empty_server_ignores_addresses_of_other_peers_sent_by_a_removed_server() {
     let mut cluster = four_voters(true);
     let mut forged = zab(&cluster, FOUR).status().clone();
     reconfigure(&mut cluster, &[1, 2, 3]);
@@ -405,7 +405,7 @@ fn an_empty_server_does_not_believe_what_a_removed_server_says_about_others() {
 }
 
 #[test]
-fn a_removed_server_cannot_use_up_the_links() {
+fn a_removed_server_is_limited_to_one_election_link_and_no_learner_link() {
     let mut cluster = four_voters(true);
     let status = Message::Status(zab(&cluster, FOUR).status().clone().into());
     reconfigure(&mut cluster, &[1, 2, 3]);

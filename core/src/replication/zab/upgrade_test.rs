@@ -76,7 +76,7 @@ fn assert_commits(cluster: &mut TestCluster) -> Zxid {
 }
 
 #[test]
-fn the_level_rises_only_on_request_and_if_every_member_supports_it() {
+fn the_feature_level_rises_only_on_request_and_if_every_member_supports_it() {
     let mut cluster = upgraded();
     for member in [ONE, OBSERVER] {
         restart_as(&mut cluster, member, OLD);
@@ -101,7 +101,7 @@ fn the_level_rises_only_on_request_and_if_every_member_supports_it() {
 }
 
 #[test]
-fn a_server_that_is_too_old_gets_no_data_and_knows_why() {
+fn a_server_too_old_for_the_feature_level_gets_no_data_and_reports_why() {
     for is_wiped in [false, true] {
         let mut cluster = raised_without(&[ONE]);
         if is_wiped {

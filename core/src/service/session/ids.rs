@@ -47,7 +47,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn ids_carry_the_server_and_skip_what_is_taken() {
+    fn session_ids_contain_the_server_id_and_skip_ids_in_use() {
         let mut ids = SessionIds::new(ServerId(200), u64::MAX);
         let first = ids.next(|_| false);
         assert_eq!(first.0 as u64 >> 56, 200);

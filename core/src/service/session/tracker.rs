@@ -416,7 +416,7 @@ mod tests {
     proptest! {
         /// A session expires after being idle for its timeout, and at most one tick later.
         #[test]
-        fn no_session_expires_early_or_never(
+        fn a_session_expires_within_one_tick_after_any_timeout(
             tick in 1u64..3000, timeout in 1u32..10_000,
             waits in prop::collection::vec(1u64..4000, 0..20),
         ) {

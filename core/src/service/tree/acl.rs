@@ -225,7 +225,7 @@ mod tests {
     }
 
     #[test]
-    fn the_worst_case_covers_a_full_table_in_advance() {
+    fn the_snapshot_size_upper_bound_holds_when_the_acl_table_overflows() {
         let mut table = AclTable::default();
         let large = table.intern(&[Acl::new(1, Id::new("sasl", "u".repeat(1000)))]);
         (0..1000).for_each(|_| drop(table.share(large.clone())));
@@ -238,7 +238,7 @@ mod tests {
     }
 
     #[test]
-    fn order_matters() {
+    fn acl_hash_depends_on_the_order_of_entries() {
         let a = Acl::new(1, Id::anyone());
         let b = Acl::new(2, Id::anyone());
         let ab = AclList::new(&[a.clone(), b.clone()]);

@@ -281,7 +281,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_nodes_of_quotas_have_limited_paths() {
+    fn limited_path_is_returned_only_for_valid_quota_nodes() {
         let node = |path: &str| format!("/zookeeper/quota{path}/zookeeper_stats");
         assert_eq!(limited_path(&node("/a/b")), Some("/a/b"));
         let deep = "/a".repeat(QUOTA_DEPTH_MAX + 1);

@@ -499,7 +499,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_complete_own_log_is_accepted_at_a_new_location() {
+    fn a_moved_log_is_accepted_only_if_it_is_complete_and_belongs_to_this_server() {
         for (from, to) in [(0, 1), (1, 0), (1, 2)] {
             let (all, [other, aside]) = (dirs::<3>(), dirs());
             let (dir, from, to) = (&all[0], &all[from], &all[to]);
@@ -530,7 +530,7 @@ mod tests {
     }
 
     #[test]
-    fn a_crash_during_the_renewal_does_not_block_the_next_start() {
+    fn a_crash_during_log_id_renewal_does_not_block_the_next_start() {
         let [dir, log] = dirs();
         create(&dir, &log);
         for is_expected_written in [false, true] {
@@ -557,7 +557,7 @@ mod tests {
     }
 
     #[test]
-    fn two_partial_renewals_in_place_do_not_block_the_next_start() {
+    fn two_interrupted_in_place_log_id_renewals_do_not_block_the_next_start() {
         let [dir, log] = dirs();
         create(&dir, &log);
         let points = || (0..7).flat_map(|step| [8, 25, 99].map(|bytes| (step, bytes)));
@@ -583,7 +583,7 @@ mod tests {
     }
 
     #[test]
-    fn a_foreign_id_is_rejected_during_a_renewal() {
+    fn a_mismatched_log_id_is_rejected_during_a_renewal() {
         let [dir, log] = dirs();
         fill(&dir, &log);
         write(&log, ID_FILE, "1111\n2222");

@@ -80,7 +80,7 @@ mod tests {
     use gamekeeper_core::base::SessionId;
 
     #[test]
-    fn ambiguous_points_are_rejected() {
+    fn ambiguous_restore_targets_are_rejected() {
         for text in ["100000005", "0x", "2026-03-01", "2026-03-01T09:30:00"] {
             assert!(text.parse::<Until>().is_err(), "{text}");
         }

@@ -160,7 +160,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn file_overrides_flags_and_unknown_values_must_not_matter() {
+    fn file_overrides_jvm_flags_and_a_needed_flag_of_unknown_value_is_an_error() {
         let parse = |line: &str, key: &str, value: Option<&str>| {
             let flags = Flags::from([(key.to_string(), value.map(str::to_string))]);
             let text = format!("dataDir=/nothing\n{line}");
@@ -250,7 +250,7 @@ mod tests {
     }
 
     #[test]
-    fn whatever_may_hide_a_flag_is_an_error() {
+    fn shell_syntax_that_may_hide_a_jvm_flag_is_an_error() {
         for script in [
             "export JVMFLAGS=\"$(cat f)\"",
             "F=`cat f`; JVMFLAGS=-Xmx1g$F",

@@ -120,7 +120,7 @@ async fn monitoring_gets_a_response_when_all_connections_are_taken() {
 }
 
 #[test]
-fn guesses_at_the_admin_server_are_throttled_logged_and_counted() {
+fn wrong_admin_server_passwords_are_throttled_logged_and_counted() {
     let (site, http) = admin_site(SUPER_DIGEST);
     let mut server = site.start();
     let guess = |n| get_as(&format!("digest super:{n}"), http, "/commands/snapshot").0;

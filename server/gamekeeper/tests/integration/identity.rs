@@ -101,7 +101,7 @@ fn a_server_that_bootstrapped_alone_stops_serving_when_its_ensemble_claims_it() 
 }
 
 #[test]
-fn a_claim_by_an_ensemble_without_a_leader_ends_when_its_server_stops() {
+fn a_claim_by_a_leaderless_ensemble_ends_when_the_claiming_server_stops() {
     let all = grown_ensemble_without_its_first_disk();
     kill_all(&all);
     configure_all(&all[..1], RECONFIG);

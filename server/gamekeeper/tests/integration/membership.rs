@@ -186,7 +186,7 @@ fn a_new_server_finds_a_leader_that_its_file_does_not_name() {
 }
 
 #[test]
-fn new_servers_become_ready_before_a_standalone_server_with_a_line_restarts() {
+fn new_servers_join_a_standalone_server_with_a_server_line_before_it_restarts() {
     let all = hosts::<3>();
     bootstrap(&all[..1], "");
     configure_all(&all, "");

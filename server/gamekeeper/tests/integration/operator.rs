@@ -582,7 +582,7 @@ async fn unauthenticated_client_cannot_write_if_authentication_is_required() {
 }
 
 #[tokio::test]
-async fn only_the_configured_super_user_passes_every_acl() {
+async fn only_the_configured_super_user_bypasses_acls() {
     for (lines, expected) in [
         (SUPER_DIGEST, Ok(())),
         ("", Err(ClientError::Server(ErrorCode::NoAuth))),

@@ -22,7 +22,7 @@ fn configure(host: &Host, lines: &str, steps: usize, password: &str) {
 }
 
 #[test]
-fn the_rolling_switch_keeps_the_ensemble_available_and_then_keeps_strangers_out() {
+fn quorum_auth_rollout_keeps_availability_and_then_rejects_unauthenticated_peers() {
     let all = hosts::<4>();
     let (members, stranger) = (&all[..3], &all[3]);
     bootstrap(members, "");

@@ -179,7 +179,7 @@ async fn undo_restores_both_directories() {
 }
 
 #[tokio::test]
-async fn a_first_start_that_stopped_before_its_epoch_files_does_not_prevent_the_takeover() {
+async fn a_crash_before_the_epoch_files_are_created_does_not_prevent_the_takeover() {
     let [site, ..] = ensemble(TAKEOVER);
     install(&source().await, "new", &site);
     let (log, aside) = (apache_log(&site), data(&site, "aside"));
@@ -268,7 +268,7 @@ async fn a_configuration_that_cannot_take_over_is_rejected_before_the_fence() {
 }
 
 #[tokio::test]
-async fn an_undo_after_the_majority_keeps_all_files() {
+async fn undo_with_the_majority_undone_flag_keeps_all_files() {
     let site = Site::new(TAKEOVER);
     install(&source().await, "new", &site);
     let before = names(&data(&site, "version-2"));
@@ -287,7 +287,7 @@ async fn an_undo_after_the_majority_keeps_all_files() {
 }
 
 #[tokio::test]
-async fn an_import_that_has_not_joined_is_no_source_of_data() {
+async fn export_and_import_reject_imported_data_that_never_joined_an_ensemble() {
     let ([site, ..], other) = (ensemble(TAKEOVER), Site::new(""));
     install(&source().await, "new", &site);
     run_alone(&site);

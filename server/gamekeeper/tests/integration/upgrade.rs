@@ -42,7 +42,7 @@ fn wait_response(host: &Host, level: u32, status: u16, text: &str) {
 }
 
 #[test]
-fn the_super_user_raises_the_level_on_the_leader_once_every_member_is_in_sync() {
+fn super_user_raises_the_feature_level_on_the_leader_once_all_members_are_in_sync() {
     let all = hosts::<3>();
     bootstrap(&all, SUPER_DIGEST);
     let leader = leader(&all);

@@ -182,7 +182,7 @@ mod tests {
     }
 
     #[test]
-    fn corruption_ends_after_recovery_service_and_a_clean_disk() {
+    fn server_counts_as_corrupt_until_it_has_recovered_and_serves_from_a_clean_disk() {
         let mut budget = CorruptionBudget::new(3, 1, false);
         budget.record_corruption(1, &CORRUPT_LOG);
         budget.record_serving(1, true);

@@ -464,7 +464,7 @@ mod tests {
     }
 
     #[test]
-    fn kind_is_the_name_in_the_file() {
+    fn fault_kind_matches_its_serialised_tag() {
         let fault = Fault::CorruptLog {
             target: Target::Leader,
         };

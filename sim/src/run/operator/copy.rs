@@ -142,7 +142,7 @@ mod tests {
     use gamekeeper_world::{World, WorldConfig};
 
     #[test]
-    fn copy_that_reaches_the_original_is_a_violation() {
+    fn restored_copy_that_contacts_the_original_ensemble_is_a_violation() {
         for is_misdirected in [false, true] {
             let found = gamekeeper_world::run(WorldConfig::new(1), async move |world: World| {
                 let builder = WorldBuilder {

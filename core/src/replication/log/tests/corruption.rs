@@ -130,7 +130,7 @@ fn a_sector_that_is_readable_again_hides_no_loss() {
 }
 
 #[test]
-fn corruption_in_the_last_unproven_record_is_a_torn_tail() {
+fn corrupt_last_record_beyond_the_high_water_mark_is_a_torn_tail() {
     let (fixture, before) = fixture_with_unmarked_record();
     let head = newest_segment(&fixture);
     let mut truncated = 0;
@@ -249,7 +249,7 @@ fn a_corrupt_newest_snapshot_loses_nothing() {
 }
 
 #[test]
-fn the_newer_of_two_snapshots_is_never_needed() {
+fn recovery_can_always_fall_back_to_the_older_of_two_snapshots() {
     let mut fixture = StoreFixture::new(3);
     fixture.run_script(&[Epochs, Append(5), RunUntilIdle, Snapshot, RunUntilIdle]);
     for round in 1..20 {
@@ -283,7 +283,7 @@ fn a_hole_after_the_snapshot_is_corruption_even_at_the_end_of_an_epoch() {
 }
 
 #[test]
-fn no_covering_snapshot_is_corruption_and_never_an_empty_start() {
+fn corruption_of_all_snapshots_is_reported_and_not_treated_as_an_empty_disk() {
     let mut fixture = fixture_with_mark();
     for (file, len) in files(&fixture) {
         if file.starts_with("snap.") {
@@ -313,7 +313,7 @@ fn any_lost_file_is_harmless_or_detected() {
 }
 
 #[test]
-fn the_mark_reveals_a_lost_tail() {
+fn the_high_water_mark_reveals_a_lost_log_tail() {
     let fixture = fixture_with_mark();
     for (file, len) in files(&fixture) {
         let FileKind::Segment(_) = names::parse(&file) else {
@@ -415,7 +415,7 @@ fn a_wiped_disk_is_reported_as_empty() {
 }
 
 #[test]
-fn a_lost_mark_counts_as_corruption() {
+fn a_lost_high_water_mark_counts_as_corruption() {
     let mut fixture = fixture_with_mark();
     fixture.disk.remove_file(MARK);
     let condition = check_recovery(fixture, "mark");

@@ -13,7 +13,7 @@ fn losses(salt: u64) -> Vec<PowerLoss> {
 }
 
 #[test]
-fn a_power_loss_at_any_operation_loses_nothing_reported() {
+fn a_power_loss_at_any_operation_loses_no_acknowledged_data() {
     for n in 0..=operations_of_the_script() {
         let before = StoreFixture::after_operations(n);
         for loss in losses(n) {

@@ -47,7 +47,7 @@ fn a_failed_operation_stops_the_store_or_is_harmless() {
 }
 
 #[test]
-fn a_failed_operation_and_a_power_loss_lose_nothing_reported() {
+fn a_failed_operation_and_a_power_loss_lose_no_acknowledged_data() {
     for n in 0..operations_of_the_script() {
         let (failed, _) = run_with_fault(n, Fault::Io);
         for loss in [PowerLoss::Keep, PowerLoss::Drop, PowerLoss::Mix(Prng(n))] {
@@ -139,7 +139,7 @@ fn a_sync_that_failed_on_a_full_disk_is_not_trusted_later() {
 }
 
 #[test]
-fn a_power_loss_on_a_full_disk_loses_nothing_reported() {
+fn a_power_loss_on_a_full_disk_loses_no_acknowledged_data() {
     for n in 0..operations_of_the_script() {
         let mut fixture = StoreFixture::unopened(1);
         fixture.full_between = Some((n, u64::MAX));

@@ -254,7 +254,7 @@ fn a_snapshot_of_another_server_does_not_hide_a_gap_in_the_log() {
 }
 
 #[test]
-fn a_restore_uses_a_snapshot_that_was_complete_at_its_point() {
+fn a_restore_uses_a_snapshot_that_was_complete_at_the_target_zxid_or_time() {
     let mut apache = Apache::new();
     apache.log(1, &[create("/a"), create("/b")]);
     apache.snapshot(2);
@@ -280,7 +280,7 @@ fn a_restore_uses_a_snapshot_that_was_complete_at_its_point() {
 }
 
 #[test]
-fn the_acl_of_the_membership_is_kept_without_its_data() {
+fn import_keeps_the_acl_of_the_config_node_but_not_its_data() {
     let mut apache = Apache::new();
     let set_data = Txn::SetData {
         path: path::CONFIG.into(),
@@ -403,7 +403,7 @@ fn a_log_that_ends_before_the_snapshot_is_rejected_or_ranks_last() {
 }
 
 #[test]
-fn accepting_the_loss_stops_at_a_corrupt_record_and_needs_no_log() {
+fn import_with_accept_loss_stops_at_a_corrupt_record_and_needs_no_log() {
     let mut apache = Apache::new();
     apache.log(1, &[create("/a"), create("/b")]);
     apache.log(3, &[create("/c")]);
