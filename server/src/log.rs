@@ -6,7 +6,7 @@ use crate::hello::LinkError;
 use gamekeeper_core::base::event::{DiskCondition, Notice, Role};
 use gamekeeper_core::base::text::escape;
 use gamekeeper_core::base::{Event, Mono, Now, Problem, ServerId};
-use gamekeeper_core::members::{Seats, id_list};
+use gamekeeper_core::members::{MemberEntries, id_list};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 use std::io;
@@ -271,9 +271,9 @@ pub(crate) fn log(now: Now, event: &Event, limiter: &mut RateLimiter) {
         Event::Halted { reason } => error!(%reason, "server halted"),
         Event::Probe(_) => {}
         Event::Configuration(configuration) => {
-            let voters = |seats: &Seats| {
-                let seats = seats.iter();
-                id_list(seats.filter_map(|(id, seat)| seat.incarnation.map(|_| id)))
+            let voters = |members: &MemberEntries| {
+                let members = members.iter();
+                id_list(members.filter_map(|(id, member)| member.incarnation.map(|_| id)))
             };
             let (zxid, ensemble) = (configuration.zxid, configuration.ensemble);
             let feature_level = configuration.level.0;

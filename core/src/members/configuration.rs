@@ -18,7 +18,7 @@ const RETIRED_MAX: usize = 8;
 
 /// What a configuration records about one member: its role, its incarnation and its address.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct Seat {
+pub struct MemberEntry {
     /// True for an observer.
     pub observes: bool,
     /// The incarnation that votes. Observers have none. A new voter has none either, and does not
@@ -36,7 +36,7 @@ pub struct Seat {
     pub files: Vec<Fingerprint>,
 }
 
-pub type Seats = BTreeMap<ServerId, Seat>;
+pub type MemberEntries = BTreeMap<ServerId, MemberEntry>;
 
 /// A server that was removed from the ensemble.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -65,9 +65,9 @@ pub struct Configuration {
     /// The feature level. Only the operator raises it, and it never decreases.
     pub level: FeatureLevel,
     /// The members. In a joint configuration these are the incoming members.
-    pub members: Seats,
+    pub members: MemberEntries,
     /// The previous members, in a joint configuration.
-    pub outgoing: Option<Seats>,
+    pub outgoing: Option<MemberEntries>,
     /// The last [`MEMBERS_MAX`] servers that were removed and have not become voters again, oldest
     /// first.
     pub removed: Vec<FormerMember>,
@@ -75,7 +75,7 @@ pub struct Configuration {
 
 impl Configuration {
     /// The first configuration of an ensemble.
-    pub fn first(zxid: Zxid, ensemble: EnsembleId, members: Seats) -> Configuration {
+    pub fn first(zxid: Zxid, ensemble: EnsembleId, members: MemberEntries) -> Configuration {
         Configuration {
             zxid,
             version: zxid,
@@ -90,9 +90,9 @@ impl Configuration {
 
     /// The first configuration of an ensemble that replaces this one and has `survivor` as its only member.
     pub fn successor(&self, zxid: Zxid, id: EnsembleId, survivor: ReplicaId) -> Configuration {
-        let seat = Seat {
+        let member = MemberEntry {
             incarnation: Some(survivor.incarnation),
-            ..Seat::default()
+            ..MemberEntry::default()
         };
         let kept = self.retired.len().saturating_sub(RETIRED_MAX - 1);
         let mut removed = self.removed.clone();
@@ -101,7 +101,7 @@ impl Configuration {
             removed,
             level: self.level,
             retired: [&self.retired[kept..], &[self.ensemble]].concat(),
-            ..Configuration::first(zxid, id, [(survivor.server, seat)].into())
+            ..Configuration::first(zxid, id, [(survivor.server, member)].into())
         }
     }
 
@@ -109,20 +109,20 @@ impl Configuration {
     /// caught up. A voter in that list gets the incarnation listed there, and any other voter keeps
     /// its current one.
     pub fn joint(&self, roles: &Roles, synced: &BTreeMap<ServerId, Incarnation>) -> Configuration {
-        let seat = |id: &ServerId| {
+        let member = |id: &ServerId| {
             let old = self.members.get(id).cloned().unwrap_or_default();
             let observes = !roles.voters.contains(id);
             let incarnation = synced.get(id).copied().or(old.incarnation);
-            let seat = Seat {
+            let member = MemberEntry {
                 observes,
                 incarnation: incarnation.filter(|_| !observes),
                 line: old.line.map(|line| Member { observes, ..line }),
                 ..old
             };
-            (*id, seat)
+            (*id, member)
         };
         Configuration {
-            members: roles.voters.union(&roles.observers).map(seat).collect(),
+            members: roles.voters.union(&roles.observers).map(member).collect(),
             outgoing: Some(self.members.clone()),
             ..self.clone()
         }
@@ -145,9 +145,9 @@ impl Configuration {
             self.version = zxid;
         }
         let mut removed = previous.removed.clone();
-        let seats = previous.sides().flatten();
-        for (&server, seat) in seats.filter(|(server, _)| self.seat(**server).is_none()) {
-            let line = seat.line.clone();
+        let members = previous.sides().flatten();
+        for (&server, member) in members.filter(|(server, _)| self.member(**server).is_none()) {
+            let line = member.line.clone();
             removed.retain(|former| former.server != server);
             removed.push(FormerMember { server, line });
         }
@@ -163,7 +163,7 @@ impl Configuration {
     }
 
     /// The incoming members, then the outgoing members of a joint configuration.
-    pub fn sides(&self) -> impl Iterator<Item = &Seats> {
+    pub fn sides(&self) -> impl Iterator<Item = &MemberEntries> {
         std::iter::once(&self.members).chain(&self.outgoing)
     }
 
@@ -171,15 +171,15 @@ impl Configuration {
         self.outgoing.is_some()
     }
 
-    /// The seat of a member. If the member is on both sides, this is its incoming seat.
-    pub fn seat(&self, server: ServerId) -> Option<&Seat> {
-        self.sides().find_map(|seats| seats.get(&server))
+    /// The entry of a member. If the member is on both sides, this is its incoming entry.
+    pub fn member(&self, server: ServerId) -> Option<&MemberEntry> {
+        self.sides().find_map(|members| members.get(&server))
     }
 
     /// The ids and roles of the incoming members.
     pub fn roles(&self) -> Roles {
-        let seats = self.members.iter();
-        seats.map(|(id, seat)| (*id, seat.observes)).collect()
+        let members = self.members.iter();
+        members.map(|(id, member)| (*id, member.observes)).collect()
     }
 
     /// True if the replica is a voter. In a joint configuration, it may be on either side.
@@ -190,7 +190,7 @@ impl Configuration {
     /// True if the replica is a voter. In a joint configuration, it must be on both sides.
     pub fn is_settled_voter(&self, replica: ReplicaId) -> bool {
         let mut sides = self.sides();
-        sides.all(|seats| voters(seats).any(|voter| voter == replica))
+        sides.all(|members| voters(members).any(|voter| voter == replica))
     }
 
     /// True if the replica is a quorum by itself.
@@ -206,8 +206,8 @@ impl Configuration {
     /// The greatest value `v` such that `value_of` is at least `v` for a quorum. For example, given
     /// each voter's last acknowledged zxid, this is the commit index.
     pub fn reached<T: Ord>(&self, value_of: impl Fn(ReplicaId) -> T) -> T {
-        let reached = self.sides().map(|seats| {
-            let mut values: Vec<T> = voters(seats).map(&value_of).collect();
+        let reached = self.sides().map(|members| {
+            let mut values: Vec<T> = voters(members).map(&value_of).collect();
             values.sort_unstable_by(|a, b| b.cmp(a));
             values.swap_remove(values.len() / 2)
         });
@@ -217,14 +217,14 @@ impl Configuration {
     /// True if one of `files` matches a fingerprint recorded for `server`, which allows that server
     /// to use the stored addresses.
     pub fn has_addresses_for(&self, server: ServerId, files: &[Fingerprint]) -> bool {
-        let seat = self.seat(server);
-        seat.is_some_and(|seat| seat.files.iter().any(|file| files.contains(file)))
+        let member = self.member(server);
+        member.is_some_and(|member| member.files.iter().any(|file| files.contains(file)))
     }
 
     /// The server lines that clients see. A change becomes visible with its final configuration.
     pub fn lines(&self) -> Members {
-        let seats = self.outgoing.as_ref().unwrap_or(&self.members).iter();
-        let lines = seats.filter_map(|(id, seat)| Some((*id, seat.line.clone()?)));
+        let members = self.outgoing.as_ref().unwrap_or(&self.members).iter();
+        let lines = members.filter_map(|(id, member)| Some((*id, member.line.clone()?)));
         Members(lines.collect())
     }
 
@@ -249,11 +249,11 @@ impl Configuration {
         if has_level {
             self.level.write(out);
         }
-        for seats in self.sides() {
-            out.count(seats.len());
-            for (id, seat) in seats {
+        for members in self.sides() {
+            out.count(members.len());
+            for (id, member) in members {
                 out.int(id.0.into());
-                seat.write(out);
+                member.write(out);
             }
         }
         if has_removed {
@@ -301,8 +301,8 @@ impl Configuration {
             ensemble,
             retired,
             level,
-            members: read_seats(from)?,
-            outgoing: is_joint.then(|| read_seats(from)).transpose()?,
+            members: read_members(from)?,
+            outgoing: is_joint.then(|| read_members(from)).transpose()?,
             removed: if has_removed {
                 from.vector(read_former)?.unwrap_or_default()
             } else {
@@ -312,7 +312,7 @@ impl Configuration {
     }
 }
 
-impl Seat {
+impl MemberEntry {
     fn write(&self, out: &mut Writer) {
         out.bool(self.observes);
         out.long(self.incarnation.map_or(0, Incarnation::to_wire));
@@ -321,10 +321,10 @@ impl Seat {
         out.vector(&self.files, |out, file| out.long(file.0 as i64));
     }
 
-    fn read(from: &mut Reader<'_>) -> Result<Seat, JuteError> {
+    fn read(from: &mut Reader<'_>) -> Result<MemberEntry, JuteError> {
         let observes = from.bool()?;
         let read_file = |from: &mut Reader<'_>| Ok(Fingerprint(from.long()? as u64));
-        Ok(Seat {
+        Ok(MemberEntry {
             observes,
             incarnation: Incarnation::from_wire(from.long()?).filter(|_| !observes),
             line: read_line(from)?,
@@ -352,9 +352,9 @@ fn read_line(from: &mut Reader<'_>) -> Result<Option<Member>, JuteError> {
 }
 
 /// The voting replicas of one side.
-fn voters(seats: &Seats) -> impl Iterator<Item = ReplicaId> {
-    seats.iter().filter_map(|(&server, seat)| {
-        let incarnation = seat.incarnation?;
+fn voters(members: &MemberEntries) -> impl Iterator<Item = ReplicaId> {
+    members.iter().filter_map(|(&server, member)| {
+        let incarnation = member.incarnation?;
         Some(ReplicaId {
             server,
             incarnation,
@@ -362,13 +362,13 @@ fn voters(seats: &Seats) -> impl Iterator<Item = ReplicaId> {
     })
 }
 
-fn read_seats(from: &mut Reader<'_>) -> Result<Seats, JuteError> {
-    let seats = from.vector(|from| Ok((ServerId::read(from)?, Seat::read(from)?)))?;
-    let seats: Seats = seats.unwrap_or_default().into_iter().collect();
-    if voters(&seats).next().is_none() {
+fn read_members(from: &mut Reader<'_>) -> Result<MemberEntries, JuteError> {
+    let members = from.vector(|from| Ok((ServerId::read(from)?, MemberEntry::read(from)?)))?;
+    let members: MemberEntries = members.unwrap_or_default().into_iter().collect();
+    if voters(&members).next().is_none() {
         return Err(JuteError::BadValue(0, "number of voters"));
     }
-    Ok(seats)
+    Ok(members)
 }
 
 #[cfg(test)]
@@ -385,18 +385,21 @@ mod tests {
 
     /// Every voter has incarnation 1.
     fn configuration(voters: u16, observers: u16) -> Configuration {
-        let seat = |(id, line): (ServerId, Member)| {
-            let seat = Seat {
+        let member = |(id, line): (ServerId, Member)| {
+            let member = MemberEntry {
                 observes: line.observes,
                 incarnation: (!line.observes).then(|| Incarnation::new(1)),
                 line: Some(line),
                 is_requested: id.0 == 1,
                 files: vec![Fingerprint(7)],
             };
-            (id, seat)
+            (id, member)
         };
-        let seats = Members::numbered(voters, observers).0.into_iter().map(seat);
-        Configuration::first(Zxid(1), EnsembleId::new(9), seats.collect())
+        let members = Members::numbered(voters, observers)
+            .0
+            .into_iter()
+            .map(member);
+        Configuration::first(Zxid(1), EnsembleId::new(9), members.collect())
     }
 
     fn is_quorum(configuration: &Configuration, replicas: &[(u16, u64)]) -> bool {

@@ -4,7 +4,7 @@
 
 mod configuration;
 
-pub use configuration::{Configuration, Seat, Seats};
+pub use configuration::{Configuration, MemberEntries, MemberEntry};
 
 use crate::base::{ServerId, Zxid};
 use crate::jute::{JuteError, Reader, Writer};

@@ -50,26 +50,26 @@ pub fn draft(
     }
     let mut joint = current.joint(&roles, synced);
     for (id, line) in &mut given.0 {
-        let seat = joint
+        let member = joint
             .members
             .get_mut(id)
             .expect("every listed server is in the joint configuration");
         // A script may copy a member's line from that member's own file, where the host is a
         // wildcard.
-        if let Some(old) = seat.line.as_ref().filter(|_| line.is_wildcard()) {
+        if let Some(old) = member.line.as_ref().filter(|_| line.is_wildcard()) {
             line.host.clone_from(&old.host);
         }
         let has_no_port = line.port == 0 || line.client_addresses().any(|(_, port)| *port == 0);
         if has_no_port || line.is_wildcard() && !line.observes {
             return Err(ErrorCode::BadArguments);
         }
-        seat.is_requested |= seat.line.as_ref() != Some(line);
-        seat.line = Some(line.clone());
+        member.is_requested |= member.line.as_ref() != Some(line);
+        member.line = Some(line.clone());
     }
     let lines = joint.members.iter();
     let lines = Members(
         lines
-            .filter_map(|(id, seat)| Some((*id, seat.line.clone()?)))
+            .filter_map(|(id, member)| Some((*id, member.line.clone()?)))
             .collect(),
     );
     if lines.conflicts().iter().any(|id| given.0.contains_key(id)) {
@@ -90,8 +90,8 @@ fn parse(current: &Configuration, request: &ReconfigRequest) -> Option<(Roles, M
         let all = Members::parse(parts(&request.members))?;
         return Some((all.roles(), all));
     }
-    let seats = current.members.iter();
-    let mut observes: BTreeMap<_, _> = seats.map(|(id, seat)| (*id, seat.observes)).collect();
+    let members = current.members.iter();
+    let mut observes: BTreeMap<_, _> = members.map(|(id, member)| (*id, member.observes)).collect();
     for leaving in parts(&request.leaving)
         .map(str::trim)
         .filter(|id| !id.is_empty())

@@ -107,7 +107,7 @@ async fn survey(cfg: &ZooCfg, runtime: &TokioRuntime, old: &Configuration) -> Su
             }
         }
     }
-    let members = old.sides().flat_map(|seats| seats.keys());
+    let members = old.sides().flat_map(|members| members.keys());
     for server in members.filter(|id| **id != cfg.me) {
         let error =
             "NOT CHECKED, because zoo.cfg has no address for it; make sure that it is stopped";

@@ -70,9 +70,9 @@ impl CertificateAuthority {
     /// Creates a key store with a certificate signed by an intermediate CA.
     fn sign_through(&self, ca: CertificateParams, certificate: CertificateParams) -> String {
         let key = key();
-        let link = ca.signed_by(&key, &self.issuer).expect("signs").pem();
+        let intermediate = ca.signed_by(&key, &self.issuer).expect("signs").pem();
         let path = self.sign_with(&Issuer::new(ca, key), certificate);
-        self.store(&(fs::read_to_string(path).expect("was written") + &link))
+        self.store(&(fs::read_to_string(path).expect("was written") + &intermediate))
     }
 
     /// Returns test cases for X.509 extensions that restrict a certificate or its issuer. Each case is
@@ -88,7 +88,7 @@ impl CertificateAuthority {
             certificate
         };
         let leaf = |usage| self.sign(using(usage, two()));
-        let through = |usage| self.sign_through(using(usage, issuer("link")), two());
+        let through = |usage| self.sign_through(using(usage, issuer("intermediate")), two());
         let netscape = |types| {
             let (mut certificate, oid) = (two(), [2, 16, 840, 1, 113_730, 1, 1]);
             let extension = CustomExtension::from_oid_content(&oid, vec![3, 2, 6, types]);
@@ -103,8 +103,8 @@ impl CertificateAuthority {
             });
             issuer
         };
-        let below_link = self.sign_through(constrained("link"), only_cn());
-        let below_root = self.sign_with(&self.list(constrained("root")).1, only_cn());
+        let below_intermediate = self.sign_through(constrained("intermediate"), only_cn());
+        let below_root = self.sign_with(&self.trust(constrained("root")).1, only_cn());
         let mut numeric = two();
         numeric.subject_alt_names = vec![SanType::DnsName("127.0.0.1".try_into().expect("ASCII"))];
         vec![
@@ -115,7 +115,11 @@ impl CertificateAuthority {
             ("nsCertType for both", netscape(0xc0), true),
             ("nsCertType for servers", netscape(0x40), false),
             ("nsCertType for clients", netscape(0x80), false),
-            ("CN below a constrained intermediate", below_link, false),
+            (
+                "CN below a constrained intermediate",
+                below_intermediate,
+                false,
+            ),
             ("CN below a constrained root", below_root, false),
             ("its address as a DNS name", self.sign(numeric), false),
         ]
@@ -123,7 +127,7 @@ impl CertificateAuthority {
 
     /// Creates a key store whose self-signed certificate is in the trust store. Also returns an
     /// issuer that signs with it.
-    fn list(&self, certificate: CertificateParams) -> (String, Issuer<'static, KeyPair>) {
+    fn trust(&self, certificate: CertificateParams) -> (String, Issuer<'static, KeyPair>) {
         let key = key();
         let signed = certificate.self_signed(&key).expect("signs").pem();
         let trust = format!("{}/trust.pem", self.dir.dir());
@@ -163,9 +167,9 @@ impl CertificateAuthority {
         let sign =
             |owner, hosts: &[&str], usages: &[_]| self.sign(certificate(owner, hosts, usages));
         let ca = || as_ca(certificate("x", two, both));
-        let (listed, signer) = self.list(certificate("x", &["zk"], both));
-        let listed_for_clients = self.list(certificate("x", &[], &[ClientAuth])).0;
-        let signed_by_listed = self.sign_with(&signer, certificate("x", two, both));
+        let (trusted, signer) = self.trust(certificate("x", &["zk"], both));
+        let trusted_for_clients = self.trust(certificate("x", &[], &[ClientAuth])).0;
+        let signed_by_trusted = self.sign_with(&signer, certificate("x", two, both));
         let cases = [
             ("its server id", sign("x", two, both), true),
             ("its host", sign("x", &["zk", "127.0.0.1"], both), true),
@@ -185,10 +189,10 @@ impl CertificateAuthority {
             ("only for clients", sign("x", two, &[ClientAuth]), false),
             ("only for servers", sign("x", two, &[ServerAuth]), false),
             ("a CA", self.sign(ca()), false),
-            ("a listed CA", self.list(ca()).0, true),
-            ("listed with another name", listed, true),
-            ("listed for clients", listed_for_clients, false),
-            ("signed by a listed one", signed_by_listed, false),
+            ("a trusted CA", self.trust(ca()).0, true),
+            ("trusted, with another name", trusted, true),
+            ("trusted, only for clients", trusted_for_clients, false),
+            ("signed by a trusted leaf", signed_by_trusted, false),
         ];
         let load = |(what, keys, good)| (what, self.load(keys), good);
         cases

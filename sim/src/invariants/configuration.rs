@@ -1,7 +1,7 @@
 //! The simulator's own model of configurations and quorums. It shares no code with the server's.
 
 use gamekeeper_core::base::{Epoch, Event, ServerId, Zxid};
-use gamekeeper_core::members::Seats;
+use gamekeeper_core::members::MemberEntries;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
@@ -26,15 +26,18 @@ impl Configuration {
         let Event::Configuration(reported) = event else {
             return None;
         };
-        let voters = |seats: &Seats| {
-            let voters = seats.iter().filter(|(_, seat)| !seat.observes);
-            let replicas = voters.map(|(server, seat)| Replica {
+        let voters = |members: &MemberEntries| {
+            let voters = members.iter().filter(|(_, member)| !member.observes);
+            let replicas = voters.map(|(server, member)| Replica {
                 server: *server,
-                incarnation: seat.incarnation.map(|id| id.to_wire() as u64),
+                incarnation: member.incarnation.map(|id| id.to_wire() as u64),
             });
             replicas.collect()
         };
-        let observers = reported.members.iter().filter(|(_, seat)| seat.observes);
+        let observers = reported
+            .members
+            .iter()
+            .filter(|(_, member)| member.observes);
         let sets = reported.outgoing.iter().chain([&reported.members]);
         let configuration = Configuration {
             voter_sets: sets.map(voters).collect(),

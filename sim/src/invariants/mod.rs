@@ -200,7 +200,7 @@ pub(crate) mod testing {
     use super::{EventSource, Invariant, Violation};
     use gamekeeper_core::base::event::DiskCondition;
     use gamekeeper_core::base::{EnsembleId, Epoch, Event, Incarnation, ServerId, Zxid};
-    use gamekeeper_core::members::{Configuration, Seat};
+    use gamekeeper_core::members::{Configuration, MemberEntry};
 
     /// A server id, a process number and an event.
     pub type Report = (u16, u32, Event);
@@ -235,14 +235,14 @@ pub(crate) mod testing {
 
     /// The first configuration of ensemble 1, whose voters all have incarnation 1.
     pub fn configured(voters: u16) -> Event {
-        let seat = Seat {
+        let member = MemberEntry {
             incarnation: Some(Incarnation::new(1)),
-            ..Seat::default()
+            ..MemberEntry::default()
         };
-        let seats = (1..=voters)
-            .map(|id| (ServerId(id), seat.clone()))
+        let members = (1..=voters)
+            .map(|id| (ServerId(id), member.clone()))
             .collect();
-        Event::Configuration(Configuration::first(Zxid::ZERO, EnsembleId::new(1), seats).into())
+        Event::Configuration(Configuration::first(Zxid::ZERO, EnsembleId::new(1), members).into())
     }
 
     pub fn z(epoch: u32, counter: u32) -> Zxid {

@@ -12,7 +12,7 @@ use super::reconfiguration::refresh_addresses;
 use super::status::{Checksums, Origin, PeerState, Position, Status};
 use crate::base::{EnsembleId, Epoch, Event, Mono, Now, Problem, ReplicaId, ServerId, Zxid};
 use crate::committed_log::Entry;
-use crate::members::{Configuration, Roles, Seat};
+use crate::members::{Configuration, MemberEntry, Roles};
 use std::collections::BTreeSet;
 
 /// An initial voter. The [`most_recent`] one writes the first configuration, so its data replaces
@@ -295,15 +295,15 @@ pub(super) fn try_bootstrap(local: &mut LocalState, now: Now, out: &mut Vec<ZabO
     }
     let highest = voters.iter().map(|voter| voter.position.last).max();
     let voters: Vec<ReplicaId> = voters.into_iter().map(|voter| voter.replica).collect();
-    let seat = |observes, incarnation| Seat {
+    let member = |observes, incarnation| MemberEntry {
         observes,
         incarnation,
-        ..Seat::default()
+        ..MemberEntry::default()
     };
     let observers = local.config.file.roles().observers.into_iter();
-    let seats = (voters.iter())
-        .map(|voter| (voter.server, seat(false, Some(voter.incarnation))))
-        .chain(observers.map(|observer| (observer, seat(true, None))));
+    let members = (voters.iter())
+        .map(|voter| (voter.server, member(false, Some(voter.incarnation))))
+        .chain(observers.map(|observer| (observer, member(true, None))));
     let last = local.log.last();
     // An import's zxid comes from the clock, so older data that was imported later has a higher
     // zxid. The first configuration's zxid must exceed every voter's last zxid, because a voter
@@ -313,7 +313,7 @@ pub(super) fn try_bootstrap(local: &mut LocalState, now: Now, out: &mut Vec<ZabO
         Some(counter) if last == highest => Zxid::new(last.epoch(), counter),
         Some(_) | None => Zxid::new(Epoch(highest.epoch().0.saturating_add(1)), 1),
     };
-    let mut first = Configuration::first(zxid, local.config.new_ensemble, seats.collect());
+    let mut first = Configuration::first(zxid, local.config.new_ensemble, members.collect());
     refresh_addresses(&mut first, local, &voters);
     let entry = Entry::of_configuration(first, now.wall_ms);
     let hash = crc32fast::hash(&entry.payload);

@@ -282,9 +282,9 @@ impl RandomRun {
             .filter(|server| server.serving);
         let is_awaited = leaders.any(|leader| {
             let last = leader.zab.as_ref().and_then(|zab| zab.configuration());
-            let seat = last.and_then(|last| last.seat(id));
+            let member = last.and_then(|last| last.member(id));
             leader.synced.contains_key(&id)
-                && seat.is_some_and(|seat| !seat.observes && seat.incarnation.is_none())
+                && member.is_some_and(|member| !member.observes && member.incarnation.is_none())
         });
         if self.cluster.invariants.order.is_empty()
             || is_awaited

@@ -263,7 +263,9 @@ impl Leader {
             let server = learner.replica.server;
             Some(SyncedLearner {
                 server,
-                observer: configuration.seat(server).is_none_or(|seat| seat.observes),
+                observer: configuration
+                    .member(server)
+                    .is_none_or(|member| member.observes),
                 voting: configuration.is_voter(learner.replica),
                 since: learner.up_to_date_at?,
                 sent: learner.sent,

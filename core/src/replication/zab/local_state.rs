@@ -224,7 +224,7 @@ impl LocalState {
         let was_member = self.has_served_as_member
             || self.config.file.reconfig_enabled && self.epochs.was_member;
         let last = self.delivered.configuration.as_ref();
-        was_member && last.is_some_and(|last| last.seat(self.me()).is_none())
+        was_member && last.is_some_and(|last| last.member(self.me()).is_none())
     }
 
     pub(super) fn is_claimed(&self) -> bool {
@@ -298,7 +298,7 @@ impl LocalState {
     fn addressed_configuration(&self) -> Option<&Configuration> {
         let mut all = self.configurations().map(Arc::as_ref);
         let last = all.next()?;
-        let is_leaving = last.seat(self.me()).is_none() && last.zxid > self.committed();
+        let is_leaving = last.member(self.me()).is_none() && last.zxid > self.committed();
         all.next().filter(|_| is_leaving).or(Some(last))
     }
 
@@ -321,8 +321,8 @@ impl LocalState {
 
     fn configure_removals(&mut self) {
         let (file, last) = (&self.config.file, self.configuration());
-        let seats = last.into_iter().flat_map(Configuration::sides).flatten();
-        let members: BTreeSet<ServerId> = seats.map(|(id, _)| *id).collect();
+        let members = last.into_iter().flat_map(Configuration::sides).flatten();
+        let members: BTreeSet<ServerId> = members.map(|(id, _)| *id).collect();
         let removed = self.committed_configuration().into_iter();
         let removed = removed.flat_map(|committed| &committed.removed);
         let removed = removed.filter(|former| !members.contains(&former.server));
@@ -353,7 +353,7 @@ impl LocalState {
         let Some(last) = self.delivered_configuration() else {
             return;
         };
-        if last.is_joint() || last.seat(self.me()).is_none() {
+        if last.is_joint() || last.member(self.me()).is_none() {
             return;
         }
         let file = &self.config.file;
@@ -414,7 +414,7 @@ impl LocalState {
 
     pub(super) fn status(&self, state: PeerState, sequence: u64) -> Status {
         let (file, configuration) = (&self.config.file, self.configuration());
-        let seats = || {
+        let members = || {
             configuration
                 .into_iter()
                 .flat_map(Configuration::sides)
@@ -430,9 +430,9 @@ impl LocalState {
             state,
             level: self.level(),
             level_max: self.config.level_max,
-            members: seats().map(|(id, _)| *id).collect(),
-            voters: seats()
-                .filter_map(|(id, seat)| seat.incarnation.and(Some(*id)))
+            members: members().map(|(id, _)| *id).collect(),
+            voters: members()
+                .filter_map(|(id, member)| member.incarnation.and(Some(*id)))
                 .collect(),
             file: file.members().clone(),
             fingerprints: file.fingerprints().to_vec(),

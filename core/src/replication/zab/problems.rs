@@ -61,8 +61,8 @@ pub(super) fn diagnose(local: &LocalState, role: Role, now: Mono) -> Vec<Problem
     } else if local.is_file_outdated() {
         problems.push(Problem::FileOutdated);
     }
-    let seats = configuration.members.iter();
-    let unknown = seats.filter(|(id, seat)| seat.line.is_none() && **id != local.me());
+    let members = configuration.members.iter();
+    let unknown = members.filter(|(id, member)| member.line.is_none() && **id != local.me());
     problems.extend(some_of(unknown.map(|(id, _)| *id)).map(Problem::AddressUnknown));
     if role == Role::Looking && problems.iter().all(is_about_files) {
         problems.extend(missing_votes(local, configuration));
@@ -95,8 +95,8 @@ fn missing_votes(local: &LocalState, configuration: &Configuration) -> Option<Pr
         let peer = local.peer(voter);
         voter == local.replica() || peer.is_some_and(|peer| peer.state != PeerState::Unavailable)
     };
-    let seats = configuration.sides().flatten();
-    let voters = seats.filter_map(|(server, seat)| (!seat.observes).then_some(*server));
+    let members = configuration.sides().flatten();
+    let voters = members.filter_map(|(server, member)| (!member.observes).then_some(*server));
     let counts = |replica| configuration.is_voter(replica) && is_present(replica);
     let absent = voters.filter(|server| !replica_of(*server).is_some_and(counts));
     if !configuration.is_quorum(|voter| !is_lost(voter)) {

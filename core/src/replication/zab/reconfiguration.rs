@@ -4,7 +4,7 @@
 
 use super::local_state::LocalState;
 use crate::base::{Incarnation, ReplicaId, ServerId};
-use crate::members::{Configuration, Fingerprint, Member, Members, Roles, Seat};
+use crate::members::{Configuration, Fingerprint, Member, MemberEntry, Members, Roles};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The fingerprint recorded for a member whose line changed while the member was absent. It matches
@@ -46,7 +46,12 @@ fn reports<'a>(local: &'a LocalState, synced: &[ReplicaId]) -> BTreeMap<ServerId
 /// joined it. It does not wait if the ensemble has already added them and only has to admit them.
 pub(super) fn waits_for_listed_voters(local: &LocalState, current: &Configuration) -> bool {
     let file = &local.config.file;
-    let is_added = |id: &ServerId| current.members.get(id).is_some_and(|seat| !seat.observes);
+    let is_added = |id: &ServerId| {
+        current
+            .members
+            .get(id)
+            .is_some_and(|member| !member.observes)
+    };
     current.is_sole_voter(local.replica())
         && (file.roles().voters.iter()).any(|id| *id != local.me() && !is_added(id))
         && !(file.reconfig_enabled && file.trusts(current))
@@ -121,8 +126,8 @@ pub(super) fn refresh_addresses(
     let is_trusted = local.config.file.trusts(draft);
     let is_edited = |(server, report): &(&ServerId, &Report<'_>)| {
         draft
-            .seat(**server)
-            .is_some_and(|seat| !seat.files.is_empty())
+            .member(**server)
+            .is_some_and(|member| !member.files.is_empty())
             && !draft.has_addresses_for(**server, report.fingerprints)
     };
     let edited = reports.iter().filter(is_edited);
@@ -136,8 +141,8 @@ pub(super) fn refresh_addresses(
         .any(|(server, report)| draft.has_addresses_for(*server, report.fingerprints));
     let keeps_stored = is_stored_valid && local.config.file.reconfig_enabled;
     let sides = std::iter::once(&mut draft.members).chain(&mut draft.outgoing);
-    for (&server, seat) in sides.flatten() {
-        let stored = seat.line.as_ref().filter(|_| is_stored_valid);
+    for (&server, member) in sides.flatten() {
+        let stored = member.line.as_ref().filter(|_| is_stored_valid);
         let own = reports.get(&server);
         let chosen = if keeps_stored && stored.is_some() {
             // An edit in the member's own file takes precedence. Other files count only if the
@@ -152,7 +157,7 @@ pub(super) fn refresh_addresses(
         };
         let line = chosen.map(|line| {
             let mut line = Member {
-                observes: seat.observes,
+                observes: member.observes,
                 ..line.clone()
             };
             line.inherit_client_addresses(own.and_then(|own| own.lines.0.get(&server)));
@@ -160,10 +165,10 @@ pub(super) fn refresh_addresses(
             line
         });
         let files = match own {
-            Some(report) if keeps_stored => with_first_file(&seat.files, report.fingerprints),
+            Some(report) if keeps_stored => with_first_file(&member.files, report.fingerprints),
             Some(report) => report.fingerprints.to_vec(),
-            None if (!is_trusted || keeps_stored) && line != seat.line => vec![UNKNOWN_FILE],
-            None => seat.files.clone(),
+            None if (!is_trusted || keeps_stored) && line != member.line => vec![UNKNOWN_FILE],
+            None => member.files.clone(),
         };
         // A line that a `reconfig` request set has been written to every file. If the member edits
         // that line, it stays marked as requested, so that the edit reaches every file too. A line
@@ -172,11 +177,11 @@ pub(super) fn refresh_addresses(
         let is_for_all_files = [stored, own.and_then(|own| own.line(server))]
             .map(|line| line.map(Member::name))
             .contains(&line.as_ref().map(Member::name));
-        *seat = Seat {
-            is_requested: seat.is_requested && keeps_stored && is_for_all_files,
+        *member = MemberEntry {
+            is_requested: member.is_requested && keeps_stored && is_for_all_files,
             line,
             files,
-            ..*seat
+            ..*member
         };
     }
 }

@@ -112,8 +112,8 @@ impl ServerFile {
         is_wanted: impl Fn(&Member) -> bool,
     ) -> Addresses {
         let trusted = configuration.filter(|configuration| self.trusts(configuration));
-        let seats = trusted.into_iter().flat_map(Configuration::sides).flatten();
-        let stored = seats.filter_map(|(id, seat)| Some((id, seat.line.as_ref()?)));
+        let members = trusted.into_iter().flat_map(Configuration::sides).flatten();
+        let stored = members.filter_map(|(id, member)| Some((id, member.line.as_ref()?)));
         let stored: Vec<_> = stored.filter(|(_, line)| !line.is_wildcard()).collect();
         let listed = self.members.0.iter().filter(|(_, line)| is_wanted(line));
         let mut sources = [listed.collect(), stored];
@@ -133,11 +133,11 @@ impl ServerFile {
     /// The line of every member as this server sees it. A member whose address is unknown is left out.
     pub fn view(&self, configuration: &Configuration) -> Members {
         let is_trusted = self.trusts(configuration);
-        let seats = configuration.members.iter();
-        let lines = seats.filter_map(|(id, seat)| {
+        let members = configuration.members.iter();
+        let lines = members.filter_map(|(id, member)| {
             let listed = self.members.0.get(id);
-            let stored = seat.line.as_ref().filter(|_| is_trusted);
-            let mut line = if self.reconfig_enabled && seat.is_requested {
+            let stored = member.line.as_ref().filter(|_| is_trusted);
+            let mut line = if self.reconfig_enabled && member.is_requested {
                 stored.or(listed)?.clone()
             } else {
                 listed.or(stored)?.clone()
@@ -145,7 +145,7 @@ impl ServerFile {
             if self.reconfig_enabled {
                 line.inherit_client_addresses(stored);
             }
-            line.observes = seat.observes;
+            line.observes = member.observes;
             if let Some(own) = listed.filter(|_| *id == self.me) {
                 // The address at which the peers reach this server may not be one that it can bind.
                 if own.is_wildcard() {

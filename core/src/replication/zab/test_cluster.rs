@@ -837,9 +837,10 @@ impl TestCluster {
 
 /// The zxid of a configuration and its voting replicas, the incoming ones first.
 fn voters_text(configuration: &Configuration) -> String {
-    let sides = configuration.sides().map(|seats| {
-        let voters = seats.iter();
-        let voters = voters.filter_map(|(id, seat)| Some(format!("s{id}/{}", seat.incarnation?)));
+    let sides = configuration.sides().map(|members| {
+        let voters = members.iter();
+        let voters =
+            voters.filter_map(|(id, member)| Some(format!("s{id}/{}", member.incarnation?)));
         voters.collect::<Vec<_>>().join(" ")
     });
     let sides = sides.collect::<Vec<_>>().join(" joint with ");

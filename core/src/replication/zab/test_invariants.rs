@@ -194,8 +194,8 @@ impl InvariantChecker {
         let disks = present.chain(self.former_disks.iter().map(|(id, disk)| (*id, disk)));
         let holders = disks.filter(|(_, disk)| holds(disk));
         let holders: Vec<_> = holders.map(|(id, disk)| (id, disk.incarnation())).collect();
-        configuration.sides().all(|seats| {
-            let voters = seats.iter().map(|(id, seat)| (*id, seat.incarnation));
+        configuration.sides().all(|members| {
+            let voters = members.iter().map(|(id, member)| (*id, member.incarnation));
             let voters: Vec<_> = voters
                 .filter(|(_, incarnation)| incarnation.is_some())
                 .collect();

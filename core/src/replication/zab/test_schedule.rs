@@ -64,7 +64,7 @@ impl TestCluster {
         let leader = self.leader().and_then(|id| self.servers[&id].zab.as_ref());
         let last = leader.and_then(super::Zab::configuration);
         self.reconfig_enabled
-            && last.is_some_and(|last| last.was_removed(id) && last.seat(id).is_none())
+            && last.is_some_and(|last| last.was_removed(id) && last.member(id).is_none())
     }
 
     /// Runs until only timeouts are pending.
@@ -130,7 +130,7 @@ impl TestCluster {
                 return true;
             };
             zab.configuration().is_some_and(|last| {
-                let should_vote = last.seat(*id).is_some_and(|seat| !seat.observes);
+                let should_vote = last.member(*id).is_some_and(|member| !member.observes);
                 !last.is_joint() && last.zxid <= zab.delivered() && zab.may_vote() == should_vote
             })
         })

@@ -4,7 +4,7 @@ use super::zookeeper::{self, Snapshot};
 use bytes::Bytes;
 use gamekeeper_core::base::SessionId;
 use gamekeeper_core::base::text::escape;
-use gamekeeper_core::members::Seats;
+use gamekeeper_core::members::MemberEntries;
 use gamekeeper_core::proto::Acl;
 use gamekeeper_core::replication::log::{FileContent, read_file};
 use gamekeeper_core::service::database::Database;
@@ -243,12 +243,12 @@ fn body(txn: &Txn) -> Body<'_> {
     }
 }
 
-fn members(seats: &Seats) -> Vec<Member> {
-    let members = seats.iter().map(|(id, seat)| Member {
+fn members(members: &MemberEntries) -> Vec<Member> {
+    let members = members.iter().map(|(id, member)| Member {
         id: id.0,
-        observer: seat.observes,
-        incarnation: seat.incarnation.as_ref().map(ToString::to_string),
-        line: seat.line.as_ref().map(ToString::to_string),
+        observer: member.observes,
+        incarnation: member.incarnation.as_ref().map(ToString::to_string),
+        line: member.line.as_ref().map(ToString::to_string),
     });
     members.collect()
 }

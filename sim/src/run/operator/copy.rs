@@ -4,9 +4,9 @@
 //! files. `CopyIsolation` requires that the copy and the original never dial each other. The copy
 //! must also elect a leader of its own. No faults are injected into it.
 //!
-//! Here, an *heir* is a single server of such a second deployment that has inherited an old
-//! address of the original. The original's servers dial that address, and `CopyIsolation` requires
-//! that the heir never chooses a leader.
+//! Here, an *heir* is a server that belongs to another deployment, but has been given the former
+//! address of a member of the original ensemble. The original ensemble still dials that address.
+//! `CopyIsolation` requires that the heir never chooses a leader.
 
 use crate::run::deployment::Deployment;
 use crate::run::hosts::{Machine, WorldBuilder};
@@ -88,18 +88,18 @@ impl RestoredCopy {
         }
     }
 
-    /// Reports violations. Returns true when the wait is over: the copy has a leader, or `is_due`
-    /// is set. Having no leader when `is_due` is set is a violation.
-    pub fn check(&self, is_due: bool) -> bool {
+    /// Reports a violation if the copy is not isolated, or if the wait for its election has timed
+    /// out without a leader. Returns true once the copy has a leader or the wait has timed out.
+    pub fn check(&self, has_timed_out: bool) -> bool {
         self.check_isolation();
         let state = self.state.lock();
         let has_leader = state.leader().is_some();
-        if is_due && !has_leader {
+        if has_timed_out && !has_leader {
             let mut records = vec!["the restored copy elected no leader".to_string()];
             records.extend(state.statuses.iter().map(ServerStatus::line));
             self.original.state.violated("Liveness", records);
         }
-        has_leader || is_due
+        has_leader || has_timed_out
     }
 
     fn check_isolation(&self) {

@@ -64,7 +64,11 @@ impl Leader {
         now: Now,
     ) -> Result<ReplicaId, TransferError> {
         let voters = local.voters();
-        if voters.seat(to).ok_or(TransferError::Unknown(to))?.observes {
+        if voters
+            .member(to)
+            .ok_or(TransferError::Unknown(to))?
+            .observes
+        {
             return Err(TransferError::Observer(to));
         }
         if self.handover.is_some() || voters.is_joint() {

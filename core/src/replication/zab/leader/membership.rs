@@ -67,9 +67,10 @@ impl Leader {
                 || learners.any(|l| l.replica.server == server && l.acked >= current.version)
         };
         let is_return_known = || {
-            let mut seats = current.members.iter();
-            current.seat(replica.server).is_some()
-                && seats.all(|(server, seat)| seat.incarnation.is_none() || is_informed(*server))
+            let mut members = current.members.iter();
+            current.member(replica.server).is_some()
+                && members
+                    .all(|(server, member)| member.incarnation.is_none() || is_informed(*server))
         };
         !local.config.file.identifies_peers
             || current.is_voter(replica)
