@@ -79,8 +79,9 @@ pub enum Problem {
         zxid: Zxid,
     },
     #[error(
-        "this server is empty and servers {} have data, so it waits for their leader. If a majority of the disks \
-         is lost, run `gamekeeper recover` on a survivor. To restore a backup, import it on every server",
+        "this server is empty and servers {} have data, so it waits for their leader. If one of them is no longer \
+         a member, stop it. If a majority of the disks is lost, run `gamekeeper recover` on a survivor. \
+         To restore a backup, import it on every server",
         id_list(.0)
     )]
     WaitsForLeader(Vec<ServerId>),

@@ -113,10 +113,10 @@ pub(super) fn initial_voters(local: &LocalState, now: Mono) -> Result<Vec<Initia
         return Err(Problem::BootstrapListens);
     }
     let roles = local.config.file.roles();
-    // ZooKeeper runs with files that list different observers, so a takeover must accept them.
+    // ZooKeeper runs with files that list different observers, so a migration must accept them.
+    let is_import = local.origin().is_some();
     let differs = |other: Roles| {
-        other.voters != roles.voters
-            || other.observers != roles.observers && !local.config.file.needs_imports
+        other.voters != roles.voters || other.observers != roles.observers && !is_import
     };
     let (mut voters, mut missing, mut differing) = (Vec::new(), Vec::new(), Vec::new());
     for &server in &roles.voters {

@@ -31,8 +31,15 @@ pub fn log_dir(cfg: &ZooCfg) -> PathBuf {
     root.join(APACHE_DIR)
 }
 
+/// A snapshot or transaction log of ZooKeeper.
+struct DataFile {
+    zxid: Zxid,
+    path: PathBuf,
+    metadata: Metadata,
+}
+
 /// ZooKeeper's files that are named `PREFIX.ZXID`, in ascending order of their zxids.
-fn files(dir: &Path, prefix: &str) -> Result<Vec<(u64, Metadata)>, String> {
+fn files(dir: &Path, prefix: &str) -> Result<Vec<DataFile>, String> {
     let entries = match dir.read_dir() {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
         entries => entries.map_err(|error| at(dir, error))?,
@@ -46,10 +53,15 @@ fn files(dir: &Path, prefix: &str) -> Result<Vec<(u64, Metadata)>, String> {
             && parts.next() == Some(prefix)
             && let Some(Ok(zxid)) = parts.next().map(|hex| u64::from_str_radix(hex, 16))
         {
-            files.push((zxid, path.metadata().map_err(|error| at(&path, error))?));
+            let metadata = path.metadata().map_err(|error| at(&path, error))?;
+            files.push(DataFile {
+                zxid: Zxid(zxid),
+                path,
+                metadata,
+            });
         }
     }
-    files.sort_by_key(|(zxid, file)| (*zxid, file.len()));
+    files.sort_by_key(|file| (file.zxid, file.metadata.len()));
     Ok(files)
 }
 
@@ -64,7 +76,7 @@ pub fn has_log(cfg: &ZooCfg) -> Result<bool, String> {
 pub fn last_snapshot(cfg: &ZooCfg) -> Result<Zxid, String> {
     let mut zxids = files(&dir(cfg), "snapshot")?
         .into_iter()
-        .map(|(zxid, _)| Zxid(zxid));
+        .map(|file| file.zxid);
     Ok(zxids.rfind(|zxid| zxid.counter() > 0).unwrap_or_default())
 }
 
@@ -74,17 +86,29 @@ pub fn has_files(cfg: &ZooCfg) -> Result<bool, String> {
 }
 
 /// Text that changes when ZooKeeper stores a transaction, a snapshot or an epoch, but not when it
-/// purges old files. The logs are preallocated, so their size alone is not enough.
+/// purges old files or when the files are copied. The newest log is checksummed, because logs are
+/// preallocated and a write need not change their size.
 pub fn fingerprint(cfg: &ZooCfg) -> Result<String, String> {
     let mut text = String::new();
-    for (dir, prefix) in [(log_dir(cfg), "log"), (dir(cfg), "snapshot")] {
-        if let Some((zxid, file)) = files(&dir, prefix)?.pop() {
-            let (bytes, seconds, nanos) = (file.len(), file.mtime(), file.mtime_nsec());
-            text += &format!("{prefix}.{zxid:x} {bytes} {seconds}.{nanos:09}\n");
-        }
+    if let Some(log) = files(&log_dir(cfg), "log")?.pop() {
+        let checksum = compute_checksum(&log.path).map_err(|error| at(&log.path, error))?;
+        text += &format!("log.{:x} {checksum:08x}\n", log.zxid.0);
+    }
+    if let Some(snapshot) = files(&dir(cfg), "snapshot")?.pop() {
+        text += &format!(
+            "snapshot.{:x} {}\n",
+            snapshot.zxid.0,
+            snapshot.metadata.len()
+        );
     }
     let epoch = super::read_text(&dir(cfg).join("currentEpoch"))?.unwrap_or_default();
     Ok(format!("{text}currentEpoch {}\n", epoch.trim()))
+}
+
+fn compute_checksum(path: &Path) -> io::Result<u32> {
+    let mut file = flate2::CrcReader::new(fs::File::open(path)?);
+    io::copy(&mut file, &mut io::sink())?;
+    Ok(file.crc().sum())
 }
 
 /// Waits up to `syncLimit` ticks until ZooKeeper's ports are free and no process writes to its log.
@@ -134,7 +158,7 @@ async fn bind_ports(cfg: &ZooCfg) -> Result<Vec<Listener>, (SocketAddr, io::Erro
 fn find_writer(cfg: &ZooCfg) -> Result<Option<String>, String> {
     let identity = |file: &Metadata| (file.dev(), file.ino());
     let logs = files(&log_dir(cfg), "log")?;
-    let logs: BTreeSet<_> = logs.iter().map(|(_, file)| identity(file)).collect();
+    let logs: BTreeSet<_> = logs.iter().map(|file| identity(&file.metadata)).collect();
     let list = |dir: &Path| dir.read_dir().into_iter().flatten().flatten();
     let is_writing = |descriptor: &Path| {
         // Check the name first, because other files may be on an unresponsive file system.

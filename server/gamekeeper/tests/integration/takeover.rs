@@ -423,3 +423,20 @@ async fn an_import_warns_if_it_predates_the_takeover() {
     assert_eq!(code, Some(0), "{text}");
     assert!(text.contains("predates the takeover"), "{text}");
 }
+
+#[tokio::test]
+async fn only_changed_log_content_repeats_the_import() {
+    let [site, ..] = ensemble(TAKEOVER);
+    install(&source().await, "new", &site);
+    let log = apache_log(&site);
+    let mut bytes = fs::read(&log).expect("reads");
+    run_alone(&site);
+    let is_due = |bytes: &[u8]| {
+        fs::write(&log, bytes).expect("writes");
+        run(&["check", &site.cfg()]).1.contains("can be taken over")
+    };
+    assert!(!is_due(&bytes));
+    // This byte belongs to the database id in the header, which the import ignores.
+    bytes[15] ^= 1;
+    assert!(is_due(&bytes));
+}
