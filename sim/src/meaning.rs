@@ -6,7 +6,7 @@ use gamekeeper_reports::system::Meaning;
 /// One row per invariant: its name in verdicts, what it requires, and the usual cause of a
 /// violation. Many invariants are named after the property in Zab's TLA+ specification.
 #[rustfmt::skip]
-const INVARIANTS: [(&str, &str, &str); 53] = [
+const INVARIANTS: [(&str, &str, &str); 58] = [
     ("Leadership1", "an epoch has at most one established leader", "a forgotten epoch, or two quorums that do not overlap"),
     ("PrefixConsistency", "of the transactions that two servers delivered, one sequence is a prefix of the other", "a DIFF that omits a record, or a log that was not truncated"),
     ("Agreement", "all servers deliver the same transaction at a zxid", "an epoch that was used twice, or a log that was not truncated"),
@@ -46,6 +46,11 @@ const INVARIANTS: [(&str, &str, &str); 53] = [
     ("ReadOnlyEnds", "the connections of read-only mode are closed once there is a leader", "a connection that outlives the mode without a session lease"),
     ("RestoredWatchAccess", "setWatches reports only changes of znodes that the client may read", "a missing ACL check"),
     ("EarlyTtl", "a TTL node lives for its TTL after each write", "a deletion that ignores a recent or outstanding write"),
+    ("ReportedEpoch", "the current epoch that a server reports to its peers is the one on its disk", "the accepted epoch used in place of the current epoch"),
+    ("AcceptableEpoch", "a leader never offers its epoch to a learner that has accepted a later one", "a leader that does not step down for a learner with a later accepted epoch"),
+    ("ConnectedCandidate", "a server votes for itself only while it has links to a quorum", "a vote that is not reconsidered when a link closes"),
+    ("SyncQuorum", "a leader replies to a sync only after a quorum has acknowledged a later ping", "an acknowledgement of an earlier ping counted as a confirmation"),
+    ("CompleteClose", "the transaction that closes a session lists all of its ephemeral nodes", "a close that is prepared without the outstanding creates"),
     ("PromisedOnce", "a server promises each epoch to at most one leader", "a comparison that accepts an equal epoch as new"),
     ("EpochIsDurable", "both copies of the epoch record are durable before a server acts on it", "a missing fsync"),
     ("BoundedHold", "a server without a leader disconnects its clients in time for them to move their sessions", "a server that responds to pings while it cannot report them to a leader"),

@@ -2,6 +2,7 @@
 
 use super::cpu::{Cpu, WorkNs, compute};
 use super::message_counts::MessageCounts;
+use super::peer_checks::PeerChecks;
 use super::releases::ReleaseChecks;
 use super::run_state::{RunStateHandle, Signal};
 use super::server_io::ServerIo;
@@ -147,6 +148,7 @@ impl WorldBuilder {
             server: Box::new(gamekeeper_core::server::Server::new(server_config)),
             message_counts,
             checks: ServiceChecks::new(server, state.clone()),
+            peer_checks: PeerChecks::new(server, state.clone()),
             release_checks: ReleaseChecks::new(server, state.clone(), level_max),
             runtime: runtime.clone(),
             recorder,

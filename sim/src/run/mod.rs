@@ -42,6 +42,7 @@ pub mod log_writes;
 pub mod message_counts;
 mod offline;
 mod operator;
+mod peer_checks;
 mod phases;
 pub mod releases;
 pub mod run_state;

@@ -348,10 +348,12 @@ impl Monitor for ServerMonitor {
             && let Some((header, txn)) = self.server_log.deliver(*zxid, *hash)
         {
             self.state.lock().ledger.committed(by.at_ns, &header, &txn);
-            let checked = self.state.lock().ledger.check_ttl(by.at_ns, &txn);
-            if let Err(what) = checked {
-                self.state
-                    .violated("EarlyTtl", vec![format!("{by} {what}")]);
+            let ttl = self.state.lock().ledger.check_ttl(by.at_ns, &txn);
+            let close = self.state.lock().ledger.check_close(header.session, &txn);
+            for (invariant, checked) in [("EarlyTtl", ttl), ("CompleteClose", close)] {
+                if let Err(what) = checked {
+                    self.state.violated(invariant, vec![format!("{by} {what}")]);
+                }
             }
         }
         self.state.event(by, event);

@@ -8,6 +8,7 @@
 //! * `ReadOnlyEnds`: once a server has a leader, it has no read-only connections.
 //! * `RestoredWatchAccess`: `setWatches` reports no change of a znode that the client may not read.
 //! * `EarlyTtl`: a TTL node is deleted no earlier than its TTL after the last write to it.
+//! * `CompleteClose`: the transaction that closes a session lists all of its ephemeral nodes.
 //! * `BoundedHold`: a server without a leader serves a client for at most two thirds of the
 //!   session timeout.
 //! * `BoundedStaleness`: a server that sends a client a frame has applied everything that was
@@ -66,6 +67,8 @@ pub struct Ledger {
     /// Sessions whose expiry is committed, in that order.
     expired: Vec<SessionId>,
     ttl_nodes: BTreeMap<Arc<str>, TtlNode>,
+    /// The owner of each ephemeral node.
+    ephemerals: BTreeMap<Arc<str>, SessionId>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -103,6 +106,34 @@ impl Ledger {
                 {
                     return Err(format!(
                         "deleted {path}, whose TTL is {ttl_ms} ms, {age_ms} ms after a write"
+                    ));
+                }
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
+    /// Checks `CompleteClose` at the first delivery of a transaction of `session`.
+    pub fn check_close(&mut self, session: SessionId, txn: &Txn) -> Result<(), String> {
+        match txn {
+            Txn::Multi(parts) => {
+                return parts
+                    .iter()
+                    .try_for_each(|txn| self.check_close(session, txn));
+            }
+            Txn::Create(create) if create.ephemeral => {
+                self.ephemerals.insert(create.path.clone(), session);
+            }
+            Txn::Delete { path } => drop(self.ephemerals.remove(path)),
+            Txn::CloseSession { paths } => {
+                for path in paths.iter().flatten() {
+                    self.ephemerals.remove(path);
+                }
+                if let Some((path, _)) = self.ephemerals.iter().find(|(_, id)| **id == session) {
+                    return Err(format!(
+                        "closed session {:#x} with a transaction that omits {path}",
+                        session.0
                     ));
                 }
             }

@@ -2,6 +2,7 @@
 
 use super::cpu::Cpu;
 use super::message_counts::MessageCounts;
+use super::peer_checks::PeerChecks;
 use super::releases::ReleaseChecks;
 use super::server_io::ServerIo;
 use super::service_checks::ServiceChecks;
@@ -20,6 +21,7 @@ pub struct SimMachine {
     /// Models the server's CPU time.
     pub cpu: Cpu,
     pub checks: ServiceChecks,
+    pub peer_checks: PeerChecks,
     pub release_checks: ReleaseChecks,
     /// Provides the true time, which the server does not know.
     pub runtime: SimRuntime,
@@ -70,6 +72,7 @@ impl Machine for SimMachine {
         }
         let now_ns = self.runtime.true_ns();
         self.checks.input(now_ns, &input);
+        self.peer_checks.input(&input);
         self.release_checks.input(&input);
         if let Some(forged) = forge_write(now, &input) {
             self.server.step(now, forged, out);
@@ -83,6 +86,7 @@ impl Machine for SimMachine {
         self.cpu.check_step(&self.server, work_max);
         (self.recorder).report_step_work(self.server.service().meter().spent());
         self.checks.outputs(now_ns, now.mono, &self.server, out);
+        self.peer_checks.outputs(now_ns, &self.server, out);
         self.release_checks.outputs(&self.server, out);
         self.cpu.check_left(&self.server);
         self.cpu.outputs(out);

@@ -1,0 +1,201 @@
+//! Invariants on the messages that a server sends to its peers. Each rejects a wrong message
+//! immediately, although the message would harm a client only after a rare sequence of faults.
+//!
+//! * `ReportedEpoch`: the current epoch that a server reports to its peers is the one on its disk.
+//! * `AcceptableEpoch`: a leader never offers its epoch to a learner that has accepted a later one.
+//! * `ConnectedCandidate`: a server votes for itself only while it has links to a quorum.
+//! * `SyncQuorum`: a leader replies to a forwarded `sync` only after a quorum has acknowledged a
+//!   ping that the leader sent after the `sync` arrived.
+
+use super::run_state::RunStateHandle;
+use super::server_monitor::{PROPOSE, STATUS};
+use bytes::Bytes;
+use gamekeeper_core::base::{Epoch, Event, LinkId, ServerId};
+use gamekeeper_core::replication::zab::{Zab, message::Message, status::PeerState, wire};
+use gamekeeper_core::server::{Input, Output, Server};
+use gamekeeper_core::service::forwarding::{ForwardedRequest, LeaderReply, RequestId};
+use gamekeeper_reports::rundir::seconds;
+use std::collections::BTreeMap;
+
+/// Longer messages carry client data, which no check needs and which is expensive to decode.
+const DECODED_BYTES_MAX: usize = 4096;
+
+/// What has arrived on one link.
+struct Link {
+    peer: ServerId,
+    accepted: Epoch,
+    /// For each pending `sync`, the round of the last ping before it arrived.
+    syncs: BTreeMap<RequestId, u64>,
+}
+
+/// The checks of one process.
+pub struct PeerChecks {
+    server: ServerId,
+    state: RunStateHandle,
+    links: BTreeMap<LinkId, Link>,
+    /// The current epoch on disk.
+    current: Epoch,
+    /// The round of the last ping that the server has sent in its present role.
+    round: u64,
+    /// The last round that each learner has acknowledged.
+    pongs: BTreeMap<ServerId, u64>,
+}
+
+impl PeerChecks {
+    pub fn new(server: ServerId, state: RunStateHandle) -> PeerChecks {
+        PeerChecks {
+            server,
+            state,
+            links: BTreeMap::new(),
+            current: Epoch::ZERO,
+            round: 0,
+            pongs: BTreeMap::new(),
+        }
+    }
+
+    /// Call this with each input before the server receives it.
+    pub fn input(&mut self, input: &Input) {
+        match input {
+            Input::LinkUp { link, peer, .. } => {
+                let (peer, accepted, syncs) = (*peer, Epoch::ZERO, BTreeMap::new());
+                self.links.insert(
+                    *link,
+                    Link {
+                        peer,
+                        accepted,
+                        syncs,
+                    },
+                );
+            }
+            Input::LinkDown { link } => drop(self.links.remove(link)),
+            Input::LinkMessage { link, message } if message.first() != Some(&STATUS) => {
+                self.record_received(*link, message)
+            }
+            _ => {}
+        }
+    }
+
+    fn record_received(&mut self, link: LinkId, message: &Bytes) {
+        let Some(link) = self.links.get_mut(&link) else {
+            return;
+        };
+        match decode(message) {
+            Some(Message::LearnerInfo(info)) => link.accepted = info.accepted,
+            Some(Message::Pong { round, .. }) => drop(self.pongs.insert(link.peer, round)),
+            Some(Message::App(request)) => {
+                if let Ok(ForwardedRequest::Sync { id, .. }) = ForwardedRequest::decode(&request) {
+                    link.syncs.insert(id, self.round);
+                }
+            }
+            _ => {}
+        }
+    }
+
+    /// Call this with the outputs of each step.
+    pub fn outputs(&mut self, now_ns: u64, server: &Server, outputs: &[Output]) {
+        // A step can send the previous status on a new link before it broadcasts the new status.
+        let last_status = outputs.iter().rposition(is_status);
+        for (index, output) in outputs.iter().enumerate() {
+            match output {
+                _ if is_status(output) && Some(index) != last_status => {}
+                Output::Event(Event::Recovered { current, .. } | Event::EpochCurrent(current)) => {
+                    self.current = *current;
+                }
+                Output::Event(Event::Role(_)) => {
+                    self.round = 0;
+                    self.pongs.clear();
+                }
+                Output::LinkClose { link } => drop(self.links.remove(link)),
+                Output::LinkSend { link, message } => {
+                    if let Some((invariant, what)) = self.check_sent(server, *link, message) {
+                        let record =
+                            format!("server {} at {} {what}", self.server, seconds(now_ns));
+                        self.state.violated(invariant, vec![record]);
+                    }
+                }
+                _ => {}
+            }
+        }
+    }
+
+    fn check_sent(
+        &mut self,
+        server: &Server,
+        link: LinkId,
+        message: &Bytes,
+    ) -> Option<(&'static str, String)> {
+        let Link {
+            peer,
+            accepted,
+            syncs,
+        } = self.links.get_mut(&link)?;
+        match decode(message)? {
+            Message::Ping { round, .. } => {
+                self.round = round;
+                None
+            }
+            Message::AckEpoch { current, .. } if current != self.current => {
+                let what = format!(
+                    "reports current epoch {current}, but has stored {}",
+                    self.current
+                );
+                Some(("ReportedEpoch", what))
+            }
+            Message::LeaderInfo(info) if info.epoch < *accepted => {
+                let what = format!(
+                    "offers epoch {} to server {peer}, which has accepted epoch {accepted}",
+                    info.epoch
+                );
+                Some(("AcceptableEpoch", what))
+            }
+            Message::Status(status) => {
+                let PeerState::Looking { position, vote } = status.state else {
+                    return None;
+                };
+                if position.current != self.current {
+                    let what = format!(
+                        "reports current epoch {}, but has stored {}",
+                        position.current, self.current
+                    );
+                    return Some(("ReportedEpoch", what));
+                }
+                let is_linked = |id| self.links.values().any(|link| link.peer == id);
+                (vote == Some(status.replica) && !self.is_quorum(server, is_linked)).then(|| {
+                    (
+                        "ConnectedCandidate",
+                        "votes for itself without links to a quorum".into(),
+                    )
+                })
+            }
+            Message::App(reply) => {
+                let Ok(LeaderReply::Synced { id, .. }) = LeaderReply::decode(&reply) else {
+                    return None;
+                };
+                let (peer, round) = (*peer, syncs.remove(&id)?);
+                let has_confirmed = |id| self.pongs.get(&id).is_some_and(|pong| *pong > round);
+                (!self.is_quorum(server, has_confirmed)).then(|| {
+                    let what = format!("replies to a sync from server {peer}, but no quorum has acknowledged a ping since it arrived");
+                    ("SyncQuorum", what)
+                })
+            }
+            _ => None,
+        }
+    }
+
+    /// True if this server and the peers that `counts` selects are a quorum.
+    fn is_quorum(&self, server: &Server, counts: impl Fn(ServerId) -> bool) -> bool {
+        let configuration = server.zab().and_then(Zab::configuration);
+        configuration.is_some_and(|last| {
+            last.is_quorum(|voter| voter.server == self.server || counts(voter.server))
+        })
+    }
+}
+
+fn is_status(output: &Output) -> bool {
+    matches!(output, Output::LinkSend { message, .. } if message.first() == Some(&STATUS))
+}
+
+fn decode(message: &Bytes) -> Option<Message> {
+    let is_needed = message.len() <= DECODED_BYTES_MAX && message.first() != Some(&PROPOSE);
+    is_needed.then(|| wire::decode(message).ok())?
+}
