@@ -7,6 +7,7 @@ import contextlib
 import itertools
 import os
 import pathlib
+import re
 import shutil
 import socket
 import subprocess
@@ -280,6 +281,55 @@ def test_voters_may_list_different_observers(tmp_path, stack):
     for site in sites:
         site.start(GAMEKEEPER)
     assert_serves_the_data(observer)
+
+
+def start_gamekeeper_alone(tmp_path, stack):
+    site = Site(tmp_path, 1)
+    site.cfg.write_text(site.cfg.read_text().replace("takeover=true", "sessionPasswords=computed"))
+    stack.callback(site.kill)
+    site.start(GAMEKEEPER)
+    wait_until(site.mode, "Gamekeeper serves")
+    return site
+
+
+def create_ephemerals(client):
+    """Creates more ephemeral nodes than fit into one transaction of either server."""
+    client.create("/e")
+    for number in range(30):
+        client.create(f"/e/{number}{'x' * 100_000}", ephemeral=True)
+
+
+def export(site, *arguments):
+    site.kill()
+    command = [GAMEKEEPER, "export", site.cfg, "--to", site.data, *arguments]
+    return subprocess.check_output(command, stderr=subprocess.STDOUT, text=True)
+
+
+def test_rollback_does_not_revive_a_partly_closed_session(tmp_path, stack):
+    site = start_gamekeeper_alone(tmp_path, stack)
+    with connect([site]) as client:
+        create_ephemerals(client)
+        last = client.last_zxid
+    # The first transaction marks the session as closing, and the second deletes some of its nodes.
+    assert f"5 nodes and 0 sessions up to zxid {last + 2:#x}" in export(site, "--until", hex(last + 2))
+    start_apache(stack, [site])
+    with connect([site]) as client:
+        assert client.exists("/e").numChildren == 0
+
+
+def test_rollback_works_with_the_flags_that_the_export_names(tmp_path, stack):
+    site = start_gamekeeper_alone(tmp_path, stack)
+    shell = [*JAVA, "-cp", f"{JARS}:/usr/share/java/commons-cli.jar", "org.apache.zookeeper.ZooKeeperMain"]
+    subprocess.run([*shell, "-server", f"127.0.0.1:{site.port}", "create", "-t", "86400000", "/kept"], check=True)
+    with connect([site]) as client:
+        create_ephemerals(client)
+        flags = re.findall(r"-D[\w.]+=\w+", export(site))
+        start_apache(stack, [site], *flags)
+        wait_until(lambda: client.connected, "the client reconnects")
+    # The restart reads the transaction that closed the session.
+    site.kill()
+    site.start_apache(*flags)
+    assert_serves_the_data(site)
 
 
 def run_standalone(stack, site):

@@ -67,7 +67,22 @@ pub fn force_new_ensemble(
 /// Closes every session, with one transaction each. The zxids continue from the database's last
 /// zxid, and move to the next epoch only if the counter overflows.
 pub fn close_sessions(database: &mut Database, time_ms: i64) {
-    let sessions: Vec<SessionId> = database.sessions().iter().map(|(id, _)| id).collect();
+    let sessions = database.sessions().iter().map(|(id, _)| id).collect();
+    close_each(database, sessions, time_ms);
+}
+
+/// Like [`close_sessions`], but closes only the sessions whose ephemeral nodes a leader had begun to
+/// delete in batches. The log marks such a session with a timeout of 0.
+pub fn finish_closing_sessions(database: &mut Database, time_ms: i64) {
+    let closing = database
+        .sessions()
+        .iter()
+        .filter(|(_, timeout_ms)| *timeout_ms == 0);
+    let closing = closing.map(|(id, _)| id).collect();
+    close_each(database, closing, time_ms);
+}
+
+fn close_each(database: &mut Database, sessions: Vec<SessionId>, time_ms: i64) {
     for session in sessions {
         let next = Zxid(database.last_zxid().0 + 1);
         let zxid = Zxid::new(next.epoch(), next.counter().max(1));

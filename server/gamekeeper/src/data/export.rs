@@ -8,7 +8,9 @@ use crate::zoo_cfg::ZooCfg;
 use bytes::Bytes;
 use gamekeeper_core::base::Zxid;
 use gamekeeper_core::replication::log::StoreConfig;
-use gamekeeper_core::server::recover::close_sessions;
+use gamekeeper_core::server::recover::{close_sessions, finish_closing_sessions};
+use gamekeeper_core::service::database::Database;
+use gamekeeper_core::service::tree::Owner;
 use gamekeeper_tokio::disk::create_dir_durably;
 use jiff::{SignedDuration, Timestamp};
 use nix::unistd::Uid;
@@ -50,6 +52,10 @@ pub async fn export(
     let quorum = status::check_quorum(cfg);
     let dirs = StoreDirs::of(cfg);
     let mut data = dirs.read_copy(config, to, EXPORT_COPY, options).await?;
+    // Operators compare this zxid between servers, so it excludes the closes below.
+    let logged = data.database.last_zxid();
+    // ZooKeeper would let a client resume a session that has lost some of its ephemeral nodes.
+    finish_closing_sessions(&mut data.database, data.time_ms);
     // Clients may hold locks whose znodes were in the lost part of the log.
     if options.accept_loss {
         close_sessions(&mut data.database, data.time_ms);
@@ -87,9 +93,41 @@ pub async fn export(
             "zoo.cfg lists a different membership; correct it before you start ZooKeeper or restore this export"
         );
     }
+    for flag in required_flags(&data.database) {
+        warn!(%flag, "if you start Apache ZooKeeper from this export, it needs this JVM flag on every server");
+    }
     Ok(format!(
-        "exported {nodes} nodes and {sessions} sessions up to zxid {zxid} ({time}) to {dir}"
+        "exported {nodes} nodes and {sessions} sessions up to zxid {logged} ({time}) to {dir}"
     ))
+}
+
+/// The JVM flags without which ZooKeeper would delete some of this data, or stop.
+fn required_flags(database: &Database) -> Vec<String> {
+    const DEFAULT_MAX_BUFFER: usize = 0xf_ffff;
+    /// Covers the header and the fixed fields of a transaction.
+    const HEADER_BYTES: usize = 1024;
+    let (tree, mut flags) = (database.tree(), Vec::new());
+    let nodes = tree.nodes();
+    let mut owners = nodes
+        .iter()
+        .map(|node| Owner::of_stored(node.stored().ephemeral_owner));
+    if owners.any(|owner| matches!(owner, Owner::Ttl { .. })) {
+        flags.push("-Dzookeeper.extendedTypesEnabled=true".into());
+    }
+    let node_bytes = nodes
+        .iter()
+        .map(|node| node.path().len() + node.data().map_or(0, <[u8]>::len));
+    // ZooKeeper closes a session with one transaction that lists all of its paths (ZOOKEEPER-4306).
+    let close_bytes = database.sessions().iter().map(|(session, _)| {
+        tree.ephemerals(session)
+            .map(|path| size_of::<i32>() + path.len())
+            .sum()
+    });
+    let largest = node_bytes.chain(close_bytes).max().unwrap_or(0);
+    if largest > DEFAULT_MAX_BUFFER {
+        flags.push(format!("-Djute.maxbuffer={}", largest + HEADER_BYTES));
+    }
+    flags
 }
 
 /// Returns a warning that states how stale an export may be, for a server that is not known to have
@@ -156,14 +194,16 @@ pub async fn snapshot(cfg: &ZooCfg, config: StoreConfig) -> Result<Download, Str
     }
     let (dirs, options) = (StoreDirs::of(cfg), ReadOptions::default());
     let read = || dirs.read_copy(config, &cfg.data_dir, SNAPSHOT_COPY, options);
-    let data = match read().await {
+    let mut data = match read().await {
         Ok(data) => data,
         // The server overwrites preallocated zeroes, so a concurrent copy can contain a record and
         // miss the one before it. That looks like corruption, so retry once.
         Err(_) => read().await?,
     };
+    let zxid = data.database.last_zxid();
+    finish_closing_sessions(&mut data.database, data.time_ms);
     Ok(Download {
-        zxid: data.database.last_zxid(),
+        zxid,
         time_ms: data.time_ms,
         bytes: zookeeper::snapshot_of(&data.database),
     })
