@@ -332,6 +332,15 @@ def test_rollback_works_with_the_flags_that_the_export_names(tmp_path, stack):
     assert_serves_the_data(site)
 
 
+def test_export_warns_of_data_that_apache_cannot_load(tmp_path, stack):
+    site = start_gamekeeper_alone(tmp_path, stack)
+    with connect([site]) as client:
+        client.create("/zookeeper/quota/zookeeper_limits")
+        for depth in range(1, 1002):
+            client.create("/a" * depth)
+    assert export(site).count("may be unable to start") == 2
+
+
 def run_standalone(stack, site):
     """Leaves the node /kept in the files of a stopped Apache ZooKeeper server."""
     start_apache(stack, [site])

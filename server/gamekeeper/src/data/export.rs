@@ -96,9 +96,47 @@ pub async fn export(
     for flag in required_flags(&data.database) {
         warn!(%flag, "if you start Apache ZooKeeper from this export, it needs this JVM flag on every server");
     }
+    for reason in find_obstacles(&data.database) {
+        warn!(
+            reason,
+            "Apache ZooKeeper may be unable to start from this export: see \"Rolling back\" in MIGRATING.md"
+        );
+    }
     Ok(format!(
         "exported {nodes} nodes and {sessions} sessions up to zxid {logged} ({time}) to {dir}"
     ))
+}
+
+fn has_ttl_nodes(database: &Database) -> bool {
+    let mut nodes = database.tree().nodes().into_iter();
+    nodes.any(|node| {
+        matches!(
+            Owner::of_stored(node.stored().ephemeral_owner),
+            Owner::Ttl { .. }
+        )
+    })
+}
+
+/// Describes the data that stops ZooKeeper even with the [`required_flags`].
+fn find_obstacles(database: &Database) -> Vec<&'static str> {
+    let (tree, mut found) = (database.tree(), Vec::new());
+    let highest_id = database
+        .configuration()
+        .and_then(|last| last.members.keys().max());
+    if highest_id.is_some_and(|id| id.0 > 254) && has_ttl_nodes(database) {
+        found.push("there are TTL nodes, which ZooKeeper supports only with server ids up to 254");
+    }
+    if tree.get("/zookeeper/quota/zookeeper_limits").is_some() {
+        found.push("ZooKeeper cannot load the znode /zookeeper/quota/zookeeper_limits");
+    }
+    if tree
+        .nodes()
+        .iter()
+        .any(|node| node.path().matches('/').count() > 1000)
+    {
+        found.push("a path has more than 1,000 components, which can overflow ZooKeeper's stack");
+    }
+    found
 }
 
 /// The JVM flags without which ZooKeeper would delete some of this data, or stop.
@@ -108,10 +146,7 @@ fn required_flags(database: &Database) -> Vec<String> {
     const HEADER_BYTES: usize = 1024;
     let (tree, mut flags) = (database.tree(), Vec::new());
     let nodes = tree.nodes();
-    let mut owners = nodes
-        .iter()
-        .map(|node| Owner::of_stored(node.stored().ephemeral_owner));
-    if owners.any(|owner| matches!(owner, Owner::Ttl { .. })) {
+    if has_ttl_nodes(database) {
         flags.push("-Dzookeeper.extendedTypesEnabled=true".into());
     }
     let node_bytes = nodes
