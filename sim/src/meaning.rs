@@ -6,7 +6,7 @@ use gamekeeper_reports::system::Meaning;
 /// One row per invariant: its name in verdicts, what it requires, and the usual cause of a
 /// violation. Many invariants are named after the property in Zab's TLA+ specification.
 #[rustfmt::skip]
-const INVARIANTS: [(&str, &str, &str); 58] = [
+const INVARIANTS: [(&str, &str, &str); 61] = [
     ("Leadership1", "an epoch has at most one established leader", "a forgotten epoch, or two quorums that do not overlap"),
     ("PrefixConsistency", "of the transactions that two servers delivered, one sequence is a prefix of the other", "a DIFF that omits a record, or a log that was not truncated"),
     ("Agreement", "all servers deliver the same transaction at a zxid", "an epoch that was used twice, or a log that was not truncated"),
@@ -51,6 +51,9 @@ const INVARIANTS: [(&str, &str, &str); 58] = [
     ("ConnectedCandidate", "a server votes for itself only while it has links to a quorum", "a vote that is not reconsidered when a link closes"),
     ("SyncQuorum", "a leader replies to a sync only after a quorum has acknowledged a later ping", "an acknowledgement of an earlier ping counted as a confirmation"),
     ("CompleteClose", "the transaction that closes a session lists all of its ephemeral nodes", "a close that is prepared without the outstanding creates"),
+    ("PromptDelivery", "a server begins to deliver as soon as it learns that a durable entry is committed", "an acknowledgement or a commit that was ignored during synchronisation"),
+    ("LeaderIsVoter", "a leader proposes nothing after it has lost its vote", "a leader that does not step down after it has become an observer"),
+    ("SerialReconfig", "no reconfig request takes effect while the configuration is joint", "a check for a reconfiguration in progress that ignores uncommitted entries"),
     ("PromisedOnce", "a server promises each epoch to at most one leader", "a comparison that accepts an equal epoch as new"),
     ("EpochIsDurable", "both copies of the epoch record are durable before a server acts on it", "a missing fsync"),
     ("BoundedHold", "a server without a leader disconnects its clients in time for them to move their sessions", "a server that responds to pings while it cannot report them to a leader"),

@@ -29,6 +29,7 @@
 
 pub mod config;
 mod cpu;
+mod delivery_check;
 pub mod deployment;
 pub mod disk_corruption;
 mod disk_use;

@@ -4,9 +4,12 @@
 //! * `ReportedEpoch`: the current epoch that a server reports to its peers is the one on its disk.
 //! * `AcceptableEpoch`: a leader never offers its epoch to a learner that has accepted a later one.
 //! * `ConnectedCandidate`: a server votes for itself only while it has links to a quorum.
+//! * `LeaderIsVoter`: a leader proposes no entry once it has applied the final configuration that
+//!   makes it an observer or removes it.
 //! * `SyncQuorum`: a leader replies to a forwarded `sync` only after a quorum has acknowledged a
 //!   ping that the leader sent after the `sync` arrived.
 
+use super::delivery_check::DeliveryCheck;
 use super::run_state::RunStateHandle;
 use super::server_monitor::{PROPOSE, STATUS};
 use bytes::Bytes;
@@ -39,6 +42,9 @@ pub struct PeerChecks {
     round: u64,
     /// The last round that each learner has acknowledged.
     pongs: BTreeMap<ServerId, u64>,
+    delivery: DeliveryCheck,
+    /// True if the configuration that was applied before this step gives this server no vote.
+    is_non_voter: bool,
 }
 
 impl PeerChecks {
@@ -50,6 +56,8 @@ impl PeerChecks {
             current: Epoch::ZERO,
             round: 0,
             pongs: BTreeMap::new(),
+            delivery: DeliveryCheck::default(),
+            is_non_voter: false,
         }
     }
 
@@ -67,7 +75,7 @@ impl PeerChecks {
                     },
                 );
             }
-            Input::LinkDown { link } => drop(self.links.remove(link)),
+            Input::LinkDown { link } => self.record_closed(*link),
             Input::LinkMessage { link, message } if message.first() != Some(&STATUS) => {
                 self.record_received(*link, message)
             }
@@ -75,14 +83,20 @@ impl PeerChecks {
         }
     }
 
-    fn record_received(&mut self, link: LinkId, message: &Bytes) {
-        let Some(link) = self.links.get_mut(&link) else {
+    fn record_closed(&mut self, link: LinkId) {
+        self.links.remove(&link);
+        self.delivery.record_closed(link);
+    }
+
+    fn record_received(&mut self, id: LinkId, message: &Bytes) {
+        let (Some(link), Some(message)) = (self.links.get_mut(&id), decode(message)) else {
             return;
         };
-        match decode(message) {
-            Some(Message::LearnerInfo(info)) => link.accepted = info.accepted,
-            Some(Message::Pong { round, .. }) => drop(self.pongs.insert(link.peer, round)),
-            Some(Message::App(request)) => {
+        self.delivery.record_received(id, link.peer, &message);
+        match message {
+            Message::LearnerInfo(info) => link.accepted = info.accepted,
+            Message::Pong { round, .. } => drop(self.pongs.insert(link.peer, round)),
+            Message::App(request) => {
                 if let Ok(ForwardedRequest::Sync { id, .. }) = ForwardedRequest::decode(&request) {
                     link.syncs.insert(id, self.round);
                 }
@@ -96,6 +110,9 @@ impl PeerChecks {
         // A step can send the previous status on a new link before it broadcasts the new status.
         let last_status = outputs.iter().rposition(is_status);
         for (index, output) in outputs.iter().enumerate() {
+            if let Output::Event(event) = output {
+                self.delivery.record_event(event);
+            }
             match output {
                 _ if is_status(output) && Some(index) != last_status => {}
                 Output::Event(Event::Recovered { current, .. } | Event::EpochCurrent(current)) => {
@@ -105,17 +122,38 @@ impl PeerChecks {
                     self.round = 0;
                     self.pongs.clear();
                 }
-                Output::LinkClose { link } => drop(self.links.remove(link)),
+                Output::LinkClose { link } => self.record_closed(*link),
                 Output::LinkSend { link, message } => {
                     if let Some((invariant, what)) = self.check_sent(server, *link, message) {
-                        let record =
-                            format!("server {} at {} {what}", self.server, seconds(now_ns));
-                        self.state.violated(invariant, vec![record]);
+                        self.report(now_ns, invariant, &what);
                     }
+                }
+                Output::Event(Event::Proposed { zxid, .. }) if self.is_non_voter => {
+                    self.report(
+                        now_ns,
+                        "LeaderIsVoter",
+                        &format!("proposes zxid {zxid} without being a voter"),
+                    );
                 }
                 _ => {}
             }
         }
+        if let Some(zxid) = self.delivery.take_overdue(server) {
+            let what = format!("does not deliver zxid {zxid}, which is durable and committed");
+            self.report(now_ns, "PromptDelivery", &what);
+        }
+        self.is_non_voter = server.role().serves()
+            && server.database().configuration().is_some_and(|last| {
+                !last.is_joint()
+                    && last
+                        .member(self.server)
+                        .is_none_or(|member| member.observes)
+            });
+    }
+
+    fn report(&self, now_ns: u64, invariant: &'static str, what: &str) {
+        let record = format!("server {} at {} {what}", self.server, seconds(now_ns));
+        self.state.violated(invariant, vec![record]);
     }
 
     fn check_sent(
@@ -132,6 +170,10 @@ impl PeerChecks {
         match decode(message)? {
             Message::Ping { round, .. } => {
                 self.round = round;
+                None
+            }
+            Message::NewLeader { last, .. } => {
+                self.delivery.record_new_leader(*peer, last);
                 None
             }
             Message::AckEpoch { current, .. } if current != self.current => {

@@ -350,7 +350,16 @@ impl Monitor for ServerMonitor {
             self.state.lock().ledger.committed(by.at_ns, &header, &txn);
             let ttl = self.state.lock().ledger.check_ttl(by.at_ns, &txn);
             let close = self.state.lock().ledger.check_close(header.session, &txn);
-            for (invariant, checked) in [("EarlyTtl", ttl), ("CompleteClose", close)] {
+            let reconfig = self
+                .state
+                .lock()
+                .ledger
+                .check_reconfig(header.session, &txn);
+            for (invariant, checked) in [
+                ("EarlyTtl", ttl),
+                ("CompleteClose", close),
+                ("SerialReconfig", reconfig),
+            ] {
                 if let Err(what) = checked {
                     self.state.violated(invariant, vec![format!("{by} {what}")]);
                 }

@@ -9,6 +9,7 @@
 //! * `RestoredWatchAccess`: `setWatches` reports no change of a znode that the client may not read.
 //! * `EarlyTtl`: a TTL node is deleted no earlier than its TTL after the last write to it.
 //! * `CompleteClose`: the transaction that closes a session lists all of its ephemeral nodes.
+//! * `SerialReconfig`: no `reconfig` request takes effect while the configuration is joint.
 //! * `BoundedHold`: a server without a leader serves a client for at most two thirds of the
 //!   session timeout.
 //! * `BoundedStaleness`: a server that sends a client a frame has applied everything that was
@@ -23,7 +24,8 @@
 use super::run_state::{RunState, RunStateHandle};
 use super::server_monitor::{ACK, PROPOSE, STATUS, file_of};
 use gamekeeper_core::base::{
-    ConnId, DiskLane, DiskOp, DiskToken, DiskValue, Event, LinkId, Mono, ServerId, SessionId, Zxid,
+    ConnId, DiskLane, DiskOp, DiskToken, DiskValue, EnsembleId, Event, LinkId, Mono, ServerId,
+    SessionId, Zxid,
 };
 use gamekeeper_core::base::{event::Role, work::Meter};
 use gamekeeper_core::jute::Record;
@@ -69,6 +71,8 @@ pub struct Ledger {
     ttl_nodes: BTreeMap<Arc<str>, TtlNode>,
     /// The owner of each ephemeral node.
     ephemerals: BTreeMap<Arc<str>, SessionId>,
+    /// The ensemble of the last configuration, if that configuration is joint.
+    joint: Option<EnsembleId>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -138,6 +142,21 @@ impl Ledger {
                 }
             }
             _ => {}
+        }
+        Ok(())
+    }
+
+    /// Checks `SerialReconfig` at the first delivery of a transaction of `session`.
+    pub fn check_reconfig(&mut self, session: SessionId, txn: &Txn) -> Result<(), String> {
+        let Txn::Configuration(next) = txn else {
+            return Ok(());
+        };
+        let previous = std::mem::replace(&mut self.joint, next.is_joint().then_some(next.ensemble));
+        if previous == Some(next.ensemble) && next.is_joint() && session != SessionId::NONE {
+            return Err(format!(
+                "committed a reconfig at zxid {} during another one",
+                next.zxid
+            ));
         }
         Ok(())
     }

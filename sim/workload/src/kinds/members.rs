@@ -38,8 +38,9 @@ pub(super) async fn work<R: Runtime>(actor: &mut Actor<R>) {
             version: if actor.chance(80) { -1 } else { 1 },
             ..ReconfigRequest::default()
         };
-        actor
-            .submit(Request::Write(WriteRequest::Reconfig(request)))
-            .await;
+        // A second request reaches the leader while the first one is uncommitted.
+        let copies = 1 + usize::from(actor.chance(30));
+        let request = Request::Write(WriteRequest::Reconfig(request));
+        actor.submit_all(vec![request; copies]).await;
     }
 }

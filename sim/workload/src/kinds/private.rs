@@ -5,9 +5,10 @@
 
 use crate::actor::Actor;
 use crate::requests::{self, Mode};
+use bytes::Bytes;
 use gamekeeper_client::{ClientError, Outcome};
 use gamekeeper_protocol::ids::SessionId;
-use gamekeeper_protocol::{ErrorCode, Request, Response};
+use gamekeeper_protocol::{ErrorCode, MultiResult, Request, Response};
 use gamekeeper_runtime::Runtime;
 use rand::RngExt;
 use std::collections::BTreeMap;
@@ -123,7 +124,13 @@ fn has_inner_quota<R: Runtime>(actor: &Actor<R>) -> bool {
 }
 
 fn reply_of(outcome: Outcome) -> Option<Result<Response, ErrorCode>> {
+    let over_quota = MultiResult::Error {
+        err: ErrorCode::QuotaExceeded as i32,
+    };
     match outcome {
+        Ok((_, Response::Multi(results))) if results.contains(&over_quota) => {
+            Some(Err(ErrorCode::QuotaExceeded))
+        }
         Ok((_, response)) => Some(Ok(response)),
         Err(ClientError::Server(code)) => Some(Err(code)),
         Err(_) => None,
@@ -188,7 +195,7 @@ fn generate<R: Runtime>(
 ) -> (Request, Expected) {
     let path = format!("{root}/n{}", actor.rng.random_range(0..10));
     let bytes = actor.rng.random_range(0..BYTES_MAX);
-    let data = vec![b'.'; bytes].into();
+    let data = Bytes::from(vec![b'.'; bytes]);
     match (actor.rng.random_range(0..100), nodes.children.get(&path)) {
         (chance, _) if chance < 10 || nodes.limits.is_none() => {
             let most = (
@@ -216,6 +223,22 @@ fn generate<R: Runtime>(
             let (count, bytes) = nodes.usage();
             let text = format!("count={count},bytes={bytes}");
             (Request::get_data(usage, false), Expected::Data(text))
+        }
+        (90.., _) => {
+            // Each create may fit into the quota, although both together do not.
+            let paths = ["a", "b"].map(|name| format!("{root}/{name}"));
+            let expected = match paths.clone().map(|path| nodes.write(path, bytes, false)) {
+                [Expected::Anything, second] => second,
+                [first, _] => first,
+            };
+            nodes.children.retain(|path, _| !paths.contains(path));
+            let creates = paths
+                .iter()
+                .map(|path| requests::op_create(path, data.clone(), Mode::Persistent));
+            let deletes = paths
+                .iter()
+                .map(|path| requests::op_delete(path, requests::ANY));
+            (requests::multi(creates.chain(deletes).collect()), expected)
         }
         (chance, None) => {
             let (mode, ephemeral) = match chance % 3 {

@@ -1,0 +1,100 @@
+//! `PromptDelivery`: a server that learns that a durable entry is committed begins to deliver in
+//! the same step. Under load, the next write would hide a lost acknowledgement or commit, so no
+//! deadline for client requests detects one.
+
+use gamekeeper_core::base::event::Role;
+use gamekeeper_core::base::{Event, Incarnation, LinkId, ReplicaId, ServerId, Zxid};
+use gamekeeper_core::replication::zab::message::Message;
+use gamekeeper_core::server::Server;
+use std::collections::BTreeMap;
+
+/// What a learner has reported on its current link.
+struct Learner {
+    link: LinkId,
+    incarnation: Incarnation,
+    /// The end of the learner's durable log. It counts only if `is_synced`.
+    durable: Zxid,
+    is_synced: bool,
+}
+
+/// The check of one process.
+#[derive(Default)]
+pub struct DeliveryCheck {
+    learners: BTreeMap<ServerId, Learner>,
+    durable: Zxid,
+    delivered: Zxid,
+    /// The last commit index from the leader, and the link on which it arrived.
+    committed: Option<(LinkId, Zxid)>,
+    /// True if this step has seen an acknowledgement or a commit, and has not delivered since.
+    is_due: bool,
+}
+
+impl DeliveryCheck {
+    pub fn record_received(&mut self, link: LinkId, peer: ServerId, message: &Message) {
+        let learner = self
+            .learners
+            .get_mut(&peer)
+            .filter(|learner| learner.link == link);
+        match (message, learner) {
+            (Message::LearnerInfo(info), _) => {
+                let learner = Learner {
+                    link,
+                    incarnation: info.incarnation,
+                    durable: Zxid::ZERO,
+                    is_synced: false,
+                };
+                self.learners.insert(peer, learner);
+                return;
+            }
+            (Message::Ack { zxid }, Some(learner)) => learner.durable = learner.durable.max(*zxid),
+            (Message::AckNewLeader { .. }, Some(learner)) => learner.is_synced = true,
+            (Message::Commit { zxid } | Message::UpToDate { committed: zxid }, _) => {
+                self.committed = Some((link, *zxid))
+            }
+            _ => return,
+        }
+        self.is_due = true;
+    }
+
+    /// Records the history that a learner must store before it acknowledges `NewLeader`.
+    pub fn record_new_leader(&mut self, peer: ServerId, last: Zxid) {
+        if let Some(learner) = self.learners.get_mut(&peer) {
+            learner.durable = last;
+        }
+    }
+
+    pub fn record_closed(&mut self, link: LinkId) {
+        self.learners.retain(|_, learner| learner.link != link);
+        self.committed.take_if(|(from, _)| *from == link);
+    }
+
+    pub fn record_event(&mut self, event: &Event) {
+        match *event {
+            Event::Acked { zxid } => (self.durable, self.is_due) = (zxid, true),
+            Event::Truncated { zxid } => self.durable = self.durable.min(zxid),
+            Event::Delivered { zxid, .. }
+            | Event::SnapshotInstalled { zxid, .. }
+            | Event::Recovered { snapshot: zxid, .. } => {
+                (self.delivered, self.is_due) = (zxid, false)
+            }
+            _ => {}
+        }
+    }
+
+    /// Call this after each step. Returns the last entry that the server should have begun to deliver.
+    pub fn take_overdue(&mut self, server: &Server) -> Option<Zxid> {
+        if !std::mem::take(&mut self.is_due) {
+            return None;
+        }
+        let durable_on = |voter: ReplicaId| match self.learners.get(&voter.server) {
+            _ if voter.server == server.config().zab.me => self.durable,
+            Some(it) if it.is_synced && it.incarnation == voter.incarnation => it.durable,
+            Some(_) | None => Zxid::ZERO,
+        };
+        let committed = match server.role() {
+            Role::Leading { .. } => server.zab()?.configuration()?.reached(durable_on),
+            _ => self.committed?.1,
+        };
+        Some(committed.min(self.durable)).filter(|zxid| *zxid > self.delivered)
+    }
+}
