@@ -332,6 +332,24 @@ def test_rollback_works_with_the_flags_that_the_export_names(tmp_path, stack):
     assert_serves_the_data(site)
 
 
+def test_apache_can_truncate_its_log_to_the_export(tmp_path, stack):
+    site = start_gamekeeper_alone(tmp_path, stack)
+    with connect([site]) as client:
+        client.create("/kept")
+    zxid = re.search(r"up to zxid (\w+)", export(site))[1]
+    start_apache(stack, [site])
+    with connect([site]) as client:
+        client.delete("/kept")
+    site.kill()
+    source = tmp_path / "Truncate.java"
+    source.write_text(f"""class Truncate {{ public static void main(String[] args) throws Exception {{
+        var log = new org.apache.zookeeper.server.persistence.FileTxnLog(new java.io.File(args[0]));
+        log.truncate({zxid}L);
+        System.exit(log.getLastLoggedZxid() == {zxid}L ? 0 : 1);
+    }} }}""")
+    subprocess.run([*JAVA, source, site.data / "version-2"], check=True)
+
+
 def test_export_warns_of_data_that_apache_cannot_load(tmp_path, stack):
     site = start_gamekeeper_alone(tmp_path, stack)
     with connect([site]) as client:

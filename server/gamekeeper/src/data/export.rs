@@ -64,8 +64,11 @@ pub async fn export(
     let files = [
         ("acceptedEpoch".into(), data.accepted.0.to_string().into()),
         ("currentEpoch".into(), data.current.0.to_string().into()),
-        // The empty log file signals to a later import that no log files are missing.
-        (format!("log.{:x}", zxid.0 + 1), zookeeper::empty_log()),
+        // The log also signals to a later import that no log files are missing.
+        (
+            format!("log.{:x}", zxid.0),
+            zookeeper::log_ending_at(zxid, data.time_ms),
+        ),
         (
             format!("snapshot.{:x}", zxid.0),
             zookeeper::snapshot_of(&data.database),
@@ -126,8 +129,12 @@ fn find_obstacles(database: &Database) -> Vec<&'static str> {
     if highest_id.is_some_and(|id| id.0 > 254) && has_ttl_nodes(database) {
         found.push("there are TTL nodes, which ZooKeeper supports only with server ids up to 254");
     }
-    if tree.get("/zookeeper/quota/zookeeper_limits").is_some() {
-        found.push("ZooKeeper cannot load the znode /zookeeper/quota/zookeeper_limits");
+    if tree
+        .nodes()
+        .iter()
+        .any(|node| node.path().starts_with("/zookeeper/quota/zookeeper_limits"))
+    {
+        found.push("a path begins with /zookeeper/quota/zookeeper_limits");
     }
     if tree
         .nodes()

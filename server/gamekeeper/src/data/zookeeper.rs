@@ -313,9 +313,26 @@ pub fn snapshot_of(database: &Database) -> Bytes {
     file.into()
 }
 
-/// A log file without transactions. Third-party readers need the zeros that end every log.
-pub fn empty_log() -> Bytes {
-    [&log_header()[..], &[0; 4096]].concat().into()
+/// A log file whose only transaction has the given zxid and changes nothing.
+///
+/// ZooKeeper's `FileTxnLog.truncate` keeps the first record at or after the requested zxid. Without
+/// a record for the snapshot's zxid, it would keep a later proposal that the leader has discarded.
+pub fn log_ending_at(zxid: Zxid, time_ms: i64) -> Bytes {
+    let header = TxnHeader {
+        session: SessionId::NONE,
+        cxid: 0,
+        zxid,
+        time_ms,
+    };
+    let payload = txn::encode(&header, &Txn::Error { code: 0 });
+    let mut out = Writer::new();
+    out.raw(&log_header());
+    out.long(adler2::adler32_slice(&payload).into());
+    out.buffer(Some(&payload[..]));
+    out.raw(b"B");
+    // Third-party readers need the zeros that end every log.
+    out.raw(&[0; 4096]);
+    out.finish()
 }
 
 pub fn log_header() -> Bytes {

@@ -373,7 +373,12 @@ async fn a_sole_voter_does_not_take_over_an_outdated_log() {
     let line = format!("server.1={quorum}:{}", free_addr().port());
     let site = Site::member(1, &format!("{line}\nstandaloneEnabled=false\n{TAKEOVER}"));
     install(&source, "new", &site);
-    fs::rename(apache_log(&site), data(&site, "version-2/log.1")).expect("moves");
+    let old = Site::new("");
+    install(&source, "old", &old);
+    let log = apache_log(&old);
+    fs::remove_file(apache_log(&site)).expect("deletes");
+    let name = log.file_name().expect("has a name");
+    fs::copy(&log, data(&site, "version-2").join(name)).expect("copies");
     must_fail(&["check", &site.cfg()], "the log ends before the snapshot");
 }
 
