@@ -121,7 +121,8 @@ def test_import_is_exact(tmp_path, compression, lists_paths):
     gamekeeper("export", tmp_path / "new.cfg", "--to", tmp_path / "back")
     parsed = read_zookeeper_snapshot(next((tmp_path / "back").glob("*/snapshot.*")), lambda _: True)
     assert {node["path"] or "/" for node in parsed["nodes"]} >= {path for path, *_ in expected}
-    assert get_transaction_ranges(list((tmp_path / "back").glob("*/log.*"))) == []
+    [(first, last, _)] = get_transaction_ranges(list((tmp_path / "back").glob("*/log.*")))
+    assert first == last and (tmp_path / f"back/version-2/snapshot.{last - 1:x}").exists()
     with Server(apache(), config(tmp_path, "back", "4lw.commands.whitelist=mntr\n")):
         connected(client)
         assert tree(client) == expected

@@ -350,6 +350,15 @@ def test_apache_can_truncate_its_log_to_the_export(tmp_path, stack):
     subprocess.run([*JAVA, source, site.data / "version-2"], check=True)
 
 
+def test_apache_does_not_overwrite_the_exported_snapshot(tmp_path, stack):
+    site = start_gamekeeper_alone(tmp_path, stack)
+    export(site)
+    [snapshot] = site.data.glob("version-2/snapshot.*")
+    written = snapshot.stat().st_mtime_ns
+    start_apache(stack, [site])
+    assert snapshot.stat().st_mtime_ns == written
+
+
 def test_export_warns_of_data_that_apache_cannot_load(tmp_path, stack):
     site = start_gamekeeper_alone(tmp_path, stack)
     with connect([site]) as client:

@@ -69,8 +69,10 @@ pub async fn export(
             format!("log.{:x}", zxid.0),
             zookeeper::log_ending_at(zxid, data.time_ms),
         ),
+        // ZooKeeper's first leader overwrites the snapshot of its last zxid in place. With the
+        // previous zxid in its name, this snapshot survives a crash during that write.
         (
-            format!("snapshot.{:x}", zxid.0),
+            format!("snapshot.{:x}", zxid.0.saturating_sub(1)),
             zookeeper::snapshot_of(&data.database),
         ),
     ];

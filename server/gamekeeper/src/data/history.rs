@@ -288,7 +288,11 @@ impl History {
             if self.restarts.binary_search(&zxid).is_ok() {
                 restart = Some(zxid);
             }
-            let Some(digest) = txn.digest else { continue };
+            // The record in an export's log has no digest, but the snapshot has one for that zxid.
+            let of_snapshot = self.snapshot.digest.filter(|digest| digest.zxid == zxid);
+            let Some(digest) = txn.digest.or(of_snapshot.map(|digest| digest.value)) else {
+                continue;
+            };
             let is_equal = state.has_digest(digest);
             if let Some(zxid) = restart
                 .take()

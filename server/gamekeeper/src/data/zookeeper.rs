@@ -316,7 +316,7 @@ pub fn snapshot_of(database: &Database) -> Bytes {
 /// A log file whose only transaction has the given zxid and changes nothing.
 ///
 /// ZooKeeper's `FileTxnLog.truncate` keeps the first record at or after the requested zxid. Without
-/// a record for the snapshot's zxid, it would keep a later proposal that the leader has discarded.
+/// a record for the export's zxid, it would keep a later proposal that the leader has discarded.
 pub fn log_ending_at(zxid: Zxid, time_ms: i64) -> Bytes {
     let header = TxnHeader {
         session: SessionId::NONE,

@@ -373,12 +373,13 @@ async fn a_sole_voter_does_not_take_over_an_outdated_log() {
     let line = format!("server.1={quorum}:{}", free_addr().port());
     let site = Site::member(1, &format!("{line}\nstandaloneEnabled=false\n{TAKEOVER}"));
     install(&source, "new", &site);
-    let old = Site::new("");
-    install(&source, "old", &old);
-    let log = apache_log(&old);
+    // A snapshot from a leader is named after its last transaction, unlike that of an export.
+    let [exported, received] =
+        [2, 3].map(|counter| data(&site, &format!("version-2/snapshot.10000000{counter}")));
+    fs::rename(exported, received).expect("renames");
+    let header = fs::read(apache_log(&site)).expect("reads")[..16].to_vec();
     fs::remove_file(apache_log(&site)).expect("deletes");
-    let name = log.file_name().expect("has a name");
-    fs::copy(&log, data(&site, "version-2").join(name)).expect("copies");
+    fs::write(data(&site, "version-2/log.1"), header).expect("writes");
     must_fail(&["check", &site.cfg()], "the log ends before the snapshot");
 }
 

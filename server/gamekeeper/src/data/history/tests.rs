@@ -199,6 +199,21 @@ fn delete(path: &str) -> Txn {
 }
 
 #[test]
+fn the_digest_of_an_export_reveals_that_the_next_log_is_missing() {
+    let mut apache = Apache::new();
+    apache.log(EPOCH + 1, &[create("/a")]);
+    apache.snapshot(EPOCH);
+    let log = zookeeper::log_ending_at(Zxid(EPOCH + 1), 0);
+    fs::write(apache.file("log", EPOCH + 1), log).expect("writes");
+    apache.log(2 * EPOCH + 1, &[create("/b")]);
+    apache.log(3 * EPOCH + 1, &[create("/c")]);
+    assert_eq!(apache.names(None, false), "abc");
+    fs::remove_file(apache.file("log", 2 * EPOCH + 1)).expect("deletes");
+    let error = apache.names(None, false);
+    assert!(error.contains("before zxid 0x300000001"), "{error}");
+}
+
+#[test]
 fn digests_reveal_that_the_last_log_of_an_epoch_is_missing() {
     let mut apache = Apache::new();
     apache.snapshot(0);
