@@ -174,7 +174,10 @@ impl Reconfig {
             );
         }
         match reconfig.outcome().await {
-            Ok((_, Response::GetData { data, .. })) if self.change.is_shown_by(data.clone()) => {
+            Ok((_, Response::GetData { data, .. }))
+                if self.change.is_shown_by(data.clone())
+                    || self.omits_only_lone_leader(data.clone()) =>
+            {
                 return Ok(true);
             }
             Ok((_, Response::GetData { data, .. }))
@@ -208,6 +211,19 @@ impl Reconfig {
             Err(_) => self.is_in_doubt = true,
         }
         Ok(false)
+    }
+
+    /// True if `data` lacks only a leader whose address no server can supply, because the leader
+    /// lists itself with a wildcard address and has no learner. See "Wildcard addresses" in ZAB.md.
+    fn omits_only_lone_leader(&self, data: Option<Bytes>) -> bool {
+        let (state, next) = (self.state.lock(), &self.change.next);
+        let (Some(leader), Some((mut roster, _))) = (state.leader(), parse(data)) else {
+            return false;
+        };
+        roster.voters.insert(leader);
+        state.deployment.settings.wildcard
+            && roster == *next
+            && next.members().all(|id| id == leader || !state.serves(id))
     }
 
     fn violated(&self, what: String) {
