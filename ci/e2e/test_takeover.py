@@ -405,6 +405,15 @@ def test_standalone_apache_is_fenced_until_the_undo(tmp_path, stack, has_log_dir
     site.assert_fenced()
 
 
+def test_takeover_makes_the_files_of_apache_durable(tmp_path, stack):
+    site, trace = Site(tmp_path, 1, has_log_dir=True), tmp_path / "trace"
+    run_standalone(stack, site)
+    files = list(site.data.glob("**/version-2/*"))
+    site.start("strace", "-D", "-f", "-y", "-o", trace, "-e", "trace=fsync", GAMEKEEPER)
+    assert_serves_the_data(site)
+    assert files and all(f"<{file}>" in trace.read_text() for file in files)
+
+
 def test_apache_with_other_ports_is_detected(tmp_path, stack):
     site, other = Site(tmp_path, 1), Site(tmp_path, 2)
     other.cfg.write_text(other.cfg.read_text().replace(str(other.data), str(site.data)) + "syncLimit=1\n")

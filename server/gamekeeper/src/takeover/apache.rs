@@ -105,6 +105,20 @@ pub fn fingerprint(cfg: &ZooCfg) -> Result<String, String> {
     Ok(format!("{text}currentEpoch {}\n", epoch.trim()))
 }
 
+/// Makes ZooKeeper's files durable. ZooKeeper does not fsync its snapshots, so a power failure could
+/// otherwise change the [`fingerprint`], which would discard an intact import.
+pub fn sync_files(cfg: &ZooCfg) -> Result<(), String> {
+    let data = [files(&dir(cfg), "snapshot")?, files(&log_dir(cfg), "log")?];
+    let paths = data.into_iter().flatten().map(|file| file.path);
+    for path in paths.chain([dir(cfg).join("currentEpoch"), dir(cfg), log_dir(cfg)]) {
+        // The import has not used a file that cannot be opened.
+        if let Ok(file) = fs::File::open(&path) {
+            file.sync_all().map_err(|error| at(&path, error))?;
+        }
+    }
+    Ok(())
+}
+
 fn compute_checksum(path: &Path) -> io::Result<u32> {
     let mut file = flate2::CrcReader::new(fs::File::open(path)?);
     io::copy(&mut file, &mut io::sink())?;

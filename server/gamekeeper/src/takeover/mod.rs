@@ -246,7 +246,8 @@ pub async fn import_manually(
     import: impl Future<Output = Result<String, String>>,
 ) -> Result<String, String> {
     // Tolerate unreadable ZooKeeper directories, because the import may not need them.
-    let fingerprint = apache::fingerprint(cfg).unwrap_or_default();
+    let fingerprint = apache::sync_files(cfg).and_then(|()| apache::fingerprint(cfg));
+    let fingerprint = fingerprint.unwrap_or_default();
     let report = import.await?;
     // A finished takeover does not run again, so check here whether this import is behind.
     if fence::read(cfg) == Ok(Some(Stage::Imported)) {
@@ -331,6 +332,7 @@ async fn import(cfg: &ZooCfg, store: StoreConfig) -> Result<(), String> {
 }
 
 fn finish(cfg: &ZooCfg, fingerprint: &str) -> Result<(), String> {
+    apache::sync_files(cfg)?;
     let file = imported_file(cfg);
     write_text(&file, fingerprint).map_err(|error| at(&file, error))?;
     fence::write(cfg, Stage::Imported)
