@@ -314,6 +314,8 @@ def test_takeover_of_apache_volumes(cluster, tmp_path):
     for ordinal in range(3):
         data = shutil.copytree(tmp_path / "apache", cluster.claim(f"data-zk-zookeeper-{ordinal}") / "data")
         (data / "myid").write_text(f"{ordinal + 1}\n")
+        # A takeover counts a voter only if it has this file, which a standalone server does not write.
+        (data / "version-2/currentEpoch").write_text("0")
         subprocess.run(["chown", "-R", "1001:1001", data.parent], check=True)
     values = {
         "fullnameOverride": "zk-zookeeper",
