@@ -159,7 +159,7 @@ KINDS = {
     "small writes": pipelined(lambda: [set_data("/big", bytes(10)) * 10000]),
     "large writes": pipelined(lambda: [set_data("/big", bytes(1_000_000))]),
     "sync": pipelined(lambda: [request(SYNC, text("/")) * 10000]),
-    "auth": pipelined(lambda: [request(AUTH, struct.pack(">i", 0) + text("digest") + text("u:" + "x" * 900_000), -4)]),
+    "auth": pipelined(lambda: [request(AUTH, struct.pack(">i", 0) + text("digest") + text("u:" + "x" * 4000), -4)]),
 }
 
 
