@@ -246,8 +246,10 @@ pub async fn import_manually(
     import: impl Future<Output = Result<String, String>>,
 ) -> Result<String, String> {
     // Tolerate unreadable ZooKeeper directories, because the import may not need them.
-    let fingerprint = apache::sync_files(cfg).and_then(|()| apache::fingerprint(cfg));
-    let fingerprint = fingerprint.unwrap_or_default();
+    if let Err(error) = apache::sync_files(cfg) {
+        warn!(%error, "cannot make the files of Apache ZooKeeper durable");
+    }
+    let fingerprint = apache::fingerprint(cfg).unwrap_or_default();
     let report = import.await?;
     // A finished takeover does not run again, so check here whether this import is behind.
     if fence::read(cfg) == Ok(Some(Stage::Imported)) {
