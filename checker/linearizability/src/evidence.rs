@@ -1,8 +1,8 @@
 //! The result of a search: the order that it found, or the reason why there is none.
 
+use super::Class;
 use super::search::Search;
 use super::verdict::{PRECEDING_WRITER, Violation};
-use super::{Class, Model};
 
 /// Maximum number of states that a violation stores.
 const STATES_KEPT_MAX: usize = 256;
@@ -12,18 +12,18 @@ const STATES_NAMED_MAX: usize = 8;
 /// Maximum number of other operations that a violation lists.
 const OTHERS_NAMED_MAX: usize = 3;
 
-impl<M: Model, const W: usize> Search<'_, M, W> {
+impl<const W: usize> Search<'_, W> {
     /// Returns the order that the search found. An operation whose effect was never observed is
     /// placed at the last position where it does not change the state, or directly before an
     /// overwrite.
-    pub(super) fn order(&mut self, key: &M::Key) -> Vec<u32> {
+    pub(super) fn order(&mut self) -> Vec<u32> {
         let steps = self.chains.read(self.best().chain);
         let seen = steps.iter().filter(|step| !step.hidden);
         let seen: Vec<u32> = seen.map(|step| step.op).collect();
         if seen.len() == steps.len() {
             return seen;
         }
-        let mut states = vec![self.states.start(key)];
+        let mut states = vec![self.states.start()];
         for (at, op) in seen.iter().enumerate() {
             states.push(self.states.step(states[at], *op, self.class(*op)));
         }
@@ -66,13 +66,11 @@ impl<M: Model, const W: usize> Search<'_, M, W> {
         states.sort_unstable();
         states.dedup();
         let kept = states.iter().take(STATES_KEPT_MAX);
-        let words = kept.map(|state| self.model.describe_state(self.states.get(*state)));
+        let words = kept.map(|state| self.states.describe_state(*state));
         let words: Vec<String> = words.collect();
-        let operation = &self.history[op as usize];
         let reason = format!(
-            "process {} observed {}, but every order of the earlier operations leaves {}{}, and no operation in flight changes that",
-            operation.client,
-            (self.model).describe_operation(&operation.op, operation.outcome.as_ref()),
+            "{}, but every order of the earlier operations leaves {}{}, and no operation in flight changes that",
+            self.states.describe_observation(op),
             words[..words.len().min(STATES_NAMED_MAX)].join(" or "),
             match words.len() {
                 0..=STATES_NAMED_MAX => "",

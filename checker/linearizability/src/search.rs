@@ -24,7 +24,7 @@
 use super::chain::{Chains, ROOT};
 use super::pareto::{Configuration, Kinds, ParetoFront};
 use super::slots::Slots;
-use super::states::{ILLEGAL, States};
+use super::states::{ILLEGAL, Object, States};
 use super::verdict::{Linearization, Verdict};
 use super::{Budget, Class, Model, OperationOf};
 
@@ -35,6 +35,13 @@ const WORDS_PER_VISIT: usize = 256;
 /// calls come first at equal times.
 type Event = (i64, bool, u32);
 
+/// The parts of an operation that do not depend on the type of the model.
+struct Span {
+    call: i64,
+    ret: Option<i64>,
+    class: Class,
+}
+
 /// Checks `history`, which concerns only the object `key`. Also returns the number of visited
 /// configurations.
 pub(super) fn search<M: Model>(
@@ -43,11 +50,20 @@ pub(super) fn search<M: Model>(
     history: &[&OperationOf<M>],
     budget: &Budget,
 ) -> (Verdict, u64) {
+    let spans = history.iter().map(|operation| Span {
+        call: operation.call,
+        ret: operation.ret,
+        class: model.class(&operation.op, operation.outcome.as_ref()),
+    });
+    let spans: Vec<Span> = spans.collect();
+    search_object(&mut States::new(model, key, history), &spans, budget)
+}
+
+fn search_object(states: &mut dyn Object, history: &[Span], budget: &Budget) -> (Verdict, u64) {
     let mut events: Vec<Event> = Vec::with_capacity(history.len() * 2);
     for (index, operation) in (0..).zip(history) {
-        let class = model.class(&operation.op, operation.outcome.as_ref());
         // An indeterminate read-only operation cannot explain any outcome.
-        if operation.ret.is_some() || class != Class::ReadOnly {
+        if operation.ret.is_some() || operation.class != Class::ReadOnly {
             events.push((operation.call, false, index));
             events.extend(operation.ret.map(|ret| (ret, true, index)));
         }
@@ -63,11 +79,11 @@ pub(super) fn search<M: Model>(
         width = width.max(in_flight);
     }
     match width {
-        0..=64 => Search::<M, 1>::run(model, key, history, &events, width, budget),
-        65..=128 => Search::<M, 2>::run(model, key, history, &events, width, budget),
-        129..=256 => Search::<M, 4>::run(model, key, history, &events, width, budget),
-        257..=1024 => Search::<M, 16>::run(model, key, history, &events, width, budget),
-        1025..=4096 => Search::<M, 64>::run(model, key, history, &events, width, budget),
+        0..=64 => Search::<1>::run(states, history, &events, width, budget),
+        65..=128 => Search::<2>::run(states, history, &events, width, budget),
+        129..=256 => Search::<4>::run(states, history, &events, width, budget),
+        257..=1024 => Search::<16>::run(states, history, &events, width, budget),
+        1025..=4096 => Search::<64>::run(states, history, &events, width, budget),
         _ => {
             let reason = format!("the search cannot handle {width} concurrent operations");
             (Verdict::Unknown(reason), 0)
@@ -83,10 +99,9 @@ pub(super) struct Pending {
     class: Class,
 }
 
-pub(super) struct Search<'a, M: Model, const W: usize> {
-    pub(super) model: &'a M,
-    pub(super) history: &'a [&'a OperationOf<M>],
-    pub(super) states: States<'a, M>,
+pub(super) struct Search<'a, const W: usize> {
+    history: &'a [Span],
+    pub(super) states: &'a mut dyn Object,
     pub(super) chains: Chains,
     /// The configurations that explain all outcomes so far.
     pub(super) live: ParetoFront<W>,
@@ -110,8 +125,8 @@ pub(super) struct Search<'a, M: Model, const W: usize> {
     words: usize,
 }
 
-impl<'a, M: Model, const W: usize> Search<'a, M, W> {
-    fn new(model: &'a M, key: &M::Key, history: &'a [&'a OperationOf<M>], width: usize) -> Self {
+impl<'a, const W: usize> Search<'a, W> {
+    fn new(states: &'a mut dyn Object, history: &'a [Span], width: usize) -> Self {
         let kinds = Kinds {
             reads: Slots::EMPTY,
             optional: Slots::EMPTY,
@@ -131,9 +146,8 @@ impl<'a, M: Model, const W: usize> Search<'a, M, W> {
             class: Class::Update,
         };
         Search {
-            model,
             history,
-            states: States::new(model, key, history),
+            states,
             chains: Chains::new(),
             live,
             work: ParetoFront::new(),
@@ -150,14 +164,13 @@ impl<'a, M: Model, const W: usize> Search<'a, M, W> {
     }
 
     fn run(
-        model: &'a M,
-        key: &M::Key,
-        history: &'a [&'a OperationOf<M>],
+        states: &'a mut dyn Object,
+        history: &'a [Span],
         events: &[Event],
         width: usize,
         budget: &Budget,
     ) -> (Verdict, u64) {
-        let mut search = Self::new(model, key, history, width);
+        let mut search = Self::new(states, history, width);
         for (number, (_, returns, op)) in events.iter().enumerate() {
             if !returns {
                 search.call(*op);
@@ -174,7 +187,7 @@ impl<'a, M: Model, const W: usize> Search<'a, M, W> {
             }
         }
         let order = Linearization {
-            operations: search.order(key),
+            operations: search.order(),
             visited: search.visited,
         };
         (Verdict::Valid(order), search.visited)
@@ -186,8 +199,7 @@ impl<'a, M: Model, const W: usize> Search<'a, M, W> {
     }
 
     pub(super) fn class(&self, op: u32) -> Class {
-        let operation = &self.history[op as usize];
-        self.model.class(&operation.op, operation.outcome.as_ref())
+        self.history[op as usize].class
     }
 
     /// Charges examined slots to the budget. When hundreds of operations are in flight, examining
@@ -240,7 +252,6 @@ impl<'a, M: Model, const W: usize> Search<'a, M, W> {
         }
         let some = self.best().state;
         let history = self.history;
-        let called = &history[op as usize];
         // Operations that never return come last, in the order of their calls.
         let rank = |op: u32| match history[op as usize].ret {
             Some(ret) => (false, ret, op),
@@ -248,13 +259,12 @@ impl<'a, M: Model, const W: usize> Search<'a, M, W> {
         };
         for at in self.occupied.minus(self.kinds.reads).iter() {
             let other = self.pending[at];
-            let one = &history[other.op as usize];
             let equal = match (class, other.class) {
                 (Class::Overwrite, Class::Overwrite) => {
                     self.states.step(some, other.op, class) == self.states.step(some, op, class)
                 }
                 (_, Class::Overwrite) | (Class::Overwrite, _) => false,
-                _ => one.op == called.op && one.outcome == called.outcome,
+                _ => self.states.are_equal(other.op, op),
             };
             if equal && rank(other.op) < rank(op) {
                 first = first.with(at);
@@ -297,8 +307,8 @@ impl<'a, M: Model, const W: usize> Search<'a, M, W> {
             self.chains.collect(ends);
         }
         if self.states.is_full() {
-            let states = self.live.iter_mut().map(|entry| &mut entry.state);
-            self.states.collect(states);
+            let mut states = self.live.iter_mut().map(|entry| &mut entry.state);
+            self.states.collect(&mut states);
         }
         Ok(true)
     }

@@ -20,9 +20,30 @@ const ENTRY_BYTES: usize = 24;
 /// Unused states are garbage-collected only once all states together exceed this size.
 const COLLECTED_BYTES_MIN: usize = 16 << 20;
 
+/// The search's view of one object, in which states and operations are indices. It hides the type
+/// of the model, so that the search is compiled once instead of once per model.
+pub(super) trait Object {
+    /// The start state.
+    fn start(&mut self) -> u32;
+    /// True if it is time to call [`Object::collect`].
+    fn is_full(&self) -> bool;
+    /// Removes all states except those in `kept`, and renumbers the remaining states.
+    fn collect(&mut self, kept: &mut dyn Iterator<Item = &mut u32>);
+    /// The state after operation `op` in `state`, or [`ILLEGAL`].
+    fn step(&mut self, state: u32, op: u32, class: Class) -> u32;
+    /// The memory in use.
+    fn bytes(&self) -> usize;
+    /// True if two operations have the same arguments and outcome.
+    fn are_equal(&self, a: u32, b: u32) -> bool;
+    fn describe_state(&self, state: u32) -> String;
+    /// Describes the process, the arguments and the outcome of an operation.
+    fn describe_observation(&self, op: u32) -> String;
+}
+
 /// The interned states of one object, and the operations on it.
 pub(super) struct States<'a, M: Model> {
     model: &'a M,
+    key: &'a M::Key,
     history: &'a [&'a OperationOf<M>],
     states: Vec<M::State>,
     numbers: HashTable<u32>,
@@ -37,9 +58,10 @@ pub(super) struct States<'a, M: Model> {
 
 impl<'a, M: Model> States<'a, M> {
     /// State 0 is the start state of `key`.
-    pub(super) fn new(model: &'a M, key: &M::Key, history: &'a [&'a OperationOf<M>]) -> Self {
+    pub(super) fn new(model: &'a M, key: &'a M::Key, history: &'a [&'a OperationOf<M>]) -> Self {
         let mut states = States {
             model,
+            key,
             history,
             states: Vec::new(),
             numbers: HashTable::new(),
@@ -48,20 +70,50 @@ impl<'a, M: Model> States<'a, M> {
             held: 0,
             collect_at: COLLECTED_BYTES_MIN,
         };
-        states.start(key);
+        states.start();
         states
     }
 
-    pub(super) fn start(&mut self, key: &M::Key) -> u32 {
-        self.number(self.model.start(key))
+    fn call_model(&self, state: u32, op: u32) -> Option<M::State> {
+        let operation = &self.history[op as usize];
+        let outcome = operation.outcome.as_ref();
+        (self.model).step(&self.states[state as usize], &operation.op, outcome)
     }
 
-    pub(super) fn is_full(&self) -> bool {
+    fn after(&mut self, state: u32, op: u32) -> u32 {
+        match self.call_model(state, op) {
+            Some(after) if after == self.states[state as usize] => state,
+            Some(after) => self.number(after),
+            None => ILLEGAL,
+        }
+    }
+
+    fn number(&mut self, state: M::State) -> u32 {
+        let (states, hash) = (&self.states, FxBuildHasher.hash_one(&state));
+        let is_it = |number: &u32| states[*number as usize] == state;
+        if let Some(number) = self.numbers.find(hash, is_it) {
+            return *number;
+        }
+        let number = states.len() as u32;
+        assert!(number < NOT_COMPUTED, "states are numbered with 32 bits");
+        let rehash = |number: &u32| FxBuildHasher.hash_one(&states[*number as usize]);
+        self.numbers.insert_unique(hash, number, rehash);
+        self.held += self.model.bytes(&state) + ENTRY_BYTES;
+        self.states.push(state);
+        number
+    }
+}
+
+impl<M: Model> Object for States<'_, M> {
+    fn start(&mut self) -> u32 {
+        self.number(self.model.start(self.key))
+    }
+
+    fn is_full(&self) -> bool {
         self.held >= self.collect_at
     }
 
-    /// Removes all states except those in `kept`, and renumbers the remaining states.
-    pub(super) fn collect<'k>(&mut self, kept: impl Iterator<Item = &'k mut u32>) {
+    fn collect(&mut self, kept: &mut dyn Iterator<Item = &mut u32>) {
         let old = std::mem::take(&mut self.states);
         self.numbers.clear();
         self.overwrites.fill(NOT_COMPUTED);
@@ -73,12 +125,7 @@ impl<'a, M: Model> States<'a, M> {
         self.collect_at = (self.held * 2).max(COLLECTED_BYTES_MIN);
     }
 
-    pub(super) fn get(&self, number: u32) -> &M::State {
-        &self.states[number as usize]
-    }
-
-    /// The state after operation `op` in `state`, or [`ILLEGAL`].
-    pub(super) fn step(&mut self, state: u32, op: u32, class: Class) -> u32 {
+    fn step(&mut self, state: u32, op: u32, class: Class) -> u32 {
         match class {
             Class::ReadOnly => match self.call_model(state, op) {
                 Some(_) => state,
@@ -105,36 +152,22 @@ impl<'a, M: Model> States<'a, M> {
         }
     }
 
-    fn call_model(&self, state: u32, op: u32) -> Option<M::State> {
-        let operation = &self.history[op as usize];
-        let outcome = operation.outcome.as_ref();
-        (self.model).step(&self.states[state as usize], &operation.op, outcome)
-    }
-
-    fn after(&mut self, state: u32, op: u32) -> u32 {
-        match self.call_model(state, op) {
-            Some(after) if after == self.states[state as usize] => state,
-            Some(after) => self.number(after),
-            None => ILLEGAL,
-        }
-    }
-
-    pub(super) fn bytes(&self) -> usize {
+    fn bytes(&self) -> usize {
         self.held + self.overwrites.capacity() * 4
     }
 
-    fn number(&mut self, state: M::State) -> u32 {
-        let (states, hash) = (&self.states, FxBuildHasher.hash_one(&state));
-        let is_it = |number: &u32| states[*number as usize] == state;
-        if let Some(number) = self.numbers.find(hash, is_it) {
-            return *number;
-        }
-        let number = states.len() as u32;
-        assert!(number < NOT_COMPUTED, "states are numbered with 32 bits");
-        let rehash = |number: &u32| FxBuildHasher.hash_one(&states[*number as usize]);
-        self.numbers.insert_unique(hash, number, rehash);
-        self.held += self.model.bytes(&state) + ENTRY_BYTES;
-        self.states.push(state);
-        number
+    fn are_equal(&self, a: u32, b: u32) -> bool {
+        let (a, b) = (self.history[a as usize], self.history[b as usize]);
+        a.op == b.op && a.outcome == b.outcome
+    }
+
+    fn describe_state(&self, state: u32) -> String {
+        self.model.describe_state(&self.states[state as usize])
+    }
+
+    fn describe_observation(&self, op: u32) -> String {
+        let operation = self.history[op as usize];
+        let observed = (self.model).describe_operation(&operation.op, operation.outcome.as_ref());
+        format!("process {} observed {observed}", operation.client)
     }
 }
