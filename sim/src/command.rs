@@ -25,17 +25,7 @@ pub fn report(arguments: &RunArguments) -> Result<u8, String> {
 }
 
 #[cfg(all(target_os = "linux", target_arch = "x86_64"))]
-mod executables {
-    use gamekeeper_executables::{Executables, JsonHistory};
-
-    pub fn execute(cli: &super::Cli, file: &std::path::Path) -> Result<u8, String> {
-        cli.execute(&Executables::open(file)?)
-    }
-
-    pub fn report(arguments: &super::RunArguments) -> Result<(), String> {
-        arguments.report(&JsonHistory)
-    }
-}
+use gamekeeper_executables as executables;
 
 #[cfg(not(all(target_os = "linux", target_arch = "x86_64")))]
 mod executables {
