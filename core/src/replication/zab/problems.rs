@@ -96,7 +96,7 @@ fn missing_votes(local: &LocalState, configuration: &Configuration) -> Option<Pr
         voter == local.replica() || peer.is_some_and(|peer| peer.state != PeerState::Unavailable)
     };
     let members = configuration.sides().flatten();
-    let voters = members.filter_map(|(server, member)| (!member.observes).then_some(*server));
+    let voters = members.filter_map(|(server, member)| member.incarnation.map(|_| *server));
     let counts = |replica| configuration.is_voter(replica) && is_present(replica);
     let absent = voters.filter(|server| !replica_of(*server).is_some_and(counts));
     if !configuration.is_quorum(|voter| !is_lost(voter)) {

@@ -214,6 +214,26 @@ fn a_sole_voter_does_not_wait_for_absent_servers_that_it_has_added_again() {
 }
 
 #[test]
+fn a_voter_that_was_never_admitted_is_not_reported_as_missing_or_lost() {
+    let mut cluster = four_voters(false);
+    reconfigure(&mut cluster, &[3, 4]);
+    cluster.crash(ONE, 0, 0);
+    reconfigure(&mut cluster, &[1, 3, 4]);
+    cluster.crash(THREE, 0, 0);
+    cluster.start(ONE);
+    cluster.wait(5_000);
+    let reports = |cluster: &TestCluster, problem| {
+        let problems = zab(cluster, FOUR).problems(cluster.clock());
+        assert!(problems.contains(&problem), "{problems:?}");
+    };
+    reports(&cluster, Problem::VotesMissing(vec![THREE]));
+    cluster.corrupt(THREE, |disk| *disk = Disk::default());
+    cluster.start(THREE);
+    cluster.wait(5_000);
+    reports(&cluster, Problem::QuorumLost(vec![THREE]));
+}
+
+#[test]
 fn a_crashed_voter_that_blocks_the_admission_of_re_added_servers_can_be_removed() {
     let mut cluster = TestCluster::new(5, 0);
     (cluster.reconfig_enabled, cluster.identifies_peers) = (true, true);
