@@ -37,6 +37,7 @@ pub mod reads;
 pub mod reconfig;
 pub mod reply;
 pub mod request_queue;
+mod scheduler;
 pub mod session;
 pub mod snapshot_body;
 pub mod throttle;

@@ -17,6 +17,7 @@ use super::database::Database;
 use super::forwarding::{ForwardedRequest, ForwardedWrite, LeaderReply, RequestId};
 use super::outstanding_changes::OutstandingChanges;
 use super::reconfig::{self, MemberConfig};
+use super::scheduler::{Queue, Scheduler};
 use super::{ServiceConfig, StepContext, prep};
 use crate::base::event::Notice;
 use crate::base::limits::{
@@ -38,8 +39,11 @@ use std::collections::{BTreeMap, VecDeque};
 use std::mem::take;
 use std::sync::Arc;
 
-/// The typical work of preparing a write.
-const WRITE_WORK: usize = 8 * work::CHANGE;
+/// The largest number of ephemeral nodes in each size class of sessions except the last. Smaller
+/// classes are closed first, so that large sessions do not delay the release of a lock.
+const SESSION_SIZES: [usize; 3] = [16, 256, 4096];
+/// A longer path counts as several nodes, because it takes longer to count and to delete.
+const PATH_BYTES_PER_NODE: usize = 256;
 
 fn owner(server: ServerId, id: RequestId) -> SessionOwner {
     let conn = id.conn;
@@ -76,14 +80,15 @@ pub struct Proposer {
     /// forwarded it. Credit limits each server's entries (see [`ForwardedRequest::Mark`]), so every
     /// server gets its share regardless of the load on the others.
     backlog: VecDeque<(ServerId, ForwardedRequest)>,
-    /// The queued requests to close sessions, both from clients and for expired sessions.
-    closes: VecDeque<ForwardedWrite>,
+    /// The queued requests to close sessions, both from clients and for expired sessions, by
+    /// [size class](SESSION_SIZES). A request starts in the smallest class, and moves up as the
+    /// session's nodes are counted.
+    closes: [VecDeque<ForwardedWrite>; SESSION_SIZES.len() + 1],
     /// The expired container and TTL nodes that wait to be deleted, with their metadata when they
     /// were found.
     expired: BTreeMap<Arc<str>, StoredStat>,
-    /// How many requests of the backlog precede the next cleanup, which is an entry of `closes` or
-    /// `expired`. On a saturated leader, neither requests nor cleanups may starve.
-    requests_before_cleanup: usize,
+    /// Chooses among `backlog`, `closes` and `expired`.
+    scheduler: Scheduler,
     /// Replies that are valid only if this server still leads, each with its recipient. One
     /// [`Command::Confirm`] is in flight for each. A reply is replaced by `None` if its recipient
     /// has since sent another `Begin`, which cancels that server's earlier requests.
@@ -146,9 +151,9 @@ impl Proposer {
             tracker,
             outstanding: OutstandingChanges::new(config.hash_key),
             backlog: VecDeque::new(),
-            closes: VecDeque::new(),
+            closes: Default::default(),
             expired: BTreeMap::new(),
-            requests_before_cleanup: 0,
+            scheduler: Scheduler::new(&limits),
             unconfirmed: VecDeque::new(),
             touches: VecDeque::new(),
             last_proposed: database.last_zxid(),
@@ -185,7 +190,7 @@ impl Proposer {
     pub fn is_busy(&self, applied: Zxid) -> bool {
         self.last_proposed > applied
             || !self.backlog.is_empty()
-            || !self.closes.is_empty()
+            || self.has_task(Queue::Closes)
             || !self.unconfirmed.is_empty()
     }
 
@@ -236,7 +241,7 @@ impl Proposer {
                 request: WriteRequest::CloseSession,
                 bytes: 0,
             };
-            self.closes.push_back(close);
+            self.closes[0].push_back(close);
         }
         self.process_backlog(context);
     }
@@ -254,29 +259,53 @@ impl Proposer {
         self.process_backlog(context);
     }
 
-    fn has_cleanup(&self) -> bool {
-        !self.closes.is_empty() || !self.expired.is_empty()
+    fn has_task(&self, queue: Queue) -> bool {
+        match queue {
+            Queue::Closes => !self.closes.iter().all(VecDeque::is_empty),
+            Queue::ExpiredNodes => !self.expired.is_empty(),
+            Queue::Requests => !self.backlog.is_empty(),
+        }
     }
 
-    /// Proposes the next close of a session, or else the next deletion of an expired node.
-    fn clean_up(&mut self, context: &mut StepContext<'_>) {
+    /// Proposes the next close of a session, or moves that close to the next size class.
+    fn close_next(&mut self, context: &mut StepContext<'_>) {
         let tree = context.database.tree();
-        if let Some(close) = self.closes.pop_front() {
+        let (class, close) = (self.closes.iter_mut().enumerate())
+            .find_map(|(class, queue)| Some((class, queue.pop_front()?)))
+            .expect("a close is queued");
+        let is_larger = SESSION_SIZES.get(class).is_some_and(|size| {
+            let mut counted = 0;
+            self.outstanding
+                .ephemerals(tree, close.session)
+                .any(|path| {
+                    tree.meter().charge(work::LOOKUP + path.len());
+                    counted += path.len().div_ceil(PATH_BYTES_PER_NODE);
+                    counted > *size
+                })
+        });
+        if is_larger {
+            self.closes[class + 1].push_back(close);
+        } else {
             self.write(self.me, &close, context);
-        } else if let Some((path, found)) = self.expired.pop_first() {
-            // Skip the node if it or its children have changed since the search, because it may no
-            // longer be expired. If it still is, the next search finds it again.
-            let is_unchanged = tree.get(&path).is_some_and(|node| *node.stored() == found);
-            if !is_unchanged || self.outstanding.contains(&path) {
-                return;
-            }
-            let zxid = self.next_zxid();
-            let mut draft = self.outstanding.draft(tree, zxid, 0);
-            prep::delete_container(&mut draft, &path);
-            self.prepared_work = draft.work();
-            draft.keep();
-            self.propose(SessionId::NONE, 0, Txn::DeleteContainer { path }, context);
         }
+    }
+
+    /// Proposes the deletion of the next expired node.
+    fn delete_next(&mut self, context: &mut StepContext<'_>) {
+        let tree = context.database.tree();
+        let (path, found) = self.expired.pop_first().expect("a node is queued");
+        // Skip the node if it or its children have changed since the search, because it may no
+        // longer be expired. If it still is, the next search finds it again.
+        let is_unchanged = tree.get(&path).is_some_and(|node| *node.stored() == found);
+        if !is_unchanged || self.outstanding.contains(&path) {
+            return;
+        }
+        let zxid = self.next_zxid();
+        let mut draft = self.outstanding.draft(tree, zxid, 0);
+        prep::delete_container(&mut draft, &path);
+        self.prepared_work = draft.work();
+        draft.keep();
+        self.propose(SessionId::NONE, 0, Txn::DeleteContainer { path }, context);
     }
 
     /// Handles a request forwarded by a learner, or by this server's own client connections.
@@ -338,32 +367,30 @@ impl Proposer {
     pub fn process_backlog(&mut self, context: &mut StepContext<'_>) {
         let meter = context.database.tree().meter();
         self.is_deferred = false;
-        while self.may_propose(context.database) {
+        while self.may_propose(context.database)
+            && let Some(queue) = self.scheduler.next(|queue| self.has_task(queue))
+        {
             if meter.is_exhausted() {
-                self.is_deferred = !self.backlog.is_empty() || self.has_cleanup();
+                self.is_deferred = true;
                 return;
             }
+            let begun = meter.spent();
             meter.charge(work::CHANGE);
-            if self.has_cleanup() && (self.requests_before_cleanup == 0 || self.backlog.is_empty())
-            {
-                let begun = meter.spent();
-                self.clean_up(context);
-                // `requests_before_cleanup` includes requests that arrive before the leader can
-                // propose again. The branch below lowers it to the length of the backlog.
-                if self.waits_for_quota() {
-                    // The leader can propose nothing else until this cleanup is applied, so process
-                    // the whole backlog before the next cleanup.
-                    self.requests_before_cleanup = usize::MAX;
-                } else if !self.may_propose(context.database) || meter.is_exhausted() {
-                    self.requests_before_cleanup = 1 + (meter.spent() - begun) / WRITE_WORK;
+            match queue {
+                Queue::Closes => self.close_next(context),
+                Queue::ExpiredNodes => self.delete_next(context),
+                Queue::Requests => {
+                    let (origin, request) = self.backlog.pop_front().expect("a request is queued");
+                    self.process(origin, request, context);
                 }
-            } else if let Some((origin, request)) = self.backlog.pop_front() {
-                let left = self.requests_before_cleanup.saturating_sub(1);
-                self.requests_before_cleanup = left.min(self.backlog.len());
-                self.process(origin, request, context);
-            } else {
-                return;
             }
+            // A change of a quota blocks all other proposals until it is applied.
+            let work = if self.waits_for_quota() {
+                usize::MAX
+            } else {
+                meter.spent() - begun
+            };
+            self.scheduler.charge(queue, work);
         }
     }
 
@@ -517,7 +544,7 @@ impl Proposer {
     /// Queues the close of a session as a request of the leader itself, so that it completes even
     /// if the client disconnects.
     fn queue_close(&mut self, close: &ForwardedWrite) {
-        self.closes.push_back(ForwardedWrite {
+        self.closes[0].push_back(ForwardedWrite {
             id: RequestId::LEADER,
             ..close.clone()
         });

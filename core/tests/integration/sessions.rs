@@ -9,7 +9,8 @@ use gamekeeper_core::committed_log::{Command, LeaderProspect, Update};
 use gamekeeper_core::jute::Record;
 use gamekeeper_core::members::Members;
 use gamekeeper_core::proto::{
-    ConnectRequest, ConnectResponse, CreateOp, ErrorCode, Password, Request, WriteRequest,
+    AddWatchMode, ConnectRequest, ConnectResponse, CreateOp, ErrorCode, MultiOp, Password,
+    ReadRequest, Request, WriteRequest,
 };
 use gamekeeper_core::server::ServerConfig;
 use gamekeeper_core::service::Service;
@@ -437,13 +438,16 @@ struct SlowLeader {
 
 impl SlowLeader {
     fn new() -> SlowLeader {
-        let mut config = ServerConfig::new(ONE, Members::default(), 1_000, 0);
-        config.service.expiry_check_ms = 500;
-        let limits = Limits {
+        SlowLeader::with(Limits {
             proposals: 1,
             backlog: 50,
             ..Limits::default()
-        };
+        })
+    }
+
+    fn with(limits: Limits) -> SlowLeader {
+        let mut config = ServerConfig::new(ONE, Members::default(), 1_000, 0);
+        config.service.expiry_check_ms = 500;
         let mut leader = SlowLeader {
             service: Service::new(ONE, 1_000, 20, limits, config.service),
             now: Now::default(),
@@ -516,6 +520,15 @@ impl SlowLeader {
         (1..500).for_each(|xid| self.send(writer, set("/", "x").frame(xid)));
     }
 
+    fn create_ephemerals(&mut self, conn: ConnId, count: usize) {
+        let ops = vec![MultiOp::Create(create("/e", 3)); count];
+        self.send(conn, Request::from(WriteRequest::Multi(ops)).frame(1));
+    }
+
+    fn sessions(&self) -> usize {
+        self.service.database().sessions().iter().count()
+    }
+
     fn wait(&mut self, ms: u64) {
         for _ in 0..ms / 100 {
             self.now.mono = self.now.mono.plus_ms(100);
@@ -551,7 +564,79 @@ fn a_saturated_leader_closes_expired_sessions() {
     leader.saturate();
     leader.wait(4_000);
     leader.commit(50);
-    assert_eq!(leader.service.database().sessions().iter().count(), 1);
+    assert_eq!(leader.sessions(), 1);
+}
+
+#[test]
+fn large_sessions_delay_neither_a_small_close_nor_an_expired_node() {
+    let mut leader = SlowLeader::new();
+    for _ in 0..30 {
+        let conn = leader.open_session(2_000);
+        leader.create_ephemerals(conn, 100);
+        leader.commit(1);
+    }
+    let conn = leader.open_session(20_000);
+    let mut expiring = create("/ttl", 5);
+    expiring.op = CreateOp::CreateTtl { ttl_ms: 4_000 };
+    for request in [expiring, create("/lock", 1)] {
+        leader.send(conn, Request::from(WriteRequest::Create(request)).frame(1));
+    }
+    leader.commit(2);
+    leader.wait(6_000);
+    leader.send(conn, CLOSE.frame(2));
+    leader.commit(5);
+    let exists = |path| leader.service.database().tree().get(path).is_some();
+    assert_eq!(["/ttl", "/lock"].map(exists), [false, false]);
+    leader.commit(30);
+    assert_eq!(leader.sessions(), 0);
+}
+
+#[test]
+fn closes_keep_up_with_clients_that_create_large_sessions() {
+    let mut leader = SlowLeader::new();
+    let conns = Vec::from_iter((0..40).map(|_| leader.open_session(20_000)));
+    for conn in conns {
+        leader.create_ephemerals(conn, 100);
+        leader.send(conn, CLOSE.frame(2));
+    }
+    for _ in 0..80 {
+        leader.commit(1);
+        let tracker = leader.service.proposer().unwrap().sessions();
+        let sessions = leader.service.database().sessions().iter();
+        assert!(sessions.filter(|(id, _)| tracker.is_closing(*id)).count() <= 2);
+    }
+    assert_eq!(leader.sessions(), 0);
+}
+
+#[test]
+fn a_paused_connection_keeps_its_lease_only_while_its_responses_wait_for_notifications() {
+    let mut leader = SlowLeader::with(Limits {
+        step_work: 1 << 10,
+        conn_requests: 1,
+        ..Limits::default()
+    });
+    let conn = leader.open_session(2_000);
+    let (path, mode) = ("/".into(), AddWatchMode::PersistentRecursive);
+    let watch = Request::from(ReadRequest::AddWatch { path, mode });
+    leader.send(conn, watch.frame(1));
+    leader.update(Update::Pinged);
+    leader.create_ephemerals(conn, 2_000);
+    leader.wait(100);
+    leader.commit(1);
+    let committed = leader.service.database().last_zxid();
+    let mut notified_ms = 0;
+    while leader.service.clients().conns().len() == 1 {
+        if leader.service.clients().watches().has_events() {
+            notified_ms = leader.now.mono.ms_since(Mono(0));
+        }
+        assert!(leader.now.mono.ms_since(Mono(0)) < notified_ms + 2_500);
+        leader.wait(100);
+        let at = leader.now.mono;
+        leader.update(Update::Followed { at, committed });
+    }
+    assert!(notified_ms > 4_000);
+    let is_frame = |output: &&Output| matches!(output, Output::ClientSend { .. });
+    assert_eq!(leader.out.iter().filter(is_frame).count(), 2_000 + 3);
 }
 
 #[test]

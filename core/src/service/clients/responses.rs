@@ -154,8 +154,9 @@ impl ClientConnections {
         }
     }
 
-    /// Counts the result of a write or a sync as activity if this server cannot see the client's
-    /// pings, because the connection is paused or the client has sent its last request.
+    /// Counts progress on a client's requests as activity if this server cannot see the client's
+    /// pings, because the connection is paused or the client has sent its last request. Progress is
+    /// the result of a write or a sync, or work on the notifications that precede a response.
     fn record_progress(&mut self, conn: ConnId, now: Mono) {
         let hides_pings = |c: &Conn| c.paused || c.stage != ConnectionStage::Open;
         if self.conns.get(&conn).is_some_and(hides_pings) {
@@ -286,6 +287,9 @@ impl ClientConnections {
             let needs_memory = !c.awaits_step;
             out.outbox
                 .push(Output::ClientNeedsCapacity { conn, needs_memory });
+        }
+        if !is_done {
+            self.record_progress(conn, out.now.mono);
         }
         self.resume_reading(conn, out.outbox);
         self.send_waiting(conn, out);
