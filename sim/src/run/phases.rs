@@ -68,6 +68,8 @@ pub(super) struct Conductor {
     /// When the conductor's latest wait began. If the wait times out, this is the start of the
     /// stall.
     stall_ns: u64,
+    /// The members that run while the ensemble converges; `None` in the other phases.
+    survivors: Option<Vec<ServerId>>,
     stop: Stop,
     /// The host of the client that wrote after the faults ended, and the path of the znode that it
     /// created.
@@ -140,6 +142,7 @@ impl Conductor {
             healthy_clients,
             armed: (Vec::new(), 0),
             stall_ns: 0,
+            survivors: None,
             stop,
             writer: None,
             client_results,
@@ -166,7 +169,9 @@ impl Conductor {
         let Some(survivors) = self.heal().await else {
             return;
         };
+        self.survivors = Some(survivors.clone());
         self.converge(&survivors).await;
+        self.survivors = None;
         if !self.has_failed() {
             self.await_expiry().await;
             self.do_final_reads(&survivors).await;
@@ -387,6 +392,7 @@ impl Conductor {
                     };
                     self.operator
                         .observe_configuration(server, is_joint, controls);
+                    self.restart_needed_voters();
                 }
                 Signal::Recovered(server) => self.nemesis.observe_recovery(server.0),
                 Signal::Halted(server) => {
@@ -399,6 +405,15 @@ impl Conductor {
                 }
                 Signal::InvariantViolated => {}
             }
+        }
+    }
+
+    /// Restarts the voters that were left down, if an admission that was in flight when they were
+    /// killed has made them necessary for a quorum. The deadline for convergence is not extended.
+    fn restart_needed_voters(&mut self) {
+        let is_blocked = |running| self.state.lock().is_blocked_by_partial_admission(running);
+        if self.survivors.as_deref().is_some_and(is_blocked) {
+            self.nemesis.heal_all(&mut self.injector);
         }
     }
 

@@ -37,12 +37,14 @@ impl RunState {
     /// One line for each configuration that may be in force.
     pub(super) fn describe_configurations(&self) -> impl Iterator<Item = String> {
         self.in_force().map(|configuration| {
-            let ids = |voters: &BTreeSet<Replica>| {
-                Vec::from_iter(voters.iter().map(|voter| voter.server.0))
+            let name = |voter: &Replica| match voter.incarnation {
+                Some(_) => voter.server.0.to_string(),
+                None => format!("{} (not admitted)", voter.server.0),
             };
-            let sets = configuration.voter_sets.iter();
-            let sets: Vec<String> = sets.map(|set| format!("{:?}", ids(set))).collect();
-            let voters = sets.join(" and ");
+            let list = |voters: &BTreeSet<Replica>| {
+                format!("[{}]", Vec::from_iter(voters.iter().map(name)).join(", "))
+            };
+            let voters = Vec::from_iter(configuration.voter_sets.iter().map(list)).join(" and ");
             let observers = Vec::from_iter(configuration.observers.iter().map(|id| id.0));
             format!("configuration: voters {voters}, observers {observers:?}")
         })
@@ -92,6 +94,18 @@ impl RunState {
         let desired = VoterSet::majority_of(self.deployment.desired.voters.clone());
         let mut sets = self.voter_sets().into_iter().chain([desired]);
         sets.all(|set| set.is_met(is_available))
+    }
+
+    /// True if the leader has admitted only some of the new voters, and `running` contains no
+    /// majority of the admitted voters. The ensemble is then unavailable until another admitted
+    /// voter returns, as OPERATING.md describes for `reconfig`.
+    pub(super) fn is_blocked_by_partial_admission(&self, running: &[ServerId]) -> bool {
+        let is_admitted = |voter: &Replica| voter.incarnation.is_some();
+        let counts = |voter: &&Replica| is_admitted(voter) && running.contains(&voter.server);
+        self.in_force()
+            .flat_map(|configuration| &configuration.voter_sets)
+            .filter(|voters| !voters.iter().all(is_admitted))
+            .any(|voters| voters.iter().filter(counts).count() < majority(voters))
     }
 
     /// True if every configuration that may be in force has the desired ids and roles.
