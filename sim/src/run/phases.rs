@@ -68,8 +68,9 @@ pub(super) struct Conductor {
     /// When the conductor's latest wait began. If the wait times out, this is the start of the
     /// stall.
     stall_ns: u64,
-    /// The members that run while the ensemble converges; `None` in the other phases.
-    survivors: Option<Vec<ServerId>>,
+    /// The members that run while the ensemble converges, and the time by which a leader must have
+    /// noticed that the others are down. `None` in the other phases.
+    survivors: Option<(Vec<ServerId>, u64)>,
     stop: Stop,
     /// The host of the client that wrote after the faults ended, and the path of the znode that it
     /// created.
@@ -169,7 +170,8 @@ impl Conductor {
         let Some(survivors) = self.heal().await else {
             return;
         };
-        self.survivors = Some(survivors.clone());
+        let timeout_ns = election_ms_max(&self.scenario.settings.timing) * NS_PER_MS;
+        self.survivors = Some((survivors.clone(), self.world.now_ns() + timeout_ns));
         self.converge(&survivors).await;
         self.survivors = None;
         if !self.has_failed() {
@@ -411,8 +413,10 @@ impl Conductor {
     /// Restarts the voters that were left down, if an admission that was in flight when they were
     /// killed has made them necessary for a quorum. The deadline for convergence is not extended.
     fn restart_needed_voters(&mut self) {
-        let is_blocked = |running| self.state.lock().is_blocked_by_partial_admission(running);
-        if self.survivors.as_deref().is_some_and(is_blocked) {
+        if let Some((running, noticed_ns)) = &self.survivors
+            && self.world.now_ns() <= *noticed_ns
+            && self.state.lock().is_blocked_by_partial_admission(running)
+        {
             self.nemesis.heal_all(&mut self.injector);
         }
     }
