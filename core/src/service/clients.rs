@@ -104,6 +104,10 @@ pub struct ClientConnections {
     /// The connections in the stage [`ConnectionStage::Gone`], by [`client_key`].
     gone: BTreeSet<(IpAddr, ConnId)>,
     watches: WatchTable,
+    /// The connections whose next read waits until they have received all their notifications.
+    blocked_readers: BTreeSet<ConnId>,
+    /// The round-robin position in `blocked_readers`.
+    next_reader: ConnId,
     descendant_counts: DescendantCounts,
     next_request: u32,
     credit: Credit,
@@ -175,6 +179,8 @@ impl ClientConnections {
             by_session: BTreeMap::new(),
             gone: BTreeSet::new(),
             watches: WatchTable::new(limits.watches, config.hash_key, meter.clone()),
+            blocked_readers: BTreeSet::new(),
+            next_reader: ConnId(0),
             descendant_counts: DescendantCounts::default(),
             next_request: 0,
             credit: Credit::new(&limits),
@@ -341,7 +347,8 @@ impl ClientConnections {
     /// closed connections, disconnects clients that have waited too long for a leader, and enters
     /// read-only mode.
     pub fn timer(&mut self, out: &mut StepContext<'_>) {
-        self.notify_in_turns(self.limits.step_work, out);
+        let share = self.catch_up_reader(out);
+        self.notify_in_turns(self.limits.step_work - share, out);
         self.pace_writers(out);
         self.watches.clean_up();
         self.throttle_timer(out);
@@ -503,6 +510,7 @@ impl ClientConnections {
         }
         self.queued_bytes -= c.queue.bytes();
         self.watches.remove_conn(conn);
+        self.blocked_readers.remove(&conn);
         self.paced.remove(&conn);
         if self.by_session.get(&c.session) == Some(&conn) {
             self.by_session.remove(&c.session);

@@ -45,7 +45,8 @@ impl Scheduler {
     }
 
     /// Records the work of a task. Requests cost double, so that the leader can delete sessions and
-    /// nodes faster than clients create them.
+    /// nodes faster than clients create them. The exception is a request whose work exceeds the
+    /// highest cost, such as a `multi` that creates thousands of nodes.
     pub(super) fn charge(&mut self, queue: Queue, work: usize) {
         let served = self.lead[queue as usize];
         self.lead = self.lead.map(|lead| lead.saturating_sub(served));

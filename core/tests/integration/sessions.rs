@@ -10,7 +10,7 @@ use gamekeeper_core::jute::Record;
 use gamekeeper_core::members::Members;
 use gamekeeper_core::proto::{
     AddWatchMode, ConnectRequest, ConnectResponse, CreateOp, ErrorCode, MultiOp, Password,
-    ReadRequest, Request, WriteRequest,
+    ReadRequest, ReplyHeader, Request, WriteRequest,
 };
 use gamekeeper_core::server::ServerConfig;
 use gamekeeper_core::service::Service;
@@ -637,6 +637,53 @@ fn a_paused_connection_keeps_its_lease_only_while_its_responses_wait_for_notific
     assert!(notified_ms > 4_000);
     let is_frame = |output: &&Output| matches!(output, Output::ClientSend { .. });
     assert_eq!(leader.out.iter().filter(is_frame).count(), 2_000 + 3);
+}
+
+/// A watcher sends a read and `closeSession`, while a writer adds `events` per step to a backlog of
+/// notifications. Returns the xids of its responses, once its session has ended.
+fn close_during_a_continuous_flood(timeout_ms: i32, events: usize) -> Vec<i32> {
+    let mut leader = SlowLeader::with(Limits {
+        step_work: 64 << 10,
+        ..Limits::default()
+    });
+    let (path, mode) = ("/".into(), AddWatchMode::PersistentRecursive);
+    let watch = Request::from(ReadRequest::AddWatch { path, mode });
+    let (writer, closing) = (leader.open_session(20_000), leader.open_session(timeout_ms));
+    leader.send(closing, watch.frame(1));
+    for _ in 0..30 {
+        let conn = leader.open_session(20_000);
+        leader.send(conn, watch.frame(1));
+    }
+    for step in 0..60 {
+        leader.create_ephemerals(writer, if step == 0 { 1_000 } else { events });
+        leader.wait(100);
+        leader.commit(1);
+        let (at, committed) = (leader.now.mono, leader.service.database().last_zxid());
+        leader.update(Update::Followed { at, committed });
+        if step == 0 {
+            leader.out.clear();
+            leader.send(closing, get("/", true).frame(2));
+            leader.send(closing, CLOSE.frame(3));
+        }
+    }
+    assert_eq!(leader.sessions(), 31);
+    let xids = leader.out.iter().filter_map(|output| match output {
+        Output::ClientSend { conn, frame } if *conn == closing => {
+            Some(ReplyHeader::split(frame).unwrap().0.xid)
+        }
+        _ => None,
+    });
+    xids.filter(|xid| *xid > 0).collect()
+}
+
+#[test]
+fn a_read_is_served_although_other_watchers_stay_behind() {
+    assert_eq!(close_during_a_continuous_flood(20_000, 20), [2, 3]);
+}
+
+#[test]
+fn a_continuous_flood_of_notifications_does_not_keep_a_session_alive() {
+    assert!(close_during_a_continuous_flood(2_000, 500).is_empty());
 }
 
 #[test]

@@ -92,6 +92,24 @@ impl ClientConnections {
         }
     }
 
+    /// Gives half of a step's budget to one blocked reader, and returns the amount given. The same
+    /// connection is chosen until it has caught up. With only an equal share, it would stay behind
+    /// for as long as the other watchers do.
+    pub(super) fn catch_up_reader(&mut self, out: &mut StepContext<'_>) -> usize {
+        let readers = &self.blocked_readers;
+        let Some(&conn) = readers.range(self.next_reader..).next().or(readers.first()) else {
+            return 0;
+        };
+        let share = self.limits.step_work / 2;
+        self.respond_within(conn, self.immediate_capacity(conn), share, out);
+        self.next_reader = if self.blocked_readers.contains(&conn) {
+            conn
+        } else {
+            ConnId(conn.0 + 1)
+        };
+        share
+    }
+
     /// Serves the connections that are behind, round-robin, until `budget` is spent.
     pub(super) fn notify_in_turns(&mut self, budget: usize, out: &mut StepContext<'_>) {
         if budget == 0 {

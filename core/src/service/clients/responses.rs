@@ -288,8 +288,19 @@ impl ClientConnections {
             out.outbox
                 .push(Output::ClientNeedsCapacity { conn, needs_memory });
         }
-        if !is_done {
-            self.record_progress(conn, out.now.mono);
+        // A read that is not yet evaluated also waits for the events of later transactions. Other
+        // clients could prolong that wait indefinitely, so it must not renew the session.
+        if !is_done
+            && c.queue
+                .front()
+                .is_some_and(|next| next.response_zxid().is_none())
+        {
+            self.blocked_readers.insert(conn);
+        } else {
+            self.blocked_readers.remove(&conn);
+            if !is_done {
+                self.record_progress(conn, out.now.mono);
+            }
         }
         self.resume_reading(conn, out.outbox);
         self.send_waiting(conn, out);
