@@ -108,6 +108,8 @@ pub struct ClientConnections {
     blocked_readers: BTreeSet<ConnId>,
     /// The round-robin position in `blocked_readers`.
     next_reader: ConnId,
+    /// The number of steps for which `next_reader` has been catching up.
+    catch_up_steps: usize,
     descendant_counts: DescendantCounts,
     next_request: u32,
     credit: Credit,
@@ -181,6 +183,7 @@ impl ClientConnections {
             watches: WatchTable::new(limits.watches, config.hash_key, meter.clone()),
             blocked_readers: BTreeSet::new(),
             next_reader: ConnId(0),
+            catch_up_steps: 0,
             descendant_counts: DescendantCounts::default(),
             next_request: 0,
             credit: Credit::new(&limits),

@@ -682,6 +682,32 @@ fn a_read_is_served_although_other_watchers_stay_behind() {
 }
 
 #[test]
+fn a_reader_that_is_far_behind_does_not_block_the_next_reader() {
+    let mut leader = SlowLeader::with(Limits {
+        step_work: 16 << 10,
+        ..Limits::default()
+    });
+    let (path, mode) = ("/".into(), AddWatchMode::PersistentRecursive);
+    let watch = Request::from(ReadRequest::AddWatch { path, mode });
+    let writer = leader.open_session(20_000);
+    let watchers = Vec::from_iter((0..100).map(|_| leader.open_session(20_000)));
+    let (early, late) = watchers.split_at(99);
+    for (conns, events) in [(early, 10_000), (late, 200)] {
+        for conn in conns {
+            leader.update(Update::Pinged);
+            leader.send(*conn, watch.frame(1));
+        }
+        leader.create_ephemerals(writer, events);
+        leader.wait(100);
+        leader.commit(1);
+        leader.send(conns[0], get("/", true).frame(2));
+    }
+    leader.wait(10_000);
+    let conns = leader.service.clients().conns();
+    assert_eq!(conns.filter(|conn| !conn.queue.is_empty()).count(), 1);
+}
+
+#[test]
 fn a_continuous_flood_of_notifications_does_not_keep_a_session_alive() {
     assert!(close_during_a_continuous_flood(2_000, 500).is_empty());
 }

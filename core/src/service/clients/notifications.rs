@@ -10,6 +10,10 @@ use crate::service::database::AppliedTxn;
 use crate::service::forwarding::ForwardedRequest;
 use std::mem::take;
 
+/// The most consecutive steps in which one blocked reader is preferred. Without this limit, a client
+/// that stays behind on purpose would block the other readers.
+const CATCH_UP_STEPS_MAX: usize = 32;
+
 impl ClientConnections {
     /// Publishes the events of the transaction that follows `previous`, and sends as many
     /// notifications as the budget of this step allows.
@@ -93,8 +97,8 @@ impl ClientConnections {
     }
 
     /// Gives half of a step's budget to one blocked reader, and returns the amount given. The same
-    /// connection is chosen until it has caught up. With only an equal share, it would stay behind
-    /// for as long as the other watchers do.
+    /// connection is chosen until it has caught up, for at most [`CATCH_UP_STEPS_MAX`] steps. With
+    /// only an equal share, it would stay behind for as long as the other watchers do.
     pub(super) fn catch_up_reader(&mut self, out: &mut StepContext<'_>) -> usize {
         let readers = &self.blocked_readers;
         let Some(&conn) = readers.range(self.next_reader..).next().or(readers.first()) else {
@@ -102,11 +106,12 @@ impl ClientConnections {
         };
         let share = self.limits.step_work / 2;
         self.respond_within(conn, self.immediate_capacity(conn), share, out);
-        self.next_reader = if self.blocked_readers.contains(&conn) {
-            conn
+        self.catch_up_steps += 1;
+        if self.blocked_readers.contains(&conn) && self.catch_up_steps < CATCH_UP_STEPS_MAX {
+            self.next_reader = conn;
         } else {
-            ConnId(conn.0 + 1)
-        };
+            (self.next_reader, self.catch_up_steps) = (ConnId(conn.0 + 1), 0);
+        }
         share
     }
 
