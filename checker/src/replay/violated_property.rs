@@ -106,7 +106,8 @@ pub fn of_mismatch(
     violation
 }
 
-/// A partial violation, which still lacks the mismatched request and the state of the tree.
+/// A `Violation` under construction. `of_mismatch` adds the mismatched request and the state of
+/// the tree.
 struct Finding {
     property: Property,
     /// The node whose state the report shows.
@@ -155,7 +156,8 @@ fn of_unclaimed(replay: &Replay<'_, '_>, zxid: i64, observation: &Observation<'_
     }
     if let Body::Notify { event, .. } = record.body {
         let reason = format!(
-            "{} {path} was notified at {zxid:#x}, but no transaction can have caused it there",
+            "a client received a {} notification for {path} at zxid {zxid:#x}, but no \
+             transaction at that zxid can have triggered it",
             event.name()
         );
         return finding(Property::WatchNotSpurious, reason);
@@ -165,7 +167,8 @@ fn of_unclaimed(replay: &Replay<'_, '_>, zxid: i64, observation: &Observation<'_
         return finding(Property::NoFutureReads, reason);
     }
     let reason = format!(
-        "a Stat of {path} refers to zxid {zxid:#x}, but no transaction can have changed it there"
+        "a Stat of {path} refers to zxid {zxid:#x}, but no transaction at that zxid can have \
+         changed the node"
     );
     finding(Property::StatArithmetic, reason)
 }

@@ -43,7 +43,7 @@ pub enum Signal {
 /// The status of the running process of a server.
 #[derive(Clone, Debug, Default)]
 pub struct ServerStatus {
-    /// Number of the process, from 1; 0 before the first.
+    /// The number of times that the server has been started, which identifies its current process.
     pub process: u32,
     pub role: Option<Role>,
     /// The import that prepares the disk is still running, so the server has not started yet.
@@ -124,7 +124,8 @@ pub struct RunState {
     /// The number of times that a running server has stopped serving, and the id of the last server
     /// to do so.
     pub(super) role_losses: (u64, u16),
-    /// Whether the cluster was calm at the last liveness check; see `healthy_clients`.
+    /// Whether, at the last liveness check, the timing conditions held and the cluster had had time
+    /// to stabilise since the last fault or operator action; see `healthy_clients`.
     pub(super) is_calm: bool,
     /// For each liveness check, the time during which its preconditions held.
     pub(super) armed_ns: BTreeMap<&'static str, u64>,

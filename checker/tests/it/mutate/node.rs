@@ -72,7 +72,7 @@ pub fn gone_early(run: &Run<'_>, rng: &mut Rng) -> Option<History> {
 
 /// P15: a sequential node gets the preceding number, which another create has already returned.
 pub fn duplicate_number(run: &Run<'_>, rng: &mut Rng) -> Option<History> {
-    let (mut targets, mut response) = (Vec::new(), BTreeSet::new());
+    let (mut targets, mut returned) = (Vec::new(), BTreeSet::new());
     for request in run.select(|request| request.is_write() && run.is_unambiguous(request.path())) {
         let (
             Op::Create {
@@ -90,11 +90,11 @@ pub fn duplicate_number(run: &Run<'_>, rng: &mut Rng) -> Option<History> {
             .and_then(|digits| digits.parse::<i32>().ok());
         let parent = path.rsplit_once('/').map_or("", |(parent, _)| parent);
         if let Some(number) = number {
-            response.insert((parent, number));
+            returned.insert((parent, number));
             targets.push((request, parent, number));
         }
     }
-    targets.retain(|(_, parent, number)| response.contains(&(*parent, number - 1)));
+    targets.retain(|(_, parent, number)| returned.contains(&(*parent, number - 1)));
     let (request, _, number) = rng.pick(&targets)?;
     let mut response = request.result?.clone();
     if let Ok(Reply::Path(made) | Reply::Created { path: made, .. }) = &mut response {
@@ -143,13 +143,17 @@ pub fn miscounts(run: &Run<'_>, rng: &mut Rng) -> Option<History> {
 
 /// P20: a read of a world-readable node is rejected.
 pub fn denied(run: &Run<'_>, rng: &mut Rng) -> Option<History> {
-    let closed = run.select(|request| changes_acl(request.op));
+    let acl_changes = run.select(|request| changes_acl(request.op));
     let targets = run.select(|read| {
-        let open = !closed
+        let has_open_acl = !acl_changes
             .iter()
-            .any(|closed| read.path().starts_with(closed.path()));
-        let stays = read.stat().is_some_and(|stat| stat.ephemeral_owner == 0);
-        read.is_read() && stays && open && !watches(read.op) && run.is_unambiguous(read.path())
+            .any(|change| read.path().starts_with(change.path()));
+        let is_persistent = read.stat().is_some_and(|stat| stat.ephemeral_owner == 0);
+        read.is_read()
+            && is_persistent
+            && has_open_acl
+            && !watches(read.op)
+            && run.is_unambiguous(read.path())
     });
     let read = rng.pick(&targets)?;
     Some(run.with_reply(read, read.zxid, &Err(ErrorCode::NO_AUTH)))
@@ -174,14 +178,14 @@ pub fn allowed(run: &Run<'_>, rng: &mut Rng) -> Option<History> {
         ) {
             continue;
         }
-        let may = run.requests.iter().find(|other| {
+        let permitted = run.requests.iter().find(|other| {
             matches!(other.op, Op::Get { .. })
                 && other.path() == read.path()
                 && other.is_read()
                 && other.newest().is_some_and(|newest| newest <= read.zxid)
         });
-        targets.extend(may.map(|may| (read, may)));
+        targets.extend(permitted.map(|permitted| (read, permitted)));
     }
-    let (read, may) = rng.pick(&targets)?;
-    Some(run.with_reply(read, read.zxid, may.result?))
+    let (read, permitted) = rng.pick(&targets)?;
+    Some(run.with_reply(read, read.zxid, permitted.result?))
 }

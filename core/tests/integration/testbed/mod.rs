@@ -23,8 +23,9 @@ use std::net::{IpAddr, SocketAddr};
 #[derive(Default)]
 pub struct MemDisk {
     pub files: BTreeMap<String, Vec<u8>>,
-    /// The size of the volume, and of a separate one for the log. Unlimited by default.
+    /// The size of the data volume in bytes, or `None` if it is unlimited.
     pub capacity: Option<u64>,
+    /// The size of a separate log volume in bytes, or `None` if the log is on the data volume.
     pub log_capacity: Option<u64>,
     /// The number of writes that have failed for lack of space.
     pub failed_writes: u64,

@@ -130,7 +130,7 @@ fn rename_to_a_new_name_can_expose_an_empty_file_under_ext4() {
 }
 
 #[test]
-fn names_survive_in_order_only_under_ext4() {
+fn directory_entries_persist_in_order_only_under_ext4() {
     let act = |it: &Machine| _ = it.write("a", 0, b"").write("b", 0, b"");
     let is_reordered = |it: &Machine| it.read("a").is_none() && it.read("b").is_some();
     assert_eq!(outcomes(Ext4, 0, act, is_reordered), [false].into());
