@@ -351,7 +351,7 @@ impl ClientConnections {
     /// read-only mode.
     pub fn timer(&mut self, out: &mut StepContext<'_>) {
         let share = self.catch_up_reader(out);
-        self.notify_in_turns(self.limits.step_work - share, out);
+        self.notify_round_robin(self.limits.step_work - share, out);
         self.pace_writers(out);
         self.watches.clean_up();
         self.throttle_timer(out);

@@ -1,7 +1,7 @@
 //! `Liveness` of clients, checked during the whole run.
 //!
 //! A server is **available** while it, its leader and a quorum that follows that leader are healthy
-//! and connected. The cluster is **calm** once it has had no fault, operator action or
+//! and connected. The cluster is **stable** once it has had no fault, operator action or
 //! reconfiguration for some time. The checks are:
 //!
 //! * A healthy server closes no client connection. A server is exempt if it has been unavailable
@@ -9,8 +9,8 @@
 //!   it has installed a snapshot, or if it needs a third of the session timeout to join a new
 //!   leader.
 //! * An available server responds to pings and requests within a deadline.
-//! * While the cluster is calm, no server stops serving.
-//! * While the cluster is calm, the session of an unresponsive client expires.
+//! * While the cluster is stable, no server stops serving.
+//! * While the cluster is stable, the session of an unresponsive client expires.
 
 use super::healthy_quorum::{ClusterHealth, HealthyQuorum};
 use super::run_state::RunState;
@@ -68,7 +68,7 @@ pub struct HealthyClients {
     delays: Delays,
     tick_ms: u64,
     sync_limit_ms: u64,
-    /// How long the cluster must be free of faults before it is calm.
+    /// How long the cluster must be free of faults before it is stable.
     settle_ns: u64,
     meets_conditions: bool,
     servers: BTreeMap<ServerId, ServerHistory>,
@@ -88,7 +88,7 @@ pub struct HealthyClients {
     /// The time of the last check before the current leader was established. `None` during an
     /// election.
     led_after_ns: Option<u64>,
-    calm_since_ns: u64,
+    stable_since_ns: u64,
 }
 
 impl HealthyClients {
@@ -108,7 +108,7 @@ impl HealthyClients {
             checked: (0, None),
             last_leader: None,
             led_after_ns: None,
-            calm_since_ns: 0,
+            stable_since_ns: 0,
         }
     }
 
@@ -127,12 +127,12 @@ impl HealthyClients {
         let role_losses = std::mem::replace(&mut self.role_losses, state.role_losses.0);
         let mut lost = observed.lost.iter();
         let mut outstanding = observed.outstanding.iter();
-        let mut records = if self.is_calm(now_ns) && role_losses < state.role_losses.0 {
+        let mut records = if self.is_stable(now_ns) && role_losses < state.role_losses.0 {
             vec![format!(
                 "server {} stopped serving at {}, although there was no fault after {}",
                 state.role_losses.1,
                 seconds(now_ns),
-                seconds(self.calm_since_ns)
+                seconds(self.stable_since_ns)
             )]
         } else if let Some(lost) = lost.find(|lost| self.is_unexplained(lost)) {
             describe_lost(lost)
@@ -160,7 +160,7 @@ impl HealthyClients {
                 "clients kept and served",
                 is_available && self.meets_conditions,
             ),
-            ("stability and expiry", self.is_calm(now_ns)),
+            ("stability and expiry", self.is_stable(now_ns)),
         ];
         checks
             .into_iter()
@@ -178,12 +178,12 @@ impl HealthyClients {
         }
     }
 
-    pub fn is_calm(&self, now_ns: u64) -> bool {
-        self.meets_conditions && now_ns >= self.calm_since_ns + self.settle_ns
+    pub fn is_stable(&self, now_ns: u64) -> bool {
+        self.meets_conditions && now_ns >= self.stable_since_ns + self.settle_ns
     }
 
     fn update_health(&mut self, now_ns: u64, observed: &Observed<'_>, state: &RunState) {
-        let mut is_calm = !observed.is_operated && self.before == *observed.cluster_health;
+        let mut is_stable = !observed.is_operated && self.before == *observed.cluster_health;
         for (id, health) in observed.cluster_health {
             let (server, deployment) = (ServerId(*id), &state.deployment);
             let history = self.servers.entry(server).or_default();
@@ -205,15 +205,15 @@ impl HealthyClients {
                     .insert((server, ServerId(*other)), now_ns);
             }
             let is_down = state.statuses[&server].role.is_none();
-            is_calm &= is_down || is_reachable && health.links.is_empty();
+            is_stable &= is_down || is_reachable && health.links.is_empty();
         }
         self.before.clone_from(observed.cluster_health);
         let probe = |name| state.probes.get(name).copied().unwrap_or_default();
         let causes = state.invariants.configuration_count() as u64
             + probe("zxid counter exhausted")
             + probe("leadership transferred");
-        if std::mem::replace(&mut self.causes, causes) != causes || !is_calm {
-            self.calm_since_ns = now_ns;
+        if std::mem::replace(&mut self.causes, causes) != causes || !is_stable {
+            self.stable_since_ns = now_ns;
         }
     }
 
@@ -366,14 +366,14 @@ impl HealthyClients {
     }
 
     /// Finds a session that should have expired. Each new leader restarts all session timeouts, so
-    /// only time in which the cluster is calm counts.
+    /// only time in which the cluster is stable counts.
     fn find_unexpired_session(&self, now_ns: u64, state: &RunState) -> Option<String> {
         // Skip the check after a disk rollback, because servers may disagree on what is committed.
         let leader = state
             .leader()
             .filter(|_| !state.invariants.is_suspended())?;
         let available_ns = self.servers[&leader].outage.end?;
-        let since_ns = available_ns.max(self.calm_since_ns + self.settle_ns);
+        let since_ns = available_ns.max(self.stable_since_ns + self.settle_ns);
         let slack_ns = 2 * self.tick_ms * NS_PER_MS + self.renewal_ns() + self.response_ns_max();
         let (session, open) = state.ledger.sessions.iter().find(|(_, open)| {
             let end_ns = since_ns.max(open.active_ns) + open.timeout_ms * NS_PER_MS;

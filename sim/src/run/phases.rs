@@ -358,7 +358,7 @@ impl Conductor {
         let violation = violation.or(self
             .healthy_clients
             .check(now_ns, quorum, &observed, &state));
-        state.is_calm = self.healthy_clients.is_calm(now_ns);
+        state.is_stable = self.healthy_clients.is_stable(now_ns);
         let armed = self.healthy_clients.armed(now_ns);
         let armed = armed.chain(quorum.is_armed().then_some("quorum commits"));
         let (checks, since_ns) = std::mem::replace(&mut self.armed, (armed.collect(), now_ns));

@@ -126,7 +126,7 @@ pub struct RunState {
     pub(super) role_losses: (u64, u16),
     /// Whether, at the last liveness check, the timing conditions held and the cluster had had time
     /// to stabilise since the last fault or operator action; see `healthy_clients`.
-    pub(super) is_calm: bool,
+    pub(super) is_stable: bool,
     /// For each liveness check, the time during which its preconditions held.
     pub(super) armed_ns: BTreeMap<&'static str, u64>,
     pub(super) steps: u64,

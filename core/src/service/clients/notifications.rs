@@ -37,7 +37,7 @@ impl ClientConnections {
             let reason = "the client's watches fire faster than this server can send notifications";
             self.reject(conn, reason, out.outbox);
         }
-        self.notify_in_turns(self.meter.left(), out);
+        self.notify_round_robin(self.meter.left(), out);
     }
 
     /// Records that a transaction has added `bytes` to the congested event log, and applies
@@ -116,7 +116,7 @@ impl ClientConnections {
     }
 
     /// Serves the connections that are behind, round-robin, until `budget` is spent.
-    pub(super) fn notify_in_turns(&mut self, budget: usize, out: &mut StepContext<'_>) {
+    pub(super) fn notify_round_robin(&mut self, budget: usize, out: &mut StepContext<'_>) {
         if budget == 0 {
             return;
         }

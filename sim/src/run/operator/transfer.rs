@@ -1,4 +1,4 @@
-//! The transfer of the leadership, and the `Succession` invariant: if the cluster is calm (see
+//! The transfer of the leadership, and the `Succession` invariant: if the cluster is stable (see
 //! `healthy_clients`) and no fault interferes, the next leader is the server that the operator has
 //! named.
 //!
@@ -15,8 +15,8 @@ pub(super) struct Transfer {
     from: ServerId,
     to: ServerId,
     epoch: Epoch,
-    /// The health of the cluster when the transfer began; `None` if the cluster was not calm.
-    calm: Option<ClusterHealth>,
+    /// The health of the cluster when the transfer began; `None` if the cluster was not stable.
+    stable_health: Option<ClusterHealth>,
     /// The values of [`counts`] when the transfer began.
     counts: [u64; 2],
 }
@@ -44,7 +44,7 @@ impl Transfer {
             from,
             to,
             epoch,
-            calm: state.is_calm.then(|| nemesis.cluster_health()),
+            stable_health: state.is_stable.then(|| nemesis.cluster_health()),
             counts: counts(state),
         })
     }
@@ -55,9 +55,9 @@ impl Transfer {
         let [transferred, abandoned] = counts(&state);
         let is_fit = to != from && matches!(state.statuses[&to].role, Some(Role::Following { .. }));
         let Some((leader, epoch)) = leader(&state) else {
-            return self.calm != Some(nemesis.cluster_health());
+            return self.stable_health != Some(nemesis.cluster_health());
         };
-        let stayed_healthy = self.calm == Some(nemesis.cluster_health());
+        let stayed_healthy = self.stable_health == Some(nemesis.cluster_health());
         if epoch == self.epoch {
             let is_pending = is_fit || state.statuses[&from].command.is_some();
             return !stayed_healthy || abandoned > self.counts[1] || !is_pending;
