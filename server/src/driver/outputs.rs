@@ -1,0 +1,229 @@
+//! Executes the outputs of the state machine, and writes buffered frames to the sockets.
+
+use super::{Driver, DriverEnd, Halted, PortMove, SocketId};
+use crate::monitor::{Flow, Monitor};
+use crate::read_control::permit;
+use crate::wire::{put_client_frame, put_peer_frame};
+use crate::write_buffer::WriteBuffer;
+use crate::{dial, log};
+use gamekeeper_core::base::{ConnId, Event, LinkId, Now, ServerId};
+use gamekeeper_core::replication::zab::LinkKind;
+use gamekeeper_core::server::{Input, Machine, Outbox, Output};
+use gamekeeper_runtime::{Disk, Runtime};
+use std::mem;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::task::{Context, Poll};
+use tracing::debug;
+
+impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
+    pub(super) fn execute_all(&mut self, now: Now, mut outbox: Outbox) {
+        for output in outbox.drain(..) {
+            if self.monitor.before(now, &output) == Flow::Crash {
+                self.end = Some(DriverEnd::Crashed);
+            }
+            if self.end.is_some() {
+                break;
+            }
+            self.execute(now, output);
+        }
+        self.outbox = outbox;
+    }
+
+    pub(super) fn execute(&mut self, now: Now, output: Output) {
+        match output {
+            Output::ClientSend { conn, frame } => self.send_client(conn, &frame),
+            Output::ClientClose { conn } => {
+                self.reports
+                    .retain(|report| *report != Input::ClientClosed { conn });
+                if let Some(client) = self.clients.remove(&conn) {
+                    self.close_after_flush(now, client.buffer);
+                }
+            }
+            Output::ClientPause { conn, pause } => {
+                if let Some(client) = self.clients.get_mut(&conn) {
+                    client.paused = pause;
+                    self.resumed.push(conn);
+                }
+            }
+            Output::ClientNeedsCapacity { conn, needs_memory } => {
+                let Some(client) = self.clients.get_mut(&conn) else {
+                    return;
+                };
+                client.needs_memory = needs_memory;
+                if !mem::replace(&mut client.needs_capacity, true) {
+                    self.awaiting_capacity.wait(conn, client.addr.ip(), 1);
+                }
+            }
+            Output::Dial {
+                link,
+                to,
+                kind,
+                address,
+            } => self.dial(link, to, kind, address),
+            Output::PeerAddresses(addresses) => *self.shared.peers() = addresses,
+            Output::Listen(line) => {
+                let ports = self.shared.ports();
+                for port in ports.iter() {
+                    let _ended = port.send(line.clone());
+                }
+                self.port_move = Some(PortMove {
+                    line,
+                    ports_left: ports.len(),
+                    rewrite: None,
+                });
+            }
+            Output::LinkSend { link, message } => self.send_link(link, &message),
+            Output::LinkClose { link } => {
+                // The state machine closes the link itself, so it needs no `LinkDown`.
+                self.reports
+                    .retain(|report| *report != Input::LinkDown { link });
+                self.dialling.remove(&link);
+                if let Some(link) = self.links.remove(&link) {
+                    self.close_after_flush(now, link.buffer);
+                }
+            }
+            Output::Disk(request) => self.disk.submit(request),
+            Output::Event(event) => {
+                if let (Event::RewriteFile { .. }, Some(port_move)) = (&event, &mut self.port_move)
+                {
+                    port_move.rewrite = Some(event);
+                    return;
+                }
+                if let Event::Role(_) = event {
+                    self.shared.is_recovering.store(false, Ordering::Relaxed);
+                }
+                log::log(now, &event, &mut self.limiter);
+                self.monitor.event(now, &event);
+            }
+            Output::Halt { reason } => {
+                self.end = Some(DriverEnd::Halted(Halted { reason }));
+            }
+        }
+    }
+
+    fn send_client(&mut self, conn: ConnId, frame: &[u8]) {
+        let Some(client) = self.clients.get_mut(&conn) else {
+            return;
+        };
+        if !client.admits_frame(frame.len()) {
+            self.abort_connection(SocketId::Client(conn), &"send backlog limit exceeded");
+        } else if client.buffer.stage(|out| put_client_frame(out, frame)) {
+            self.staged.push(SocketId::Client(conn));
+        }
+    }
+
+    fn send_link(&mut self, link: LinkId, message: &[u8]) {
+        let (config, bytes) = (&self.shared.config, message.len());
+        assert!(
+            bytes <= config.peer_frame_bytes_max,
+            "a message of {bytes} bytes exceeds the peer's frame size limit"
+        );
+        let Some(up) = self.links.get_mut(&link) else {
+            return;
+        };
+        if !(up.buffer).admits_frame(message.len(), config.link_backlog_bytes_max) {
+            self.abort_connection(SocketId::Link(link), &"send backlog limit exceeded");
+            return;
+        }
+        let put = |out: &mut Vec<u8>| {
+            let from = out.len();
+            put_peer_frame(out, up.sequence, message);
+            up.sequence += 1;
+            if let Some(cipher) = &mut up.cipher {
+                cipher.encrypt(out, from);
+            }
+        };
+        if up.buffer.stage(put) {
+            self.staged.push(SocketId::Link(link));
+        }
+    }
+
+    fn dial(&mut self, link: LinkId, to: ServerId, kind: LinkKind, address: Arc<str>) {
+        assert!(
+            link.is_dialled(),
+            "accepted and dialled link ids must not overlap"
+        );
+        let hello = self.shared.config.hello(to, kind);
+        let (control, permit) = permit(self.shared.config.read_ahead_bytes);
+        assert!(
+            self.dialling.insert(link, control).is_none() && !self.links.contains_key(&link),
+            "{link:?} dialled twice"
+        );
+        let task = dial::dial(self.shared.clone(), permit, link, hello, address);
+        self.shared.runtime.spawn("dial", task);
+    }
+
+    /// Closes a connection. Buffered bytes are still sent, subject to the linger timeout.
+    fn close_after_flush(&mut self, now: Now, buffer: WriteBuffer<R::Write>) {
+        self.lingering.add(now.mono, buffer.into_outgoing(), None);
+    }
+
+    /// Closes a failed connection. The state machine is notified in the next round.
+    fn abort_connection(&mut self, id: SocketId, reason: &dyn std::fmt::Display) {
+        let report = match id {
+            SocketId::Client(conn) => {
+                let client = self.clients.remove(&conn).expect("the connection is open");
+                debug!(addr = %client.addr, %reason, "closed a client connection");
+                Input::ClientClosed { conn }
+            }
+            SocketId::Link(link) => {
+                self.links.remove(&link).expect("the link is open");
+                Input::LinkDown { link }
+            }
+        };
+        self.reports.push(report);
+    }
+
+    /// Retries writes to sockets that were full.
+    pub(super) fn retry_blocked(&mut self, cx: &mut Context<'_>) {
+        for id in mem::take(&mut self.blocked) {
+            self.write(cx, id);
+        }
+        self.lingering.write(cx);
+    }
+
+    /// Writes the output of this round.
+    pub(super) fn flush(&mut self, cx: &mut Context<'_>) {
+        let mut staged = mem::take(&mut self.staged);
+        for id in staged.drain(..) {
+            self.write(cx, id);
+        }
+        self.staged = staged;
+        self.lingering.write(cx);
+    }
+
+    fn write(&mut self, cx: &mut Context<'_>, id: SocketId) {
+        let buffer = match id {
+            SocketId::Client(conn) => self.clients.get_mut(&conn).map(|client| &mut client.buffer),
+            SocketId::Link(link) => self.links.get_mut(&link).map(|link| &mut link.buffer),
+        };
+        // The connection may have been closed in the meantime.
+        let Some(buffer) = buffer else { return };
+        let before = buffer.backlog();
+        let written = buffer.poll_write(cx);
+        let read = before - buffer.backlog();
+        if read > 0 && matches!(id, SocketId::Link(_)) {
+            self.record_link_progress();
+        }
+        match written {
+            Poll::Ready(Ok(())) => {}
+            Poll::Ready(Err(error)) => return self.abort_connection(id, &error),
+            Poll::Pending => {
+                self.blocked.push(id);
+                if let SocketId::Client(conn) = id
+                    && self
+                        .clients
+                        .get_mut(&conn)
+                        .is_some_and(|client| client.record_progress(read))
+                {
+                    self.reports.push(Input::ClientReads { conn });
+                }
+            }
+        }
+        // The write may have lifted the backpressure on this client.
+        if let SocketId::Client(conn) = id {
+            self.schedule_client(conn);
+        }
+    }
+}
