@@ -6,6 +6,7 @@
 //! responses must fit into the connection's buffer, and their work must fit into one step.
 
 use super::forwarding::{ForwardedRequest, ForwardedWrite, RequestId};
+use crate::base::limits::{Limits, outstanding_work};
 use crate::base::{Mono, SessionId, Zxid, work};
 use crate::proto::{
     Acl, ErrorCode, MultiOp, ReadOp, ReadRequest, ReplyHeader, SetWatches, WriteRequest,
@@ -125,6 +126,8 @@ fn changes_quota(request: &WriteRequest) -> bool {
 
 /// The units of work that count as one byte of credit. Ordinary requests need less work per byte.
 const WORK_PER_CREDIT_BYTE: usize = 16;
+/// The most round trips that the leader needs for the work that one server's credit allows.
+const CREDIT_ROUND_TRIPS: usize = 4;
 /// Maximum surcharge, in bytes. The leader rejects a request before it has caused that much work.
 const SURCHARGE_BYTES_MAX: usize = 8 << 20;
 
@@ -135,7 +138,7 @@ pub fn acl_check_work(identities: &auth::Identities) -> usize {
 
 /// Returns the bytes to add to a request's size for credit and fair queueing. This surcharge covers
 /// work on the leader that the size does not reflect.
-pub fn surcharge_bytes(waiting: &Waiting) -> usize {
+pub fn surcharge_bytes(waiting: &Waiting, limits: &Limits) -> usize {
     let Waiting::Write(write) = waiting else {
         return 0;
     };
@@ -159,7 +162,11 @@ pub fn surcharge_bytes(waiting: &Waiting) -> usize {
         WriteRequest::CloseSession => 0,
     };
     let quota = usize::from(changes_quota(&write.request)) * QUOTA_WRITE_COST_BYTES;
-    quota + SURCHARGE_BYTES_MAX.min(work / WORK_PER_CREDIT_BYTE)
+    // With a low limit on work, the leader commits less per round trip. It must still commit all
+    // of a server's forwarded requests within a few, because other clients wait behind them.
+    let credit_work = CREDIT_ROUND_TRIPS * outstanding_work(limits.request_work);
+    let share = work.saturating_mul(limits.backlog_bytes) / credit_work;
+    quota + SURCHARGE_BYTES_MAX.min(share.max(work / WORK_PER_CREDIT_BYTE))
 }
 
 impl PendingRequest {

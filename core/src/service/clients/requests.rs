@@ -323,7 +323,7 @@ impl ClientConnections {
         c.queue.push(PendingRequest {
             response_bytes,
             check_work: acl_check_work(&c.identities),
-            cost_bytes: bytes + surcharge_bytes(&waiting),
+            cost_bytes: bytes + surcharge_bytes(&waiting, &self.limits),
             xid: header.xid,
             op: header.op,
             path: waiting.path().cloned(),
