@@ -73,6 +73,21 @@ impl StoreDirs {
             .collect()
     }
 
+    /// Fails if a directory exists but cannot be listed.
+    pub fn check_readable(&self) -> Result<(), String> {
+        self.dirs().try_for_each(|dir| match dir.read_dir() {
+            Err(error) if error.kind() != io::ErrorKind::NotFound => {
+                let remedy =
+                    "Check the path, and run this command as the directory's owner or as root";
+                Err(at(
+                    dir,
+                    format!("cannot list the directory: {error}. {remedy}"),
+                ))
+            }
+            Ok(_) | Err(_) => Ok(()),
+        })
+    }
+
     /// True if there is a log segment or a snapshot.
     pub fn has_data(&self) -> bool {
         let is_data = |name: &String| name.starts_with("log.") || name.starts_with("snap.");

@@ -109,6 +109,7 @@ pub fn check_files(cfg: &ZooCfg) -> Result<(), String> {
 }
 
 fn require_data(cfg: &ZooCfg) -> Result<(), String> {
+    StoreDirs::of(cfg).check_readable()?;
     let dir = own_dir(&cfg.data_dir);
     if TokioDisk::has_incomplete_import(&dir) {
         return Err(at(

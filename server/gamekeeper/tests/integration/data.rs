@@ -211,6 +211,18 @@ fn export_to_a_world_writable_directory_stays_private() {
     assert_eq!(open, "");
 }
 
+#[test]
+fn a_directory_that_cannot_be_listed_is_not_reported_as_empty() {
+    let site = Site::new("");
+    let data = format!("{}/data", site.dir());
+    fs::create_dir(&data).expect("makes a directory");
+    // Unlike missing permissions, a symbolic link to itself also stops root.
+    std::os::unix::fs::symlink("gamekeeper", format!("{data}/gamekeeper")).expect("links");
+    let (code, text) = run(&["export", &site.cfg(), "--to", &site.dir()]);
+    assert_eq!(code, Some(2));
+    assert!(text.contains("cannot list the directory"), "{text}");
+}
+
 #[tokio::test]
 #[ignore = "needs root; ci/check.sh runs it"]
 async fn commands_run_as_root_preserve_data_ownership() {
