@@ -20,12 +20,14 @@ const OBSOLETE_SEGMENTS_MAX: usize = 1;
 ///
 /// A server whose disk space `was_limited` needs to retain only its newest snapshot. It may still
 /// have an older snapshot whose log segments are gone, because a power loss can undo the deletion
-/// of that snapshot.
+/// of that snapshot. If corruption has destroyed a part of the log, the log may start at the
+/// snapshot `repaired_from`, from which the server then recovered.
 pub fn check(
     scenario: &Scenario,
     server: ServerId,
     disk: &DiskControl,
     was_limited: bool,
+    repaired_from: Option<Zxid>,
 ) -> Result<(), Violation> {
     let files = disk.files();
     let sizes = &scenario.settings.sizes;
@@ -56,6 +58,7 @@ pub fn check(
     if let Some(base) = first_segment.and_then(|name| disk.inspect_visible(name, Segment::base)?)
         && !was_limited
         && base > oldest
+        && Some(base) != repaired_from
     {
         return Err(grew(
             server,

@@ -283,7 +283,8 @@ impl Conductor {
         survivors.iter().find_map(|server| {
             let disk = self.world.disk(self.servers[usize::from(server.0) - 1]);
             let was_limited = self.state.lock().limited_disks.contains(server);
-            disk_use::check(&self.scenario, *server, &disk, was_limited).err()
+            let repaired_from = self.state.lock().repaired_from.get(server).copied();
+            disk_use::check(&self.scenario, *server, &disk, was_limited, repaired_from).err()
         })
     }
 

@@ -113,6 +113,8 @@ pub struct RunState {
     pub(super) deployment: Deployment,
     /// The servers whose disks have ever reported little free space.
     pub(super) limited_disks: BTreeSet<ServerId>,
+    /// The snapshot from which each server last recovered with a corrupt log.
+    pub(super) repaired_from: BTreeMap<ServerId, Zxid>,
     /// Operator actions that were executed, by kind; and those that were not, by kind and
     /// reason.
     pub(super) actions: BTreeMap<String, u64>,
@@ -454,7 +456,14 @@ impl RunState {
                 }
                 return Some(Signal::Role(by.server, *role));
             }
-            Event::Recovered { snapshot, .. } => {
+            Event::Recovered {
+                snapshot,
+                condition,
+                ..
+            } => {
+                if matches!(condition, DiskCondition::Corrupt { .. }) {
+                    self.repaired_from.insert(by.server, *snapshot);
+                }
                 self.recoveries += u64::from(by.process > 1);
                 self.status(by.server).applied = Some((*snapshot, None));
                 return Some(Signal::Recovered(by.server));
