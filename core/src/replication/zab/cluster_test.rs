@@ -513,3 +513,24 @@ fn the_leader_timeout_applies_directly_after_synchronisation() {
     cluster.wait(cluster.config.leader_timeout_ms() + 1);
     assert!(!cluster.servers[&follower].serving);
 }
+
+#[test]
+fn a_synchronising_learner_leaves_a_deposed_leader_without_waiting_for_a_timeout() {
+    let (mut cluster, learner, leader) = (TestCluster::new(5, 0), ServerId(1), ServerId(5));
+    cluster.config.init_limit = 1_000;
+    cluster.start_all();
+    cluster.wait(1_000);
+    cluster.crash(learner, 0, 0);
+    cluster.must_propose(leader);
+    cluster.start(learner);
+    cluster.paused_disks.insert(learner);
+    cluster.wait(100);
+    for other in (1..5).map(ServerId) {
+        cluster
+            .partitions
+            .extend([(other, leader), (leader, other)]);
+    }
+    cluster.paused_disks.clear();
+    cluster.wait(5_000);
+    assert!(cluster.servers[&learner].serving);
+}

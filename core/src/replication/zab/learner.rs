@@ -153,12 +153,21 @@ impl Learner {
         PeerState::Following { leader }
     }
 
-    /// Returns to the election if the leader has withdrawn before sending its epoch. Also rejects a
-    /// leader that became established although it lacks entries that are committed here.
+    /// Returns to the election if the leader has withdrawn before sending its epoch, or was deposed
+    /// during synchronisation. Also rejects a leader that became established although it lacks
+    /// entries that are committed here.
     pub(super) fn review(&self, local: &mut LocalState) -> Transition {
         let is_eligible = |peer: &Status| peer.process == self.process && may_follow(local, peer);
         if self.is_connecting() && !local.peer(self.leader).is_some_and(is_eligible) {
             return Transition::Elect("the chosen leader has withdrawn");
+        }
+        // Synchronisation with an unreachable leader would time out only after `initLimit`.
+        let is_successor = |peer: &Status| {
+            matches!(peer.state, PeerState::Leading { epoch } if epoch > self.epoch)
+                && may_follow(local, peer)
+        };
+        if !self.is_connecting() && !self.is_serving() && local.peers().any(is_successor) {
+            return Transition::Elect("a later epoch was established during synchronisation");
         }
         // Checked only while serving. During synchronisation, the log may hold the entry that
         // removed the leader, but not yet the one that added it again.
