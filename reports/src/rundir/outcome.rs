@@ -291,6 +291,9 @@ impl Outcome {
         if self.records().iter().any(|it| it.starts_with("process ")) {
             line("legend", "process N is a client, as in Jepsen");
         }
+        if self.records().iter().any(|it| it.contains(" (start ")) {
+            line("legend", "(start N) increases with each server restart");
+        }
         line("verdict", &self.verdict.to_string());
         for record in self.records() {
             line("", &format!("- {record}"));

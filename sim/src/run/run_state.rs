@@ -358,7 +358,7 @@ impl RunState {
         if self.delivered < self.proposed {
             let (proposed, delivered) = (self.proposed, self.delivered);
             lines.push(format!(
-                "the leader has proposed zxid {proposed}, and {delivered} is committed"
+                "last proposed zxid {proposed}, last committed zxid {delivered}"
             ));
         }
         lines.extend(self.describe_configurations());

@@ -2,10 +2,10 @@
 //! identity.
 //!
 //! Every server dials an election link to every peer, and both ends send their [`Status`] on it.
-//! The process that responds at a peer's address is assumed to be that peer. A process that has
-//! only connected to this server is trusted once a dial to the peer's address has failed. If a
-//! later dial reaches a different process, the first one is a duplicate. An idle link is closed,
-//! because a half-open connection may look healthy forever.
+//! The process that responds at a peer's address is assumed to be that peer. A process that is
+//! known only from an inbound link is trusted once a dial to the peer's address has failed. If a
+//! later dial reaches a different process, the inbound process is a duplicate. An idle link is
+//! closed, because a half-open connection may look healthy forever.
 //!
 //! An IP address can be reassigned to a server of another deployment. Two processes whose lists of
 //! server addresses have no entry in common therefore ignore each other until each has responded at
@@ -74,9 +74,9 @@ struct Dialler {
     /// The last process that connected to this server with the peer's id. When a different process
     /// connects, this server redials immediately, because the peer has probably restarted.
     last_inbound: Option<ProcessId>,
-    /// The last process that responded at one of the addresses. It is remembered after the link has
-    /// closed, because the peer may close every link from this server until the peer has identified
-    /// this server by dialling it.
+    /// The last process that responded at one of the addresses. A peer that has not yet verified
+    /// this server by dialling it may close every link from this server, so the value is kept after
+    /// the link has closed.
     listed: Option<ProcessId>,
     /// True if the process that last responded at a configured address belongs to an ensemble, and
     /// every dial since has returned a status.
@@ -94,15 +94,15 @@ pub struct Links {
     verify_ms: u64,
     serial: u64,
     ensemble: Option<EnsembleId>,
-    /// The addresses from the file and the log.
+    /// The addresses from `zoo.cfg` and from the configuration in the log.
     configured: Addresses,
     /// Whether to close links to servers of other deployments. It is false if this server's address
     /// list is not sufficient to distinguish such servers from its peers.
     pub checks_deployment: bool,
     diallers: BTreeMap<ServerId, Dialler>,
     links: BTreeMap<LinkId, Link>,
-    /// The latest status of each peer that is empty or belongs to this server's ensemble, unless
-    /// this server or that peer excludes the other.
+    /// The latest status of each peer that belongs to this server's ensemble or to no ensemble yet.
+    /// A peer is omitted if either server excludes the other as a removed member.
     peers: BTreeMap<ServerId, Arc<Status>>,
     pub(super) removals: Removals,
     pub(super) excluded: BTreeSet<ServerId>,
@@ -449,8 +449,8 @@ impl Links {
     // --- verifying and dialling -------------------------------------------------------------------
 
     /// Closes the links to servers of another deployment. They dial this server if it now has the
-    /// IP address that one of their members used to have. The ensemble id does not tell them apart,
-    /// because this server's disk may be a restored copy of theirs.
+    /// IP address that one of their members used to have. The ensemble id does not distinguish them
+    /// from real peers, because this server's disk may be a restored copy of one of their disks.
     ///
     /// A peer belongs to this deployment if it shares an address with this server, or has responded
     /// at an address that this server dials. If this server is empty, it also accepts the other
@@ -579,9 +579,9 @@ impl Links {
         self.peers = peers;
     }
 
-    /// True if this server believes what a peer reports about other servers. A relayed address
-    /// decides which certificate is valid for a server id. If peers are identified by certificates,
-    /// this server therefore believes only the servers in its own file or configuration.
+    /// True if this server trusts what `server` reports about other servers. If peers are
+    /// identified by certificates, it trusts only the servers in its `zoo.cfg` or its membership,
+    /// because a relayed address determines which certificate is valid for a server id.
     fn is_known(&self, server: ServerId) -> bool {
         !self.removals.identifies_peers
             || self.configured.contains_key(&server)

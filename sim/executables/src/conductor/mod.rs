@@ -66,7 +66,7 @@ pub struct Conductor<'a> {
     config: &'a Config,
     scenario: &'a Scenario<Settings>,
     shared: Rc<Shared>,
-    /// The servers, the clients and the check, in the order of their hosts.
+    /// The servers, the clients and the machine that runs the final check, ordered by host id.
     members: Vec<Member>,
     booted: Arc<Mutex<Booted>>,
     nemesis: Nemesis,
@@ -160,8 +160,9 @@ impl<'a> Conductor<'a> {
         let (world, mut run) = (&self.shared.world, Run::new(self.scenario.seed));
         let outcome = &mut run.outcome;
         outcome.verdict = checked.err().unwrap_or(Verdict::Valid);
-        // A run that exceeds the memory limit does not always end at the same call, because memory
-        // is measured in real time. Its fingerprint therefore depends only on the seed.
+        // A run that exceeds the memory limit does not always end at the same system call, because
+        // memory use is sampled on a wall-clock timer. To keep the fingerprint of such a run
+        // reproducible, it is computed from the seed alone.
         let hash = match &outcome.verdict {
             Verdict::Invalid { property, .. } if property == OUT_OF_MEMORY => self.scenario.seed,
             _ => world.fingerprint() ^ self.shared.digest.get(),
@@ -255,7 +256,8 @@ impl<'a> Conductor<'a> {
                 } else {
                     server.started_ns
                 };
-                // A server may take longer than the recovery time to fail again.
+                // If the server's uptime at its last unexpected exit was long, wait beyond the
+                // recovery time, so that a repeat of that failure is still detected.
                 since_ns + (server.failed_after_ns * 5 / 4).clamp(recovery_ns, 3 * recovery_ns)
             };
             let end_ns = self.servers().map(end_of).max().unwrap_or(0);
@@ -310,7 +312,8 @@ impl<'a> Conductor<'a> {
         let world = self.shared.world.clone();
         let mut sleep = pin!(world.sleep_until_ns(until_ns));
         poll_fn(|cx| {
-            // Nothing has changed since the last poll, so this is the disk at the requested time.
+            // The export time may have passed since the last poll. No disk has changed since that
+            // poll, so the export still shows the disk as it was at the requested time.
             self.export_if_due(world.now_ns());
             let has_booted = {
                 let mut booted = lock(&self.booted);

@@ -2,8 +2,8 @@
 //!
 //! Such a server has no leader, so the history's rules for sessions do not apply, and this client
 //! is not recorded. It checks its own invariants instead: no response is older than an earlier one,
-//! the root never loses a change that the client has seen, and a write is either decided by a
-//! leader or rejected with `NotReadOnly`.
+//! the root's `pzxid` never decreases, and a write is either decided by a leader or rejected with
+//! `NotReadOnly`.
 
 use super::hostile;
 use crate::actor::Actor;

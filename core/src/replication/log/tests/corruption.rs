@@ -113,7 +113,7 @@ fn any_unreadable_or_zeroed_sector_is_harmless_or_detected() {
 }
 
 #[test]
-fn a_sector_that_is_readable_again_hides_no_loss() {
+fn a_second_recovery_after_an_unreadable_sector_ends_at_the_same_zxid() {
     let fixture = fixture_with_mark();
     for (file, len) in files(&fixture) {
         for sector in 0..len.div_ceil(512) {
