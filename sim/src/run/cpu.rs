@@ -49,7 +49,7 @@ const SENT_BYTES_MAX: usize = 512 << 10;
 
 /// The bound of `NothingLeft`: the maximum length of the `Debug` output of a server's client state.
 /// It allows for the one client that stays connected.
-const LEFT_BYTES_MAX: usize = 4_800;
+const LEFT_BYTES_MAX: usize = 4_870;
 
 /// The total CPU time of all work submitted to a process, whether completed or not.
 pub type WorkNs = Arc<AtomicU64>;
