@@ -434,6 +434,9 @@ impl Situation<'_> {
         let election_ms = election_ms_max(&self.scenario.settings.timing);
         steps.push(Step::AwaitServing(server, election_ms / 2));
         steps.extend(self.reinstate(server));
+        // A member that has lost its disk in the meantime may have joined the new ensemble.
+        let others = self.current.members().filter(|id| *id != server);
+        steps.extend(others.map(Step::ResetIfInOtherEnsemble));
         Ok(steps)
     }
 

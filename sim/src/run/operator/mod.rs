@@ -44,6 +44,8 @@ enum Step {
     Wipe(ServerId),
     /// Wipes a stopped server if its directory belongs to another ensemble.
     WipeIfInOtherEnsemble(ServerId),
+    /// Restarts a server with an empty directory if it has joined another ensemble.
+    ResetIfInOtherEnsemble(ServerId),
     /// Replaces a server's `zoo.cfg`.
     Write(ServerId, ServerFile),
     /// Writes the desired members and their current host names to a server's file.
@@ -331,6 +333,13 @@ impl Operator {
             Step::WipeIfInOtherEnsemble(server) => {
                 if self.state().invariants.is_in_other_ensemble(*server) {
                     nemesis.wipe(server.0, *injector);
+                }
+            }
+            Step::ResetIfInOtherEnsemble(server) => {
+                if self.state().invariants.is_in_other_ensemble(*server) {
+                    nemesis.stop_server(server.0, *injector);
+                    nemesis.wipe(server.0, *injector);
+                    nemesis.start_server(server.0, *injector);
                 }
             }
             Step::Write(server, file) => self.write(*server, file.clone()),
