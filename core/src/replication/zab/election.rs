@@ -94,12 +94,16 @@ fn dials_until(local: &LocalState, now: Mono) -> Option<Mono> {
     (now < until && !local.links.has_tried_all()).then_some(until)
 }
 
-/// True if a quorum of the voters takes part in an election with this server. Voters that follow a
-/// leader, or are established as one, do not count.
+/// True if a quorum of the voters takes part in an election with this server. The election lasts
+/// until its winner is established, so a follower counts only if this server sees that its leader
+/// is not established yet.
 pub(super) fn has_quorum(local: &LocalState) -> bool {
+    let is_winner =
+        |peer: &Status| matches!(peer.state, PeerState::Elected { .. }) && may_follow(local, peer);
     let takes_part = |peer: &Status| match peer.state {
         PeerState::Unavailable | PeerState::Looking { .. } | PeerState::Elected { .. } => true,
-        PeerState::Following { .. } | PeerState::Leading { .. } => false,
+        PeerState::Following { leader } => local.links.peer(leader).is_some_and(is_winner),
+        PeerState::Leading { .. } => false,
     };
     local.configuration().is_some_and(|configuration| {
         configuration.is_quorum(|voter| {
