@@ -102,7 +102,9 @@ pub(super) fn has_quorum(local: &LocalState) -> bool {
         |peer: &Status| matches!(peer.state, PeerState::Elected { .. }) && may_follow(local, peer);
     let takes_part = |peer: &Status| match peer.state {
         PeerState::Unavailable | PeerState::Looking { .. } | PeerState::Elected { .. } => true,
-        PeerState::Following { leader } => local.links.peer(leader).is_some_and(is_winner),
+        PeerState::Following { leader } => local
+            .peers()
+            .any(|peer| peer.replica.server == leader && is_winner(peer)),
         PeerState::Leading { .. } => false,
     };
     local.configuration().is_some_and(|configuration| {
