@@ -68,6 +68,8 @@ impl RandomRun {
         (cluster.logging, cluster.printing) = (logging, logging);
         cluster.reconfig_enabled = rng.one_in(2);
         cluster.identifies_peers = seed % 2 == 1;
+        // Recovery must not depend on this timeout, which operators raise for large snapshots.
+        cluster.config.init_limit = [10, 1_000][rng.below(2)];
         let steps_per_fault = [30, 120, 400][rng.below(3)];
         for id in cluster.ids() {
             if !rng.one_in(8) {
@@ -315,6 +317,9 @@ impl RandomRun {
         for id in self.cluster.ids() {
             let is_up = self.cluster.servers[&id].zab.is_some();
             if dispensable.contains(&id) && is_up {
+                if self.rng.one_in(2) {
+                    self.cluster.leave_half_open(id);
+                }
                 self.crash(id);
             } else if !dispensable.contains(&id) && !is_up {
                 self.cluster.start(id);
@@ -533,4 +538,56 @@ fn a_synchronising_learner_leaves_a_deposed_leader_without_waiting_for_a_timeout
     cluster.paused_disks.clear();
     cluster.wait(5_000);
     assert!(cluster.servers[&learner].serving);
+}
+
+/// Crashes the leader of three voters, and stops the next election while server 1 is storing the
+/// epoch that server 2 has proposed.
+fn interrupted_discovery() -> TestCluster {
+    let mut cluster = TestCluster::new(3, 0);
+    cluster.config.init_limit = 1_000;
+    cluster.start_all();
+    cluster.wait(1_000);
+    cluster.paused_disks.insert(ServerId(1));
+    // Only the old leader has this entry, so after a restart it cannot follow server 2.
+    cluster.must_propose(ServerId(3));
+    cluster.break_all_links(ServerId(3));
+    cluster.crash(ServerId(3), 1, 0);
+    cluster.wait(100);
+    assert_eq!(cluster.servers[&ServerId(1)].disk.saves.len(), 1);
+    cluster.paused_disks.clear();
+    cluster
+}
+
+#[test]
+fn a_majority_does_not_wait_for_a_server_that_vanished_during_discovery() {
+    for vanished in [1, 2].map(ServerId) {
+        let mut cluster = interrupted_discovery();
+        cluster.leave_half_open(vanished);
+        cluster.crash(vanished, 0, 0);
+        cluster.start(ServerId(3));
+        cluster.run_until(2_000, "a majority serves", TestCluster::is_serving);
+    }
+}
+
+#[test]
+fn a_lost_promise_makes_the_leader_propose_another_epoch() {
+    let mut cluster = interrupted_discovery();
+    cluster.leave_half_open(ServerId(1));
+    cluster.crash(ServerId(1), 0, 1);
+    cluster.start(ServerId(1));
+    cluster.run_until(2_000, "a majority serves", TestCluster::is_serving);
+}
+
+#[test]
+fn learners_elect_another_leader_if_theirs_vanishes_while_all_are_synchronising() {
+    let mut cluster = TestCluster::new(5, 0);
+    cluster.config.init_limit = 1_000;
+    cluster.start_all();
+    cluster.wait(1_000);
+    cluster.paused_disks.insert(ServerId(4));
+    cluster.crash(ServerId(5), 0, 0);
+    cluster.wait(100);
+    cluster.leave_half_open(ServerId(4));
+    cluster.crash(ServerId(4), 0, 0);
+    cluster.run_until(2_000, "a majority serves", TestCluster::is_serving);
 }

@@ -14,7 +14,7 @@ use super::ZabOutput;
 use super::bootstrap;
 use super::local_state::{LocalState, Transition};
 use super::status::{PeerState, Position, Status};
-use crate::base::{Mono, Now, ReplicaId, earlier};
+use crate::base::{Mono, Now, ProcessId, ReplicaId, earlier};
 
 /// The state of one election.
 #[derive(Clone, Debug, Default)]
@@ -111,6 +111,16 @@ pub(super) fn has_quorum(local: &LocalState) -> bool {
         configuration.is_quorum(|voter| {
             voter == local.replica() || local.peer(voter).is_some_and(takes_part)
         })
+    })
+}
+
+/// True if a peer is a candidate, or if a peer other than `leader` has won an election. A quorum
+/// may then be able to form without `leader`.
+pub(super) fn has_rival(local: &LocalState, leader: ProcessId) -> bool {
+    local.peers().any(|peer| match peer.state {
+        PeerState::Looking { vote, .. } => vote == Some(peer.replica),
+        PeerState::Elected { .. } | PeerState::Leading { .. } => peer.process != leader,
+        PeerState::Unavailable | PeerState::Following { .. } => false,
     })
 }
 

@@ -14,7 +14,7 @@
 //!
 //! In ZooKeeper: `Learner`, `Follower`, `Observer`.
 
-use super::election::may_follow;
+use super::election::{has_rival, may_follow};
 use super::local_state::{LocalState, Transition};
 use super::message::{LeaderInfo, LearnerInfo, Message};
 use super::status::{PeerState, Status};
@@ -75,6 +75,9 @@ pub struct Learner {
     /// The time at which the learner times out. During discovery, this is one deadline for the
     /// whole phase. Afterwards it is the deadline for the leader's next message.
     timeout_at: Mono,
+    /// A shorter deadline for the leader's next message, which is set if the leader appears to have
+    /// failed during synchronisation.
+    early_timeout_at: Option<Mono>,
     /// The last pong, and when it was sent.
     pong: (Message, Mono),
     snapshot: Zxid,
@@ -105,6 +108,7 @@ impl Learner {
             is_ahead: false,
             is_reported_low: false,
             timeout_at: local.after_ticks(now.mono, local.config.init_limit),
+            early_timeout_at: None,
             pong: (
                 Message::Pong {
                     round: 0,
@@ -153,21 +157,21 @@ impl Learner {
         PeerState::Following { leader }
     }
 
-    /// Returns to the election if the leader has withdrawn before sending its epoch, or was deposed
-    /// during synchronisation. Also rejects a leader that became established although it lacks
-    /// entries that are committed here.
-    pub(super) fn review(&self, local: &mut LocalState) -> Transition {
+    /// Returns to the election if the leader has withdrawn before sending its epoch. Also rejects a
+    /// leader that became established although it lacks entries that are committed here.
+    pub(super) fn review(&mut self, local: &mut LocalState, now: Now) -> Transition {
         let is_eligible = |peer: &Status| peer.process == self.process && may_follow(local, peer);
         if self.is_connecting() && !local.peer(self.leader).is_some_and(is_eligible) {
             return Transition::Elect("the chosen leader has withdrawn");
         }
-        // Synchronisation with an unreachable leader would time out only after `initLimit`.
-        let is_successor = |peer: &Status| {
-            matches!(peer.state, PeerState::Leading { epoch } if epoch > self.epoch)
-                && may_follow(local, peer)
-        };
-        if !self.is_connecting() && !self.is_serving() && local.peers().any(is_successor) {
-            return Transition::Elect("a later epoch was established during synchronisation");
+        // Synchronisation is expensive to repeat, so it normally tolerates a pause of `initLimit`
+        // ticks. An election may need this server's vote sooner. The shorter timeout starts now
+        // rather than at the last message, because loading a snapshot may have paused this server.
+        if !self.is_connecting()
+            && (local.peer(self.leader).is_none() || has_rival(local, self.process))
+        {
+            let at = now.mono.plus_ms(local.config.leader_timeout_ms());
+            self.early_timeout_at.get_or_insert(at);
         }
         // Checked only while serving. During synchronisation, the log may hold the entry that
         // removed the leader, but not yet the one that added it again.
@@ -194,8 +198,12 @@ impl Learner {
         if self.has_deliverable(local) {
             Mono::default()
         } else {
-            self.timeout_at
+            self.leader_deadline()
         }
+    }
+
+    fn leader_deadline(&self) -> Mono {
+        (self.early_timeout_at).map_or(self.timeout_at, |at| at.min(self.timeout_at))
     }
 
     pub(super) fn timer(
@@ -210,7 +218,7 @@ impl Learner {
             // messages from the leader may still be queued.
             return Transition::None;
         }
-        if self.timeout_at <= now.mono {
+        if self.leader_deadline() <= now.mono {
             return Transition::Elect("leader timed out");
         }
         Transition::None
@@ -265,6 +273,7 @@ impl Learner {
     /// Records that bytes have arrived from the leader. The leader's pings may be queued behind a
     /// long message, so the learner resends its last pong.
     pub(super) fn link_active(&mut self, local: &LocalState, now: Now, out: &mut Vec<ZabOutput>) {
+        self.early_timeout_at = None;
         let Some(ms) = self.stage.timeout_ms(&local.config) else {
             return;
         };

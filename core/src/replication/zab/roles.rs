@@ -148,7 +148,7 @@ impl Zab {
             _ if !is_changed => Transition::None,
             _ if local.is_displaced() => Transition::Elect("displaced by another ensemble"),
             RoleState::Looking(_) => Transition::None,
-            RoleState::Learning(learner) => learner.review(local),
+            RoleState::Learning(learner) => learner.review(local, now),
             RoleState::Leading(leader) => leader.review(local, now, out),
         }
     }

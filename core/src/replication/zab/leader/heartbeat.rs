@@ -86,6 +86,9 @@ impl Leader {
             if local.after_ticks(self.progress_at, local.config.init_limit) <= now.mono {
                 return Transition::Elect("epoch not established within initLimit");
             }
+            if self.needs_new_epoch(local, now) {
+                return Transition::Elect("a voter had already accepted the proposed epoch");
+            }
             return self.check_own_disk(local, now);
         }
         if !self.has_quorum_contact(local, local.config.quorum_timeout_ms(), now) {
@@ -95,6 +98,20 @@ impl Leader {
             return Transition::Elect("zxid counter exhausted");
         }
         Transition::None
+    }
+
+    /// True if a quorum has acknowledged the proposed epoch, but too few of the acknowledgements are
+    /// promises. A voter promises each epoch only once, so a promise that was lost with a link or in
+    /// a restart cannot be repeated. The remaining voters get one quorum timeout to respond.
+    fn needs_new_epoch(&self, local: &LocalState, now: Now) -> bool {
+        let has_acked = |voter| {
+            let stage = self.learner(voter).map(|learner| learner.stage);
+            self.promised.contains(&voter) || stage == Some(SyncStage::EpochAcked)
+        };
+        self.phase == LeaderPhase::ProposingEpoch
+            && local.epochs.accepted == self.epoch
+            && local.voters().is_quorum(has_acked)
+            && now.mono.ms_since(self.progress_at) >= local.config.quorum_timeout_ms()
     }
 
     /// Steps down if a quorum of other servers stored the new epoch long ago, but this server's own
