@@ -29,6 +29,8 @@ const TIMEOUT_TICKS: u64 = 10;
 pub struct Change {
     next: Roster,
     request: ReconfigRequest,
+    /// The same change as a non-incremental request, which has the address of every member.
+    full_request: ReconfigRequest,
 }
 
 impl Change {
@@ -50,6 +52,10 @@ impl Change {
             )
         };
         let join = |parts: Vec<String>| (!parts.is_empty()).then(|| parts.join(","));
+        let full_request = ReconfigRequest {
+            members: join(next.members().map(line).collect()),
+            ..ReconfigRequest::default()
+        };
         let mut request = ReconfigRequest::default();
         if is_incremental {
             let differs = |id: &ServerId| {
@@ -59,11 +65,12 @@ impl Change {
             request.joining = join(next.members().filter(differs).map(line).collect());
             request.leaving = join(leaving.map(|id| id.to_string()).collect());
         } else {
-            request.members = join(next.members().map(line).collect());
+            request = full_request.clone();
         }
         Change {
             next: next.clone(),
             request,
+            full_request,
         }
     }
 
@@ -183,12 +190,8 @@ impl Reconfig {
             Ok((_, Response::GetData { data, .. }))
                 if self.may_omit_members && self.change.is_partly_shown_by(data.clone()) =>
             {
-                // Repeat the request only if it contains `server.N` lines, because nothing else can
-                // restore the missing addresses.
-                let request = &self.change.request;
-                if request.joining.is_none() && request.members.is_none() {
-                    return Ok(true);
-                }
+                // The documented remedy is a `reconfig` that supplies the missing addresses.
+                self.change.request = self.change.full_request.clone();
                 self.is_in_doubt = true
             }
             Ok((zxid, Response::GetData { data, .. })) => self.violated(format!(
