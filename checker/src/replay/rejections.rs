@@ -160,7 +160,8 @@ fn may_have_quota(prepared: &PreparedHistory<'_>, path: &str) -> bool {
     let limits = |node: &Path| {
         let limited = node.strip_prefix("/zookeeper/quota")?;
         let limited = limited.strip_suffix("/zookeeper_limits")?;
-        Some(path.starts_with(limited))
+        let below = path.strip_prefix(limited)?;
+        Some(below.is_empty() || below.starts_with('/'))
     };
     let given = prepared.history.header.start.nodes().iter();
     let given = given.map(|node| &node.path);

@@ -183,6 +183,10 @@ fn quota_exceeded_requires_a_quota() {
     };
     assert_valid(&[limits("/a"), exceeded.clone()]);
     assert_wrong(Property::LinearizableWrites, &[limits("/q"), exceeded]);
+    let sibling = op::create("/ab", "1");
+    let exceeded = completed((2, 3), &sibling, Err(ErrorCode::QUOTA_EXCEEDED));
+    assert_valid(&[limits("/ab"), exceeded.clone()]);
+    assert_wrong(Property::LinearizableWrites, &[limits("/a"), exceeded]);
 }
 
 #[test]
