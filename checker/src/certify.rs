@@ -10,7 +10,7 @@
 //! | W1 | a write that returned before another was called comes before it |
 //! | W2 | the writes of a session come in the order sent, and none after its end |
 //! | W3 | the tree reproduces the response to every write |
-//! | R1 | the tree after its prefix reproduces the response to every read |
+//! | R1 | the tree at each read's zxid reproduces the response to that read |
 //! | R2 | no session sees an older state than before |
 //! | R3 | no read sees a write that had not been called yet |
 //! | R4 | a read after a sync sees every write that completed before the sync was sent |
@@ -280,7 +280,7 @@ impl Check {
         }
     }
 
-    /// Begins the next write.
+    /// Advances to the next write of the order, and checks that its `zxid` is valid there.
     fn advance(&mut self, zxid: i64, record: usize) -> Result<(), Rejection> {
         let follows = zxid > self.last && zxid & 0xffff_ffff != 0;
         let why = "the zxid is invalid at this position";

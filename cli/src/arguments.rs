@@ -32,8 +32,8 @@ pub struct ShellOptions {
     /// Keep trying to connect for the whole session timeout, instead of trying each address once.
     #[arg(long)]
     pub waitforconnection: bool,
-    /// Connect with TLS, using the PEM files that this file names as
-    /// zookeeper.ssl.trustStore.location and zookeeper.ssl.keyStore.location.
+    /// Connect with TLS, using this client configuration file. Its properties
+    /// zookeeper.ssl.trustStore.location and zookeeper.ssl.keyStore.location name the PEM files.
     #[arg(long, value_name = "FILE")]
     pub client_configuration: Option<PathBuf>,
     /// Print responses as JSON, one per line, and errors as `{"error": "…"}` on standard error.

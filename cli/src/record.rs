@@ -285,8 +285,8 @@ async fn delete_root(arguments: &RecordArguments, root_path: &str) -> Option<(St
             Err(error) if error == gone => return None,
             Err(Failure::Rejected(reason) | Failure::Usage(reason)) => not_deleted = Some(reason),
         }
-        // Retry: a session may still be expiring, and Apache ZooKeeper can check a delete against
-        // an ACL that was just replaced.
+        // The failure may be transient: a session may still be expiring, or Apache ZooKeeper may
+        // have checked the delete against the old ACL just after that ACL was replaced.
         tokio::time::sleep(RETRY).await;
     }
     not_deleted.map(|reason| (root_path.to_owned(), reason))

@@ -71,7 +71,8 @@ fn explain<M: Model>(
     if let Some(source) = source.filter(|source| named.iter().all(|(index, _)| index != source)) {
         named.push((source, "wrote the value that was read".into()));
     }
-    // The evidence also lists in-flight operations, which a reduction may remove.
+    // The reduced history must keep these operations. It may omit the in-flight operations that the
+    // evidence also lists.
     let needed = [
         Some(violation.operation),
         violation.preceding_writer(),

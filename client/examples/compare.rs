@@ -301,7 +301,8 @@ impl Requests {
             91..93 => Request::Read(ReadRequest::RemoveWatches { path, kind }),
             93..95 => Request::Read(ReadRequest::CheckWatches { path, kind }),
             95 => Request::Read(ReadRequest::GetEphemerals { prefix: path }),
-            // ZooKeeper counts one node more below the empty path than below `/`.
+            // Avoid getAllChildrenNumber on the empty path, for which ZooKeeper returns a count
+            // that is one higher than for `/`.
             96 if path.is_empty() => Request::Read(ReadRequest::WhoAmI),
             96 => Request::Read(ReadRequest::GetAllChildrenNumber { path }),
             97 => Request::Read(ReadRequest::WhoAmI),

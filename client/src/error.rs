@@ -16,7 +16,8 @@ pub enum ClientError {
     #[error("the server returned {0:?}")]
     Server(ErrorCode),
     /// The request was sent, but the connection was lost before the response arrived. The client
-    /// never resends it, because a write may have taken effect (JETCD-0.8.2).
+    /// never resends it, because a write may have taken effect (see Jepsen's analysis of jetcd
+    /// 0.8.2).
     #[error("connection lost before the response arrived; the outcome is unknown")]
     ConnectionLoss,
     /// There was no connection for a whole session timeout.

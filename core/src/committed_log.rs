@@ -116,8 +116,8 @@ pub enum Update {
         elected_at: Mono,
         /// A draft configuration that must be the first proposal; see [`Update::Configure`].
         configuration: Option<Configuration>,
-        /// The first value of [`Update::Synced`]. A `reconfig` that has waited for a leader is
-        /// validated during this update.
+        /// The replicas that are caught up, as in [`Update::Synced`]. The service needs them
+        /// already in this update, to validate any `reconfig` that has been waiting for a leader.
         synced: BTreeMap<ServerId, Incarnation>,
     },
     /// Propose this draft: a configuration that has no zxid of its own yet. The service assigns the

@@ -6,7 +6,7 @@
 //! and no unordered map is ever iterated, so equal inputs produce equal outputs.
 //!
 //! The server consists of two state machines that meet at the committed log. Each module depends
-//! only on those above it.
+//! only on those above it in this table.
 //!
 //! | module | content |
 //! |---|---|

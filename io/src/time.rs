@@ -44,8 +44,9 @@ impl fmt::Debug for Mono {
     }
 }
 
-/// Both clocks at one step. The wall clock may jump in either direction, so it is used only for
-/// timestamps, never for decisions.
+/// Both clocks at one step. The wall clock may jump in either direction, so deadlines use the
+/// monotonic clock. The wall clock is used for timestamps, and for checks that need the date, such
+/// as the validity of a Kerberos ticket.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub struct Now {
     pub mono: Mono,

@@ -113,7 +113,8 @@ pub fn print(text: &str) -> Result<(), String> {
     check_output(io::stdout().write_all(text.as_bytes()))
 }
 
-/// Flushes standard output after a write to it, and describes a failure of either.
+/// Flushes standard output after a write whose result is `written`. Returns an error message if the
+/// write or the flush failed.
 pub fn check_output(written: io::Result<()>) -> Result<(), String> {
     match written.and_then(|()| io::stdout().flush()) {
         // The reader of a pipe, such as `head`, may close it early.

@@ -13,7 +13,8 @@ const RUNS_LISTED: usize = 8;
 #[derive(Debug, Serialize)]
 pub struct Difference {
     pub old: SweepSummary,
-    /// The `seen` field of each failure records whether `old` has it too.
+    /// The summary of the new sweep. The `seen` field of each of its failures records whether `old`
+    /// has that failure too.
     pub new: SweepSummary,
     /// Failures that only `old` has.
     pub gone: Vec<Failure>,

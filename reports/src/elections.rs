@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 pub struct Election {
     pub epoch: u32,
     pub leader: u16,
-    /// The number of the leader's process on its server, from 1.
+    /// Which of the server's successive processes was the leader. The first process is 1.
     #[serde(rename = "incarnation")]
     pub process: u32,
     /// When the leader was established, in nanoseconds.
@@ -48,7 +48,8 @@ pub(crate) fn elections(events: &[ServerEvent], servers: &[ServerLane]) -> Vec<E
                 });
             }
             Event::Role(Role::Following { epoch, leader } | Role::Observing { epoch, leader }) => {
-                // A server can lead the same epoch in two ensembles, but not concurrently.
+                // A server can lead the same epoch in two ensembles, but not concurrently, so the
+                // learner belongs to the most recent matching election.
                 let is_followed = |it: &&mut Election| (it.epoch, it.leader) == (epoch, leader);
                 if let Some(election) = found.iter_mut().rfind(is_followed) {
                     election.learners.insert(event.server);
@@ -80,7 +81,7 @@ pub(crate) fn repeated_epochs(elections: &[Election]) -> BTreeSet<u32> {
     epochs.filter(|epoch| !seen.insert(*epoch)).collect()
 }
 
-/// Returns when the leader that `event` established stopped leading.
+/// Returns the time at which a leader stopped leading. `event` is its `Established` event.
 fn led_until(servers: &[ServerLane], event: &ServerEvent) -> u64 {
     let lane = servers.iter().find(|lane| lane.id == event.server);
     let span = lane.and_then(|lane| {

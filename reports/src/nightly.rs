@@ -24,12 +24,13 @@ pub struct NightlyRun {
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Seen {
     pub since: String,
-    /// The first nightly run without the failure.
+    /// The first complete nightly run without the failure, or `None` if the streak has not ended.
     pub until: Option<String>,
 }
 
 impl Seen {
-    /// Returns `None` if no nightly run had the failure.
+    /// Finds the most recent streak of the failure with this signature. Returns `None` if no
+    /// nightly run had the failure.
     pub fn of(signature: &str, runs: &[NightlyRun]) -> Option<Seen> {
         let mut seen: Option<Seen> = None;
         for run in runs {

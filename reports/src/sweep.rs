@@ -123,7 +123,8 @@ impl SweepSummary {
         self.not_run.is_empty() && self.other_gaps().is_empty()
     }
 
-    /// Describes the missing results that no known command would produce.
+    /// Describes the reasons, other than the runs in `not_run`, why the sweep is incomplete: a
+    /// results file is empty, or there is no seed to run.
     pub(crate) fn other_gaps(&self) -> Vec<String> {
         let files = self.empty_files.iter();
         let mut gaps: Vec<String> = files.map(|file| format!("{file}: {EMPTY_FILE}")).collect();
@@ -147,8 +148,8 @@ impl SweepSummary {
         }
     }
 
-    /// Marks each failure with its first appearance in `earlier`, and with whether it is in
-    /// `known`.
+    /// Records for each failure its most recent streak in the `earlier` nightly runs, and whether
+    /// it is listed in `known`.
     pub fn compare(&mut self, earlier: &[NightlyRun], known: &[String]) {
         self.compared = true;
         for failure in &mut self.failures {

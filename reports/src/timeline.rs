@@ -20,8 +20,8 @@ use std::fmt;
 const MOMENTS_MAX: usize = 32;
 /// The number of final events that are shown even if they are routine.
 const LAST: usize = 5;
-/// The number of lines that are shown of each machine's output. A server's start-up messages would
-/// otherwise separate the fault from the violation.
+/// Maximum number of lines of each machine's output that are shown. Without this limit, a server's
+/// start-up messages would fill the timeline between the fault and the violation.
 const OUTPUT_LINES: usize = 3;
 /// For a liveness failure, the number of additional events shown on each side of the start of the
 /// stall.
@@ -393,7 +393,8 @@ pub fn choose(run: &Run, evidence: &Evidence, all: &[Moment]) -> Vec<usize> {
             && moment.concerns(&servers, &clients)
     });
     chosen.extend(last.take(LAST));
-    // Show each server's last crash, which the messages of the next election would displace.
+    // Always include each server's last crash. Otherwise the messages of the next election would
+    // push the crash out of the timeline.
     let crashes = (0..all.len()).filter(|index| all[*index].is_server_crash());
     let crashes: BTreeMap<Actor, usize> = crashes.map(|index| (all[index].who, index)).collect();
     chosen.extend(crashes.into_values());
@@ -668,8 +669,9 @@ fn of_world(event: &TraceEvent, servers: u16) -> Option<Moment> {
             }
             format!("fault: {}", describe_disk_fault(text))
         }
-        // In `cut 1 to 2`, hosts are numbered with the servers first. The event is redundant
-        // because the nemesis logs its own description of the fault.
+        // The text has the form `cut 1 to 2`, with host numbers. Servers have the lowest host
+        // numbers, so a number up to `servers` is a server id. The event is redundant because the
+        // nemesis logs its own description of the fault.
         (TraceKind::Network, TraceDetail::Text(text)) => {
             let (what, host) = text.rsplit_once(" to ")?;
             let host = host.parse().ok().filter(|host| *host <= servers)?;

@@ -16,7 +16,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use thiserror::Error;
 
-/// The groups that have no connection are removed whenever the table has grown by this many groups.
+/// The cleanup interval: whenever the table has grown by this many groups, the groups without
+/// connections are removed.
 const GROUPS_ADDED_MAX: usize = 4096;
 
 /// A host gets a slot from the reserve only if the number of free slots exceeds this multiple of

@@ -32,8 +32,8 @@ pub(crate) struct ClientSocket<W> {
     pub(crate) paused: bool,
     /// The client is in the driver's queue of clients that wait for memory for a large response.
     pub(crate) needs_capacity: bool,
-    /// False if the client is queued (see `needs_capacity`) only because its next response was
-    /// deferred to a separate step of the state machine.
+    /// Why the client is queued (see `needs_capacity`): true if its next response needs memory, and
+    /// false if the state machine has only deferred that response to a separate step.
     pub(crate) needs_memory: bool,
     /// Limit on the bytes that wait to be written to the client.
     backlog_bytes_max: usize,
@@ -99,7 +99,8 @@ impl<W: AsyncWrite + Unpin> ClientSocket<W> {
         let backlog_bytes_max = if self.buffer.has_capacity() {
             self.backlog_bytes_max
         } else {
-            // The state machine sends some responses without waiting for memory.
+            // Even when memory is exhausted, allow for the responses that the state machine sends
+            // without waiting for memory.
             unread_bytes(self.backlog_bytes_max)
                 + 2 * immediate_response_bytes(self.backlog_bytes_max)
         };
@@ -107,8 +108,8 @@ impl<W: AsyncWrite + Unpin> ClientSocket<W> {
     }
 
     /// Records that the client has read `bytes`. Returns true if the state machine must be
-    /// notified. That is the case when the client's requests are blocked, because reading is then
-    /// the only sign that the client is alive.
+    /// notified. That is the case each time the client has read [`READ_BYTES_MIN`] bytes while its
+    /// requests are blocked, because reading is then the only sign that the client is alive.
     pub(crate) fn record_progress(&mut self, bytes: usize) -> bool {
         if self.waiting.is_empty() || self.is_ready() {
             return false;

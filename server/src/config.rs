@@ -31,13 +31,14 @@ pub struct HostConfig {
     pub read_buffer_bytes: (usize, usize),
     /// A connection is not read while this many of its bytes are unhandled; at least 1.
     pub read_ahead_bytes: usize,
-    /// A client is disconnected if its unread bytes, excluding its largest response, exceed this.
+    /// A client is disconnected if the responses that it has not read, excluding the largest one,
+    /// exceed this many bytes.
     pub client_backlog_bytes_max: usize,
     /// Limit on the unread bytes of all clients. A single address can use at most half of it. At
     /// the limit, large responses are delayed, and a client must read its responses before its next
     /// request is handled.
     pub clients_backlog_bytes_max: usize,
-    /// A link that has more unread bytes than this is closed.
+    /// A link is closed if more than this many bytes are waiting to be sent to the peer.
     pub link_backlog_bytes_max: usize,
     /// Maximum number of client connections. The last quarter is reserved for addresses with few
     /// connections.

@@ -8,8 +8,8 @@
 //!
 //! Clients with queued requests are served in time slices of at most [`TIME_SLICE_NS`], with fair
 //! queueing per address. One address therefore delays another by at most one time slice, or by one
-//! request if that takes longer. After such a request, clients wait while the links catch up
-//! ([`LinkPriority`]).
+//! request if that takes longer. After such a long request, clients wait while the driver catches
+//! up on the traffic between servers ([`LinkPriority`]).
 //!
 //! Invariants:
 //!
@@ -68,12 +68,13 @@ const ROUNDS_MAX: usize = 16;
 /// [`LinkPriority`] ends once no link has made progress for this long, in ms.
 const LINK_IDLE_MS: u64 = 2;
 
-/// A period in which no client is served, because clients have far exceeded their time in a round.
-/// A link transfers little per round, so a series of long rounds would delay lease renewals.
+/// A period in which the driver serves no client, so that the links between servers can catch up.
+/// It follows a round in which client requests far exceeded their time budget. A link transfers
+/// little data per round, so a series of such long rounds would delay session lease renewals.
 #[derive(Clone, Copy)]
 struct LinkPriority {
-    /// The latest end of the period. Its duration is limited to the time that the round spent on
-    /// clients.
+    /// The time by which the period must end. The period lasts at most as long as the preceding
+    /// round spent on clients.
     limit: Mono,
     /// When a link last sent or received bytes.
     progress_at: Mono,
@@ -149,8 +150,8 @@ pub(crate) struct Driver<R: Runtime, M, H> {
     /// An upper bound on the link events handled since clients were last served.
     link_events_taken: usize,
     link_priority: Option<LinkPriority>,
-    /// Clients that wait for memory for a large response, or for a new step because the work budget
-    /// of the last one was spent.
+    /// Clients that wait for memory for a large response, or for another step of the state machine
+    /// because the previous step used up its work budget.
     awaiting_capacity: FairQueue,
     /// Clients whose pause state has changed. They are queued behind the newly arrived requests of
     /// other clients.
@@ -454,7 +455,8 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
     }
 
     /// Handles disk completions, and returns true if more may be ready. The time is limited because
-    /// under load each completion starts the next write, which a fast disk finishes meanwhile.
+    /// the loop could otherwise keep finding work under load: each completion starts the next
+    /// write, and a fast disk completes that write before the loop polls again.
     fn take_completions(&mut self, cx: &mut Context<'_>) -> bool {
         let mut now = self.shared.runtime.now();
         let ends = now.mono.plus_ms(DISK_MS_PER_ROUND);

@@ -1,7 +1,8 @@
 //! Closed connections that still have output to send: buffered bytes, or the rest of a [`Report`].
 //!
-//! A connection is dropped when its output is sent, or when the other side has read nothing for
-//! the linger timeout. A report occupies at most one chunk of memory.
+//! A connection is dropped when its output is sent, or when the other side has read nothing for the
+//! linger timeout. A report (the response to a four-letter command) is produced in chunks, and at
+//! most one of its chunks is in memory at a time.
 
 use crate::monitor::Report;
 use crate::write_buffer::Outgoing;

@@ -1,4 +1,4 @@
-//! Serves monitoring when the server has no connection slot for it.
+//! Serves four-letter monitoring commands on connections that exceed the client connection limits.
 //!
 //! A connection without a slot stays open until its first four bytes arrive. If they are a
 //! four-letter command with a short response, the driver responds. Otherwise the connection is

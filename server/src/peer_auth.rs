@@ -8,11 +8,11 @@
 //!       ◄───────────────────────────────── proof
 //! ```
 //!
-//! Both proofs and the keys of both directions are HMACs of the transcript under the user's
-//! key, each with its own label. The nonces prevent replay, and the labels prevent reflection.
-//! A host that relays the handshake gains nothing, because the hellos name both servers and all
-//! later bytes are encrypted. The dialler sends its proof first, so a host that merely connects
-//! receives nothing against which it could test passwords offline.
+//! The two proofs and the two encryption keys, one for each direction, are HMACs of the handshake
+//! transcript under the user's key, each with its own label. The nonces prevent replay, and the
+//! labels prevent reflection. A host that relays the handshake gains nothing, because the hellos
+//! name both servers and all later bytes are encrypted. The dialler sends its proof first, so a
+//! host that merely connects receives nothing against which it could test passwords offline.
 //!
 //! The layout is in `docs/FORMATS.md`. In ZooKeeper: `SaslQuorumAuthLearner` and
 //! `SaslQuorumAuthServer`, which use DIGEST-MD5 and do not protect later messages.

@@ -96,7 +96,8 @@ fn register(state: &mut ReadState, cx: &Context<'_>) {
     }
 }
 
-/// Call this after unlocking, because a waker may run scheduler code.
+/// Wakes the reader, if it is waiting. Call this after releasing the lock, because a waker may run
+/// scheduler code.
 fn wake(waker: Option<Waker>) {
     if let Some(waker) = waker {
         waker.wake();

@@ -33,7 +33,8 @@ pub(crate) struct FrameReader<R, F> {
     read_bytes_max: usize,
     /// Length of the next frame as far as it is known.
     need: usize,
-    /// An error that follows valid frames, which are returned first.
+    /// A framing error that was found after valid frames. It is held back until those frames have
+    /// been returned.
     error: Option<FrameError>,
 }
 

@@ -2,8 +2,8 @@
 //!
 //! The stream of frames is split into records, and each record is encrypted with ChaCha20-Poly1305.
 //! Its nonce is its sequence number, so a modified, lost, replayed or reordered record closes the
-//! link. The reader returns only verified bytes, because even part of a frame counts as a
-//! heartbeat. The layout is in `docs/FORMATS.md`.
+//! link. The reader returns only verified bytes, because the server counts even a partly received
+//! frame as a heartbeat from the peer. The layout is in `docs/FORMATS.md`.
 
 use bytes::{Buf, BufMut, BytesMut};
 use chacha20poly1305::{AeadInOut, ChaCha20Poly1305, KeyInit, Nonce, Tag};
@@ -28,7 +28,7 @@ pub(crate) struct RecordCipher {
 }
 
 impl RecordCipher {
-    /// `key` must be used for only one direction of one link.
+    /// Creates a cipher. `key` must be used for only one direction of one link.
     pub(crate) fn new(key: [u8; 32]) -> RecordCipher {
         RecordCipher {
             cipher: ChaCha20Poly1305::new(&key.into()),

@@ -91,9 +91,9 @@ pub(crate) struct Shared<R: Runtime> {
     pub(crate) is_recovering: AtomicBool,
     pub(crate) known_addresses: KnownAddresses,
     pub(crate) auth_failures: Failures,
-    /// Channels that send this server's line to each port after a reconfiguration has changed it.
-    /// (A `watch` channel wakes its receivers in a random order, which the simulator cannot
-    /// replay.)
+    /// Channels that send this server's `server.N` line to each listener after a reconfiguration
+    /// has changed that line. (A `watch` channel wakes its receivers in a random order, which the
+    /// simulator cannot replay.)
     pub(crate) ports: Mutex<Vec<mpsc::UnboundedSender<Member>>>,
     /// Dropped when the last task of the server has ended. `serve` waits for that before it
     /// returns.

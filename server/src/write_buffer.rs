@@ -138,7 +138,8 @@ impl<W: AsyncWrite + Unpin> WriteBuffer<W> {
             .is_none_or(|slot| slot.has_capacity())
     }
 
-    /// Appends a frame. Returns true when the driver must add the connection to its list.
+    /// Appends a frame. Returns true when the driver must add the connection to its list of pending
+    /// writes.
     pub(crate) fn stage(&mut self, put: impl FnOnce(&mut Vec<u8>)) -> bool {
         put(&mut self.outgoing.staged);
         if self.outgoing.staged.len() > STAGED_KEPT_BYTES {

@@ -4,8 +4,9 @@
 //! all outcomes so far: a state, and the set of in-flight operations that have been applied. An
 //! operation is applied only when a return requires it:
 //!
-//! 1. At a call, a configuration applies the operation immediately if its state yields the outcome
-//!    and is not changed by it. This never excludes a linearization.
+//! 1. At a call, a configuration applies the operation immediately if the outcome is legal in the
+//!    configuration's state and the operation leaves that state unchanged. This never excludes a
+//!    linearization.
 //! 2. At the return of x, a configuration that has not applied x applies it, possibly after other
 //!    in-flight operations. Operations that would follow x can wait for a later return.
 //! 3. An overwrite hides all other in-flight overwrites: each of them may have taken effect just
@@ -384,10 +385,11 @@ impl<'a, const W: usize> Search<'a, W> {
         if overwrites && entry.unseen {
             return;
         }
-        // Rule 6: equal operations that return earlier must be applied first. For an operation
-        // other than an overwrite, it suffices that they are marked `either`: they may already have
-        // taken effect at a point where this operation was not yet in flight. An overwrite needs no
-        // such exception, because applying the earlier overwrite here can hide this one.
+        // Rule 6: equal operations that return earlier must be applied first. If `one` is not an
+        // overwrite, it suffices that those operations are marked `either`, because they may
+        // already have taken effect before `one` was called. If `one` is an overwrite, this
+        // exception is unnecessary: the search can apply the earlier overwrite here instead, which
+        // can hide `one` (rule 3).
         let first = self.first[one.slot].minus(entry.applied);
         if !first.is_empty() && (overwrites || !first.minus(entry.either).is_empty()) {
             return;

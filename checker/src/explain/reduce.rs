@@ -39,7 +39,7 @@ const STEPS_MIN: u64 = 10_000;
 pub struct Part<R> {
     /// The sorted indices of the items that are kept.
     pub kept: Vec<u32>,
-    /// Any other state that can be reduced.
+    /// Anything besides the items that the caller reduces, such as the history's start state.
     pub rest: R,
 }
 
@@ -130,7 +130,8 @@ impl<R: Clone, F: FnMut(&Part<R>, u64) -> (bool, u64)> Reducer<R, F> {
         }
     }
 
-    /// Removes whole groups. Items without a group are kept.
+    /// Groups the items by the key that `group` returns, and removes as many whole groups as
+    /// possible. Items without a key are kept.
     pub fn remove_by<K: Ord>(&mut self, group: impl Fn(u32) -> Option<K>) {
         let mut groups: BTreeMap<K, Vec<u32>> = BTreeMap::new();
         for number in self.removable() {

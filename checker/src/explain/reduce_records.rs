@@ -115,8 +115,8 @@ fn is_at_or_below(path: &str, other: &str) -> bool {
     below.is_some_and(|rest| rest.is_empty() || rest.starts_with('/') || other == "/")
 }
 
-/// Returns the state of the node, but omits the state of its parent, because the reduction may
-/// remove the parent's unrelated children.
+/// Returns the state of the affected node before the violation. The state of its parent is omitted,
+/// because the reduction may remove the parent's unrelated children.
 fn own_state(violation: &Violation) -> &str {
     let state = &violation.state_before;
     state.split_once("; /").map_or(state, |(own, _)| own)
@@ -140,7 +140,8 @@ impl Original<'_> {
         }
     }
 
-    /// The history with only these records, and their indices in the original.
+    /// Builds the history that `part` describes. Also returns the index of each of its records in
+    /// the original history.
     fn build(&self, part: &Part<Context>) -> (History, Vec<usize>) {
         let kept = part.kept.iter().map(|&number| &self.units[number as usize]);
         let (mut history, origin) = Unit::extract(self.history, kept);

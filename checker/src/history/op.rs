@@ -208,7 +208,8 @@ impl WatchMode {
         own.map(|(path, _)| path)
     }
 
-    /// Joins both lists, with the recursive watches last.
+    /// Combines the paths of persistent and recursive watches into one list, with the recursive
+    /// watches last.
     pub fn join(persistent: Vec<Path>, recursive: Vec<Path>) -> Vec<(Path, WatchMode)> {
         let of = |paths: Vec<Path>, mode| paths.into_iter().map(move |path| (path, mode));
         of(persistent, WatchMode::Persistent)

@@ -58,7 +58,8 @@ pub fn quota_guards(path: &str) -> Vec<String> {
 }
 
 impl Tree<'_> {
-    /// Fails if the response is NoAuth and the client may have lacked a permission for this write.
+    /// Checks the additional permissions for a write to a quota node. Returns NoAuth only if the
+    /// recorded response is NoAuth and the client may have lacked one of these permissions.
     pub(super) fn permit_quota(
         &self,
         id: PathId,

@@ -102,7 +102,7 @@ pub struct BugOccurrence {
     /// The zxid of the write that received the response.
     pub zxid: i64,
     pub path: PathId,
-    /// The change that the leader did not take into account.
+    /// The zxid of the change that the leader did not take into account.
     pub missed: i64,
     pub kind: BugKind,
 }
@@ -144,8 +144,8 @@ pub struct Tree<'h> {
     /// Paths that have ever had an ACL that is not world-readable.
     pub(super) restricted: FxHashSet<PathId>,
     /// The zxid up to which the leader had certainly applied all writes when it validated the
-    /// current one. Only later writes can cause a [`BugOccurrence`]. The value is `i64::MAX` for a
-    /// service without those bugs.
+    /// current write. Only writes after this zxid can cause a [`BugOccurrence`]. The value is
+    /// `i64::MAX` for a service without Apache ZooKeeper's known bugs.
     pub applied: i64,
     /// Replaced ACLs, each with the zxid of its replacement. Kept only for a service with known
     /// bugs.

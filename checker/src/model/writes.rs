@@ -324,8 +324,8 @@ impl Tree<'_> {
         permitted.then_some(()).ok_or(ErrorCode::NO_AUTH)
     }
 
-    /// Returns true, and records a known bug, if an ephemeral child was deleted by the end of its
-    /// session so recently that Apache ZooKeeper's leader may still count it.
+    /// Returns true, and records a known bug, if the session that owned an ephemeral child of `id`
+    /// ended so recently that Apache ZooKeeper's leader may still count the deleted child.
     fn counts_deleted_child(&mut self, id: PathId) -> bool {
         let is_late = |end: i64| end != i64::MAX && end > self.applied;
         let mut ends = self.ended.iter().zip(&self.ephemerals);

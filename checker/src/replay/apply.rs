@@ -162,7 +162,8 @@ impl<'c, 'h> Replay<'c, 'h> {
         Ok(())
     }
 
-    /// Assigns exactly these zxids, ignoring those after the last zxid that a client saw.
+    /// Assigns each candidate in `placed` its zxid, unless that zxid is greater than the last zxid
+    /// that a client saw.
     pub fn assign_all(&mut self, placed: &Placements) {
         let last = self.items.last().map_or(i64::MIN, |(zxid, _)| *zxid);
         for (&place, &number) in placed.range(..=last) {

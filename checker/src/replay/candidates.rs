@@ -130,8 +130,9 @@ pub fn collect<'h>(
     }
     for (session, known) in prepared.sessions.iter().enumerate() {
         let expiry = prepared.earliest_expiry(known);
-        // A completed close is already in the order, so only expiry can end the session before it.
-        // An indeterminate close may have ended the session at any time after it was sent.
+        // A completed close is replayed as an ordinary write, so this candidate then stands only
+        // for an expiry before that close. An indeterminate close may have ended the session at any
+        // time after it was sent.
         let indeterminate_close = known.close_sent.filter(|_| close[session] == i64::MAX);
         let begin = indeterminate_close.map_or(expiry, |sent| sent.min(expiry));
         let number = candidates.list.len() as CandidateIndex;

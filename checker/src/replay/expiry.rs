@@ -1,7 +1,7 @@
 //! Checks sessions that a server reported as expired. A session must not expire before its timeout,
-//! and must not be served again after a reconnect was rejected as expired. A request that fails
-//! with SessionExpired must also respect the timeout, but that session may survive under a new
-//! leader.
+//! and must not be served again after a reconnect was rejected as expired. A server must not fail a
+//! request with SessionExpired before the timeout either, but after such an error the session may
+//! survive under a new leader.
 //!
 //! See P14 in `docs/CHECKER.md`.
 

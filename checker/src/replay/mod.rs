@@ -58,7 +58,7 @@ pub fn check(history: &History, options: &Options) -> Verdict {
     check_with_certificate(history, options, &mut 0).0
 }
 
-/// Like [`check`], but verifies a valid verdict in a closed world independently, with
+/// Like [`check`], but if a closed history is valid, also verifies that verdict independently with
 /// [`crate::certify`].
 pub fn check_verified(history: &History, options: &Options) -> Verdict {
     let (verdict, certificate) = check_with_certificate(history, options, &mut 0);
@@ -70,7 +70,7 @@ pub fn check_verified(history: &History, options: &Options) -> Verdict {
     }
 }
 
-/// Like [`check`], but also returns the certificate of a valid verdict in a closed world. Adds to
+/// Like [`check`], but also returns the certificate if the history is closed and valid. Adds to
 /// `steps` the number of requests replayed and, weighted by their cost, the number of zxids tried.
 pub fn check_with_certificate(
     history: &History,
@@ -102,7 +102,8 @@ pub fn check_with_certificate(
 /// Reason for an unknown verdict on a history with containers or TTL nodes.
 const UNOBSERVED_DELETION: &str = "servers remove containers and TTL nodes without a client request, which may explain the history; pass the transaction logs of all servers with `--log`";
 
-/// Reason for an unknown verdict on a history that was recorded above a client library.
+/// Reason for an unknown verdict on a history without zxids, such as one that was recorded through
+/// the API of a client library.
 const NO_ZXIDS: &str = "no response has a zxid, so the order of writes is unknown; record the reply headers, as `zkcli record` and `zkcli proxy` do";
 
 /// The checks that compare zxids and times alone.

@@ -73,9 +73,9 @@ pub struct Session {
     pub renewed: Option<u64>,
     /// The record of the request that determines `renewed`.
     pub renewed_record: u32,
-    /// The send time of the latest request that a follower must have reported to the leader. A
-    /// request must have been reported if the follower then kept responding for longer than is
-    /// possible without a leader (see [`lag_ns`]).
+    /// The send time of the latest request that a follower has certainly reported to the leader as
+    /// session activity. The report is certain if, after that request, the follower kept responding
+    /// for longer than is possible without a leader (see [`lag_ns`]).
     pub completed: Option<u64>,
     /// The record of the request that determines `completed`.
     pub reply_record: u32,
@@ -404,8 +404,8 @@ impl<'h> Builder<'h> {
                     _ => known.timeout_ns_min.min(timeout_ns),
                 };
                 known.timeout_ns = timeout_ns;
-                // The new server does not know about requests that the previous one had not
-                // reported.
+                // The new server does not know about session activity that the previous server had
+                // not yet reported to the leader.
                 known.unconfirmed.clear();
                 for request in std::mem::take(&mut client.before_session) {
                     self.prepared.requests[request as usize].session = session;

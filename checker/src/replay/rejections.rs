@@ -7,7 +7,7 @@
 //!
 //! Some errors only come from options and limits that Gamekeeper does not have, or from its
 //! read-only mode, whose connections are not recorded. The checker accepts these errors unless the
-//! header says `sync = quorum`.
+//! header says `sync = quorum`, which identifies the service as Gamekeeper.
 //!
 //! In ZooKeeper: `PrepRequestProcessor`, `FinalRequestProcessor`, `ReadOnlyRequestProcessor`.
 

@@ -273,7 +273,8 @@ fn misplaced(
     prepared.violation(property, &indices, reason)
 }
 
-/// If the search was inconclusive, reports a contradiction with a complete log as the verdict.
+/// Adds to the reason of `violation` that it is based on the servers' complete log. The caller
+/// reports such a violation only if the search was inconclusive.
 pub fn decided_by_log(mut violation: Box<Violation>) -> Box<Violation> {
     violation.reason = format!(
         "according to the servers' own log, which has every transaction: {}",

@@ -18,9 +18,10 @@ struct Step {
 
 /// The greatest zxid that any client had seen, by time.
 pub struct Times {
-    /// The increasing zxids in replies to writes.
+    /// Each increase of the greatest zxid seen in replies to writes, in time order.
     transactions: Vec<Step>,
-    /// The increasing zxids in all replies, notifications and completed setWatches requests.
+    /// Each increase of the greatest zxid seen in any reply, notification or completed setWatches
+    /// request, in time order.
     anything: Vec<Step>,
     /// One time is certainly earlier than another only if they differ by more than this.
     tolerance: u64,

@@ -1,9 +1,10 @@
 //! Reads one file of a ZooKeeper server's transaction log.
 //!
 //! ```text
-//! header  magic "ZKLG" 4  version 4, 2  dbid 8
-//! record  Adler-32 of the payload 8  length 4  payload  "B"
-//! payload session 8  xid 4  zxid 8  wall clock ms 8  type 4  body by type
+//! header:  magic "ZKLG", version (i32, always 2), dbid (i64)
+//! record:  Adler-32 of the payload (i64), payload length (i32), payload, end marker "B"
+//! payload: session (i64), xid (i32), zxid (i64), wall-clock time in ms (i64), type (i32),
+//!          body (depends on the type)
 //! ```
 //!
 //! Integers are big-endian. Servers preallocate the file, so zeros follow the last record, and

@@ -5,9 +5,9 @@
 //! never committed.
 //!
 //! The committed order is therefore traced backwards from a server's last transaction. Within an
-//! epoch, zxids are consecutive. For the first transaction of an epoch, the predecessor is the
-//! previous zxid in the log or snapshots of a server that has that transaction. A transaction that
-//! one server lacks is taken from another.
+//! epoch, zxids are consecutive. To find the predecessor of an epoch's first transaction, the
+//! checker picks a server that has the transaction, and takes the preceding zxid in that server's
+//! log or snapshots. A transaction that one server lacks is taken from another.
 //!
 //! Servers that agree yield one order. Several orders mean that the ensemble lost committed
 //! transactions. The checker uses an order only for indeterminate writes ([`History::txns`]).
@@ -118,8 +118,8 @@ pub fn orders(servers: &[Server]) -> Vec<Order> {
     latest.map(|((_, order), _)| order).collect()
 }
 
-/// Returns the order that ends with a server's last transaction, or None if the server has no
-/// transactions.
+/// Returns the order that ends at the last zxid in a server's log or snapshots, or None if the
+/// server has neither transactions nor snapshots.
 fn order_of(server: &Server, servers: &[Server]) -> Option<Order> {
     let mut at = *server.known.last()?;
     let mut txns = Vec::new();

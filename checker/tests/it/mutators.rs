@@ -50,7 +50,8 @@ fn watches_reregistered_at_a_future_zxid_are_identified() {
     assert_identified(runs.collect(), &RECONNECT_MUTATORS);
 }
 
-/// Asserts that each mutator violates its own property and no other, wherever it applies.
+/// Asserts that, for every mutated history, the checker reports the property that the mutator is
+/// meant to violate.
 fn assert_identified(
     runs: Vec<(PathBuf, History)>,
     mutators: &[(Property, &'static str, Mutator)],
@@ -91,8 +92,8 @@ fn assert_identified(
             .iter()
             .take(2)
             .for_each(|words| println!("  {words}"));
-        // With `RUNS`, a mutator may find nothing to mutate. With the stored fixtures, that is a
-        // failure.
+        // A mutator that finds nothing to mutate fails the test, unless `RUNS` has replaced the
+        // stored fixtures.
         let missing = *named == 0 && std::env::var_os("RUNS").is_none();
         failures += otherwise.len() + usize::from(missing);
     }

@@ -158,9 +158,10 @@ impl Followed {
 }
 
 /// Returns whether every client received the notifications it registered for: in order, once, and
-/// before any newer state. The history must have no losses and must have zxids in notifications.
-/// Returns None if a client received a response older than a preceding notification. No server
-/// sends such a response, but the rules for notifications do not forbid it.
+/// before any newer state. The history must have no connection losses, and its notifications must
+/// carry zxids. Returns None if a client received a response whose zxid is lower than that of a
+/// preceding notification. No server sends such a response, but the rules for notifications do not
+/// forbid it.
 fn is_notified_correctly(history: &History, events: &[(i64, EventType, String)]) -> Option<bool> {
     let mut clients: BTreeMap<u32, Followed> = BTreeMap::new();
     let mut requests: BTreeMap<(u32, i32), Op> = BTreeMap::new();

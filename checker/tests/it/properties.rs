@@ -235,7 +235,8 @@ fn p14_expiry_is_not_reported_early() {
 
 /// A follower that has lost its leader keeps responding to clients for at most 2 * (syncLimit + 1)
 /// ticks plus 1 s, here 25 s. If the follower still responds more than 25 s after the first ping,
-/// it had a leader at the time of that ping, and must have reported the ping.
+/// it had a leader at the time of that ping, and must have reported the session to that leader as
+/// active.
 #[test]
 fn p14_follower_may_respond_without_renewing_the_session() {
     let ping = |sent, time| Note {

@@ -21,8 +21,9 @@ fn multi(kinds: &[i32]) -> Vec<u8> {
     [&(kinds.len() as i32).to_be_bytes()[..], &parts].concat()
 }
 
-/// Builds a log file in the format of ZooKeeper 3.8. When a multi fails, the leader logs every part
-/// as an error, but followers log the parts before the failing one as ordinary operations.
+/// Tests the reader on a log file in the format of ZooKeeper 3.8. When a multi fails, the leader
+/// logs every part as an error, but followers log the parts before the failing one as ordinary
+/// operations.
 #[test]
 fn every_kind_of_transaction_is_read() {
     let bodies = [
@@ -259,7 +260,8 @@ fn acknowledged_write_missing_from_the_log_is_a_violation_if_the_search_is_incon
     let reason = "has a transaction of session 0x4d there";
     assert!(verdict.to_string().contains(reason), "{verdict}");
 
-    // A verdict of the search takes precedence over the log.
+    // With the default limits, the search finds a valid order by itself, and that verdict takes
+    // precedence over the log.
     assert_eq!(check(&found, &Options::default()).word(), "valid");
     // A log proves nothing if it ends before the last zxid that clients saw.
     let found = with_logs(&bare, &options, &[logged(&log[..4])]);

@@ -82,7 +82,8 @@ fn quota_usage_may_differ_from_the_data_of_its_lost_create() {
     assert_eq!(verdict(&lines), "valid");
 }
 
-/// A later sequence number also counts the ephemeral nodes that expired sessions had created.
+/// The sequence number of a new node reveals earlier indeterminate creates, even if their ephemeral
+/// nodes have since been deleted by session expiry.
 #[test]
 fn next_sequence_number_reveals_lost_sequential_creates() {
     let queue = |number: i32| {

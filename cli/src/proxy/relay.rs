@@ -1,9 +1,9 @@
 //! Forwards one connection in both directions and records it.
 //!
 //! Every chunk is recorded before it is forwarded. A request is therefore in the history before the
-//! server can receive it, and a response before the client can, so the order of the history
-//! respects real time. A half-close is propagated to the other side, and an error closes both
-//! directions.
+//! server can receive it, and a response is in the history before the client can receive it. The
+//! order of the history thus respects real time. A half-close is propagated to the other side, and
+//! an error closes both directions.
 
 use super::decoder::Decoder;
 use super::session_registry::SessionRegistry;

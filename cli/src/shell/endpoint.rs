@@ -81,7 +81,8 @@ impl Endpoint {
 impl Address<TokioRuntime> for Endpoint {
     fn dial(&self, _: &TokioRuntime) -> Dial<TokioRuntime> {
         let endpoint = self.clone();
-        // If the lookup fails or times out, the host has no further address to try.
+        // Mark the round as ended until the lookup succeeds, because the host has no further
+        // address to try if the lookup fails or times out.
         let had_ended = std::mem::replace(&mut self.round().has_ended, true);
         Box::pin(async move {
             let addresses = endpoint.host.resolve().await?;

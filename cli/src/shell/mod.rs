@@ -42,8 +42,9 @@ struct Shell {
     print_watches: Arc<AtomicBool>,
     history: Vec<String>,
     has_quit: bool,
-    /// The first failure to write a result or a notice. No further command runs, because a script
-    /// could otherwise delete data that it has failed to print.
+    /// The first failure to write a result or a notice. After such a failure the shell runs no
+    /// further command, because a script could otherwise delete data that the shell has failed to
+    /// print.
     output_error: Arc<OnceLock<String>>,
 }
 

@@ -53,7 +53,8 @@ impl Amounts {
 impl fmt::Display for Amounts {
     fn fmt(&self, f: &mut fmt::Formatter) -> fmt::Result {
         write!(f, "count={},bytes={}", self.get("count"), self.get("bytes"))?;
-        // ZooKeeper before 3.7 ignores what comes after the second `=`.
+        // The hard limits follow a second `=` in the `bytes` field, because ZooKeeper before 3.7
+        // ignores everything after that `=`.
         let mut separator = "=;";
         for (name, amount) in &self.0 {
             if name != "count" && name != "bytes" {

@@ -17,7 +17,8 @@
 //! Invariants:
 //!
 //! * A request is sent at most once. If the connection ends before its response, the result is
-//!   [`Output::Lost`]: it is unknown whether the request took effect (JETCD-0.8.2).
+//!   [`Output::Lost`]: it is unknown whether the request took effect (see Jepsen's analysis of
+//!   jetcd 0.8.2).
 //! * On a new connection credentials are sent first, then all watches (in frames of limited size,
 //!   all relative to the same zxid), then requests (ZOOKEEPER-204, ZOOKEEPER-706).
 //! * Replies arrive in the order of the requests. Any other reply ends the connection.
@@ -261,8 +262,9 @@ impl ClientSession {
             return self.connection_lost(now, Reason::Garbled, out);
         }
         let reattached = self.id != SessionId::NONE;
-        // A server that responds with a different session no longer knows this one. The new session
-        // has none of this session's ephemeral nodes and watches (CH-116690).
+        // If the server responds with a different session id, treat the requested session as
+        // expired, because the new session has none of its ephemeral nodes and watches (ClickHouse
+        // #116690).
         if timeout_ms == 0 || (reattached && response.session != self.id) {
             return self.end(State::Expired, Reason::Expired, out);
         }

@@ -62,7 +62,7 @@ pub enum Input {
     },
     /// Add a credential to this and every later connection.
     AddAuth {
-        /// Returned with the first response.
+        /// Returned with the first [`Output::AuthReply`] for this credential.
         id: RequestId,
         scheme: String,
         secret: Bytes,
@@ -82,7 +82,7 @@ pub enum Input {
     },
     /// Move the session to the next server. Without a connection nothing happens.
     SwitchServer,
-    /// End without closing the session, which will expire.
+    /// Stop the client without closing the session, which is left to expire on the server.
     Abandon,
 }
 

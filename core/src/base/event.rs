@@ -98,7 +98,8 @@ pub enum Notice {
         /// Why the client was rejected, as a phrase for the log.
         reason: &'static str,
     },
-    /// A client has presented a credential that is wrong or looks like a guess.
+    /// A client has presented a credential that is wrong or looks like password guessing. A digest
+    /// credential looks like guessing if the same address has used another password for that user.
     AuthFailed {
         addr: SocketAddr,
         /// What was wrong, as a phrase for the log.

@@ -35,8 +35,8 @@ impl FeatureLevel {
         FeatureLevel::of_snapshot_version(version)
     }
 
-    /// The inverse of [`FeatureLevel::snapshot_version`]. Earlier versions belong to the first
-    /// level.
+    /// The inverse of [`FeatureLevel::snapshot_version`]. Snapshot versions older than that of the
+    /// first level also map to the first level.
     pub fn of_snapshot_version(version: u32) -> FeatureLevel {
         FeatureLevel(version.saturating_sub(2)).max(FeatureLevel::FIRST)
     }

@@ -60,7 +60,8 @@ random_id! {
     ProcessId
 }
 
-/// The key of every vote, promise and acknowledgement.
+/// A server id together with an incarnation. Votes, promises and acknowledgements are all counted
+/// by replica id.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ReplicaId {
     pub server: ServerId,

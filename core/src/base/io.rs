@@ -51,8 +51,9 @@ pub enum Input {
     ClientReads {
         conn: ConnId,
     },
-    /// The driver grants the step that [`Output::ClientNeedsCapacity`] has requested. `has_capacity`
-    /// is true if memory is available for a large response.
+    /// The `server` crate has scheduled this client, so the state machine can resume the response
+    /// that it deferred with [`Output::ClientNeedsCapacity`]. `has_capacity` is true if memory is
+    /// available for a large response.
     ClientScheduled {
         conn: ConnId,
         has_capacity: bool,
@@ -127,8 +128,8 @@ pub enum Output {
     /// its budget. The server produces it after [`Input::ClientScheduled`].
     ClientNeedsCapacity {
         conn: ConnId,
-        /// If false, the driver may grant the step without waiting for memory, provided that the
-        /// client has no unread responses.
+        /// If false, the `server` crate may send [`Input::ClientScheduled`] without waiting for
+        /// memory, provided that the client has no unread responses.
         needs_memory: bool,
     },
     /// Connect to a server, and report the result with `LinkUp` or `LinkDown`.

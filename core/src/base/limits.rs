@@ -30,8 +30,9 @@ pub struct Limits {
     /// The budget of a step, in [units of work](super::work). Once it is spent, everything that can
     /// wait is deferred to a later step.
     pub step_work: usize,
-    /// Maximum work of a write or a multiRead, which are atomic. A more expensive request fails.
-    /// The value is for the default frame size, and a server scales it with `jute.maxbuffer`.
+    /// Maximum work of a write or a multiRead. These requests are atomic, so their work cannot be
+    /// split across steps. A more expensive request fails. The value is for the default frame size,
+    /// and a server scales it with `jute.maxbuffer`.
     pub request_work: usize,
     /// The replication window: total size of unacknowledged entries at which the leader stops
     /// sending to a learner, in bytes.
@@ -122,13 +123,14 @@ pub const SPACE_CHECK_MS: u64 = 1_000;
 pub const NAMESPACES_MAX: usize = 128;
 pub const NAMESPACE_BYTES_MAX: usize = 64;
 
-/// Maximum delay between a record becoming durable and a high-water mark that covers it, in ms. The
-/// mark costs at most one additional sync per interval.
+/// Maximum delay from the time a record becomes durable until the store writes a high-water mark
+/// that covers it, in ms. The mark costs at most one additional sync per interval.
 pub const LOG_MARK_MS: u64 = 100;
 
 /// Maximum size of a frame between servers, in bytes, when clients may send frames of
-/// `frame_bytes_max`. A frame holds a transaction, or a client's request with its identities.
-/// Malformed UTF-8 in a request triples in size when it is replaced by U+FFFD.
+/// `frame_bytes_max`. A frame holds a transaction, or a client's request with its identities. The
+/// factor of 3 allows for malformed UTF-8 in a request, which triples in size when it is replaced
+/// by U+FFFD.
 pub const fn peer_frame_bytes_max(frame_bytes_max: usize) -> usize {
     3 * frame_bytes_max + 2 * IDENTITIES_BYTES_MAX
 }
@@ -173,7 +175,7 @@ pub const CLIENTS_BACKLOG_BYTES_MAX: usize = 256 << 20;
 pub const LINK_BACKLOG_BYTES_MAX: usize = 256 << 20;
 
 /// Maximum size of the data, names and stats in a multiRead response, in bytes. All reads of a
-/// multiRead see the same state, so they block other clients.
+/// multiRead must see the same state, so the server serves no other client while it executes them.
 pub const MULTI_READ_BYTES_MAX: usize = 4 << 20;
 
 /// Responses up to this size, in bytes, never wait for buffer capacity.
@@ -188,17 +190,17 @@ pub const SORTED_NAME_BYTES_MAX: usize = 8 << 20;
 /// bytes. Beyond it the connections that are furthest behind are closed.
 pub const EVENT_LOG_BYTES_MAX: u64 = 64 << 20;
 
-/// How many bytes of events a session's writes may add per second while the event log is more than
-/// half full. Beyond this limit the session's connection is paced, even if the client is connected
-/// to another server.
+/// Maximum size of the watch events that a session's writes may trigger per second, in bytes. The
+/// limit applies while the unsent events exceed half of [`EVENT_LOG_BYTES_MAX`]. Beyond this limit
+/// the session's connection is paced, even if the client is connected to another server.
 pub const UNPACED_EVENT_BYTES: usize = 256 << 10;
 
 /// The interval between the writes of a paced connection, in ms. The responses to these writes keep
 /// the client's session alive.
 pub const PACED_WRITE_MS: u64 = 250;
 
-/// The number of intervals for which a connection stays paced, unless its writes add another
-/// [`UNPACED_EVENT_BYTES`] meanwhile.
+/// How long a connection stays paced, in intervals of [`PACED_WRITE_MS`]. The count restarts if the
+/// connection's writes trigger another [`UNPACED_EVENT_BYTES`] of watch events meanwhile.
 pub const PACED_INTERVALS: u8 = 4;
 
 /// Maximum number of client connections per server.
@@ -208,9 +210,9 @@ pub const CLIENTS_MAX: usize = 16 * 1024;
 pub const LINKS_ACCEPTED_MAX: usize = 256;
 
 /// Maximum amount by which a peer's epoch may exceed the greater of two values: the greatest epoch
-/// that this server knows, and the epoch that an import would now derive from the clock. Each epoch
-/// takes an election, so a correct peer is never this far ahead. Without the bound, a faulty peer
-/// could use up all epochs, because accepting an epoch cannot be undone.
+/// that this server knows, and the epoch that data imported now would get, which is derived from
+/// the wall clock. Each epoch takes an election, so a correct peer is never this far ahead. Without
+/// the bound, a faulty peer could use up all epochs, because accepting an epoch cannot be undone.
 pub const EPOCHS_AHEAD_MAX: u32 = 10_000;
 
 /// The greatest usable epoch, because clients read zxids as signed integers.
@@ -301,9 +303,9 @@ pub const EXPIRY_PAUSE_MS: u64 = 20;
 /// Maximum depth of a path that has its own quota. Every write looks for a quota at each level.
 pub const QUOTA_DEPTH_MAX: usize = 32;
 
-/// Creating a quota counts the nodes in its subtree, and a token bucket limits that work. These are
-/// the bucket's size and its refill rate per ms, in nodes. A full bucket admits one subtree of any
-/// size.
+/// The size of the token bucket that limits the creation of quotas, and its refill rate per ms,
+/// both in nodes. Creating a quota is expensive because the servers must count the nodes in its
+/// subtree. If the bucket is full, a quota can be created on a subtree of any size.
 pub const COUNTABLE_NODES_MAX: usize = 2_000_000;
 pub const COUNTABLE_NODES_PER_MS: usize = 1000;
 

@@ -2,8 +2,8 @@
 //!
 //! One unit is the cost of hashing or copying one byte, which is roughly a nanosecond. The
 //! constants below are the costs of other operations. They are charged where the operation happens:
-//! in the tree's index, in the ACL check, in the watch table, and where a frame is sent. A loop
-//! over these operations is therefore counted even if its author did not think of it.
+//! in the tree's index, in the ACL check, in the watch table, and where a frame is sent. Any loop
+//! that performs these operations is therefore counted without accounting code of its own.
 //!
 //! Work that can wait stops when [`Meter::is_exhausted`], and continues in a later step. The
 //! simulator checks every step against [`step_max`].
@@ -47,9 +47,10 @@ pub fn levels(path: &str) -> usize {
 /// The bound on the work of one step of a server that is serving clients. The bound never
 /// multiplies two client-controlled sizes. It is the sum of:
 ///
-/// * the budget of each activity that can wait, and the last item that each of them began;
+/// * the budget of each deferrable activity, plus the cost of its last item, which may overrun that
+///   budget;
 /// * the outstanding transactions, and the reads that must precede them;
-/// * a turn for each connection;
+/// * [`TURN`] for the notifications of each connection;
 /// * a few passes over the tree, because listing or counting nodes must see a single state.
 pub fn step_max(limits: &Limits, conns: usize, nodes: usize, tree_bytes: usize) -> usize {
     let pass = nodes * LOOKUP + tree_bytes;

@@ -128,9 +128,10 @@ impl Configuration {
         }
     }
 
-    /// True if a majority of the voters in `roles` is caught up. A removed server cannot catch up
-    /// until it is added again, so it counts as caught up if `roles` keeps every current voter that
-    /// is caught up. Those voters remain a quorum until the leader admits the removed server.
+    /// True if a majority of the voters in `roles` is caught up. A previously removed server cannot
+    /// catch up until it is added again. It therefore counts as caught up, provided that `roles`
+    /// keeps all current voters that are caught up. Those voters still form a quorum, because the
+    /// returning server does not count toward the quorum size until the leader admits it.
     pub fn may_change_to(&self, roles: &Roles, synced: &BTreeMap<ServerId, Incarnation>) -> bool {
         let keeps_voters = voters(&self.members).all(|voter| {
             roles.voters.contains(&voter.server) || !synced.contains_key(&voter.server)
@@ -221,7 +222,9 @@ impl Configuration {
         member.is_some_and(|member| member.files.iter().any(|file| files.contains(file)))
     }
 
-    /// The server lines that clients see. A change becomes visible with its final configuration.
+    /// The server lines that clients see. During joint consensus these are the lines of the
+    /// outgoing members, so clients see a reconfiguration only once it reaches its final
+    /// configuration.
     pub fn lines(&self) -> Members {
         let members = self.outgoing.as_ref().unwrap_or(&self.members).iter();
         let lines = members.filter_map(|(id, member)| Some((*id, member.line.clone()?)));

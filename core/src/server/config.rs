@@ -17,8 +17,8 @@ pub struct ServerConfig {
     pub snapshot_txns: u64,
     /// Maximum log size between two snapshots, in bytes. A small tree is snapshotted more often.
     pub snapshot_log_bytes: u64,
-    /// The free disk space to keep in addition to that for a snapshot, in bytes; 0 disables the
-    /// reserve.
+    /// The free disk space to keep in addition to the space that the next snapshot needs, in bytes;
+    /// 0 disables the reserve.
     pub disk_reserve_bytes: u64,
     pub service: ServiceConfig,
 }

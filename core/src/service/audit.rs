@@ -33,7 +33,7 @@ const NAME_BYTES_MAX: usize = 256;
 pub struct Audit {
     /// The user that this server runs as. `None` disables the log.
     server: Option<String>,
-    /// Each session's orphans, oldest first.
+    /// Each session's orphaned writes (see [`Orphan`]), oldest first.
     orphans: BTreeMap<SessionId, VecDeque<Orphan>>,
 }
 
@@ -82,7 +82,8 @@ impl Audit {
         self.orphans.remove(&session);
     }
 
-    /// Drops all orphans, once every write that was forwarded to an earlier leader is decided.
+    /// Drops all orphaned writes. Called once the outcome of every write that was forwarded to an
+    /// earlier leader is known.
     pub fn forget_all(&mut self) {
         self.orphans.clear();
     }

@@ -122,10 +122,11 @@ pub struct ClientConnections {
     /// The connection whose input this step handles, if any. The driver has chosen that connection
     /// by fair queueing.
     scheduled: Option<ConnId>,
-    /// The work in this step for responses that could not wait for a later one.
+    /// The work that this step has spent on responses that could not be deferred to a later step.
     urgent_work: usize,
-    /// The bytes that each session's writes have added to the congested event log, in the second
-    /// that ends at `congesting_until`. Pacing a session resets its count.
+    /// The bytes that each session's writes have added to the log of watch events while that log
+    /// was congested, in the second that ends at `congesting_until`. Pacing a session resets its
+    /// count.
     congesting: BTreeMap<SessionId, usize>,
     congesting_until: Mono,
     /// The paced connections, each with the number of intervals for which it stays paced.

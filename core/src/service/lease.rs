@@ -3,7 +3,7 @@
 //! A [`SessionLease`] proves that no leader has expired the session. [`Freshness`] proves that the
 //! applied state is recent. Both are extended only by replies from a leader that a quorum has
 //! confirmed, and both use only this server's monotonic clock: the leader returns the time at which
-//! this server sent the request. `docs/ZAB.md` has the argument.
+//! this server sent the request. `docs/ZAB.md` explains why this is safe.
 
 use crate::base::{Mono, Zxid};
 use std::collections::VecDeque;
@@ -54,7 +54,7 @@ impl SessionLease {
 
     /// Renews the lease: the leader has restarted the session's timeout at `at` or later, and a
     /// quorum has since confirmed its leadership. An expired lease stays expired, because the
-    /// leader may have found the session closed.
+    /// session may already have been closed when the leader received the heartbeat.
     pub fn confirm(&mut self, at: Mono, now: Mono) {
         if now < self.expires_at() {
             self.renewed_at = self.renewed_at.max(at);

@@ -276,8 +276,9 @@ impl Draft<'_> {
         }
     }
 
-    /// Charges the cost of a new quota on the path `limited`. The cost is rate-limited because
-    /// every server counts the whole subtree in one step, during which it serves no client.
+    /// Charges the cost of a new quota on the path `limited`. The number of nodes counted for new
+    /// quotas is rate-limited, because every server counts the whole subtree in one step, during
+    /// which it serves no client.
     ///
     /// # Errors
     /// [`ErrorCode::MarshallingError`] if the rate limit for counting nodes is exceeded.

@@ -128,8 +128,8 @@ fn close_session(draft: &mut Draft<'_>, session: SessionId) -> Txn {
 }
 
 /// Each operation sees the changes of those before it, and the first failure fails the whole multi.
-/// The results are then 0 before the failed operation, its error code, and RUNTIMEINCONSISTENCY
-/// after it.
+/// The operations before the failed one then have the result 0, the failed operation has its error
+/// code, and the later operations have RUNTIMEINCONSISTENCY.
 fn multi(draft: &mut Draft<'_>, requester: &ForwardedWrite, ops: &[MultiOp]) -> Result<Txn, Txn> {
     let mut txns = Vec::with_capacity(ops.len());
     // Every operation has a result, even if an earlier one fails.
@@ -311,7 +311,7 @@ fn set_acl(
     quota_access::check_admin(draft, &r.path, &acl, requester)?;
     expect_version(r.version, node.aversion)?;
     // Each distinct ACL takes space. A single `world` entry is allowed, because a client may have
-    // to open up a node before it can delete the node's children.
+    // to relax a node's ACL before it can delete the node's children.
     check_space(
         draft,
         !matches!(&acl[..], [only] if &*only.id.scheme == "world"),

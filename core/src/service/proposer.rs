@@ -39,10 +39,12 @@ use std::collections::{BTreeMap, VecDeque};
 use std::mem::take;
 use std::sync::Arc;
 
-/// The largest number of ephemeral nodes in each size class of sessions except the last. Smaller
-/// classes are closed first, so that large sessions do not delay the release of a lock.
+/// Sessions to be closed are grouped into size classes by their number of ephemeral nodes. These
+/// are the upper bounds of the classes; the last class has none. Smaller classes are closed first,
+/// so that large sessions do not delay the release of a lock.
 const SESSION_SIZES: [usize; 3] = [16, 256, 4096];
-/// A longer path counts as several nodes, because it takes longer to count and to delete.
+/// When a session's size class is determined, a path longer than this counts as several nodes,
+/// because it takes longer to count and to delete.
 const PATH_BYTES_PER_NODE: usize = 256;
 
 fn owner(server: ServerId, id: RequestId) -> SessionOwner {
@@ -728,7 +730,7 @@ impl Proposer {
         };
         let payload: Bytes = encode(&header, &txn);
         self.proposed.push_back((header, txn));
-        // Do not count the payload as work, because `proposal_bytes` already limits it.
+        // Do not count the payload as work, because `Limits::proposal_bytes` already limits it.
         let work = work::CHANGE + take(&mut self.prepared_work).saturating_sub(payload.len());
         self.proposed_work.push_back(work);
         self.outstanding_work += work;

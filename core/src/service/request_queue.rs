@@ -52,8 +52,9 @@ pub enum Waiting {
     Write(Arc<ForwardedWrite>),
     /// The reply to a write whose transaction is applied.
     Written(Bytes),
-    /// The response to a request that was evaluated early, because a write has overtaken it. Like
-    /// the reply to a write, it follows the notifications up to its zxid.
+    /// The response to a request that was evaluated early, because a later write of the connection
+    /// is already in flight. Like the reply to a write, it follows the notifications up to its
+    /// zxid.
     Evaluated(Bytes),
     /// A `reconfig` whose joint configuration is applied. It completes with the final
     /// configuration.
@@ -126,9 +127,11 @@ fn changes_quota(request: &WriteRequest) -> bool {
 
 /// The units of work that count as one byte of credit. Ordinary requests need less work per byte.
 const WORK_PER_CREDIT_BYTE: usize = 16;
-/// The most round trips that the leader needs for the work that one server's credit allows.
+/// The maximum number of round trips that the leader needs to commit all the requests that one
+/// server can forward with its credit.
 const CREDIT_ROUND_TRIPS: usize = 4;
-/// Maximum surcharge, in bytes. The leader rejects a request before it has caused that much work.
+/// Maximum surcharge, in bytes. The leader rejects a request before its work reaches the equivalent
+/// of this surcharge.
 const SURCHARGE_BYTES_MAX: usize = 8 << 20;
 
 /// The work of checking these identities against the longest ACL.
@@ -162,8 +165,9 @@ pub fn surcharge_bytes(waiting: &Waiting, limits: &Limits) -> usize {
         WriteRequest::CloseSession => 0,
     };
     let quota = usize::from(changes_quota(&write.request)) * QUOTA_WRITE_COST_BYTES;
-    // With a low limit on work, the leader commits less per round trip. It must still commit all
-    // of a server's forwarded requests within a few, because other clients wait behind them.
+    // With a low limit on work, the leader commits less per round trip. It must still commit all of
+    // a server's forwarded requests within `CREDIT_ROUND_TRIPS` round trips, because other clients
+    // wait behind them.
     let credit_work = CREDIT_ROUND_TRIPS * outstanding_work(limits.request_work);
     let share = work.saturating_mul(limits.backlog_bytes) / credit_work;
     quota + SURCHARGE_BYTES_MAX.min(share.max(work / WORK_PER_CREDIT_BYTE))
@@ -349,7 +353,8 @@ impl RequestQueue {
         if self.passed > 0 {
             self.passed -= 1;
             self.reserved_bytes -= completed.response_bytes;
-            // A write that was forwarded and then rejected has reserved nothing.
+            // The subtraction saturates because a write that was forwarded and then rejected has
+            // reserved no work.
             self.reserved_work = self.reserved_work.saturating_sub(completed.local_work());
         }
         self.barrier = self.barrier.saturating_sub(1);
@@ -380,7 +385,7 @@ impl RequestQueue {
         self.write_allowance = writes;
     }
 
-    /// Limits the work of the requests that a write may overtake.
+    /// Limits the total work of the pending requests ahead of which a later write may be forwarded.
     pub fn set_reserved_work_max(&mut self, work: usize) {
         self.reserved_work_max = work;
     }
@@ -511,8 +516,9 @@ impl RequestQueue {
         (self.passed, self.barrier, self.reserved_bytes) = (0, 0, 0);
     }
 
-    /// Marks a write that the leader rejected, and all later requests, as rejected, so that they
-    /// are not resent without it. Returns false if the write is not in the queue.
+    /// Marks a write that the leader rejected, and all later requests, as rejected, so that the
+    /// later requests are not resent without that write. Returns false if the write is not in the
+    /// queue.
     pub fn reject_from(&mut self, id: RequestId) -> bool {
         let is_earlier = |request: &&mut PendingRequest| match &request.waiting {
             Waiting::Write(write) => write.id != id,

@@ -1,4 +1,5 @@
-//! Divides the capacity of a saturated leader among client requests and cleanups.
+//! Divides the capacity of a saturated leader among client requests, the closing of sessions, and
+//! the deletion of expired nodes.
 //!
 //! This is stride scheduling (Waldspurger and Weihl, 1995). Each task has a cost, and the queue
 //! whose tasks have cost the least is served next. An empty queue accumulates no credit.
@@ -45,8 +46,9 @@ impl Scheduler {
     }
 
     /// Records the work of a task. Requests cost double, so that the leader can delete sessions and
-    /// nodes faster than clients create them. The exception is a request whose work exceeds the
-    /// highest cost, such as a `multi` that creates thousands of nodes.
+    /// nodes faster than clients create them. The work is capped at `cost_max` before it is
+    /// doubled, so deletion may not keep up with requests that exceed the cap, such as a `multi`
+    /// that creates thousands of nodes.
     pub(super) fn charge(&mut self, queue: Queue, work: usize) {
         let served = self.lead[queue as usize];
         self.lead = self.lead.map(|lead| lead.saturating_sub(served));

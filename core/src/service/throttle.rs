@@ -23,7 +23,7 @@ use std::net::IpAddr;
 /// The debt for a failed attempt, in ms.
 pub const FAILURE_MS: u64 = 200;
 
-/// The debt for the first `digest` credential with a user name, in ms.
+/// The debt for a `digest` credential whose user name is new for the address, in ms.
 pub const NEW_USER_MS: u64 = 10;
 
 /// The debt above which attempts wait, in ms.

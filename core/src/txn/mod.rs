@@ -249,7 +249,8 @@ impl Txn {
         Ok(match known {
             OpCode::CreateSession => Txn::CreateSession {
                 timeout_ms: from.int()?,
-                // ZooKeeper's trailing 12-byte digest is not mistaken for either of these fields.
+                // ZooKeeper's trailing 12-byte digest is not mistaken for the password or the
+                // owner.
                 password: Password::read(from),
                 owner: read_owner(from),
             },

@@ -9,7 +9,7 @@ use gamekeeper_core::proto::{AuthPacket, ErrorCode, OpCode, Request};
 use gamekeeper_core::service::auth::digest_id;
 use gamekeeper_core::service::throttle::{BURST_MS, FAILURE_MS, FORGET_MS, NEW_USER_MS};
 
-/// The number of failures that an address gets without delay.
+/// The number of failed authentication attempts that an address can make before it is throttled.
 const BURST: u64 = BURST_MS / FAILURE_MS + 1;
 
 fn server() -> Cluster {

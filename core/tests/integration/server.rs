@@ -406,7 +406,8 @@ fn a_failed_multi_changes_nothing() {
         version: -1,
     };
     let ops = vec![MultiOp::Create(create("/s-", 2)), MultiOp::Delete(missing)];
-    // The multi fails, so the next sequential create must get the multi's sequence number.
+    // The multi fails, so the next sequential create must get the sequence number that the create
+    // in the multi would have used.
     c.send(ONE, conn, 1, &Request::Write(WriteRequest::Multi(ops)));
     c.send(ONE, conn, 2, &create_node("/s-", 2));
     c.run_until_idle();
@@ -511,8 +512,8 @@ fn the_less_common_reads_return_their_results() {
     assert!(ask(remove.into()).is_ok());
 }
 
-/// ZooKeeper checks only against the applied tree, so pipelined writes and the operations of a
-/// multi can exceed a limit there.
+/// In ZooKeeper, pipelined writes and the operations of a multi can exceed a hard quota limit,
+/// because its quota check ignores writes that have not been applied yet.
 #[test]
 fn a_hard_limit_holds_for_pipelined_requests() {
     let mut c = Cluster::new(1);

@@ -253,8 +253,9 @@ fn a_new_leader_uses_the_most_recently_negotiated_timeout() {
     );
 }
 
-/// Opens a session with a timeout of 6 s on a leader, which then steps down and receives each of
-/// the `prospects` at its time. Returns the time in ms at which the client is disconnected.
+/// Opens a session with a timeout of 6 s on a leader, which then steps down. Each entry of
+/// `prospects` is a time in ms and the `LeaderProspect` that the service receives at that time.
+/// Returns the time in ms at which the client is disconnected.
 fn disconnected_at(prospects: &[(u64, LeaderProspect)]) -> Option<u64> {
     let config = ServerConfig::new(ONE, Members::default(), 2_000, 0);
     let mut service = Service::new(ONE, 2_000, 5, config.zab.limits, config.service);
@@ -428,7 +429,8 @@ fn a_stopping_leader_expires_no_session() {
     assert!(!c.events.iter().any(is_expiry));
 }
 
-/// A leader that is saturated by one proposal, and whose proposals commit only when the test says so.
+/// A leader whose proposals commit only when the test commits them. By default, it allows only one
+/// outstanding proposal.
 struct SlowLeader {
     service: Service,
     now: Now,
@@ -640,7 +642,8 @@ fn a_paused_connection_keeps_its_lease_only_while_its_responses_wait_for_notific
 }
 
 /// A watcher sends a read and `closeSession`, while a writer adds `events` per step to a backlog of
-/// notifications. Returns the xids of its responses, once its session has ended.
+/// notifications. Returns the xids of the responses that the watcher has received, once its session
+/// has ended.
 fn close_during_a_continuous_flood(timeout_ms: i32, events: usize) -> Vec<i32> {
     let mut leader = SlowLeader::with(Limits {
         step_work: 64 << 10,

@@ -70,14 +70,17 @@ pub enum TraceKind {
     Close,
     /// A network fault began or ended.
     Network,
-    /// A disk operation was submitted. Token, number on this disk, time of completion.
+    /// A disk operation was submitted. Token, sequence number of the operation on this disk, time
+    /// of completion.
     Submit,
-    /// A disk operation completed. Token, number on this disk, 0 or the error.
+    /// A disk operation completed. Token, sequence number of the operation on this disk, 0 or the
+    /// error.
     Disk,
     /// A disk fault began or ended.
     DiskFault,
     Clock,
-    /// An event from outside the world: from an invariant, the nemesis or a client.
+    /// An event that an invariant, the nemesis or a client has logged, as opposed to an event of
+    /// the simulated hosts, network or disks.
     Note,
 }
 

@@ -84,8 +84,8 @@ pub struct Tls {
     stores: Mutex<Stores>,
 }
 
-/// The stores are reloaded independently, so that an error in one does not block the other's
-/// reload.
+/// The trust store and the key store. They are reloaded independently, so that an error in one does
+/// not block the other's reload.
 #[derive(Debug)]
 struct Stores {
     trust: Option<Watched<Trust>>,
@@ -141,7 +141,7 @@ impl<T> Watched<T> {
 #[derive(Clone, Debug)]
 struct Loaded {
     trust: Arc<Trust>,
-    /// `None` without a key.
+    /// The configuration for accepted connections, or `None` if there is no private key.
     accept: Option<Arc<ServerConfig>>,
     connect: Arc<ClientConfig>,
 }
@@ -341,7 +341,8 @@ fn server_config(
     let builder = builder.map_err(|error| error.to_string())?;
     let builder = builder.with_client_cert_verifier(trust.clone());
     let mut config = builder.with_cert_resolver(Arc::new(SingleCertAndKey::from(Arc::clone(key))));
-    // As in ZooKeeper, a configured list is in the server's order of preference.
+    // As in ZooKeeper, if the cipher suites are configured, the server's order of preference
+    // overrides the client's.
     config.ignore_client_order = *suites != Suites::default();
     // Disable resumption, because a resumed session skips certificate verification indefinitely.
     config.session_storage = Arc::new(NoServerSessionStorage {});

@@ -184,10 +184,10 @@ fn check_issuers(path: &VerifiedPath<'_>) -> Result<(), webpki::Error> {
         .ok_or(webpki::Error::EndEntityUsedAsCa)
 }
 
-/// Drops the certificates that repeat the subject of an earlier one. The first repetition in the
-/// chain is kept, because it may link a CA's new key to its old one. Repeated subjects multiply the
-/// possible certification paths, so a peer could use them to make one handshake verify a hundred
-/// signatures.
+/// Drops the certificates that repeat the subject of an earlier one. As an exception, the first
+/// such certificate in the chain is kept, because it may link a CA's new key to its old one.
+/// Repeated subjects multiply the possible certification paths, so a peer could use them to make
+/// one handshake verify a hundred signatures.
 fn without_repeated_subjects<'a>(chain: &'a [CertificateDer<'_>]) -> Vec<CertificateDer<'a>> {
     let (mut subjects, mut may_repeat) = (BTreeSet::new(), true);
     let kept = chain.iter().filter(|certificate| {

@@ -166,7 +166,7 @@ enum Cell {
 }
 
 struct Row {
-    /// Identifies the heading.
+    /// The id of the row's group. Consecutive rows of the same group are listed under one heading.
     group: u128,
     heading: Cell,
     item: Cell,

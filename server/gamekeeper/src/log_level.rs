@@ -38,7 +38,8 @@ pub fn set(name: &str, cfg: &ZooCfg, client: SocketAddr) -> Result<(), String> {
             "level {level} would suppress the audit log: {hint}"
         ));
     }
-    // Log the change under the more verbose of the two levels.
+    // Log the change while the more verbose level is in effect: before a switch to a quieter level,
+    // and otherwise after the switch.
     let report = || tracing::warn!(addr = %client, new_level = %level, "log level changed");
     let is_quieter = level < LevelFilter::current();
     is_quieter.then(report);

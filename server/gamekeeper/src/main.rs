@@ -52,8 +52,9 @@ use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
 use zoo_cfg::{AuditTarget, Diagnostics, ZooCfg};
 
-/// How many connections are read between two rounds of the driver. With tokio's default of 61, a
-/// request would wait for one more round for every 61 busy connections.
+/// How many connections are read between two iterations of the server's event loop (the driver).
+/// With tokio's default of 61, every 61 busy connections would delay a request by one more
+/// iteration.
 const TASKS_PER_ROUND: u32 = 256;
 
 /// The allocator. A write request allocates a few dozen times, and takes about 17% less time with
@@ -328,8 +329,9 @@ fn print_line(line: &str) {
     check_output(writeln!(io::stdout(), "{line}"));
 }
 
-/// Flushes standard output after a write to it, and records a failure of either. A closed pipe is
-/// not an error, because a reader such as `head` closes it once it has read enough.
+/// Flushes standard output after a write to it, and records the error if the write or the flush
+/// failed. A closed pipe is not an error, because a reader such as `head` closes it once it has
+/// read enough.
 fn check_output(written: io::Result<()>) {
     if let Err(error) = written.and_then(|()| io::stdout().flush())
         && error.kind() != io::ErrorKind::BrokenPipe
@@ -556,7 +558,8 @@ fn check_is_local(line: &Member, cfg: &ZooCfg) -> std::io::Result<()> {
     let clients = line
         .client_addresses()
         .filter_map(|(host, _)| host.as_ref());
-    // Skip the quorum host if the port listens on all interfaces, as it does for a host name.
+    // Do not check the host of the quorum address if the quorum port listens on all interfaces. The
+    // port always does so if that host is a name rather than an IP address.
     let is_bound =
         !cfg.peer_addr.ip().is_unspecified() && line.host.parse::<std::net::IpAddr>().is_ok();
     for host in clients.chain(is_bound.then_some(&line.host)) {

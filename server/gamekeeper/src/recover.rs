@@ -76,8 +76,8 @@ pub async fn recover(
 }
 
 /// Queries the status of the other servers. Their addresses come from `zoo.cfg`, from the stored
-/// configuration (where this server may use them), and from the responses of the servers already
-/// queried.
+/// configuration (if its addresses are valid for this server; see "Restored copies" in
+/// `docs/ZAB.md`), and from the responses of the servers already queried.
 async fn survey(cfg: &ZooCfg, runtime: &TokioRuntime, old: &Configuration) -> Survey {
     let mut file = ServerFile::new(cfg.me, cfg.members());
     file.reconfig_enabled = cfg.may_reconfigure;

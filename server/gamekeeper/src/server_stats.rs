@@ -87,8 +87,8 @@ pub fn votes(server: &Server) -> bool {
 ///
 /// # Errors
 ///
-/// Why the server is not ready. A leader without a quorum is not ready, although it keeps its role
-/// until it steps down, because its clients get no responses.
+/// Why the server is not ready. A leader without a quorum keeps its role until it steps down, but
+/// it is not ready, because its clients get no responses.
 pub fn readiness(server: &Server, now: Now) -> Result<(), String> {
     let measured = server.statistics();
     let zab = server.zab().filter(|_| server.role().serves());

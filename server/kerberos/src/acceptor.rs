@@ -1,8 +1,10 @@
-//! The exchange with one client, and the checks of its ticket (RFC 4120, section 3.2.3).
+//! The authentication exchange with one client, and the checks of its ticket (RFC 4120, section
+//! 3.2.3).
 //!
 //! With mutual authentication the acceptor chooses a random subkey, so the client's last token
-//! cannot come from a recording. Without it, as with ZooKeeper's Java client, the acceptor
-//! contributes nothing to the exchange, and only the replay cache prevents a replay.
+//! cannot come from a recording. Without mutual authentication, as with ZooKeeper's Java client,
+//! the acceptor contributes no random value to the exchange, and only the replay cache prevents a
+//! replay.
 
 use crate::crypto::{Key, Usage, prf};
 use crate::messages::{
@@ -83,7 +85,7 @@ pub enum Step {
 }
 
 impl Acceptor {
-    /// `seed` must be random and secret. `now_ms` is the Unix time.
+    /// Creates an acceptor. `seed` must be random and secret. `now_ms` is the Unix time.
     pub fn new(settings: Settings, keytab: Keytab, seed: [u8; 32], now_ms: i64) -> Acceptor {
         let secret = prf(&seed, &[b"replay cache"]);
         Acceptor {

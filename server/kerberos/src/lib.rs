@@ -17,10 +17,10 @@
 //!
 //! * The client's identity comes from the encrypted part of the ticket only, and is granted only
 //!   after the client's last token.
-//! * A token costs at most [`TOKEN_BYTES_MAX`] bytes of decryption for each of a few keys. Until a
-//!   token has been authenticated, the acceptor changes no shared state, such as the replay cache,
-//!   and does not match the token's principal names against the regular expressions of the mapping
-//!   rules.
+//! * For each token, the acceptor tries only a few keys, and decrypts at most [`TOKEN_BYTES_MAX`]
+//!   bytes with each key. Until a token has been authenticated, the acceptor changes no shared
+//!   state, such as the replay cache, and does not match the token's principal names against the
+//!   regular expressions of the mapping rules.
 
 mod acceptor;
 mod crypto;

@@ -5,7 +5,8 @@
 use regex_lite::{Captures, Regex};
 use std::fmt;
 
-/// Maximum length of a component or a realm. It bounds the cost of the rules.
+/// Maximum length of a component or a realm. It bounds the cost of evaluating the `auth_to_local`
+/// rules.
 const PART_BYTES_MAX: usize = 255;
 
 /// A principal `name[/host]@realm`. No part is empty or contains a separator, so different

@@ -96,7 +96,8 @@ pub struct Phases {
     pub faults_ms: u64,
     /// How long every server must keep running after the faults.
     pub recovery_ms: u64,
-    /// The timeout for the clients with `wait`. The same timeout then applies to the final check.
+    /// The time within which the clients that have `wait` set must exit. The same timeout then
+    /// applies to the final check.
     pub finish_ms: u64,
 }
 

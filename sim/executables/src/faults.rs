@@ -35,7 +35,7 @@ pub struct Injector {
 }
 
 impl Injector {
-    /// `drifts` are the initial drifts of the servers' clocks.
+    /// Creates an injector. `drifts` are the initial drifts of the servers' clocks.
     pub fn new(
         world: &World,
         servers: &[Rc<Machine>],

@@ -114,7 +114,9 @@ impl History {
     ///
     /// # Errors
     ///
-    /// If the operations do not form a history whose times can be trusted.
+    /// If an operation is malformed, if a process's invocations and completions do not alternate,
+    /// or if an invocation is printed together with its completion, which makes its time
+    /// unreliable.
     pub fn record(
         &mut self,
         host: &str,
@@ -246,9 +248,9 @@ impl History {
                 Verdict::Unknown { why }
             }
             Checked::Invalid(violation) => {
-                // If a search has found the violation, the other operations that it lists were
-                // merely in flight, as is every earlier `info` operation. Of those, cite only the
-                // preceding write.
+                // If the linearizability search found the violation, the other operations in the
+                // report were merely in flight at the time. (Every earlier `info` operation counts
+                // as in flight.) Of those operations, cite only the preceding write.
                 let writer = violation.preceding_writer();
                 let is_involved = (violation.with.iter())
                     .map(|(other, _)| violation.returned.is_none() || Some(*other) == writer);

@@ -195,8 +195,9 @@ fn install_real(fs: &FileSystem, real: &Path, at: &Path) -> Result<()> {
     install(fs, at, |_| inode).map(drop)
 }
 
-/// The machine's temporary directories hide the real ones. Returns the top-level entries of the
-/// real directories that must stay visible. Such an entry is, or contains, one of the following:
+/// Returns the top-level entries of the real temporary directories that must stay visible, although
+/// the simulated machine's temporary directories hide the real ones. Such an entry is, or contains,
+/// one of the following:
 ///
 /// * the system file;
 /// * a file named in the command, the environment or the contents of `node.files`;

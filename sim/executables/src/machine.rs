@@ -24,8 +24,8 @@ use std::task::Waker;
 /// reached. Each bound is equally likely to be chosen. The small ones cover a start or a shutdown,
 /// which has a few dozen operations.
 const OPERATIONS_MAX: [u64; 4] = [16, 32, 64, 500];
-/// The range of delays from [`CrashPoint::AfterUnsyncedMessage`] to the kill, in which the message
-/// can arrive.
+/// The range of delays from [`CrashPoint::AfterUnsyncedMessage`] to the kill. The delay gives the
+/// message time to arrive.
 const AFTER_MESSAGE_NS: (u64, u64) = (1_000_000, 60_000_000);
 /// The number of bytes written between two checks of the total file size. Each write counts as at
 /// least one page.
@@ -104,7 +104,7 @@ pub struct Machine {
     pub name: String,
     pub ip: Ipv4Addr,
     pub host: HostId,
-    /// Set from a `SIGTERM` of the nemesis until the machine is stopped.
+    /// True from the time that the nemesis sends `SIGTERM` until the machine is stopped.
     pub is_terminating: Cell<bool>,
     /// Whether a process has seen a fault of the disk since the machine's command was started.
     pub has_seen_disk_fault: Cell<bool>,

@@ -46,7 +46,8 @@ fn series(rng: &mut RandomStream, target: Target, mut at_ms: u64) -> Vec<Planned
         let (mode, down_ms) = (rng.pick(&KILL_MODES), rng.log_range(1, STEP_MS_MAX));
         let kill = Fault::Kill { target, mode };
         plan.push(PlannedFault::new(at_ms, down_ms, kill));
-        // The machine is now on, but its command has not started yet.
+        // Advance to 1 ms after the restart, when the machine is on but its command has not started
+        // yet.
         at_ms += down_ms + 1;
         if left == 0 && rng.chance(600) {
             plan.push(kill_among_disk_operations(rng, target, at_ms));

@@ -403,7 +403,8 @@ fn run_sweep(system: &impl System, args: &SweepArgs) -> Result<u8, String> {
         Some(_) if args.json => Ok(()),
         Some(dir) if args.shrink => shrink_kept(system, dir, &args.out),
         Some(dir) => print_failure(system, dir),
-        // A valid sweep saves no run directories, so a write error concerns the results file.
+        // If all runs were valid, the sweep has saved no run directories, so a write error concerns
+        // the results file.
         None if code == 0 => summary.not_kept.map_or(Ok(()), Err),
         None => Ok(()),
     };

@@ -24,7 +24,8 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 /// A sweep of executables repeats one in this many valid runs, starting with its first seed. The
-/// number is prime, so that every shard repeats some.
+/// number is prime, so that the repeated runs are spread over all shards unless the shard count is
+/// a multiple of it.
 const REPEATED_ONE_IN: u64 = 11;
 
 /// How often a sweep checks whether it has been interrupted.
@@ -190,7 +191,7 @@ fn runs(options: &SweepOptions) -> impl Iterator<Item = (u64, Option<&Named>)> {
 struct SweepResults {
     writer: ResultsWriter,
     tally: Tally,
-    /// The number of this sweep in the tally.
+    /// The index that identifies this sweep in `tally`, which can combine several sweeps.
     part: usize,
 }
 

@@ -1,4 +1,5 @@
-//! `Integrity`: a delivered transaction was proposed by a leader with the same content.
+//! `Integrity`: every delivered transaction has the same content as a leader's proposal at that
+//! zxid.
 
 use super::zxid_map::ZxidMap;
 use super::{EventSource, Invariant, Violation};

@@ -183,7 +183,8 @@ impl Invariant for Quorums {
             return Ok(());
         }
         self.committed = zxid;
-        // A replica with an older current epoch could lose an election to a log without the entry.
+        // Do not count a replica whose current epoch is older than the entry's epoch, because that
+        // replica could lose an election to a server that lacks the entry.
         let holds = |replica: &Replica| {
             self.durable.get(replica) >= Some(&zxid)
                 && self.current.get(replica) >= Some(&zxid.epoch())

@@ -245,8 +245,8 @@ pub fn clients_of(scenario: &Scenario) -> Vec<ClientSetup> {
         let spec = spec_of(scenario, workload);
         let mut rng = fork(scenario.seed, &format!("clients {group}"));
         let key = key_of(&mut rng);
-        // Two workloads of the same kind use the same names, so their clients need different
-        // numbers.
+        // Two workloads of the same kind use the same znode names, so their clients need different
+        // indexes.
         let first = clients
             .iter()
             .filter(|client: &&ClientSetup| client.spec.kind == spec.kind)

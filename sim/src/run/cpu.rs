@@ -43,8 +43,8 @@ const WAIT_NS_MIN: u64 = 100_000;
 const DELAY_NS_MAX: u64 = 100_000_000;
 /// Maximum CPU time for one client in a round: 64 KiB of requests, the last of which may be long.
 const TIME_SLICE_NS_MAX: u64 = 20_000_000;
-/// A client that was sent more than this may have so many unread responses that backpressure delays
-/// its requests.
+/// A client is exempt from `BoundedDelay` once the server has sent it more than this many bytes,
+/// because it may have so many unread responses that backpressure delays its requests.
 const SENT_BYTES_MAX: usize = 512 << 10;
 
 /// The bound of `NothingLeft`: the maximum length of the `Debug` output of a server's client state.
@@ -220,7 +220,8 @@ impl Cpu {
     }
 }
 
-/// Returns the start of each of the three longest fields in the `Debug` output of structs.
+/// Finds the three longest fields in `text`, the `Debug` output of some structs. Returns the length
+/// and the first 120 characters of each.
 fn longest_fields(text: &str) -> Vec<String> {
     let (mut fields, mut depth) = (vec![String::new()], 0);
     for c in text.chars() {

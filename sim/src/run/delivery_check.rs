@@ -1,6 +1,6 @@
 //! `PromptDelivery`: a server that learns that a durable entry is committed begins to deliver in
-//! the same step. Under load, the next write would hide a lost acknowledgement or commit, so no
-//! deadline for client requests detects one.
+//! the same step. Deadlines for client requests cannot detect that a server has failed to act on an
+//! acknowledgement or a commit, because under load the next write triggers the missed delivery.
 
 use gamekeeper_core::base::event::Role;
 use gamekeeper_core::base::{Event, Incarnation, LinkId, ReplicaId, ServerId, Zxid};

@@ -76,8 +76,8 @@ pub fn verdict_of(
 }
 
 /// Finds a write that overtook an earlier write on its connection. Servers forward the writes of a
-/// connection in order, and the leader also logs rejected writes. The log must therefore contain a
-/// prefix of the writes that received no response.
+/// connection in order, and the leader also logs rejected writes. Among a connection's writes that
+/// received no response, those in the log must therefore form a prefix.
 fn find_reordered_write(history: &History) -> Option<Vec<String>> {
     let txns = history.txns.iter().map(|txn| (txn.session, txn.xid));
     let logged: BTreeSet<(i64, i32)> = txns.collect();

@@ -45,8 +45,8 @@ struct Outage {
 struct ServerHistory {
     breaks: u64,
     snapshots: u64,
-    /// The time at which the server became healthy, and the time at which it also became reachable
-    /// by all clients.
+    /// The time at which the server became healthy. `reachable_since` is the time at which it also
+    /// became reachable by all clients.
     healthy_since: Option<u64>,
     reachable_since: Option<u64>,
     /// Like `healthy_since`, except that a graceful shutdown does not count as a fault.

@@ -66,8 +66,9 @@ impl LogWrites {
         None
     }
 
-    /// Finds the end of the log on the disk. Older segments were synced before the last one was
-    /// created.
+    /// Finds the segment that contains `last`, and tracks its bytes through that record as one
+    /// unacknowledged write. Older segments need no tracking, because they were synced before this
+    /// segment was created.
     fn read(&mut self, last: Zxid, disk: &DiskControl) {
         self.last = last;
         self.unacked.clear();

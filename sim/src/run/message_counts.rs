@@ -76,7 +76,8 @@ mod tests {
                 named += 1;
             }
         }
-        // Status, LearnerInfo, LeaderInfo and Successor contain ids that cannot be zero.
+        // Status, LearnerInfo, LeaderInfo and Successor do not decode from zeros, because they
+        // contain ids that cannot be zero.
         assert_eq!(named + 4, MESSAGES.len());
     }
 

@@ -107,7 +107,8 @@ impl PeerChecks {
 
     /// Call this with the outputs of each step.
     pub fn outputs(&mut self, now_ns: u64, server: &Server, outputs: &[Output]) {
-        // A step can send the previous status on a new link before it broadcasts the new status.
+        // Check only the step's last status message, because a step can send the previous status on
+        // a new link before it broadcasts the new status.
         let last_status = outputs.iter().rposition(is_status);
         for (index, output) in outputs.iter().enumerate() {
             if let Output::Event(event) = output {

@@ -411,8 +411,9 @@ impl Conductor {
         }
     }
 
-    /// Restarts the voters that were left down, if an admission that was in flight when they were
-    /// killed has made them necessary for a quorum. The deadline for convergence is not extended.
+    /// Restarts the voters that were left down, if a quorum now needs them. This can happen if they
+    /// were killed while the leader was admitting new voters. The deadline for convergence is not
+    /// extended.
     fn restart_needed_voters(&mut self) {
         if let Some((running, noticed_ns)) = &self.survivors
             && self.world.now_ns() <= *noticed_ns
@@ -465,7 +466,8 @@ impl Conductor {
             .await;
         self.writer = lock(&wrote).take().map(|path| (writer, path));
         if self.writer.is_none() {
-            // Commits may have stopped while faults were still active.
+            // Date the stall back to the last commit, because commits may have stopped while faults
+            // were still active.
             let last_commit_ns = self.state.lock().ledger.last_commit_ns();
             self.stall_ns = self.stall_ns.min(last_commit_ns);
             return self.fail_liveness(late("no write was committed"));

@@ -111,8 +111,9 @@ fn operation(op: &DiskOp) -> String {
     }
 }
 
-/// Describes a message as one line that begins with its type. A colon separates the type from an
-/// explanation, but not from a zxid. Returns `None` for routine messages.
+/// Describes a message as one line that begins with its type. The type is followed by a colon if an
+/// explanation comes next, and by only a space if a zxid comes next. Returns `None` for routine
+/// messages.
 pub fn describe_message(message: &Bytes) -> Option<String> {
     let history = |zxids: &[Zxid]| zxids.last().copied().unwrap_or_default();
     Some(match wire::decode(message).ok()? {

@@ -88,7 +88,7 @@ pub trait MonitorContext: Send + Sync {
 /// The progress of a process towards its armed crash point.
 #[derive(Default)]
 struct CrashProgress {
-    /// The epoch copy that was touched last.
+    /// The copy of the epoch record (`epoch.a` or `epoch.b`) that the process accessed last.
     epoch_copy: String,
     snapshot_writes: u32,
     snapshot_renamed: bool,

@@ -231,7 +231,7 @@ pub struct ServiceChecks {
     /// The connections on which the next frame is the connect response, each with its connect
     /// request if that has arrived.
     connecting: BTreeMap<ConnId, Option<ConnectRequest>>,
-    /// The connect requests to which the last step responded that the session has expired.
+    /// The connect requests that the server rejected with "session expired" in the last step.
     denied: Vec<ConnectRequest>,
     /// The time since which the server has had no leader, measured on the server's clock.
     leaderless_since: Option<Mono>,
@@ -394,7 +394,8 @@ impl ServiceChecks {
         }
     }
 
-    /// Processes one output. Returns the session that it serves, if any.
+    /// Processes one output. If the output is a frame for an established session, returns that
+    /// session.
     fn output(&mut self, now_ns: u64, output: &Output) -> Option<SessionId> {
         match output {
             Output::ClientSend { conn, frame } => {

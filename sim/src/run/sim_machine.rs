@@ -25,14 +25,16 @@ pub struct SimMachine {
     pub release_checks: ReleaseChecks,
     /// Provides the true time, which the server does not know.
     pub runtime: SimRuntime,
-    /// Passes the work of each step to the clients that search for expensive requests.
+    /// Reports the amount of work in each step to the `costly` workload, which searches for
+    /// expensive requests.
     pub recorder: Recorder,
     /// Records the server's inputs and outputs, if the run is recorded.
     pub server_io: Option<ServerIo>,
 }
 
-/// Occasionally returns a copy of a forwarded write that carries the leader's own request id, as a
-/// faulty peer might send. The leader must reject the copy, or the write would take effect twice.
+/// Occasionally copies a forwarded write, and gives the copy the request id that is reserved for
+/// the leader, as a faulty peer might. The leader must reject the copy, or the write would take
+/// effect twice.
 fn forge_write(now: Now, input: &Input) -> Option<Input> {
     let Input::LinkMessage { link, message } = input else {
         return None;

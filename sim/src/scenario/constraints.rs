@@ -1,7 +1,8 @@
 //! The constraints between the values of a scenario that a correct server needs in order to pass.
 //!
-//! Generated values are adjusted to those of the file. If the file's own values conflict, the run
-//! would raise a false alarm or test nothing, so the file is rejected.
+//! Generated values are adjusted to be consistent with those that the scenario file sets. If the
+//! file's own values conflict, the run would raise a false alarm or test nothing, so the file is
+//! rejected.
 
 use super::{Scenario, Sizes};
 use gamekeeper_core::base::limits::{SMALL_RESPONSE_BYTES, SNAPSHOT_CHUNKS_MAX};
@@ -250,7 +251,7 @@ pub(crate) fn check_constraints(scenario: &Scenario, cluster: Cluster, problems:
 }
 
 /// The maximum duration of a failed election: a candidate fails, the others detect it, and their
-/// next notifications are late.
+/// next status messages are late.
 pub fn election_ms_max(timing: &Timing) -> u64 {
     let ticks = timing.init_limit.saturating_add(timing.sync_limit);
     (timing.tick_ms.saturating_mul(ticks))

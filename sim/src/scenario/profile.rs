@@ -85,7 +85,7 @@ pub enum Feature {
     SingleServer,
     /// Requests queue at a leader whose disk repeatedly stalls for longer than a session timeout.
     Stalls,
-    /// Repeated SIGTERM for a leader that slow fsyncs keep busy.
+    /// The leader repeatedly receives SIGTERM while it is busy with slow fsyncs.
     Handovers,
     /// A client searches for the most expensive request. The limits on work are small, so that
     /// cheap requests reach them.
@@ -433,7 +433,8 @@ fn raise_flow_limits(sizes: &mut Sizes) {
     assert!(sizes.link_backlog_bytes_max >= link_bytes_min(sizes));
 }
 
-/// Raises the tick, the limits and the session timeout as far as the delays require.
+/// Raises `tickTime`, `syncLimit`, `initLimit` and the session timeout as far as the delays
+/// require.
 fn meet_conditions(scenario: &mut Scenario) {
     loop {
         let delays = Delays::of(scenario);
@@ -584,7 +585,8 @@ fn faults_of(feature: Feature, scenario: &Scenario, rng: &mut RandomStream) -> V
             members.map(slow).collect()
         }
         Feature::Handovers => {
-            // The pause lets the ensemble settle, so that every follower must keep its clients.
+            // Let the ensemble settle between two SIGTERMs, so that the liveness check requires
+            // every follower to keep its client connections.
             let times = (start_ms..chaos_ms).step_by(election_ms_max(timing) as usize);
             let target = Target::Leader;
             let stop = |at_ms| planned(at_ms, 0, Fault::Terminate { target });

@@ -9,8 +9,8 @@ use gamekeeper_workload::WorkloadKind;
 use gamekeeper_world::random::{RandomStream, fork};
 
 /// The range of workload steps per virtual second, for all clients together. This is enough for 500
-/// commits in 60 s. A higher rate would make runs slower, and more seeds find more bugs than busier
-/// runs.
+/// commits in 60 s. A higher rate would make runs slower, and the same time finds more bugs if it
+/// is spent on additional seeds.
 const STEPS_PER_S: (u64, u64) = (8, 14);
 
 /// The label of the hostile clients' random stream. Changing it changes the run of every seed.
@@ -137,8 +137,8 @@ fn sizes(rng: &mut RandomStream) -> Sizes {
     sizes
 }
 
-/// Generates the workloads. Each run has some of the recorded kinds, never all of them. Some runs
-/// also have Gamekeeper-specific kinds.
+/// Generates the workloads. Each run has some of the kinds in `WorkloadKind::RECORDED`, never all
+/// of them. Some runs also have Gamekeeper-specific kinds.
 fn workloads(seed: u64) -> Vec<Workload> {
     let rng = &mut fork(seed, "workload");
     let mut kinds = WorkloadKind::RECORDED;

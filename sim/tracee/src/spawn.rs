@@ -121,7 +121,8 @@ fn prepare_child() -> Result<()> {
 
 impl Thread {
     fn install_stub(&mut self) -> Result<()> {
-        // The stub is not mapped yet, so the first call uses the entry point instead.
+        // The stub is not mapped yet, so temporarily write its `syscall; int3` instructions to the
+        // program's entry point, and make the first system call from there.
         let entry = self.registers.rip;
         let original = ptrace::read(self.tid, entry as ptrace::AddressType)? as u64;
         let first = stub::code().first_chunk().copied().unwrap_or_default();

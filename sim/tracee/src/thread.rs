@@ -21,8 +21,8 @@ const SYSCALL_BYTES: u64 = 2;
 /// The value of `orig_rax` that makes the kernel skip a system call.
 const NO_CALL: u64 = u64::MAX;
 const TRAP_FLAG: u64 = 1 << 8;
-/// The number of ticks before a running thread is first inspected, and the maximum number between
-/// inspections. The interval doubles after each inspection.
+/// The number of ticks of the tracer's timer before a running thread is first inspected, and the
+/// maximum number between inspections. The interval doubles after each inspection.
 const INSPECT_TICKS: (u32, u32) = (2, 64);
 
 /// Why a thread has stopped.
@@ -141,8 +141,9 @@ impl Thread {
     ///
     /// # Errors
     ///
-    /// `ENOMEM` if the processes of the tracer have exceeded their limit on memory. This process has
-    /// then been killed. Memory is measured at real intervals, so the moment is not deterministic.
+    /// `ENOMEM` if the processes of the tracer have exceeded their limit on memory. This process
+    /// has then been killed. Memory is measured at intervals of real time, so the moment is not
+    /// deterministic.
     pub fn resume(&mut self) -> Result<Stop> {
         if self.registers.orig_rax != NO_CALL {
             self.registers.orig_rax = NO_CALL;
@@ -355,7 +356,7 @@ impl Thread {
     /// process is accessed through it.
     pub fn exit(&mut self) {
         if self.process.pid().is_ok_and(|leader| leader != self.tid) {
-            // The call does not return, so it always fails.
+            // Ignore the error: `exit` does not return, so `inject` always fails.
             let _ = self.inject(libc::SYS_exit, [0; 6]);
             (self.process.threads.borrow_mut()).retain(|tid| *tid != self.tid);
         }
@@ -484,8 +485,8 @@ fn result_of(rax: u64) -> Result<u64> {
     }
 }
 
-/// Returns the real result of `cpuid` without the number of the CPU, and without the features that
-/// are not deterministic: `rdrand`, `rdseed`, `rdpid` and transactional memory.
+/// Returns the real result of `cpuid` without the CPU's id, and without the features that are not
+/// deterministic: `rdrand`, `rdseed`, `rdpid` and transactional memory.
 fn cpuid(leaf: u32, subleaf: u32) -> [u32; 4] {
     let r = __cpuid_count(leaf, subleaf);
     match (leaf, subleaf) {

@@ -162,7 +162,8 @@ impl<R: Runtime> Actor<R> {
         let roams =
             self.spec.roam_permille > 0 && self.rng.random_range(0..1000) < self.spec.roam_permille;
         if roams && let Some((client, _)) = &self.session {
-            // The next request replaces a session that has ended.
+            // Ignore the error: if the session has ended, the actor opens a new one for its next
+            // request.
             let _over = client.switch_server().await;
         }
     }

@@ -220,7 +220,8 @@ impl Pipe {
         now_ns: u64,
         mut latency_ns: impl FnMut(u64) -> u64,
     ) {
-        // Data that was already due must not arrive after newer data.
+        // Preserve the order: a released chunk must not arrive before an earlier chunk, including
+        // one that was never held.
         let mut last_ns = now_ns;
         for (nth, delivery) in self.deliveries.iter_mut().enumerate() {
             if delivery.due_ns == NEVER {

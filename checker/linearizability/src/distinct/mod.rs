@@ -19,8 +19,8 @@ use super::{Access, Model, OperationOf};
 pub(super) enum Decision {
     /// Linearizable, in this order.
     Linearization(Vec<u32>),
-    /// Not linearizable: the conflicting operations, of which the first has completed, and the
-    /// reason.
+    /// Not linearizable. The fields are the conflicting operations and the reason. The first
+    /// operation in the list is never indeterminate.
     Violation(Vec<u32>, &'static str),
     /// Sorting cannot decide this history.
     NotApplicable,

@@ -13,13 +13,14 @@
 //!
 //! * An enqueue whose element was never dequeued is omitted, which can only remove constraints.
 //! * A dequeue may have taken any element that no other dequeue took. The earlier an element's
-//!   enqueue returned, the earlier the element may have to be removed, so the remaining elements,
-//!   ordered by the return of their enqueue, are assigned to the indeterminate dequeues in call
-//!   order. This choice is optimal for all patterns simultaneously.
+//!   enqueue returned, the earlier the element may have to be removed. The checker therefore sorts
+//!   the remaining elements by the return time of their enqueue, and assigns them to the
+//!   indeterminate dequeues in call order. This choice is optimal for all patterns simultaneously.
 //!
-//! The order is constructed as in the proof. The history is split at each dequeue that found the
-//! queue empty. Between two splits, the elements are put in an order that respects both their
-//! enqueues and their dequeues. Such an order exists unless the third pattern occurs.
+//! The order is constructed as in the proof of the theorem cited below. The history is split at
+//! each dequeue that found the queue empty. Between two splits, the elements are put in an order
+//! that respects both their enqueues and their dequeues. Such an order exists unless the third
+//! pattern occurs.
 //!
 //! Spec: the theorem in Henzinger, Sezgin and Vafeiadis, *Aspect-oriented linearizability proofs*
 //! (2013).

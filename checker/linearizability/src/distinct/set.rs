@@ -25,7 +25,8 @@ pub(super) fn decide(history: &[Timed]) -> Decision {
     }
     reads.sort_unstable_by_key(|(elements, index)| (elements.len(), *index));
 
-    // Operations are keyed by the size of the first read that observes them, with adds first.
+    // A read is sorted by the size of its result, and an add by the size of the first result that
+    // contains its element. At equal sizes, adds come before reads.
     let mut order: Vec<(usize, bool, i64, u32)> = Vec::with_capacity(history.len());
     let mut place = |size: usize, reads: bool, index: u32| {
         order.push((size, reads, history[index as usize].call, index));

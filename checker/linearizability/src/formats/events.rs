@@ -92,9 +92,9 @@ pub(super) fn of_edn(bytes: &[u8]) -> Result<Vec<Call>, FormatError> {
 
 /// Parses the events of a text log, with lines like `INFO  jepsen.util - 3 :invoke :cas [4 2]`.
 ///
-/// In the etcd logs of Knossos and Porcupine, a `:cas` that fails with its own arguments has read
-/// the register and found a different value. In other formats, `:fail` only means that the
-/// operation had no effect.
+/// In the etcd logs of Knossos and Porcupine, a `:fail` event that repeats the arguments of its
+/// `:cas` means that the operation read the register and found a different value. In other formats,
+/// `:fail` only means that the operation had no effect.
 pub(super) fn of_log(bytes: &[u8]) -> Result<Vec<Call>, FormatError> {
     let mut events = Vec::new();
     for (line, number) in bytes.split(|byte| *byte == b'\n').zip(1..) {
@@ -226,7 +226,8 @@ fn in_order(events: Vec<Event>) -> Result<Vec<(Event, i64)>, FormatError> {
     Ok(placed.collect())
 }
 
-/// Parses a time in any unit and multiplies it by 10^9.
+/// Parses a time in any unit. The result is scaled by 10^9, so that fractional times can be
+/// compared as integers.
 fn nanoseconds(event: &Event, time: &Form) -> Result<i128, FormatError> {
     const SCALE: i128 = 1_000_000_000;
     let text = match time {

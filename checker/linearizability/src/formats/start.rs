@@ -3,8 +3,9 @@
 //! Few histories state their initial state. A history that is invalid with empty objects may be
 //! valid with a different initial state, and only its author knows which is correct. For each
 //! object with a violation, the checker therefore tries the values that were observed before any
-//! operation wrote them. A value that a failed operation tried to write is evidence that the
-//! operation took effect, so it does not count as a possible initial value.
+//! operation wrote them. If a failed operation tried to write such a value, the observation is
+//! evidence that the failed operation took effect, so the value does not count as a possible
+//! initial value.
 
 use super::events::Call;
 use super::failed::FailedWrites;
@@ -16,8 +17,8 @@ use crate::models::{
 use crate::{Budget, Linearization, Model, OperationOf, Verdict, Violation, check_within};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Maximum number of initial states to try, in addition to those with a value that the violating
-/// operation observed.
+/// Maximum number of unlikely initial states to try. A state is unlikely if the violating operation
+/// observed none of its values.
 const UNLIKELY_STARTS_MAX: usize = 8;
 /// Maximum number of configurations (search states) to visit for an initial state if the violating
 /// operation observed none of its values.
@@ -255,8 +256,8 @@ impl Inferable for Register {
 }
 
 impl Inferable for Text {
-    /// Returns the possible initial strings: the result of each early `get`, and each prefix of
-    /// that result that is followed by an appended string.
+    /// Returns the possible initial strings: the result of each `get` that can observe the initial
+    /// state, and each prefix of that result that is followed by the argument of an append.
     fn starts(object: &Object<Self>, violating: usize, _: &Symbols) -> Vec<Start<Self::State>> {
         let early = early::<Self>(object, violating, |one| {
             !matches!(one.op.1, TextOp::Append(_))
@@ -314,8 +315,9 @@ impl Inferable for Queue {
     }
 }
 
-/// Returns a state that holds the elements that were observed before their insertion was invoked,
-/// in order of observation. Returns no state if there is no such element.
+/// Collects the elements that were observed before their insertion was invoked, and returns an
+/// initial state that holds them in order of observation. Returns no state if there is no such
+/// element.
 fn preexisting<M: Inferable<State: FromIterator<Symbol>>>(
     object: &Object<M>,
     names: &Symbols,

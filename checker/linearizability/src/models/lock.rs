@@ -19,7 +19,7 @@ pub struct Lock {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum LockOp {
     Acquire(Symbol),
-    /// A release. The holder may already have lost the lock with its session.
+    /// A release. The holder may already have lost the lock because its session ended.
     Release(Symbol),
     /// The end of the holder's session.
     Expire(Symbol),

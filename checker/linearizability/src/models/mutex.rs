@@ -30,7 +30,8 @@ impl Model for Mutex {
     fn step(&self, held: &bool, op: &MutexOp, outcome: Option<&bool>) -> Option<bool> {
         let wanted = *op == MutexOp::Acquire;
         let works = *held != wanted;
-        // Whether or not the operation succeeded, the lock is in the wanted state afterwards.
+        // Whether or not the operation succeeded, the lock is held after an acquire and free after
+        // a release.
         outcome
             .is_none_or(|worked| *worked == works)
             .then_some(wanted)

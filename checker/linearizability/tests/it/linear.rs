@@ -243,8 +243,8 @@ fn replay<M: Model<Key = ()>>(model: &M, history: &[OperationOf<M>], order: &[u3
     assert!(order.len() >= completed);
 }
 
-/// Wraps a model to disable sorting. If `classified` is set, the search still gets operation
-/// classes.
+/// Wraps a model so that its histories are always decided by the search, never by sorting. If
+/// `classified` is set, the search still gets operation classes.
 struct Searched<M> {
     model: M,
     classified: bool,

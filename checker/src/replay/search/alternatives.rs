@@ -203,8 +203,8 @@ impl Search<'_, '_, '_> {
 
     /// If `change` creates a sequential node, returns the create of a sibling that may have to
     /// precede it. The number in the node's name is the number of children created before it.
-    /// Another sibling is therefore needed if the parent has had too few, or if a create that could
-    /// have made this node was applied too early and got a smaller number.
+    /// Another sibling is therefore needed if too few children have been created so far, or if a
+    /// create that could have made this node was applied too early and got a smaller number.
     fn earlier_children(&self, change: Change) -> Option<Change> {
         let Change::Created(path) = change else {
             return None;

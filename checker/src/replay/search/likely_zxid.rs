@@ -13,8 +13,9 @@ const BURST_MAX: i64 = 64;
 
 impl Search<'_, '_, '_> {
     /// Returns the zxid that a candidate has if the writes of its connection have consecutive
-    /// zxids. Rejected writes also have a zxid. Counting starts at the nearest write with a zxid,
-    /// or at the candidate's lower bound.
+    /// zxids. Every write counts, because a rejected write consumes a zxid too. The method counts
+    /// free zxids from the nearest of these writes that has been assigned a zxid, or from the
+    /// candidate's lower bound if there is no such write.
     pub(super) fn likely_zxid(&self, number: CandidateIndex) -> Option<i64> {
         let index = self.index.as_ref()?;
         let list = &self.replay.candidates.list;

@@ -58,8 +58,9 @@ struct Decision {
 struct Conflict {
     /// The sorted aspects of the state that the mismatches depend on.
     relevant: Vec<Aspect>,
-    /// Assigned candidates that block a zxid which another candidate needs, either by occupying it
-    /// or through the order of their session's requests; sorted.
+    /// The assigned candidates that block a zxid which another candidate needs, sorted. A candidate
+    /// blocks a zxid either by occupying it, or because the requests of a session must take effect
+    /// in the order sent.
     holders: Vec<CandidateIndex>,
 }
 
@@ -88,9 +89,9 @@ impl Decision {
     }
 }
 
-/// The search restarts with each of these limits in turn, and each such run is an [`Attempt`]. The
-/// limits are the greatest [`Decision::depth`] and the number of zxids tried. Small limits come
-/// first, because a search that begins with a wrong zxid seldom recovers.
+/// The limits of each successive [`Attempt`] of the search: the maximum [`Decision::depth`] and the
+/// maximum number of zxids to try. Small limits come first, because a search that begins with a
+/// wrong zxid seldom recovers.
 const LEVELS: [(u32, u64); 14] = [
     (0, 1_000),
     (1, 1_000),

@@ -101,8 +101,8 @@ impl<'h> Connection<'h> {
         }
     }
 
-    /// If a removeWatches at `zxid` must find a watch, returns the record that registered that
-    /// watch.
+    /// Looks for a watch of this `kind` on `path` that is certainly still registered at `zxid`, so
+    /// that a removeWatches must find it. Returns the record that registered the watch.
     pub fn registered_by(&self, path: &'h str, kind: WatchKind, zxid: i64) -> Option<u32> {
         let scopes = Scope::removed_by(kind).iter();
         let mut registered = scopes.filter_map(|&scope| Some((scope, self.at((scope, path))?)));
@@ -115,8 +115,8 @@ impl<'h> Connection<'h> {
         found.map(|(_, each)| each.origin.record)
     }
 
-    /// Marks the watches that the given watch may have replaced as possibly removed. This applies
-    /// only to servers that keep one watch mode per path.
+    /// Marks other watches on the same path as possibly removed if the given watch may have
+    /// replaced them. This applies only to servers that keep one watch mode per path.
     pub fn displace_others(&mut self, (scope, path): WatchKey<'h>) {
         if !self.sends_zxids {
             let others = scope.displaces().iter();

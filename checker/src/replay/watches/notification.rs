@@ -148,7 +148,8 @@ impl<'h> Watcher<'_, 'h> {
         }
     }
 
-    /// P12: the completed write at the zxid of a notification caused that event.
+    /// Checks P12: if a completed write has the zxid of a notification, that write must have caused
+    /// the reported event.
     fn check_fired(
         &self,
         index: u32,
@@ -221,7 +222,7 @@ impl<'h> Watcher<'_, 'h> {
     }
 
     /// P10 to P12: notifications come in the order of changes, and none is skipped. P20: the client
-    /// may read the node.
+    /// must have permission to read the node.
     fn check_order(
         &mut self,
         index: u32,

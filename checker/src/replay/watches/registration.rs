@@ -2,8 +2,8 @@
 //!
 //! The events are known from the replay. A *cursor* marks how far the client has been notified.
 //! There are several cursors if a notification has no zxid and could belong to more than one event.
-//! An event that certainly happened, and that the client may read, cannot be skipped; an uncertain
-//! one can. The events of one write may be delivered in any order.
+//! A cursor cannot skip an event that certainly happened on a node that the client has permission
+//! to read. It can skip an uncertain event. The events of one write may be delivered in any order.
 //!
 //! addWatch registers either a persistent watch on a node and its child list, or a recursive watch
 //! on a node and all its descendants. Servers before 3.9 keep only one watch mode per path. On
@@ -116,8 +116,8 @@ pub struct Trigger {
     pub path: PathId,
     /// The ACL that decides who is notified, if known.
     pub acl: Option<AclId>,
-    /// Whether the event certainly happened at this zxid and the client certainly may read the
-    /// node.
+    /// Whether the event certainly happened at this zxid and the client certainly has permission to
+    /// read the node.
     pub must: bool,
 }
 
@@ -210,13 +210,13 @@ impl Triggers {
     }
 }
 
-/// A position in the list of events. The client has been notified of all events before one write,
-/// and possibly of some events of that write.
+/// A position in the list of events. The client has been notified of all events before the write
+/// that the cursor points to, and possibly of some events of that write.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Cursor {
-    /// Index of the first event of that write.
+    /// Index of the first event of the write that the cursor points to.
     at: usize,
-    /// The events of that write that the client was notified of.
+    /// Among the events of the write at the cursor, those that the client was notified of.
     notified: Vec<usize>,
 }
 

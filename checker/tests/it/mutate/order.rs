@@ -136,7 +136,7 @@ pub fn seen_too_early(run: &Run<'_>, rng: &mut Rng) -> Option<History> {
             .writes
             .range(write.zxid + 1..)
             .map(|(_, &number)| &run.requests[number]);
-        // If a later write had completed by then, the violation would be P1.
+        // If a later write had completed by the time the read returned, the violation would be P1.
         if can_be_delayed(run, write)
             && write.call <= reader.ret
             && later.all(|later| later.ret > reader.ret)
@@ -191,7 +191,8 @@ pub fn duplicate_zxid(run: &Run<'_>, rng: &mut Rng) -> Option<History> {
     for pair in writes.windows(2) {
         let (first, second) = (pair[0], pair[1]);
         let together = first.call <= second.ret && second.call <= first.ret;
-        // If the second session had already seen the first zxid, the violation would be P3.
+        // If the session of `second` had already seen the zxid of `first`, the violation would be
+        // P3.
         let last_seen = run
             .requests
             .iter()

@@ -228,7 +228,7 @@ impl Naive<'_> {
         })
     }
 
-    /// Checks R1 for the reads with a zxid in `from..=to`.
+    /// Checks R1: every read with a zxid in `from..=to` returns the response that `state` gives.
     fn reads_hold(&self, state: &State, from: i64, to: i64) -> bool {
         let mut here = self.reads().filter(|read| (from..=to).contains(&read.zxid));
         here.all(|read| same(&model::read(state, read.op), read))

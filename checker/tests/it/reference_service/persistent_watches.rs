@@ -2,7 +2,7 @@
 //!
 //! Since ZooKeeper 3.9, a connection can have a watch of each mode on one path. Earlier servers
 //! keep only the most recent watch per path in each of their two tables, for data and for child
-//! watches (`one_mode`). The oldest of them also put recursive watches into the child table
+//! watches (`one_mode`). The oldest server versions also put recursive watches into the child table
 //! (`recursive_in_child_table`).
 
 use super::Client;

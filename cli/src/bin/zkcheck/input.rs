@@ -90,8 +90,8 @@ impl Input {
         Ok(())
     }
 
-    /// Reads the first bytes of a stream. Stops once a full line has arrived, because the writer
-    /// may be waiting.
+    /// Reads the first bytes of a stream. Stops once a full line has arrived, because a further
+    /// read could block until the process that writes the stream sends more.
     fn begin_stream(&mut self, mut stream: Box<dyn Read>) -> io::Result<()> {
         let mut buffer = [0; BEGINNING_BYTES];
         while self.beginning.len() < BEGINNING_BYTES && !self.beginning.contains(&b'\n') {

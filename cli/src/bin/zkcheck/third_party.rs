@@ -30,7 +30,7 @@ pub struct ThirdPartyArguments {
     /// Infer the initial state of each key in a third-party history.
     #[arg(long, conflicts_with = "start")]
     pub any_start: bool,
-    /// Check a tab-separated history for linearizability although it has zxids.
+    /// Ignore the zxids in a tab-separated history, and check it for linearizability.
     #[arg(long)]
     pub ignore_zxid: bool,
     /// Stop the search in a third-party history after it has visited this many states.

@@ -2,9 +2,9 @@
 //!
 //! The mark is written with a delay, so it is a lower bound: a log that ends before it has lost its
 //! tail (row D14 of the fault model in `docs/SIMULATION.md`), but a log that reaches it may still
-//! lack records. The file has two slots, a page apart, that are written alternately. Recovery
-//! ignores a position in a segment that is no longer the active one, and every truncation starts a
-//! new segment, so a truncation need not update the mark.
+//! lack records. The file has two slots, a page apart, that are written alternately. A truncation
+//! need not update the mark, because every truncation starts a new segment, and recovery ignores a
+//! mark that points into a segment that is no longer active.
 
 use super::jobs::{JobId, JobResult, Jobs};
 use super::names::{MARK, NUMBER_END};

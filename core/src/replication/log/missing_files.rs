@@ -1,7 +1,8 @@
 //! Finds files that are missing from a store. No crash removes a file that the store still needs,
-//! so a missing file means that an operator has moved or deleted it. Recovery would treat that as
-//! corruption and delete the files that depend on it, on every server on which the operator has
-//! made the same mistake. A server therefore checks its files before it starts.
+//! so a missing file means that an operator has moved or deleted it. Recovery would treat the
+//! missing file as corruption and delete the files that depend on it. This would happen on every
+//! server on which the operator has made the same mistake. A server therefore checks its files
+//! before it starts.
 //!
 //! A file that exists but is corrupt is left to recovery.
 
@@ -23,9 +24,9 @@ pub enum MissingFile {
     Predecessor(String),
 }
 
-/// Checks that the segments lead from the high-water mark back to a snapshot or to the first
-/// transaction. `read(name, length)` returns up to `length` bytes from the start of a file, or
-/// nothing if they are unreadable.
+/// Checks that the chain of log segments is complete: it must start at a snapshot or at the first
+/// transaction, and reach the segment that the high-water mark names. `read(name, length)` returns
+/// up to `length` bytes from the start of a file, or nothing if they are unreadable.
 ///
 /// # Errors
 /// The first file that is found to be missing.

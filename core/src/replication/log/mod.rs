@@ -10,7 +10,8 @@
 //! it relies on other records and files that prove how far the log was durable, never on a
 //! heuristic (rows D1 to D16 of the fault model in `docs/SIMULATION.md`).
 //!
-//! Each module depends only on those above it. The file formats are in `docs/FORMATS.md`.
+//! Each module depends only on those above it in the table. The file formats are in
+//! `docs/FORMATS.md`.
 //!
 //! | module | content |
 //! |---|---|
@@ -114,7 +115,8 @@ pub struct StoreConfig {
     pub is_sole_voter: bool,
     /// The incarnation that the directory gets if it is empty or has lost data.
     pub new_incarnation: Incarnation,
-    /// Open a directory in format 1 instead of rejecting it. Only an export does that, on a copy.
+    /// Open a directory in format 1 instead of rejecting it. Only an export sets this option, and
+    /// it works on a copy of the directory.
     pub reads_format_1: bool,
     /// Recovery rejects a directory with data of a higher feature level.
     pub level_max: FeatureLevel,

@@ -253,7 +253,7 @@ impl Recovery {
         let mut repair = repair::plan_repair(&mut self.listing, &self.contents, &plan);
         let mut steps = std::mem::take(&mut repair.steps);
         if self.is_unrepaired(&plan) {
-            // A job needs at least one operation, and listing modifies nothing.
+            // Use a directory listing as a no-op, because a job needs at least one operation.
             steps = vec![JobStep::all(vec![DiskOp::List])];
         }
         let job = jobs.start(DiskLane::Log, steps, out);

@@ -285,8 +285,8 @@ impl DiskContents {
             copy.record.has_lost_data = true;
             copy.record.incarnation = Some(incarnation);
             copy.record.accepted = copy.record.accepted.max(last);
-            // A current epoch asserts that the log holds that epoch's history, which may no longer
-            // be true.
+            // Reset the current epoch. It implies that the log holds the history of that epoch's
+            // leader, which may no longer be true after data was lost.
             copy.record.current = Epoch::ZERO;
         }
         plan

@@ -8,8 +8,8 @@
 //!
 //! The store retains the configured number of snapshots, and the log back to the oldest of them
 //! (row D11). When older snapshots are deleted, the two newest are known to be valid, because this
-//! process has either written them or verified them during recovery (ZOOKEEPER-3231). On a
-//! disk that is nearly full it retains fewer (see `space`).
+//! process has either written them or verified them during recovery (ZOOKEEPER-3231). On a disk
+//! that is nearly full, the store retains fewer snapshots (see `space`).
 
 use super::jobs::{Failure, JobId, JobResult, JobStep, Jobs, delete_files};
 use super::names;
@@ -437,10 +437,11 @@ impl Snapshots {
 
     /// Ensures that the newest snapshot is durable, so that the older ones can be deleted. This is
     /// needed only for a snapshot that recovery found on disk. After a failed sync of the directory
-    /// (row D5), the snapshot's name may be visible without being durable, so the file is renamed
-    /// away and back. If the process crashes in between, recovery uses the previous snapshot and
-    /// the log, which begins after `log_base`. If the log does not reach back to the previous
-    /// snapshot, the older files are useless and nothing has to be done.
+    /// (row D5), the snapshot's name may be visible without being durable, so the store renames the
+    /// file to a temporary name and back, and syncs the directory again. If the process crashes
+    /// between the two renames, recovery uses the previous snapshot and the log, which begins after
+    /// `log_base`. If the log does not reach back to the previous snapshot, the older files are
+    /// useless and nothing has to be done.
     pub fn confirm_newest(&mut self, log_base: Zxid, jobs: &mut Jobs, out: &mut StoreOut) {
         let mut files = self.files.iter().rev().copied();
         let Some((generation, zxid)) = files.next() else {

@@ -2,11 +2,11 @@
 //! the disk is low.
 //!
 //! Deleting znodes frees disk space only through a new snapshot, which must fit beside the old one.
-//! The store therefore treats the size of the next snapshot as taken, and calls the rest of the
-//! free space its *headroom*. The headroom is compared with a *margin*:
+//! The store therefore reserves space for the next snapshot. The remaining free space is the
+//! *headroom*. The headroom is compared with a *margin*:
 //!
-//! * Below two margins, the disk is *tight*. The store keeps only the newest snapshot, and writes
-//!   another as soon as that frees enough space.
+//! * Below two margins, the disk is *tight*. The store keeps only the newest snapshot, and writes a
+//!   new one as soon as doing so would free enough space.
 //! * Below one margin, the disk is *low*. The store reports this, so that the leader can reject
 //!   writes that grow the data.
 //! * Below half a margin, the store paces appends while it writes a snapshot, so that the log
@@ -24,9 +24,9 @@ use crate::base::time::Mono;
 /// The configured reserve is capped at the size of the volume divided by this number.
 const VOLUME_PARTS: u64 = 4;
 
-/// The number of measurements for which a disk still counts as tight after it has recovered. If an
-/// operator is still deleting znodes, the remaining deletes then also free their space without
-/// waiting for a regular snapshot.
+/// The number of measurements for which a disk still counts as tight after its free space has
+/// recovered. The store keeps taking early snapshots during that time, so that if an operator is
+/// still deleting znodes, their space is reclaimed before the next regular snapshot.
 const TIGHT_CHECKS: u32 = 60;
 
 /// The lower bound of the segment size on a disk that is nearly full, in bytes.
@@ -38,8 +38,9 @@ fn margin(reserve_bytes: u64, volume: Volume, snapshot_bytes: u64) -> u64 {
     reserve_bytes.min(volume.total_bytes / VOLUME_PARTS) + snapshot_bytes / 8
 }
 
-/// The free space that a volume needs in order not to be low after an import, in bytes. It
-/// includes the hysteresis, because a follower's disk may be low while it receives a snapshot.
+/// The free space that a volume needs in order not to be low after an import, in bytes. A
+/// follower's disk may become low while it receives a snapshot, so the result includes the extra
+/// space that a low disk needs in order to leave that state (hysteresis).
 pub fn import_bytes(reserve_bytes: u64, volume: Volume, size: SnapshotSize) -> u64 {
     size.expected + size.most + margin(reserve_bytes, volume, size.expected) * 3 / 2
 }
@@ -110,8 +111,9 @@ impl SpaceMonitor {
         (self.reserve_bytes > 0 && self.job.is_none()).then_some(self.due)
     }
 
-    /// Requests a measurement, which supersedes one in flight. It uses the lane of the snapshots,
-    /// so it reflects exactly the snapshot writes and deletions that were submitted before.
+    /// Requests a measurement, which supersedes one in flight. The request is queued on
+    /// [`DiskLane::Snapshot`], so the result reflects exactly the snapshot writes and deletions
+    /// that were submitted before it.
     pub fn measure(&mut self, usage: Usage, jobs: &mut Jobs, out: &mut StoreOut) {
         if self.reserve_bytes > 0 {
             self.job = Some((jobs.all(DiskLane::Snapshot, [DiskOp::Space], out), usage));
@@ -159,8 +161,9 @@ impl SpaceMonitor {
             .max(self.writing.map_or(0, |(bytes, _)| bytes));
         let mut data = Headroom {
             bytes: wide(space.data.free_bytes) + wide(then.snapshot) - wide(needed),
-            // A queued record may add its size to the state. It may also add more distinct ACLs
-            // than a snapshot can deduplicate.
+            // Each queued record may enlarge the next snapshot by the record's own size. It may
+            // also exceed the limit on deduplicated ACLs, which can enlarge the snapshot up to
+            // `most`.
             pending: queued + wide(self.state.most - self.state.expected),
             margin: wide(margin(self.reserve_bytes, space.data, self.state.expected)),
         };
@@ -169,8 +172,9 @@ impl SpaceMonitor {
             data.pending += queued;
             return Some([data; 2]);
         };
-        // With separate volumes, the growth since the last snapshot needs space of its own. On a
-        // shared volume, deleting the obsolete log frees that space.
+        // If the log has its own volume, the snapshot volume needs extra space for the amount by
+        // which the state has grown since the last snapshot. On a shared volume, deleting the
+        // obsolete log segments makes up for that growth.
         data.pending += wide(self.state.expected.saturating_sub(self.snapshot_bytes));
         let log = Headroom {
             bytes: wide(log.free_bytes) - logged,
@@ -209,8 +213,8 @@ impl SpaceMonitor {
         self.measured.map(|(space, _)| space)
     }
 
-    /// True if a snapshot of the current state may fit. This uses the lowest estimate, because
-    /// without a snapshot the disk is certain to fill up.
+    /// True if a snapshot of the current state may fit. This uses the lowest estimate of the
+    /// snapshot's size: an attempt may fail, but without a snapshot the disk is certain to fill up.
     pub fn has_snapshot_space(&self, usage: Usage) -> bool {
         let doubt = i128::from(self.state.expected - self.state.least);
         !self.is_stale
@@ -219,10 +223,11 @@ impl SpaceMonitor {
                 .is_none_or(|[data, _]| data.bytes + doubt >= 0)
     }
 
-    /// True if appends must wait for the progress of the current snapshot. During a snapshot, the
-    /// log may use up to half of its headroom, in proportion to that progress. Appends must not
-    /// stop for the whole snapshot, because a server whose log stalls for `syncLimit` stops leading
-    /// or following. The store therefore writes at least one batch after each measurement.
+    /// True if appends must wait until more of the current snapshot has been written. During a
+    /// snapshot, the log may grow by half of its headroom multiplied by the fraction of the
+    /// snapshot that has been written. Appends must not stop for the whole snapshot, because a
+    /// server whose log stalls for `syncLimit` stops leading or following. The store therefore
+    /// writes at least one batch after each measurement.
     pub fn delays_appends(&self, usage: Usage) -> bool {
         let (Some((total, logged)), Some([_, log])) = (self.writing, self.headroom(usage)) else {
             return false;
@@ -251,7 +256,8 @@ impl SpaceMonitor {
             .max(self.state.expected / 32)
     }
 
-    /// The size at which a segment is closed early, because only closed segments can be deleted.
+    /// The reduced segment size on a tight disk. The store closes segments early there, because it
+    /// can delete only closed segments.
     pub fn segment_bytes_max(&self, usage: Usage) -> Option<u64> {
         let [data, log] = self.headroom(usage)?;
         // If no snapshot fits, keep the segment open: its preallocated tail may be the only space

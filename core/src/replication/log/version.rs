@@ -2,8 +2,8 @@
 //!
 //! In every version, a header begins with the magic number and the version, and ends with a
 //! checksum. A server can therefore tell a file of a later version from a corrupt file, and does
-//! not replace it. The header of each kind of file keeps its length in all versions, except that an
-//! epoch copy may grow.
+//! not replace it. The header of each kind of file keeps its length in all versions, except that
+//! the epoch files may become longer.
 
 use super::names::{self, FileKind};
 use super::record::{u32_at, u64_at};
@@ -15,7 +15,8 @@ pub const HEADERS_BYTES_MAX: usize = high_water_mark::FILE_BYTES as usize;
 /// Checks the format version of a file, given the bytes at its start.
 ///
 /// # Errors
-/// If the file is intact but has another format. A repair would replace such a file as corrupt.
+/// If the file is intact but has another format. Without this check, recovery would treat such a
+/// file as corrupt and replace it.
 pub fn check_format(file: &str, bytes: &[u8]) -> Result<(), StoreError> {
     let (found, supported) = match (file, names::parse(file)) {
         (names::EPOCH_A | names::EPOCH_B, _) => match epochs::format_of(bytes) {

@@ -186,7 +186,8 @@ impl LogWriter {
         self.queued_bytes
     }
 
-    /// Applies the decisions of the disk reserve: a smaller segment size, and a delay of appends.
+    /// Applies the restrictions that protect the disk reserve: an upper limit on the segment size,
+    /// and whether appends must wait for a snapshot to free disk space.
     pub fn restrict(&mut self, segment_bytes_max: Option<u64>, is_delayed: bool) {
         self.segment_bytes = (self.config.segment_bytes).min(segment_bytes_max.unwrap_or(u64::MAX));
         self.is_delayed = is_delayed;
@@ -225,8 +226,9 @@ impl LogWriter {
         self.queue.push_back(command);
     }
 
-    /// Discards queued appends after this zxid and stops reporting later entries as durable. The
-    /// zxid must be in the log or directly before its first record.
+    /// Discards the queued appends after the zxid `after`, and stops reporting later entries as
+    /// durable. `after` must lie between the floor and the end of the log, inclusive, as they will
+    /// be once the queued commands have been executed.
     fn limit_to(&mut self, after: Zxid) {
         let floor = self
             .queue
@@ -524,7 +526,8 @@ impl LogWriter {
             offset: self.layout.active_end,
         };
         let (follows, base, generation) = match reason {
-            // Replace an empty segment, so that the retries do not accumulate files.
+            // If the active segment is empty, the new segment replaces it instead of following it,
+            // so that the retries do not accumulate files.
             OpenReason::AfterFullDisk if end.offset == HEADER_BYTES => {
                 (head.follows, head.base, head.generation)
             }

@@ -113,7 +113,8 @@ pub(super) fn initial_voters(local: &LocalState, now: Mono) -> Result<Vec<Initia
         return Err(Problem::BootstrapListens);
     }
     let roles = local.config.file.roles();
-    // ZooKeeper runs with files that list different observers, so a migration must accept them.
+    // ZooKeeper allows the servers' `zoo.cfg` files to list different observers, so a migration
+    // must allow that too.
     let is_import = local.origin().is_some();
     let differs = |other: Roles| {
         other.voters != roles.voters || other.observers != roles.observers && !is_import
@@ -168,10 +169,10 @@ fn is_incomplete(origin: Position) -> bool {
 /// The voter with the most recent data, or with the highest id among equals.
 ///
 /// In any majority of voters with complete imports, the import with the highest zxid has every
-/// acknowledged write. This function considers only the voters that have reached the latest current
-/// epoch that a majority has reached, because their histories omit the proposals that the old
-/// ensemble has discarded. One voter's epoch proves nothing, because a ZooKeeper follower stores an
-/// epoch before it has logged that epoch's history (ZOOKEEPER-4643).
+/// acknowledged write. This function finds the highest epoch E such that a majority of the voters
+/// has a current epoch of at least E. It considers only those voters, because their histories omit
+/// the proposals that the old ensemble has discarded. One voter's epoch proves nothing, because a
+/// ZooKeeper follower stores an epoch before it has logged that epoch's history (ZOOKEEPER-4643).
 fn most_recent(voters: &[InitialVoter]) -> Option<ReplicaId> {
     let mut epochs: Vec<_> = voters
         .iter()
@@ -238,7 +239,8 @@ fn check_content(voters: &[InitialVoter]) -> Result<(), Problem> {
     let Some(disputed) = differing.iter().map(|(_, zxid)| *zxid).max() else {
         return Ok(());
     };
-    // A lagging voter confirms nothing, because the difference may have arisen later.
+    // A voter whose matching checksum precedes the disputed zxid does not confirm the chosen
+    // import, because the imports may have diverged after that checksum.
     let confirming = (equal.iter()).filter(|(voter, zxid)| !voter.is_manual && *zxid >= disputed);
     if 2 * confirming.count() > voters.len() {
         return Ok(());
@@ -252,9 +254,9 @@ fn check_content(voters: &[InitialVoter]) -> Result<(), Problem> {
 }
 
 /// Checks that every voter has fenced a server of the old ensemble. A voter that has mounted the
-/// wrong disk fails this check. A majority must also have complete imports, so that every old
-/// quorum is represented. Manual imports count toward that majority only if every voter has a
-/// complete import.
+/// wrong disk fails this check. A majority must also have complete imports, so that this majority
+/// intersects every quorum of the old ensemble. Manual imports count toward that majority only if
+/// every voter has a complete import.
 fn check_takeover(voters: &[InitialVoter]) -> Result<(), Problem> {
     let ids = |is_wanted: fn(&InitialVoter) -> bool| -> Vec<ServerId> {
         let wanted = voters.iter().filter(|voter| is_wanted(voter));

@@ -95,8 +95,8 @@ fn dials_until(local: &LocalState, now: Mono) -> Option<Mono> {
 }
 
 /// True if a quorum of the voters takes part in an election with this server. The election lasts
-/// until its winner is established, so a follower counts only if this server sees that its leader
-/// is not established yet.
+/// until its winner is established, so a peer that is already following counts only if this server
+/// sees that the peer's leader is not established yet.
 pub(super) fn has_quorum(local: &LocalState) -> bool {
     let is_winner =
         |peer: &Status| matches!(peer.state, PeerState::Elected { .. }) && may_follow(local, peer);

@@ -12,7 +12,7 @@ use crate::base::{ServerId, Zxid};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// What this server's own log and file say about removed servers.
+/// What this server's own log and `zoo.cfg` say about removed servers.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Removals {
     /// The zxid of the last configuration in the log, or zero.
@@ -21,7 +21,7 @@ pub(super) struct Removals {
     pub(super) members: BTreeSet<ServerId>,
     /// The servers whose removal is committed, and that are not among `members`.
     pub(super) removed: BTreeSet<ServerId>,
-    /// The servers in this server's file, if that file states the desired membership.
+    /// The servers in this server's `zoo.cfg`, if that file states the desired membership.
     pub(super) desired: BTreeSet<ServerId>,
     pub(super) reconfig_enabled: bool,
     /// See [`ServerFile::identifies_peers`](super::ServerFile::identifies_peers).
@@ -46,7 +46,8 @@ impl Removals {
                 continue;
             }
             for server in &status.excluded {
-                // An empty server may be connected to several ensembles.
+                // If this server is empty, it may be connected to several ensembles. A removal that
+                // one of them reports does not apply to a known server of another.
                 if statuses
                     .get(server)
                     .is_some_and(|own| !own.is_outside_of(status.ensemble) || !is_known(*server))

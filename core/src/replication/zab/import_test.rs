@@ -120,7 +120,7 @@ fn a_higher_current_epoch_beats_a_longer_log_only_if_a_majority_has_it() {
     let (joined, longer) = (Some((2, 1, 5)), Some((1, 1, 9)));
     // Epoch 2 was established without the last four proposals.
     must_serve(takeover([joined, joined, longer], ServerId(2)));
-    // The last server may have stored epoch 2 before its history.
+    // Server 3 may have stored epoch 2 before it had logged that epoch's history.
     must_serve(takeover([longer, longer, joined], ServerId(2)));
 }
 

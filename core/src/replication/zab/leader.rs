@@ -195,8 +195,8 @@ impl Leader {
         }
     }
 
-    /// Rejects writes that grow the data when the responsive voters with enough disk space do not
-    /// form a quorum.
+    /// Decides whether the service must reject writes that grow the data. It must if the responsive
+    /// voters that have enough disk space do not form a quorum.
     fn review_disks(&mut self, local: &LocalState, now: Now, out: &mut Vec<ZabOutput>) {
         let timeout_ms = local.config.quorum_timeout_ms();
         let window_bytes = local.config.limits.window_bytes;

@@ -332,7 +332,7 @@ impl Learner {
                 Transition::None
             }
             (Message::Propose(entries), stage) if stage.takes_entries() => {
-                // A leader that proposes again has abandoned its transfer.
+                // A leader that resumes proposing has abandoned its leadership transfer.
                 local.successor = None;
                 for entry in entries {
                     if !local.log.accepts(entry.zxid) {
@@ -444,7 +444,8 @@ impl Learner {
         let mut history = local.log.history_undelivered();
         if local.configuration().is_none() && local.log.last() > Zxid::ZERO {
             // This server holds only imported data. Two imports can have equal zxids but different
-            // data, so an empty history makes the leader send a snapshot.
+            // data, so this server reports an empty history, which makes the leader send a
+            // snapshot.
             history.clear();
         }
         let current = local.epochs.current;

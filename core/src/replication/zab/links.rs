@@ -34,7 +34,8 @@ const ADDRESSES_MAX: usize = 4;
 enum Trust {
     Unverified,
     Trusted,
-    /// Another process responded at the server's address, so this one is dead or a duplicate.
+    /// Another process responded at the server's address, so the process on this link is dead or a
+    /// duplicate.
     Displaced,
     /// The process sent a status after it was displaced, so it is alive and is a duplicate.
     Duplicate,
@@ -277,7 +278,8 @@ impl Links {
     }
 
     /// Limits an excluded server to its newest election link, so that it cannot use up the links
-    /// that this server accepts. Returns false if that closes the new link `id`.
+    /// that this server accepts. Returns false if the new link `id` was closed, which happens if it
+    /// is a learner link from an excluded server.
     pub fn limit_excluded(&mut self, id: LinkId, now: Mono, out: &mut Vec<ZabOutput>) -> bool {
         let Link { peer, kind, .. } = self.links[&id];
         if id.is_dialled() || !self.excluded.contains(&peer) {
@@ -482,7 +484,8 @@ impl Links {
     /// Decides which process to trust for each server id, updates the peers' addresses, and starts
     /// the dials that are due. Called after every change.
     pub fn reconcile(&mut self, now: Mono, out: &mut Vec<ZabOutput>) {
-        // Remember an unrecognised server until the next dial to the same address.
+        // Keep a server in `unrecognised` long enough for the dialler to try all of that server's
+        // addresses and return to the same one.
         let remember_ms = ADDRESSES_MAX as u64 * (self.wait_ms.1 + self.verify_ms);
         (self.unrecognised).retain(|_, at| now < at.plus_ms(remember_ms));
         self.close_other_deployments(now, out);

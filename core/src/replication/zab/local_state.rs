@@ -444,8 +444,9 @@ impl LocalState {
         }
     }
 
-    /// True if a peer can plausibly be in this epoch. A peer that claims a greater one has corrupt
-    /// files or is malicious. A server that has never had a leader must trust its peers.
+    /// True if a peer can plausibly be in this epoch. A peer that claims an implausibly high epoch
+    /// has corrupt files or is malicious. A server that has never accepted an epoch has nothing to
+    /// compare with, so it allows any epoch up to `EPOCH_MAX`.
     pub(super) fn is_epoch_plausible(
         &self,
         server: ServerId,

@@ -115,8 +115,9 @@ impl Zab {
         }
     }
 
-    /// Lets the current role react after an input. If `is_changed` is false, a leader or a learner
-    /// checks only its disk, which keeps the commit path fast.
+    /// Lets the current role react after an input. If `is_changed` is false, a learner only checks
+    /// its disk, and a leader only checks its disk and advances a leadership transfer. This keeps
+    /// the commit path fast.
     fn review(&mut self, is_changed: bool, now: Now, out: &mut Vec<ZabOutput>) -> Transition {
         let is_writing = self.local.is_writing()
             || matches!(&self.state, RoleState::Learning(learner) if learner.is_writing_to_disk());
@@ -299,7 +300,8 @@ impl Zab {
                 if let RoleState::Learning(learner) = &mut self.state {
                     learner.install_failed();
                 }
-                // The next transfer would probably fail too, for example because the disk is full.
+                // Back off, because the next snapshot transfer would probably fail too, for example
+                // because the disk is full.
                 self.local.back_off(now.mono);
                 Transition::Elect(reason)
             }
@@ -342,9 +344,9 @@ impl Zab {
                 RoleState::Learning(Box::new(Learner::new(local, leader, now, out)))
             }
         };
-        // This server may follow another established leader before the step ends. The prospect is
-        // then unchanged, but must be reported again so that the service starts the deadline for
-        // catching up.
+        // This server may follow another established leader before the step ends. The
+        // `LeaderProspect` is then unchanged, but must be reported again so that the service starts
+        // the deadline for catching up.
         if self.role.serves() {
             self.prospect = None;
         }
@@ -705,7 +707,7 @@ impl Zab {
         self.local.configuration()
     }
 
-    /// The server lines, as last rewritten.
+    /// The membership settings of `zoo.cfg`, including any rewrite of its `server.N` lines.
     pub fn file(&self) -> &ServerFile {
         &self.local.config.file
     }

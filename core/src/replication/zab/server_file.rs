@@ -18,11 +18,13 @@ pub struct ServerFile {
     /// The file's fingerprint when the process started, followed by its fingerprint after each of
     /// the most recent rewrites.
     fingerprints: Vec<Fingerprint>,
-    /// `reconfigEnabled`: clients decide the membership. Otherwise the files do.
+    /// `reconfigEnabled`: if true, clients change the membership with `reconfig`. If false, the
+    /// servers' `zoo.cfg` files determine it.
     pub reconfig_enabled: bool,
     /// `gamekeeper.bootstrap`: empty servers may create an ensemble.
     pub may_bootstrap: bool,
-    /// `gamekeeper.takeover`: an ensemble is created only from the data of the old one.
+    /// `gamekeeper.takeover`: an ensemble is created only from the data of the ZooKeeper ensemble
+    /// that it replaces.
     pub needs_imports: bool,
     /// True if a peer must prove its server id with a certificate. Otherwise a removed server could
     /// use any id, so nothing is gained by distrusting what it reports about itself.

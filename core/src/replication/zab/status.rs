@@ -95,9 +95,9 @@ pub struct Status {
     pub members: Vec<ServerId>,
     /// The members that vote.
     pub voters: Vec<ServerId>,
-    /// The server lines of the sender's file.
+    /// The `server.N` lines of the sender's `zoo.cfg`.
     pub file: Members,
-    /// The fingerprints that the file has had since the process started.
+    /// The fingerprints that the sender's `zoo.cfg` has had since the process started.
     pub fingerprints: Vec<Fingerprint>,
     /// The addresses that the sender may relay, its own included.
     pub addresses: Addresses,

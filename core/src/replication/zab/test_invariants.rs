@@ -328,8 +328,8 @@ fn check_message(id: ServerId, message: &Message, server: &Server) {
                 assert!(is_durable, "s{id} reports a position that is not durable");
             }
         }
-        // LeaderInfo promises nothing, so the leader may send it before its own epoch record is
-        // durable.
+        // The leader's accepted epoch is checked at NewLeader, not at LeaderInfo. LeaderInfo
+        // promises nothing, so the leader may send it before its own epoch record is durable.
         Message::NewLeader { epoch, .. } => {
             assert!(
                 epochs.accepted >= *epoch,

@@ -24,8 +24,9 @@ enum Attempt {
     },
     /// A SASL token. It counts as a failure if the server closes the connection in response.
     Sasl,
-    /// A connect request with the wrong password for an open session. A request with the right one
-    /// is never delayed, because the session could expire meanwhile and 128 bits cannot be guessed.
+    /// A connect request with the wrong password for an open session. A request with the right
+    /// password is never delayed, because the session could expire meanwhile. This is safe because
+    /// a 128-bit password cannot be guessed.
     WrongSessionPassword,
 }
 

@@ -118,8 +118,8 @@ impl ClientConnections {
             Password::new(self.accounts.secret, c.session)
         };
         // After a restart this server has only what is in its last snapshot. It does not serve
-        // reads from an imported snapshot, because its zxid comes from the clock and says nothing
-        // about the age of its data.
+        // reads from an imported snapshot, because the zxid of an import comes from the clock and
+        // says nothing about the age of the data.
         if out.database.configuration().is_none() {
             let reason = "this server has no leader and no snapshot of an ensemble";
             self.reject(conn, reason, out.outbox);

@@ -40,9 +40,10 @@ impl ClientConnections {
         self.notify_round_robin(self.meter.left(), out);
     }
 
-    /// Records that a transaction has added `bytes` to the congested event log, and applies
-    /// backpressure to its session if that session adds too much within a second. Any client can
-    /// congest the log with its watches, so slower writers must not be delayed.
+    /// Records that a transaction has added `bytes` to the log of watch events while that log is
+    /// congested. Paces the transaction's session if it adds too much within a second. Sessions
+    /// that add less must not be delayed, because any client can cause the congestion by setting
+    /// watches.
     fn charge_writer(&mut self, applied: &AppliedTxn, bytes: usize, out: &mut StepContext<'_>) {
         if out.now.mono >= self.congesting_until {
             self.congesting.clear();
@@ -96,9 +97,10 @@ impl ClientConnections {
         }
     }
 
-    /// Gives half of a step's budget to one blocked reader, and returns the amount given. The same
-    /// connection is chosen until it has caught up, for at most [`CATCH_UP_STEPS_MAX`] steps. With
-    /// only an equal share, it would stay behind for as long as the other watchers do.
+    /// Gives half of a step's budget to one blocked reader, that is, a connection whose next read
+    /// waits for its notifications. Returns the amount given. The same connection is chosen until
+    /// it has caught up, for at most [`CATCH_UP_STEPS_MAX`] steps. With only an equal share, it
+    /// would stay behind for as long as the other watchers do.
     pub(super) fn catch_up_reader(&mut self, out: &mut StepContext<'_>) -> usize {
         let readers = &self.blocked_readers;
         let Some(&conn) = readers.range(self.next_reader..).next().or(readers.first()) else {

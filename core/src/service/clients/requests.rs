@@ -52,8 +52,8 @@ impl ClientConnections {
             }
             Err(error) => {
                 self.enqueue(conn, header, bytes, Waiting::Code(error.code()), out);
-                // SASL is a known operation that is merely disabled when there are no users, so the
-                // connection stays open.
+                // An unimplemented operation closes the connection. SASL is the exception, because
+                // it is a known operation that is merely disabled when no users are configured.
                 let missing = OpCode::Sasl.to_wire();
                 if matches!(error, DecodeError::Unimplemented(op) if op != missing) {
                     self.enqueue(conn, header, 0, Waiting::Rejected, out);

@@ -64,7 +64,8 @@ impl ClientConnections {
         if upto > out.database.last_zxid() {
             self.syncing.insert((upto, conn));
         }
-        // A connection that waits for notifications must not get an extra turn for every sync.
+        // A connection that waits for notifications must not get an extra allowance of work
+        // (`work::TURN`) for every sync.
         if !c.queue.awaits_notifications() {
             self.advance(conn, out);
         }
@@ -211,9 +212,9 @@ impl ClientConnections {
     }
 
     /// The work that may be spent now on the notifications that precede a connection's responses:
-    /// the rest of the connection's [`work::TURN`]. If the step handles this connection's own
-    /// input, the step's whole remaining budget may be used. Other steps do not allow this, because
-    /// they come in batches of hundreds.
+    /// the rest of the connection's allowance per step, [`work::TURN`]. If the step handles this
+    /// connection's own input, the step's whole remaining budget may be used. Other steps do not
+    /// allow this, because they come in batches of hundreds.
     pub(super) fn notification_budget(&self, conn: ConnId) -> usize {
         let served = self.conns.get(&conn).map(|c| c.served);
         let spent = served.filter(|(step, _)| *step == self.step);
@@ -231,10 +232,10 @@ impl ClientConnections {
     ///
     /// Responses are *urgent* if they cannot wait for a later step, because a later write of the
     /// connection is in flight or its session has just been closed. Urgent responses may exceed the
-    /// budget, up to `request_work` for all connections together, and each connection may use what
-    /// its queue has reserved. A connection that needs more is closed, which happens only if its
-    /// reads have become far more expensive since they were queued, or if they set watches and
-    /// follow a flood of notifications.
+    /// budget: they may use either the rest of `request_work`, which all connections share, or the
+    /// work that the connection's queue has reserved, whichever is greater. A connection that needs
+    /// more is closed. That happens only if its reads have become far more expensive since they
+    /// were queued, or if they set watches and follow a flood of notifications.
     pub(super) fn respond_within(
         &mut self,
         conn: ConnId,
@@ -289,7 +290,8 @@ impl ClientConnections {
                 .push(Output::ClientNeedsCapacity { conn, needs_memory });
         }
         // A read that is not yet evaluated also waits for the events of later transactions. Other
-        // clients could prolong that wait indefinitely, so it must not renew the session.
+        // clients could prolong that wait indefinitely, so the wait must not count as activity that
+        // renews the session.
         if !is_done
             && c.queue
                 .front()
@@ -306,9 +308,10 @@ impl ClientConnections {
         self.send_waiting(conn, out);
     }
 
-    /// Evaluates the overtaken requests of a connection that is behind on notifications, so that
-    /// their responses can wait. Stops at a read that changes watches, because older events must
-    /// not fire the new watches, and at a read whose response exceeds its reserved size.
+    /// If a connection is behind on notifications, evaluates the requests that precede its next
+    /// write in flight, so that their responses can still be sent after that write is applied.
+    /// Stops at a read that changes watches, because older events must not fire the new watches,
+    /// and at a read whose response exceeds its reserved size.
     fn evaluate_overtaken(&mut self, conn: ConnId, out: &mut StepContext<'_>) {
         if self.watches.next_event_zxid(conn).is_none() {
             return;
@@ -367,8 +370,9 @@ impl ClientConnections {
                 }
                 continue;
             }
-            // Commits and confirmations arrive in batches that bypass fair queueing, so they must not
-            // trigger long reads. Such a read can always wait, because no write overtakes it.
+            // Commits and confirmations arrive in batches that bypass fair queueing, so they must
+            // not trigger long reads. A long read can always be deferred, because the connection's
+            // later writes are not forwarded until it has completed.
             if next.is_long_read() && self.scheduled != Some(conn) {
                 c.awaits_step = true;
                 c.queue.set_needs_capacity(true);

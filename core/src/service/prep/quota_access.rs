@@ -1,8 +1,9 @@
 //! The permissions for the nodes under `/zookeeper/quota`, in addition to their own ACLs.
 //!
-//! The shells create these nodes with an open ACL, so the ACL of the limited node decides who may
-//! change a quota. Any client may create and delete plain directories outside of quotas, because
-//! the shells do so for the ancestors of the limited node.
+//! The *limited node* is the node to whose subtree a quota applies. Command-line clients such as
+//! `zkCli.sh` create the quota nodes with an open ACL, so the ACL of the limited node decides who
+//! may change a quota. Any client may create and delete intermediate nodes that are not part of a
+//! quota, because the command-line clients do so for the ancestors of the limited node.
 
 use super::check_acl;
 use crate::base::limits::QUOTA_DEPTH_MAX;
@@ -25,7 +26,8 @@ pub(super) fn check_create(
         return Ok(());
     }
     check_write(draft, node, requester)?;
-    // Any further child of a quota's directory would make `delquota` fail.
+    // An additional node next to `zookeeper_limits` would make `delquota` fail, so creating one
+    // needs the same permission as changing the limits.
     if let Some(parent) = path::parent(node).filter(|parent| *parent != path::QUOTA) {
         let limits = format!("{parent}/zookeeper_limits");
         if draft.record(&limits).is_some() {
@@ -64,13 +66,15 @@ pub(super) fn check_write(
     }
 }
 
-/// Checks a change that can exclude other clients from a quota node, or can make the node vanish
-/// later. `acl` is the node's new ACL. The client needs ADMIN permission on the limited node. If
-/// the limited node does not exist, its owner is not known yet, and only a superuser passes.
+/// Checks a change that can exclude other clients from a quota node, or can cause that node to be
+/// deleted automatically later. `acl` is the node's new ACL. The client needs ADMIN permission on
+/// the limited node. If the limited node does not exist, its owner is not known yet, and only a
+/// superuser passes.
 ///
 /// A quota node outlives the limited node. If `acl` does not grant ADMIN permission to everyone,
-/// the next owner of the limited path might be unable to change it. The client then also needs
-/// ADMIN permission on the root, or must be a superuser if the root grants that to everyone.
+/// the next owner of the limited path might be unable to change the quota node. In that case the
+/// client also needs ADMIN permission on the root or, if the root grants ADMIN permission to
+/// everyone, must be a superuser.
 pub(super) fn check_admin(
     draft: &mut Draft<'_>,
     node: &str,

@@ -15,8 +15,8 @@ pub struct SessionIds {
 const LOW_BITS: u64 = (1 << 56) - 1;
 
 impl SessionIds {
-    /// `entropy` chooses the first id. All shifts are unsigned, so the entropy cannot change the
-    /// server's byte (ZOOKEEPER-1622).
+    /// Creates a generator whose first id is derived from `entropy`. All shifts are unsigned, so
+    /// the entropy cannot change the high byte, which identifies the server (ZOOKEEPER-1622).
     pub fn new(server: ServerId, entropy: u64) -> SessionIds {
         SessionIds {
             server,

@@ -208,7 +208,8 @@ impl SessionTracker {
     /// Detects pauses of this server. Call it no later than the time given by
     /// [`SessionTracker::pause_check_at`]. A gap of more than a tick between two calls means that
     /// this server was paused and has not yet received the heartbeats sent in the meantime. All
-    /// deadlines are postponed by the gap, so that no session expires because of the pause.
+    /// deadlines are postponed by the gap (rounded down to whole ticks) plus two ticks, so that no
+    /// session expires because of the pause.
     pub fn detect_pause(&mut self, now: Mono) {
         let gap = now.0.saturating_sub(self.last_step_at.0);
         self.last_step_at = now;

@@ -213,7 +213,8 @@ impl DataTree {
     }
 
     /// The names of a node's children, in the order of [`DataTree::child_names_within`]. This
-    /// validates every name, so do not use it to serve a client.
+    /// function is slower because it validates every name as UTF-8, so do not use it to serve a
+    /// client.
     pub fn child_names(&self, node: &Node) -> Vec<&str> {
         let names = self.child_names_within(node, usize::MAX).into_iter();
         let text = |name| str::from_utf8(name).expect("paths are valid UTF-8");

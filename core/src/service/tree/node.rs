@@ -180,7 +180,8 @@ pub const fn next_version(version: i32) -> i32 {
     }
 }
 
-/// The longest text that is copied with its node, in bytes.
+/// The maximum length of a node's path and data that is copied when the node is cloned, in bytes. A
+/// longer [`Text`] is shared instead.
 const OWNED_TEXT_BYTES_MAX: usize = 1024;
 
 /// A node's path, then its data. An open snapshot keeps a copy of each node that a transaction

@@ -52,7 +52,7 @@ struct OpenSnapshot {
     saved: BTreeMap<u32, Option<Arc<Node>>>,
     /// The serial numbers of the ACLs written so far, and their numbers in the snapshot.
     acls: BTreeMap<u64, i32>,
-    /// The level when the snapshot was opened, which decides its format.
+    /// The feature level at the time the snapshot was opened. It determines the snapshot's format.
     level: FeatureLevel,
 }
 
@@ -245,7 +245,7 @@ impl TreeLoader {
         Ok(())
     }
 
-    /// Reads a node's ACL, and counts the node's use of it.
+    /// Reads a node's ACL, and increments the ACL's reference count.
     fn read_acl(&mut self, from: &mut Reader<'_>) -> Result<Arc<AclList>, JuteError> {
         let number = from.int()?;
         let n = usize::try_from(number).map_err(|_| JuteError::BadLength(number))?;

@@ -149,7 +149,7 @@ pub struct QuotaNode<'a> {
 }
 
 impl QuotaNode<'_> {
-    /// Returns `None` for a node outside that subtree.
+    /// Classifies the node with this path. Returns `None` if it is not below `/zookeeper/quota`.
     pub fn of(node: &str) -> Option<QuotaNode<'_>> {
         let rest = node.strip_prefix(path::QUOTA)?;
         if !rest.is_empty() && !rest.starts_with('/') {
@@ -213,7 +213,7 @@ impl DataTree {
     }
 
     /// Updates quota usage for a changed node. `old` and `new` are the node's own usage before and
-    /// after the change, or `None` if it did not or does not exist.
+    /// after the change. `old` is `None` for a create, and `new` is `None` for a delete.
     pub(super) fn count_change(&mut self, path: &str, old: Option<Usage>, new: Option<Usage>) {
         let change = new.unwrap_or_default() + -old.unwrap_or_default();
         let counted = self.counted_above(path);

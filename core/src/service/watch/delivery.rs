@@ -51,7 +51,8 @@ struct LoggedEvent {
     /// The zxid of the transaction before this event's.
     previous: Zxid,
     id: PathId,
-    /// The ancestors that may have had a recursive watch.
+    /// The ancestors of the event's path that may have had a recursive watch when the event was
+    /// published.
     above: Vec<PathId>,
     /// The encoded notification, once a connection has needed it.
     frame: Option<Bytes>,
@@ -99,7 +100,8 @@ pub(super) struct EventLog {
     idle: BTreeSet<ConnId>,
     /// The connection that was served last in round-robin order.
     turn: Option<ConnId>,
-    /// The watchers that were visited but not marked since all connections were last marked.
+    /// The number of times that `mark_watchers` has visited a watcher without marking it as behind.
+    /// The count is reset whenever that function marks all connections.
     vain_visits: usize,
 }
 
@@ -141,7 +143,8 @@ impl EventLog {
         }
     }
 
-    /// Counts an event's ACL. Returns its size in bytes, or 0 if the log holds it already.
+    /// Increments the log's reference count for an event's ACL. Returns the size of the ACL in
+    /// bytes, or 0 if the log already holds that ACL.
     fn hold_acl(&mut self, acl: &AclList) -> usize {
         let entry = self.acls.entry(acl.serial());
         let (events, bytes) = entry.or_insert((0, acl.memory_bytes()));
@@ -267,8 +270,10 @@ impl WatchTable {
     /// Their cursors start at the event that is about to be appended. Returns the number of newly
     /// marked connections.
     ///
-    /// Many events can have the same watchers. Once the repeated visits have cost as much as
-    /// marking every connection would, this function marks them all, and later events cost nothing.
+    /// Many events can have the same watchers, so this function may repeatedly visit watchers that
+    /// are already behind. Once the wasted visits have cost as much as marking every connection
+    /// would, it marks every connection. Later events then need no visits until a connection has
+    /// caught up.
     fn mark_watchers(&mut self, id: PathId, modes: Modes) -> usize {
         let log = &mut self.log;
         if log.idle.is_empty() {
@@ -341,8 +346,9 @@ impl WatchTable {
         Some(Notification { frame, acl })
     }
 
-    /// Returns the cursor with which to continue after a miss. Once the misses have cost as much as
-    /// a search would, the cursor skips to the next event on one of the connection's paths.
+    /// Returns the cursor with which to continue after a miss, which is an event that fires none of
+    /// the connection's watches. Once the misses have cost as much as [`WatchTable::search`] would,
+    /// the cursor skips to the next event on one of the connection's paths.
     fn skip(&self, conn: ConnId, next: u64, misses: usize) -> Cursor {
         if misses < self.search_lookups(conn) {
             return Cursor { next, misses };
@@ -398,10 +404,11 @@ impl WatchTable {
 
     /// The connections that the caller must close, so that the log stays within its memory limit.
     ///
-    /// A connection may be behind only because of the events of others, so each candidate first
-    /// skips the events that do not concern it. The candidates with the cheapest search go first,
-    /// until `budget` is spent. A connection never skips the last event, so that it stays behind
-    /// and gets a turn for its waiting responses.
+    /// A connection may be behind only because of events on paths that it does not watch. This
+    /// function therefore first moves the cursor of each lagging connection past such events. It
+    /// starts with the connections for which that search is cheapest, and stops searching when
+    /// `budget` is spent. It never moves a cursor past the last event, because the connection must
+    /// stay in the round-robin schedule for its queued responses to be sent.
     pub fn too_far_behind(&mut self, budget: usize) -> Vec<ConnId> {
         if self.log_bytes() <= EVENT_LOG_BYTES_MAX || self.log.can_trim() {
             return Vec::new();

@@ -234,7 +234,8 @@ impl WatchTable {
 
     fn insert(&mut self, conn: ConnId, path: &str, modes: Modes) -> Result<(), TooManyWatches> {
         let id = self.id(path);
-        // Searching the tables takes most of the time, so an existing watch costs as much as a new one.
+        // Searching the tables takes most of the time, so adding a watch that already exists is
+        // charged as much work as adding a new one.
         self.meter.charge(work::CHANGE);
         let client = self
             .clients

@@ -284,8 +284,9 @@ struct Step<'a> {
     content: String,
 }
 
-/// Returns the writes that give the log a new id. The two id files match after each write, even a
-/// torn in-place write, because no write changes the line that currently matches.
+/// Returns the writes that give the log a new id. After each write, even a torn in-place write, a
+/// line of [`ID_FILE`] matches the id in [`EXPECTED_FILE`], because no write changes the line of
+/// [`ID_FILE`] that currently matches.
 fn plan_renewal<'a>(
     dir: &'a Path,
     log: &'a Path,
@@ -444,9 +445,9 @@ fn replace(dir: &Path, name: &str, content: &str) -> io::Result<()> {
 
 fn overwrite(path: &Path, content: &str) -> io::Result<()> {
     let file = OpenOptions::new().write(true).open(path)?;
-    // Truncating first removes the last line of an old manifest, so a crash cannot leave a garbled
-    // manifest that looks complete. Each step is synced before the next, because a power loss could
-    // otherwise keep the end of a manifest without its beginning.
+    // Truncate the file before writing to it. That removes the end marker of an old manifest, so a
+    // crash cannot leave a garbled manifest that looks complete. Each step is synced before the
+    // next, because a power loss could otherwise keep the end of a manifest without its beginning.
     file.set_len(content.len() as u64)?;
     file.sync_all()?;
     for (index, sector) in content.as_bytes().chunks(SECTOR_BYTES).enumerate() {

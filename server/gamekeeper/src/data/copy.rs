@@ -24,11 +24,13 @@ use tracing::warn;
 const COPIES_MAX: usize = 10;
 
 /// A private directory that is deleted when it is dropped. Unlike `tempfile::TempDir`, it keeps a
-/// relative path relative, so it works if the user may not search the directories above it.
+/// relative path relative, so it works even if the user lacks search permission on an ancestor of
+/// the working directory.
 pub struct TempDir(PathBuf);
 
 impl TempDir {
-    /// The name ends with a random suffix, so another user cannot plant files there in advance.
+    /// Creates a directory in `within`. Its name is `prefix` followed by a random suffix, so
+    /// another user cannot plant files there in advance.
     pub fn create(within: &Path, prefix: &str) -> io::Result<TempDir> {
         let path = within.join(format!("{prefix}{:016x}", rand::random::<u64>()));
         DirBuilder::new().mode(0o700).create(&path)?;
@@ -153,8 +155,9 @@ impl StoreDirs {
                 dir.display()
             ));
         }
-        // The epoch of an import comes from the clock, so an unused import can have a higher zxid
-        // than the data of a server that has accepted later writes.
+        // Reject an import that has never joined an ensemble, because it can look more recent than
+        // it is. Its epoch comes from the clock, so it can have a higher zxid than the data of a
+        // server that has accepted later writes.
         if data.is_unjoined && !options.accept_loss {
             return Err(at(
                 dir,

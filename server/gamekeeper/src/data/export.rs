@@ -52,9 +52,11 @@ pub async fn export(
     let quorum = status::check_quorum(cfg);
     let dirs = StoreDirs::of(cfg);
     let mut data = dirs.read_copy(config, to, EXPORT_COPY, options).await?;
-    // Operators compare this zxid between servers, so it excludes the closes below.
+    // Operators compare this zxid between servers, so read it before the code below advances it by
+    // closing sessions.
     let logged = data.database.last_zxid();
-    // ZooKeeper would let a client resume a session that has lost some of its ephemeral nodes.
+    // Finish closing any partially closed session. Otherwise ZooKeeper would let a client resume a
+    // session that has lost some of its ephemeral nodes.
     finish_closing_sessions(&mut data.database, data.time_ms);
     // Clients may hold locks whose znodes were in the lost part of the log.
     if options.accept_loss {
@@ -69,8 +71,9 @@ pub async fn export(
             format!("log.{:x}", zxid.0),
             zookeeper::log_ending_at(zxid, data.time_ms),
         ),
-        // ZooKeeper's first leader overwrites the snapshot of its last zxid in place. With the
-        // previous zxid in its name, this snapshot survives a crash during that write.
+        // The first ZooKeeper leader to start from the export writes a snapshot named after its
+        // last zxid, and overwrites any file of that name in place. Name the exported snapshot
+        // after the previous zxid, so that it survives a crash during that write.
         (
             format!("snapshot.{:x}", zxid.0.saturating_sub(1)),
             zookeeper::snapshot_of(&data.database),
@@ -122,7 +125,7 @@ fn has_ttl_nodes(database: &Database) -> bool {
     })
 }
 
-/// Describes the data that stops ZooKeeper even with the [`required_flags`].
+/// Describes any data that makes ZooKeeper fail even if it runs with the [`required_flags`].
 fn find_obstacles(database: &Database) -> Vec<&'static str> {
     let (tree, mut found) = (database.tree(), Vec::new());
     let highest_id = database

@@ -189,8 +189,10 @@ impl History {
                 }
                 if zxid.0 != last.0 + 1 {
                     self.restarts.push(zxid);
-                    // A matching digest would prove nothing here, because digests cover neither
-                    // sessions nor the nodes below `/zookeeper`.
+                    // A new epoch begins here, so the zxids cannot show whether an incomplete
+                    // previous log file has lost transactions. A matching digest would not rule out
+                    // a loss either, because digests cover neither sessions nor the nodes below
+                    // `/zookeeper`.
                     if follows_suspect {
                         self.report_loss(at(path, format!(
                             "the log file before zxid {zxid} is incomplete: use the data of the other voters (see \
@@ -216,8 +218,9 @@ impl History {
         Ok(())
     }
 
-    /// The first zxid at which the replayed state contains no later change from the fuzzy snapshot.
-    /// `end` is the [`snapshot_end`].
+    /// The first zxid from which the replayed state is known to be exact. At an earlier zxid, the
+    /// state may include later changes that the fuzzy snapshot captured. `end` is the
+    /// [`snapshot_end`].
     fn first_exact(&self, end: Zxid) -> Zxid {
         if self.snapshot.digest.is_some() || self.start.counter() == 0 {
             return end;
@@ -253,8 +256,8 @@ impl History {
     /// Applies the transactions to the snapshot.
     ///
     /// A digest that differs from ZooKeeper's is usually only a warning, as it is in ZooKeeper,
-    /// because some of its bugs leave such a difference forever. It is an error if the difference
-    /// begins where a log file may be missing.
+    /// because some ZooKeeper bugs cause a permanent mismatch. A mismatch is an error if it first
+    /// appears at a point where a log file may be missing.
     pub fn replay(&self) -> Result<Replayed<'_>, String> {
         let mut state = State::of_snapshot(&self.snapshot, &self.txns);
         let end = snapshot_end(&self.snapshot, &state);

@@ -416,9 +416,9 @@ fn read_single(file: &Path, options: ReadOptions) -> Result<Imported, String> {
     imported(state, last, file)
 }
 
-/// Reads Apache ZooKeeper's directories. An outdated log is an error unless `counts_logs` is set. A
-/// takeover sets that flag if there are other voters, because bootstrap then requires a majority of
-/// the voters to have a current log.
+/// Reads Apache ZooKeeper's directories. An outdated log, which ends before the snapshot begins, is
+/// an error unless `counts_logs` is set. A takeover sets that flag if there are other voters,
+/// because bootstrap then requires a majority of the voters to have a current log.
 fn read_apache(
     dir: &Path,
     log_dir: &Path,
@@ -518,7 +518,8 @@ fn database_of(state: State<'_>, last: Zxid) -> Result<Database, String> {
         match state.system_node(path) {
             // Old ZooKeeper versions lack some of the system nodes.
             None => state.insert(path, new),
-            // The membership comes from the new `zoo.cfg`. The ACL says who may change it.
+            // The membership comes from the new `zoo.cfg`. Keep the imported ACL, because it
+            // determines which clients may reconfigure the ensemble.
             Some(old) if path == path::CONFIG => {
                 let stat = StoredStat {
                     version: new.stat.version,

@@ -59,7 +59,7 @@ impl Sums {
     }
 }
 
-/// Nodes and sessions that need not form a tree yet.
+/// The nodes and sessions during a replay. The nodes need not form a tree yet.
 ///
 /// Copying or indexing millions of nodes would prolong a migration's downtime. The nodes therefore
 /// borrow their content from the snapshot and the log, and only those that may change are indexed.
@@ -181,7 +181,8 @@ impl<'a> State<'a> {
     }
 
     /// A checksum of the nodes that an import of this state would keep. It omits the ephemeral
-    /// nodes of unknown sessions, so it reveals the loss of a session that holds a lock.
+    /// nodes of unknown sessions, so a server that has lost a session that holds a lock gets a
+    /// different checksum than the other servers.
     pub fn checksum(&self) -> u64 {
         let lost = (self.ephemerals.iter()).filter(|(owner, _)| !self.sessions.contains(**owner));
         let lost = lost.flat_map(|(_, paths)| paths);

@@ -111,7 +111,7 @@ pub fn sync_files(cfg: &ZooCfg) -> Result<(), String> {
     let data = [files(&dir(cfg), "snapshot")?, files(&log_dir(cfg), "log")?];
     let paths = data.into_iter().flatten().map(|file| file.path);
     for path in paths.chain([dir(cfg).join("currentEpoch"), dir(cfg), log_dir(cfg)]) {
-        // The import has not used a file that cannot be opened.
+        // Skip a file that cannot be opened, because the import cannot depend on it.
         if let Ok(file) = fs::File::open(&path) {
             file.sync_all().map_err(|error| at(&path, error))?;
         }

@@ -20,8 +20,9 @@ pub const FENCE_FILE: &str = "log.7fffffffffffffff";
 /// cannot be the only file, because old ZooKeeper versions ignore a name with two dots.
 const NOTICE_FILE: &str = "log.7ffffffffffffffe.taken-over-by-gamekeeper-do-not-delete";
 
-/// Exists in `dataDir` during [`Stage::Imported`]. An operator who moves `log.*` away and back also
-/// restores an older [`FENCE_FILE`], which must not reset the stage.
+/// A marker file that exists in `dataDir/version-2` during [`Stage::Imported`], and overrides the
+/// stage in [`FENCE_FILE`]. Without it, an operator who moves `log.*` away and back could reset the
+/// stage by restoring an older [`FENCE_FILE`].
 const FINISHED_FILE: &str = "gamekeeper-takeover-finished";
 
 /// True for the files in `version-2` that belong to the fence.

@@ -43,7 +43,8 @@ const MANUAL_FILE: &str = "manual-import";
 /// `--until`.
 const ACCEPTED_LOSS_FILE: &str = "accepted-loss";
 
-/// The name of any file being written. (ZooKeeper would take `log.N.tmp` for a transaction log.)
+/// The temporary name under which the takeover writes each file before renaming it. (ZooKeeper
+/// would take `log.N.tmp` for a transaction log.)
 const TEMPORARY_FILE: &str = "takeover.tmp";
 
 /// True if [`take_over`] must run before the server starts. Changes nothing.
@@ -196,8 +197,8 @@ pub async fn take_over(cfg: &ZooCfg, store: StoreConfig) -> Result<(), String> {
     })
 }
 
-/// The origin of a manual import that may lack writes which the local ZooKeeper server has
-/// acknowledged, for example because the import came from a lagging server.
+/// Returns the origin of the manual import if that import is *behind*: it may lack writes that the
+/// local ZooKeeper server has acknowledged, for example because it came from a lagging server.
 fn origin_if_behind(cfg: &ZooCfg) -> Result<Option<Origin>, String> {
     let Some(origin) = origin::read(cfg)?.filter(|_| data::has_data(cfg)) else {
         return Ok(None);

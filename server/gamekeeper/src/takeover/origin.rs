@@ -29,8 +29,9 @@ pub fn write(dir: &Path, origin: &Origin) -> io::Result<()> {
 
 /// The origin that this server reports for the bootstrap.
 ///
-/// It is zero if the server has fenced ZooKeeper's files, but has no import. A server without such
-/// files may have mounted the wrong disk, so it reports no origin and can only join an ensemble.
+/// The origin is zero (epoch 0, zxid 0) if the server has fenced ZooKeeper's files but has no
+/// imported data. A server without such files may have mounted the wrong disk, so it reports no
+/// origin and can only join an ensemble.
 pub fn reported(cfg: &ZooCfg) -> Result<Option<Origin>, String> {
     let stored = read(cfg)?;
     if stored.is_some() || !cfg.takes_over {

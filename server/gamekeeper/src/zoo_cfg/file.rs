@@ -306,8 +306,9 @@ impl File<'_> {
         users.filter(|user| !user.is_empty()).collect()
     }
 
-    /// The settings of the clients' SASL mechanism: the users of DIGEST-MD5, or Kerberos. With
-    /// `is_optional`, the JAAS file need not list clients, because it holds the servers' passwords.
+    /// The settings of the clients' SASL mechanism: the users of DIGEST-MD5, or Kerberos. If
+    /// `is_optional` is set, a JAAS file without client users causes no warning, because the file
+    /// also holds the passwords for authentication between servers.
     pub(super) fn sasl(&mut self, is_optional: bool) -> Result<(Passwords, Option<KerberosCfg>)> {
         let section = self.text("sasl.serverconfig");
         let section = section.as_deref().unwrap_or("Server");

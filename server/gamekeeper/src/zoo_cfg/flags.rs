@@ -4,8 +4,8 @@
 //! `zkEnv.sh` sources. The scripts are parsed and never executed, because `gamekeeper check` may run
 //! with more privileges than their owner.
 //!
-//! Missing a flag could leave a server without authentication, so any construct that could hide a
-//! flag from the parser is an error.
+//! An overlooked flag could leave a server without authentication, so any construct that could hide
+//! a flag from the parser is an error.
 
 use super::script::{self, OPAQUE, UNKNOWN, Variables};
 use super::{ConfigError, Result, invalid};
@@ -148,7 +148,8 @@ fn setting(word: &str) -> Option<(String, Option<String>)> {
         Some(key) => Some(key).filter(|key| !has_prefix(key, &UNRELATED)),
         None => Some(name).filter(|key| has_prefix(key, &UNPREFIXED)),
     }?;
-    // For Java's own files, `==` means that the file replaces the default ones.
+    // Java's own properties accept `-Dkey==FILE`, which means that the file replaces the default
+    // files. The second `=` is not part of the path.
     let path = value.strip_prefix('=').filter(|_| key.starts_with("java."));
     let value = Some(path.unwrap_or(value)).filter(|_| !word.contains(UNKNOWN));
     Some((key.to_string(), value.map(str::to_string)))

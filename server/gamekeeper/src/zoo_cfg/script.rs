@@ -13,7 +13,8 @@ pub(super) const UNKNOWN: char = '\0';
 /// Stands for text that only a shell could evaluate, and that may contain any words.
 pub(super) const OPAQUE: char = '\u{1}';
 
-/// Commands whose output is common in flags and contains no further flag.
+/// Commands that scripts often substitute into a JVM flag, as in `$(hostname)`. Their output
+/// contains no further flag.
 const HARMLESS_OUTPUT: [&str; 3] = ["date", "hostname", "nproc"];
 
 pub(super) type Variables = BTreeMap<String, String>;
@@ -214,7 +215,7 @@ impl Script<'_> {
             match char {
                 '"' => is_quoted = !is_quoted,
                 '\'' if !is_quoted => word += &self.until(|char| char == '\'')?,
-                // The text of a here-document would be taken for statements.
+                // Reject a here-document, because the parser would mistake its text for statements.
                 '<' if !is_quoted && self.chars.peek() == Some(&'<') => return None,
                 '\\' => match self.chars.next() {
                     None | Some('\n') => {}

@@ -216,7 +216,8 @@ fn a_directory_that_cannot_be_listed_is_not_reported_as_empty() {
     let site = Site::new("");
     let data = format!("{}/data", site.dir());
     fs::create_dir(&data).expect("makes a directory");
-    // Unlike missing permissions, a symbolic link to itself also stops root.
+    // Make the listing fail with a symbolic link loop, because removing permissions has no effect
+    // if the test runs as root.
     std::os::unix::fs::symlink("gamekeeper", format!("{data}/gamekeeper")).expect("links");
     let (code, text) = run(&["export", &site.cfg(), "--to", &site.dir()]);
     assert_eq!(code, Some(2));

@@ -1,5 +1,5 @@
-//! Clients that attack the operator's interfaces: with long or forged listings, by taking all
-//! connections, and by guessing passwords.
+//! Clients that attack the operator's interfaces: by inflating or forging the output of listing
+//! commands, by taking all connections, and by guessing passwords.
 
 use crate::binary::Site;
 use crate::operator::{EPHEMERAL, SUPER_DIGEST, admin_site, command, connect, get_as, series};

@@ -138,8 +138,9 @@ async fn an_export_without_a_quorum_says_how_old_it_may_be() {
 async fn an_export_needs_no_access_to_the_parents_of_the_working_directory() {
     let site = Site::new("");
     create(&connect(&site.start()).await, "/data").await;
-    // The export must work below a directory that it cannot search. Root can search any directory,
-    // so give the data to another user, to whom the export then switches.
+    // The export must work even without search (execute) permission on the parent of its working
+    // directory. Root can search any directory, so give the data to another user, to whom the
+    // export then switches.
     let chown = if Uid::effective().is_root() {
         "chown -R 65534 data"
     } else {

@@ -361,7 +361,8 @@ async fn a_voter_that_ran_without_its_log_cannot_undo_after_losing_its_data() {
     fs::rename(&log, &aside).expect("moves");
     run_alone(&site);
     fs::remove_dir_all(data(&site, "gamekeeper")).expect("deletes");
-    // Moving `log.*` back also restores the fence of the failed import.
+    // Imitate an operator who moves `log.*` back. That pattern also matches the fence file that the
+    // failed import left behind.
     fs::rename(&aside, &log).expect("moves");
     fs::write(data(&site, FENCE), "fenced\n").expect("writes");
     must_fail(&["undo-takeover", &site.cfg()], "may have joined");
@@ -373,7 +374,8 @@ async fn a_sole_voter_does_not_take_over_an_outdated_log() {
     let line = format!("server.1={quorum}:{}", free_addr().port());
     let site = Site::member(1, &format!("{line}\nstandaloneEnabled=false\n{TAKEOVER}"));
     install(&source, "new", &site);
-    // A snapshot from a leader is named after its last transaction, unlike that of an export.
+    // Rename the exported snapshot so that it looks like one received from a leader. Unlike an
+    // exported snapshot, a received one is named after its last transaction.
     let [exported, received] =
         [2, 3].map(|counter| data(&site, &format!("version-2/snapshot.10000000{counter}")));
     fs::rename(exported, received).expect("renames");
@@ -388,7 +390,8 @@ async fn a_voter_whose_epoch_files_were_lost_cannot_undo() {
     let (source, [grafted, repaired, _]) = (source().await, ensemble(TAKEOVER));
     for site in [&grafted, &repaired] {
         install(&source, "new", site);
-        // After a clean stop, the server would reject the changed files instead of repairing them.
+        // Kill the server. After a clean stop, it would reject the files that this test changes
+        // below, instead of repairing them.
         let mut server = site.spawn();
         server.logs("role changed");
         server.signal("-KILL");

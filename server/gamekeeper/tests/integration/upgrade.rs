@@ -20,7 +20,7 @@ const LATEST: u32 = FeatureLevel::LATEST.0;
 /// The archives of data directories, named `VERSION-level-N.tar.gz`. They are never replaced.
 const FIXTURES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/releases");
 
-/// The status and the whole text of the response to a request for a level.
+/// The status and the whole text of the response to a request to raise the feature level.
 fn raise_as(password: &str, host: &Host, level: &str) -> (u16, String) {
     let mut stream = TcpStream::connect(host.admin).expect("connects");
     let request = format!(

@@ -101,8 +101,8 @@ impl Conductor<'_> {
             lines,
         )?;
         if others.len() < count {
-            // A completed operation counts as a sent message for the crash point, even if no
-            // response crosses the network.
+            // For the crash point `AfterUnsyncedMessage`, printing an invocation or a completion
+            // counts as sending a message, even if nothing crosses the network.
             machine.note_message_sent();
         }
         for line in others.iter().filter(|line| !line.trim().is_empty()) {

@@ -78,7 +78,8 @@ impl Member {
 #[derive(Default)]
 pub(super) struct LastLines {
     lines: VecDeque<String>,
-    /// The latest error message before `lines`, which a stack trace would otherwise displace.
+    /// The latest error message that precedes `lines`. It is kept separately, because a stack trace
+    /// would otherwise push it out of the quoted output.
     error: Option<String>,
     /// The exit status that is expected to follow the latest panic message.
     panic: Option<Status>,
@@ -128,8 +129,8 @@ pub(super) struct Booted {
     pub(super) conductor: Option<Waker>,
 }
 
-/// Creates the machines: `s1` at 10.0.0.1 and so on, then `c1` at 10.0.1.1 and so on. The check is
-/// the last client.
+/// Creates the machines: `s1` at 10.0.0.1 and so on, then `c1` at 10.0.1.1 and so on. The last
+/// client machine runs the final check.
 pub(super) fn create_members(
     config: &Config,
     scenario: &Scenario<Settings>,

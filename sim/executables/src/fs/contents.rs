@@ -102,7 +102,9 @@ impl Contents {
 
     pub(super) fn write(&mut self, offset: u64, data: Vec<u8>, stamp: Option<Stamp>) {
         if self.is_mapped_writable {
-            // Earlier stores to the partly overwritten sectors reach the disk with this write.
+            // This write may cover its first and last sector only in part. Record earlier changes
+            // made to those sectors through a memory mapping, because they reach the disk with this
+            // write.
             for edge in [offset, offset + data.len() as u64] {
                 let offset = edge / SECTOR_BYTES * SECTOR_BYTES;
                 let data = self.read(offset, SECTOR_BYTES);
@@ -257,8 +259,8 @@ impl Contents {
         let Some(committed) = cut.committed else {
             return biased(rng, 0, self.pending.len() as u64) as usize;
         };
-        // The journal has everything up to `committed`, except for the lengths of appended data
-        // that has not been written yet.
+        // The journal has everything up to `committed`, except for increases of the file length
+        // whose appended data has not been written yet.
         let most = self
             .pending
             .partition_point(|it| it.stamp.sequence <= committed);

@@ -101,7 +101,8 @@ pub struct Disk {
     committed: Cell<u64>,
     /// The value of `sequence` when the latest sync began.
     sync_began: Cell<u64>,
-    /// The changes since `committed`, at most one per millisecond.
+    /// The stamps of the changes since `committed`. Only the last stamp of each millisecond is
+    /// kept.
     recent: RefCell<Vec<Stamp>>,
     name_changes: RefCell<Vec<NameChange>>,
 }

@@ -605,7 +605,8 @@ impl FileSystem {
 }
 
 /// Returns the sorted names in a real directory, without the directories to which the simulator
-/// writes. Python lists the directory of its script, so those would otherwise change the run.
+/// writes. Python lists the directory of its script, so the simulator's output directories would
+/// otherwise affect the run.
 pub fn host_names(directory: &Path) -> io::Result<Vec<Name>> {
     // Treat empty directories as output too, because a new `--out` directory is empty until its run
     // has ended.

@@ -166,7 +166,7 @@ impl Task {
             recvmmsg if e != 0 => unsupported("its timeout is not simulated"),
             recvmmsg => self.for_each_message(b, c as u32, id, async |at, flags| self.sys_recvmsg(ia, at, flags).await).await,
 
-            // Memory. Private anonymous mappings, `mprotect` and `brk` do not stop the thread.
+            // Memory. Private anonymous mappings, `mprotect` and `brk` are not intercepted.
             mmap => self.sys_mmap(args),
             munmap => self.sys_munmap(a, b),
             mremap => self.sys_mremap(a, b, c),
@@ -288,7 +288,7 @@ impl Task {
             // The file system has no extended attributes.
             getxattr | lgetxattr | fgetxattr | setxattr | lsetxattr | fsetxattr | listxattr | llistxattr
             | flistxattr | removexattr | lremovexattr | fremovexattr => fail(Errno::EOPNOTSUPP),
-            // Splicing is optional for each kind of file.
+            // Linux does not require a file type to support splicing, so report it as unsupported.
             splice | tee | vmsplice | arch_prctl => fail(Errno::EINVAL),
             // Features that are optional, or that older kernels lack. Programs fall back to other
             // calls, or report that they need them.

@@ -54,7 +54,8 @@ impl Edges {
         watchers.push(Rc::downgrade(place));
     }
 
-    /// Takes over the count and the watchers of a buffer that this one replaces.
+    /// Takes over the event count and the watchers of `from`. Used when a socket's buffer is
+    /// replaced by another.
     pub(super) fn inherit(&self, from: &Edges) {
         self.count.update(|count| count + from.count());
         self.watchers.borrow_mut().extend(from.watchers.take());

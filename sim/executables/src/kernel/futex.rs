@@ -76,7 +76,8 @@ impl Kernel {
         self.wake_futex(key_of(process, address), ANY, 1);
     }
 
-    /// Marks the robust mutexes that a dying thread holds, and wakes a waiter on each.
+    /// Sets `FUTEX_OWNER_DIED` in the robust mutexes that a dying thread holds, and wakes a waiter
+    /// on each.
     pub(super) fn release_robust_futexes(
         &self,
         process: &Process,

@@ -166,7 +166,8 @@ impl Task {
             0 => flags | LARGE_FILE,
             _ => flags & (O_PATH | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC),
         };
-        // Without a free descriptor, no file is created or truncated.
+        // Check for a free descriptor first, so that a call that fails for lack of one does not
+        // create or truncate a file.
         self.free_descriptor(0)?;
         let has = |flag: i32| flags & flag == flag;
         if has(O_TMPFILE) {

@@ -129,7 +129,8 @@ impl Pipe {
     }
 
     fn consumed(&self, bytes: usize) {
-        // A writer of a large message may be waiting even if the buffer counts as writable.
+        // Notify writers even if the buffer already counted as writable, because a writer of a
+        // large message may be waiting for more space.
         let was_filling = self.free() < (self.capacity() / 2).max(ATOMIC_BYTES);
         self.len.update(|len| len - bytes as u64);
         if was_filling {

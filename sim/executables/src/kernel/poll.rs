@@ -186,8 +186,9 @@ impl Task {
         Ok(ready)
     }
 
-    /// `sets` are the addresses of the sets for reading, writing and exceptions. `timeout` is the
-    /// address of a structure with the given unit, which receives the remaining time.
+    /// Implements `select` and `pselect6`. `sets` are the addresses of the sets for reading,
+    /// writing and exceptions. `timeout` is the address of a structure with the given unit, which
+    /// receives the remaining time.
     pub(super) async fn sys_select(
         &self,
         count: i32,
@@ -203,7 +204,7 @@ impl Task {
             0 => Deadline::Never,
             _ => {
                 let [mut seconds, mut fraction] = self.read_words(timeout)?;
-                // Only `select` accepts a sub-second field that exceeds one second.
+                // Unlike `pselect6`, `select` accepts a sub-second field that exceeds one second.
                 if unit == TIMEVAL && fraction as i64 > 0 {
                     (seconds, fraction) = (
                         seconds.saturating_add(fraction / 1_000_000),

@@ -60,7 +60,7 @@ impl Task {
         Ok((20 - self.scheduling_of_one(which == PRIO_PROCESS, id)?.nice) as u64)
     }
 
-    /// An unprivileged user can only lower a priority.
+    /// Implements `setpriority`. An unprivileged user can only lower a priority.
     pub(super) fn sys_setpriority(&self, which: u32, id: i32, nice: i32) -> Result {
         if nice < self.scheduling_of_one(which == PRIO_PROCESS, id)?.nice {
             return fail(Errno::EACCES);

@@ -515,7 +515,8 @@ impl Task {
         if listener.kind == SOCK_DGRAM {
             return fail(Errno::EOPNOTSUPP);
         }
-        // Without a free descriptor, the connection stays in the queue.
+        // Check for a free descriptor first, so that the connection stays in the queue if there is
+        // none.
         self.free_descriptor(0)?;
         let attempt = || {
             let errno = if listener.is_listening() {
@@ -688,7 +689,7 @@ impl Task {
                 match socket.family {
                     _ if how == SHUT_WR => {}
                     AF_UNIX => socket.incoming.close_write(),
-                    // TCP continues to receive data.
+                    // A TCP socket continues to receive data after its read side is shut down.
                     _ => socket.is_read_shut.set(true),
                 }
                 if how != SHUT_RD {

@@ -33,7 +33,7 @@ pub(super) struct Task {
     pub(super) tracee: RefCell<Thread>,
     /// While calls are printed: the strings and buffers of the current call, by address.
     pub(super) decoded: Option<RefCell<Vec<(u64, String)>>>,
-    /// The number of stops since the thread last waited.
+    /// The number of ptrace stops since the thread last waited.
     busy_stops: Cell<u64>,
     /// The number of consecutive stops at which the thread only polled.
     polling_stops: Cell<u64>,
@@ -43,7 +43,8 @@ pub(super) struct Task {
 /// wait.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Wait {
-    /// The condition is checked when the kernel's bell rings. A signal ends the wait.
+    /// The condition is checked whenever the kernel's condition variable (`Kernel::bell`) is
+    /// notified. A signal ends the wait.
     Io,
     /// The condition is checked when the thread is woken. A signal ends the wait.
     Sleep,
@@ -95,7 +96,8 @@ impl Task {
         let (monotonic_ns, wall_offset_ns) = kernel.clocks();
         tracer.set_clock(monotonic_ns, wall_offset_ns);
         let stop = self.tracee.borrow_mut().resume();
-        // The process can write to the clock page, so the value is not trusted.
+        // Clamp the time that is read back from the shared clock page, because the process can
+        // write any value to that page.
         kernel
             .shown_ns
             .set(tracer.clock_ns().clamp(monotonic_ns, monotonic_ns + 10_000));
@@ -167,8 +169,9 @@ impl Task {
         pending().await
     }
 
-    /// Lets the virtual time of one step pass. Steps take longer the longer a thread has been busy,
-    /// because simulating a busy loop at full speed would cost several times its real CPU time.
+    /// Advances virtual time after a ptrace stop. The longer the thread has been busy, the larger
+    /// the advance, because simulating a busy loop at full speed would cost several times its real
+    /// CPU time.
     async fn pass_time(&self, is_polling: bool) {
         self.busy_stops.update(|stops| stops + 1);
         self.polling_stops

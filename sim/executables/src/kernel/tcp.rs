@@ -212,7 +212,7 @@ impl Connection {
             self.unacknowledged_ns =
                 (self.write.peer_state() != PeerState::Responds).then_some(since_ns);
         }
-        // A socket that was closed abortively sends a reset instead.
+        // A socket that was closed abortively sends a reset instead of a FIN.
         if self.outgoing.is_write_closed.get() && self.outgoing.error.get().is_none() {
             let _ = Pin::new(&mut self.write).poll_shutdown(cx);
         }

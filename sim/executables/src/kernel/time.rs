@@ -64,7 +64,7 @@ impl Deadline {
         }
     }
 
-    /// Returns 0 for a deadline that has passed or never comes.
+    /// Returns the time until the deadline, or 0 for a deadline that has passed or never comes.
     pub(super) fn remaining_ns(self, kernel: &Kernel) -> u64 {
         self.monotonic_ns(kernel)
             .unwrap_or(0)
@@ -79,7 +79,7 @@ fn is_wall(clock: i32) -> bool {
     )
 }
 
-/// Negative ids are the CPU-time clocks of other threads and processes.
+/// True for a CPU-time clock. Negative ids are the CPU-time clocks of other threads and processes.
 fn is_cpu_time(clock: i32) -> bool {
     matches!(
         clock,
@@ -183,7 +183,8 @@ impl Alarm {
         while let Some(due_ns) = kernel.sleep_until(next).await
             && let Some(alarm) = alarm.upgrade()
         {
-            // A deadline on the wall clock may precede the start of the monotonic clock.
+            // For a wall-clock deadline, count the expirations on the wall clock, because the
+            // deadline may precede the start of the monotonic clock.
             let (clock, due_ns, now_ns) = match next {
                 Deadline::Wall(ns) => (CLOCK_REALTIME, ns, kernel.wall_ns()),
                 _ => (CLOCK_MONOTONIC, due_ns, kernel.monotonic_ns()),

@@ -11,8 +11,8 @@
 //! undetectable (row D14).
 //!
 //! A server stops counting as corrupt when its disk holds no corrupt byte *and* it has since
-//! recovered and served clients, with its vote if it is a voter. A corrupt record that has not been
-//! read yet still counts.
+//! recovered, served clients and, if it is a voter, regained its vote. A corrupt record that has
+//! not been read yet still counts.
 
 use crate::plan::Fault;
 use std::collections::{BTreeMap, BTreeSet};
@@ -74,8 +74,9 @@ fn part_of(fault: &Fault) -> DiskPart {
 }
 
 impl CorruptionBudget {
-    /// Creates a budget in which `tolerated` voters may be corrupt at any time. `negative`
-    /// scenarios may inject faults outside the fault model.
+    /// Creates a budget in which `tolerated` voters may be corrupt at any time. If `negative` is
+    /// set, the scenario is a negative test: the budget allows every fault, including those outside
+    /// the fault model.
     pub fn new(voters: u16, tolerated: u16, negative: bool) -> CorruptionBudget {
         CorruptionBudget {
             voters,

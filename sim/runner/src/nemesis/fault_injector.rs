@@ -12,8 +12,8 @@ pub enum Endpoint {
     Client(u32),
 }
 
-/// A fault with a start and an end. If several faults of a plan overlap in one condition, the
-/// condition is enabled once and disabled once.
+/// A fault with a start and an end. If several overlapping faults cause the same condition, it is
+/// enabled when the first begins and disabled when the last ends.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Condition {
     /// A one-way partition from the first endpoint to the second. Neither is notified.
@@ -64,7 +64,7 @@ pub enum Corruption {
     Log,
     /// Corrupts a snapshot that is not the only one (D11).
     Snapshot,
-    /// Corrupts one epoch copy (D12).
+    /// Corrupts one of the two copies of the epoch record (D12).
     Epoch,
     /// Misdirects a write: a log record is missing from its place and overwrites another (D13).
     Misdirect,

@@ -34,7 +34,8 @@ use std::sync::{Arc, Mutex};
 
 const NS_PER_MS: u64 = 1_000_000;
 const NOT_REACHED: &str = "the server did not reach the crash point";
-/// How long a crash point that kills repeatedly stays armed after each restart.
+/// For a fault that kills a server repeatedly at a crash point: how long the crash point stays
+/// armed after each restart.
 const ARMED_AGAIN_NS: u64 = 1_000 * NS_PER_MS;
 
 /// The current effect of faults on a server.

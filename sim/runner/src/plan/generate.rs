@@ -197,7 +197,8 @@ fn coincidence<S>(scenario: &Scenario<S>, params: &SystemParams) -> Vec<PlannedF
     ]
 }
 
-/// Enables half of the kinds, each with one to three times its base weight.
+/// Enables each kind with probability 1/2, and gives an enabled kind one to three times its base
+/// weight.
 fn swarm_weights(
     swarm: &mut RandomStream,
     kinds: &[(FaultKind, u64)],

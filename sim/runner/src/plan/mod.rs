@@ -121,7 +121,7 @@ pub enum CrashPoint {
     AfterLogWrite,
     /// After a sync of the log, before its acknowledgement is sent.
     AfterLogSync,
-    /// After the sync of one epoch copy, before the other is written.
+    /// After the sync of one copy of the epoch record, before the other copy is written.
     AfterEpochSync,
     /// Between two writes of a snapshot.
     InSnapshot,
@@ -157,8 +157,8 @@ pub enum Fault {
     /// Creates a stale leader. The leader and `keeps` other servers are partitioned from the rest.
     /// The rest see their connections break and immediately elect a new leader, whereas the old
     /// leader is not notified and keeps its role until it times out. Clients are partitioned from
-    /// the old leader for the first half of that timeout, so that they see newer data before they
-    /// return to it.
+    /// the old leader for the first half of that timeout, but for at most one election timeout, so
+    /// that they see newer data before they return to it.
     Depose {
         target: Target,
         /// How many servers stay with the old leader, observers first. Fewer stay if the other side

@@ -301,7 +301,8 @@ fn find_errors<T: DeserializeOwned>(generated: &Table, file: &Table) -> Vec<Prob
             if is_element {
                 known.key.starts_with(&problem.key)
             } else {
-                // An unknown `kind` repeats its error for each value in its table; skip those.
+                // An unknown `kind` causes the same error for each value in its table. Skip the
+                // duplicates.
                 let table = known.key.strip_suffix("kind");
                 table.is_some_and(|table| problem.key.starts_with(table))
                     && known.what == problem.what

@@ -120,7 +120,7 @@ pub fn replay_line<S: System>(
     if let Some(file) = file {
         line.push_str(&format!(" --scenario {}", quoted(file)));
     }
-    // The file may set a different intensity.
+    // With a scenario file, always print the intensity, because the file may set a different one.
     if file.is_some() || scenario.intensity_permille != INTENSITY_NORMAL {
         let intensity = permille(scenario.intensity_permille);
         line.push_str(&format!(" --intensity {intensity}"));

@@ -399,7 +399,8 @@ impl Situation<'_> {
         if !has_data(&server) && self.current.members().any(is_other_empty) {
             return Err(Obstacle::Temporary("several members are empty"));
         }
-        // That bootstrap costs the real ensemble a voter, as a wipe does.
+        // If an empty server bootstraps its own ensemble, the original ensemble loses a voter, as
+        // it does when a disk is wiped.
         if !has_data(&server) && !self.can_lose(&[server]) {
             return Err(NO_QUORUM);
         }

@@ -269,8 +269,8 @@ impl Operator {
         self.start_client(move |runtime| reconfig.clone().run(runtime));
     }
 
-    /// Starts a client that writes to a standalone server. The history does not record this client,
-    /// because it uses another tree.
+    /// Starts a client that writes to a standalone server. This client is not recorded in the
+    /// history, because the standalone server has a different data tree.
     pub(super) fn start_standalone_write(&mut self, server: ServerId) {
         let addr = SocketAddr::new(config::server_ip(server), HIDDEN_CLIENT_PORT);
         let timeout_ms = self.timeout_ms();
@@ -281,8 +281,8 @@ impl Operator {
         });
     }
 
-    /// Starts a client that verifies the recovered ensemble. The history has ended, so it does not
-    /// record this client.
+    /// Starts a client that verifies the recovered ensemble. This client is not recorded, because
+    /// the history has already ended.
     pub(super) fn start_verification(&mut self, path: String) {
         let servers = config::servers_of(&self.builder.scenario);
         let config = client_config(

@@ -276,7 +276,8 @@ impl Trial {
             }
         }
         send(actor, &mut limit, &mut connections[0], &attack).await?;
-        // The first close deletes the children, while the other connections still watch them.
+        // Closing the first session deletes its ephemeral child nodes, while the other connections
+        // still watch them.
         let close = [WriteRequest::CloseSession.into()];
         for connection in &mut connections {
             send(actor, &mut limit, connection, &close).await?;

@@ -317,8 +317,8 @@ impl<R: Runtime> Connection<R> {
                     codes = &[ErrorCode::MarshallingError];
                 }
                 2 => {
-                    // Inject invalid UTF-8. A single `x` is left alone, because it may be part of a
-                    // length.
+                    // Inject invalid UTF-8 into runs of the letter `x`. A single `x` byte is left
+                    // alone, because it may be part of a length field.
                     let mut garbled = body.to_vec();
                     for at in 1..body.len() {
                         if body[at - 1..=at] == *b"xx" {

@@ -51,7 +51,8 @@ async fn dequeue<R: Runtime>(actor: &mut Actor<R>, place: &str) -> bool {
 /// Removes entries that this client may have created in requests whose response was lost. The
 /// session keeps them alive, so they would block all other clients. Returns true if none are left.
 async fn clear_leftovers<R: Runtime>(actor: &mut Actor<R>) -> bool {
-    // Sync first: the lost request is decided by now, but this server might not have applied it.
+    // Sync first: the outcome of the request whose response was lost is final by now, but this
+    // server might not have applied that request yet.
     let Some(Ok(_)) = actor.submit(requests::sync(LOCK)).await else {
         return false;
     };
@@ -134,7 +135,8 @@ async fn use_protected<R: Runtime>(actor: &mut Actor<R>) {
         actor
             .submit(Request::set_data(PROTECTED, value, stat.version))
             .await;
-        // The deadline for finishing allows for one pause, which may already have passed.
+        // Do not pause after the stop signal. The deadline for clients to finish allows for only
+        // one pause, and this client may already have taken it.
         if !actor.should_continue() {
             return;
         }

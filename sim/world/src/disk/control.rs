@@ -45,7 +45,8 @@ pub struct DiskControl {
 }
 
 impl DiskControl {
-    /// Calls `act` with the current directory, if the host has one.
+    /// Completes the disk operations that are due, and then calls `act` with the host's directory.
+    /// Returns `None` if the host has no directory.
     fn with<T>(&self, act: impl FnOnce(&mut Directory, &mut Env<'_>) -> T) -> Option<T> {
         self.world.with_directory(self.host, |directory, env| {
             directory.complete_due(env);

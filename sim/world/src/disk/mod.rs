@@ -359,7 +359,8 @@ impl Directory {
             && !data.is_empty()
         {
             self.faults_hit += 1;
-            // The write may be partial. A gap before it also consumes space.
+            // The write may be partial. A gap between the end of the file and `offset` also
+            // consumes space.
             let fits = (length + capacity).saturating_sub(offset);
             let part = fits.min(key.upto(fits)) as usize;
             self.store.write(file, offset, data.slice(..part))?;

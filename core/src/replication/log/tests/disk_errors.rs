@@ -67,7 +67,8 @@ fn a_failed_operation_of_a_recovery_is_survived_by_the_next_one() {
         let first = before.disk.executed;
         let mut uninterrupted = before.clone();
         uninterrupted.recover();
-        // The reads come first. Failed reads count as corruption and are tested in `corruption`.
+        // Skip the first half of the operations, because recovery starts with its reads. Failed
+        // reads count as corruption and are tested in `corruption`.
         let reads = uninterrupted.disk.executed - first;
         for m in (first..uninterrupted.disk.executed).skip(reads as usize / 2) {
             let mut fixture = before.clone();

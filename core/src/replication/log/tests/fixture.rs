@@ -609,8 +609,8 @@ impl StoreFixture {
         self.installs_reported = 0;
     }
 
-    /// Completes recovery and checks the result against the model. From then on the store must keep
-    /// what it has reported.
+    /// Completes recovery and checks the result against the model. The recovered log becomes the
+    /// model's new initial state, so later checks treat all of it as durable.
     pub fn recover(&mut self) -> DiskCondition {
         let recovered = self.run_recovery();
         let fits = (self.durable_commands..=self.commands.len())

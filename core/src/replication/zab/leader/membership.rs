@@ -78,8 +78,9 @@ impl Leader {
                 && (!current.was_removed(replica.server) || is_return_known())
     }
 
-    /// Stops serving the learners that this leader excludes, and closes their links when that is
-    /// due.
+    /// Stops serving the learners that this leader excludes, and closes their links once their
+    /// [`Dismissal`] allows it. The link of a learner that is still synchronising is closed
+    /// immediately.
     pub fn dismiss_excluded(&mut self, local: &mut LocalState, now: Now, out: &mut Vec<ZabOutput>) {
         let mut due = Vec::new();
         for (link, learner) in &mut self.learners {

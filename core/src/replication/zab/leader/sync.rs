@@ -130,8 +130,9 @@ impl Leader {
     pub fn synchronise(&mut self, local: &LocalState, link: LinkId, out: &mut Vec<ZabOutput>) {
         let learner = self.learners.get_mut(&link).expect("a known learner");
         if self.phase != LeaderPhase::Broadcast && !local.voters().is_voter(learner.replica) {
-            // A non-voter waits until the epoch is established. It gets only committed entries, so
-            // before then it would store the epoch without the epoch's whole history.
+            // A non-voter waits until the epoch is established. A non-voter receives only committed
+            // entries, so if it were synchronised earlier, it would store the epoch without the
+            // epoch's whole history.
             return;
         }
         let plan = syncplan::plan(&learner.history, &local.log.history());
