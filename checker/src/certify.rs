@@ -20,7 +20,7 @@
 use crate::certificate::{Effect, Step};
 use crate::history::{
     Body, ErrorCode, History, Op, Record, Reply, ServerDeletion, SessionEvent, Start, Stat,
-    SubReply, SyncPromise, Value,
+    SubReply, SyncGuarantee, Value,
 };
 use rustc_hash::FxHashMap;
 use std::collections::BTreeSet;
@@ -251,7 +251,7 @@ struct Session {
 /// The state after a prefix of the order.
 struct Check {
     tree: Tree,
-    sync: SyncPromise,
+    sync: SyncGuarantee,
     /// The tolerance for comparing two times, in nanoseconds.
     tolerance: u64,
     /// The latest invocation time of the writes applied so far.
@@ -268,7 +268,7 @@ impl Check {
     fn new(history: &History) -> Self {
         Check {
             tree: Tree {
-                may_miscount_children: history.header.sync != SyncPromise::Quorum,
+                may_miscount_children: history.header.sync != SyncGuarantee::Quorum,
                 ..Tree::new(&history.header.start)
             },
             sync: history.header.sync,
@@ -325,7 +325,7 @@ impl Check {
             require(request.session == 0 || number >= seen, "R2", record, why)?;
             let (synced, read) = self.synced;
             let why = "the read missed a write that completed before an earlier sync";
-            let is_exempt = self.sync != SyncPromise::Quorum;
+            let is_exempt = self.sync != SyncGuarantee::Quorum;
             require(is_exempt || ret >= synced, "R4", read, why)?;
         }
         self.last_invoked = self.last_invoked.max(request.call);

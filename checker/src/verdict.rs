@@ -6,10 +6,10 @@ use crate::history::World;
 
 /// Declares the properties: number, name, and what must hold.
 macro_rules! properties {
-    ($($variant:ident = $code:literal, $name:literal, $demands:literal;)*) => {
+    ($($variant:ident = $code:literal, $name:literal, $definition:literal;)*) => {
         /// A property of `docs/CHECKER.md`.
         #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-        pub enum Property { $(#[doc = $demands] $variant,)* }
+        pub enum Property { $(#[doc = $definition] $variant,)* }
 
         impl Property {
             /// Every property, in order.
@@ -24,8 +24,8 @@ macro_rules! properties {
             }
 
             /// Returns the definition of the property.
-            pub fn demands(self) -> &'static str {
-                match self { $(Property::$variant => $demands,)* }
+            pub fn definition(self) -> &'static str {
+                match self { $(Property::$variant => $definition,)* }
             }
         }
     };

@@ -1,5 +1,5 @@
 use clap::{Args, Parser, Subcommand, ValueEnum};
-use gamekeeper_checker::history::{Header, Start, SyncPromise, World};
+use gamekeeper_checker::history::{Header, Start, SyncGuarantee, World};
 use gamekeeper_workload::WorkloadKind;
 use std::ffi::OsString;
 use std::path::PathBuf;
@@ -106,8 +106,8 @@ impl ServiceArguments {
             clock_error_ns: 0,
             world,
             sync: match self.service {
-                Service::Gamekeeper => SyncPromise::Quorum,
-                Service::Zookeeper => SyncPromise::Leader,
+                Service::Gamekeeper => SyncGuarantee::Quorum,
+                Service::Zookeeper => SyncGuarantee::Leader,
             },
             tick_ms: self.tick_ms,
             sync_limit: self.sync_limit,

@@ -88,7 +88,7 @@ fn explain<M: Model>(
     for state in before.iter_mut().skip(1) {
         state.insert_str(0, "or ");
     }
-    match violation.states.len() + violation.states_left - before.len() {
+    match violation.states.len() + violation.states_omitted - before.len() {
         0 => {}
         more => before.push(format!("or one of {more} more")),
     }
@@ -97,7 +97,7 @@ fn explain<M: Model>(
         property: "",
         name: "linearizability",
         model: input.name,
-        demands: "All operations have a total order that respects real time and explains every response.",
+        definition: "All operations have a total order that respects real time and explains every response.",
         reason: shorten(&violation.reason),
         evidence: named
             .iter()
@@ -124,7 +124,7 @@ fn reduce<M: Model>(
     budget: Budget,
 ) -> Option<Reduced> {
     let of = |index: u32| &input.history[index as usize];
-    let knows_states = violation.states_left == 0 && !violation.states.is_empty();
+    let knows_states = violation.states_omitted == 0 && !violation.states.is_empty();
     let fails = |part: &Part<()>, configurations| {
         let history: Vec<_> = part.kept.iter().map(|&index| of(index).clone()).collect();
         let budget = linear::Budget {
@@ -139,7 +139,7 @@ fn reduce<M: Model>(
         let original = |index: usize| part.kept[index] as usize;
         let same = original(found.operation) == violation.operation
             && found.preceding_writer().map(original) == violation.preceding_writer()
-            && (!knows_states || found.states_left == 0 && found.states.iter().all(known));
+            && (!knows_states || found.states_omitted == 0 && found.states.iter().all(known));
         (same, steps)
     };
     let whole = Part {

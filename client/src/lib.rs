@@ -29,8 +29,8 @@ pub use address::{Address, Dial};
 pub use error::ClientError;
 pub use handle::{Client, InFlight};
 pub use session::{
-    ClientConfig, ClientSession, Input, Outcome, Output, Reason, RequestId, Sent, State,
-    WatchLists, Watched,
+    ClientConfig, ClientSession, Input, Outcome, Output, Reason, ReceivedEvent, RequestId, Sent,
+    State, WatchLists,
 };
 pub use shared::Events;
 pub use tap::Tap;

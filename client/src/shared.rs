@@ -5,7 +5,7 @@
 //! order at random, which would make simulator runs irreproducible.
 
 use crate::limits::EVENTS_MAX;
-use crate::session::{State, Watched};
+use crate::session::{ReceivedEvent, State};
 use std::collections::VecDeque;
 use std::future::poll_fn;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -20,7 +20,7 @@ pub(crate) struct Shared {
 struct Inner {
     state: State,
     state_waiters: Vec<Waker>,
-    events: VecDeque<Watched>,
+    events: VecDeque<ReceivedEvent>,
     events_wanted: bool,
     event_reader: Option<Waker>,
     event_writer: Option<Waker>,
@@ -85,7 +85,7 @@ impl Shared {
     }
 
     /// Queues an event. The caller must first check [`Shared::has_capacity`].
-    pub(crate) fn push_event(&self, event: Watched) {
+    pub(crate) fn push_event(&self, event: ReceivedEvent) {
         let mut inner = self.lock();
         if !inner.events_wanted {
             return;
@@ -109,12 +109,12 @@ pub struct Events {
 
 impl Events {
     /// Returns the next event, or `None` once the session has ended and the queue is empty.
-    pub async fn next(&mut self) -> Option<Watched> {
+    pub async fn next(&mut self) -> Option<ReceivedEvent> {
         poll_fn(|cx| self.poll_next(cx)).await
     }
 
     /// Polls for the next event.
-    pub fn poll_next(&mut self, cx: &Context<'_>) -> Poll<Option<Watched>> {
+    pub fn poll_next(&mut self, cx: &Context<'_>) -> Poll<Option<ReceivedEvent>> {
         let mut inner = self.shared.lock();
         if let Some(event) = inner.events.pop_front() {
             let wake = inner.event_writer.take();

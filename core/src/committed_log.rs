@@ -147,7 +147,7 @@ pub enum Update {
     Pinged,
     /// A quorum has acknowledged a ping that this leader sent at `at`, so it still led at that
     /// time. `committed` is the current commit index.
-    Followed {
+    HeartbeatAcked {
         at: Mono,
         committed: Zxid,
     },

@@ -3,7 +3,7 @@
 "use strict";
 
 const run = JSON.parse(document.getElementById("run").textContent);
-run.moments = run.moments.map(([time, who, text, kind, to]) => ({ time, who, text, kind, to }));
+run.entries = run.entries.map(([time, who, text, kind, to]) => ({ time, who, text, kind, to }));
 const [ROUTINE, EVIDENCE] = [1, 2];
 const $ = (id) => document.getElementById(id);
 const canvas = $("picture");
@@ -20,13 +20,13 @@ for (const [name, size] of [...run.servers.map((s) => [s.name, SERVER]), ...run.
 }
 canvas.style.height = `${height + 4}px`;
 
-const ends = run.moments.flatMap((m, index) => (m.kind === EVIDENCE ? [index] : []));
+const ends = run.entries.flatMap((m, index) => (m.kind === EVIDENCE ? [index] : []));
 let view = run.window;
 let selected = -1;
 let found = [];
 let drawn = [];
 
-const place = (moment) => [moment.who, moment.to.map(([to]) => to).join()].filter(Boolean).join(" -> ");
+const place = (entry) => [entry.who, entry.to.map(([to]) => to).join()].filter(Boolean).join(" -> ");
 const width = () => canvas.clientWidth;
 const x = (time) => LEFT + ((time - view[0]) / (view[1] - view[0])) * (width() - LEFT - 8);
 const timeAt = (px) => view[0] + ((px - LEFT) / (width() - LEFT - 8)) * (view[1] - view[0]);
@@ -35,10 +35,10 @@ const colour = (name) => getComputedStyle(document.documentElement).getPropertyV
 
 // Returns the index of the first event at or after `time`.
 function firstFrom(time) {
-  let [low, high] = [0, run.moments.length];
+  let [low, high] = [0, run.entries.length];
   while (low < high) {
     const middle = (low + high) >> 1;
-    if (run.moments[middle].time < time) low = middle + 1;
+    if (run.entries[middle].time < time) low = middle + 1;
     else high = middle;
   }
   return low;
@@ -74,13 +74,13 @@ function grid() {
   }
 }
 
-function arrow(moment, style) {
-  const y = rowOf.get(moment.who);
-  for (const [to, arrival] of moment.to) {
+function arrow(entry, style) {
+  const y = rowOf.get(entry.who);
+  for (const [to, arrival] of entry.to) {
     const end = rowOf.get(to);
     const lost = arrival === null;
-    const [toX, toY] = lost ? [x(moment.time) + 12, (y + end) / 2] : [x(arrival), end];
-    line(x(moment.time), y, toX, toY, style, lost ? [4, 3] : []);
+    const [toX, toY] = lost ? [x(entry.time) + 12, (y + end) / 2] : [x(arrival), end];
+    line(x(entry.time), y, toX, toY, style, lost ? [4, 3] : []);
     context.fillStyle = style;
     context.fillRect(toX - 2, toY - 2, 4, 4);
   }
@@ -110,21 +110,21 @@ function draw() {
   const taken = new Set();
   drawn = [];
   for (let index = first; index < last; index++) {
-    const moment = run.moments[index];
+    const entry = run.entries[index];
     const hit = marked.has(index);
-    const special = moment.kind === EVIDENCE || index === selected;
-    if (!special && !hit && !all && moment.kind === ROUTINE) continue;
+    const special = entry.kind === EVIDENCE || index === selected;
+    if (!special && !hit && !all && entry.kind === ROUTINE) continue;
     // Draw at most one event per row and pixel column.
-    const column = `${moment.who} ${Math.round(x(moment.time))} ${hit}`;
+    const column = `${entry.who} ${Math.round(x(entry.time))} ${hit}`;
     if (!special && taken.has(column)) continue;
     taken.add(column);
-    const y = rowOf.get(moment.who);
-    const style = hit ? colours.found : colours.kinds[moment.kind];
+    const y = rowOf.get(entry.who);
+    const style = hit ? colours.found : colours.kinds[entry.kind];
     context.lineWidth = special || hit ? 2 : 1;
-    if (moment.to.length) arrow(moment, style);
-    else line(x(moment.time), y - 12, x(moment.time), y + 12, style);
-    if (index === selected) context.strokeRect(x(moment.time) - 6, y - 15, 12, 30);
-    drawn.push([x(moment.time), y, index]);
+    if (entry.to.length) arrow(entry, style);
+    else line(x(entry.time), y - 12, x(entry.time), y + 12, style);
+    if (index === selected) context.strokeRect(x(entry.time) - 6, y - 15, 12, 30);
+    drawn.push([x(entry.time), y, index]);
   }
   context.lineWidth = 1;
   context.clearRect(0, 0, LEFT - 4, height);
@@ -148,20 +148,20 @@ function zoom(factor, at = (view[0] + view[1]) / 2) {
 function select(index, centre = true) {
   if (index === undefined) return;
   selected = index;
-  const moment = run.moments[index];
-  $("words").textContent = `${seconds(moment.time)}  ${place(moment)}  ${moment.text}`;
+  const entry = run.entries[index];
+  $("words").textContent = `${seconds(entry.time)}  ${place(entry)}  ${entry.text}`;
   document.querySelectorAll("#timeline tr").forEach((row) => {
-    row.classList.toggle("selected", Number(row.dataset.moment) === index);
+    row.classList.toggle("selected", Number(row.dataset.entry) === index);
     if (centre === false && row.classList.contains("selected")) row.scrollIntoView({ block: "nearest" });
   });
   const half = (view[1] - view[0]) / 2;
-  if (centre) show(moment.time - half, moment.time + half);
+  if (centre) show(entry.time - half, entry.time + half);
   else draw();
 }
 
 function search() {
   const text = $("search").value.trim().toLowerCase();
-  found = text ? run.moments.flatMap((m, index) => (m.text.toLowerCase().includes(text) ? [index] : [])) : [];
+  found = text ? run.entries.flatMap((m, index) => (m.text.toLowerCase().includes(text) ? [index] : [])) : [];
   $("words").textContent = text ? `${found.length} found; press Enter for the next match` : "";
   draw();
 }
@@ -175,7 +175,7 @@ function next(list, step) {
 }
 
 const violation = () => (ends.length ? select(ends[ends.length - 1]) : show(...run.window));
-const timeline = [...document.querySelectorAll("#timeline tr[data-moment]")].map((row) => Number(row.dataset.moment));
+const timeline = [...document.querySelectorAll("#timeline tr[data-entry]")].map((row) => Number(row.dataset.entry));
 const keys = {
   ArrowLeft: () => move(-0.2), ArrowRight: () => move(0.2),
   "+": () => zoom(0.5), "=": () => zoom(0.5), "-": () => zoom(2),
@@ -194,7 +194,7 @@ document.addEventListener("keydown", (event) => {
   act();
 });
 document.querySelectorAll("[data-key]").forEach((button) => button.addEventListener("click", () => keys[button.dataset.key]()));
-document.querySelectorAll("#timeline tr[data-moment]").forEach((row) => row.addEventListener("click", () => select(Number(row.dataset.moment))));
+document.querySelectorAll("#timeline tr[data-entry]").forEach((row) => row.addEventListener("click", () => select(Number(row.dataset.entry))));
 $("search").addEventListener("input", search);
 
 const nearest = (event) => {
@@ -220,8 +220,8 @@ canvas.addEventListener("pointermove", (event) => {
     return;
   }
   const index = nearest(event);
-  const moment = run.moments[index];
-  canvas.title = moment ? `${seconds(moment.time)}  ${place(moment)}\n${moment.text}` : "";
+  const entry = run.entries[index];
+  canvas.title = entry ? `${seconds(entry.time)}  ${place(entry)}\n${entry.text}` : "";
 });
 canvas.addEventListener("pointerup", (event) => {
   if (!drag.moved) select(nearest(event), false);

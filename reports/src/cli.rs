@@ -92,12 +92,12 @@ impl RunArguments {
         let text = match (self.at, self.window()) {
             (Some(time), _) => at::text(&run, time),
             (None, Some((from, to))) => {
-                let mut moments = lanes.moments;
-                moments.retain(|moment| {
-                    let is_about = |server| moment.servers().any(|id| id == server);
-                    (from..=to).contains(&moment.time) && self.server.is_none_or(is_about)
+                let mut entries = lanes.entries;
+                entries.retain(|entry| {
+                    let is_about = |server| entry.servers().any(|id| id == server);
+                    (from..=to).contains(&entry.time) && self.server.is_none_or(is_about)
                 });
-                timeline::lines(&moments)
+                timeline::lines(&entries)
             }
             (None, None) if self.json => {
                 serde_json::to_string(&summary).map_err(|error| error.to_string())? + "\n"

@@ -10,7 +10,7 @@ pub struct Evidence {
     /// Indices of history records.
     pub records: BTreeSet<usize>,
     /// The server events that are mentioned, as server id and time in nanoseconds.
-    pub moments: BTreeSet<(u16, u64)>,
+    pub server_times: BTreeSet<(u16, u64)>,
     /// The earliest and latest time mentioned, in nanoseconds.
     pub times: Option<(u64, u64)>,
     /// For a liveness failure, when the stall began, in nanoseconds.
@@ -24,7 +24,7 @@ impl Evidence {
         let mut found = Evidence::default();
         let mut times = Vec::new();
         for sentence in sentences {
-            if let Some((process, micros, text)) = client_moment(sentence) {
+            if let Some((process, micros, text)) = parse_client_event(sentence) {
                 let is_then =
                     |i: &usize| records[*i].process == process && records[*i].time / 1000 == micros;
                 let mut matches: Vec<usize> = (0..records.len()).filter(is_then).collect();
@@ -34,8 +34,10 @@ impl Evidence {
                 }
                 found.records.extend(matches);
                 times.push(micros.saturating_mul(1000));
-            } else if let Some((server, micros)) = server_moment(sentence) {
-                found.moments.insert((server, micros.saturating_mul(1000)));
+            } else if let Some((server, micros)) = parse_server_event(sentence) {
+                found
+                    .server_times
+                    .insert((server, micros.saturating_mul(1000)));
                 times.push(micros.saturating_mul(1000));
             } else if let Some(stall_ns) = parse_stall_record(sentence) {
                 found.stall_ns = Some(stall_ns);
@@ -46,14 +48,14 @@ impl Evidence {
     }
 }
 
-fn client_moment(sentence: &str) -> Option<(u32, u64, &str)> {
+fn parse_client_event(sentence: &str) -> Option<(u32, u64, &str)> {
     let (process, rest) = sentence.strip_prefix("process ")?.split_once(" at ")?;
     let (seconds, text) = rest.split_once(" s")?;
     let text = text.strip_prefix(": ").unwrap_or(text);
     Some((process.parse().ok()?, millionths(seconds)?, text))
 }
 
-fn server_moment(sentence: &str) -> Option<(u16, u64)> {
+fn parse_server_event(sentence: &str) -> Option<(u16, u64)> {
     let (seconds, rest) = sentence.strip_prefix("at ")?.split_once(" s server ")?;
     let id: String = rest.chars().take_while(char::is_ascii_digit).collect();
     Some((id.parse().ok()?, millionths(seconds)?))
@@ -72,6 +74,6 @@ mod tests {
         assert_eq!(evidence.times, Some((2_500_000_000, 2_500_000_000)));
         let text = "at 1.000002 s server 3 (start 2) delivered 0x1".to_string();
         let evidence = Evidence::of(&[text], &[]);
-        assert_eq!(evidence.moments, BTreeSet::from([(3, 1_000_002_000)]));
+        assert_eq!(evidence.server_times, BTreeSet::from([(3, 1_000_002_000)]));
     }
 }

@@ -6,7 +6,7 @@
 use crate::lanes::{ClientLane, Lanes, ServerLane, State};
 use crate::read::Run;
 use crate::summary::Summary;
-use crate::timeline::{self, Actor, Moment, MomentKind, us};
+use crate::timeline::{self, Actor, EntryKind, TimelineEntry, us};
 use serde::Serialize;
 use std::collections::BTreeSet;
 
@@ -36,7 +36,7 @@ pub fn page(run: &Run, lanes: &Lanes, summary: &Summary) -> String {
     let mut out = format!("{HEAD}<title>{}</title>\n", escape(&title));
     out += &format!("<style>{STYLE}</style>\n</head>\n<body>\n");
     verdict(&mut out, run, summary);
-    picture(&mut out, run, lanes);
+    write_diagram(&mut out, run, lanes);
     let explanation = run.explanation.as_deref().unwrap_or_default();
     for (title, text) in [
         ("What clients observed", explanation),
@@ -68,7 +68,7 @@ fn verdict(out: &mut String, run: &Run, summary: &Summary) {
 }
 
 /// Appends the diagram, which the script draws, and the timeline table below it.
-fn picture(out: &mut String, run: &Run, lanes: &Lanes) {
+fn write_diagram(out: &mut String, run: &Run, lanes: &Lanes) {
     out.push_str(CONTROLS);
     out.push_str("<div class=\"legend\">");
     let mut legend = |name: &str, prefix: &str| {
@@ -92,23 +92,23 @@ fn picture(out: &mut String, run: &Run, lanes: &Lanes) {
             "<h2>Before the violation</h2>\n<div class=\"scroll\">\n<table id=\"timeline\">\n",
         );
         for index in &lanes.timeline {
-            let moment = &lanes.moments[*index];
+            let entry = &lanes.entries[*index];
             let index = drawn.partition_point(|drawn| drawn < index);
-            let class = if moment.evidence {
+            let class = if entry.evidence {
                 " class=\"evidence\""
             } else {
                 ""
             };
             *out += &format!(
-                "<tr data-moment=\"{index}\"{class}><td>{}</td><td>{}</td><td>{}</td></tr>\n",
-                timeline::seconds(moment.time),
-                escape(&moment.place()),
-                escape(&format!("{}{}", moment.text, moment.arrival()))
+                "<tr data-entry=\"{index}\"{class}><td>{}</td><td>{}</td><td>{}</td></tr>\n",
+                timeline::seconds(entry.time),
+                escape(&entry.place()),
+                escape(&format!("{}{}", entry.text, entry.arrival()))
             );
         }
         out.push_str("</table>\n</div>\n");
     }
-    let data = serde_json::to_string(&Picture::of(run, lanes, &drawn))
+    let data = serde_json::to_string(&Diagram::of(run, lanes, &drawn))
         .expect("strings and numbers always serialize");
     // In JSON, `<` occurs only inside strings, where it can be escaped.
     let data = data.replace('<', "\\u003c");
@@ -118,22 +118,22 @@ fn picture(out: &mut String, run: &Run, lanes: &Lanes) {
 
 /// The data that the script draws. Times are in microseconds.
 #[derive(Serialize)]
-struct Picture {
+struct Diagram {
     end: f64,
     /// The initially visible time range.
     window: (f64, f64),
     /// The start, end and description of each planned fault. Skipped faults are included, because
     /// the outcome records only how many faults of each kind were injected.
     faults: Vec<(f64, f64, String)>,
-    servers: Vec<PictureServer>,
+    servers: Vec<DiagramServer>,
     /// Client names, starting with the clients that appear in the timeline.
     clients: Vec<String>,
     operations: Vec<(String, f64, f64, &'static str)>,
-    moments: Vec<PictureMoment>,
+    entries: Vec<DiagramEntry>,
 }
 
 #[derive(Serialize)]
-struct PictureServer {
+struct DiagramServer {
     name: String,
     spans: Vec<(&'static str, f64, f64, String)>,
     pauses: Vec<(f64, f64)>,
@@ -141,17 +141,17 @@ struct PictureServer {
 
 /// An event in the diagram: time, actor, text, kind (0 rare, 1 routine, 2 cited by the verdict),
 /// and the receivers of a message with their arrival times.
-type PictureMoment = (f64, String, String, u8, Vec<(String, Option<f64>)>);
+type DiagramEntry = (f64, String, String, u8, Vec<(String, Option<f64>)>);
 
 /// Returns the indices of the events to plot. Redundant events are omitted.
 fn drawn(lanes: &Lanes) -> Vec<usize> {
-    let moments = lanes.moments.iter().enumerate();
-    let shown = moments.filter(|(_, m)| m.evidence || m.kind != MomentKind::Repetition);
+    let entries = lanes.entries.iter().enumerate();
+    let shown = entries.filter(|(_, m)| m.evidence || m.kind != EntryKind::Repetition);
     shown.map(|(index, _)| index).collect()
 }
 
-impl Picture {
-    fn of(run: &Run, lanes: &Lanes, drawn: &[usize]) -> Picture {
+impl Diagram {
+    fn of(run: &Run, lanes: &Lanes, drawn: &[usize]) -> Diagram {
         let planned = run.scenario.plan.iter().map(|planned| {
             let (from, until) = planned.span(run.scenario.phases);
             (us(from), us(until), planned.describe())
@@ -169,28 +169,28 @@ impl Picture {
             })
         });
         let in_timeline: BTreeSet<Actor> = (lanes.timeline.iter())
-            .map(|index| lanes.moments[*index].who)
+            .map(|index| lanes.entries[*index].who)
             .collect();
         let mut clients: Vec<&ClientLane> = lanes.clients.iter().collect();
         clients.sort_by_key(|client| !in_timeline.contains(&Actor::Client(client.process)));
-        let machines = lanes.moments.iter().map(|moment| moment.who);
+        let machines = lanes.entries.iter().map(|entry| entry.who);
         let machines: BTreeSet<Actor> = machines
             .filter(|who| matches!(who, Actor::Machine(_)))
             .collect();
-        Picture {
+        Diagram {
             end: us(lanes.end),
             window: window(lanes),
             faults: planned.collect(),
             servers: (lanes.servers.iter())
-                .map(|lane| PictureServer::of(lane, lanes.epoch_noun))
+                .map(|lane| DiagramServer::of(lane, lanes.epoch_noun))
                 .collect(),
             clients: (clients.into_iter().map(name))
                 .chain(machines.iter().map(Actor::to_string))
                 .collect(),
             operations: operations.collect(),
-            moments: drawn
+            entries: drawn
                 .iter()
-                .map(|index| picture_moment(&lanes.moments[*index]))
+                .map(|index| diagram_entry(&lanes.entries[*index]))
                 .collect(),
         }
     }
@@ -199,7 +199,7 @@ impl Picture {
 /// Returns the time range of the second half of the timeline, or of the whole run if the timeline
 /// is empty.
 fn window(lanes: &Lanes) -> (f64, f64) {
-    let time = |index: &usize| us(lanes.moments[*index].time);
+    let time = |index: &usize| us(lanes.entries[*index].time);
     match (
         lanes.timeline.get(lanes.timeline.len() / 2),
         lanes.timeline.last(),
@@ -212,8 +212,8 @@ fn window(lanes: &Lanes) -> (f64, f64) {
     }
 }
 
-impl PictureServer {
-    fn of(lane: &ServerLane, epoch_noun: &str) -> PictureServer {
+impl DiagramServer {
+    fn of(lane: &ServerLane, epoch_noun: &str) -> DiagramServer {
         let spans = lane.spans.iter().map(|span| {
             let epoch = span.epoch.map(|epoch| format!("{epoch_noun} {epoch}"));
             (
@@ -223,7 +223,7 @@ impl PictureServer {
                 epoch.unwrap_or_default(),
             )
         });
-        PictureServer {
+        DiagramServer {
             name: Actor::Server(lane.id).to_string(),
             spans: spans.collect(),
             pauses: lane
@@ -235,20 +235,20 @@ impl PictureServer {
     }
 }
 
-fn picture_moment(moment: &Moment) -> PictureMoment {
-    let to = moment
+fn diagram_entry(entry: &TimelineEntry) -> DiagramEntry {
+    let to = entry
         .to
         .iter()
         .map(|(to, at)| (Actor::Server(*to).to_string(), at.map(us)));
-    let kind = if moment.evidence {
+    let kind = if entry.evidence {
         2
     } else {
-        u8::from(moment.kind != MomentKind::Rare)
+        u8::from(entry.kind != EntryKind::Rare)
     };
-    let text = moment.text.chars().take(TEXT_CHARS_MAX).collect();
+    let text = entry.text.chars().take(TEXT_CHARS_MAX).collect();
     (
-        us(moment.time),
-        moment.who.to_string(),
+        us(entry.time),
+        entry.who.to_string(),
         text,
         kind,
         to.collect(),

@@ -9,7 +9,7 @@ use crate::evidence::Evidence;
 use crate::read::Run;
 use crate::rundir::{Event, Role, ServerEvent, TraceDetail, TraceEvent, TraceKind};
 use crate::system::{ClientRecord, Completion, RecordKind};
-use crate::timeline::{self, Moment};
+use crate::timeline::{self, TimelineEntry};
 use serde::Serialize;
 use std::collections::BTreeMap;
 
@@ -24,7 +24,7 @@ pub struct Lanes {
     /// What the system under test calls [`Span::epoch`]: "epoch" or "term".
     pub epoch_noun: &'static str,
     /// All events, in time order.
-    pub moments: Vec<Moment>,
+    pub entries: Vec<TimelineEntry>,
     /// The timeline: indices of the events that explain the violation.
     pub timeline: Vec<usize>,
 }
@@ -132,10 +132,10 @@ impl Lanes {
             .map(|id| server_lane(run, id, id > cluster.voters && id <= cluster.members(), end))
             .collect();
         let evidence = Evidence::of(run.outcome.records(), &run.history);
-        let moments = timeline::moments(run, &evidence);
+        let entries = timeline::entries(run, &evidence);
         Lanes {
-            timeline: timeline::choose(run, &evidence, &moments),
-            moments,
+            timeline: timeline::choose(run, &evidence, &entries),
+            entries,
             end,
             epoch_noun: run.outcome.epoch_noun(),
             elections: elections(&run.events, &servers),

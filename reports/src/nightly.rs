@@ -22,17 +22,17 @@ pub struct NightlyRun {
 
 /// The most recent streak of consecutive nightly runs in which a given failure occurred.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct Seen {
+pub struct Streak {
     pub since: String,
     /// The first complete nightly run without the failure, or `None` if the streak has not ended.
     pub until: Option<String>,
 }
 
-impl Seen {
+impl Streak {
     /// Finds the most recent streak of the failure with this signature. Returns `None` if no
     /// nightly run had the failure.
-    pub fn of(signature: &str, runs: &[NightlyRun]) -> Option<Seen> {
-        let mut seen: Option<Seen> = None;
+    pub fn of(signature: &str, runs: &[NightlyRun]) -> Option<Streak> {
+        let mut seen: Option<Streak> = None;
         for run in runs {
             let has = run.failures.iter().any(|failure| failure == signature);
             match &mut seen {
@@ -42,7 +42,7 @@ impl Seen {
                 }
                 _ if has => {
                     let since = run.name.clone();
-                    seen = Some(Seen { since, until: None });
+                    seen = Some(Streak { since, until: None });
                 }
                 _ => {}
             }
@@ -51,7 +51,7 @@ impl Seen {
     }
 }
 
-impl fmt::Display for Seen {
+impl fmt::Display for Streak {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "since {}", self.since)?;
         match &self.until {
@@ -135,7 +135,7 @@ mod tests {
             nightly_run("11", true, &["a"]),
             nightly_run("12", true, &["a", "b"]),
         ];
-        let seen = |signature, until| Seen::of(signature, &runs[..until]).map(|s| s.to_string());
+        let seen = |signature, until| Streak::of(signature, &runs[..until]).map(|s| s.to_string());
         assert_eq!(seen("a", 3).unwrap(), "since 8, gone in 9");
         assert_eq!(seen("a", 5).unwrap(), "since 11");
         assert_eq!(seen("b", 3).unwrap(), "since 8");

@@ -4,7 +4,7 @@
 //! Format: "Trace Event Format" of the Chromium project.
 
 use crate::lanes::Lanes;
-use crate::timeline::{Actor, Moment, us};
+use crate::timeline::{Actor, TimelineEntry, us};
 use serde_json::{Value, json};
 
 const SERVERS: u32 = 1;
@@ -27,33 +27,33 @@ pub fn trace(lanes: &Lanes) -> Value {
         let track = (CLIENTS, client.process);
         events.push(track_name(track, Actor::Client(client.process)));
     }
-    for (number, moment) in lanes.moments.iter().enumerate() {
-        add(&mut events, number, moment);
+    for (number, entry) in lanes.entries.iter().enumerate() {
+        add(&mut events, number, entry);
     }
     json!({ "traceEvents": events, "displayTimeUnit": "ns" })
 }
 
-fn add(events: &mut Vec<Value>, number: usize, moment: &Moment) {
+fn add(events: &mut Vec<Value>, number: usize, entry: &TimelineEntry) {
     /// The duration of a message slice. A flow must begin and end at slices of nonzero length.
     const MESSAGE_NS: u64 = 1_000;
-    let track = match moment.who {
+    let track = match entry.who {
         Actor::Server(id) => (SERVERS, u32::from(id)),
         Actor::Client(number) | Actor::Machine(number) => (CLIENTS, number),
     };
-    let name = moment.text.as_str();
-    if moment.to.is_empty() {
+    let name = entry.text.as_str();
+    if entry.to.is_empty() {
         let (pid, tid) = track;
-        let ts = us(moment.time);
+        let ts = us(entry.time);
         events.push(json!({ "ph": "i", "s": "t", "name": name, "pid": pid, "tid": tid, "ts": ts }));
         return;
     }
-    events.push(slice(track, name, moment.time, MESSAGE_NS));
-    for (to, arrival) in &moment.to {
+    events.push(slice(track, name, entry.time, MESSAGE_NS));
+    for (to, arrival) in &entry.to {
         let Some(arrival) = *arrival else { continue };
         let end = (SERVERS, u32::from(*to));
         events.push(slice(end, name, arrival, MESSAGE_NS));
         let id = format!("{number}-{to}");
-        for (ph, (pid, tid), time) in [("s", track, moment.time), ("f", end, arrival)] {
+        for (ph, (pid, tid), time) in [("s", track, entry.time), ("f", end, arrival)] {
             let ts = us(time);
             events.push(json!({
                 "ph": ph, "bp": "e", "cat": "message", "name": "message",
@@ -87,7 +87,7 @@ mod tests {
         let trace = trace(&lanes);
         let events = trace["traceEvents"].as_array().unwrap();
         let count = |ph: &str| events.iter().filter(|event| event["ph"] == ph).count();
-        let arrived = lanes.moments.iter().flat_map(|moment| &moment.to);
+        let arrived = lanes.entries.iter().flat_map(|entry| &entry.to);
         let arrived = arrived.filter(|(_, arrival)| arrival.is_some()).count();
         assert!(arrived > 0);
         assert_eq!((count("s"), count("f")), (arrived, arrived));

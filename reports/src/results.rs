@@ -55,7 +55,8 @@ pub struct SweepRun {
     pub dir: Option<String>,
     /// Why a run directory could not be written.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub not_kept: Option<String>,
+    #[serde(rename = "not_kept")]
+    pub save_error: Option<String>,
 }
 
 impl Sweep {

@@ -5,7 +5,7 @@ use crate::lanes::{ClientLane, Lanes, ServerLane, Span, State};
 use crate::read::Run;
 use crate::rundir::{Outcome, counts, parse_stall_record, seconds};
 use crate::system::{ClientRecord, Completion, Meaning, RecordKind};
-use crate::timeline::{self, Moment, printable};
+use crate::timeline::{self, TimelineEntry, printable};
 use serde::Serialize;
 use std::collections::BTreeMap;
 
@@ -34,7 +34,7 @@ pub struct Summary {
     /// The smallest part of the client history that has the same violation.
     pub reduced: Option<String>,
     /// The events that led to the violation.
-    pub timeline: Vec<Moment>,
+    pub timeline: Vec<TimelineEntry>,
 }
 
 #[derive(Debug, Serialize)]
@@ -109,7 +109,7 @@ impl Summary {
             timeline: lanes
                 .timeline
                 .iter()
-                .map(|i| lanes.moments[*i].clone())
+                .map(|i| lanes.entries[*i].clone())
                 .collect(),
         }
     }

@@ -3,7 +3,7 @@
 //! Failures are grouped by signature, so that a bug is listed once no matter how many seeds and
 //! shards find it.
 
-use crate::nightly::{NightlyRun, Seen};
+use crate::nightly::{NightlyRun, Streak};
 use crate::results::{Results, Sweep, SweepRun};
 use crate::rundir::{Error, Verdict, counts};
 use serde::{Deserialize, Serialize};
@@ -35,7 +35,7 @@ pub struct Failure {
     /// The run directories that were written, starting with the run that `replay` reproduces.
     pub kept: Vec<String>,
     /// The most recent streak of earlier nightly runs that had this failure.
-    pub seen: Option<Seen>,
+    pub seen: Option<Streak>,
     /// Whether this is a listed known failure, which does not fail the sweep.
     pub known: bool,
 }
@@ -44,7 +44,7 @@ pub struct Failure {
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Absent {
     pub signature: String,
-    pub seen: Option<Seen>,
+    pub seen: Option<Streak>,
     pub known: bool,
 }
 
@@ -99,7 +99,8 @@ pub struct SweepSummary {
     pub failures: Vec<Failure>,
     pub absent: Vec<Absent>,
     /// The last error from writing a run directory.
-    pub not_kept: Option<String>,
+    #[serde(rename = "not_kept")]
+    pub save_error: Option<String>,
     /// Whether the summary was compared with earlier nightly runs.
     pub compared: bool,
 }
@@ -153,7 +154,7 @@ impl SweepSummary {
     pub fn compare(&mut self, earlier: &[NightlyRun], known: &[String]) {
         self.compared = true;
         for failure in &mut self.failures {
-            failure.seen = Seen::of(&failure.signature, earlier);
+            failure.seen = Streak::of(&failure.signature, earlier);
             failure.known = known.contains(&failure.signature);
         }
         self.failures.sort_by_key(|failure| failure.known);
@@ -164,10 +165,10 @@ impl SweepSummary {
         }
         let absent = absent.into_iter().map(|signature| Absent {
             signature: signature.clone(),
-            seen: Seen::of(signature, earlier),
+            seen: Streak::of(signature, earlier),
             known: known.contains(signature),
         });
-        let was_open = |seen: &Seen| seen.until.is_none();
+        let was_open = |seen: &Streak| seen.until.is_none();
         self.absent = absent
             .filter(|absent| absent.known || absent.seen.as_ref().is_some_and(was_open))
             .collect();
@@ -263,7 +264,7 @@ impl Tally {
         count_each(&mut s.probes, outcome.probes.keys());
         (s.assertions_never_held).extend(outcome.unmet_assertions.iter().cloned());
         count_each(&mut self.coverage, &run.coverage);
-        s.not_kept = run.not_kept.clone().or(s.not_kept.take());
+        s.save_error = run.save_error.clone().or(s.save_error.take());
         self.chaos_ns.push(outcome.chaos_ns);
         self.commits.push(outcome.commits);
         if outcome.verdict != Verdict::Valid {
@@ -452,8 +453,8 @@ impl fmt::Display for SweepSummary {
         for failure in &self.failures {
             let name = match &failure.seen {
                 _ if failure.known => "known",
-                Some(Seen { until: None, .. }) => "open",
-                Some(Seen { until: Some(_), .. }) => "back",
+                Some(Streak { until: None, .. }) => "open",
+                Some(Streak { until: Some(_), .. }) => "back",
                 None if self.compared => "new",
                 None => "failure",
             };
@@ -462,7 +463,7 @@ impl fmt::Display for SweepSummary {
         for absent in &self.absent {
             writeln!(f, "{:<10} {absent}", "not seen")?;
         }
-        if let Some(why) = &self.not_kept {
+        if let Some(why) = &self.save_error {
             writeln!(f, "not saved  {why}")?;
         }
         writeln!(f, "speed      {}", self.speed())

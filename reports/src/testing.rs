@@ -94,7 +94,7 @@ pub fn sweep_run(seed: u64, verdict: Verdict) -> SweepRun {
         coverage: Vec::new(),
         replay: format!("replay {seed}"),
         dir: None,
-        not_kept: None,
+        save_error: None,
     }
 }
 

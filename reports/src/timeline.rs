@@ -17,7 +17,7 @@ use std::fmt;
 
 /// Maximum number of events in a timeline. A third is reserved for events that mention a zxid,
 /// session or path from the verdict.
-const MOMENTS_MAX: usize = 32;
+const ENTRIES_MAX: usize = 32;
 /// The number of final events that are shown even if they are routine.
 const LAST: usize = 5;
 /// Maximum number of lines of each machine's output that are shown. Without this limit, a server's
@@ -68,7 +68,7 @@ impl fmt::Display for Actor {
 
 /// One line of a timeline: an event at a server or a client.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
-pub struct Moment {
+pub struct TimelineEntry {
     /// Nanoseconds since the start of the run.
     pub time: u64,
     pub who: Actor,
@@ -82,11 +82,11 @@ pub struct Moment {
     /// Whether the verdict cites this event.
     pub evidence: bool,
     #[serde(skip)]
-    pub kind: MomentKind,
+    pub kind: EntryKind,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum MomentKind {
+pub enum EntryKind {
     /// An infrequent event, such as a fault or a role change. Preferred in the timeline.
     Rare,
     /// A log line. Included in the timeline if space remains.
@@ -100,9 +100,9 @@ pub enum MomentKind {
     Repetition,
 }
 
-impl Moment {
-    fn new(time: u64, who: Actor, text: String, kind: MomentKind) -> Moment {
-        Moment {
+impl TimelineEntry {
+    fn new(time: u64, who: Actor, text: String, kind: EntryKind) -> TimelineEntry {
+        TimelineEntry {
             time,
             who,
             server: None,
@@ -176,20 +176,20 @@ impl Moment {
 }
 
 /// Returns all server and client events, in time order.
-pub fn moments(run: &Run, evidence: &Evidence) -> Vec<Moment> {
+pub fn entries(run: &Run, evidence: &Evidence) -> Vec<TimelineEntry> {
     let mut servers: BTreeMap<u16, ServerState> = BTreeMap::new();
     let mut all = Vec::new();
     for event in &run.events {
         servers.entry(event.server).or_default().apply(event);
-        if let Some(mut moment) = of_server(event) {
+        if let Some(mut entry) = of_server(event) {
             if let Event::Received { from, message, .. } = &event.event {
                 let written = servers.get(from).map(|state| state.written);
-                moment.text.push_str(&false_claim(message, written));
+                entry.text.push_str(&false_claim(message, written));
             }
             if let Event::Role(Role::Leading { epoch }) = event.event {
-                moment.text = format!("leads {} {epoch}", run.outcome.epoch_noun());
+                entry.text = format!("leads {} {epoch}", run.outcome.epoch_noun());
             }
-            all.push(moment);
+            all.push(entry);
         }
     }
     let servers = run.scenario.cluster.servers();
@@ -205,39 +205,39 @@ pub fn moments(run: &Run, evidence: &Evidence) -> Vec<Moment> {
         }
     }
     for (index, record) in run.history.iter().enumerate() {
-        let mut moment = of_client(record);
-        moment.evidence = evidence.records.contains(&index);
-        all.push(moment);
+        let mut entry = of_client(record);
+        entry.evidence = evidence.records.contains(&index);
+        all.push(entry);
     }
     let names = names_of(run);
-    for moment in &mut all {
-        if let Actor::Server(id) = moment.who {
+    for entry in &mut all {
+        if let Actor::Server(id) = entry.who {
             // Verdict times have microsecond resolution, so several events can match.
-            let is_evident = |id, time| evidence.moments.contains(&(id, time / 1000 * 1000));
+            let is_evident = |id, time| evidence.server_times.contains(&(id, time / 1000 * 1000));
             // A message that arrives at the cited time is what caused the cited event.
             let causes = |(to, arrived): &(u16, Option<u64>)| {
                 arrived.is_some_and(|arrived| is_evident(*to, arrived))
             };
             let is_cited = if !names.is_empty() {
-                is_evident(id, moment.time) && names_in(&moment.text).any(|n| names.contains(n))
-            } else if moment.to.is_empty() {
-                is_evident(id, moment.time)
+                is_evident(id, entry.time) && names_in(&entry.text).any(|n| names.contains(n))
+            } else if entry.to.is_empty() {
+                is_evident(id, entry.time)
             } else {
-                moment.to.iter().any(causes)
+                entry.to.iter().any(causes)
             };
-            moment.evidence = is_cited && moment.kind != MomentKind::Repetition;
+            entry.evidence = is_cited && entry.kind != EntryKind::Repetition;
         }
     }
     all.extend(panic(run));
     all.extend(traffic(run));
     // On a tie, sort lost messages last: a link loses a suffix of its messages, not a prefix.
-    let is_lost = |moment: &Moment| moment.to.iter().any(|(_, arrived)| arrived.is_none());
-    all.sort_by_key(|moment| (moment.time, is_lost(moment)));
+    let is_lost = |entry: &TimelineEntry| entry.to.iter().any(|(_, arrived)| arrived.is_none());
+    all.sort_by_key(|entry| (entry.time, is_lost(entry)));
     merged(all)
 }
 
 /// Returns the raw traffic to servers, for systems that do not report their messages.
-fn traffic(run: &Run) -> Vec<Moment> {
+fn traffic(run: &Run) -> Vec<TimelineEntry> {
     if run.scenario.timing.is_some() {
         return Vec::new();
     }
@@ -259,9 +259,9 @@ fn traffic(run: &Run) -> Vec<Moment> {
         let to = others.next()?.strip_prefix('s')?.parse().ok()?;
         let arrival = Some(*arrival).filter(|arrival| *arrival <= run.outcome.virtual_ns);
         let text = format!("sends {bytes} bytes");
-        Some(Moment {
+        Some(TimelineEntry {
             to: vec![(to, arrival)],
-            ..Moment::new(event.time, who(event)?, text, MomentKind::Traffic)
+            ..TimelineEntry::new(event.time, who(event)?, text, EntryKind::Traffic)
         })
     });
     sent.collect()
@@ -273,7 +273,7 @@ fn who(event: &TraceEvent) -> Option<Actor> {
 }
 
 /// Returns the panic that ended the run, if it occurred on a server or client machine.
-fn panic(run: &Run) -> Option<Moment> {
+fn panic(run: &Run) -> Option<TimelineEntry> {
     let Verdict::Invalid {
         records,
         place: Some(place),
@@ -291,30 +291,30 @@ fn panic(run: &Run) -> Option<Moment> {
         _ => return None,
     };
     let text = format!("panics at {location}: {}", records.first()?);
-    Some(Moment {
+    Some(TimelineEntry {
         evidence: true,
-        ..Moment::new(run.outcome.virtual_ns, who, text, MomentKind::Rare)
+        ..TimelineEntry::new(run.outcome.virtual_ns, who, text, EntryKind::Rare)
     })
 }
 
 /// Merges the copies of a broadcast message into one event.
-fn merged(all: Vec<Moment>) -> Vec<Moment> {
+fn merged(all: Vec<TimelineEntry>) -> Vec<TimelineEntry> {
     const SAME_NS: u64 = 1_000_000;
     const LOOKED_AT: usize = 16;
-    let mut merged: Vec<Moment> = Vec::with_capacity(all.len());
-    for mut moment in all {
-        let same = |last: &&mut Moment| {
+    let mut merged: Vec<TimelineEntry> = Vec::with_capacity(all.len());
+    for mut entry in all {
+        let same = |last: &&mut TimelineEntry| {
             !last.to.is_empty()
-                && (last.who, &last.text) == (moment.who, &moment.text)
-                && moment.time - last.time < SAME_NS
+                && (last.who, &last.text) == (entry.who, &entry.text)
+                && entry.time - last.time < SAME_NS
         };
         let mut latest = merged.iter_mut().rev().take(LOOKED_AT);
-        match latest.find(same).filter(|_| !moment.to.is_empty()) {
+        match latest.find(same).filter(|_| !entry.to.is_empty()) {
             Some(last) => {
-                last.to.append(&mut moment.to);
+                last.to.append(&mut entry.to);
                 last.to.sort_unstable();
             }
-            None => merged.push(moment),
+            None => merged.push(entry),
         }
     }
     merged
@@ -334,63 +334,67 @@ fn false_claim(message: &str, written: Option<Zxid>) -> String {
 }
 
 /// Returns the indices of the events that explain the violation, or none if there is no violation.
-pub fn choose(run: &Run, evidence: &Evidence, all: &[Moment]) -> Vec<usize> {
+pub fn choose(run: &Run, evidence: &Evidence, all: &[TimelineEntry]) -> Vec<usize> {
     let records = run.outcome.records();
     if records.is_empty() {
         return Vec::new();
     }
-    let last = all.iter().rposition(|moment| moment.evidence);
+    let last = all.iter().rposition(|entry| entry.evidence);
     // If no recorded event matches the verdict, the verdict's time may still be known.
     let cited_ns = evidence
         .times
         .map_or(u64::MAX, |(_, ns)| ns.saturating_add(999));
     let end = last.map_or_else(|| all.partition_point(|m| m.time <= cited_ns), |i| i + 1);
     let all = &all[..end];
-    let mut servers: BTreeSet<u16> = evidence.moments.iter().map(|(server, _)| *server).collect();
+    let mut servers: BTreeSet<u16> = evidence
+        .server_times
+        .iter()
+        .map(|(server, _)| *server)
+        .collect();
     let mut clients = BTreeSet::new();
     for index in &evidence.records {
         let record = &run.history[*index];
         clients.insert(record.process);
         servers.extend(record.server.and_then(|server| u16::try_from(server).ok()));
     }
-    servers.extend(panic(run).iter().flat_map(Moment::servers));
+    servers.extend(panic(run).iter().flat_map(TimelineEntry::servers));
     if servers.is_empty() {
         servers.extend(1..=run.scenario.cluster.servers());
     }
 
     let mut chosen = BTreeSet::new();
     let evident = (0..all.len()).filter(|index| all[*index].evidence);
-    take_ends(&mut chosen, evident.collect(), MOMENTS_MAX / 3);
+    take_ends(&mut chosen, evident.collect(), ENTRIES_MAX / 3);
     let names = names_of(run);
     for name in &names {
-        let about = |moment: &Moment| {
-            moment.kind != MomentKind::Repetition && names_in(&moment.text).any(|n| n == *name)
+        let about = |entry: &TimelineEntry| {
+            entry.kind != EntryKind::Repetition && names_in(&entry.text).any(|n| n == *name)
         };
         let named = (0..all.len()).filter(|index| about(&all[*index]));
-        let share = (MOMENTS_MAX / 3 / names.len()).max(2);
+        let share = (ENTRIES_MAX / 3 / names.len()).max(2);
         take_ends(&mut chosen, named.collect(), share);
     }
     // Keep only the last occurrence of a repeated log line, and only the last lines of an
     // executable's output.
     let mut logged = BTreeSet::new();
     let is_log =
-        |moment: &Moment| moment.kind == MomentKind::Logged || moment.text.starts_with("ERROR");
+        |entry: &TimelineEntry| entry.kind == EntryKind::Logged || entry.text.starts_with("ERROR");
     let mut printed: BTreeMap<Actor, usize> = BTreeMap::new();
     let logged_again = |index: &usize| {
-        let moment = &all[*index];
-        if moment.text.starts_with("| ") {
-            let lines = printed.entry(moment.who).or_default();
+        let entry = &all[*index];
+        if entry.text.starts_with("| ") {
+            let lines = printed.entry(entry.who).or_default();
             *lines += 1;
             return *lines > OUTPUT_LINES;
         }
-        is_log(moment) && !logged.insert((moment.who, &moment.text))
+        is_log(entry) && !logged.insert((entry.who, &entry.text))
     };
     let logged_again: BTreeSet<usize> = (0..all.len()).rev().filter(logged_again).collect();
     let last = (0..all.len()).rev().filter(|index| {
-        let moment = &all[*index];
-        !matches!(moment.kind, MomentKind::Repetition | MomentKind::Traffic)
+        let entry = &all[*index];
+        !matches!(entry.kind, EntryKind::Repetition | EntryKind::Traffic)
             && !logged_again.contains(index)
-            && moment.concerns(&servers, &clients)
+            && entry.concerns(&servers, &clients)
     });
     chosen.extend(last.take(LAST));
     // Always include each server's last crash. Otherwise the messages of the next election would
@@ -401,7 +405,7 @@ pub fn choose(run: &Run, evidence: &Evidence, all: &[Moment]) -> Vec<usize> {
     // The election of the current leader is irrelevant to violations that concern clients.
     let established = if ABOUT_CLIENTS.contains(&property_of(run)) {
         all.iter()
-            .rposition(|moment| moment.text.starts_with("leads epoch"))
+            .rposition(|entry| entry.text.starts_with("leads epoch"))
     } else {
         None
     };
@@ -413,19 +417,19 @@ pub fn choose(run: &Run, evidence: &Evidence, all: &[Moment]) -> Vec<usize> {
     };
     // A client that cannot reach a server retries repeatedly, so show each of its events once.
     let mut shown = BTreeSet::new();
-    for kind in [MomentKind::Rare, MomentKind::Logged] {
+    for kind in [EntryKind::Rare, EntryKind::Logged] {
         for index in (0..all.len()).rev() {
-            if chosen.len() >= MOMENTS_MAX {
+            if chosen.len() >= ENTRIES_MAX {
                 break;
             }
-            let moment = &all[index];
+            let entry = &all[index];
             let again =
-                matches!(moment.who, Actor::Client(_)) && !shown.insert((moment.who, &moment.text));
-            if moment.kind == kind
+                matches!(entry.who, Actor::Client(_)) && !shown.insert((entry.who, &entry.text));
+            if entry.kind == kind
                 && !again
                 && !logged_again.contains(&index)
                 && !is_over(index)
-                && moment.concerns(&servers, &clients)
+                && entry.concerns(&servers, &clients)
             {
                 chosen.insert(index);
             }
@@ -433,9 +437,9 @@ pub fn choose(run: &Run, evidence: &Evidence, all: &[Moment]) -> Vec<usize> {
     }
     // A stall is reported long after it began, so its cause is rarely among the last events.
     if let Some(stall_ns) = evidence.stall_ns {
-        let start = all.partition_point(|moment| moment.time < stall_ns);
+        let start = all.partition_point(|entry| entry.time < stall_ns);
         let is_shown =
-            |i: &usize| all[*i].kind == MomentKind::Rare && all[*i].concerns(&servers, &clients);
+            |i: &usize| all[*i].kind == EntryKind::Rare && all[*i].concerns(&servers, &clients);
         chosen.extend((0..start).rev().filter(is_shown).take(AROUND_STALL));
         chosen.extend((start..all.len()).filter(is_shown).take(AROUND_STALL));
     }
@@ -481,18 +485,14 @@ fn names_in(text: &str) -> impl Iterator<Item = &str> {
 }
 
 /// Formats one line per event.
-pub fn lines(moments: &[Moment]) -> String {
-    let widths = moments.iter().map(|moment| moment.place().len());
+pub fn lines(entries: &[TimelineEntry]) -> String {
+    let widths = entries.iter().map(|entry| entry.place().len());
     let width = widths.max().unwrap_or(0);
     let mut out = String::new();
-    for moment in moments {
-        let mark = if moment.evidence { '!' } else { ' ' };
-        let (time, place, text) = (
-            seconds(moment.time),
-            moment.place(),
-            printable(&moment.text),
-        );
-        let arrival = moment.arrival();
+    for entry in entries {
+        let mark = if entry.evidence { '!' } else { ' ' };
+        let (time, place, text) = (seconds(entry.time), entry.place(), printable(&entry.text));
+        let arrival = entry.arrival();
         out += &format!("{mark} {time:>10}  {place:<width$}  {text}{arrival}\n");
     }
     out
@@ -508,38 +508,38 @@ pub(crate) fn us(ns: u64) -> f64 {
     ns as f64 / 1000.0
 }
 
-fn of_server(event: &ServerEvent) -> Option<Moment> {
+fn of_server(event: &ServerEvent) -> Option<TimelineEntry> {
     let (who, text) = (Actor::Server(event.server), describe_event(&event.event)?);
-    let mut moment = Moment::new(event.time, who, text, MomentKind::Rare);
-    moment.kind = match &event.event {
+    let mut entry = TimelineEntry::new(event.time, who, text, EntryKind::Rare);
+    entry.kind = match &event.event {
         Event::Received {
             from,
             sent,
             message,
         } => {
-            moment.who = Actor::Server(*from);
-            moment.time = *sent;
-            moment.to = vec![(event.server, Some(event.time))];
+            entry.who = Actor::Server(*from);
+            entry.time = *sent;
+            entry.to = vec![(event.server, Some(event.time))];
             kind_of(message)
         }
         Event::Lost { to, message } => {
-            moment.to = vec![(*to, None)];
+            entry.to = vec![(*to, None)];
             kind_of(message)
         }
         Event::Role(Role::Electing { .. } | Role::Recovering | Role::Running)
         | Event::EpochAccepted { .. }
         | Event::Proposed { .. }
         | Event::Logged { .. }
-        | Event::Applied { .. } => MomentKind::Repetition,
+        | Event::Applied { .. } => EntryKind::Repetition,
         Event::EpochCurrent { .. }
         | Event::Members { .. }
         | Event::Acked { .. }
         | Event::Delivered { .. }
         | Event::SnapshotTaken { .. }
-        | Event::SessionExpiring { .. } => MomentKind::Routine,
-        _ => MomentKind::Rare,
+        | Event::SessionExpiring { .. } => EntryKind::Routine,
+        _ => EntryKind::Rare,
     };
-    Some(moment)
+    Some(entry)
 }
 
 /// Returns the first word of a message's description, without a colon.
@@ -547,13 +547,13 @@ fn message_type(message: &str) -> &str {
     message.split([' ', ':']).next().unwrap_or_default()
 }
 
-fn kind_of(message: &str) -> MomentKind {
+fn kind_of(message: &str) -> EntryKind {
     match message_type(message) {
         // A server without a leader resends its `Status` every tick.
-        "Propose" | "Commit" | "Request" | "Reply" | "Status" => MomentKind::Routine,
+        "Propose" | "Commit" | "Request" | "Reply" | "Status" => EntryKind::Routine,
         // Redundant with the server's own `Acked` event.
-        "Ack" => MomentKind::Repetition,
-        _ => MomentKind::Rare,
+        "Ack" => EntryKind::Repetition,
+        _ => EntryKind::Rare,
     }
 }
 
@@ -647,10 +647,10 @@ fn describe_disk_fault(text: &str) -> String {
 }
 
 /// Converts a trace event: a log line, or a fault on a server, its disk or its peer connections.
-fn of_world(event: &TraceEvent, servers: u16) -> Option<Moment> {
+fn of_world(event: &TraceEvent, servers: u16) -> Option<TimelineEntry> {
     /// Trace texts that end a fault or have no effect.
     const ENDS: [&str; 3] = ["space None", "slow by 0 ns", "stuck false"];
-    let (mut to, mut kind) = (Vec::new(), MomentKind::Rare);
+    let (mut to, mut kind) = (Vec::new(), EntryKind::Rare);
     let text = match (event.kind, &event.detail) {
         (TraceKind::Crash, _) => "crashes".into(),
         (TraceKind::PowerLoss, _) => "loses power".into(),
@@ -659,13 +659,13 @@ fn of_world(event: &TraceEvent, servers: u16) -> Option<Moment> {
         (TraceKind::Note, TraceDetail::Text(text)) => {
             let rare = ["fault: ", "loses ", "exit: ", "ERROR", OPERATOR_STOP];
             if !rare.iter().any(|start| text.starts_with(start)) {
-                kind = MomentKind::Logged;
+                kind = EntryKind::Logged;
             }
             text.clone()
         }
         (TraceKind::DiskFault | TraceKind::Clock, TraceDetail::Text(text)) => {
             if ENDS.contains(&text.as_str()) || text.starts_with("drift") {
-                kind = MomentKind::Repetition;
+                kind = EntryKind::Repetition;
             }
             format!("fault: {}", describe_disk_fault(text))
         }
@@ -676,28 +676,28 @@ fn of_world(event: &TraceEvent, servers: u16) -> Option<Moment> {
             let (what, host) = text.rsplit_once(" to ")?;
             let host = host.parse().ok().filter(|host| *host <= servers)?;
             to.push((host, Some(event.time)));
-            kind = MomentKind::Repetition;
+            kind = EntryKind::Repetition;
             format!("fault: {}", what.rsplit_once(' ')?.0)
         }
         _ => return None,
     };
-    Some(Moment {
+    Some(TimelineEntry {
         to,
-        ..Moment::new(event.time, who(event)?, text, kind)
+        ..TimelineEntry::new(event.time, who(event)?, text, kind)
     })
 }
 
-fn of_client(record: &ClientRecord) -> Moment {
+fn of_client(record: &ClientRecord) -> TimelineEntry {
     let kind = match record.kind {
         RecordKind::Connected { .. } | RecordKind::Disconnected | RecordKind::Expired => {
-            MomentKind::Rare
+            EntryKind::Rare
         }
-        _ => MomentKind::Routine,
+        _ => EntryKind::Routine,
     };
     let who = Actor::Client(record.process);
-    Moment {
+    TimelineEntry {
         server: record.server.and_then(|server| u16::try_from(server).ok()),
-        ..Moment::new(record.time, who, record.text.clone(), kind)
+        ..TimelineEntry::new(record.time, who, record.text.clone(), kind)
     }
 }
 
@@ -708,8 +708,8 @@ mod tests {
 
     fn timeline(dir: &Directory) -> String {
         let lanes = dir.lanes();
-        let timeline: Vec<Moment> = (lanes.timeline.iter())
-            .map(|index| lanes.moments[*index].clone())
+        let timeline: Vec<TimelineEntry> = (lanes.timeline.iter())
+            .map(|index| lanes.entries[*index].clone())
             .collect();
         lines(&timeline)
     }
@@ -756,7 +756,7 @@ mod tests {
     fn later_events_do_not_displace_a_crash() {
         let dir = Directory::new();
         let fault = |n| format!("     2400.0000{n}  s2          note        fault: number {n}\n");
-        let faults: String = (10..10 + MOMENTS_MAX).map(fault).collect();
+        let faults: String = (10..10 + ENTRIES_MAX).map(fault).collect();
         dir.put(
             "trace.log",
             &format!("     2300.000000  s3          crash       1 0 0\n{faults}"),
@@ -777,8 +777,8 @@ mod tests {
 
     #[test]
     fn broadcast_message_is_one_event() {
-        let mut proposals = Directory::new().lanes().moments;
-        proposals.retain(|moment| moment.text.starts_with("Propose"));
+        let mut proposals = Directory::new().lanes().entries;
+        proposals.retain(|entry| entry.text.starts_with("Propose"));
         assert_eq!(proposals.len(), 1);
         assert_eq!(proposals[0].to, [(2, Some(1_055_000_000)), (3, None)]);
         assert_eq!(proposals[0].arrival(), "  (not received by s3)");

@@ -194,7 +194,7 @@ async fn connect<R: Runtime>(
             resolved = Some(result);
         }
         if !matches!(resolved, Some(Ok(_)))
-            && let Ok(halves) = introduce(runtime, config, hello, name, addr).await
+            && let Ok(halves) = connect_and_handshake(runtime, config, hello, name, addr).await
         {
             if resolved.is_none() {
                 refresh();
@@ -209,7 +209,7 @@ async fn connect<R: Runtime>(
     let failed = |error| (name.to_string(), error);
     let mut last = failed(LinkError::Io(io::ErrorKind::AddrNotAvailable.into()));
     for addr in addrs.map_err(failed)? {
-        match introduce(runtime, config, hello, name, addr).await {
+        match connect_and_handshake(runtime, config, hello, name, addr).await {
             Ok(halves) => {
                 known.set(hello.to, name, addr);
                 return Ok(halves);
@@ -222,7 +222,7 @@ async fn connect<R: Runtime>(
 }
 
 /// Connects to one address, verifies the certificate and performs the handshake.
-async fn introduce<R: Runtime>(
+async fn connect_and_handshake<R: Runtime>(
     runtime: &R,
     config: &HostConfig,
     hello: Hello,

@@ -239,7 +239,7 @@ pub(crate) fn log(now: Now, event: &Event, limiter: &mut RateLimiter) {
                     "the transaction log is corrupt; this server cannot vote until it has caught \
                      up with a leader"
                 ),
-                DiskCondition::PromisesLost => warn!(
+                DiskCondition::EpochsLost => warn!(
                     "both epoch files are corrupt; this server cannot vote until it has caught up \
                      with a leader"
                 ),

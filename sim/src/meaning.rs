@@ -85,7 +85,7 @@ pub fn meaning(property: &str) -> Option<Meaning> {
     let invariant = INVARIANTS.iter().find(|(name, ..)| *name == property);
     match (known, invariant) {
         (Some(known), _) => Some(Meaning {
-            requires: known.demands(),
+            requires: known.definition(),
             usual_cause: None,
         }),
         (None, Some((_, requires, cause))) => Some(Meaning {

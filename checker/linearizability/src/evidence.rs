@@ -96,7 +96,7 @@ impl<const W: usize> Search<'_, W> {
             operation: op as usize,
             with: last.into_iter().chain(others).collect(),
             reason,
-            states_left: states.len() - words.len(),
+            states_omitted: states.len() - words.len(),
             states: words,
             returned: Some(returned),
         }

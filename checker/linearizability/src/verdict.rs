@@ -46,7 +46,7 @@ pub struct Violation {
     /// The possible states just before the operation, at most 256.
     pub states: Vec<String>,
     /// The number of further states that `states` omits.
-    pub states_left: usize,
+    pub states_omitted: usize,
     /// After a search: the number of operations on the object that returned before `operation`.
     pub returned: Option<usize>,
 }
@@ -75,7 +75,7 @@ impl Violation {
             with: others.collect(),
             reason: reason.into(),
             states: Vec::new(),
-            states_left: 0,
+            states_omitted: 0,
             returned: None,
         }
     }

@@ -265,7 +265,7 @@ fn session(event: &SessionEvent) -> String {
         SessionEvent::SetWatchesDone { zxid } => {
             format!("has re-registered its watches at {zxid:#x}")
         }
-        SessionEvent::WatchesLeftOut => "has its watches omitted from the history".into(),
+        SessionEvent::WatchesOmitted => "has its watches omitted from the history".into(),
         SessionEvent::Auth { identity } => {
             let (scheme, id) = (path(&identity.scheme), path(&identity.id));
             format!("authenticates as {scheme}:{id}")

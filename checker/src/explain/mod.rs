@@ -42,7 +42,8 @@ pub struct Explanation {
     #[serde(skip_serializing_if = "str::is_empty")]
     pub model: &'static str,
     /// The definition of the violated property.
-    pub demands: &'static str,
+    #[serde(rename = "demands")]
+    pub definition: &'static str,
     pub reason: String,
     /// The requests that contradict each other.
     pub evidence: Vec<Evidence>,
@@ -108,7 +109,7 @@ pub fn explain(
         property: violation.property.code(),
         name: violation.property.name(),
         model: "",
-        demands: violation.property.demands(),
+        definition: violation.property.definition(),
         reason: describe::plain(&violation.reason),
         before: before.map(str::to_string).collect(),
         evidence: evidence
@@ -186,7 +187,7 @@ impl fmt::Display for Explanation {
         if !self.model.is_empty() {
             write!(f, " (model {})", self.model)?;
         }
-        write!(f, "\n  {}\n\n  found     {}", self.demands, self.reason)?;
+        write!(f, "\n  {}\n\n  found     {}", self.definition, self.reason)?;
         for (index, evidence) in self.evidence.iter().enumerate() {
             let effect = &evidence.effect;
             let title = if index == 0 { "evidence" } else { "" };

@@ -325,7 +325,7 @@ impl Line<'_> {
             "set_watches_done" => SessionEvent::SetWatchesDone {
                 zxid: need(self.zxid, "zxid")?,
             },
-            "watches_left_out" => SessionEvent::WatchesLeftOut,
+            "watches_left_out" => SessionEvent::WatchesOmitted,
             "auth" => SessionEvent::Auth {
                 identity: Identity {
                     scheme: need(self.scheme.take(), "scheme")?,

@@ -115,7 +115,7 @@ pub struct Header {
     /// Maximum error of the recorded times, in nanoseconds; 0 if one process recorded them all.
     pub clock_error_ns: u64,
     pub world: World,
-    pub sync: SyncPromise,
+    pub sync: SyncGuarantee,
     pub tick_ms: u64,
     /// Number of ticks for which a follower may be unresponsive before its leader drops it.
     pub sync_limit: u64,
@@ -158,7 +158,7 @@ impl Default for Header {
         Header {
             clock_error_ns: 0,
             world: World::Closed,
-            sync: SyncPromise::Quorum,
+            sync: SyncGuarantee::Quorum,
             tick_ms: 2000,
             sync_limit: 5,
             timeout_ms_min: 4000,
@@ -186,7 +186,7 @@ pub enum World {
 /// The guarantee that the service gives for `sync` (property P8).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub enum SyncPromise {
+pub enum SyncGuarantee {
     /// A quorum confirms the sync: a later read sees every write that completed before the sync was
     /// invoked.
     #[default]
@@ -407,7 +407,8 @@ pub enum SessionEvent {
     },
     /// The client's watches are neither recorded nor checked for the rest of this connection,
     /// because it registers or removes them with requests that the format cannot represent.
-    WatchesLeftOut,
+    #[serde(rename = "watches_left_out")]
+    WatchesOmitted,
     /// The client sent an auth packet that adds this identity.
     Auth {
         /// The identity as it appears in ACLs (see [`digest_identity`]), never the secret itself.

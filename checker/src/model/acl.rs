@@ -79,13 +79,13 @@ pub struct Credentials {
     possible: Vec<Identity>,
     sent: VecDeque<Identity>,
     address: Address,
-    who: ClientIdentities,
+    identities: ClientIdentities,
 }
 
 impl Credentials {
     /// The identities of a request that is sent now.
-    pub fn who(&self) -> ClientIdentities {
-        self.who
+    pub fn identities(&self) -> ClientIdentities {
+        self.identities
     }
 
     /// Starts a connection. `address` is the client's address, if known.
@@ -136,7 +136,7 @@ impl Credentials {
             list.sort();
             list.dedup();
         }
-        self.who = ClientIdentities {
+        self.identities = ClientIdentities {
             certain: table.identities_id(&self.certain),
             possible: table.identities_id(&self.possible),
             address: self.address,
@@ -191,9 +191,9 @@ impl AclTable {
         &self.identities[id as usize]
     }
 
-    /// Interns an ACL in the form in which the server stores it when `who` sends it: without
+    /// Interns an ACL in the form in which the server stores it for this client: without
     /// duplicates, and with `auth` expanded to the sender's identities.
-    pub fn normalised(&mut self, acl: &[Acl], who: ClientIdentities) -> AclId {
+    pub fn normalised(&mut self, acl: &[Acl], identities: ClientIdentities) -> AclId {
         if let [only] = acl
             && only.perms == 31
             && &*only.identity.scheme == "world"
@@ -203,9 +203,9 @@ impl AclTable {
         let (mut list, mut uncertain) = (Vec::new(), false);
         for entry in acl {
             if &*entry.identity.scheme == "auth" {
-                uncertain |= who.certain != who.possible;
+                uncertain |= identities.certain != identities.possible;
                 let known = self
-                    .identities(who.certain)
+                    .identities(identities.certain)
                     .iter()
                     .filter(|identity| &*identity.scheme != "ip");
                 list.extend(known.map(|identity| Acl {
@@ -226,16 +226,21 @@ impl AclTable {
         &self.acls[acl as usize].list
     }
 
-    /// Returns whether an ACL grants `who` at least one of the permissions in `wanted`.
+    /// Returns whether an ACL grants `identities` at least one of the permissions in `wanted`.
     #[inline]
-    pub fn access(&self, acl: AclId, wanted: i32, who: ClientIdentities) -> Access {
+    pub fn access(&self, acl: AclId, wanted: i32, identities: ClientIdentities) -> Access {
         match acl {
             OPEN => Access::Yes,
-            acl => self.access_to_restricted(acl, wanted, who),
+            acl => self.access_to_restricted(acl, wanted, identities),
         }
     }
 
-    fn access_to_restricted(&self, acl: AclId, wanted: i32, who: ClientIdentities) -> Access {
+    fn access_to_restricted(
+        &self,
+        acl: AclId,
+        wanted: i32,
+        identities: ClientIdentities,
+    ) -> Access {
         let AclEntry { list, uncertain } = &self.acls[acl as usize];
         if list.is_empty() && !uncertain {
             return Access::Yes;
@@ -249,12 +254,12 @@ impl AclTable {
                     entry.perms & wanted != 0 && matches_any(&entry.identity, identities)
                 })
         };
-        if allows(who.certain) {
+        if allows(identities.certain) {
             return Access::Yes;
         }
-        let hidden_address = who.address == Address::Unknown
+        let hidden_address = identities.address == Address::Unknown
             && list.iter().any(|entry| &*entry.identity.scheme == "ip");
-        if *uncertain || hidden_address || allows(who.possible) {
+        if *uncertain || hidden_address || allows(identities.possible) {
             Access::Uncertain
         } else {
             Access::No
@@ -348,17 +353,23 @@ mod tests {
         let yours = table.identities_id(&[Identity::new("digest", "you:2")]);
         let read_write = [Acl::new(READ | WRITE, "digest", "me:1")];
         let acl = table.normalised(&read_write, ClientIdentities::default());
-        let who = |certain, possible| ClientIdentities {
+        let identities = |certain, possible| ClientIdentities {
             certain,
             possible,
             address: Address::Known,
         };
-        assert_eq!(table.access(acl, READ, who(own, own)), Access::Yes);
-        assert_eq!(table.access(acl, READ, who(none, own)), Access::Uncertain);
-        assert_eq!(table.access(acl, READ, who(none, none)), Access::No);
-        assert_eq!(table.access(acl, DELETE, who(own, own)), Access::No);
-        assert_eq!(table.access(acl, READ, who(yours, yours)), Access::No);
-        let creator = table.normalised(&[Acl::new(31, "auth", "")], who(own, own));
+        assert_eq!(table.access(acl, READ, identities(own, own)), Access::Yes);
+        assert_eq!(
+            table.access(acl, READ, identities(none, own)),
+            Access::Uncertain
+        );
+        assert_eq!(table.access(acl, READ, identities(none, none)), Access::No);
+        assert_eq!(table.access(acl, DELETE, identities(own, own)), Access::No);
+        assert_eq!(
+            table.access(acl, READ, identities(yours, yours)),
+            Access::No
+        );
+        let creator = table.normalised(&[Acl::new(31, "auth", "")], identities(own, own));
         assert!(table.shows_as(creator, &[Acl::new(31, "digest", "me:1")]));
         assert!(table.shows_as(creator, &[Acl::new(31, "digest", "me:x")]));
         assert!(!table.shows_as(creator, &[Acl::new(31, "digest", "you:x")]));

@@ -14,16 +14,16 @@ pub struct CompletedRequest<'h> {
     pub path: PathId,
     pub session: SessionIndex,
     /// The identities of the client.
-    pub who: ClientIdentities,
+    pub identities: ClientIdentities,
     pub reply: &'h Result<Reply, ErrorCode>,
 }
 
 impl CompletedRequest<'_> {
     fn caller(&self, lenient: bool) -> Caller {
-        let (session, who) = (self.session, self.who);
+        let (session, identities) = (self.session, self.identities);
         Caller {
             session,
-            who,
+            identities,
             lenient,
         }
     }
@@ -334,7 +334,7 @@ impl Tree<'_> {
                 if let Reply::Acl { acl, .. } = reply
                     && strict_acls
                     && acl.iter().any(shows_hash)
-                    && self.acls.access(node.acl, ADMIN, request.who) == Access::No
+                    && self.acls.access(node.acl, ADMIN, request.identities) == Access::No
                 {
                     return Err(Diff::Acl(request.path));
                 }
@@ -351,7 +351,10 @@ impl Tree<'_> {
         was_allowed: bool,
     ) -> Result<(), Diff> {
         let (path, wanted) = (request.path, request.read_permissions());
-        match (self.acls.access(node.acl, wanted, request.who), was_allowed) {
+        match (
+            self.acls.access(node.acl, wanted, request.identities),
+            was_allowed,
+        ) {
             (Access::No, true) | (Access::Yes, false) => Err(Diff::Access { path, was_allowed }),
             _ => Ok(()),
         }

@@ -72,7 +72,9 @@ impl Tree<'_> {
         };
         let may_administer = || {
             let node = upwards(limited).next().and_then(|path| self.find(path));
-            node.is_some_and(|node| self.acls.access(node.acl, ADMIN, caller.who) == Access::Yes)
+            node.is_some_and(|node| {
+                self.acls.access(node.acl, ADMIN, caller.identities) == Access::Yes
+            })
         };
         let may_use =
             |acl| self.everyone_administers(acl) || path == QUOTA || self.owns_root(caller);
@@ -95,7 +97,7 @@ impl Tree<'_> {
     /// True if the root's ACL grants ADMIN permission to this client, but not to all clients.
     fn owns_root(&self, caller: Caller) -> bool {
         self.find("/").is_some_and(|root| {
-            self.acls.access(root.acl, ADMIN, caller.who) == Access::Yes
+            self.acls.access(root.acl, ADMIN, caller.identities) == Access::Yes
                 && !self.everyone_administers(root.acl)
         })
     }
@@ -112,7 +114,7 @@ impl Tree<'_> {
         let nearest = nodes.find_map(|(level, path)| Some((level, self.find(path)?)));
         nearest.is_some_and(|(level, node)| {
             let wanted = if level == 0 { WRITE } else { CREATE };
-            self.acls.access(node.acl, wanted, caller.who) == Access::Yes
+            self.acls.access(node.acl, wanted, caller.identities) == Access::Yes
         })
     }
 

@@ -18,7 +18,7 @@ use crate::history::{ErrorCode, EventType, Op, ServerDeletion, Value};
 #[derive(Clone, Copy)]
 pub struct Caller {
     pub session: SessionIndex,
-    pub who: ClientIdentities,
+    pub identities: ClientIdentities,
     /// Whether to grant a permission that the client may or may not have had.
     pub lenient: bool,
 }
@@ -30,7 +30,11 @@ impl Tree<'_> {
     /// # Errors
     /// The error that the server must return.
     pub fn apply(&mut self, op: &Op, id: PathId, caller: Caller) -> Result<PathId, ErrorCode> {
-        let Caller { session, who, .. } = caller;
+        let Caller {
+            session,
+            identities,
+            ..
+        } = caller;
         match op {
             Op::Create {
                 data,
@@ -45,7 +49,7 @@ impl Tree<'_> {
                     data: data.clone(),
                     owner: if *ephemeral { session } else { NO_SESSION },
                     server_deletion: *server_deletion,
-                    acl: self.acls.normalised(acl, who),
+                    acl: self.acls.normalised(acl, identities),
                     ..ABSENT
                 };
                 self.create(id, new_node, *sequential, caller)
@@ -55,7 +59,7 @@ impl Tree<'_> {
                 self.set(id, data.as_ref(), *version, caller).map(|()| id)
             }
             Op::SetAcl { acl, version, .. } => {
-                let acl = self.acls.normalised(acl, who);
+                let acl = self.acls.normalised(acl, identities);
                 self.set_acl(id, acl, *version, caller).map(|()| id)
             }
             Op::Check { version, .. } => {
@@ -304,7 +308,7 @@ impl Tree<'_> {
 
     fn permit(&mut self, id: PathId, wanted: i32, caller: Caller) -> Result<(), ErrorCode> {
         let lenient = caller.lenient;
-        let permits = |acl| match self.acls.access(acl, wanted, caller.who) {
+        let permits = |acl| match self.acls.access(acl, wanted, caller.identities) {
             Access::Yes => true,
             Access::Uncertain => lenient,
             Access::No => false,

@@ -22,8 +22,8 @@ use std::collections::BTreeSet;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum ItemKind {
     /// A change that clients saw, but that no completed request made. The value is an index into
-    /// [`Replay::unclaimed`].
-    Unclaimed(u32),
+    /// [`Replay::unattributed`].
+    Unattributed(u32),
     /// A completed write.
     Transaction(RequestIndex),
     /// A read.
@@ -56,7 +56,7 @@ pub struct Replay<'c, 'h> {
     pub tree: Tree<'h>,
     /// The sorted zxids of the changes that clients saw but no completed request made, each with
     /// the clients' observations.
-    pub unclaimed: Vec<(i64, Vec<Observation<'h>>)>,
+    pub unattributed: Vec<(i64, Vec<Observation<'h>>)>,
     /// Writes without a response, and other changes that may have happened.
     pub candidates: Candidates,
     /// Whether there are candidates. If not, the tree keeps no undo log.
@@ -77,18 +77,18 @@ impl<'c, 'h> Replay<'c, 'h> {
     pub fn new(prepared: &'c mut PreparedHistory<'h>, times: &Times, options: &'c Options) -> Self {
         let mut paths = std::mem::replace(&mut prepared.paths, Paths::new());
         let acls = std::mem::replace(&mut prepared.acls, AclTable::new());
-        let unclaimed = observations::collect(prepared, &mut paths);
+        let unattributed = observations::collect(prepared, &mut paths);
         let candidates = candidates::collect(prepared, times, &mut paths);
-        let unclaimed: Vec<_> = unclaimed.into_iter().collect();
+        let unattributed: Vec<_> = unattributed.into_iter().collect();
         let prepared: &'c PreparedHistory<'h> = prepared;
-        let items = items_of(prepared, &unclaimed);
+        let items = items_of(prepared, &unattributed);
         let ids = prepared.sessions.iter().map(|session| session.id).collect();
         let mut tree = Tree::new(&prepared.history.header.start, paths, acls, ids, |id| {
             prepared.index_of_session(id)
         });
         let is_write = |candidate: &Candidate| candidate.request.is_some();
         let mut ops = prepared.requests.iter().map(|request| request.op);
-        let uncertain = !unclaimed.is_empty()
+        let uncertain = !unattributed.is_empty()
             || candidates.list.iter().any(is_write)
             || ops.any(creates_ephemeral)
             || prepared.has_removable_nodes();
@@ -101,7 +101,7 @@ impl<'c, 'h> Replay<'c, 'h> {
             applied: requests.map(|request| applied(request.call)).collect(),
             prepared,
             tree,
-            unclaimed,
+            unattributed,
             candidates,
             uncertain,
             options,
@@ -261,7 +261,7 @@ impl<'c, 'h> Replay<'c, 'h> {
         let request = self.prepared.request(request);
         let caller = Caller {
             session,
-            who: request.who,
+            identities: request.identities,
             lenient: true,
         };
         let outcome = match request.op {
@@ -282,7 +282,9 @@ impl<'c, 'h> Replay<'c, 'h> {
 
     fn check_item(&mut self, zxid: i64, item: ItemKind) -> Result<(), Mismatch> {
         match item {
-            ItemKind::Unclaimed(unclaimed) => self.check_unclaimed(zxid, unclaimed as usize),
+            ItemKind::Unattributed(unattributed) => {
+                self.check_unattributed(zxid, unattributed as usize)
+            }
             ItemKind::Transaction(request) => {
                 self.tree.applied = self.applied_before(request);
                 let request = self.prepared.request(request);
@@ -304,11 +306,11 @@ impl<'c, 'h> Replay<'c, 'h> {
         applied.copied().unwrap_or(i64::MAX)
     }
 
-    fn check_unclaimed(&self, zxid: i64, unclaimed: usize) -> Result<(), Mismatch> {
+    fn check_unattributed(&self, zxid: i64, unattributed: usize) -> Result<(), Mismatch> {
         if !self.assigned.contains_key(&zxid) {
             return Err(Mismatch::NothingPlaced);
         }
-        for (index, observation) in self.unclaimed[unclaimed].1.iter().enumerate() {
+        for (index, observation) in self.unattributed[unattributed].1.iter().enumerate() {
             let node = self.tree.node(observation.path);
             let mut fired = self.tree.fired().iter();
             let right = fired.any(|(event, path)| {
@@ -350,11 +352,12 @@ impl<'c, 'h> Replay<'c, 'h> {
         if self.transaction_at(zxid).is_some() {
             return true;
         }
-        let unclaimed = self
-            .unclaimed
+        let unattributed = self
+            .unattributed
             .binary_search_by_key(&zxid, |(zxid, _)| *zxid);
-        let observation =
-            unclaimed.map_or(&[][..], |unclaimed| self.unclaimed[unclaimed].1.as_slice());
+        let observation = unattributed.map_or(&[][..], |unattributed| {
+            self.unattributed[unattributed].1.as_slice()
+        });
         observation
             .iter()
             .any(|observation| (observation.path, observation.events[0]) == (path, event))
@@ -368,7 +371,7 @@ impl<'c, 'h> Replay<'c, 'h> {
             .take_while(|&&(at, _)| at == zxid)
             .find_map(|&(_, item)| match item {
                 ItemKind::Transaction(request) => Some(request),
-                ItemKind::Unclaimed(_) | ItemKind::Read(_) => None,
+                ItemKind::Unattributed(_) | ItemKind::Read(_) => None,
             })
     }
 
@@ -380,7 +383,7 @@ impl<'c, 'h> Replay<'c, 'h> {
             .take_while(move |&&(at, _)| at == zxid)
             .filter_map(|&(_, item)| match item {
                 ItemKind::Read(request) => Some(request),
-                ItemKind::Unclaimed(_) | ItemKind::Transaction(_) => None,
+                ItemKind::Unattributed(_) | ItemKind::Transaction(_) => None,
             })
     }
 
@@ -396,11 +399,11 @@ impl<'c, 'h> Replay<'c, 'h> {
 
 fn items_of(
     prepared: &PreparedHistory<'_>,
-    unclaimed: &[(i64, Vec<Observation<'_>>)],
+    unattributed: &[(i64, Vec<Observation<'_>>)],
 ) -> Vec<Item> {
-    let mut items = Vec::with_capacity(prepared.requests.len() + unclaimed.len());
-    for (index, (zxid, _)) in (0..).zip(unclaimed) {
-        items.push((*zxid, ItemKind::Unclaimed(index)));
+    let mut items = Vec::with_capacity(prepared.requests.len() + unattributed.len());
+    for (index, (zxid, _)) in (0..).zip(unattributed) {
+        items.push((*zxid, ItemKind::Unattributed(index)));
     }
     for (index, request) in prepared.requests.iter().enumerate() {
         match request.role {

@@ -248,11 +248,11 @@ fn check_partial(history: &History) -> Result<Summary, Verdict> {
 /// Checks P19 for changes that clients saw: their zxids must not have the counter 0.
 fn check_seen(replay: &Replay<'_, '_>) -> Result<(), Box<Violation>> {
     let start_of_epoch = |zxid: i64| zxid & 0xffff_ffff == 0;
-    let unclaimed = replay
-        .unclaimed
+    let unattributed = replay
+        .unattributed
         .iter()
         .find(|(zxid, _)| start_of_epoch(*zxid));
-    let Some((zxid, observation)) = unclaimed else {
+    let Some((zxid, observation)) = unattributed else {
         return Ok(());
     };
     let seen: Vec<u32> = observation.iter().map(|seen| seen.record).take(1).collect();

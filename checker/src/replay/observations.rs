@@ -40,15 +40,15 @@ fn only(event: EventType) -> &'static [EventType] {
 }
 
 /// The observations by zxid.
-pub type UnclaimedZxids<'h> = BTreeMap<i64, Vec<Observation<'h>>>;
+pub type UnattributedZxids<'h> = BTreeMap<i64, Vec<Observation<'h>>>;
 
 /// Collects the changes that no completed request made.
-pub fn collect<'h>(prepared: &PreparedHistory<'h>, paths: &mut Paths<'h>) -> UnclaimedZxids<'h> {
+pub fn collect<'h>(prepared: &PreparedHistory<'h>, paths: &mut Paths<'h>) -> UnattributedZxids<'h> {
     let writes = prepared.with_role(Role::Transaction);
     let mut collector = Collector {
         claimed: writes.map(|request| request.zxid).collect(),
         start: prepared.start_zxid,
-        unclaimed: UnclaimedZxids::new(),
+        unattributed: UnattributedZxids::new(),
     };
     for request in &prepared.requests {
         for (op, reply) in each_part(request) {
@@ -83,13 +83,13 @@ pub fn collect<'h>(prepared: &PreparedHistory<'h>, paths: &mut Paths<'h>) -> Unc
             collector.add(*zxid, seen);
         }
     }
-    collector.unclaimed
+    collector.unattributed
 }
 
 struct Collector<'h> {
     claimed: FxHashSet<i64>,
     start: i64,
-    unclaimed: UnclaimedZxids<'h>,
+    unattributed: UnattributedZxids<'h>,
 }
 
 /// The operations that a completed request has executed, with their responses.
@@ -139,7 +139,7 @@ impl<'h> Collector<'h> {
         if zxid <= self.start || self.claimed.contains(&zxid) {
             return;
         }
-        let list = self.unclaimed.entry(zxid).or_default();
+        let list = self.unattributed.entry(zxid).or_default();
         let known = list
             .iter_mut()
             .find(|known| known.events == seen.events && known.path == seen.path);

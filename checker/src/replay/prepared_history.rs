@@ -3,7 +3,7 @@
 //!
 //! Returns [`Verdict::Malformed`] for records that no recorder can have observed.
 
-use crate::history::{Body, ErrorCode, Header, History, Op, Reply, SessionEvent, SyncPromise};
+use crate::history::{Body, ErrorCode, Header, History, Op, Reply, SessionEvent, SyncGuarantee};
 use crate::model::{
     AclTable, ClientIdentities, CompletedRequest, Credentials, NO_PATH, NO_SESSION, PathId, Paths,
     SessionIndex, is_decided_by_state,
@@ -32,7 +32,7 @@ pub struct Request<'h> {
     pub reply: Option<&'h Result<Reply, ErrorCode>>,
     pub path: PathId,
     /// The identities of the client.
-    pub who: ClientIdentities,
+    pub identities: ClientIdentities,
     pub role: Role,
     /// Number of the connection on which the request was sent; `u32::MAX` if the client was not
     /// connected.
@@ -109,8 +109,8 @@ pub fn lag_ns(header: &Header) -> u64 {
     let tick = header.tick_ms.saturating_mul(1_000_000);
     let wait = tick.saturating_mul(header.sync_limit.saturating_add(1));
     let next_leader = match header.sync {
-        SyncPromise::Quorum => 1_000_000_000,
-        SyncPromise::Leader | SyncPromise::None => 0,
+        SyncGuarantee::Quorum => 1_000_000_000,
+        SyncGuarantee::Leader | SyncGuarantee::None => 0,
     };
     wait.saturating_mul(2).saturating_add(next_leader)
 }
@@ -300,7 +300,7 @@ impl<'h> Builder<'h> {
             op,
             reply: None,
             path,
-            who: client.credentials.who(),
+            identities: client.credentials.identities(),
             role: if op.is_transaction() {
                 Role::Indeterminate
             } else {
@@ -332,9 +332,9 @@ impl<'h> Builder<'h> {
         request.done = index;
         // The identities are uncertain if the connection changed before the reply.
         if connection != client.connection || !client.connected || result.is_none() {
-            request.who.certain = 0;
+            request.identities.certain = 0;
         }
-        request.who = request.who.until(client.credentials.who());
+        request.identities = request.identities.until(client.credentials.identities());
         let Some(result) = result else { return Ok(()) };
         (request.ret, request.zxid, request.reply) = (time, zxid, Some(result));
         request.role = role(request.op, zxid, result);
@@ -359,7 +359,7 @@ impl<'h> Builder<'h> {
             }
             let reached_leader = match role {
                 Role::Transaction => true,
-                Role::Sync => self.prepared.history.header.sync == SyncPromise::Quorum,
+                Role::Sync => self.prepared.history.header.sync == SyncGuarantee::Quorum,
                 Role::Read | Role::Irrelevant | Role::Indeterminate => false,
             };
             if reached_leader && session.renewed.is_none_or(|known| call >= known) {
@@ -440,7 +440,7 @@ impl<'h> Builder<'h> {
             }
             SessionEvent::SetWatches { .. }
             | SessionEvent::SetWatchesDone { .. }
-            | SessionEvent::WatchesLeftOut => {}
+            | SessionEvent::WatchesOmitted => {}
             SessionEvent::Auth { identity } => {
                 let credentials = &mut self.clients.entry(process).or_default().credentials;
                 credentials.authenticate(identity, &mut self.prepared.acls);
@@ -498,7 +498,7 @@ impl<'h> Request<'h> {
             op: self.op,
             path: self.path,
             session: self.session,
-            who: self.who,
+            identities: self.identities,
             reply: (self.reply).expect("only completed requests are in the order"),
         }
     }
@@ -554,7 +554,7 @@ impl<'h> PreparedHistory<'h> {
     /// True if the service gives Gamekeeper's guarantees, which are stronger than Apache
     /// ZooKeeper's.
     pub fn is_gamekeeper(&self) -> bool {
-        self.history.header.sync == SyncPromise::Quorum
+        self.history.header.sync == SyncGuarantee::Quorum
     }
 
     /// Returns the index of a session id, or [`NO_SESSION`] if the id does not occur in the

@@ -203,7 +203,7 @@ fn is_certainly_valid(acl: &[Acl], prepared: &PreparedHistory<'_>, request: &Req
     let is_valid = |entry: &Acl| match &*entry.identity.scheme {
         "world" => &*entry.identity.id == "anyone",
         "auth" => {
-            let known = prepared.acls.identities(request.who.certain);
+            let known = prepared.acls.identities(request.identities.certain);
             known.iter().any(|identity| &*identity.scheme == "digest")
         }
         "digest" if prepared.is_gamekeeper() => {

@@ -136,10 +136,10 @@ impl Reading<'_, '_> {
     /// Checks that the writes of a session take effect in the order sent.
     fn check_sent(&self, placed: &Placements) -> Result<(), Box<Violation>> {
         let mut last_sent: FxHashMap<SessionIndex, RequestIndex> = FxHashMap::default();
-        let sure = placed
+        let certain = placed
             .iter()
             .filter(|(_, number)| !self.ambiguous.contains(number));
-        for (&zxid, &number) in sure {
+        for (&zxid, &number) in certain {
             let candidate = &self.candidates.list[number as usize];
             let Some(request) = candidate.request else {
                 continue;

@@ -5,7 +5,7 @@
 //! seen by a given time is also a lower bound for the zxids of writes sent later.
 
 use super::prepared_history::{PreparedHistory, Request, RequestIndex, Role, lag_ns};
-use crate::history::{Body, Reply, SessionEvent, SyncPromise};
+use crate::history::{Body, Reply, SessionEvent, SyncGuarantee};
 use crate::verdict::{KnownBug, Property, Violation};
 
 /// The first time at which a client saw `zxid`, and the record that shows it.
@@ -290,20 +290,20 @@ fn check_synced(
     let (old, new) = (request.zxid >> 32, floor.zxid >> 32);
     let two_leaders = old < new && sync.call <= times.old_leader_until(prepared, old, request);
     let leaders = match prepared.history.header.sync {
-        SyncPromise::None => return Ok(()),
-        SyncPromise::Leader if two_leaders => return Ok(()),
-        SyncPromise::Leader if old < new => {
+        SyncGuarantee::None => return Ok(()),
+        SyncGuarantee::Leader if two_leaders => return Ok(()),
+        SyncGuarantee::Leader if old < new => {
             format!(
                 "; the leader of epoch {old} must have stepped down long before the sync was sent"
             )
         }
-        SyncPromise::Leader => format!("; the only leader was that of epoch {new}"),
-        SyncPromise::Quorum if two_leaders => {
+        SyncGuarantee::Leader => format!("; the only leader was that of epoch {new}"),
+        SyncGuarantee::Quorum if two_leaders => {
             format!(
                 "; the leader of epoch {old} may still have been alive alongside that of epoch {new}"
             )
         }
-        SyncPromise::Quorum => String::new(),
+        SyncGuarantee::Quorum => String::new(),
     };
     let reason = format!(
         "a read after sync saw zxid {:#x}, but the transaction at {:#x} had completed before the sync was sent{leaders}",

@@ -36,21 +36,23 @@ pub fn of_mismatch(
         replay.tree.rewind(zxid);
     }
     let request = match item {
-        ItemKind::Unclaimed(_) => None,
+        ItemKind::Unattributed(_) => None,
         ItemKind::Transaction(request) | ItemKind::Read(request) => Some(request),
     };
     let finding = match (why, item) {
-        (Mismatch::NothingPlaced, ItemKind::Unclaimed(unclaimed)) => {
-            of_unclaimed(replay, zxid, &replay.unclaimed[unclaimed as usize].1[0])
-        }
-        (Mismatch::OtherChange(index), ItemKind::Unclaimed(unclaimed)) => of_unclaimed(
+        (Mismatch::NothingPlaced, ItemKind::Unattributed(unattributed)) => of_unattributed(
             replay,
             zxid,
-            &replay.unclaimed[unclaimed as usize].1[*index],
+            &replay.unattributed[unattributed as usize].1[0],
+        ),
+        (Mismatch::OtherChange(index), ItemKind::Unattributed(unattributed)) => of_unattributed(
+            replay,
+            zxid,
+            &replay.unattributed[unattributed as usize].1[*index],
         ),
         (Mismatch::AfterEnd, _) => after_end(replay, request),
-        (Mismatch::Differs(diff), ItemKind::Unclaimed(unclaimed)) => {
-            let observation = replay.unclaimed[unclaimed as usize].1[0];
+        (Mismatch::Differs(diff), ItemKind::Unattributed(unattributed)) => {
+            let observation = replay.unattributed[unattributed as usize].1[0];
             let name = |path| replay.tree.paths.name(path);
             let how = match *diff {
                 Diff::Stat {
@@ -135,7 +137,7 @@ impl Finding {
 }
 
 /// Classifies a change that a client saw, but that no request can have made.
-fn of_unclaimed(replay: &Replay<'_, '_>, zxid: i64, observation: &Observation<'_>) -> Finding {
+fn of_unattributed(replay: &Replay<'_, '_>, zxid: i64, observation: &Observation<'_>) -> Finding {
     let path = replay.tree.paths.name(observation.path);
     let finding = |property, reason| {
         Finding::new(property, observation.path, reason).with([observation.record])

@@ -6,7 +6,7 @@ use crate::handwritten::{create_with, stat, verify, with_tries};
 use crate::op;
 use gamekeeper_checker::history::{
     Acl, Body, ErrorCode, EventType, Header, History, Op, Record, Reply, SessionEvent, Start,
-    StartNode, Stat, SyncPromise, Value, World,
+    StartNode, Stat, SyncGuarantee, Value, World,
 };
 use gamekeeper_checker::{Options, Property, Verdict, check_verified};
 
@@ -217,10 +217,10 @@ fn exists_requires_read_permission_only_on_gamekeeper() {
     };
 
     let reported = || Ok(Reply::Stat(run_stat()));
-    builder(SyncPromise::Leader, reported()).valid();
-    builder(SyncPromise::Leader, Err(ErrorCode::NO_AUTH)).valid();
-    builder(SyncPromise::Quorum, Err(ErrorCode::NO_AUTH)).valid();
-    builder(SyncPromise::Quorum, reported()).invalid("forbids");
+    builder(SyncGuarantee::Leader, reported()).valid();
+    builder(SyncGuarantee::Leader, Err(ErrorCode::NO_AUTH)).valid();
+    builder(SyncGuarantee::Quorum, Err(ErrorCode::NO_AUTH)).valid();
+    builder(SyncGuarantee::Quorum, reported()).invalid("forbids");
 }
 
 /// A multi may delete a node and create it again. The node exists afterwards, even in an open
@@ -229,7 +229,7 @@ fn exists_requires_read_permission_only_on_gamekeeper() {
 fn node_deleted_and_recreated_by_one_multi_exists_afterwards() {
     let mut builder = Builder::new(Header {
         world: World::Open,
-        sync: SyncPromise::Leader,
+        sync: SyncGuarantee::Leader,
         ..start(Vec::new())
     });
     builder.open(1);
@@ -316,7 +316,7 @@ fn notifications_without_a_zxid_are_matched_in_order() {
 /// Asserts that only a known bug of Apache ZooKeeper explains the history: by default, the verdict
 /// is valid and lists the bug. In strict mode, or with Gamekeeper's guarantees, it is invalid.
 fn known(builder: &mut Builder, property: Property) {
-    builder.history.header.sync = SyncPromise::Leader;
+    builder.history.header.sync = SyncGuarantee::Leader;
     let Verdict::Valid(summary) = verify(&builder.history) else {
         panic!("{}", verify(&builder.history));
     };
@@ -330,7 +330,7 @@ fn known(builder: &mut Builder, property: Property) {
     };
     let verdict = check_verified(&builder.history, &strict);
     assert_eq!(verdict.property(), Some(property), "{verdict}");
-    builder.history.header.sync = SyncPromise::Quorum;
+    builder.history.header.sync = SyncGuarantee::Quorum;
     let verdict = verify(&builder.history);
     assert_eq!(verdict.property(), Some(property), "{verdict}");
 }
@@ -367,7 +367,7 @@ fn check_against_a_just_replaced_acl_is_a_known_bug() {
     known(&mut denied, Property::AccessControl);
     // One tick later, the leader must have applied the setACL.
     let (mut late, _) = builder(world_admin(), Acl::open().to_vec(), 2001);
-    late.history.header.sync = SyncPromise::Leader;
+    late.history.header.sync = SyncGuarantee::Leader;
     write(&mut late, Err(ErrorCode::NO_AUTH));
     late.invalid("was denied, but the ACL allows it");
 }

@@ -25,7 +25,7 @@ fn violates(header: &Header, lines: &[Line], property: Property) -> String {
     }
 }
 
-fn of(sync: SyncPromise) -> Header {
+fn of(sync: SyncGuarantee) -> Header {
     Header { sync, ..start() }
 }
 
@@ -45,7 +45,7 @@ fn missed(zxid: i64, later: u64) -> Vec<Line> {
 
 #[test]
 fn p8_quorum_sync_sees_every_completed_write() {
-    let header = of(SyncPromise::Quorum);
+    let header = of(SyncGuarantee::Quorum);
     let reason = violates(&header, &missed(5, 1), Property::SyncThenRead);
     assert!(!reason.contains("leader"), "{reason}");
     // A deposed leader may be the cause, but with `sync = quorum` the stale read is still a
@@ -58,7 +58,7 @@ fn p8_quorum_sync_sees_every_completed_write() {
 
 #[test]
 fn p8_leader_sync_holds_while_there_is_one_leader() {
-    let header = of(SyncPromise::Leader);
+    let header = of(SyncGuarantee::Leader);
     let reason = violates(&header, &missed(5, 2001), Property::SyncThenRead);
     assert!(reason.contains("the only leader"), "{reason}");
     // Apache's leader may lag behind a follower, but by less than a tick.
@@ -73,7 +73,7 @@ fn p8_leader_sync_holds_while_there_is_one_leader() {
 /// s. That period starts at the new leader's first reply.
 #[test]
 fn p8_deposed_leader_serves_for_a_bounded_time() {
-    let header = of(SyncPromise::Leader);
+    let header = of(SyncGuarantee::Leader);
     let after = |ms| missed(SECOND_EPOCH, ms);
     is_valid(&header, &after(1));
     is_valid(&header, &after(28_000));
@@ -96,8 +96,8 @@ fn p8_deposed_leader_serves_for_a_bounded_time() {
 
 #[test]
 fn p8_is_not_checked_without_a_sync_guarantee() {
-    is_valid(&of(SyncPromise::None), &missed(5, 1));
-    is_valid(&of(SyncPromise::None), &missed(SECOND_EPOCH, 90_000));
+    is_valid(&of(SyncGuarantee::None), &missed(5, 1));
+    is_valid(&of(SyncGuarantee::None), &missed(SECOND_EPOCH, 90_000));
 }
 
 /// A deposed leader may have served the first sync, but not the second one 40 s later.
@@ -106,7 +106,7 @@ fn p8_a_later_sync_is_not_excused_by_an_earlier_one() {
     let mut lines = missed(SECOND_EPOCH, 1);
     lines.push(synced(2, (40_000, 40_001)));
     lines.push(get(2, (40_002, 40_003), "/a", "0", A0, 4));
-    violates(&of(SyncPromise::Leader), &lines, Property::SyncThenRead);
+    violates(&of(SyncGuarantee::Leader), &lines, Property::SyncThenRead);
 }
 
 fn clock_error(ms: u64) -> Header {
@@ -197,5 +197,5 @@ fn p14_ephemeral_deletion_allows_for_clock_drift() {
 /// With `sync = leader`, a write does not prove that the leader renewed its session.
 #[test]
 fn p14_write_does_not_renew_a_session_on_apache_zookeeper() {
-    is_valid(&of(SyncPromise::Leader), &expired(5_000));
+    is_valid(&of(SyncGuarantee::Leader), &expired(5_000));
 }

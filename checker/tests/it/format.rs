@@ -16,7 +16,7 @@ fn sample() -> History {
     };
     let mut history = History::new(Header {
         world: World::Open,
-        sync: SyncPromise::Leader,
+        sync: SyncGuarantee::Leader,
         container_unused_ms: 300_000,
         ..Header::default()
     });
@@ -140,7 +140,7 @@ fn sample() -> History {
             identity: digest_identity("u:p"),
         }),
         Body::Session(SessionEvent::AuthDone { ok: true }),
-        Body::Session(SessionEvent::WatchesLeftOut),
+        Body::Session(SessionEvent::WatchesOmitted),
         Body::Session(SessionEvent::Expired { session }),
         Body::Session(SessionEvent::Abandoned { session }),
         Body::Final,

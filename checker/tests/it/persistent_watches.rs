@@ -129,7 +129,7 @@ struct Followed {
     server: Server,
     position: i64,
     /// Notifications still due for the transactions up to `position`.
-    owed: Vec<(i64, EventType, String)>,
+    expected_events: Vec<(i64, EventType, String)>,
     notified: Vec<(i64, EventType, String)>,
 }
 
@@ -139,7 +139,7 @@ impl Followed {
         let from = self.position;
         for (at, event, path) in events {
             if (from + 1..=zxid).contains(at) && self.server.fires(*event, path) {
-                self.owed.push((*at, *event, path.clone()));
+                self.expected_events.push((*at, *event, path.clone()));
             }
         }
         self.position = zxid.max(from);
@@ -152,8 +152,8 @@ impl Followed {
             .split_off(self.notified.partition_point(|notified| notified.0 <= zxid));
         let mut notified = std::mem::replace(&mut self.notified, newer);
         notified.sort();
-        self.owed.sort();
-        std::mem::take(&mut self.owed) == notified
+        self.expected_events.sort();
+        std::mem::take(&mut self.expected_events) == notified
     }
 }
 
@@ -225,8 +225,11 @@ fn ends_correctly(mut client: Followed, events: &[(i64, EventType, String)]) -> 
     client.advance_to(events, last);
     settled
         && newest.iter().all(|notified| {
-            let at = client.owed.iter().position(|owed| owed == notified);
-            at.map(|at| client.owed.remove(at)).is_some()
+            let at = client
+                .expected_events
+                .iter()
+                .position(|event| event == notified);
+            at.map(|at| client.expected_events.remove(at)).is_some()
         })
 }
 

@@ -110,7 +110,7 @@ fn unjustified_rejections_are_violations() {
 
 #[test]
 fn apache_may_reject_for_more_reasons() {
-    let sync = SyncPromise::Leader;
+    let sync = SyncGuarantee::Leader;
     // ClickHouse Keeper returns these errors when it does not know the outcome.
     let any = "add_watch children close create delete exists get get_acl multi remove_watches set \
                set_acl sync";

@@ -106,9 +106,9 @@ fn write_at(zxid: i64) -> Txn {
 }
 
 /// A server with these ranges of transactions, and snapshots at these zxids.
-fn server(stretches: &[(i64, i64)], snapshots: &[i64]) -> Server {
+fn server(ranges: &[(i64, i64)], snapshots: &[i64]) -> Server {
     let mut server = Server::default();
-    for &(first, last) in stretches {
+    for &(first, last) in ranges {
         server.log((first..=last).map(write_at));
     }
     snapshots.iter().for_each(|&zxid| server.snapshot(zxid));

@@ -8,10 +8,10 @@ use reference_service::{Workload, valid_history};
 use rng::Rng;
 use std::collections::BTreeSet;
 
-const LEFT_OUT: Body = Body::Session(SessionEvent::WatchesLeftOut);
+const OMITTED: Body = Body::Session(SessionEvent::WatchesOmitted);
 
 /// Simulates a recorder that stops recording the watches of most clients at a random point. If
-/// `is_marked` is set, the history has a `WatchesLeftOut` event at that point.
+/// `is_marked` is set, the history has a `WatchesOmitted` event at that point.
 fn unwatched(history: &History, seed: u64, is_marked: bool) -> History {
     let mut rng = Rng(seed);
     let mut recorded = History::new(history.header.clone());
@@ -20,7 +20,7 @@ fn unwatched(history: &History, seed: u64, is_marked: bool) -> History {
         let process = record.process;
         let mark_omission = |recorded: &mut History| {
             if is_marked {
-                recorded.push(process, record.time, LEFT_OUT);
+                recorded.push(process, record.time, OMITTED);
             }
         };
         if !lost.contains(&process) && process % 4 != 0 && rng.one_in(8) {

@@ -1,7 +1,7 @@
 //! Decodes both directions of one connection into [`Decoded`] messages. Performs no I/O.
 //!
 //! A request that the history format cannot express is skipped if that is safe
-//! ([`Decoded::Skipped`]). Otherwise recording of the connection stops ([`Decoded::LeftOut`]),
+//! ([`Decoded::Skipped`]). Otherwise recording of the connection stops ([`Decoded::Unrecorded`]),
 //! because later records could be misinterpreted.
 //!
 //! Malformed bytes never cause a panic. Memory is limited to one frame in each direction and
@@ -70,7 +70,7 @@ pub enum Decoded {
         path: history::Path,
     },
     /// A watch request that cannot be recorded. From here on, the session's watches are unknown.
-    WatchesLeftOut {
+    WatchesOmitted {
         op: i32,
     },
     /// A request that the format cannot express.
@@ -80,7 +80,7 @@ pub enum Decoded {
         op: i32,
     },
     /// Recording of this connection stops here.
-    LeftOut(LeftOutReason),
+    Unrecorded(UnrecordedReason),
     /// The server responded to a client that the proxy cannot decode, such as one that uses TLS.
     /// That client may therefore have changed the tree.
     OtherProtocolReply,
@@ -100,7 +100,7 @@ impl Password {
 
 /// Why a connection is not recorded, or is no longer recorded.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum LeftOutReason {
+pub enum UnrecordedReason {
     /// A command such as `ruok`, not a client.
     FourLetterWord,
     /// TLS, or not a ZooKeeper client.
@@ -117,32 +117,32 @@ pub enum LeftOutReason {
     TooManyRequests,
 }
 
-impl fmt::Display for LeftOutReason {
+impl fmt::Display for UnrecordedReason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            LeftOutReason::FourLetterWord => f.write_str("four-letter word"),
-            LeftOutReason::OtherProtocol => f.write_str("other protocol"),
-            LeftOutReason::Malformed(found) => write!(f, "malformed: {found}"),
-            LeftOutReason::WrongPassword => f.write_str("wrong session password"),
-            LeftOutReason::UnknownIdentity => f.write_str("unknown identity"),
-            LeftOutReason::ReadOnly => f.write_str("read-only server"),
-            LeftOutReason::TooManyRequests => f.write_str("too many pending requests"),
+            UnrecordedReason::FourLetterWord => f.write_str("four-letter word"),
+            UnrecordedReason::OtherProtocol => f.write_str("other protocol"),
+            UnrecordedReason::Malformed(found) => write!(f, "malformed: {found}"),
+            UnrecordedReason::WrongPassword => f.write_str("wrong session password"),
+            UnrecordedReason::UnknownIdentity => f.write_str("unknown identity"),
+            UnrecordedReason::ReadOnly => f.write_str("read-only server"),
+            UnrecordedReason::TooManyRequests => f.write_str("too many pending requests"),
         }
     }
 }
 
-impl LeftOutReason {
+impl UnrecordedReason {
     /// True if requests that are not recorded may change the tree.
     pub fn may_write(self) -> bool {
         match self {
             // A client of another protocol can have written only if the server responds to it.
-            LeftOutReason::FourLetterWord
-            | LeftOutReason::ReadOnly
-            | LeftOutReason::WrongPassword
-            | LeftOutReason::OtherProtocol => false,
-            LeftOutReason::Malformed(_)
-            | LeftOutReason::UnknownIdentity
-            | LeftOutReason::TooManyRequests => true,
+            UnrecordedReason::FourLetterWord
+            | UnrecordedReason::ReadOnly
+            | UnrecordedReason::WrongPassword
+            | UnrecordedReason::OtherProtocol => false,
+            UnrecordedReason::Malformed(_)
+            | UnrecordedReason::UnknownIdentity
+            | UnrecordedReason::TooManyRequests => true,
         }
     }
 }
@@ -174,7 +174,7 @@ enum PendingKind {
     Auth,
     Watches,
     /// The response is ignored.
-    LeftOut,
+    Unrecorded,
 }
 
 /// The decoding state of one connection.
@@ -203,7 +203,7 @@ impl Decoder {
                 }
                 Err(BadLength(length)) => {
                     let reason = self.classify_bad_length(length);
-                    self.emit(Decoded::LeftOut(reason), &mut decoded);
+                    self.emit(Decoded::Unrecorded(reason), &mut decoded);
                 }
             }
         }
@@ -239,9 +239,9 @@ impl Decoder {
     }
 
     fn emit(&mut self, item: Decoded, decoded: &mut Vec<Decoded>) {
-        if let Decoded::LeftOut(reason) = item {
+        if let Decoded::Unrecorded(reason) = item {
             let state = match reason {
-                LeftOutReason::OtherProtocol => ConnectionState::OtherProtocol,
+                UnrecordedReason::OtherProtocol => ConnectionState::OtherProtocol,
                 _ => ConnectionState::Ignored,
             };
             *self = Decoder {
@@ -260,18 +260,18 @@ impl Decoder {
     }
 
     /// Classifies a connection on which the client sent an invalid frame length.
-    fn classify_bad_length(&self, length: i32) -> LeftOutReason {
+    fn classify_bad_length(&self, length: i32) -> UnrecordedReason {
         let first = length.to_be_bytes();
         match self.state {
             ConnectionState::New if first.iter().all(u8::is_ascii_lowercase) => {
-                LeftOutReason::FourLetterWord
+                UnrecordedReason::FourLetterWord
             }
-            ConnectionState::New => LeftOutReason::OtherProtocol,
+            ConnectionState::New => UnrecordedReason::OtherProtocol,
             ConnectionState::ConnectSent(_)
             | ConnectionState::Open
             | ConnectionState::OtherProtocol
             | ConnectionState::Ignored => {
-                LeftOutReason::Malformed("an invalid frame length from the client")
+                UnrecordedReason::Malformed("an invalid frame length from the client")
             }
         }
     }
@@ -284,7 +284,7 @@ impl Decoder {
             return malformed("a request without a header");
         };
         if self.pending.len() >= PENDING_MAX {
-            return Decoded::LeftOut(LeftOutReason::TooManyRequests);
+            return Decoded::Unrecorded(UnrecordedReason::TooManyRequests);
         }
         let Ok(request) = Request::decode(header.op, body) else {
             return self.skip(header);
@@ -340,7 +340,7 @@ impl Decoder {
                     password: Password::of(&request.password),
                 }
             }
-            Err(_) => Decoded::LeftOut(LeftOutReason::OtherProtocol),
+            Err(_) => Decoded::Unrecorded(UnrecordedReason::OtherProtocol),
         }
     }
 
@@ -350,14 +350,14 @@ impl Decoder {
         let writes = match OpCode::from_wire(op) {
             Some(OpCode::SetWatches2) => {
                 let known = self.remember(header.xid, PendingKind::Watches);
-                return known.err().unwrap_or(Decoded::WatchesLeftOut { op });
+                return known.err().unwrap_or(Decoded::WatchesOmitted { op });
             }
             Some(OpCode::AddWatch | OpCode::RemoveWatches) => {
-                let known = self.remember(header.xid, PendingKind::LeftOut);
-                return known.err().unwrap_or(Decoded::WatchesLeftOut { op });
+                let known = self.remember(header.xid, PendingKind::Unrecorded);
+                return known.err().unwrap_or(Decoded::WatchesOmitted { op });
             }
             Some(OpCode::Sasl | OpCode::Auth) => {
-                return Decoded::LeftOut(LeftOutReason::UnknownIdentity);
+                return Decoded::Unrecorded(UnrecordedReason::UnknownIdentity);
             }
             Some(
                 OpCode::CheckWatches
@@ -393,7 +393,7 @@ impl Decoder {
             )
             | None => true,
         };
-        let known = self.remember(header.xid, PendingKind::LeftOut);
+        let known = self.remember(header.xid, PendingKind::Unrecorded);
         known.err().unwrap_or(Decoded::Skipped { writes, op })
     }
 
@@ -435,7 +435,9 @@ impl Decoder {
         let session = reply.session.0;
         match u64::try_from(reply.timeout_ms) {
             Ok(0) | Err(_) => Decoded::Expired { session: requested },
-            Ok(_) if reply.read_only == Some(true) => Decoded::LeftOut(LeftOutReason::ReadOnly),
+            Ok(_) if reply.read_only == Some(true) => {
+                Decoded::Unrecorded(UnrecordedReason::ReadOnly)
+            }
             Ok(_) if session == 0 => malformed("a session with id 0"),
             Ok(timeout_ms) => Decoded::Connected {
                 session,
@@ -456,7 +458,7 @@ impl Decoder {
             PendingKind::Op(op) => op,
             PendingKind::Auth => return Some(auth_done(&header)),
             PendingKind::Watches => return Some(watches_set(&header)),
-            PendingKind::LeftOut => return None,
+            PendingKind::Unrecorded => return None,
         };
         let result = match header.err {
             0 => match Response::decode(op, body) {
@@ -475,7 +477,7 @@ impl Decoder {
 }
 
 fn malformed(violation: &'static str) -> Decoded {
-    Decoded::LeftOut(LeftOutReason::Malformed(violation))
+    Decoded::Unrecorded(UnrecordedReason::Malformed(violation))
 }
 
 fn auth_done(header: &ReplyHeader) -> Decoded {
@@ -490,7 +492,7 @@ fn watches_set(header: &ReplyHeader) -> Decoded {
             zxid: header.zxid.max(0),
         }),
         // It is unknown which of the watches were set.
-        _ => Decoded::WatchesLeftOut {
+        _ => Decoded::WatchesOmitted {
             op: OpCode::SetWatches.to_wire(),
         },
     }
@@ -503,7 +505,7 @@ fn auth(packet: &AuthPacket) -> Decoded {
             let identity = history::digest_identity(&String::from_utf8_lossy(secret));
             if identity.id.starts_with(SUPER) {
                 // This user may be exempt from ACLs, which the traffic does not reveal.
-                return Decoded::LeftOut(LeftOutReason::UnknownIdentity);
+                return Decoded::Unrecorded(UnrecordedReason::UnknownIdentity);
             }
             Decoded::Session(SessionEvent::Auth { identity })
         }
@@ -511,6 +513,6 @@ fn auth(packet: &AuthPacket) -> Decoded {
         (Some("ip"), _) => Decoded::Session(SessionEvent::Auth {
             identity: Identity::new("ip", ""),
         }),
-        (_, _) => Decoded::LeftOut(LeftOutReason::UnknownIdentity),
+        (_, _) => Decoded::Unrecorded(UnrecordedReason::UnknownIdentity),
     }
 }

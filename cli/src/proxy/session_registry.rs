@@ -6,7 +6,7 @@
 //!
 //! All records are written under one lock, so they are ordered by time.
 
-use super::decoder::{Decoded, LeftOutReason, Password};
+use super::decoder::{Decoded, Password, UnrecordedReason};
 use crate::history_file::HistoryFile;
 use gamekeeper_checker::history::{Body, Record, SessionEvent, World};
 use gamekeeper_runtime::Runtime;
@@ -30,7 +30,7 @@ pub struct ProxySummary {
     /// Sessions whose watches are not recorded, or are no longer recorded.
     pub watches_left_out: u64,
     /// Connections that are not recorded, or are no longer recorded, by reason.
-    pub left_out: BTreeMap<LeftOutReason, u64>,
+    pub left_out: BTreeMap<UnrecordedReason, u64>,
     /// The history is open: unrecorded clients may have changed the tree too.
     pub open: bool,
 }
@@ -205,12 +205,12 @@ impl Inner {
                 };
                 self.write(connection, time, Body::Session(event));
             }
-            Decoded::LeftOut(reason) => self.stop_recording(connection, time, reason),
+            Decoded::Unrecorded(reason) => self.stop_recording(connection, time, reason),
             Decoded::Skipped { writes, op: _ } => {
                 self.summary.skipped += 1;
                 self.mark_open_if(writes);
             }
-            Decoded::WatchesLeftOut { op: _ } => {
+            Decoded::WatchesOmitted { op: _ } => {
                 self.summary.skipped += 1;
                 self.stop_recording_watches(connection, time);
             }
@@ -262,7 +262,7 @@ impl Inner {
                 }
                 // The client will register its watches again, but the proxy still cannot record
                 // them.
-                Body::Session(SessionEvent::WatchesLeftOut)
+                Body::Session(SessionEvent::WatchesOmitted)
             }
             Decoded::Expired { session } => {
                 if self.sessions.remove(&session).is_none() {
@@ -274,7 +274,7 @@ impl Inner {
             }
             Decoded::Invoke { xid, op } => {
                 if conn.pending.contains(&xid) {
-                    let reason = LeftOutReason::Malformed("a repeated xid");
+                    let reason = UnrecordedReason::Malformed("a repeated xid");
                     return self.stop_recording(connection, time, reason);
                 }
                 conn.pending.push_back(xid);
@@ -313,10 +313,10 @@ impl Inner {
             },
             Decoded::Notify { zxid, event, path } => Body::Notify { zxid, event, path },
             Decoded::Connecting { .. }
-            | Decoded::LeftOut(_)
+            | Decoded::Unrecorded(_)
             | Decoded::OtherProtocolReply
             | Decoded::Skipped { .. }
-            | Decoded::WatchesLeftOut { .. } => unreachable!("handled by the caller"),
+            | Decoded::WatchesOmitted { .. } => unreachable!("handled by the caller"),
         };
         self.write(connection, time, body);
     }
@@ -325,7 +325,7 @@ impl Inner {
     fn connecting(&mut self, connection: u64, time: u64, session: i64, password: Password) {
         let known = self.sessions.get(&session).copied();
         if known.is_some_and(|known| known.password != password) {
-            let reason = LeftOutReason::WrongPassword;
+            let reason = UnrecordedReason::WrongPassword;
             *self.summary.left_out.entry(reason).or_default() += 1;
             return;
         }
@@ -378,12 +378,12 @@ impl Inner {
             known.watches_unknown = true;
         }
         self.summary.watches_left_out += 1;
-        let event = SessionEvent::WatchesLeftOut;
+        let event = SessionEvent::WatchesOmitted;
         self.write(connection, time, Body::Session(event));
     }
 
     /// Stops recording this connection and its session.
-    fn stop_recording(&mut self, connection: u64, time: u64, reason: LeftOutReason) {
+    fn stop_recording(&mut self, connection: u64, time: u64, reason: UnrecordedReason) {
         *self.summary.left_out.entry(reason).or_default() += 1;
         self.mark_open_if(reason.may_write());
         self.disconnect(connection, time);

@@ -3,7 +3,7 @@
 use gamekeeper_checker::history::{
     Acl, ErrorCode, Op, Reply, ServerDeletion, SessionEvent, WatchKind, WatchMode,
 };
-use gamekeeper_cli::proxy::decoder::{Decoded, Decoder, LeftOutReason, Password};
+use gamekeeper_cli::proxy::decoder::{Decoded, Decoder, Password, UnrecordedReason};
 use gamekeeper_core::base::{SessionId, Zxid};
 use gamekeeper_core::jute::{Record, Writer};
 use gamekeeper_core::proto::{
@@ -186,7 +186,7 @@ fn expired_and_read_only_sessions_are_reported() {
     );
     assert_eq!(
         reply(connect_response(5, 4000, true)),
-        [Decoded::LeftOut(LeftOutReason::ReadOnly)]
+        [Decoded::Unrecorded(UnrecordedReason::ReadOnly)]
     );
 }
 
@@ -337,16 +337,17 @@ fn connection_is_ignored_after_unknown_identities_and_malformed_bytes() {
             "the connection is ignored from here on"
         );
         match decoded[..] {
-            [Decoded::LeftOut(reason)] => reason,
+            [Decoded::Unrecorded(reason)] => reason,
             _ => panic!("{decoded:?}"),
         }
     };
-    assert_eq!(reason(raw(1, 102, &[])), LeftOutReason::UnknownIdentity);
+    assert_eq!(reason(raw(1, 102, &[])), UnrecordedReason::UnknownIdentity);
     for request in [auth("sasl", None), auth("digest", Some("super:owl"))] {
         let bytes = framed(&request.frame(xid::AUTH));
-        assert_eq!(reason(bytes), LeftOutReason::UnknownIdentity);
+        assert_eq!(reason(bytes), UnrecordedReason::UnknownIdentity);
     }
-    let malformed = |bytes: Vec<u8>| assert!(matches!(reason(bytes), LeftOutReason::Malformed(_)));
+    let malformed =
+        |bytes: Vec<u8>| assert!(matches!(reason(bytes), UnrecordedReason::Malformed(_)));
     malformed(framed(&[1, 2, 3]));
     malformed(vec![0xff, 0, 0, 0]);
     // An xid that is reserved for pings.
@@ -444,7 +445,7 @@ fn persistent_watches_are_decoded() {
 #[test]
 fn malformed_watch_requests_affect_only_watches() {
     let mut decoder = open();
-    let left_out = |bytes: &[Decoded]| matches!(bytes, [Decoded::WatchesLeftOut { .. }]);
+    let left_out = |bytes: &[Decoded]| matches!(bytes, [Decoded::WatchesOmitted { .. }]);
     for op in [106, 18] {
         assert!(left_out(&decoder.from_client(&raw(op, op, &[1, 2, 3]))));
         assert_eq!(decoder.from_server(&bare_reply(op, Code::Ok)), []);
@@ -471,9 +472,9 @@ fn other_protocols_are_recognised() {
     let first = |bytes: &[u8]| Decoder::default().from_client(bytes);
     assert_eq!(
         first(b"ruok"),
-        [Decoded::LeftOut(LeftOutReason::FourLetterWord)]
+        [Decoded::Unrecorded(UnrecordedReason::FourLetterWord)]
     );
-    let other_protocol = [Decoded::LeftOut(LeftOutReason::OtherProtocol)];
+    let other_protocol = [Decoded::Unrecorded(UnrecordedReason::OtherProtocol)];
     for other in [
         &[0x16, 3, 1, 2, 0, 1][..],
         b"GET / HTTP/1.0",
@@ -483,7 +484,7 @@ fn other_protocols_are_recognised() {
     }
     assert!(matches!(
         Decoder::default().from_server(b"\0\0\0\0")[..],
-        [Decoded::LeftOut(LeftOutReason::Malformed(_))]
+        [Decoded::Unrecorded(UnrecordedReason::Malformed(_))]
     ));
 }
 
@@ -491,7 +492,7 @@ fn other_protocols_are_recognised() {
 /// server has responded to it.
 #[test]
 fn other_protocol_may_write_once_the_server_responds() {
-    assert!(!LeftOutReason::OtherProtocol.may_write());
+    assert!(!UnrecordedReason::OtherProtocol.may_write());
     let mut decoder = Decoder::default();
     decoder.from_client(&[0x16, 3, 1, 2, 0, 1]);
     assert_eq!(decoder.from_client(b"more"), []);
@@ -527,7 +528,7 @@ proptest! {
             let completed = decoded == [Decoded::OtherProtocolReply];
             prop_assert!(!ignored || decoded.is_empty() || completed && !completed_before);
             completed_before |= completed;
-            ignored |= decoded.iter().any(|decoded| matches!(decoded, Decoded::LeftOut(_)));
+            ignored |= decoded.iter().any(|decoded| matches!(decoded, Decoded::Unrecorded(_)));
         }
     }
 }

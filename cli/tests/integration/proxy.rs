@@ -5,7 +5,7 @@ use crate::decoder::{auth, bare_reply, connect_response, framed, raw};
 use gamekeeper_checker::history::{self, Body, Header, History, SessionEvent, World};
 use gamekeeper_cli::arguments::{ProxyArguments, Service, ServiceArguments};
 use gamekeeper_cli::history_file::HistoryFile;
-use gamekeeper_cli::proxy::decoder::{Decoder, LeftOutReason};
+use gamekeeper_cli::proxy::decoder::{Decoder, UnrecordedReason};
 use gamekeeper_cli::proxy::session_registry::SessionRegistry;
 use gamekeeper_cli::proxy::{Proxy, ProxySummary};
 use gamekeeper_core::base::SessionId;
@@ -223,7 +223,7 @@ async fn wrong_password_does_not_take_over_a_session() {
 
     let (summary, history) = test.finish().await;
     assert_eq!(
-        summary.left_out.get(&LeftOutReason::WrongPassword),
+        summary.left_out.get(&UnrecordedReason::WrongPassword),
         Some(&1)
     );
     for (session, records) in [(77, 1), (1234, 0)] {
@@ -278,7 +278,7 @@ async fn unknown_watches_leave_the_rest_of_the_session_recorded() {
 
     let (summary, history) = test.finish().await;
     assert_eq!((summary.watches_left_out, summary.left_out.len()), (1, 0));
-    let left_out = Body::Session(SessionEvent::WatchesLeftOut);
+    let left_out = Body::Session(SessionEvent::WatchesOmitted);
     let recorded: Vec<(u32, bool)> = history
         .records
         .iter()

@@ -37,7 +37,7 @@ mod wire;
 #[cfg(test)]
 mod tests;
 
-pub use types::{ClientConfig, Input, Output, Reason, RequestId, Sent, State, Watched};
+pub use types::{ClientConfig, Input, Output, Reason, ReceivedEvent, RequestId, Sent, State};
 pub use watches::WatchLists;
 
 use crate::error::ClientError;
@@ -89,7 +89,7 @@ enum ConnectionPhase {
     Handshaking { since: Mono },
     Live { sent: Mono, received: Mono },
     Backoff { until: Mono },
-    Over { state: State },
+    Terminated { state: State },
 }
 
 #[derive(Debug)]
@@ -151,13 +151,13 @@ impl ClientSession {
 
     /// True once the session has ended.
     pub fn is_over(&self) -> bool {
-        matches!(self.phase, ConnectionPhase::Over { .. })
+        matches!(self.phase, ConnectionPhase::Terminated { .. })
     }
 
     /// The time at which the caller must next pass [`Input::Timer`], if any.
     pub fn deadline(&self) -> Option<Mono> {
         let own = match self.phase {
-            ConnectionPhase::Idle | ConnectionPhase::Over { .. } => return None,
+            ConnectionPhase::Idle | ConnectionPhase::Terminated { .. } => return None,
             ConnectionPhase::Dialing { since } | ConnectionPhase::Handshaking { since } => {
                 since.plus_ms(self.connect_timeout_ms())
             }
@@ -172,7 +172,7 @@ impl ClientSession {
 
     /// Handles one input and appends the outputs, which the caller must execute in order.
     pub fn step(&mut self, now: Mono, input: Input, out: &mut Vec<Output>) {
-        if let ConnectionPhase::Over { state } = self.phase {
+        if let ConnectionPhase::Terminated { state } = self.phase {
             return step_after_end(state, input, out);
         }
         match input {
@@ -246,7 +246,7 @@ impl ClientSession {
             ConnectionPhase::Idle
             | ConnectionPhase::Dialing { .. }
             | ConnectionPhase::Backoff { .. }
-            | ConnectionPhase::Over { .. } => {
+            | ConnectionPhase::Terminated { .. } => {
                 unreachable!("a frame without a connection")
             }
         }
@@ -254,12 +254,12 @@ impl ClientSession {
 
     fn handshake_replied(&mut self, now: Mono, frame: Bytes, out: &mut Vec<Output>) {
         let Ok(response) = ConnectResponse::from_slice(&frame) else {
-            return self.connection_lost(now, Reason::Garbled, out);
+            return self.connection_lost(now, Reason::Malformed, out);
         };
         // A timeout of zero or less means that the session has expired.
         let timeout_ms = u64::try_from(response.timeout_ms).unwrap_or(0);
         if timeout_ms > 0 && response.session == SessionId::NONE {
-            return self.connection_lost(now, Reason::Garbled, out);
+            return self.connection_lost(now, Reason::Malformed, out);
         }
         let reattached = self.id != SessionId::NONE;
         // If the server responds with a different session id, treat the requested session as
@@ -400,7 +400,7 @@ impl ClientSession {
             });
         }
         match self.phase {
-            ConnectionPhase::Idle | ConnectionPhase::Over { .. } => {}
+            ConnectionPhase::Idle | ConnectionPhase::Terminated { .. } => {}
             ConnectionPhase::Dialing { since } | ConnectionPhase::Handshaking { since } => {
                 if now >= since.plus_ms(self.connect_timeout_ms()) {
                     self.connection_lost(now, Reason::ConnectTimeout, out);
@@ -423,16 +423,16 @@ impl ClientSession {
 
     /// Handles a frame of an open connection. `Err` says why the connection must end.
     fn reply(&mut self, frame: Bytes, out: &mut Vec<Output>) -> Result<(), Reason> {
-        let (header, body) = ReplyHeader::split(&frame).map_err(|_| Reason::Garbled)?;
-        let code = ErrorCode::from_wire(header.err).ok_or(Reason::Garbled)?;
+        let (header, body) = ReplyHeader::split(&frame).map_err(|_| Reason::Malformed)?;
+        let code = ErrorCode::from_wire(header.err).ok_or(Reason::Malformed)?;
         let error = (code != ErrorCode::Ok).then_some(code);
         let zxid = Zxid::from_wire(header.zxid.max(0));
         match header.xid {
             xid::NOTIFICATION => {
-                let event = WatcherEvent::from_slice(body).map_err(|_| Reason::Garbled)?;
+                let event = WatcherEvent::from_slice(body).map_err(|_| Reason::Malformed)?;
                 self.watches.on_event(event.kind, &event.path);
                 let zxid = header.zxid;
-                out.push(Output::Event(Watched { zxid, event }));
+                out.push(Output::Event(ReceivedEvent { zxid, event }));
             }
             xid::PING => {
                 self.attempts = 0;
@@ -489,7 +489,7 @@ impl ClientSession {
                 Err(_) => {
                     // The response cannot be decoded, so the outcome is unknown.
                     out.push(Output::Lost { id, xid });
-                    return Err(Reason::Garbled);
+                    return Err(Reason::Malformed);
                 }
             },
         };
@@ -540,7 +540,7 @@ impl ClientSession {
             | ConnectionPhase::Live { .. } => true,
             ConnectionPhase::Idle
             | ConnectionPhase::Backoff { .. }
-            | ConnectionPhase::Over { .. } => false,
+            | ConnectionPhase::Terminated { .. } => false,
         }
     }
 
@@ -564,7 +564,7 @@ impl ClientSession {
     /// Ends the session and informs all waiting callers.
     fn end(&mut self, state: State, reason: Reason, out: &mut Vec<Output>) {
         self.drop_connection(reason, out);
-        self.phase = ConnectionPhase::Over { state };
+        self.phase = ConnectionPhase::Terminated { state };
         let error = state.request_error();
         let waiters = self.credentials.iter_mut().filter_map(|c| c.waiter.take());
         for id in self.queue.drain(..).map(|q| q.id).chain(waiters) {

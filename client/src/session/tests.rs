@@ -481,7 +481,10 @@ fn an_undecodable_response_makes_its_request_lost() {
     client.submit(delete("/b"));
     client.outputs();
     client.reply(1, 5, Response::Empty);
-    assert_eq!(client.outputs()[..3], ["lost 1", "drop Garbled", "lost 2"]);
+    assert_eq!(
+        client.outputs()[..3],
+        ["lost 1", "drop Malformed", "lost 2"]
+    );
 }
 
 #[test]

@@ -138,7 +138,7 @@ pub enum Output {
     PingReply {
         zxid: Zxid,
     },
-    Event(Watched),
+    Event(ReceivedEvent),
     State(State),
 }
 
@@ -180,7 +180,7 @@ pub enum Reason {
     /// Nothing arrived for two thirds of the session timeout.
     ReadTimeout,
     /// A frame could not be decoded.
-    Garbled,
+    Malformed,
     /// A reply that did not belong to the oldest request.
     OutOfOrder,
     Expired,
@@ -190,7 +190,7 @@ pub enum Reason {
 
 /// A watch event with its zxid.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Watched {
+pub struct ReceivedEvent {
     /// The zxid of the triggering transaction, or -1 if the server does not send it.
     pub zxid: i64,
     pub event: WatcherEvent,

@@ -64,7 +64,7 @@ pub enum DiskCondition {
     },
     /// Both copies of the epochs that this server has promised are corrupt (row D12). The
     /// consequences are the same as for [`DiskCondition::Corrupt`].
-    PromisesLost,
+    EpochsLost,
 }
 
 impl DiskCondition {
@@ -72,7 +72,7 @@ impl DiskCondition {
     pub fn lacks_data(self) -> bool {
         match self {
             DiskCondition::Intact | DiskCondition::Empty => false,
-            DiskCondition::Corrupt { .. } | DiskCondition::PromisesLost => true,
+            DiskCondition::Corrupt { .. } | DiskCondition::EpochsLost => true,
         }
     }
 }

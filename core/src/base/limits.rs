@@ -259,7 +259,7 @@ pub const DECODED_PATH_BYTES: usize = 40;
 
 /// Maximum number of closed connections per client address whose writes are still pending. For any
 /// further connection, the server discards the writes that it has not forwarded yet.
-pub const GONE_CONNS_MAX: usize = 60;
+pub const DISCONNECTED_CONNS_MAX: usize = 60;
 
 /// Overhead charged for each request in fair queueing, in bytes.
 pub const REQUEST_OVERHEAD_BYTES: usize = 1024;
@@ -317,7 +317,7 @@ pub const SNAPSHOT_CHUNKS_MAX: u32 = 8;
 
 /// How long a client connection may stay open without a session, in ms
 /// (`zookeeper.nio.sessionlessCnxnTimeout`).
-pub const FRESH_CONN_MS_MAX: u64 = 10_000;
+pub const SESSIONLESS_CONN_MS_MAX: u64 = 10_000;
 
 /// How long a graceful shutdown waits for pending client requests to complete, in ms.
 pub const STOP_MS_MAX: u64 = 2_000;

@@ -30,9 +30,9 @@ pub const ACL_BYTE: usize = 4;
 pub const ACL_ENTRY: usize = 100;
 /// One byte of a `reconfig` request, which is parsed into server lines.
 pub const RECONFIG_BYTE: usize = 64;
-/// A connection's *turn*: the work that a server may spend in each step on the notifications that
+/// The work that a server may spend in each step on the notifications that
 /// precede the connection's responses, even after the step has spent its budget.
-pub const TURN: usize = 16 << 10;
+pub const QUANTUM: usize = 16 << 10;
 
 /// The cost of comparing or freeing `bytes`, which is much faster than hashing them.
 pub const fn scan(bytes: usize) -> usize {
@@ -50,12 +50,12 @@ pub fn levels(path: &str) -> usize {
 /// * the budget of each deferrable activity, plus the cost of its last item, which may overrun that
 ///   budget;
 /// * the outstanding transactions, and the reads that must precede them;
-/// * [`TURN`] for the notifications of each connection;
+/// * [`QUANTUM`] for the notifications of each connection;
 /// * a few passes over the tree, because listing or counting nodes must see a single state.
 pub fn step_max(limits: &Limits, conns: usize, nodes: usize, tree_bytes: usize) -> usize {
     let pass = nodes * LOOKUP + tree_bytes;
     let outstanding = 2 * limits.proposal_bytes;
-    4 * limits.step_work + 3 * limits.request_work + outstanding + conns * TURN + 2 * pass
+    4 * limits.step_work + 3 * limits.request_work + outstanding + conns * QUANTUM + 2 * pass
 }
 
 /// The work of the current step. The parts of one server hold clones, which share the count.

@@ -35,7 +35,7 @@ use super::traffic::{ServerTraffic, Traffic};
 use super::{ServiceConfig, StepContext, TimeoutBounds};
 use crate::base::event::Notice;
 use crate::base::fair_queue::{FairQueue, client_key};
-use crate::base::limits::{GONE_CONNS_MAX, Limits, leader_wait_ms, unread_bytes};
+use crate::base::limits::{DISCONNECTED_CONNS_MAX, Limits, leader_wait_ms, unread_bytes};
 use crate::base::work::{self, Meter};
 use crate::base::{ConnId, Event, Mono, Now, ServerId, SessionId, Zxid, earlier};
 use crate::base::{Outbox, Output};
@@ -101,8 +101,8 @@ pub struct ClientConnections {
     stopping: bool,
     conns: BTreeMap<ConnId, Conn>,
     by_session: BTreeMap<SessionId, ConnId>,
-    /// The connections in the stage [`ConnectionStage::Gone`], by [`client_key`].
-    gone: BTreeSet<(IpAddr, ConnId)>,
+    /// The connections in the stage [`ConnectionStage::Disconnected`], by [`client_key`].
+    disconnected: BTreeSet<(IpAddr, ConnId)>,
     watches: WatchTable,
     /// The connections whose next read waits until they have received all their notifications.
     blocked_readers: BTreeSet<ConnId>,
@@ -180,7 +180,7 @@ impl ClientConnections {
             stopping: false,
             conns: BTreeMap::new(),
             by_session: BTreeMap::new(),
-            gone: BTreeSet::new(),
+            disconnected: BTreeSet::new(),
             watches: WatchTable::new(limits.watches, config.hash_key, meter.clone()),
             blocked_readers: BTreeSet::new(),
             next_reader: ConnId(0),
@@ -248,13 +248,15 @@ impl ClientConnections {
             let c = self.conns.get_mut(&conn).expect("the connection exists");
             c.in_fair_queue = false;
             match c.stage {
-                ConnectionStage::Fresh | ConnectionStage::Handshaking { .. } => {
-                    c.stage = ConnectionStage::Fresh;
+                ConnectionStage::New | ConnectionStage::Handshaking { .. } => {
+                    c.stage = ConnectionStage::New;
                     if let Some(frame) = c.connect.take() {
                         self.handshake(conn, frame, out);
                     }
                 }
-                ConnectionStage::Open | ConnectionStage::Ending | ConnectionStage::Gone => {
+                ConnectionStage::Open
+                | ConnectionStage::Closing
+                | ConnectionStage::Disconnected => {
                     c.queue.rewind();
                     self.send_waiting(conn, out);
                 }
@@ -404,14 +406,16 @@ impl ClientConnections {
             return;
         };
         let key = client_key(c.addr.ip());
-        let gone = self.gone.range((key, ConnId(0))..=(key, ConnId(u64::MAX)));
+        let disconnected = self
+            .disconnected
+            .range((key, ConnId(0))..=(key, ConnId(u64::MAX)));
         let is_over_limit = self
             .limits
             .stops_pipeline(self.queued_bytes, c.queue.bytes())
-            || gone.count() >= GONE_CONNS_MAX;
-        self.gone.insert((key, conn));
+            || disconnected.count() >= DISCONNECTED_CONNS_MAX;
+        self.disconnected.insert((key, conn));
         self.queued_bytes -= c.queue.bytes();
-        c.stage = ConnectionStage::Gone;
+        c.stage = ConnectionStage::Disconnected;
         c.queue.retain_writes();
         self.queued_bytes += c.queue.bytes();
         self.watches.remove_conn(conn);
@@ -461,11 +465,11 @@ impl ClientConnections {
 
     fn dispatch(&mut self, conn: ConnId, frame: Bytes, out: &mut StepContext<'_>) {
         match self.conns[&conn].stage {
-            ConnectionStage::Fresh => self.handshake(conn, frame, out),
+            ConnectionStage::New => self.handshake(conn, frame, out),
             // The connection is paused during the handshake, so no frame should arrive.
             ConnectionStage::Handshaking { .. } => self.close(conn, out.outbox),
             ConnectionStage::Open => self.request(conn, &frame, out),
-            ConnectionStage::Ending | ConnectionStage::Gone => {}
+            ConnectionStage::Closing | ConnectionStage::Disconnected => {}
         }
     }
 
@@ -507,7 +511,7 @@ impl ClientConnections {
         let Some(mut c) = self.conns.remove(&conn) else {
             return;
         };
-        self.gone.remove(&(client_key(c.addr.ip()), conn));
+        self.disconnected.remove(&(client_key(c.addr.ip()), conn));
         self.audit.adopt_writes(&mut c);
         if c.held.is_some() {
             self.throttle.cancel(c.addr.ip(), (c.received_at, conn));

@@ -16,7 +16,7 @@ use std::net::SocketAddr;
 pub enum ConnectionStage {
     /// The connection has no session yet. It has sent nothing, or is waiting for a leader or for
     /// credit.
-    Fresh,
+    New,
     /// The connection is waiting for the transaction that makes it the owner of its session.
     Handshaking {
         /// The request that was forwarded to the leader.
@@ -24,9 +24,9 @@ pub enum ConnectionStage {
     },
     Open,
     /// The client has closed its session; further requests are ignored.
-    Ending,
+    Closing,
     /// The client has disconnected. Its writes still take effect.
-    Gone,
+    Disconnected,
 }
 
 #[derive(Debug)]
@@ -71,7 +71,7 @@ pub struct Conn {
 impl Conn {
     pub fn new(addr: SocketAddr, now: Now, queue: RequestQueue) -> Conn {
         Conn {
-            stage: ConnectionStage::Fresh,
+            stage: ConnectionStage::New,
             connect: None,
             addr,
             session: SessionId::NONE,
@@ -96,15 +96,17 @@ impl Conn {
     /// True once the handshake is complete.
     pub fn has_session(&self) -> bool {
         match self.stage {
-            ConnectionStage::Fresh | ConnectionStage::Handshaking { .. } => false,
-            ConnectionStage::Open | ConnectionStage::Ending | ConnectionStage::Gone => true,
+            ConnectionStage::New | ConnectionStage::Handshaking { .. } => false,
+            ConnectionStage::Open | ConnectionStage::Closing | ConnectionStage::Disconnected => {
+                true
+            }
         }
     }
 
     /// The size that is charged for the next request to forward to the leader; `None` if there is
     /// none or it is blocked.
     pub fn waits_to_send(&mut self) -> Option<usize> {
-        if self.stage == ConnectionStage::Fresh {
+        if self.stage == ConnectionStage::New {
             return self.connect.as_ref().map(Bytes::len);
         }
         self.queue.skip_to_next()

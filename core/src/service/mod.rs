@@ -417,9 +417,9 @@ impl Service {
                     self.replies.extend(proposer.confirmed(committed));
                 }
             }
-            Update::Followed { at, committed } => {
+            Update::HeartbeatAcked { at, committed } => {
                 if let Leader::This(proposer) = &mut self.leader {
-                    proposer.followed(at, committed, &mut self.replies);
+                    proposer.confirm_heartbeats(at, committed, &mut self.replies);
                 }
             }
             Update::Prospect(prospect) => self.clients.set_prospect(prospect, now.mono),

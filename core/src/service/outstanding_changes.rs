@@ -91,7 +91,7 @@ impl OutstandingChanges {
             work_max: usize::MAX,
             work_begun: tree.meter().spent(),
             new_quotas: 0,
-            countable: COUNTABLE_NODES_MAX,
+            node_budget: COUNTABLE_NODES_MAX,
             enforces_quotas: false,
             rejects_growth: false,
             audit_work: 0,
@@ -216,7 +216,7 @@ pub struct Draft<'a> {
     new_quotas: usize,
     /// The remaining budget, in nodes, for computing the usage of the quotas that this request
     /// creates.
-    pub countable: usize,
+    pub node_budget: usize,
     /// Whether to reject writes that would exceed a hard quota (`enforceQuota`).
     pub enforces_quotas: bool,
     /// Whether to reject writes that grow the data, because disk space is low.
@@ -283,7 +283,7 @@ impl Draft<'_> {
     /// # Errors
     /// [`ErrorCode::MarshallingError`] if the rate limit for counting nodes is exceeded.
     pub fn count_nodes(&mut self, limited: &str) -> Result<(), ErrorCode> {
-        let allowed = self.countable;
+        let allowed = self.node_budget;
         let before = self.meter().spent();
         let nodes = self.tree.count_up_to(limited, allowed);
         // The first new quota of a request is exempt from the work limit, because a large subtree
@@ -294,7 +294,7 @@ impl Draft<'_> {
         }
         // Any outstanding change may add a node that the servers will count as well.
         self.spend(self.outstanding.records.len() * work::VISIT)?;
-        self.countable -= nodes;
+        self.node_budget -= nodes;
         if nodes == allowed && allowed < COUNTABLE_NODES_MAX {
             Err(ErrorCode::MarshallingError)
         } else {

@@ -123,7 +123,7 @@ pub struct Proposer {
     pub synced: BTreeMap<ServerId, Incarnation>,
     /// A token bucket that limits how many nodes are counted for new quotas: the time of its last
     /// update, and the number of nodes that remained in the budget.
-    countable: (Mono, usize),
+    node_budget: (Mono, usize),
     proposal_bytes: Option<[usize; 3]>,
 }
 
@@ -173,7 +173,7 @@ impl Proposer {
             members: config.members.clone(),
             configuration: database.lineage().configuration.clone(),
             synced: BTreeMap::new(),
-            countable: (now.mono, COUNTABLE_NODES_MAX),
+            node_budget: (now.mono, COUNTABLE_NODES_MAX),
             proposal_bytes: None,
         }
     }
@@ -485,7 +485,7 @@ impl Proposer {
     /// Confirms the session activity reports that had arrived by `at`, a time at which a quorum
     /// still followed this leader. A deposed leader must not renew a lease, because its successor
     /// does not know of the report.
-    pub fn followed(
+    pub fn confirm_heartbeats(
         &mut self,
         at: Mono,
         committed: Zxid,
@@ -675,10 +675,10 @@ impl Proposer {
         let tree = context.database.tree();
         let mut draft = self.outstanding.draft(tree, zxid, budget);
         let now = context.now.mono;
-        let rest_ms = (now.0 - self.countable.0.0) / 1_000_000;
+        let rest_ms = (now.0 - self.node_budget.0.0) / 1_000_000;
         let more = usize::try_from(rest_ms).unwrap_or(usize::MAX);
         let more = more.saturating_mul(COUNTABLE_NODES_PER_MS);
-        draft.countable = COUNTABLE_NODES_MAX.min(self.countable.1.saturating_add(more));
+        draft.node_budget = COUNTABLE_NODES_MAX.min(self.node_budget.1.saturating_add(more));
         draft.enforces_quotas = self.enforces_quotas;
         draft.rejects_growth = self.rejects_growth;
         if self.is_audited {
@@ -691,7 +691,7 @@ impl Proposer {
         let begun = tree.meter().spent();
         let prepared = prep::prepare(&mut draft, write);
         self.prepared_work = tree.meter().spent() - begun;
-        self.countable = (now, draft.countable);
+        self.node_budget = (now, draft.node_budget);
         // Mark the session as closing in the log before the first batch of deletes, so that no
         // later leader lets the client reattach to a session that has lost some of its nodes.
         if write.request == WriteRequest::CloseSession

@@ -3,7 +3,9 @@
 use crate::server::{CLOSE, ONE};
 use crate::testbed::{Cluster, reattach};
 use bytes::Bytes;
-use gamekeeper_core::base::limits::{FRAME_BYTES_MAX, GONE_CONNS_MAX, IDENTITIES_MAX, Limits};
+use gamekeeper_core::base::limits::{
+    DISCONNECTED_CONNS_MAX, FRAME_BYTES_MAX, IDENTITIES_MAX, Limits,
+};
 use gamekeeper_core::base::{ConnId, ServerId};
 use gamekeeper_core::proto::{
     Acl, AuthPacket, CheckRequest, CreateOp, CreateRequest, ErrorCode, Id, MultiOp, MultiResult,
@@ -431,14 +433,17 @@ fn a_list_of_paths_counts_with_its_decoded_size() {
 fn an_address_cannot_accumulate_closed_connections() {
     let (mut c, leader) = Cluster::with_leader(3);
     let follower = c.others(leader)[0];
-    let conns = [(); 2 * GONE_CONNS_MAX].map(|()| c.connect(follower).0);
+    let conns = [(); 2 * DISCONNECTED_CONNS_MAX].map(|()| c.connect(follower).0);
     c.pause(leader);
     for conn in conns {
         c.send(follower, conn, 1, &create_node("/one"));
         c.hang_up(follower, conn);
     }
     c.run_until_idle();
-    assert_eq!(c.server(follower).clients().conns().len(), GONE_CONNS_MAX);
+    assert_eq!(
+        c.server(follower).clients().conns().len(),
+        DISCONNECTED_CONNS_MAX
+    );
 }
 
 /// However many writes one client sends, no request is rejected. Other clients wait for only a few

@@ -552,7 +552,7 @@ fn confirmed_syncs_renew_the_lease_of_a_paused_connection() {
         leader.update(Update::Confirmed { committed });
         leader.wait(100);
         let at = leader.now.mono;
-        leader.update(Update::Followed { at, committed });
+        leader.update(Update::HeartbeatAcked { at, committed });
     }
     assert_eq!(leader.service.clients().conns().len(), 1);
 }
@@ -634,7 +634,7 @@ fn a_paused_connection_keeps_its_lease_only_while_its_responses_wait_for_notific
         assert!(leader.now.mono.ms_since(Mono(0)) < notified_ms + 2_500);
         leader.wait(100);
         let at = leader.now.mono;
-        leader.update(Update::Followed { at, committed });
+        leader.update(Update::HeartbeatAcked { at, committed });
     }
     assert!(notified_ms > 4_000);
     let is_frame = |output: &&Output| matches!(output, Output::ClientSend { .. });
@@ -662,7 +662,7 @@ fn close_during_a_continuous_flood(timeout_ms: i32, events: usize) -> Vec<i32> {
         leader.wait(100);
         leader.commit(1);
         let (at, committed) = (leader.now.mono, leader.service.database().last_zxid());
-        leader.update(Update::Followed { at, committed });
+        leader.update(Update::HeartbeatAcked { at, committed });
         if step == 0 {
             leader.out.clear();
             leader.send(closing, get("/", true).frame(2));

@@ -200,7 +200,7 @@ impl Store {
     /// Simulates a failed sync (row D5 of the fault model in `docs/SIMULATION.md`): `keeps` decides
     /// whether each pending change is kept or dropped. Afterwards no change is pending, and the
     /// live bytes are unchanged.
-    pub fn sync_badly(
+    pub fn fail_sync(
         &mut self,
         name: &str,
         mut keeps: impl FnMut(u64) -> bool,
@@ -248,7 +248,7 @@ impl Store {
 
     /// Simulates a failed directory sync: `keeps` decides whether each pending directory change is
     /// kept or dropped.
-    pub fn sync_dir_badly(&mut self, mut keeps: impl FnMut(u64) -> bool) {
+    pub fn fail_sync_dir(&mut self, mut keeps: impl FnMut(u64) -> bool) {
         for (nth, change) in (0..).zip(self.name_changes.drain(..)) {
             if keeps(nth) {
                 change.apply(&mut self.durable_names);
@@ -402,7 +402,7 @@ mod tests {
         let mut store = Store::default();
         written(&mut store, "a", b"one");
         store.sync_dir();
-        store.sync_badly("a", |_| false).unwrap();
+        store.fail_sync("a", |_| false).unwrap();
         assert!(!store.is_durable("a", 0..3));
         assert_eq!(store.read("a", 0, 9), Ok(Bytes::from_static(b"one")));
         store.sync("a").unwrap();

@@ -163,7 +163,7 @@ pub enum DiskCondition {
     Corrupt,
     /// Both epoch records are lost.
     #[serde(rename = "without_promises", alias = "amnesiac")]
-    PromisesLost,
+    EpochsLost,
 }
 
 impl fmt::Display for DiskCondition {
@@ -172,7 +172,7 @@ impl fmt::Display for DiskCondition {
             DiskCondition::Intact => "intact",
             DiskCondition::Empty => "empty",
             DiskCondition::Corrupt => "corrupt",
-            DiskCondition::PromisesLost => "has lost its epoch records",
+            DiskCondition::EpochsLost => "has lost its epoch records",
         })
     }
 }
@@ -244,7 +244,7 @@ mod tests {
             last: zxid,
             accepted: 1,
             current: 1,
-            condition: DiskCondition::PromisesLost,
+            condition: DiskCondition::EpochsLost,
         };
         for (event, text) in [
             (
@@ -305,7 +305,7 @@ mod tests {
         assert!(matches!(
             read(old).unwrap(),
             Event::Recovered {
-                condition: DiskCondition::PromisesLost,
+                condition: DiskCondition::EpochsLost,
                 ..
             }
         ));

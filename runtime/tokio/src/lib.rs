@@ -328,12 +328,17 @@ impl Listener for TokioListener {
         // Keeps the address of an IPv4 client on an IPv6 socket in IPv4 form.
         addr.set_ip(addr.ip().to_canonical());
         let encryption = &self.sockets[at].1;
-        let plain_too = matches!(encryption, Encryption::Both(_));
+        let accepts_plaintext = matches!(encryption, Encryption::Both(_));
         let (read, write) = match encryption {
             Encryption::Plain => plain_halves(stream),
             Encryption::Tls(tls) | Encryption::Both(tls) => {
                 let (tls, handshakes) = (Arc::clone(tls), self.runtime.handshakes(tls).clone());
-                tls_halves(Connection::accepted(stream, tls, plain_too, handshakes))
+                tls_halves(Connection::accepted(
+                    stream,
+                    tls,
+                    accepts_plaintext,
+                    handshakes,
+                ))
             }
         };
         Ok((read, write, addr))

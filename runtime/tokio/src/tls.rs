@@ -389,7 +389,7 @@ enum State {
 struct Accepted {
     stream: TcpStream,
     tls: Arc<Tls>,
-    plain_too: bool,
+    accepts_plaintext: bool,
     /// Where the handshake runs.
     handshakes: Handle,
 }
@@ -407,18 +407,18 @@ impl Connection {
         Ok(connection)
     }
 
-    /// Wraps an accepted connection. The TLS handshake is part of the first read. If `plain_too` is
-    /// set, the peer may use plaintext instead.
+    /// Wraps an accepted connection. The TLS handshake is part of the first read. If
+    /// `accepts_plaintext` is set, the peer may use plaintext instead.
     pub fn accepted(
         stream: TcpStream,
         tls: Arc<Tls>,
-        plain_too: bool,
+        accepts_plaintext: bool,
         handshakes: Handle,
     ) -> Connection {
         Connection::new(State::Accepted(Accepted {
             stream,
             tls,
-            plain_too,
+            accepts_plaintext,
             handshakes,
         }))
     }
@@ -447,13 +447,13 @@ impl Connection {
                     let State::Accepted(Accepted {
                         stream,
                         tls,
-                        plain_too,
+                        accepts_plaintext,
                         handshakes,
                     }) = std::mem::replace(&mut self.state, State::Failed)
                     else {
                         unreachable!("the state was just matched")
                     };
-                    if plain_too && first[0] != HANDSHAKE {
+                    if accepts_plaintext && first[0] != HANDSHAKE {
                         State::Plain(stream)
                     } else {
                         let handshake = async move { tls.accept(stream).await };

@@ -372,7 +372,7 @@ pub fn encryption(port: &HttpPort) -> Result<Encryption, String> {
         return Ok(Encryption::Plain);
     };
     let tls = Arc::new(Tls::load(settings.files.clone())?);
-    Ok(if settings.plain_too {
+    Ok(if settings.accepts_plaintext {
         Encryption::Both(tls)
     } else {
         Encryption::Tls(tls)
@@ -386,12 +386,12 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin> Stream for S {}
 /// Adds TLS to an accepted connection. The handshake runs on the thread of the HTTP ports, so that
 /// it does not delay the handshakes of clients and peers.
 fn wrap(stream: TcpStream, encryption: &Encryption) -> Box<dyn Stream> {
-    let plain_too = matches!(encryption, Encryption::Both(_));
+    let accepts_plaintext = matches!(encryption, Encryption::Both(_));
     match encryption {
         Encryption::Plain => Box::new(stream),
         Encryption::Tls(tls) | Encryption::Both(tls) => {
             let (tls, here) = (Arc::clone(tls), Handle::current());
-            Box::new(Connection::accepted(stream, tls, plain_too, here))
+            Box::new(Connection::accepted(stream, tls, accepts_plaintext, here))
         }
     }
 }

@@ -303,7 +303,7 @@ fn check(path: &Path) -> Result<(), String> {
     let cfg = cfg.map_err(|error| error.to_string())?;
     check_keys(&cfg)?;
     if takeover::is_due(&cfg)? {
-        print_line(&takeover::rehearse(&cfg)?);
+        print_line(&takeover::dry_run(&cfg)?);
     }
     print_line(&format!("{shown}: the configuration is valid"));
     Ok(())
@@ -575,7 +575,7 @@ fn encrypted(cfg: &ZooCfg) -> Result<Encrypted, String> {
         let tls = Arc::new(Tls::load(clients.files.clone())?);
         let mut ports = Vec::new();
         if clients.addr != Some(cfg.client_addr) {
-            let encryption = if clients.plain_port_too {
+            let encryption = if clients.port_unification {
                 Encryption::Both(Arc::clone(&tls))
             } else {
                 Encryption::Plain
@@ -587,7 +587,7 @@ fn encrypted(cfg: &ZooCfg) -> Result<Encrypted, String> {
     }
     if let Some(servers) = &cfg.peer_tls {
         let tls = Arc::new(Tls::load(servers.files.clone())?);
-        let encryption = if servers.plain_too {
+        let encryption = if servers.accepts_plaintext {
             Encryption::Both(Arc::clone(&tls))
         } else {
             Encryption::Tls(Arc::clone(&tls))

@@ -64,7 +64,7 @@ pub struct PeerTls {
     /// `sslQuorum`: connects with TLS.
     pub connect: bool,
     /// `portUnification`: accepts connections without TLS as well.
-    pub plain_too: bool,
+    pub accepts_plaintext: bool,
 }
 
 impl PeerTls {
@@ -72,7 +72,7 @@ impl PeerTls {
     pub fn identifies_peers(&self) -> bool {
         let is_checked = self.files.client_names == ClientNames::Claimed
             && self.files.peer == PeerCertificate::Needed;
-        self.connect && !self.plain_too && is_checked
+        self.connect && !self.accepts_plaintext && is_checked
     }
 }
 
@@ -83,7 +83,7 @@ pub struct ClientTls {
     /// `secureClientPort`.
     pub addr: Option<SocketAddr>,
     /// `client.portUnification`: `clientPort` accepts both TLS and plaintext.
-    pub plain_port_too: bool,
+    pub port_unification: bool,
 }
 
 /// Where the audit log goes.
@@ -98,7 +98,7 @@ pub enum AuditTarget {
 pub struct HttpTls {
     pub files: TlsFiles,
     /// `admin.portUnification`: accepts plain HTTP as well.
-    pub plain_too: bool,
+    pub accepts_plaintext: bool,
 }
 
 /// An HTTP port for operators.

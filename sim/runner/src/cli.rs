@@ -231,13 +231,13 @@ fn usage_error(what: &str) -> ExitCode {
 
 /// Formats the parser's error message as one line, without the usage text.
 fn parse_error_line(text: &str) -> String {
-    let complaint: Vec<&str> = text
+    let error_lines: Vec<&str> = text
         .lines()
         .map(str::trim)
         .take_while(|line| !line.starts_with("Usage:") && !line.starts_with("For more"))
         .filter(|line| !line.is_empty())
         .collect();
-    let joined = complaint.join(" ").replace(" tip: ", "; ");
+    let joined = error_lines.join(" ").replace(" tip: ", "; ");
     let message = joined.strip_prefix("error: ").unwrap_or(&joined);
     format!("{message} (see --help)")
 }
@@ -301,12 +301,12 @@ fn run(system: &impl System, args: &RunArgs) -> Result<u8, String> {
     }
     // Printed before the directory is written: a full disk must not hide the verdict.
     let kept = dir.map_or(Ok(()), |dir| {
-        keep_run(system, &dir, &scenario, &run, args.json)
+        save_run(system, &dir, &scenario, &run, args.json)
     });
     verdict_or_error(code, kept)
 }
 
-fn keep_run<S: System>(
+fn save_run<S: System>(
     system: &S,
     dir: &Path,
     scenario: &Scenario<S::Settings>,
@@ -405,7 +405,7 @@ fn run_sweep(system: &impl System, args: &SweepArgs) -> Result<u8, String> {
         Some(dir) => print_failure(system, dir),
         // If all runs were valid, the sweep has saved no run directories, so a write error concerns
         // the results file.
-        None if code == 0 => summary.not_kept.map_or(Ok(()), Err),
+        None if code == 0 => summary.save_error.map_or(Ok(()), Err),
         None => Ok(()),
     };
     verdict_or_error(code, shown)

@@ -223,7 +223,7 @@ fn run_one(
         coverage: coverage(&scenario, &run.outcome),
         replay: replay_line(system, &scenario, name),
         dir: None,
-        not_kept: None,
+        save_error: None,
     };
     let is_wanted = results().tally.wants_directory(&result);
     if is_wanted {
@@ -231,14 +231,14 @@ fn run_one(
         let dir = rundir::choose_dir(system, &options.out, &name, &scenario);
         match rundir::write(system, &dir, &scenario, &run) {
             Ok(_) => result.dir = Some(dir.display().to_string()),
-            Err(error) => result.not_kept = Some(error.to_string()),
+            Err(error) => result.save_error = Some(error.to_string()),
         }
     }
     let mut results = results();
     let written = results.writer.add(&result);
     let is_last = written.is_err() || is_violation && options.stop_at_first;
     // The verdict counts even if the result could not be written.
-    result.not_kept = written.err().map(|e| e.to_string()).or(result.not_kept);
+    result.save_error = written.err().map(|e| e.to_string()).or(result.save_error);
     let part = results.part;
     results.tally.add(part, result);
     bar.set_message(format!("{} failures", results.tally.failed()));

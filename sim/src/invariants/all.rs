@@ -94,7 +94,7 @@ impl Invariant for Invariants {
         if let Some(Event::Recovered { condition, .. }) = &mut corrected
             && *condition == DiskCondition::Intact
         {
-            *condition = DiskCondition::PromisesLost;
+            *condition = DiskCondition::EpochsLost;
         }
         let event = corrected.as_ref().unwrap_or(event);
         if self.suspended {

@@ -68,7 +68,7 @@ impl Invariant for DurableAck {
                 ));
             }
             // The server knows that it has lost data.
-            DiskCondition::Corrupt { .. } | DiskCondition::PromisesLost => return Ok(()),
+            DiskCondition::Corrupt { .. } | DiskCondition::EpochsLost => return Ok(()),
         }
         if acked <= last {
             return Ok(());

@@ -34,7 +34,7 @@ impl Invariant for ExplainedCorruption {
         let what = match found.condition {
             DiskCondition::Intact | DiskCondition::Empty => return Ok(()),
             DiskCondition::Corrupt { mark } => format!("a log that reached zxid {mark}"),
-            DiskCondition::PromisesLost => "epochs that are now lost".to_string(),
+            DiskCondition::EpochsLost => "epochs that are now lost".to_string(),
         };
         if self.disk_corrupted.contains(&by.server) {
             return Ok(());

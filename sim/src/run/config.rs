@@ -4,7 +4,7 @@
 use super::deployment::{Line, ServerFile};
 use super::start_state::first_zxid;
 use crate::scenario::{Feature, Scenario, TIMEOUT_TICKS_MAX, TIMEOUT_TICKS_MIN, Workload};
-use gamekeeper_checker::history::{Header, Start, SyncPromise, World as Openness};
+use gamekeeper_checker::history::{Header, Start, SyncGuarantee, World as Openness};
 use gamekeeper_core::base::limits::{FRAME_BYTES_MAX, Limits, WatchLimits};
 use gamekeeper_core::base::{EnsembleId, FeatureLevel, Incarnation, ProcessId, ServerId, Zxid};
 use gamekeeper_core::members::{Member, Members};
@@ -298,7 +298,7 @@ pub fn header_of(scenario: &Scenario) -> Header {
     Header {
         clock_error_ns: 0,
         world: Openness::Closed,
-        sync: SyncPromise::Quorum,
+        sync: SyncGuarantee::Quorum,
         tick_ms,
         sync_limit: scenario.settings.timing.sync_limit,
         timeout_ms_min: tick_ms * TIMEOUT_TICKS_MIN,

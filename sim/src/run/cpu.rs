@@ -49,7 +49,7 @@ const SENT_BYTES_MAX: usize = 512 << 10;
 
 /// The bound of `NothingLeft`: the maximum length of the `Debug` output of a server's client state.
 /// It allows for the one client that stays connected.
-const LEFT_BYTES_MAX: usize = 4_870;
+const IDLE_STATE_BYTES_MAX: usize = 4_882;
 
 /// The total CPU time of all work submitted to a process, whether completed or not.
 pub type WorkNs = Arc<AtomicU64>;
@@ -113,7 +113,7 @@ impl Cpu {
 
     /// Checks `NothingLeft`; call this after each input. It inspects the `Debug` output, which
     /// covers every table, including tables added in the future.
-    pub fn check_left(&self, machine: &Server) {
+    pub fn check_for_leaks(&self, machine: &Server) {
         if !self.state.are_clients_gone() {
             return;
         }
@@ -124,7 +124,7 @@ impl Cpu {
         let leads = usize::from(machine.proposer().is_some());
         // Exclude the password throttle, whose state for each address must outlive the sessions.
         let throttle = format!("{:?}", machine.clients().throttle());
-        if left.len() - throttle.len() > LEFT_BYTES_MAX * (1 + leads) {
+        if left.len() - throttle.len() > IDLE_STATE_BYTES_MAX * (1 + leads) {
             let what = format!(
                 "server {} still keeps state of clients that are gone",
                 self.server

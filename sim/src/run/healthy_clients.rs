@@ -58,7 +58,7 @@ struct ServerHistory {
 pub(super) struct Observed<'a> {
     pub cluster_health: &'a ClusterHealth,
     /// The operator is in the middle of an action.
-    pub is_operated: bool,
+    pub is_operator_busy: bool,
     pub lost: Vec<LostConnection>,
     pub outstanding: Vec<Outstanding>,
 }
@@ -183,7 +183,7 @@ impl HealthyClients {
     }
 
     fn update_health(&mut self, now_ns: u64, observed: &Observed<'_>, state: &RunState) {
-        let mut is_stable = !observed.is_operated && self.before == *observed.cluster_health;
+        let mut is_stable = !observed.is_operator_busy && self.before == *observed.cluster_health;
         for (id, health) in observed.cluster_health {
             let (server, deployment) = (ServerId(*id), &state.deployment);
             let history = self.servers.entry(server).or_default();
@@ -440,7 +440,7 @@ mod tests {
         (0..=10).any(|minute| {
             let mut observed = Observed {
                 cluster_health: &cluster_health,
-                is_operated: false,
+                is_operator_busy: false,
                 lost: Vec::new(),
                 outstanding: Vec::new(),
             };

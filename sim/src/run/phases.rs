@@ -22,7 +22,7 @@ use crate::scenario::{Delays, Feature, Scenario, TIMEOUT_TICKS_MAX, election_ms_
 use bytes::Bytes;
 use gamekeeper_client::{Client, State};
 use gamekeeper_core::base::event::Role;
-use gamekeeper_core::base::limits::FRESH_CONN_MS_MAX;
+use gamekeeper_core::base::limits::SESSIONLESS_CONN_MS_MAX;
 use gamekeeper_core::base::{ServerId, SessionId};
 use gamekeeper_core::proto::{Acl, CreateMode};
 use gamekeeper_reports::rundir::{seconds, stall_record};
@@ -252,7 +252,7 @@ impl Conductor {
         let sessions_ms = (TIMEOUT_TICKS_MAX + 2) * scenario.settings.timing.tick_ms;
         let nodes_ms = TTL_MS_MAX as u64 + 2 * scenario.settings.sizes.expiry_check_ms + 1_000;
         // A container may become empty only when a session expires.
-        let wait_ms = (sessions_ms + nodes_ms).max(FRESH_CONN_MS_MAX + 1_000);
+        let wait_ms = (sessions_ms + nodes_ms).max(SESSIONLESS_CONN_MS_MAX + 1_000);
         let wait_ns = wait_ms * NS_PER_MS;
         let elections = |conductor: &Conductor| conductor.state.lock().invariants.elections();
         let mut before = None;
@@ -351,7 +351,7 @@ impl Conductor {
         }
         let observed = Observed {
             cluster_health: &cluster_health,
-            is_operated: self.operator.is_busy(),
+            is_operator_busy: self.operator.is_busy(),
             lost,
             outstanding: self.recorder.outstanding(),
         };

@@ -526,7 +526,7 @@ fn recorded(event: &Event) -> Option<rundir::Event> {
                 DiskCondition::Intact => rundir::DiskCondition::Intact,
                 DiskCondition::Empty => rundir::DiskCondition::Empty,
                 DiskCondition::Corrupt { .. } => rundir::DiskCondition::Corrupt,
-                DiskCondition::PromisesLost => rundir::DiskCondition::PromisesLost,
+                DiskCondition::EpochsLost => rundir::DiskCondition::EpochsLost,
             },
         },
         Event::Role(role) => rundir::Event::Role(match *role {

@@ -90,7 +90,7 @@ impl Machine for SimMachine {
         self.checks.outputs(now_ns, now.mono, &self.server, out);
         self.peer_checks.outputs(now_ns, &self.server, out);
         self.release_checks.outputs(&self.server, out);
-        self.cpu.check_left(&self.server);
+        self.cpu.check_for_leaks(&self.server);
         self.cpu.outputs(out);
         if let Some(io) = &mut self.server_io {
             io.outputs(out);

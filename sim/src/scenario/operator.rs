@@ -214,7 +214,7 @@ pub(super) fn generate_files(seed: u64) -> Operator {
     }
 }
 
-pub(super) fn is_operated(seed: u64) -> bool {
+pub(super) fn has_operator(seed: u64) -> bool {
     fork(seed, "operated").chance(OPERATED_PERMILLE)
 }
 

@@ -44,7 +44,7 @@ pub(crate) fn add_operator(scenario: &mut Scenario, is_set: &dyn Fn(&str) -> boo
     let is_generated = !is_handwritten
         && !scenario.settings.has(Feature::Calm)
         && scenario.intensity_permille > 0
-        && operator::is_operated(scenario.seed);
+        && operator::has_operator(scenario.seed);
     if !is_set("operator.plan") && (is_set("operator") || is_generated) {
         operator::generate_plan(scenario, is_set);
     }

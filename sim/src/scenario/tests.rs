@@ -304,7 +304,7 @@ fn most_seeds_have_an_operator_and_every_size_occurs() {
 
 #[test]
 fn handwritten_scenario_has_an_operator_only_if_it_asks_for_one() {
-    for (text, is_operated) in [
+    for (text, has_operator) in [
         ("plan = []", false),
         ("cluster = { voters = 3 }", false),
         ("cluster = { voters = 3 }\n[operator]", true),
@@ -312,7 +312,7 @@ fn handwritten_scenario_has_an_operator_only_if_it_asks_for_one() {
     ] {
         for seed in 0..20 {
             let plan = resolve(text, Some(seed)).unwrap().settings.operator.plan;
-            assert_eq!(!plan.is_empty(), is_operated, "{text}");
+            assert_eq!(!plan.is_empty(), has_operator, "{text}");
         }
     }
 }

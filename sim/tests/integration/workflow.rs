@@ -65,7 +65,7 @@ fn results(dir: &Path, valid: &[bool]) {
             coverage: Vec::new(),
             replay: "sim --seed 0".into(),
             dir: None,
-            not_kept: None,
+            save_error: None,
         };
         writer.add(&run).unwrap();
     }

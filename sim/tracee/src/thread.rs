@@ -153,11 +153,11 @@ impl Thread {
         if let Some(stop) = self.repeat_cycle()? {
             return Ok(stop);
         }
-        let (mut patience, mut cpu_at_first) = (INSPECT_TICKS.0, None);
+        let (mut timeout_ticks, mut cpu_at_first) = (INSPECT_TICKS.0, None);
         loop {
             self.flush()?;
             self.request(libc::PTRACE_CONT, 0)?;
-            let (status, was_interrupted) = self.wait_or_interrupt(patience)?;
+            let (status, was_interrupted) = self.wait_or_interrupt(timeout_ticks)?;
             if let Some(stop) = self.classify(status)? {
                 return Ok(stop);
             }
@@ -170,14 +170,14 @@ impl Thread {
                 if cpu - *cpu_at_first.get_or_insert(cpu) >= self.process.tracer.limits.compute {
                     return Ok(Stop::Computing);
                 }
-                patience = (patience * 2).min(INSPECT_TICKS.1);
+                timeout_ticks = (timeout_ticks * 2).min(INSPECT_TICKS.1);
             }
         }
     }
 
-    /// Waits for the running thread, and sends it `SIGSTOP` after `patience` ticks. Returns the
-    /// status and whether the signal was sent.
-    fn wait_or_interrupt(&self, patience: u32) -> Result<(Status, bool)> {
+    /// Waits for the running thread, and sends it `SIGSTOP` after `timeout_ticks` ticks. Returns
+    /// the status and whether the signal was sent.
+    fn wait_or_interrupt(&self, timeout_ticks: u32) -> Result<(Status, bool)> {
         let mut ticks = 0;
         loop {
             if self.process.tracer.measure_memory() {
@@ -186,9 +186,9 @@ impl Thread {
             }
             match wait(self.tid) {
                 Status::Tick => ticks += 1,
-                status => return Ok((status, ticks >= patience)),
+                status => return Ok((status, ticks >= timeout_ticks)),
             }
-            if ticks == patience {
+            if ticks == timeout_ticks {
                 self.send(libc::SIGSTOP)?;
             }
         }

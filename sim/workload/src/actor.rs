@@ -16,7 +16,7 @@ use crate::spec::{WorkloadKind, WorkloadSpec};
 use crate::time_limit::TimeLimit;
 use bytes::Bytes;
 use gamekeeper_client::{
-    Client, ClientConfig, ClientError, Events, InFlight, Outcome, State, Watched,
+    Client, ClientConfig, ClientError, Events, InFlight, Outcome, ReceivedEvent, State,
 };
 use gamekeeper_protocol::ids::SessionId;
 use gamekeeper_protocol::{ErrorCode, Request};
@@ -278,7 +278,11 @@ impl<R: Runtime> Actor<R> {
     }
 
     /// Sends requests and ends the session without waiting for their responses.
-    pub(crate) async fn end_behind(&mut self, requests: Vec<Request>, ending: Ending) {
+    pub(crate) async fn end_with_requests_in_flight(
+        &mut self,
+        requests: Vec<Request>,
+        ending: Ending,
+    ) {
         let Some(client) = self.attached().await else {
             return;
         };
@@ -392,7 +396,7 @@ impl<R: Runtime> Actor<R> {
     }
 
     /// The next watch event, if one comes within `ms`.
-    pub(crate) async fn event(&mut self, ms: u64) -> Option<Watched> {
+    pub(crate) async fn event(&mut self, ms: u64) -> Option<ReceivedEvent> {
         let (_, events) = self.session.as_mut()?;
         let event = self.time_limit.run(ms, events.next()).await.flatten()?;
         Some(self.root.inward_event(event))

@@ -3,7 +3,7 @@
 //! The workloads use `/mix`, `/register` and so on. The prefix is added to requests and removed
 //! from responses, like the chroot of ZooKeeper's client. The history contains the full paths.
 
-use gamekeeper_client::Watched;
+use gamekeeper_client::ReceivedEvent;
 use gamekeeper_protocol::{
     MultiOp, MultiResult, ReadOp, ReadRequest, Request, Response, WriteRequest,
 };
@@ -127,7 +127,7 @@ impl Chroot {
     }
 
     /// Removes the prefix from a watch event.
-    pub fn inward_event(&self, mut watched: Watched) -> Watched {
+    pub fn inward_event(&self, mut watched: ReceivedEvent) -> ReceivedEvent {
         self.remove(&mut watched.event.path);
         watched
     }

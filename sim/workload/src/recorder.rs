@@ -527,10 +527,10 @@ impl Tap for SessionRecorder {
             Output::Send { what, .. } => self.sent(what),
             Output::Drop { reason, .. } => {
                 self.lost(*reason);
-                if let Reason::Garbled | Reason::OutOfOrder = reason {
+                if let Reason::Malformed | Reason::OutOfOrder = reason {
                     let (client, server) = (self.process, self.servers[self.server]);
                     let what = match reason {
-                        Reason::Garbled => "a reply that cannot be decoded",
+                        Reason::Malformed => "a reply that cannot be decoded",
                         _ => "a reply that does not belong to its oldest request",
                     };
                     let error = format!("server {server} sent client {client} {what}");

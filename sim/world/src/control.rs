@@ -95,10 +95,10 @@ impl World {
         self.net(|net, env| net.break_between(env, a, b))
     }
 
-    /// Creates half-open connections: `forgetter` loses its connections to `other`, which is not
+    /// Creates half-open connections: `closing_end` loses its connections to `other`, which is not
     /// notified and receives no responses. Returns the number of connections.
-    pub fn forget_connections(&self, forgetter: HostId, other: HostId) -> usize {
-        self.net(|net, env| net.forget_between(env, forgetter, other))
+    pub fn make_half_open(&self, closing_end: HostId, other: HostId) -> usize {
+        self.net(|net, env| net.make_half_open(env, closing_end, other))
     }
 
     /// Refuses new connections to a host, even if a process is listening.

@@ -48,8 +48,8 @@ impl Net {
         route.partitions -= 1;
         let partitioned_ns = env.now_ns - route.partitioned_since_ns;
         self.trace(env, from, to, format_args!("heal"));
-        let again_ns = self.config.retransmit_ns_max.min(partitioned_ns);
-        self.release(env, from, to, again_ns);
+        let retransmit_ns = self.config.retransmit_ns_max.min(partitioned_ns);
+        self.release(env, from, to, retransmit_ns);
     }
 
     /// Holds all traffic on a route.
@@ -99,7 +99,7 @@ impl Net {
         }
     }
 
-    fn release(&mut self, env: &mut Env<'_>, from: HostId, to: HostId, again_ns: u64) {
+    fn release(&mut self, env: &mut Env<'_>, from: HostId, to: HostId, retransmit_ns: u64) {
         if self.routes.is_blocked(from, to) {
             return;
         }
@@ -110,7 +110,7 @@ impl Net {
                 continue;
             };
             let key = conn.pipes[side].key.and(now_ns);
-            let wait_ns = key.and(purpose::RETRANSMIT).upto(again_ns);
+            let wait_ns = key.and(purpose::RETRANSMIT).upto(retransmit_ns);
             conn.pipes[side].release(timers, now_ns, |nth| {
                 wait_ns + routes.latency_when_free(from, to, key.and(nth))
             });
@@ -176,22 +176,22 @@ impl Net {
         broken
     }
 
-    /// Creates half-open connections: `forgetter` drops its connections to `other`, which is not
+    /// Creates half-open connections: `closing_end` drops its connections to `other`, which is not
     /// notified and receives no responses. Returns the number of connections.
-    pub(super) fn forget_between(
+    pub(super) fn make_half_open(
         &mut self,
         env: &mut Env<'_>,
-        forgetter: HostId,
+        closing_end: HostId,
         other: HostId,
     ) -> usize {
         let mut forgotten = 0;
         for conn in self.conns.iter_mut().flatten() {
-            if !conn.is_between(forgetter, other)
+            if !conn.is_between(closing_end, other)
                 || conn.sides.iter().any(|side| side.state != SideState::Open)
             {
                 continue;
             }
-            let Some(side) = conn.side_on(forgetter) else {
+            let Some(side) = conn.side_on(closing_end) else {
                 continue;
             };
             forgotten += 1;
@@ -202,7 +202,7 @@ impl Net {
             conn.breaks_at(env, side, env.now_ns);
         }
         let event = format_args!("forget {forgotten} connections");
-        self.trace(env, forgetter, other, event);
+        self.trace(env, closing_end, other, event);
         forgotten
     }
 
@@ -242,7 +242,7 @@ impl Net {
     /// record of its old connections, so a peer that awaits an acknowledgement receives a reset
     /// when it retransmits.
     pub(super) fn host_started(&mut self, env: &mut Env<'_>, host: HostId) -> u64 {
-        let again_ns = self.config.retransmit_ns_max;
+        let retransmit_ns = self.config.retransmit_ns_max;
         let machine = self.machine_mut(host);
         let was_powered = machine.powered;
         machine.powered = true;
@@ -261,7 +261,7 @@ impl Net {
                     && conn.pipes[side].awaits_ack()
                 {
                     let key = conn.pipes[side].key.and(env.now_ns);
-                    let wait_ns = key.and(purpose::RETRANSMIT).upto(again_ns);
+                    let wait_ns = key.and(purpose::RETRANSMIT).upto(retransmit_ns);
                     conn.schedule_reset(env, &self.routes, side, wait_ns);
                 }
             }

@@ -78,7 +78,7 @@ impl Report {
                 object["property"] = Value::Null;
                 object["reason"] = found.reason.as_str().into();
                 object["records"] = records.collect();
-                object["states_before"] = states(&found.states, found.states_left).into();
+                object["states_before"] = states(&found.states, found.states_omitted).into();
                 object["prefix"] = found.returned.into();
             }
             Verdict::Unknown(reason) | Verdict::Malformed { reason, .. } => {
@@ -119,7 +119,7 @@ impl fmt::Display for Report {
                     writeln!(f, "  line {line}: {words}")?;
                 }
                 if !found.states.is_empty() {
-                    let states = states(&found.states, found.states_left).join("; ");
+                    let states = states(&found.states, found.states_omitted).join("; ");
                     writeln!(f, "  before: {states}")?;
                 }
                 if let Some(prefix) = found.returned {

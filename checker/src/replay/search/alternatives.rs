@@ -45,9 +45,9 @@ impl Search<'_, '_, '_> {
             (Reverse(far), zxid, Reverse(number))
         });
         alternatives.dedup();
-        if let (ItemKind::Unclaimed(unclaimed), Mismatch::NothingPlaced) = (item, why) {
+        if let (ItemKind::Unattributed(unattributed), Mismatch::NothingPlaced) = (item, why) {
             let begin = alternatives.len();
-            for number in self.possible_causes(unclaimed as usize) {
+            for number in self.possible_causes(unattributed as usize) {
                 let candidate = self.replay.candidate(number);
                 if candidate.assigned.is_some() {
                     if !candidate.fixed {
@@ -58,7 +58,7 @@ impl Search<'_, '_, '_> {
                 let (after, before) = self.among_siblings(number);
                 if place <= after || place >= before {
                     blockers.extend(self.placed_siblings(number));
-                } else if self.fits_unclaimed(number, place, unclaimed as usize) {
+                } else if self.fits_unattributed(number, place, unattributed as usize) {
                     alternatives.push((number, place));
                 }
             }
@@ -133,11 +133,13 @@ impl Search<'_, '_, '_> {
             if self.replay.candidate(holder).fixed {
                 continue;
             }
-            let unclaimed = self
+            let unattributed = self
                 .replay
-                .unclaimed
+                .unattributed
                 .binary_search_by_key(&zxid, |(zxid, _)| *zxid);
-            if unclaimed.is_ok_and(|unclaimed| self.fits_unclaimed(number, zxid, unclaimed)) {
+            if unattributed
+                .is_ok_and(|unattributed| self.fits_unattributed(number, zxid, unattributed))
+            {
                 blockers.push(holder);
             }
         }
@@ -147,8 +149,8 @@ impl Search<'_, '_, '_> {
     /// them takes effect before the mismatch.
     fn candidates_for(&self, item: ItemKind, why: &Mismatch) -> Vec<CandidateIndex> {
         let mut found = match (why, item) {
-            (Mismatch::NothingPlaced, ItemKind::Unclaimed(unclaimed)) => {
-                self.ephemeral_creators(unclaimed as usize)
+            (Mismatch::NothingPlaced, ItemKind::Unattributed(unattributed)) => {
+                self.ephemeral_creators(unattributed as usize)
             }
             (_, _) => {
                 let mut found = Vec::new();
@@ -165,9 +167,9 @@ impl Search<'_, '_, '_> {
     fn changes_for(&self, item: ItemKind, why: &Mismatch) -> Vec<Change> {
         let diff = match (why, item) {
             (Mismatch::Differs(diff) | Mismatch::Misplaced(_, Some(diff)), _) => diff,
-            (Mismatch::OtherChange(index), ItemKind::Unclaimed(unclaimed)) => {
+            (Mismatch::OtherChange(index), ItemKind::Unattributed(unattributed)) => {
                 // A sequential node gets a different name if an earlier sibling is missing.
-                let observation = self.replay.unclaimed[unclaimed as usize].1[*index];
+                let observation = self.replay.unattributed[unattributed as usize].1[*index];
                 let is_create = observation.events.contains(&EventType::NodeCreated);
                 let parent = self.replay.tree.paths.parent(observation.path);
                 return is_create
@@ -225,9 +227,9 @@ impl Search<'_, '_, '_> {
 
     /// Returns the candidates that may have made a change that clients saw but no completed request
     /// made.
-    pub(super) fn possible_causes(&self, unclaimed: usize) -> Vec<CandidateIndex> {
+    pub(super) fn possible_causes(&self, unattributed: usize) -> Vec<CandidateIndex> {
         let mut found = Vec::new();
-        let Some(observation) = self.replay.unclaimed[unclaimed].1.first() else {
+        let Some(observation) = self.replay.unattributed[unattributed].1.first() else {
             return found;
         };
         for &event in observation.events {
@@ -241,9 +243,9 @@ impl Search<'_, '_, '_> {
 
     /// Returns the candidates that create ephemeral nodes. Such a node may have to be created
     /// before a session end can explain a change that clients saw.
-    fn ephemeral_creators(&self, unclaimed: usize) -> Vec<CandidateIndex> {
+    fn ephemeral_creators(&self, unattributed: usize) -> Vec<CandidateIndex> {
         let mut found = Vec::new();
-        for observation in &self.replay.unclaimed[unclaimed].1 {
+        for observation in &self.replay.unattributed[unattributed].1 {
             let needed = match observation.events[0] {
                 EventType::NodeChildrenChanged => Change::ChildCreated(observation.path),
                 EventType::NodeDeleted => Change::Created(observation.path),
@@ -282,16 +284,16 @@ impl Search<'_, '_, '_> {
 
     /// True if a candidate can have made the change that clients saw at a zxid without a completed
     /// write.
-    pub(super) fn fits_unclaimed(
+    pub(super) fn fits_unattributed(
         &self,
         number: CandidateIndex,
         place: i64,
-        unclaimed: usize,
+        unattributed: usize,
     ) -> bool {
         if !self.replay.candidate(number).fits(place) {
             return false;
         }
-        let mut observations = self.replay.unclaimed[unclaimed].1.iter();
+        let mut observations = self.replay.unattributed[unattributed].1.iter();
         match self.replay.candidate_op(number) {
             Some(op) => observations.all(|observation| self.could_be(op, observation)),
             // The end of a session and a removal by the servers only delete nodes.

@@ -37,8 +37,8 @@ pub struct FreeZxids {
 
 impl FreeZxids {
     pub fn of(replay: &Replay<'_, '_>) -> Self {
-        let (prepared, unclaimed) = (replay.prepared, &replay.unclaimed);
-        let mut taken: Vec<i64> = unclaimed.iter().map(|(zxid, _)| *zxid).collect();
+        let (prepared, unattributed) = (replay.prepared, &replay.unattributed);
+        let mut taken: Vec<i64> = unattributed.iter().map(|(zxid, _)| *zxid).collect();
         let mut epochs = BTreeMap::new();
         let mut note = |zxid: i64| {
             let last = epochs.entry(zxid >> 32).or_insert(zxid);

@@ -71,8 +71,8 @@ fn marks(replay: &mut Replay<'_, '_>) -> FxHashMap<Aspect, Vec<i64>> {
     let mut concerned: Vec<Aspect> = Vec::new();
     for &(zxid, item) in &replay.items {
         match item {
-            ItemKind::Unclaimed(unclaimed) => {
-                for observation in &replay.unclaimed[unclaimed as usize].1 {
+            ItemKind::Unattributed(unattributed) => {
+                for observation in &replay.unattributed[unattributed as usize].1 {
                     let parent = paths.parent(observation.path);
                     concerned.extend([node_state(observation.path), child_list(observation.path)]);
                     concerned.extend([node_state(parent), child_list(parent)]);

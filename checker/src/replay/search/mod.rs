@@ -401,8 +401,11 @@ impl Search<'_, '_, '_> {
                 relevant.push(node_state(prepared.request(request).path));
                 diff_depends_on(diff, paths, &mut relevant);
             }
-            (Mismatch::Differs(_) | Mismatch::OtherChange(_), ItemKind::Unclaimed(unclaimed)) => {
-                let (zxid, seen) = &self.replay.unclaimed[unclaimed as usize];
+            (
+                Mismatch::Differs(_) | Mismatch::OtherChange(_),
+                ItemKind::Unattributed(unattributed),
+            ) => {
+                let (zxid, seen) = &self.replay.unattributed[unattributed as usize];
                 for observation in seen {
                     let parent = paths.parent(observation.path);
                     relevant.extend([node_state(observation.path), child_list(observation.path)]);
@@ -418,7 +421,7 @@ impl Search<'_, '_, '_> {
             (Mismatch::NothingPlaced, _) => {}
             (Mismatch::AfterEnd | Mismatch::OtherChange(_), _) => {
                 unreachable!(
-                    "only a transaction can be AfterEnd, and only an unclaimed change can be OtherChange"
+                    "only a transaction can be AfterEnd, and only an unattributed change can be OtherChange"
                 )
             }
         }

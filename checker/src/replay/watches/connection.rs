@@ -40,7 +40,7 @@ pub struct Connection<'h> {
     /// The greatest zxid in any reply, and the record of that reply.
     pub newest_reply: Option<(i64, u32)>,
     /// The identities of the client at its last request.
-    pub who: Option<ClientIdentities>,
+    pub identities: Option<ClientIdentities>,
 }
 
 impl<'h> Connection<'h> {
@@ -73,7 +73,7 @@ impl<'h> Connection<'h> {
         match self.take(key) {
             Some(_) if key.0.is_one_shot() => drop(self.possible.insert(key)),
             Some(mut registration) => {
-                registration.origin.sure = false;
+                registration.origin.certain = false;
                 self.put(key, registration);
             }
             None => {}
@@ -110,7 +110,7 @@ impl<'h> Connection<'h> {
         // permission on the node.
         let has_fired = |each: &Registration| each.next().is_some_and(|next| next.zxid <= zxid);
         let found = registered.find(|(scope, each)| {
-            each.origin.sure && !(scope.is_one_shot() && (zxid <= 0 || has_fired(each)))
+            each.origin.certain && !(scope.is_one_shot() && (zxid <= 0 || has_fired(each)))
         });
         found.map(|(_, each)| each.origin.record)
     }

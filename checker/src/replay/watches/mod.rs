@@ -189,18 +189,18 @@ impl<'c, 'h> Watcher<'c, 'h> {
     ) -> Result<(), Box<Violation>> {
         self.check_due(index, process, request)?;
         let connection = self.connections.entry(process).or_default();
-        connection.who = Some(request.who);
+        connection.identities = Some(request.identities);
         if matches!((request.op, request.reply), (Op::Close, Some(Ok(_)))) {
             connection.close();
         }
         let Some(path) = request.op.path().map(|path| &**path) else {
             return Ok(());
         };
-        let sure = request.role == Role::Read;
+        let certain = request.role == Role::Read;
         let origin = Origin {
-            zxid: if sure { request.zxid } else { 0 },
+            zxid: if certain { request.zxid } else { 0 },
             record: index,
-            sure,
+            certain,
             ..Origin::default()
         };
         match (request.op, request.reply) {
@@ -224,7 +224,7 @@ impl<'c, 'h> Watcher<'c, 'h> {
                 all.for_each(|scope| connection.make_uncertain((scope, path)));
             }
             (op, reply) => match registers(op, reply) {
-                Some((scope, node)) if sure => {
+                Some((scope, node)) if certain => {
                     self.register(process, (scope, path), Origin { node, ..origin });
                 }
                 Some((scope, _)) => drop(connection.possible.insert((scope, path))),
@@ -287,7 +287,7 @@ impl<'c, 'h> Watcher<'c, 'h> {
                 // notification because it lacks read permission on the node.
                 known.next().is_none_or(|next| next.zxid > origin.zxid)
             } else {
-                known.origin.sure || !origin.sure
+                known.origin.certain || !origin.certain
             };
             if stays {
                 fresh = known;

@@ -249,13 +249,14 @@ impl<'h> Watcher<'_, 'h> {
             return Err(self.violation(Property::WatchNotSpurious, &[record, index], reason));
         }
         connection.last_zxid = zxid;
-        let who = connection.who;
+        let identities = connection.identities;
         if let Some(key) = connection.overdue(zxid - 1, true) {
             let how = format!("a notification of {zxid:#x}");
             return Err(self.missed_notification(process, key, &[index], &how));
         }
-        if let (Some(order), Some(who), Some(acl)) = (self.order, who, of.and_then(|of| of.acl))
-            && order.tree.acls.access(acl, READ, who) == Access::No
+        if let (Some(order), Some(identities), Some(acl)) =
+            (self.order, identities, of.and_then(|of| of.acl))
+            && order.tree.acls.access(acl, READ, identities) == Access::No
         {
             let reason = "a client was notified of a node that it may not read".to_string();
             return Err(self.violation(Property::AccessControl, &[record, index], reason));

@@ -43,7 +43,7 @@ impl<'h> Watcher<'_, 'h> {
         match event {
             SessionEvent::SetWatches { .. } if connection.omitted => {}
             SessionEvent::SetWatches { .. } => connection.set_watches_pending.push_back(index),
-            SessionEvent::WatchesLeftOut => {
+            SessionEvent::WatchesOmitted => {
                 *connection = Connection {
                     omitted: true,
                     ..Connection::default()
@@ -55,7 +55,9 @@ impl<'h> Watcher<'_, 'h> {
                     return self.set_watches_replied(index, process, sent, *zxid);
                 }
             }
-            SessionEvent::Auth { .. } | SessionEvent::AuthDone { .. } => connection.who = None,
+            SessionEvent::Auth { .. } | SessionEvent::AuthDone { .. } => {
+                connection.identities = None
+            }
             SessionEvent::Connecting { .. }
             | SessionEvent::Connected { .. }
             | SessionEvent::Disconnected
@@ -116,7 +118,7 @@ impl<'h> Watcher<'_, 'h> {
         let origin = Origin {
             zxid,
             record: index,
-            sure: true,
+            certain: true,
             by_set_watches: true,
             node: NodeExistence::default(),
         };
@@ -137,8 +139,8 @@ impl<'h> Watcher<'_, 'h> {
         }
         // Persistent watches report no missed changes.
         for (path, mode) in persistent {
-            let sure = zxid > 0;
-            self.add_watch(process, path, *mode, Origin { sure, ..origin });
+            let certain = zxid > 0;
+            self.add_watch(process, path, *mode, Origin { certain, ..origin });
         }
         let connection = self.connections.entry(process).or_default();
         let mut notified = std::mem::take(&mut connection.during_set_watches);

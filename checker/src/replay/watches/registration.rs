@@ -236,7 +236,7 @@ pub struct Origin {
     /// The record of the reply that registered the watch.
     pub record: u32,
     /// Whether the watch is certainly registered. If not, it may fire but is not required to.
-    pub sure: bool,
+    pub certain: bool,
     /// Whether setWatches registered the watch. If so, only a request sent after the reply to that
     /// setWatches can prove that a notification is missing.
     pub by_set_watches: bool,
@@ -282,7 +282,7 @@ impl Registration {
 
     /// The event that the client must be notified of next, if the watch is certainly registered.
     pub fn due(&self) -> Option<&Trigger> {
-        if !self.origin.sure {
+        if !self.origin.certain {
             return None;
         }
         let mut latest: Option<&Trigger> = None;
@@ -304,7 +304,7 @@ impl Registration {
     /// would be missing. If it is uncertain whether the watch is registered, all cursors are kept,
     /// because the watch need not fire.
     pub fn completed(&mut self, zxid: i64) {
-        if !self.origin.sure {
+        if !self.origin.certain {
             return;
         }
         let triggers = &self.triggers;
@@ -321,7 +321,7 @@ impl Registration {
         let mut next = Vec::new();
         for cursor in &self.cursors {
             self.triggers
-                .steps(cursor, notified, !self.origin.sure, &mut next);
+                .steps(cursor, notified, !self.origin.certain, &mut next);
         }
         let mut of: Vec<Trigger> = Vec::new();
         for cursor in &next {
@@ -342,12 +342,12 @@ impl Registration {
         }
         if next.len() > CURSORS_MAX {
             next = self.earliest_cursor();
-            self.origin.sure = false;
+            self.origin.certain = false;
         }
         self.cursors = next;
         // If the watch's registration is uncertain, the notification was matched only with the
         // first possible event, although it may belong to a later one.
-        if !self.origin.sure && notified.zxid <= 0 {
+        if !self.origin.certain && notified.zxid <= 0 {
             of.clear();
         }
         Some(of)
@@ -397,10 +397,10 @@ mod tests {
             acl,
             must,
         });
-        let (zxid, sure) = (4, true);
+        let (zxid, certain) = (4, true);
         let origin = Origin {
             zxid,
-            sure,
+            certain,
             ..Origin::default()
         };
         Registration::new(Rc::new(Triggers::new(triggers.collect())), origin)
@@ -465,7 +465,7 @@ mod tests {
     #[test]
     fn uncertain_watch_need_not_fire() {
         let mut watch = registration(&[(5, 1, true), (6, 2, true)]);
-        watch.origin.sure = false;
+        watch.origin.certain = false;
         assert_eq!(due(&watch), None);
         assert!(watch.accept(notified(6, 2), false).is_some());
         assert_eq!(watch.accept(notified(5, 1), false), None);
@@ -478,7 +478,7 @@ mod tests {
         triggers.extend(notifications.clone().map(|zxid| (zxid, 1, false)));
         triggers.push((1000, 2, true));
         let mut watch = registration(&triggers);
-        watch.origin.sure = false;
+        watch.origin.certain = false;
         for _ in notifications {
             assert_eq!(watch.accept(notified(-1, 1), true), Some(Vec::new()));
         }
@@ -490,7 +490,7 @@ mod tests {
     #[test]
     fn reply_does_not_advance_an_uncertain_watch() {
         let mut watch = registration(&[(5, 1, true), (9, 2, true)]);
-        watch.origin.sure = false;
+        watch.origin.certain = false;
         assert_eq!(watch.accept(notified(-1, 2), true), Some(Vec::new()));
         watch.completed(8);
         assert!(watch.accept(notified(5, 1), false).is_some());

@@ -124,7 +124,7 @@ pub const MUTATORS: [(Property, &str, Mutator); 25] = [
     (
         Property::ReplicasAgree,
         "two sessions read different data at one zxid",
-        read::differs_from_twin,
+        read::differs_from_other_read,
     ),
     (
         Property::ZxidSanity,

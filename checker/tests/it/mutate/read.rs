@@ -18,7 +18,7 @@ pub fn invented(run: &Run<'_>, rng: &mut Rng) -> Option<History> {
 }
 
 /// P18: two sessions read a path at the same zxid, and one gets different data.
-pub fn differs_from_twin(run: &Run<'_>, rng: &mut Rng) -> Option<History> {
+pub fn differs_from_other_read(run: &Run<'_>, rng: &mut Rng) -> Option<History> {
     let targets = run.select(|read| {
         let same_kind = |twin: &Invocation<'_>| matches!(twin.op, Op::Get { .. });
         data_length_read(read) > 0 && is_written(run, read) && run.peer_reads(read).any(same_kind)

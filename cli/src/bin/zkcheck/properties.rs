@@ -12,7 +12,7 @@ pub fn run() -> Result<u8, String> {
     let mut output = io::stdout().lock();
     let lines = Property::ALL.iter().try_for_each(|property| {
         let (code, name) = (property.code(), property.name());
-        writeln!(output, "{code:<4}{name:<28} {}", property.demands())
+        writeln!(output, "{code:<4}{name:<28} {}", property.definition())
     });
     console::check_output(lines).map(|()| 0)
 }

@@ -46,7 +46,7 @@ fn evidence(checked: &Checked) -> (String, Vec<String>) {
     };
     let (who, what) = checked.report.records[0].1.split_once(']').unwrap();
     let client = who.split(' ').nth(1).unwrap();
-    let more = (found.states_left > 0).then(|| "more".to_string());
+    let more = (found.states_omitted > 0).then(|| "more".to_string());
     (
         sorted(&format!("{client}{what}")),
         (found.states.iter().map(|state| sorted(state)))

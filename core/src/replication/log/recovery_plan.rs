@@ -309,7 +309,7 @@ impl DiskContents {
         if nothing || imported {
             DiskCondition::Empty
         } else if plan.epochs.is_none() {
-            DiskCondition::PromisesLost
+            DiskCondition::EpochsLost
         } else {
             DiskCondition::Intact
         }

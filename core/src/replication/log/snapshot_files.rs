@@ -74,7 +74,7 @@ enum SnapshotStage {
     /// for the log.
     Ended,
     /// This job writes the trailer, syncs the file and renames it.
-    Naming(JobId),
+    Finalising(JobId),
     /// The snapshot is durable under its final name.
     Named,
 }
@@ -183,16 +183,16 @@ impl SnapshotWriter {
                 DiskOp::SyncDir,
             ]),
         ];
-        self.stage = SnapshotStage::Naming(jobs.start(DiskLane::Snapshot, steps, out));
+        self.stage = SnapshotStage::Finalising(jobs.start(DiskLane::Snapshot, steps, out));
     }
 
     fn finished(&mut self, job: JobId, result: &JobResult) -> bool {
-        let naming = self.stage == SnapshotStage::Naming(job);
-        if !naming && self.writes.remove(&job).is_none() {
+        let is_finalising = self.stage == SnapshotStage::Finalising(job);
+        if !is_finalising && self.writes.remove(&job).is_none() {
             return false;
         }
         match result {
-            Ok(_) if naming => self.stage = SnapshotStage::Named,
+            Ok(_) if is_finalising => self.stage = SnapshotStage::Named,
             Ok(_) => {}
             Err(failure) => self.failure = Some(*failure),
         }
@@ -209,9 +209,9 @@ impl SnapshotWriter {
 pub(super) enum SnapshotProgress {
     None,
     /// A local snapshot is durable.
-    LocalNamed(Zxid),
+    LocalDurable(Zxid),
     /// The leader's snapshot, which starts this generation, is durable.
-    InstallNamed(u64),
+    InstallDurable(u64),
     /// The leader's snapshot could not be written.
     InstallFailed,
     /// See [`Snapshots::confirm_newest`].
@@ -417,12 +417,12 @@ impl Snapshots {
         }
         let (generation, zxid, bytes) = (writer.generation, writer.zxid, writer.offset);
         if !local {
-            return Some(Ok(SnapshotProgress::InstallNamed(generation)));
+            return Some(Ok(SnapshotProgress::InstallDurable(generation)));
         }
         self.files.insert((generation, zxid));
         (self.newest_bytes, self.is_confirmed) = (Some(bytes), true);
         self.local = None;
-        Some(Ok(SnapshotProgress::LocalNamed(zxid)))
+        Some(Ok(SnapshotProgress::LocalDurable(zxid)))
     }
 
     /// Resumes snapshots that were waiting for the log, which is now durable up to `durable`.

@@ -216,11 +216,11 @@ impl SpaceMonitor {
     /// True if a snapshot of the current state may fit. This uses the lowest estimate of the
     /// snapshot's size: an attempt may fail, but without a snapshot the disk is certain to fill up.
     pub fn has_snapshot_space(&self, usage: Usage) -> bool {
-        let doubt = i128::from(self.state.expected - self.state.least);
+        let uncertainty = i128::from(self.state.expected - self.state.least);
         !self.is_stale
             && self
                 .headroom(usage)
-                .is_none_or(|[data, _]| data.bytes + doubt >= 0)
+                .is_none_or(|[data, _]| data.bytes + uncertainty >= 0)
     }
 
     /// True if appends must wait until more of the current snapshot has been written. During a

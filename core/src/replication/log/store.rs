@@ -359,13 +359,13 @@ impl RunningStore {
     ) {
         match progress {
             SnapshotProgress::None => {}
-            SnapshotProgress::LocalNamed(zxid) => {
+            SnapshotProgress::LocalDurable(zxid) => {
                 self.log.raise_floor(zxid);
                 out.events.push(StoreEvent::SnapshotDurable { zxid });
                 self.purge(jobs, out);
             }
             SnapshotProgress::Confirmed => self.purge(jobs, out),
-            SnapshotProgress::InstallNamed(generation) => self.log.install_ready(generation),
+            SnapshotProgress::InstallDurable(generation) => self.log.install_ready(generation),
             SnapshotProgress::InstallFailed => self.log.install_failed(out),
         }
     }

@@ -167,7 +167,7 @@ impl TestDisk {
             }
             DiskOp::Sync { file } => self.store.sync_torn(file, key),
             DiskOp::SyncDir => {
-                self.store.sync_dir_badly(|nth| key.and(nth).chance(500));
+                self.store.fail_sync_dir(|nth| key.and(nth).chance(500));
                 Ok(())
             }
             DiskOp::Create { .. }

@@ -9,7 +9,8 @@
 
 use super::message::{LearnerInfo, Message};
 use super::status::{PeerState, Position, Status};
-use super::test_cluster::{Disk, TestCluster};
+use super::test_cluster::TestCluster;
+use super::test_disk::Disk;
 use super::{LinkKind, ZabInput};
 use crate::base::event::Role;
 use crate::base::limits::EPOCHS_AHEAD_MAX;

@@ -1,6 +1,7 @@
 //! Ensembles whose disks are full, or were wiped or restored by an operator.
 
-use super::test_cluster::{Disk, TestCluster};
+use super::test_cluster::TestCluster;
+use super::test_disk::Disk;
 use crate::base::ServerId;
 
 const IDS: [ServerId; 3] = [ServerId(1), ServerId(2), ServerId(3)];

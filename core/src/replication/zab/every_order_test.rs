@@ -18,7 +18,8 @@
 use super::LinkKind;
 use super::import_test::{NO_LOG, takeover};
 use super::message::Message;
-use super::test_cluster::{Disk, End, Item, TestCluster};
+use super::test_cluster::{End, Item, TestCluster};
+use super::test_disk::Disk;
 use crate::base::event::Role;
 use crate::base::{LinkId, ServerId};
 use crate::members::Roles;

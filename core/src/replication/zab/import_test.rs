@@ -1,7 +1,8 @@
 //! Bootstrap from imports that differ between the servers.
 
 use super::status::{Origin, Position};
-use super::test_cluster::{Disk, TestCluster, last_of};
+use super::test_cluster::TestCluster;
+use super::test_disk::{Disk, last_of};
 use crate::base::{Epoch, ServerId, Zxid};
 use crate::committed_log::Entry;
 
@@ -125,7 +126,7 @@ fn a_higher_current_epoch_beats_a_longer_log_only_if_a_majority_has_it() {
 }
 
 /// Marks the imports of these servers as manual.
-fn by_hand(mut cluster: TestCluster, ids: &[u16]) -> TestCluster {
+fn mark_manual(mut cluster: TestCluster, ids: &[u16]) -> TestCluster {
     for id in ids {
         let origin = cluster.server(ServerId(*id)).disk.origin.as_mut();
         origin.expect("the server has an import").is_manual = true;
@@ -146,7 +147,7 @@ fn a_manual_import_does_not_count_as_an_independent_voter() {
         ([longer, None, longer], &[3]),
     ] {
         for needs_imports in [false, true] {
-            let mut cluster = by_hand(takeover(origins, ServerId(1)), manual);
+            let mut cluster = mark_manual(takeover(origins, ServerId(1)), manual);
             cluster.config.file.needs_imports = needs_imports;
             cluster.start_all();
             cluster.wait(5_000);
@@ -159,7 +160,10 @@ fn a_manual_import_does_not_count_as_an_independent_voter() {
 fn a_manual_import_can_replace_a_lost_voter() {
     let (recent, older) = (Some((2, 2, 9)), Some((2, 2, 5)));
     for copy in [older, Some((0, 2, 5))] {
-        must_serve(by_hand(takeover([recent, older, copy], ServerId(1)), &[3]));
+        must_serve(mark_manual(
+            takeover([recent, older, copy], ServerId(1)),
+            &[3],
+        ));
     }
 }
 
@@ -190,7 +194,7 @@ fn with_conflicting_checksums_an_import_wins_only_if_a_majority_confirms_it() {
         (["a", "ab", " X"], &[], "[s2]"),
         (["aX", "ab", "aX"], &[1], "[s2]"),
     ] {
-        let mut cluster = by_hand(with_checksums(checksums), manual);
+        let mut cluster = mark_manual(with_checksums(checksums), manual);
         cluster.logging = true;
         cluster.start_all();
         cluster.wait(5_000);

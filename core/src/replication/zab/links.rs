@@ -36,8 +36,8 @@ enum Trust {
     Trusted,
     /// Another process responded at the server's address, so the process on this link is dead or a
     /// duplicate.
-    Displaced,
-    /// The process sent a status after it was displaced, so it is alive and is a duplicate.
+    Superseded,
+    /// The process sent a status after it was superseded, so it is alive and is a duplicate.
     Duplicate,
 }
 
@@ -381,8 +381,8 @@ impl Links {
         link.trust = match link.trust {
             Trust::Unverified if id.is_dialled() && is_undecided => Trust::Unverified,
             _ if id.is_dialled() => Trust::Trusted,
-            Trust::Displaced => Trust::Duplicate,
-            Trust::Unverified if self.duplicates.contains(&process) => Trust::Displaced,
+            Trust::Superseded => Trust::Duplicate,
+            Trust::Unverified if self.duplicates.contains(&process) => Trust::Superseded,
             Trust::Unverified if dialler.is_none() || is_overdue => Trust::Trusted,
             trust @ (Trust::Unverified | Trust::Trusted | Trust::Duplicate) => trust,
         };
@@ -522,14 +522,14 @@ impl Links {
                 self.duplicates.retain(|process| *process != status.process);
             } else if status.is_outside_of(self.ensemble) {
                 link.trust = Trust::Unverified;
-            } else if matches!(link.trust, Trust::Displaced | Trust::Duplicate) {
+            } else if matches!(link.trust, Trust::Superseded | Trust::Duplicate) {
                 continue;
             } else if link.serial > serial {
                 // The peer may have restarted, and the dialled link may be dead.
                 link.trust = Trust::Unverified;
                 return self.redial(server, now, out);
             } else {
-                link.trust = Trust::Displaced;
+                link.trust = Trust::Superseded;
                 // Do not record the process id of an excluded server as a duplicate, because that
                 // server could have sent the process id of a member.
                 if !self.excluded.contains(&server) {
@@ -742,7 +742,7 @@ impl Links {
             if link.kind == LinkKind::Election && link.is_up {
                 let message = match link.trust {
                     Trust::Unverified | Trust::Trusted => Message::Status(status.clone()),
-                    Trust::Displaced | Trust::Duplicate => Message::Duplicate,
+                    Trust::Superseded | Trust::Duplicate => Message::Duplicate,
                 };
                 out.push(ZabOutput::Send { link: *id, message });
             }

@@ -46,6 +46,8 @@ mod script_test;
 #[cfg(test)]
 mod test_cluster;
 #[cfg(test)]
+mod test_disk;
+#[cfg(test)]
 mod test_invariants;
 #[cfg(test)]
 mod test_schedule;

@@ -2,7 +2,8 @@
 
 use super::message::{LearnerInfo, Message};
 use super::status::{PeerState, Status};
-use super::test_cluster::{Disk, TestCluster, configuration_of};
+use super::test_cluster::TestCluster;
+use super::test_disk::{Disk, configuration_of};
 use super::{LinkKind, Zab, ZabInput, ZabOutput};
 use crate::base::event::Role;
 use crate::base::{Addresses, EnsembleId, Epoch, LinkId, Output, Problem, ServerId, Zxid};

@@ -19,7 +19,8 @@
 //! | `logs` | prints every server's log |
 
 use super::LinkKind;
-use super::test_cluster::{Disk, TestCluster};
+use super::test_cluster::TestCluster;
+use super::test_disk::Disk;
 use crate::base::ServerId;
 use std::path::Path;
 

@@ -21,7 +21,8 @@
 use super::ZabOutput;
 use super::message::Message;
 use super::status::PeerState;
-use super::test_cluster::{Disk, LogOp, Server, configuration_of, last_of};
+use super::test_cluster::Server;
+use super::test_disk::{Disk, LogOp, configuration_of, last_of};
 use crate::base::event::Event;
 use crate::base::{Epoch, Incarnation, Output, ServerId, Zxid};
 use crate::committed_log::{Entry, Update};

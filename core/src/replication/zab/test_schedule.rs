@@ -1,7 +1,8 @@
 //! Scheduling for a [`TestCluster`]: finds the enabled events, runs them, and advances time.
 
 use super::ZabInput;
-use super::test_cluster::{TestCluster, last_of};
+use super::test_cluster::TestCluster;
+use super::test_disk::last_of;
 use crate::base::event::Role;
 use crate::base::{LinkId, Mono, ServerId, Zxid};
 

@@ -2,7 +2,8 @@
 //! neither joins the ensemble nor disturbs it.
 
 use super::message::{LearnerInfo, Message};
-use super::test_cluster::{Disk, TestCluster, configuration_of};
+use super::test_cluster::TestCluster;
+use super::test_disk::{Disk, configuration_of};
 use super::{LinkKind, RaiseError, Zab, ZabInput, ZabOutput};
 use crate::base::{Epoch, FeatureLevel, LinkId, Output, Problem, ServerId, Zxid};
 use crate::committed_log::Entry;

@@ -85,7 +85,7 @@ impl ClientConnections {
 
     fn attempt_in(&self, conn: ConnId, frame: &Bytes, out: &StepContext<'_>) -> Option<Attempt> {
         match self.conns[&conn].stage {
-            ConnectionStage::Fresh => {
+            ConnectionStage::New => {
                 let request = ConnectRequest::from_slice(frame).ok()?;
                 let sessions = out.database.sessions();
                 let given = Password::given(request.password.as_deref());
@@ -95,8 +95,8 @@ impl ClientConnections {
             }
             ConnectionStage::Open => self.attempt_in_request(frame),
             ConnectionStage::Handshaking { .. }
-            | ConnectionStage::Ending
-            | ConnectionStage::Gone => None,
+            | ConnectionStage::Closing
+            | ConnectionStage::Disconnected => None,
         }
     }
 

@@ -1,7 +1,7 @@
 //! Connection deadlines: session leases, bounded staleness, and the wait for a leader.
 
 use super::{ClientConnections, Serving};
-use crate::base::limits::FRESH_CONN_MS_MAX;
+use crate::base::limits::SESSIONLESS_CONN_MS_MAX;
 use crate::base::{ConnId, Mono, Outbox, SessionId, Zxid, earlier};
 use crate::committed_log::LeaderProspect;
 use crate::service::StepContext;
@@ -15,10 +15,10 @@ impl ClientConnections {
         if !c.has_session() {
             let end = c
                 .opened_at
-                .plus_ms(FRESH_CONN_MS_MAX.max(c.timeout_ms.into()));
+                .plus_ms(SESSIONLESS_CONN_MS_MAX.max(c.timeout_ms.into()));
             (end, "the handshake timed out")
         } else if let Some(end) = self
-            .end_of_hold(c)
+            .leader_wait_deadline(c)
             .filter(|end| *end < lease.min(freshness))
         {
             (end, "this server has no leader")
@@ -53,7 +53,7 @@ impl ClientConnections {
     /// leader is established, it waits for at most one third from then on. The other two thirds are
     /// a safety margin: if this server freezes instead of closing the connection, the client takes
     /// that long to notice.
-    fn end_of_hold(&self, c: &Conn) -> Option<Mono> {
+    fn leader_wait_deadline(&self, c: &Conn) -> Option<Mono> {
         let (since, timeout_ms) = (self.leaderless_since?, u64::from(c.timeout_ms));
         let end = since.plus_ms(timeout_ms * 2 / 3);
         let catch_up_end = self.established_at.map(|at| at.plus_ms(timeout_ms / 3));

@@ -128,7 +128,7 @@ impl ClientConnections {
         {
             self.meter.charge(work::LOOKUP);
             let capacity = self.immediate_capacity(conn);
-            self.respond_within(conn, capacity, work::TURN.min(budget), out);
+            self.respond_within(conn, capacity, work::QUANTUM.min(budget), out);
         }
         self.watches.trim_events();
         if !self.watches.is_congested() {

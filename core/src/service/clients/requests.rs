@@ -58,7 +58,7 @@ impl ClientConnections {
                 if matches!(error, DecodeError::Unimplemented(op) if op != missing) {
                     self.enqueue(conn, header, 0, Waiting::Rejected, out);
                     let c = self.conns.get_mut(&conn).expect("a known connection");
-                    c.stage = ConnectionStage::Ending;
+                    c.stage = ConnectionStage::Closing;
                 }
                 self.advance(conn, out);
                 return;
@@ -102,7 +102,7 @@ impl ClientConnections {
             Request::Write(write) => {
                 if write == WriteRequest::CloseSession {
                     let c = self.conns.get_mut(&conn).expect("a known connection");
-                    c.stage = ConnectionStage::Ending;
+                    c.stage = ConnectionStage::Closing;
                 }
                 self.write(conn, header, bytes, write, out);
             }
@@ -135,7 +135,7 @@ impl ClientConnections {
         if ends {
             self.enqueue(conn, header, 0, Waiting::Rejected, out);
             let c = self.conns.get_mut(&conn).expect("a known connection");
-            c.stage = ConnectionStage::Ending;
+            c.stage = ConnectionStage::Closing;
         }
         self.advance(conn, out);
     }
@@ -190,7 +190,7 @@ impl ClientConnections {
                 continue;
             };
             c.in_fair_queue = false;
-            if c.stage == ConnectionStage::Fresh
+            if c.stage == ConnectionStage::New
                 && let Some(frame) = c.connect.take()
             {
                 self.handshake(conn, frame, out);

@@ -65,7 +65,7 @@ impl ClientConnections {
             self.syncing.insert((upto, conn));
         }
         // A connection that waits for notifications must not get an extra allowance of work
-        // (`work::TURN`) for every sync.
+        // (`work::QUANTUM`) for every sync.
         if !c.queue.awaits_notifications() {
             self.advance(conn, out);
         }
@@ -77,8 +77,8 @@ impl ClientConnections {
         let Some(c) = self.conns.get_mut(&id.conn) else {
             return;
         };
-        if c.stage != ConnectionStage::Gone && c.queue.reject_from(id) {
-            c.stage = ConnectionStage::Ending;
+        if c.stage != ConnectionStage::Disconnected && c.queue.reject_from(id) {
+            c.stage = ConnectionStage::Closing;
             self.advance(id.conn, out);
         } else {
             self.close(id.conn, out.outbox);
@@ -212,17 +212,17 @@ impl ClientConnections {
     }
 
     /// The work that may be spent now on the notifications that precede a connection's responses:
-    /// the rest of the connection's allowance per step, [`work::TURN`]. If the step handles this
+    /// the rest of the connection's allowance per step, [`work::QUANTUM`]. If the step handles this
     /// connection's own input, the step's whole remaining budget may be used. Other steps do not
     /// allow this, because they come in batches of hundreds.
     pub(super) fn notification_budget(&self, conn: ConnId) -> usize {
         let served = self.conns.get(&conn).map(|c| c.served);
         let spent = served.filter(|(step, _)| *step == self.step);
-        let turn = work::TURN.saturating_sub(spent.map_or(0, |(_, work)| work));
+        let allowance = work::QUANTUM.saturating_sub(spent.map_or(0, |(_, work)| work));
         if self.scheduled == Some(conn) {
-            turn.max(self.meter.left())
+            allowance.max(self.meter.left())
         } else {
-            turn
+            allowance
         }
     }
 
@@ -255,7 +255,7 @@ impl ClientConnections {
                 .is_some()
         };
         let is_urgent =
-            !c.queue.overtaken().is_empty() || c.stage == ConnectionStage::Ending && is_written();
+            !c.queue.overtaken().is_empty() || c.stage == ConnectionStage::Closing && is_written();
         let shared = self.limits.request_work.saturating_sub(self.urgent_work);
         let begun = self.meter.spent();
         let end = begun
@@ -596,7 +596,7 @@ impl ClientConnections {
             || c.queue.len() < limits.conn_requests / 2
                 && c.queue.bytes() < limits.conn_bytes / 2
                 && !limits.stops_pipeline(self.queued_bytes, c.queue.bytes());
-        if (self.stopping || c.stage == ConnectionStage::Gone) && c.queue.is_empty() {
+        if (self.stopping || c.stage == ConnectionStage::Disconnected) && c.queue.is_empty() {
             self.close(conn, outbox);
         } else if c.paused
             && has_capacity

@@ -178,7 +178,7 @@ impl DataTree {
     /// The quotas toward which a node at this path counts, innermost first. A quota without a
     /// `zookeeper_limits` is unlimited.
     pub fn quotas_of<'a>(&'a self, path: &str) -> impl Iterator<Item = Quota<'a>> {
-        self.counted_above(path).map(|(path, usage)| {
+        self.covering_quotas(path).map(|(path, usage)| {
             let limits = self.get(&format!("{}{path}/zookeeper_limits", path::QUOTA));
             Quota {
                 path,
@@ -189,7 +189,10 @@ impl DataTree {
     }
 
     /// The quotas that cover `path`: the path on which each is set, and its usage.
-    fn counted_above<'a>(&'a self, path: &str) -> impl Iterator<Item = (&'a Arc<str>, &'a Usage)> {
+    fn covering_quotas<'a>(
+        &'a self,
+        path: &str,
+    ) -> impl Iterator<Item = (&'a Arc<str>, &'a Usage)> {
         let path = if self.usages.is_empty() {
             path::ROOT
         } else {
@@ -216,7 +219,7 @@ impl DataTree {
     /// after the change. `old` is `None` for a create, and `new` is `None` for a delete.
     pub(super) fn count_change(&mut self, path: &str, old: Option<Usage>, new: Option<Usage>) {
         let change = new.unwrap_or_default() + -old.unwrap_or_default();
-        let counted = self.counted_above(path);
+        let counted = self.covering_quotas(path);
         let changed = counted.map(|(counted, usage)| (Arc::clone(counted), *usage + change));
         for (counted, usage) in changed.collect::<Vec<_>>() {
             self.set_usage(counted, usage);

@@ -99,10 +99,10 @@ pub(super) struct EventLog {
     /// The open connections that may have watches and are not behind.
     idle: BTreeSet<ConnId>,
     /// The connection that was served last in round-robin order.
-    turn: Option<ConnId>,
+    cursor: Option<ConnId>,
     /// The number of times that `mark_watchers` has visited a watcher without marking it as behind.
     /// The count is reset whenever that function marks all connections.
-    vain_visits: usize,
+    wasted_visits: usize,
 }
 
 impl EventLog {
@@ -285,16 +285,16 @@ impl WatchTable {
         let (next, before) = (log.end(), log.behind.len());
         let cursor = Cursor { next, misses: 0 };
         let visits = watched.watchers.len();
-        if log.vain_visits + visits > VISITS_PER_MARK * log.idle.len() {
+        if log.wasted_visits + visits > VISITS_PER_MARK * log.idle.len() {
             let all = take(&mut log.idle).into_iter();
             log.behind.extend(all.map(|conn| (conn, cursor)));
-            log.vain_visits = 0;
+            log.wasted_visits = 0;
         } else {
             self.meter.charge(visits * work::VISIT);
             let fired = watched.watchers.iter().filter(|w| w.modes.has(modes));
             let marked = fired.map(|w| w.conn).filter(|conn| log.idle.remove(conn));
             log.behind.extend(marked.map(|conn| (conn, cursor)));
-            log.vain_visits += visits - (log.behind.len() - before);
+            log.wasted_visits += visits - (log.behind.len() - before);
         }
         let marked = log.behind.len() - before;
         self.meter.charge(marked * work::LOOKUP);
@@ -385,10 +385,10 @@ impl WatchTable {
     pub fn next_turn(&mut self) -> Option<ConnId> {
         let log = &mut self.log;
         let below = log
-            .turn
-            .and_then(|turn| log.behind.range(..turn).next_back());
-        log.turn = below.or(log.behind.last_key_value()).map(|(conn, _)| *conn);
-        log.turn
+            .cursor
+            .and_then(|cursor| log.behind.range(..cursor).next_back());
+        log.cursor = below.or(log.behind.last_key_value()).map(|(conn, _)| *conn);
+        log.cursor
     }
 
     /// The memory of the log, including the ACLs of its events, in bytes.
@@ -438,7 +438,7 @@ impl WatchTable {
 
     /// Removes a limited number of the events that all connections have passed.
     pub fn trim_events(&mut self) {
-        self.log.trim(work::TURN * INDEX_ENTRY_BYTES);
+        self.log.trim(work::QUANTUM * INDEX_ENTRY_BYTES);
     }
 }
 
@@ -549,7 +549,7 @@ mod tests {
         table.insert(slow, "/", Modes::RECURSIVE).unwrap();
         table.insert(other, "/other", Modes::DATA).unwrap();
         // Force the next event to mark every connection as behind.
-        table.log.vain_visits = 3 * VISITS_PER_MARK;
+        table.log.wasted_visits = 3 * VISITS_PER_MARK;
         let long = event(EventType::NodeDeleted, &"/long".repeat(200_000));
         for zxid in 1..=EVENT_LOG_BYTES_MAX.div_ceil(2_000_000) {
             assert_eq!(table.too_far_behind(usize::MAX), []);

@@ -104,7 +104,7 @@ pub async fn export(
     for flag in required_flags(&data.database) {
         warn!(%flag, "if you start Apache ZooKeeper from this export, it needs this JVM flag on every server");
     }
-    for reason in find_obstacles(&data.database) {
+    for reason in find_incompatibilities(&data.database) {
         warn!(
             reason,
             "Apache ZooKeeper may be unable to start from this export: see \"Rolling back\" in MIGRATING.md"
@@ -126,7 +126,7 @@ fn has_ttl_nodes(database: &Database) -> bool {
 }
 
 /// Describes any data that makes ZooKeeper fail even if it runs with the [`required_flags`].
-fn find_obstacles(database: &Database) -> Vec<&'static str> {
+fn find_incompatibilities(database: &Database) -> Vec<&'static str> {
     let (tree, mut found) = (database.tree(), Vec::new());
     let highest_id = database
         .configuration()

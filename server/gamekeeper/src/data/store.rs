@@ -59,7 +59,7 @@ pub async fn read(
     let needs_successor = options.until.is_some_and(Until::needs_successor);
     let is_readable = |bound| bound < log_end || (bound == log_end && !needs_successor);
     match recovered.condition {
-        DiskCondition::Intact | DiskCondition::Empty | DiskCondition::PromisesLost => {}
+        DiskCondition::Intact | DiskCondition::Empty | DiskCondition::EpochsLost => {}
         DiskCondition::Corrupt { .. } if bound.is_some_and(is_readable) => {}
         DiskCondition::Corrupt { mark } if accept_loss => {
             warn!(

@@ -473,9 +473,9 @@ mod tests {
     use std::io::Write as _;
 
     /// Length of a checksum and the end marker after it.
-    const SEAL_BYTES: usize = 13;
+    const CHECKSUM_BYTES: usize = 13;
     /// Length of the digest, and of the checksum and end marker after it.
-    const TRAILER_BYTES: usize = 20 + SEAL_BYTES;
+    const TRAILER_BYTES: usize = 20 + CHECKSUM_BYTES;
 
     fn database() -> Database {
         let mut database = Database::new();

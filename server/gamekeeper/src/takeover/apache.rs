@@ -128,8 +128,8 @@ fn compute_checksum(path: &Path) -> io::Result<u32> {
 /// Waits up to `syncLimit` ticks until ZooKeeper's ports are free and no process writes to its log.
 /// Returns the bound ports.
 pub async fn wait_until_stopped(cfg: &ZooCfg) -> Result<Vec<Listener>, String> {
-    let patience = Duration::from_millis(cfg.sync_limit * u64::from(cfg.tick_ms));
-    let (deadline, mut is_logged) = (Instant::now() + patience, false);
+    let timeout = Duration::from_millis(cfg.sync_limit * u64::from(cfg.tick_ms));
+    let (deadline, mut is_logged) = (Instant::now() + timeout, false);
     loop {
         let reason = match bind_ports(cfg).await {
             Ok(ports) => match find_writer(cfg)? {

@@ -111,7 +111,7 @@ pub fn is_due(cfg: &ZooCfg) -> Result<bool, String> {
 }
 
 /// Reads the files that a takeover would import, and returns a summary. ZooKeeper may be running.
-pub fn rehearse(cfg: &ZooCfg) -> Result<String, String> {
+pub fn dry_run(cfg: &ZooCfg) -> Result<String, String> {
     if !apache::has_log(cfg)? {
         let dir = apache::log_dir(cfg);
         return Ok(at(
@@ -462,8 +462,8 @@ fn reset(cfg: &ZooCfg) -> Result<DirectoryLock, String> {
     fence::write(cfg, Stage::Fenced)?;
     // Delete the data first, because data without epoch files would make `has_joined` true.
     let is_data = |name: &str| name.starts_with("log.") || name.starts_with("snap.");
-    let is_unlocked = |name: &str| !name.starts_with('.');
-    for is_wanted in [is_data, is_unlocked] {
+    let is_visible = |name: &str| !name.starts_with('.');
+    for is_wanted in [is_data, is_visible] {
         for own in roots(cfg).map(own_dir) {
             remove_files(&own, is_wanted).map_err(|error| at(&own, error))?;
         }

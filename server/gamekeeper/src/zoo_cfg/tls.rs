@@ -14,9 +14,9 @@ impl File<'_> {
             Some((own, port)) => (own.or(host), port),
             None => (host, port),
         };
-        let plain_port_too = self.flag("client.portUnification")?;
+        let port_unification = self.flag("client.portUnification")?;
         let peer = self.client_auth("ssl.clientAuth")?;
-        if port == 0 && !plain_port_too {
+        if port == 0 && !port_unification {
             return Ok(None);
         }
         let checks_names = self.flag("ssl.clientHostnameVerification")?
@@ -41,16 +41,16 @@ impl File<'_> {
         Ok(Some(ClientTls {
             files,
             addr,
-            plain_port_too,
+            port_unification,
         }))
     }
 
     pub(super) fn peer_tls(&mut self) -> Result<Option<PeerTls>> {
         let connect = self.flag("sslQuorum")?;
-        let plain_too = self.flag("portUnification")?;
+        let accepts_plaintext = self.flag("portUnification")?;
         let names = self.flag_or("ssl.quorum.hostnameVerification", true)?;
         let peer = self.client_auth("ssl.quorum.clientAuth")?;
-        if !connect && !plain_too {
+        if !connect && !accepts_plaintext {
             return Ok(None);
         }
         let client_names =
@@ -71,7 +71,7 @@ impl File<'_> {
         Ok(Some(PeerTls {
             files,
             connect,
-            plain_too,
+            accepts_plaintext,
         }))
     }
 
@@ -79,9 +79,9 @@ impl File<'_> {
     /// port.
     pub(super) fn admin_tls(&mut self) -> Result<Option<HttpTls>> {
         let only_tls = self.flag("admin.forceHttps")?;
-        let plain_too = self.flag("admin.portUnification")? && !only_tls;
+        let accepts_plaintext = self.flag("admin.portUnification")? && !only_tls;
         let needs_certificate = self.flag("admin.needClientAuth")?;
-        if needs_certificate && plain_too {
+        if needs_certificate && accepts_plaintext {
             let why = "admin.needClientAuth gives no protection with admin.portUnification, because \
                        a client can use plain HTTP: set admin.forceHttps=true";
             self.warn(why.to_string());
@@ -91,12 +91,15 @@ impl File<'_> {
         } else {
             PeerCertificate::Ignored
         };
-        if only_tls || plain_too {
+        if only_tls || accepts_plaintext {
             let files = TlsFiles {
                 suites: self.suites("ssl.quorum.")?,
                 ..self.stores("ssl.quorum.", peer, ", or remove admin.needClientAuth")?
             };
-            Ok(Some(HttpTls { files, plain_too }))
+            Ok(Some(HttpTls {
+                files,
+                accepts_plaintext,
+            }))
         } else if needs_certificate {
             invalid("admin.needClientAuth=true needs TLS: set admin.forceHttps=true")
         } else {
@@ -121,7 +124,7 @@ impl File<'_> {
         };
         Ok(HttpTls {
             files,
-            plain_too: false,
+            accepts_plaintext: false,
         })
     }
 

@@ -35,7 +35,7 @@ pub struct Contents {
     is_mapped_writable: bool,
     /// Whether stores through a mapping have been detected since the modification time was last
     /// updated.
-    pub(super) has_undated_stores: bool,
+    pub(super) is_mtime_stale: bool,
     /// The bytes of the writes in `pending`.
     pending_bytes: u64,
     /// The end of the space that `fallocate` has reserved, which may be beyond the length.
@@ -190,7 +190,7 @@ impl Contents {
     /// Turns the changes that were made through mappings into ordinary writes.
     pub(super) fn absorb_mapped_writes(&mut self, stamp: impl Fn() -> Option<Stamp>) {
         for (offset, data) in self.mapped_writes() {
-            self.has_undated_stores = true;
+            self.is_mtime_stale = true;
             self.record(ChangeKind::Write { offset, data }, stamp());
         }
     }

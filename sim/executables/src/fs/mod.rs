@@ -585,7 +585,7 @@ impl FileSystem {
         if let Kind::File(contents) = &inode.kind {
             let mut contents = contents.borrow_mut();
             contents.absorb_mapped_writes(|| self.stamp(inode));
-            if std::mem::take(&mut contents.has_undated_stores) {
+            if std::mem::take(&mut contents.is_mtime_stale) {
                 inode.touch(self.now.get().wall_ns);
             }
         }

@@ -118,7 +118,7 @@ impl Counter {
     pub(super) fn add(&self, kernel: &Kernel, amount: u64) {
         self.value.update(|value| value.saturating_add(amount));
         self.additions.add();
-        kernel.bell.ring();
+        kernel.waiters.notify_all();
     }
 }
 
@@ -437,7 +437,7 @@ impl Task {
         };
         counter.value.update(|left| left - value);
         counter.reads.add();
-        self.kernel.bell.ring();
+        self.kernel.waiters.notify_all();
         self.scatter(into, 0, &value.to_le_bytes())
     }
 
@@ -563,6 +563,6 @@ impl Kernel {
             _ => {}
         }
         // Closing the file may release one of its locks, so wake the waiting threads.
-        self.bell.ring();
+        self.waiters.notify_all();
     }
 }

@@ -225,7 +225,7 @@ impl Task {
         process.timers.borrow_mut().created.clear();
         self.close_where(|_, descriptor| descriptor.closes_on_exec);
         process.holds_parent.set(false);
-        kernel.bell.ring();
+        kernel.waiters.notify_all();
         Err(Failure::NoReturn)
     }
 

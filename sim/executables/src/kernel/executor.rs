@@ -142,11 +142,11 @@ impl Executor {
     }
 }
 
-/// A condition variable. Ringing the bell wakes all current waiters, like `notify_all`.
+/// A condition variable for asynchronous tasks.
 #[derive(Default)]
-pub(super) struct Bell(RefCell<Vec<Waker>>);
+pub(super) struct WaitQueue(RefCell<Vec<Waker>>);
 
-impl Bell {
+impl WaitQueue {
     pub(super) fn listen(&self, waker: &Waker) {
         let mut listeners = self.0.borrow_mut();
         if !listeners.iter().any(|known| known.will_wake(waker)) {
@@ -154,7 +154,7 @@ impl Bell {
         }
     }
 
-    pub(super) fn ring(&self) {
+    pub(super) fn notify_all(&self) {
         self.0.borrow_mut().drain(..).for_each(Waker::wake);
     }
 }

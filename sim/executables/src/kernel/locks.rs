@@ -116,7 +116,7 @@ impl Kernel {
                 merged.range.start.min(held.range.start)..merged.range.end.max(held.range.end);
         }
         locks.extend((request.kind != F_UNLCK).then_some(merged));
-        self.bell.ring();
+        self.waiters.notify_all();
         Ok(0)
     }
 }

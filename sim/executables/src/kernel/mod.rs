@@ -46,7 +46,7 @@ pub use time_wait::TimeWait;
 
 use crate::fs::{FileSystem, InodeId, Time};
 use crate::machine::Machine;
-use executor::{Bell, Executor};
+use executor::{Executor, WaitQueue};
 use gamekeeper_runtime::Runtime;
 use gamekeeper_world::SimRuntime;
 use nix::errno::Errno;
@@ -125,13 +125,13 @@ pub struct Kernel {
     executor: Executor,
     /// Wakes the waiting threads whenever a descriptor, a lock or a child process may have become
     /// ready.
-    bell: Rc<Bell>,
+    waiters: Rc<WaitQueue>,
     processes: RefCell<BTreeMap<i32, Rc<Process>>>,
     /// The last id of a process or thread.
     last_id: Cell<i32>,
     /// The latest monotonic time that a thread has read. It may be slightly ahead of the simulated
     /// world's clock.
-    shown_ns: Cell<u64>,
+    last_observed_ns: Cell<u64>,
     /// Counts the signals, for edge-triggered epoll on a signalfd.
     signals_sent: Cell<u64>,
     futexes: RefCell<Vec<Weak<futex::Waiter>>>,
@@ -160,10 +160,10 @@ impl Kernel {
             machine,
             runtime,
             executor: Executor::new(conductor),
-            bell: Rc::default(),
+            waiters: Rc::default(),
             processes: RefCell::default(),
             last_id: Cell::new((starts % 1000 * 1000) as i32 - 1),
-            shown_ns: Cell::new(0),
+            last_observed_ns: Cell::new(0),
             signals_sent: Cell::new(0),
             futexes: RefCell::default(),
             locks: RefCell::default(),
@@ -205,7 +205,7 @@ impl Kernel {
         let offset_ms =
             now.wall_ms + self.machine.wall_offset_ms() - (now.mono.0 / 1_000_000) as i64;
         let offset_ns = offset_ms.saturating_mul(1_000_000) as u64;
-        (now.mono.0.max(self.shown_ns.get()), offset_ns)
+        (now.mono.0.max(self.last_observed_ns.get()), offset_ns)
     }
 
     fn monotonic_ns(&self) -> u64 {

@@ -2,7 +2,7 @@
 
 use super::descriptors::{Buffers, Object, OpenFile};
 use super::edges::Edges;
-use super::executor::Bell;
+use super::executor::WaitQueue;
 use super::messages::Envelope;
 use super::poll::Readiness;
 use super::task::{Task, Wait, pair};
@@ -29,9 +29,9 @@ pub(super) struct Pipe {
     pub(super) number: u64,
     /// The inode of a named pipe.
     pub(super) fifo: OnceCell<Rc<Inode>>,
-    kernel_bell: Rc<Bell>,
+    kernel_waiters: Rc<WaitQueue>,
     /// Wakes the task that connects a socket to the network, at every change.
-    pub(super) bell: Bell,
+    pub(super) waiters: WaitQueue,
     capacity: Cell<u64>,
     len: Cell<u64>,
     messages: RefCell<VecDeque<(VecDeque<u8>, Envelope)>>,
@@ -56,8 +56,8 @@ impl Pipe {
         Rc::new(Pipe {
             number: FIRST_NUMBER + kernel.pipes.get(),
             fifo: OnceCell::new(),
-            kernel_bell: kernel.bell.clone(),
-            bell: Bell::default(),
+            kernel_waiters: kernel.waiters.clone(),
+            waiters: WaitQueue::default(),
             capacity: Cell::new(capacity),
             len: Cell::new(0),
             messages: RefCell::default(),
@@ -100,8 +100,8 @@ impl Pipe {
     /// Counts an event in `arrivals` or `drains`, and wakes all waiters.
     pub(super) fn notify(&self, edges: &Edges) {
         edges.add();
-        self.bell.ring();
-        self.kernel_bell.ring();
+        self.waiters.notify_all();
+        self.kernel_waiters.notify_all();
     }
 
     pub(super) fn close_write(&self) {
@@ -229,7 +229,7 @@ impl PipeEnd {
             pipe.opens[index].update(|count| count + 1);
             closed[index].set(false);
         }
-        pipe.kernel_bell.ring();
+        pipe.kernel_waiters.notify_all();
         OpenFile::new(
             Object::Pipe(PipeEnd {
                 pipe: pipe.clone(),

@@ -302,7 +302,7 @@ impl Task {
         epoll
             .changes
             .update(|count| count + u64::from(operation != EPOLL_CTL_DEL));
-        self.kernel.bell.ring();
+        self.kernel.waiters.notify_all();
         Ok(0)
     }
 

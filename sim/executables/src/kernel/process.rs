@@ -241,7 +241,7 @@ impl Kernel {
         for (id, _) in all.extract_if(.., |_, other| is_reaped(other)) {
             self.remove_proc_directory(id);
         }
-        self.bell.ring();
+        self.waiters.notify_all();
         self.machine.report(Event::Exited {
             process: process.describe(),
             status,

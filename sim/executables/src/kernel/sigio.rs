@@ -65,7 +65,7 @@ impl Task {
                     kernel.signal_process(&process, SignalInfo::new(SIGIO, SI_KERNEL, 0, 0));
                 }
             }
-            kernel.bell.listen(cx.waker());
+            kernel.waiters.listen(cx.waker());
             Poll::Pending
         }));
         Ok(0)

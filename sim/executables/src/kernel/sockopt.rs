@@ -139,7 +139,7 @@ impl Task {
             value = (pipe.capacity() as u32).to_le_bytes().to_vec();
         }
         socket.options.borrow_mut().insert((level, name), value);
-        socket.incoming.bell.ring();
+        socket.incoming.waiters.notify_all();
         Ok(0)
     }
 

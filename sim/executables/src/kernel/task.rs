@@ -21,7 +21,7 @@ const CALL_NS: (u64, u64) = (500, 3_000);
 const PREEMPTION_PERMILLE: u64 = 4;
 const PREEMPTION_NS: (u64, u64) = (10_000, 2_000_000);
 /// A thread that has waited this long is not in a busy loop.
-const REST_NS: u64 = 50_000;
+const IDLE_THRESHOLD_NS: u64 = 50_000;
 /// Limits the memory that one call can make the simulator allocate.
 pub(super) const TRANSFER_BYTES_MAX: u64 = 1 << 30;
 const PATH_BYTES_MAX: usize = 4096;
@@ -43,7 +43,7 @@ pub(super) struct Task {
 /// wait.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Wait {
-    /// The condition is checked whenever the kernel's condition variable (`Kernel::bell`) is
+    /// The condition is checked whenever the kernel's condition variable (`Kernel::waiters`) is
     /// notified. A signal ends the wait.
     Io,
     /// The condition is checked when the thread is woken. A signal ends the wait.
@@ -99,7 +99,7 @@ impl Task {
         // Clamp the time that is read back from the shared clock page, because the process can
         // write any value to that page.
         kernel
-            .shown_ns
+            .last_observed_ns
             .set(tracer.clock_ns().clamp(monotonic_ns, monotonic_ns + 10_000));
         match stop {
             Ok(Stop::Syscall { number, args }) => return self.handle_call(number, args).await,
@@ -156,7 +156,7 @@ impl Task {
             self.restore_mask();
         }
         self.deliver_signals((result == Err(Failure::Interrupted)).then_some(number));
-        if self.kernel.runtime.true_ns() - began_ns >= REST_NS {
+        if self.kernel.runtime.true_ns() - began_ns >= IDLE_THRESHOLD_NS {
             self.busy_stops.set(0);
             return false;
         }
@@ -229,7 +229,7 @@ impl Task {
                 }
             }
             if kind != Wait::Sleep {
-                kernel.bell.listen(cx.waker());
+                kernel.waiters.listen(cx.waker());
             }
             Poll::Pending
         })

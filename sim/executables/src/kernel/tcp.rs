@@ -65,7 +65,7 @@ impl Kernel {
             // The network wakes only one task per listener, so wake the other sockets on this port
             // to let one of them continue accepting.
             for other in kernel.bound_to(&endpoint) {
-                other.incoming.bell.ring();
+                other.incoming.waiters.notify_all();
             }
             Poll::Ready(())
         }));
@@ -101,7 +101,7 @@ impl Kernel {
                 break;
             }
         }
-        socket.incoming.bell.listen(cx.waker());
+        socket.incoming.waiters.listen(cx.waker());
         Some(())
     }
 
@@ -191,8 +191,8 @@ impl Connection {
             self.write.reset();
             return Poll::Ready(());
         }
-        self.incoming.bell.listen(cx.waker());
-        self.outgoing.bell.listen(cx.waker());
+        self.incoming.waiters.listen(cx.waker());
+        self.outgoing.waiters.listen(cx.waker());
         Poll::Pending
     }
 

@@ -200,8 +200,7 @@ impl<F: ServerFaults> FaultInjector for WorldFaultInjector<F> {
     }
 
     fn half_open(&mut self, end: Endpoint, other: Endpoint) {
-        self.world
-            .forget_connections(self.node(end), self.node(other));
+        self.world.make_half_open(self.node(end), self.node(other));
     }
 
     fn kill(&mut self, server: u16, mode: KillMode, random: u64) {

@@ -58,10 +58,10 @@ const PAUSE_MS_MIN: u64 = 200;
 const DURATION_MS: (u64, u64) = (300, 5_000);
 /// Limit for the factor by which intensity lengthens faults.
 const DURATION_PERMILLE_MAX: u64 = 1_500;
-/// The probability that a run with `heal_core_only` has an [`absence`], in thousandths.
+/// The probability that a run with `heal_core_only` has a [`long_outage`], in thousandths.
 const ABSENCE_PERMILLE: u64 = 600;
 const ABSENCE_MS_MIN: u64 = 10_000;
-/// The probability that a run has a [`coincidence`], in thousandths.
+/// The probability that a run has [`overlapping_faults`], in thousandths.
 const COINCIDENCE_PERMILLE: u64 = 300;
 /// The extra weight of crash points for a system that loses power often, and the maximum number of
 /// consecutive kills. The weight makes crash points as frequent as all other machine faults
@@ -123,8 +123,8 @@ pub fn generate<S>(scenario: &Scenario<S>, params: &SystemParams) -> Vec<Planned
         .map(|kinds| (kinds, swarm_weights(&mut swarm, kinds, params)));
     let chaos_ms = scenario.phases.chaos_ms;
     let mut plan = generator.basic_faults(&mut swarm, chaos_ms);
-    plan.extend(absence(scenario));
-    plan.extend(coincidence(scenario, params));
+    plan.extend(long_outage(scenario));
+    plan.extend(overlapping_faults(scenario, params));
     let pause_ms = (PAUSE_MS_MEAN * u64::from(INTENSITY_NORMAL) / intensity).max(PAUSE_MS_MIN);
     for (kinds, weights) in sequences {
         if weights.iter().sum::<u64>() == 0 {
@@ -149,7 +149,7 @@ pub fn generate<S>(scenario: &Scenario<S>, params: &SystemParams) -> Vec<Planned
 
 /// Generates a long outage of one voter that lasts until the faults end. If other voters stay down
 /// afterwards, the next election needs this voter, whose log is far behind.
-fn absence<S>(scenario: &Scenario<S>) -> Option<PlannedFault> {
+fn long_outage<S>(scenario: &Scenario<S>) -> Option<PlannedFault> {
     let mut rng = fork(scenario.seed, "absence");
     let chaos_ms = scenario.phases.chaos_ms;
     let wanted =
@@ -168,7 +168,7 @@ fn absence<S>(scenario: &Scenario<S>) -> Option<PlannedFault> {
 /// Generates three overlapping faults: while one voter is down, a second loses power in the middle
 /// of its disk operations, and soon afterwards the leader fails. The survivors must still have
 /// everything that was committed.
-fn coincidence<S>(scenario: &Scenario<S>, params: &SystemParams) -> Vec<PlannedFault> {
+fn overlapping_faults<S>(scenario: &Scenario<S>, params: &SystemParams) -> Vec<PlannedFault> {
     let mut rng = fork(scenario.seed, "coincidence");
     let chaos_ms = scenario.phases.chaos_ms;
     let timeout_ms = params.step_down_ms;

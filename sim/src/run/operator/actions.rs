@@ -316,7 +316,7 @@ impl Situation<'_> {
         let others = steps.split_off(3);
         let old_name = self.state.deployment.hosts[&server].clone();
         steps.extend([
-            Step::StartHeir {
+            Step::StartAtReusedAddress {
                 server,
                 old_name,
                 restored,

@@ -4,9 +4,9 @@
 //! files. `CopyIsolation` requires that the copy and the original never dial each other. The copy
 //! must also elect a leader of its own. No faults are injected into it.
 //!
-//! Here, an *heir* is a server that belongs to another deployment, but has been given the former
-//! address of a member of the original ensemble. The original ensemble still dials that address.
-//! `CopyIsolation` requires that the heir never chooses a leader.
+//! This module also simulates address reuse: a server of another deployment is given the former
+//! address of a member of the original ensemble, which still dials that address. `CopyIsolation`
+//! requires that this server never chooses a leader.
 
 use crate::run::deployment::Deployment;
 use crate::run::hosts::{Machine, WorldBuilder};
@@ -18,7 +18,7 @@ use std::net::IpAddr;
 
 pub struct RestoredCopy {
     original: WorldBuilder,
-    /// The hosts of the original ensemble; empty if this is an heir.
+    /// The hosts of the original ensemble; empty for a server at a reused address.
     original_hosts: Vec<HostId>,
     state: RunStateHandle,
     hosts: Vec<HostId>,
@@ -35,9 +35,9 @@ impl RestoredCopy {
         }
     }
 
-    /// Starts an heir and makes `name` resolve to it. The heir gets a copy of the disk of
-    /// the host `disk`, or an empty disk if `disk` is `None`.
-    pub fn start_heir(
+    /// Starts a server of another deployment and makes `name` resolve to it. The server gets a copy
+    /// of the disk of the host `disk`, or an empty disk if `disk` is `None`.
+    pub fn start_at_reused_address(
         original: &WorldBuilder,
         server: ServerId,
         disk: Option<HostId>,

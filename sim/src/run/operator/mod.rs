@@ -93,7 +93,7 @@ enum Step {
     Verify(String),
     StartCopy,
     /// Starts a server of another deployment under a name that a member no longer uses.
-    StartHeir {
+    StartAtReusedAddress {
         server: ServerId,
         old_name: String,
         restored: bool,
@@ -421,7 +421,7 @@ impl Operator {
                 let copy = RestoredCopy::start(&self.builder, &self.servers, self.serial);
                 self.copy = Some(copy);
             }
-            Step::StartHeir {
+            Step::StartAtReusedAddress {
                 server,
                 old_name,
                 restored,
@@ -429,7 +429,8 @@ impl Operator {
                 self.serial += 1;
                 let disk = restored.then(|| self.host(*server));
                 let (builder, serial) = (&self.builder, self.serial);
-                let copy = RestoredCopy::start_heir(builder, *server, disk, old_name, serial);
+                let copy =
+                    RestoredCopy::start_at_reused_address(builder, *server, disk, old_name, serial);
                 self.copy = Some(copy);
             }
             Step::AwaitCopy if nemesis.has_name_outage() => {

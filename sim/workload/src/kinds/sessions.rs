@@ -28,7 +28,9 @@ pub(super) async fn work<R: Runtime>(actor: &mut Actor<R>) {
         let (mut requests, paths) = ephemerals(actor);
         if actor.chance(15) {
             remembered.extend(paths);
-            actor.end_behind(requests, Ending::Abandon).await;
+            actor
+                .end_with_requests_in_flight(requests, Ending::Abandon)
+                .await;
             continue;
         }
         if let Some(ttl_ms) = ttl_ms {
@@ -81,7 +83,9 @@ async fn end_session<R: Runtime>(actor: &mut Actor<R>, remembered: &mut Vec<Stri
         30..50 => {
             let (requests, paths) = ephemerals(actor);
             remembered.extend(paths);
-            actor.end_behind(requests, Ending::Close).await;
+            actor
+                .end_with_requests_in_flight(requests, Ending::Close)
+                .await;
         }
         50..65 => actor.abandon(),
         _ => {}

@@ -16,7 +16,7 @@ pub struct ConnectionFaults {
     /// The proxy breaks each connection at the client's n-th frame. 0 disables this fault.
     pub frames_max: u64,
     /// On every n-th reconnect, the proxy first closes the client's session. 0 disables this fault.
-    pub forget_every: u64,
+    pub close_session_every: u64,
 }
 
 struct Proxy {
@@ -54,7 +54,7 @@ impl Proxy {
         let request = ConnectRequest::from_slice(&handshake).expect("a handshake");
         if request.session != SessionId::NONE {
             let count = self.reconnects.fetch_add(1, Ordering::Relaxed) + 1;
-            if count.is_multiple_of(self.faults.forget_every) {
+            if count.is_multiple_of(self.faults.close_session_every) {
                 // This fails if the session has already ended.
                 let _ = self.close_session(&handshake).await;
             }

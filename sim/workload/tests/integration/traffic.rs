@@ -17,11 +17,11 @@ use std::net::SocketAddr;
 
 const RELIABLE: ConnectionFaults = ConnectionFaults {
     frames_max: 0,
-    forget_every: 0,
+    close_session_every: 0,
 };
 const UNRELIABLE: ConnectionFaults = ConnectionFaults {
     frames_max: 17,
-    forget_every: 2,
+    close_session_every: 2,
 };
 
 /// Assigns server ids from 1.
@@ -155,7 +155,7 @@ async fn work_on(kind: WorkloadKind) {
 #[tokio::test]
 async fn history_is_valid_if_only_connections_break() {
     let breaking = ConnectionFaults {
-        forget_every: 0,
+        close_session_every: 0,
         ..UNRELIABLE
     };
     for fixture in WorkloadKind::RECORDED.map(|kind| tokio::spawn(run_and_check(kind, breaking))) {

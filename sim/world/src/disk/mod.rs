@@ -374,7 +374,7 @@ impl Directory {
         self.store.visible(file)?;
         if self.take_armed_fault(DiskFault::SyncError, file) {
             let keeps = |nth| key.and(nth).chance(500);
-            self.store.sync_badly(file, keeps)?;
+            self.store.fail_sync(file, keeps)?;
             return Err(Error::Io);
         }
         self.store.sync(file).map(|()| DiskValue::Done)
@@ -382,7 +382,7 @@ impl Directory {
 
     fn sync_dir(&mut self, key: Key) -> Result<DiskValue, Error> {
         if self.take_armed_fault(DiskFault::SyncDirError, "") {
-            self.store.sync_dir_badly(|nth| key.and(nth).chance(500));
+            self.store.fail_sync_dir(|nth| key.and(nth).chance(500));
             return Err(Error::Io);
         }
         self.store.sync_dir();

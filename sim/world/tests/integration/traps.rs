@@ -375,7 +375,7 @@ fn broken_connection_is_reset_on_write() {
 #[test]
 fn half_open_connection_gets_no_response() {
     with_call(false, async |world, echo, caller, notes| {
-        assert_eq!(world.forget_connections(echo, caller), 1);
+        assert_eq!(world.make_half_open(echo, caller), 1);
         world.sleep_ms(60_000).await;
         assert_eq!(notes.all(), ["read: bytes", "echo: ConnectionReset"]);
     });

@@ -45,7 +45,7 @@ fn a_log_without_an_epoch_record_means_lost_promises() {
     let mut fixture = StoreFixture::new(1);
     fixture.complete(&[Append(2)]);
     fixture.restart(None);
-    assert_eq!(fixture.recover(), DiskCondition::PromisesLost);
+    assert_eq!(fixture.recover(), DiskCondition::EpochsLost);
 }
 
 #[test]

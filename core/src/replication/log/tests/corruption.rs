@@ -64,7 +64,7 @@ fn check_recovery(mut fixture: StoreFixture, what: &str) -> DiskCondition {
     let recovered = fixture.recover_corrupt();
     let last = last(&recovered);
     match recovered.condition {
-        DiskCondition::Intact | DiskCondition::PromisesLost => {
+        DiskCondition::Intact | DiskCondition::EpochsLost => {
             assert_eq!(last, before, "undetected loss: {what}");
         }
         DiskCondition::Corrupt { mark } => assert!(mark > last, "{what}"),
@@ -84,7 +84,7 @@ fn any_flipped_byte_is_harmless_or_detected() {
             match check_recovery(corrupt, &format!("{file} at {at}")) {
                 DiskCondition::Intact => harmless += 1,
                 DiskCondition::Corrupt { .. } => detected += 1,
-                other @ (DiskCondition::Empty | DiskCondition::PromisesLost) => panic!("{other:?}"),
+                other @ (DiskCondition::Empty | DiskCondition::EpochsLost) => panic!("{other:?}"),
             }
         }
     }
@@ -378,7 +378,7 @@ fn two_corrupt_epoch_files_mean_lost_promises_even_without_a_log() {
         flip(&mut fixture, EPOCH_B, 20, 2);
         fixture.restart(None);
         let recovered = fixture.recover_corrupt();
-        assert_eq!(recovered.condition, DiskCondition::PromisesLost);
+        assert_eq!(recovered.condition, DiskCondition::EpochsLost);
     }
 }
 

@@ -181,7 +181,7 @@ impl Leader {
         }
         if self.serves {
             let (at, committed) = (confirmed_at, self.committed);
-            out.push(Update::Followed { at, committed }.into());
+            out.push(Update::HeartbeatAcked { at, committed }.into());
         }
     }
 }
