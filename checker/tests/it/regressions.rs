@@ -37,7 +37,7 @@ fn close_cannot_fail_with_a_tree_error() {
 
 /// Wrongly valid: an indeterminate write got a zxid from before the history.
 #[test]
-fn a_lost_delete_does_not_explain_the_state_before_it() {
+fn an_indeterminate_delete_does_not_explain_the_state_before_it() {
     let lost = indeterminate(2, (0, 10), op::delete("/a", -1));
     let get = op::get("/a");
     let gone = |zxid| completed(get.clone(), zxid, Err(ErrorCode::NO_NODE));
@@ -89,7 +89,7 @@ fn no_transaction_has_a_zxid_with_counter_zero() {
 /// multi. It then attributed the extra version to the second part, instead of to the indeterminate
 /// set before the multi.
 #[test]
-fn a_lost_set_is_counted_before_a_multi_that_sets_twice() {
+fn an_indeterminate_set_is_counted_before_a_multi_that_sets_twice() {
     let shown = |version| Ok(Reply::Stat(stat(1, 6, version, "1")));
     let ops = vec![op::set("/a", "1", -1); 2];
     let reply = Reply::Multi(vec![shown(2), shown(3)]);
@@ -104,7 +104,7 @@ fn a_lost_set_is_counted_before_a_multi_that_sets_twice() {
 /// Wrongly invalid: a notification without a zxid was matched with the completed create, although
 /// an indeterminate create may have caused it. Another notification therefore seemed to be late.
 #[test]
-fn lost_write_may_explain_an_earlier_notification() {
+fn indeterminate_write_may_explain_an_earlier_notification() {
     let watching = |path: &str, time| {
         let op = op::exists_watching(path);
         request(1, time, op, 4, Err(ErrorCode::NO_NODE))
@@ -127,7 +127,7 @@ fn lost_write_may_explain_an_earlier_notification() {
 /// Wrongly valid: the checker let an indeterminate delete explain a read, although the same session
 /// had sent the delete after the read.
 #[test]
-fn lost_write_is_ordered_after_earlier_requests_of_its_session() {
+fn indeterminate_write_is_ordered_after_earlier_requests_of_its_session() {
     let delete = |session, time| indeterminate(session, time, op::delete("/a", -1));
     let lines = [
         exists(1, (10, 30), "/a", 6, Err(ErrorCode::NO_NODE)),
@@ -146,7 +146,7 @@ fn lost_write_is_ordered_after_earlier_requests_of_its_session() {
 /// Wrongly unknown: the search spent its budget on indeterminate writes, although no state of the
 /// tree can produce this response.
 #[test]
-fn lost_writes_cannot_explain_an_impossible_response() {
+fn indeterminate_writes_cannot_explain_an_impossible_response() {
     let lost = |session, op| indeterminate(session, (0, 10), op);
     let delete = |version| op::delete("/a", version);
     let lines = [
@@ -162,7 +162,7 @@ fn lost_writes_cannot_explain_an_impossible_response() {
 
 /// Wrongly unknown: the search stopped at a depth of six, although there were few candidates.
 #[test]
-fn lost_writes_without_a_delete_cannot_explain_a_missing_node() {
+fn indeterminate_writes_without_a_delete_cannot_explain_a_missing_node() {
     let lost = |session, op| indeterminate(session, (0, 10), op);
     let twice = Op::Multi {
         ops: vec![
@@ -219,7 +219,7 @@ fn version_restarts_when_a_multi_recreates_a_node() {
 /// Wrongly valid: an indeterminate multi that deletes a node got a zxid at which the node had a
 /// child.
 #[test]
-fn lost_multi_cannot_delete_a_node_while_it_has_a_child() {
+fn indeterminate_multi_cannot_delete_a_node_while_it_has_a_child() {
     let recreate = vec![
         op::delete("/x", -1),
         create_with("/x", false, false),
@@ -261,8 +261,9 @@ fn assert_valid_with_uncertain_watch(lines: Vec<Line>) {
     assert_valid(&scenario);
 }
 
-/// Wrongly P7: when a watch had too many cursors (possible positions in its list of events), the
-/// checker kept only the last. The next notification then seemed to precede the write it reported.
+/// Wrongly invalid (P7, no-future-reads): when a watch had too many cursors (possible positions in
+/// its list of events), the checker kept only the last. The next notification then seemed to
+/// precede the write it reported.
 #[test]
 fn cursor_overflow_keeps_earlier_matches_possible() {
     let event = EventType::NodeDataChanged;
@@ -278,8 +279,8 @@ fn cursor_overflow_keeps_earlier_matches_possible() {
     assert_valid_with_uncertain_watch(lines);
 }
 
-/// Wrongly P7: the checker assumed that a watch had fired for every write, although the watch might
-/// not have been registered.
+/// Wrongly invalid (P7, no-future-reads): the checker assumed that a watch had fired for every
+/// write, although the watch might not have been registered.
 #[test]
 fn uncertain_watch_may_not_have_fired() {
     let was = stat(2, 10, 1, "1");
@@ -302,7 +303,7 @@ fn add_watch(path: &str, mode: WatchMode, time: (u64, u64), zxid: i64) -> Line {
 /// last cursor (possible position in the list of events). The next notification therefore looked
 /// like a duplicate.
 #[test]
-fn notification_of_a_lost_write_need_not_advance_the_cursor() {
+fn notification_of_an_indeterminate_write_need_not_advance_the_cursor() {
     let lost = |op| indeterminate(2, (2, 99), op);
     let delete = op::delete("/k", -1);
     let remove = op::remove_watches("/", WatchKind::Data);

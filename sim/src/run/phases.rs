@@ -212,7 +212,7 @@ impl Conductor {
         let is_done = self.run_until_done(deadline_ns, is_idle).await;
         if !is_done {
             let (bound, waits) = (seconds(bound_ns), self.operator.describe());
-            self.fail_liveness(format!("{bound} after {since} the operator still {waits}"));
+            self.fail_liveness(format!("{bound} after {since}, the operator still {waits}"));
         }
         is_done
     }

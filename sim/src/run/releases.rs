@@ -1,10 +1,10 @@
 //! The release that each machine has installed, and the invariants of an upgrade. The previous
 //! release is the same code, limited to the first feature level.
 //!
-//! `ReadableByRelease`: the entries and snapshots that a server receives or writes need no higher
-//! feature level than its release supports. Until the operator has confirmed the upgrade, they need
-//! only the first level. If a server rejects its data directory because the level is too high, it
-//! has not written to that directory.
+//! `ReadableByRelease`: a server never receives or writes an entry or a snapshot of a higher
+//! feature level than its release supports. Until the operator has confirmed the upgrade, all
+//! entries and snapshots must be at the first level. A server that rejects its data directory
+//! because the level is too high must do so before it writes to that directory.
 //!
 //! `FeatureLevel`: the level rises only once every member has been upgraded, and never falls.
 

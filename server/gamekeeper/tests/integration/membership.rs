@@ -16,7 +16,7 @@ fn rolling_restart(hosts: &[Host]) {
     }
 }
 
-/// Waits until every server uses the membership of its file.
+/// Waits until every server uses the membership that its `zoo.cfg` lists.
 fn wait_agreed(hosts: &[Host]) {
     for host in hosts {
         wait_until("the membership of the files", || {

@@ -31,7 +31,8 @@ pub(super) struct Task {
     pub(super) process: Rc<Process>,
     pub(super) thread: Rc<ThreadState>,
     pub(super) tracee: RefCell<Thread>,
-    /// While calls are printed: the strings and buffers of the current call, by address.
+    /// The strings and buffers of the current system call, by address. `None` unless the simulator
+    /// prints this process's system calls.
     pub(super) decoded: Option<RefCell<Vec<(u64, String)>>>,
     /// The number of ptrace stops since the thread last waited.
     busy_stops: Cell<u64>,

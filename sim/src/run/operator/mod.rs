@@ -157,7 +157,7 @@ impl Operator {
                 format!("waits for voters {voters:?} and observers {observers:?}")
             }
             Some(Step::AwaitClient) => {
-                format!("waits for its client, with the desired voters {voters:?}")
+                format!("waits for its requests to complete (desired voters: {voters:?})")
             }
             step => format!("performs {step:?}"),
         }
