@@ -541,20 +541,20 @@ fn a_synchronising_learner_leaves_a_deposed_leader_without_waiting_for_a_timeout
     assert!(cluster.servers[&learner].serving);
 }
 
-/// Crashes the leader of three voters, and stops the next election while server 1 is storing the
+/// Crashes the leader of three voters, and stops the next election while `slow` is storing the
 /// epoch that server 2 has proposed.
-fn interrupted_discovery() -> TestCluster {
+fn interrupted_discovery(slow: ServerId) -> TestCluster {
     let mut cluster = TestCluster::new(3, 0);
     cluster.config.init_limit = 1_000;
     cluster.start_all();
     cluster.wait(1_000);
-    cluster.paused_disks.insert(ServerId(1));
+    cluster.paused_disks.insert(slow);
     // Only the old leader has this entry, so after a restart it cannot follow server 2.
     cluster.must_propose(ServerId(3));
     cluster.break_all_links(ServerId(3));
     cluster.crash(ServerId(3), 1, 0);
     cluster.wait(100);
-    assert_eq!(cluster.servers[&ServerId(1)].disk.saves.len(), 1);
+    assert_eq!(cluster.servers[&slow].disk.saves.len(), 1);
     cluster.paused_disks.clear();
     cluster
 }
@@ -562,7 +562,7 @@ fn interrupted_discovery() -> TestCluster {
 #[test]
 fn a_majority_does_not_wait_for_a_server_that_vanished_during_discovery() {
     for vanished in [1, 2].map(ServerId) {
-        let mut cluster = interrupted_discovery();
+        let mut cluster = interrupted_discovery(ServerId(1));
         cluster.leave_half_open(vanished);
         cluster.crash(vanished, 0, 0);
         cluster.start(ServerId(3));
@@ -571,8 +571,18 @@ fn a_majority_does_not_wait_for_a_server_that_vanished_during_discovery() {
 }
 
 #[test]
+fn a_majority_does_not_wait_for_a_disk_that_hung_during_discovery() {
+    for hung in [1, 2].map(ServerId) {
+        let mut cluster = interrupted_discovery(hung);
+        cluster.paused_disks.insert(hung);
+        cluster.start(ServerId(3));
+        cluster.run_until(2_000, "a leader", |cluster| cluster.leader().is_some());
+    }
+}
+
+#[test]
 fn a_lost_promise_makes_the_leader_propose_another_epoch() {
-    let mut cluster = interrupted_discovery();
+    let mut cluster = interrupted_discovery(ServerId(1));
     cluster.leave_half_open(ServerId(1));
     cluster.crash(ServerId(1), 0, 1);
     cluster.start(ServerId(1));
@@ -591,4 +601,34 @@ fn learners_elect_another_leader_if_theirs_vanishes_while_all_are_synchronising(
     cluster.leave_half_open(ServerId(4));
     cluster.crash(ServerId(4), 0, 0);
     cluster.run_until(2_000, "a majority serves", TestCluster::is_serving);
+}
+
+#[test]
+fn a_follower_leaves_a_leader_that_cannot_commit_only_if_another_quorum_exists() {
+    for has_other_quorum in [true, false] {
+        let (mut cluster, slow, leader) = (TestCluster::new(5, 0), ServerId(1), ServerId(5));
+        cluster.config.init_limit = 1_000;
+        cluster.start_all();
+        cluster.wait(1_000);
+        cluster.crash(slow, 0, 0);
+        cluster.must_propose(leader);
+        cluster.start(slow);
+        cluster.paused_disks.insert(slow);
+        cluster.wait(100);
+        for id in [3, 4].map(ServerId) {
+            cluster.partitions.extend([(id, leader), (leader, id)]);
+        }
+        if !has_other_quorum {
+            cluster.crash(ServerId(4), 0, 0);
+        }
+        let zxid = cluster.must_propose(leader);
+        cluster.wait(3_000);
+        let zab = |id| cluster.servers[&id].zab.as_ref().expect("it is running");
+        if has_other_quorum {
+            assert!(zab(ServerId(3)).delivered() >= zxid);
+        } else {
+            assert_eq!(cluster.leader(), Some(leader));
+            assert!(!zab(leader).has_quorum_contact(cluster.clock()));
+        }
+    }
 }

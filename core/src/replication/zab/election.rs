@@ -163,14 +163,26 @@ fn choose_vote(local: &LocalState, may_be_candidate: bool) -> Option<ReplicaId> 
 
 /// True if this server may lead, and a quorum of its configuration is able to follow it.
 fn is_candidate(local: &LocalState) -> bool {
-    let Some(configuration) = local.configuration() else {
-        return false;
-    };
     // A peer with a more recent log never votes for this server.
-    let may_vote = |peer: &Status| match peer.state {
+    can_lead_with(local, |peer| match peer.state {
         PeerState::Unavailable => false,
         PeerState::Looking { position, .. } => position <= local.position(),
         PeerState::Following { .. } | PeerState::Elected { .. } | PeerState::Leading { .. } => true,
+    })
+}
+
+/// True if this server forms a quorum with voters that have no leader and do not vote for `leader`.
+pub(super) fn can_replace(local: &LocalState, leader: ReplicaId) -> bool {
+    can_lead_with(
+        local,
+        |peer| matches!(peer.state, PeerState::Looking { vote, .. } if vote != Some(leader)),
+    )
+}
+
+/// True if this server may lead, and forms a quorum with connected peers that satisfy `may_vote`.
+fn can_lead_with(local: &LocalState, may_vote: impl Fn(&Status) -> bool) -> bool {
+    let Some(configuration) = local.configuration() else {
+        return false;
     };
     let is_connected = |peer: &Status| {
         may_vote(peer) && peer.level_max >= local.level() && local.links.is_dialled_by(peer)

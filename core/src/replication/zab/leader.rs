@@ -37,7 +37,6 @@ pub use upgrade::RaiseError;
 pub use handover::TransferError;
 
 use super::ZabOutput;
-use super::election::has_rival;
 use super::local_state::{LocalState, Transition};
 use super::message::{LearnerInfo, Message};
 use super::status::{PeerState, Status};
@@ -171,7 +170,7 @@ impl Leader {
             self.choose_epoch(local, out);
             if !local
                 .voters()
-                .is_quorum(|voter| self.may_count_on(local, voter, now))
+                .is_quorum(|voter| self.may_count_on(local, voter))
             {
                 return Transition::Elect("candidate lost its quorum of votes");
             }
@@ -225,12 +224,7 @@ impl Leader {
     }
 
     /// True if the replica is this leader, is one of its learners, or is expected to become one.
-    /// An unresponsive learner counts only while no other server is ready to lead.
-    fn may_count_on(&self, local: &LocalState, replica: ReplicaId, now: Now) -> bool {
-        let is_awaited = |learner: &LearnerProgress| {
-            now.mono.ms_since(learner.last_contact) < local.config.quorum_timeout_ms()
-                || !has_rival(local, local.config.process)
-        };
+    fn may_count_on(&self, local: &LocalState, replica: ReplicaId) -> bool {
         let is_coming = |peer: &Status| match peer.state {
             PeerState::Looking { position, vote } => {
                 let is_behind = peer.ensemble.is_none() || position <= local.position();
@@ -245,7 +239,7 @@ impl Leader {
             _ => false,
         };
         replica == local.replica()
-            || self.learner(replica).is_some_and(is_awaited)
+            || self.learner(replica).is_some()
             || (local.peer(replica))
                 .is_some_and(|peer| is_coming(peer) && peer.level_max >= local.level())
     }

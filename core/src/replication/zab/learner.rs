@@ -14,7 +14,7 @@
 //!
 //! In ZooKeeper: `Learner`, `Follower`, `Observer`.
 
-use super::election::{has_rival, may_follow};
+use super::election::{can_replace, has_rival, may_follow};
 use super::local_state::{LocalState, Transition};
 use super::message::{LeaderInfo, LearnerInfo, Message};
 use super::status::{PeerState, Status};
@@ -78,6 +78,9 @@ pub struct Learner {
     /// A shorter deadline for the leader's next message, which is set if the leader appears to have
     /// failed during synchronisation.
     early_timeout_at: Option<Mono>,
+    /// Set while this server waits for the leader although it could elect another: the commit index
+    /// and the time at which the wait began.
+    waiting_since: Option<(Zxid, Mono)>,
     /// The last pong, and when it was sent.
     pong: (Message, Mono),
     snapshot: Zxid,
@@ -109,6 +112,7 @@ impl Learner {
             is_reported_low: false,
             timeout_at: local.after_ticks(now.mono, local.config.init_limit),
             early_timeout_at: None,
+            waiting_since: None,
             pong: (
                 Message::Pong {
                     round: 0,
@@ -170,8 +174,18 @@ impl Learner {
         if !self.is_connecting()
             && (local.peer(self.leader).is_none() || has_rival(local, self.process))
         {
-            let at = now.mono.plus_ms(local.config.leader_timeout_ms());
+            // An interrupted snapshot transfer must start again, so it gets more time.
+            let at = if matches!(self.stage, LearnerStage::ReceivingSnapshot { .. }) {
+                local.after_ticks(now.mono, local.config.sync_limit)
+            } else {
+                now.mono.plus_ms(local.config.leader_timeout_ms())
+            };
             self.early_timeout_at.get_or_insert(at);
+        }
+        if self.detect_stalled_leader(local, now) {
+            let until = now.mono.plus_ms(local.config.quorum_timeout_ms());
+            local.stalled_leader = Some((self.process, until));
+            return Transition::Elect("the leader is stalled, and another quorum is available");
         }
         // Checked only while serving. During synchronisation, the log may hold the entry that
         // removed the leader, but not yet the one that added it again.
@@ -183,6 +197,24 @@ impl Learner {
             return self.reject_leader(local);
         }
         Transition::None
+    }
+
+    /// Returns true if, for `syncLimit` ticks, the leader has committed nothing while this server's
+    /// vote would have completed another quorum. Such a leader still sends pings, but may be waiting
+    /// for a slow snapshot transfer or a hung disk, and may be unable to see the other voters.
+    fn detect_stalled_leader(&mut self, local: &LocalState, now: Now) -> bool {
+        let is_waiting = matches!(
+            self.stage,
+            LearnerStage::EpochAcked | LearnerStage::NewLeaderAcked
+        ) || self.delivers() && self.committed < local.durable;
+        if !is_waiting || !can_replace(local, self.leader) {
+            self.waiting_since = None;
+            return false;
+        }
+        self.waiting_since
+            .take_if(|(zxid, _)| *zxid < self.committed);
+        let (_, since) = *self.waiting_since.get_or_insert((self.committed, now.mono));
+        local.after_ticks(since, local.config.sync_limit) <= now.mono
     }
 
     /// Reports to the leader when this server's disk becomes low or recovers. Called after every

@@ -74,6 +74,9 @@ pub struct LocalState {
     /// The leaders that this server has abandoned. The last status of each may be stale, so it is
     /// ignored until a new one arrives.
     pub(super) suspects: BTreeSet<ServerId>,
+    /// A leader that this server has abandoned because it committed nothing, and the time until
+    /// which elections ignore it. Otherwise this server would immediately follow it again.
+    pub(super) stalled_leader: Option<(ProcessId, Mono)>,
     /// The leader processes that this server has rejected because their history lacks entries that
     /// are committed on this server.
     pub(super) contradicting: BTreeMap<ServerId, ProcessId>,
@@ -124,6 +127,7 @@ impl LocalState {
             next_record: None,
             highest_reported: Epoch::ZERO,
             suspects: BTreeSet::new(),
+            stalled_leader: None,
             contradicting: BTreeMap::new(),
             has_claimant: false,
             has_served_as_member: false,
@@ -399,7 +403,8 @@ impl LocalState {
             PeerState::Elected { .. } | PeerState::Leading { .. }
         );
         let is_stale = leads && self.suspects.contains(&peer.replica.server);
-        !is_stale && !self.is_contradicted_by(peer)
+        let is_stalled = (self.stalled_leader).is_some_and(|(process, _)| process == peer.process);
+        !is_stale && !is_stalled && !self.is_contradicted_by(peer)
     }
 
     /// Prefers a voter in elections, for long enough that the leader can step down and the voter

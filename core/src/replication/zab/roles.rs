@@ -471,6 +471,9 @@ impl Zab {
         let tick_ms = local.config.tick_ms;
         self.tick_at = now.mono.plus_ms(tick_ms);
         local.is_changed = true;
+        local
+            .stalled_leader
+            .take_if(|(_, until)| *until <= now.mono);
         for link in local.links.idle_links(now.mono, IDLE_TICKS_MAX * tick_ms) {
             out.push(Event::Probe("election link timed out").into());
             local.links.close(link, now.mono, out);
@@ -645,11 +648,15 @@ impl Zab {
         }
     }
 
-    /// False on a leader to which no quorum has responded for half of the quorum timeout.
+    /// False on a leader to which no quorum has responded for half of the quorum timeout, or whose
+    /// quorum depends on a learner that is still synchronising.
     pub fn has_quorum_contact(&self, now: Now) -> bool {
         let within_ms = self.local.config.quorum_timeout_ms().div_ceil(2);
         match &self.state {
-            RoleState::Leading(leader) => leader.has_quorum_contact(&self.local, within_ms, now),
+            RoleState::Leading(leader) => {
+                leader.can_commit(&self.local)
+                    && leader.has_quorum_contact(&self.local, within_ms, now)
+            }
             RoleState::Looking(_) | RoleState::Learning(_) => true,
         }
     }

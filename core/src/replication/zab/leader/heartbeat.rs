@@ -7,6 +7,7 @@ use super::{Leader, LeaderPhase};
 use crate::base::{Event, LinkId, Mono, Now, ReplicaId};
 use crate::committed_log::Update;
 use crate::replication::zab::ZabOutput;
+use crate::replication::zab::election::has_rival;
 use crate::replication::zab::local_state::{LocalState, Transition};
 use crate::replication::zab::message::Message;
 
@@ -86,6 +87,11 @@ impl Leader {
             if local.after_ticks(self.progress_at, local.config.init_limit) <= now.mono {
                 return Transition::Elect("epoch not established within initLimit");
             }
+            if local.after_ticks(self.progress_at, local.config.sync_limit) <= now.mono
+                && has_rival(local, local.config.process)
+            {
+                return Transition::Elect("epoch not established, and another server can lead");
+            }
             if self.needs_new_epoch(local, now) {
                 return Transition::Elect("a voter had already accepted the proposed epoch");
             }
@@ -140,6 +146,14 @@ impl Leader {
             last_contact.is_some_and(|at| at.plus_ms(within_ms) > now.mono)
         };
         (local.voters()).is_quorum(|voter| voter == local.replica() || is_responsive(voter))
+    }
+
+    /// True if the synchronised learners form a quorum with this server.
+    pub fn can_commit(&self, local: &LocalState) -> bool {
+        local.voters().is_quorum(|voter| {
+            let stage = self.learner(voter).map(|learner| learner.stage);
+            voter == local.replica() || stage >= Some(SyncStage::NewLeaderAcked)
+        })
     }
 
     /// Records that bytes have arrived from a learner.
