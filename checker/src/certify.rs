@@ -198,7 +198,7 @@ fn pair_requests(history: &History) -> Vec<Invocation<'_>> {
                     *sync = (*sync).max((number, request.call));
                 }
             }
-            Body::Lost { xid } => drop(complete(*xid)),
+            Body::Indeterminate { xid } => drop(complete(*xid)),
             Body::Session(SessionEvent::Connected { session, .. }) => {
                 client.session = *session;
                 for (_, number) in &client.open {

@@ -44,7 +44,7 @@ fn client_record(record: &Record) -> ClientRecord {
         },
         Body::Return { xid, result, .. } if result.is_ok() => complete(xid, Completion::Ok),
         Body::Return { xid, .. } => complete(xid, Completion::Failed),
-        Body::Lost { xid } => complete(xid, Completion::Unknown),
+        Body::Indeterminate { xid } => complete(xid, Completion::Unknown),
         Body::Notify { .. } => RecordKind::Notified,
         Body::Session(SessionEvent::Connected { session, .. }) => {
             RecordKind::Connected { session: *session }

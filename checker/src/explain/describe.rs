@@ -29,7 +29,7 @@ pub fn body(body: &Body) -> String {
             let outcome = outcome(result);
             format!("response to xid {xid} at zxid {zxid:#x}: {outcome}")
         }
-        Body::Lost { xid } => format!("xid {xid} is abandoned, outcome unknown"),
+        Body::Indeterminate { xid } => format!("xid {xid} is abandoned, outcome unknown"),
         Body::Notify { zxid, event, path } => {
             let place = match zxid {
                 -1 => "at an unknown zxid".to_string(),

@@ -200,7 +200,7 @@ impl Unit {
                     sessions.insert(record.process, *session);
                     open.insert((record.process, *xid), units.len());
                 }
-                Body::Return { xid, .. } | Body::Lost { xid } => {
+                Body::Return { xid, .. } | Body::Indeterminate { xid } => {
                     if let Some(unit_index) = open.remove(&(record.process, *xid)) {
                         units[unit_index].second = Some(index);
                         if let Body::Return { zxid, .. } = record.body {

@@ -65,7 +65,7 @@ fn tree_at(
         let is_kept = match &history.records[unit.first as usize].body {
             Body::Invoke { op, .. } => op.is_transaction() || op.ignores_tree(),
             Body::Return { .. } | Body::Notify { .. } => false,
-            Body::Lost { .. } | Body::Session(_) | Body::Ping { .. } | Body::Final => true,
+            Body::Indeterminate { .. } | Body::Session(_) | Body::Ping { .. } | Body::Final => true,
         };
         is_kept && unit.zxid.is_none_or(|place| place <= zxid)
     };

@@ -135,7 +135,7 @@ impl Original<'_> {
             Body::Ping { .. } | Body::Final => 1,
             Body::Invoke { op, .. } if !op.is_transaction() => 2,
             Body::Invoke { .. } if unit.zxid.is_none() => 3,
-            Body::Session(_) | Body::Return { .. } | Body::Lost { .. } => 4,
+            Body::Session(_) | Body::Return { .. } | Body::Indeterminate { .. } => 4,
             Body::Invoke { .. } => 5,
         }
     }

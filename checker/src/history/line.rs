@@ -145,7 +145,7 @@ impl Line<'_> {
                 zxid: need(self.zxid, "zxid")?,
                 result: Err(named(self.error.as_ref(), "error", error_of)?),
             },
-            "info" => Body::Lost {
+            "info" => Body::Indeterminate {
                 xid: need(self.xid, "xid")?,
             },
             "notify" => Body::Notify {

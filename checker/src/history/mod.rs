@@ -301,7 +301,7 @@ pub enum TxnKind {
 #[serde(untagged)]
 pub enum Body {
     /// A request was handed to the client's connection. Exactly one [`Body::Return`] or
-    /// [`Body::Lost`] with the same process and xid follows, unless the history ends first.
+    /// [`Body::Indeterminate`] with the same process and xid follows, unless the history ends first.
     Invoke {
         /// The session id, or 0 if the client has no session yet.
         #[serde(serialize_with = "write::hex")]
@@ -320,7 +320,7 @@ pub enum Body {
         result: Result<Reply, ErrorCode>,
     },
     /// The client abandoned a request. Whether it took effect is unknown.
-    Lost { xid: i32 },
+    Indeterminate { xid: i32 },
     /// A watch notification arrived.
     Notify {
         /// The zxid of the change, or -1 if the server does not send it.
@@ -375,7 +375,7 @@ pub enum SessionEvent {
         address: Option<Arc<str>>,
     },
     /// The connection failed, or the client closed it. Each request in flight gets its own
-    /// [`Body::Lost`].
+    /// [`Body::Indeterminate`].
     Disconnected,
     /// The server reported that the session has expired (timeout 0).
     Expired {

@@ -99,7 +99,7 @@ impl Serialize for Record {
                 Body::Invoke { .. } => "invoke",
                 Body::Return { result: Ok(_), .. } => "ok",
                 Body::Return { result: Err(_), .. } => "fail",
-                Body::Lost { .. } => "info",
+                Body::Indeterminate { .. } => "info",
                 Body::Notify { .. } => "notify",
                 Body::Session(_) => "session",
                 Body::Ping { .. } => "ping",

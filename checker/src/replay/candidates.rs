@@ -234,8 +234,8 @@ fn live_until(prepared: &PreparedHistory<'_>, path: &str, zxid: i64) -> u64 {
         }
     }
     // An indeterminate create may have recreated the node with a shorter TTL.
-    let lost = prepared.with_role(Role::Indeterminate);
-    for op in lost.flat_map(|request| request.op.parts()) {
+    let unacked = prepared.with_role(Role::Indeterminate);
+    for op in unacked.flat_map(|request| request.op.parts()) {
         if let Op::Create {
             path: requested,
             sequential,

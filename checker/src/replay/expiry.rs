@@ -57,7 +57,7 @@ fn check_resurrected(prepared: &PreparedHistory<'_>) -> Result<(), Box<Violation
                 prepared.index_of_session(*session)
             }
             Body::Invoke { .. }
-            | Body::Lost { .. }
+            | Body::Indeterminate { .. }
             | Body::Notify { .. }
             | Body::Session(_)
             | Body::Ping { .. }

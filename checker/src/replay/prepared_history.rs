@@ -236,7 +236,7 @@ impl<'h> Builder<'h> {
             Body::Return { xid, zxid, result } => {
                 self.reply(index, process, time, *xid, *zxid, Some(result))?
             }
-            Body::Lost { xid } => self.reply(index, process, time, *xid, 0, None)?,
+            Body::Indeterminate { xid } => self.reply(index, process, time, *xid, 0, None)?,
             Body::Notify { .. } | Body::Final => {}
             Body::Ping { sent } => {
                 if *sent > time {

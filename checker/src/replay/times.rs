@@ -48,7 +48,7 @@ impl Times {
                 // Like a read, the reply to a setWatches carries the zxid of the state it saw.
                 Body::Session(SessionEvent::SetWatchesDone { zxid }) if *zxid > 0 => (*zxid, false),
                 Body::Invoke { .. }
-                | Body::Lost { .. }
+                | Body::Indeterminate { .. }
                 | Body::Session(_)
                 | Body::Ping { .. }
                 | Body::Final => continue,
@@ -360,7 +360,7 @@ fn check_connects(prepared: &PreparedHistory<'_>) -> Result<(), Box<Violation>> 
                 }
             }
             Body::Invoke { .. }
-            | Body::Lost { .. }
+            | Body::Indeterminate { .. }
             | Body::Notify { .. }
             | Body::Session(_)
             | Body::Ping { .. }

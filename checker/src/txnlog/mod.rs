@@ -195,7 +195,7 @@ fn last_seen_zxid(history: &History) -> i64 {
         | Body::Notify { zxid, .. }
         | Body::Session(SessionEvent::SetWatchesDone { zxid }) => *zxid,
         Body::Invoke { .. }
-        | Body::Lost { .. }
+        | Body::Indeterminate { .. }
         | Body::Session(_)
         | Body::Ping { .. }
         | Body::Final => 0,

@@ -81,7 +81,9 @@ fn renumbered(mut history: History) -> History {
                 names.insert(*xid, number);
                 *xid = number;
             }
-            Body::Return { xid, .. } | Body::Lost { xid } => *xid = busy.remove(xid).unwrap(),
+            Body::Return { xid, .. } | Body::Indeterminate { xid } => {
+                *xid = busy.remove(xid).unwrap()
+            }
             _ => {}
         }
     }

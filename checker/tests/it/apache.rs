@@ -129,7 +129,7 @@ fn mass_session_expiry_is_ordered_by_reads_of_ephemeral_nodes() {
 /// three tries, the search must put the session's end late enough to leave free zxids for both
 /// creates.
 #[test]
-fn close_is_ordered_after_preceding_lost_creates() {
+fn close_is_ordered_after_preceding_unacked_creates() {
     let mut builder = Builder::new(Header::default());
     builder.open(1);
     builder.open(2);

@@ -87,7 +87,7 @@ fn completed(history: &History, record: usize) -> bool {
     let mut own = later.iter().filter(|later| later.process == invoke.process);
     own.find_map(|later| match later.body {
         Body::Return { xid, .. } if xid == number => Some(true),
-        Body::Lost { xid } if xid == number => Some(false),
+        Body::Indeterminate { xid } if xid == number => Some(false),
         _ => None,
     })
     .unwrap_or(false)

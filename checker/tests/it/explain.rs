@@ -228,13 +228,13 @@ fn explanation_includes_the_expected_response() {
 /// flight.
 #[test]
 fn explanation_shows_recent_writes_including_rejected_and_in_flight_ones() {
-    let lost = |data| indeterminate(2, (50, 90), op::set("/x", data, -1));
+    let unacked = |data| indeterminate(2, (50, 90), op::set("/x", data, -1));
     let op = op::set("/y", "rejected", 7);
     let rejected = request(1, (40, 41), op, 9, Err(ErrorCode::BAD_VERSION));
     let mut lines: Vec<Line> = (5..9)
         .map(|zxid| create(1, (zxid, zxid + 1), &format!("/n{zxid}"), zxid as i64))
         .collect();
-    lines.extend([rejected, lost("running")]);
+    lines.extend([rejected, unacked("running")]);
     lines.push(create(1, (70, 71), "/later", 10));
     lines.push(get(3, (60, 80), "/a", "wrong", A0, 9));
     let history = history(start(), &lines);

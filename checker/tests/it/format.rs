@@ -105,7 +105,7 @@ fn sample() -> History {
         invoke(2, set),
         fail(2, ErrorCode::BAD_VERSION),
         invoke(3, delete),
-        Body::Lost { xid: 3 },
+        Body::Indeterminate { xid: 3 },
         invoke(4, Op::Multi { ops }),
         ok(4, Reply::Multi(results)),
         invoke(5, op::get_watching(path.clone())),
@@ -145,7 +145,7 @@ fn sample() -> History {
         Body::Session(SessionEvent::Abandoned { session }),
         Body::Final,
         invoke(13, container),
-        Body::Lost { xid: 13 },
+        Body::Indeterminate { xid: 13 },
         invoke(12, Op::Close),
         ok(12, Reply::Done),
     ];

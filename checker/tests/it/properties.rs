@@ -360,28 +360,28 @@ fn each_part_of_a_multi_is_checked_against_the_known_identities() {
 #[test]
 fn an_indeterminate_write_may_or_may_not_take_effect() {
     let one = stat(1, 5, 1, "1");
-    let lost = indeterminate(1, (0, 10), op::set("/a", "1", -1));
-    assert_valid(&[lost.clone(), get(2, (20, 21), "/a", "1", one, 5)]);
-    assert_valid(&[lost.clone(), get(2, (20, 21), "/a", "0", A0, 4)]);
+    let unacked = indeterminate(1, (0, 10), op::set("/a", "1", -1));
+    assert_valid(&[unacked.clone(), get(2, (20, 21), "/a", "1", one, 5)]);
+    assert_valid(&[unacked.clone(), get(2, (20, 21), "/a", "0", A0, 4)]);
     let hidden = set(2, (20, 21), "/a", "2", stat(1, 6, 2, "2"));
-    assert_valid(&[lost.clone(), hidden.clone()]);
+    assert_valid(&[unacked.clone(), hidden.clone()]);
     assert_violates(Property::StatArithmetic, &[hidden], &[]);
-    let twice = [lost, set(2, (20, 21), "/a", "2", stat(1, 7, 3, "2"))];
+    let twice = [unacked, set(2, (20, 21), "/a", "2", stat(1, 7, 3, "2"))];
     assert_violates(Property::StatArithmetic, &twice, &[]);
 }
 
 #[test]
 fn an_indeterminate_write_is_fenced_by_its_sessions_next_transaction() {
-    let lost = indeterminate(1, (0, 10), op::set("/a", "1", -1));
+    let unacked = indeterminate(1, (0, 10), op::set("/a", "1", -1));
     let next = create(1, (11, 12), "/m", 5);
     let late = get(2, (20, 21), "/a", "1", stat(1, 6, 1, "1"), 6);
-    assert_violates(Property::StatArithmetic, &[lost, next, late], &[1]);
+    assert_violates(Property::StatArithmetic, &[unacked, next, late], &[1]);
 }
 
 #[test]
 fn response_without_a_request_is_malformed() {
     let mut history = History::new(Header::default());
-    history.push(1, 0, Body::Lost { xid: 1 });
+    history.push(1, 0, Body::Indeterminate { xid: 1 });
     assert!(matches!(
         check(&history, &Options::default()),
         Verdict::Malformed { record: 0, .. }

@@ -38,11 +38,11 @@ fn close_cannot_fail_with_a_tree_error() {
 /// Wrongly valid: an indeterminate write got a zxid from before the history.
 #[test]
 fn an_indeterminate_delete_does_not_explain_the_state_before_it() {
-    let lost = indeterminate(2, (0, 10), op::delete("/a", -1));
+    let unacked = indeterminate(2, (0, 10), op::delete("/a", -1));
     let get = op::get("/a");
     let gone = |zxid| completed(get.clone(), zxid, Err(ErrorCode::NO_NODE));
-    assert_violates(Property::OneOrder, &[lost.clone(), gone(4)]);
-    assert_valid(&[lost, gone(5)]);
+    assert_violates(Property::OneOrder, &[unacked.clone(), gone(4)]);
+    assert_valid(&[unacked, gone(5)]);
 }
 
 /// Wrongly valid: the node once had an ACL that denied the client read access, so the checker
@@ -74,14 +74,14 @@ fn delivered_notification_is_not_treated_as_suppressed() {
 /// Wrongly valid: an indeterminate create got a zxid with the counter 0.
 #[test]
 fn no_transaction_has_a_zxid_with_counter_zero() {
-    let lost = indeterminate(2, (0, 10), create_with("/a/k", false, false));
+    let unacked = indeterminate(2, (0, 10), create_with("/a/k", false, false));
     let parent = Stat {
         num_children: 1,
         cversion: 1,
         pzxid: 1 << 32,
         ..A0
     };
-    let lines = [lost, exists(1, (20, 21), "/a", 1 << 32 | 1, Ok(parent))];
+    let lines = [unacked, exists(1, (20, 21), "/a", 1 << 32 | 1, Ok(parent))];
     assert_violates(Property::ZxidSanity, &lines);
 }
 
@@ -109,13 +109,13 @@ fn indeterminate_write_may_explain_an_earlier_notification() {
         let op = op::exists_watching(path);
         request(1, time, op, 4, Err(ErrorCode::NO_NODE))
     };
-    let lost = |op, time| indeterminate(2, time, op);
+    let unacked = |op, time| indeterminate(2, time, op);
     let gone = op::delete("/a/x", -1);
     let lines = [
         watching("/a/x", (0, 1)),
         watching("/a/k", (0, 1)),
-        lost(create_with("/a/x", false, false), (2, 9)),
-        lost(gone, (3, 9)),
+        unacked(create_with("/a/x", false, false), (2, 9)),
+        unacked(gone, (3, 9)),
         create(3, (4, 5), "/a/k", 7),
         create(3, (6, 7), "/a/x", 8),
         notify(1, 10, EventType::NodeCreated, "/a/x", -1),
@@ -147,14 +147,14 @@ fn indeterminate_write_is_ordered_after_earlier_requests_of_its_session() {
 /// tree can produce this response.
 #[test]
 fn indeterminate_writes_cannot_explain_an_impossible_response() {
-    let lost = |session, op| indeterminate(session, (0, 10), op);
+    let unacked = |session, op| indeterminate(session, (0, 10), op);
     let delete = |version| op::delete("/a", version);
     let lines = [
-        lost(2, delete(-1)),
-        lost(2, delete(1)),
-        lost(3, create_with("/a", true, false)),
-        lost(3, op::set("/a", "1", 1)),
-        lost(3, create_with("/a", true, false)),
+        unacked(2, delete(-1)),
+        unacked(2, delete(1)),
+        unacked(3, create_with("/a", true, false)),
+        unacked(3, op::set("/a", "1", 1)),
+        unacked(3, create_with("/a", true, false)),
         exists(1, (20, 21), "/a", 1 << 32 | 2, Err(ErrorCode::BAD_VERSION)),
     ];
     assert_violates(Property::LinearizableWrites, &lines);
@@ -163,7 +163,7 @@ fn indeterminate_writes_cannot_explain_an_impossible_response() {
 /// Wrongly unknown: the search stopped at a depth of six, although there were few candidates.
 #[test]
 fn indeterminate_writes_without_a_delete_cannot_explain_a_missing_node() {
-    let lost = |session, op| indeterminate(session, (0, 10), op);
+    let unacked = |session, op| indeterminate(session, (0, 10), op);
     let twice = Op::Multi {
         ops: vec![
             create_with("/a", true, false),
@@ -172,12 +172,12 @@ fn indeterminate_writes_without_a_delete_cannot_explain_a_missing_node() {
     };
     let set = |version| op::set("/a", "1", version);
     let lines = [
-        lost(3, create_with("/a", false, false)),
-        lost(3, twice),
-        lost(2, set(0)),
-        lost(1, create_with("/a", false, false)),
-        lost(2, set(-1)),
-        lost(2, set(0)),
+        unacked(3, create_with("/a", false, false)),
+        unacked(3, twice),
+        unacked(2, set(0)),
+        unacked(1, create_with("/a", false, false)),
+        unacked(2, set(-1)),
+        unacked(2, set(0)),
         request(3, (20, 21), set(-1), 11, Err(ErrorCode::NO_NODE)),
     ];
     let verdict = verify(&history(start(), &lines));
@@ -188,7 +188,7 @@ fn indeterminate_writes_without_a_delete_cannot_explain_a_missing_node() {
 /// of the first node says nothing about the second, although both have the same zxid.
 #[test]
 fn version_restarts_when_a_multi_recreates_a_node() {
-    let lost = |session, op| indeterminate(session, (3, 10), op);
+    let unacked = |session, op| indeterminate(session, (3, 10), op);
     let (make, set) = (create_with("/q/n", false, false), op::set("/q/n", "", -1));
     let delete = op::delete("/q/n", -1);
     let made = Ok(Reply::Path("/q/n".into()));
@@ -202,14 +202,14 @@ fn version_restarts_when_a_multi_recreates_a_node() {
         aversion: 1,
         ..stat(5, 5, 0, "")
     };
-    let lost_acl = [twice.clone(), lost(2, acl), seen(once)];
-    let lost_sets = [
+    let unacked_acl = [twice.clone(), unacked(2, acl), seen(once)];
+    let unacked_sets = [
         twice,
-        lost(2, set.clone()),
-        lost(3, set),
+        unacked(2, set.clone()),
+        unacked(3, set),
         seen(stat(5, 8, 2, "")),
     ];
-    for lines in [&lost_acl[..], &lost_sets[..]] {
+    for lines in [&unacked_acl[..], &unacked_sets[..]] {
         let (verdict, _) =
             check_with_certificate(&history(start(), lines), &Options::default(), &mut 0);
         assert_eq!(verdict.word(), "valid", "{verdict}");
@@ -240,7 +240,7 @@ fn indeterminate_multi_cannot_delete_a_node_while_it_has_a_child() {
 /// requests deleted and created `/a`. Much later, a completed request deletes `/a`.
 fn assert_valid_with_uncertain_watch(lines: Vec<Line>) {
     let served = |op| request(9, (1, 2), op, 4, Ok(Reply::Done));
-    let lost = |session, time, op| Lost { session, time, op };
+    let unacked = |session, time, op| Indeterminate { session, time, op };
     let path: Path = "/".into();
     let mode = WatchMode::Recursive;
     let watches = WatchKind::Any;
@@ -248,10 +248,10 @@ fn assert_valid_with_uncertain_watch(lines: Vec<Line>) {
     let deleted = request(6, (60, 61), delete.clone(), 60, Ok(Reply::Done));
     let mut scenario = vec![
         served(op::add_watch(path.clone(), mode)),
-        lost(9, (3, 4), op::remove_watches(path.clone(), watches)),
-        lost(2, (5, 9), delete),
-        lost(3, (5, 9), create_with("/a", false, false)),
-        lost(4, (5, 9), op::set("/x", "never", -1)),
+        unacked(9, (3, 4), op::remove_watches(path.clone(), watches)),
+        unacked(2, (5, 9), delete),
+        unacked(3, (5, 9), create_with("/a", false, false)),
+        unacked(4, (5, 9), op::set("/x", "never", -1)),
         notify(9, 7, EventType::NodeDeleted, "/a", -1),
         notify(9, 8, EventType::NodeCreated, "/a", -1),
         deleted,
@@ -304,7 +304,7 @@ fn add_watch(path: &str, mode: WatchMode, time: (u64, u64), zxid: i64) -> Line {
 /// like a duplicate.
 #[test]
 fn notification_of_an_indeterminate_write_need_not_advance_the_cursor() {
-    let lost = |op| indeterminate(2, (2, 99), op);
+    let unacked = |op| indeterminate(2, (2, 99), op);
     let delete = op::delete("/k", -1);
     let remove = op::remove_watches("/", WatchKind::Data);
     let set_a = |version: i32, zxid| {
@@ -314,9 +314,9 @@ fn notification_of_an_indeterminate_write_need_not_advance_the_cursor() {
     let mut lines = vec![
         add_watch("/", WatchMode::Recursive, (0, 1), 4),
         request(1, (1, 2), remove, 4, Ok(Reply::Done)),
-        lost(create_with("/k", false, false)),
-        lost(delete),
-        lost(op::set("/a", "2", -1)),
+        unacked(create_with("/k", false, false)),
+        unacked(delete),
+        unacked(op::set("/a", "2", -1)),
     ];
     lines.extend((1..15).map(|version| set_a(version, 6 + i64::from(version))));
     lines.push(set(3, (21, 22), "/x", "1", stat(2, 21, 1, "1")));

@@ -193,8 +193,8 @@ fn servers_that_never_rejoined_add_no_order() {
 
 /// Four indeterminate writes create and delete `/q/e` twice, which only the Stat of `/q` shows.
 /// Without a log, the search must guess their zxids, so a limit of zero guesses gives `unknown`.
-fn lost_children() -> Vec<Line> {
-    let lost =
+fn unacked_children() -> Vec<Line> {
+    let unacked =
         |session: i64, op: Op| indeterminate(session, (session as u64, session as u64 + 10), op);
     let delete = || op::delete("/q/e", -1);
     let seen = Stat {
@@ -204,10 +204,10 @@ fn lost_children() -> Vec<Line> {
         ..stat(4, 4, 0, "")
     };
     vec![
-        lost(1, create_with("/q/e", false, false)),
-        lost(2, delete()),
-        lost(3, create_with("/q/e", false, false)),
-        lost(4, delete()),
+        unacked(1, create_with("/q/e", false, false)),
+        unacked(2, delete()),
+        unacked(3, create_with("/q/e", false, false)),
+        unacked(4, delete()),
         create(5, (4000, 4001), "/q/z", 9),
         exists(9, (5000, 5001), "/q", 9, Ok(seen)),
     ]
@@ -221,7 +221,7 @@ fn hard(lines: &[Line]) -> (History, Options) {
     (history, options)
 }
 
-/// The servers' log of [`lost_children`]: zxid, session and xid of each request.
+/// The servers' log of [`unacked_children`]: zxid, session and xid of each request.
 const LOG: [(i64, i64, i32); 5] = [(5, 1, 1), (6, 2, 2), (7, 3, 3), (8, 4, 4), (9, 5, 5)];
 
 fn logged(log: &[(i64, i64, i32)]) -> Server {
@@ -243,7 +243,7 @@ fn with_logs(history: &History, options: &Options, servers: &[Server]) -> Histor
 
 #[test]
 fn log_resolves_indeterminate_writes() {
-    let (bare, options) = hard(&lost_children());
+    let (bare, options) = hard(&unacked_children());
     let found = with_logs(&bare, &options, &[logged(&LOG)]);
     assert_eq!(found.header.txns, Some(5));
     let verdict = check_verified(&found, &options);
@@ -252,7 +252,7 @@ fn log_resolves_indeterminate_writes() {
 
 #[test]
 fn acknowledged_write_missing_from_the_log_is_a_violation_if_the_search_is_inconclusive() {
-    let (bare, options) = hard(&lost_children());
+    let (bare, options) = hard(&unacked_children());
     let log = [(5, 2, 2), (6, 1, 1), (7, 4, 4), (8, 3, 3), (9, 77, 5)];
     let found = with_logs(&bare, &options, &[logged(&log)]);
     let verdict = check(&found, &options);
@@ -273,7 +273,7 @@ fn acknowledged_write_missing_from_the_log_is_a_violation_if_the_search_is_incon
 /// even the one that fewer servers have.
 #[test]
 fn history_is_valid_if_any_logged_order_explains_it() {
-    let (bare, options) = hard(&lost_children());
+    let (bare, options) = hard(&unacked_children());
     let right = logged(&LOG);
     let wrong = logged(&[(5, 2, 2), (6, 1, 1), (7, 4, 4), (8, 3, 3), (9, 5, 5)]);
     for servers in [[&right, &right, &wrong], [&right, &wrong, &wrong]] {
@@ -286,11 +286,11 @@ fn history_is_valid_if_any_logged_order_explains_it() {
     assert_eq!(check(&found, &options).word(), "invalid");
 }
 
-/// Continues [`lost_children`]: session 6 sends two indeterminate writes of `/x`, xids 7 and 9, and
+/// Continues [`unacked_children`]: session 6 sends two indeterminate writes of `/x`, xids 7 and 9, and
 /// a client reads "x" from `/x`, written at zxid 12 with version `version`. Finally, session 8
 /// sends an indeterminate write with xid 12.
-fn lost_writes(data: [&str; 2], version: i32) -> Vec<Line> {
-    let lost = |session: i64, time: u64, data: &str| {
+fn unacked_writes(data: [&str; 2], version: i32) -> Vec<Line> {
+    let unacked = |session: i64, time: u64, data: &str| {
         indeterminate(session, (time, time + 10), op::set("/x", data, -1))
     };
     let other = |time: u64, zxid: i64, version: i32| {
@@ -298,19 +298,19 @@ fn lost_writes(data: [&str; 2], version: i32) -> Vec<Line> {
         set(7, (time, time + 1), "/y", "o", stat)
     };
     let found = stat(2, 12, version, "x");
-    let mut lines = lost_children();
+    let mut lines = unacked_children();
     lines.extend([
-        lost(6, 6000, data[0]),
+        unacked(6, 6000, data[0]),
         other(6100, 11, 1),
-        lost(6, 6200, data[1]),
+        unacked(6, 6200, data[1]),
         other(6300, 13, 2),
         get(8, (7000, 7001), "/x", "x", found, 13),
-        lost(8, 8000, "late"),
+        unacked(8, 8000, "late"),
     ]);
     lines
 }
 
-/// The complete servers' log of [`lost_writes`]; `ours` are the transactions of session 6.
+/// The complete servers' log of [`unacked_writes`]; `ours` are the transactions of session 6.
 fn log_of_writes(ours: &[(i64, i64, i32)]) -> Server {
     let others = [(10, 9, 0), (11, 7, 8), (12, 9, 0), (13, 7, 10)];
     let mut log = [ours, &LOG, &others].concat();
@@ -321,7 +321,7 @@ fn log_of_writes(ours: &[(i64, i64, i32)]) -> Server {
 
 #[test]
 fn logged_write_at_an_impossible_zxid_is_a_violation() {
-    let (bare, options) = hard(&lost_writes(["-", "x"], 1));
+    let (bare, options) = hard(&unacked_writes(["-", "x"], 1));
     let verdict = |ours: &[(i64, i64, i32)]| {
         let history = with_logs(&bare, &options, &[log_of_writes(ours)]);
         check(&history, &options)
@@ -347,12 +347,12 @@ fn logged_write_at_an_impossible_zxid_is_a_violation() {
     }
 }
 
-/// Like [`lost_writes`], from a client that restarts its xids on each connection, so that both
+/// Like [`unacked_writes`], from a client that restarts its xids on each connection, so that both
 /// writes have xid 7.
 fn verdict_with_same_xid(data: [&str; 2], version: i32, ours: &[(i64, i64, i32)]) -> Verdict {
-    let (mut bare, _) = hard(&lost_writes(data, version));
+    let (mut bare, _) = hard(&unacked_writes(data, version));
     for record in &mut bare.records {
-        if let Body::Invoke { xid, .. } | Body::Lost { xid } = &mut record.body
+        if let Body::Invoke { xid, .. } | Body::Indeterminate { xid } = &mut record.body
             && record.process == 6
         {
             *xid = 7;

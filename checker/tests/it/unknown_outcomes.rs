@@ -19,9 +19,9 @@ fn assert_valid_within(tries_max: u64, lines: &[Line]) {
     assert_eq!(verdict.word(), "valid", "{verdict}");
 }
 
-fn lost(session: i64, op: Op) -> Line {
+fn unacked(session: i64, op: Op) -> Line {
     let time = (session as u64, session as u64 + 10);
-    Lost { session, time, op }
+    Indeterminate { session, time, op }
 }
 
 /// A read of `/q` at `zxid`, when the node has had `creates` children in total and currently has
@@ -49,15 +49,15 @@ fn numbered(session: i64, time: (u64, u64), number: i32, zxid: i64) -> Line {
 
 /// No client saw the ephemeral node, but the counters of its parent show that it existed.
 #[test]
-fn parent_stat_reveals_a_lost_ephemeral_and_its_session_end() {
-    let lost = lost(1, create_with("/q/e", true, false));
+fn parent_stat_reveals_a_unacked_ephemeral_and_its_session_end() {
+    let unacked = unacked(1, create_with("/q/e", true, false));
     let last = create(2, (4000, 4001), "/q/z", 9);
-    assert_eq!(verdict(&[lost.clone(), parent(8, 4, 0, 6)]), "valid");
-    assert_eq!(verdict(&[lost.clone(), parent(8, 4, 1, 6)]), "valid");
-    let unseen = [lost.clone(), last.clone(), parent(9, 5, 1, 9)];
+    assert_eq!(verdict(&[unacked.clone(), parent(8, 4, 0, 6)]), "valid");
+    assert_eq!(verdict(&[unacked.clone(), parent(8, 4, 1, 6)]), "valid");
+    let unseen = [unacked.clone(), last.clone(), parent(9, 5, 1, 9)];
     assert_eq!(verdict(&unseen), "valid");
     // Invalid: the counters show more creates than were sent, or that one node was deleted twice.
-    let twice = [lost.clone(), last.clone(), parent(9, 6, 1, 9)];
+    let twice = [unacked.clone(), last.clone(), parent(9, 6, 1, 9)];
     assert_eq!(verdict(&twice), "invalid");
     let gone = Stat {
         cversion: 10,
@@ -66,17 +66,17 @@ fn parent_stat_reveals_a_lost_ephemeral_and_its_session_end() {
         ..stat(4, 4, 0, "")
     };
     let gone = exists(9, (5000, 5001), "/q", 9, Ok(gone));
-    assert_eq!(verdict(&[lost, last, gone]), "invalid");
+    assert_eq!(verdict(&[unacked, last, gone]), "invalid");
 }
 
 /// The servers overwrite the data of a `zookeeper_stats` node with the current quota usage.
 #[test]
-fn quota_usage_may_differ_from_the_data_of_its_lost_create() {
+fn quota_usage_may_differ_from_the_data_of_its_unacked_create() {
     let stats = "/zookeeper/quota/q/zookeeper_stats";
     let usage = "count=1,bytes=0";
     let lines = [
         create(2, (0, 1), "/zookeeper/quota/q", 8),
-        lost(5, create_with(stats, false, false)),
+        unacked(5, create_with(stats, false, false)),
         get(9, (5000, 5001), stats, usage, stat(9, 9, 0, usage), 9),
     ];
     assert_eq!(verdict(&lines), "valid");
@@ -85,10 +85,10 @@ fn quota_usage_may_differ_from_the_data_of_its_lost_create() {
 /// The sequence number of a new node reveals earlier indeterminate creates, even if their ephemeral
 /// nodes have since been deleted by session expiry.
 #[test]
-fn next_sequence_number_reveals_lost_sequential_creates() {
+fn next_sequence_number_reveals_unacked_sequential_creates() {
     let queue = |number: i32| {
         let mut lines: Vec<Line> = (1..=3)
-            .map(|session| lost(session, create_with("/q/n-", true, true)))
+            .map(|session| unacked(session, create_with("/q/n-", true, true)))
             .collect();
         lines.push(numbered(5, (4000, 4001), number, 20));
         lines.push(listed(20, &[&format!("n-{number:010}")]));
@@ -100,12 +100,12 @@ fn next_sequence_number_reveals_lost_sequential_creates() {
 
 /// The sequence number of a node from an indeterminate create shows that earlier children existed.
 #[test]
-fn sequence_number_requires_earlier_lost_creates() {
+fn sequence_number_requires_earlier_unacked_creates() {
     let scenario = |name: &str| {
         verdict(&[
-            lost(1, create_with("/q/e", true, false)),
-            lost(1, create_with("/q/f", true, false)),
-            lost(2, create_with("/q/n-", false, true)),
+            unacked(1, create_with("/q/e", true, false)),
+            unacked(1, create_with("/q/f", true, false)),
+            unacked(2, create_with("/q/n-", false, true)),
             create(3, (4000, 4001), "/q/z", 20),
             listed(20, &[name, "z"]),
         ])
@@ -117,12 +117,12 @@ fn sequence_number_requires_earlier_lost_creates() {
 
 /// A Stat has no zxid for the last change of the ACL, but its aversion counts the changes.
 #[test]
-fn aversion_and_final_acl_reveal_lost_acl_changes() {
+fn aversion_and_final_acl_reveal_unacked_acl_changes() {
     let acl = |perms: i32| Acl::new(perms, "world", "anyone");
     let scenario = |perms: i32, aversion: i32| {
         let mut lines: Vec<Line> = [17, 19, 21]
             .map(|perms| op::set_acl("/a", &[acl(perms)], -1))
-            .map(|op| lost(1, op))
+            .map(|op| unacked(1, op))
             .into();
         lines.push(set(2, (4000, 4001), "/y", "1", stat(3, 20, 1, "1")));
         let (acl, stat) = (vec![acl(perms)], Stat { aversion, ..A0 });
@@ -143,9 +143,9 @@ fn aversion_and_final_acl_reveal_lost_acl_changes() {
 #[test]
 fn indeterminate_write_gets_a_later_zxid_if_other_writes_need_the_earlier_ones() {
     let lines = [
-        lost(1, create_with("/q/e", false, false)),
-        lost(1, create_with("/q/f", false, false)),
-        lost(2, op::set("/x", "lost", -1)),
+        unacked(1, create_with("/q/e", false, false)),
+        unacked(1, create_with("/q/f", false, false)),
+        unacked(2, op::set("/x", "lost", -1)),
         set(1, (100, 101), "/y", "1", stat(3, 7, 1, "1")),
         set(3, (200, 201), "/x", "2", stat(2, 20, 2, "2")),
         listed(20, &["e", "f"]),
@@ -191,7 +191,7 @@ fn indeterminate_creates_and_session_end_together_explain_the_parent_stat() {
     ] {
         let op = create_with(path, true, false);
         let time = (1100, 2000);
-        lines.push(Lost { session, time, op });
+        lines.push(Indeterminate { session, time, op });
     }
     let seen = |creates: i32, children: i32| {
         let seen = parent(340, creates, children, 330);
@@ -214,7 +214,7 @@ fn rejected_delete_implies_the_end_of_the_owning_session() {
     ];
     for session in 20..30 {
         let (time, op) = ((4100, 4200), create_with("/q/e", true, false));
-        lines.push(Lost { session, time, op });
+        lines.push(Indeterminate { session, time, op });
     }
     let op = op::delete("/q/e", -1);
     lines.push(request(5, (5000, 5001), op, 30, Err(ErrorCode::NO_NODE)));
@@ -240,11 +240,11 @@ fn pipelined_sets_are_placed_where_all_of_them_fit() {
     for session in [5, 6] {
         let (time, ops) = ((90, 91), sets(&["/x", "/y"]));
         let op = Op::Multi { ops };
-        lines.push(Lost { session, time, op });
+        lines.push(Indeterminate { session, time, op });
     }
     for op in sets(&["/x", "/x", "/y", "/x", "/y", "/x", "/x", "/x", "/y"]) {
         let (session, time) = (1, (200, 300));
-        lines.push(Lost { session, time, op });
+        lines.push(Indeterminate { session, time, op });
     }
     lines.push(indeterminate(3, (200, 300), op::delete("/q/e", -1)));
     lines.push(set(4, (4000, 4001), "/y", "2", stat(3, 30, 4, "2")));
@@ -261,7 +261,7 @@ fn pipelined_sets_fill_the_gaps_between_other_writes() {
     for turn in 0..16 {
         let op = op::set(["/x", "/y"][turn % 2], &format!("lost {turn}"), -1);
         let (session, time) = (1, (200, 300));
-        lines.push(Lost { session, time, op });
+        lines.push(Indeterminate { session, time, op });
     }
     for turn in 0..16_u64 {
         let path = format!("/q/other-{turn}");

@@ -356,7 +356,7 @@ impl Inner {
             return;
         };
         for xid in std::mem::take(&mut conn.pending) {
-            self.write(connection, time, Body::Lost { xid });
+            self.write(connection, time, Body::Indeterminate { xid });
         }
         let event = SessionEvent::Disconnected;
         self.write(connection, time, Body::Session(event));

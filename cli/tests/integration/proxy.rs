@@ -317,7 +317,7 @@ async fn session_on_another_server_is_the_same_process() {
             let word = match &record.body {
                 Body::Invoke { session, xid, .. } => format!("request {xid} in {session}"),
                 Body::Return { xid, .. } => format!("response {xid}"),
-                Body::Lost { xid } => format!("lost {xid}"),
+                Body::Indeterminate { xid } => format!("lost {xid}"),
                 Body::Session(SessionEvent::Connecting { session, .. }) => {
                     format!("connecting {session}")
                 }

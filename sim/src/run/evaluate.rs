@@ -92,7 +92,7 @@ fn find_reordered_write(history: &History) -> Option<Vec<String>> {
                 of_client.retain(|sent| !is_it(&sent.body));
             }
             // The connection has ended.
-            Body::Lost { .. } => {
+            Body::Indeterminate { .. } => {
                 let is_logged = |sent: &&Record| match sent.body {
                     Body::Invoke { session, xid, .. } => logged.contains(&(session, xid)),
                     _ => false,
@@ -291,7 +291,7 @@ mod tests {
             }
             let (xid, zxid, result) = (1, 0, Err(history::ErrorCode::BAD_ARGUMENTS));
             history.push(1, 0, Body::Return { xid, zxid, result });
-            history.push(1, 0, Body::Lost { xid: 2 });
+            history.push(1, 0, Body::Indeterminate { xid: 2 });
             let txn = |xid: &i32| Txn {
                 zxid: 0,
                 session,

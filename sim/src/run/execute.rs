@@ -159,7 +159,7 @@ fn ops_of(history: &History) -> Ops {
                     Err(_) => ops.failed += 1,
                 }
             }
-            Body::Lost { .. }
+            Body::Indeterminate { .. }
             | Body::Notify { .. }
             | Body::Session(_)
             | Body::Ping { .. }

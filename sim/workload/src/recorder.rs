@@ -70,7 +70,7 @@ impl fmt::Display for Outstanding {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
             f,
-            "client {} (session {:#x}) has waited since {:.3} s for the response to {:?} (xid {}) from server {}",
+            "client process {} (session {:#x}) has waited since {:.3} s for the response to {:?} (xid {}) from server {}",
             self.process,
             self.session,
             self.since as f64 / 1e9,
@@ -416,7 +416,7 @@ impl SessionRecorder {
     /// Reports a failed check of the client library as a protocol violation.
     fn report_library_error(&self, result: Result<(), String>) {
         if let Err(error) = result {
-            let error = format!("the library of client {} {error}", self.process);
+            let error = format!("the library of client process {} {error}", self.process);
             self.recorder.report_protocol_error(error);
         }
     }
@@ -515,7 +515,7 @@ impl Tap for SessionRecorder {
                 if !std::mem::take(&mut self.pending_requests).is_empty() {
                     let client = self.process;
                     let error = "did not report lost requests to its caller";
-                    let error = format!("client {client} {error}");
+                    let error = format!("client process {client} {error}");
                     self.recorder.report_protocol_error(error);
                 }
                 self.server = *server;
@@ -533,7 +533,7 @@ impl Tap for SessionRecorder {
                         Reason::Malformed => "a reply that cannot be decoded",
                         _ => "a reply that does not belong to its oldest request",
                     };
-                    let error = format!("server {server} sent client {client} {what}");
+                    let error = format!("server {server} sent client process {client} {what}");
                     self.recorder.report_protocol_error(error);
                 }
                 if std::mem::take(&mut self.handshake_sent) {
@@ -553,7 +553,7 @@ impl Tap for SessionRecorder {
                 self.pending_requests.pop_front();
                 self.publish_oldest();
                 for xid in self.xids_of(*xid) {
-                    self.write(Body::Lost { xid });
+                    self.write(Body::Indeterminate { xid });
                 }
             }
             Output::Rejected { error, .. } => {

@@ -291,12 +291,14 @@ impl Search<'_, '_, '_> {
     /// Builds the unknown verdict after the last attempt, stating what is indeterminate and where
     /// the search got stuck.
     fn unknown_verdict(&mut self) -> Verdict {
-        let lost = self.replay.candidates.list.iter();
-        let lost = lost.filter(|candidate| candidate.request.is_some()).count();
-        let what = match lost {
+        let unacked = self.replay.candidates.list.iter();
+        let unacked = unacked
+            .filter(|candidate| candidate.request.is_some())
+            .count();
+        let what = match unacked {
             0 => "sessions may have ended at several points".to_string(),
             1 => "1 write has an unknown outcome".to_string(),
-            lost => format!("{lost} writes have unknown outcomes"),
+            unacked => format!("{unacked} writes have unknown outcomes"),
         };
         let exhausted = self.violation_of_exhausted(0);
         let furthest = self.attempt.furthest.take().map(|(_, violation)| violation);

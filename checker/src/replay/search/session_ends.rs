@@ -113,18 +113,20 @@ fn ephemerals<'h>(
             }
         }
     }
-    let lost = |change| candidates.providing.get(&change).into_iter().flatten();
-    let lost = |change| lost(change).map(|&number| &candidates.list[number as usize]);
+    let unacked = |change| candidates.providing.get(&change).into_iter().flatten();
+    let unacked = |change| unacked(change).map(|&number| &candidates.list[number as usize]);
     found.retain(|&path, one| {
-        let deletes = lost(Change::Deleted(path)).map(|each| each.low + 1);
+        let deletes = unacked(Change::Deleted(path)).map(|each| each.low + 1);
         one.until = deletes.min().unwrap_or(i64::MAX);
         let name = paths.name(path);
-        let mut siblings = lost(Change::ChildCreated(paths.parent(path)));
+        let mut siblings = unacked(Change::ChildCreated(paths.parent(path)));
         let may_create_name = siblings.any(|each| {
             let op = each.request.map(|request| prepared.request(request).op);
             op.is_some_and(|op| may_create_name(op, name))
         });
-        !others.contains(&path) && !may_create_name && lost(Change::Created(path)).next().is_none()
+        !others.contains(&path)
+            && !may_create_name
+            && unacked(Change::Created(path)).next().is_none()
     });
     for (path, zxid) in deletes {
         if let Some(one) = found.get_mut(&path) {

@@ -161,7 +161,7 @@ impl<'c, 'h> Watcher<'c, 'h> {
         for (index, record) in (0..).zip(&history.records) {
             let process = record.process;
             match &record.body {
-                Body::Return { .. } | Body::Lost { .. } => {
+                Body::Return { .. } | Body::Indeterminate { .. } => {
                     let request = self.prepared.request_of[index as usize];
                     self.completed(index, process, self.prepared.request(request))?;
                 }

@@ -16,7 +16,7 @@ pub enum Line {
         op: Op,
         result: Result<Reply, ErrorCode>,
     },
-    Lost {
+    Indeterminate {
         session: i64,
         time: (u64, u64),
         op: Op,
@@ -28,7 +28,7 @@ pub enum Line {
     },
 }
 
-pub use Line::{Lost, Note, Request};
+pub use Line::{Indeterminate, Note, Request};
 
 /// Checks a history with the default options, and verifies the certificate of a valid verdict.
 pub fn verify(history: &History) -> Verdict {
@@ -55,7 +55,7 @@ pub fn request(session: i64, time: (u64, u64), op: Op, zxid: i64, result: SubRep
 
 /// A request that gets no response.
 pub fn indeterminate(session: i64, time: (u64, u64), op: Op) -> Line {
-    Lost { session, time, op }
+    Indeterminate { session, time, op }
 }
 
 pub fn session_event(session: i64, time: u64, event: SessionEvent) -> Line {
@@ -131,9 +131,9 @@ pub fn history(header: Header, lines: &[Line]) -> History {
                 let (zxid, result) = (*zxid, result.clone());
                 events.push((time.1 * MS, *session, Body::Return { xid, zxid, result }));
             }
-            Lost { session, time, op } => {
+            Indeterminate { session, time, op } => {
                 events.push((time.0 * MS, *session, invoke(*session, op)));
-                events.push((time.1 * MS, *session, Body::Lost { xid }));
+                events.push((time.1 * MS, *session, Body::Indeterminate { xid }));
             }
             Note {
                 session,

@@ -21,7 +21,7 @@ struct Invocation<'h> {
 /// A change that may have happened at a free zxid.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Candidate {
-    Lost(usize),
+    Indeterminate(usize),
     End(i64),
 }
 
@@ -84,13 +84,13 @@ fn pair_requests(history: &History) -> Vec<Invocation<'_>> {
 }
 
 fn candidates(requests: &[Invocation<'_>]) -> Vec<Candidate> {
-    let lost = |request: &Invocation<'_>| {
+    let unacked = |request: &Invocation<'_>| {
         request.reply.is_none() && request.op.is_transaction() && *request.op != Op::Close
     };
     let numbers = 0..requests.len();
     let mut candidates: Vec<Candidate> = numbers
-        .filter(|&number| lost(&requests[number]))
-        .map(Candidate::Lost)
+        .filter(|&number| unacked(&requests[number]))
+        .map(Candidate::Indeterminate)
         .collect();
     let owners = requests
         .iter()
@@ -268,7 +268,7 @@ impl Naive<'_> {
                     placed.ended.insert(session);
                     model::end(state, session, zxid)
                 }
-                Candidate::Lost(number) => {
+                Candidate::Indeterminate(number) => {
                     let request = &self.requests[number];
                     let (after, result) = model::write(state, request.op, request.session, zxid);
                     if model::is_failure(&result) {
@@ -289,7 +289,7 @@ impl Naive<'_> {
             return false;
         }
         let (number, session) = match candidate {
-            Candidate::Lost(number) => (number, self.requests[number].session),
+            Candidate::Indeterminate(number) => (number, self.requests[number].session),
             Candidate::End(session) => (self.requests.len(), session),
         };
         if placed.ended.contains(&session) {
@@ -310,13 +310,15 @@ impl Naive<'_> {
                 _ if !own => true,
                 Candidate::End(_) if *request.op == Op::Close => zxid < request.zxid,
                 Candidate::End(_) => !write || request.zxid < zxid,
-                Candidate::Lost(_) if other < number => request.zxid < zxid,
-                Candidate::Lost(_) => !write || zxid < request.zxid,
+                Candidate::Indeterminate(_) if other < number => request.zxid < zxid,
+                Candidate::Indeterminate(_) => !write || zxid < request.zxid,
             };
             real_time && session_order
         });
         let later_sibling = |&other: &Candidate| match other {
-            Candidate::Lost(other) => other > number && self.requests[other].session == session,
+            Candidate::Indeterminate(other) => {
+                other > number && self.requests[other].session == session
+            }
             Candidate::End(_) => false,
         };
         fits && !placed.at.values().any(later_sibling)

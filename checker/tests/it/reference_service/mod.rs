@@ -67,7 +67,7 @@ struct Client {
     xid: i32,
     identity: Option<Identity>,
     pending: VecDeque<Pending>,
-    lost_writes: VecDeque<(i32, Op)>,
+    unacked_writes: VecDeque<(i32, Op)>,
     inbox: VecDeque<Message>,
     position: usize,
     last_zxid: i64,
@@ -249,7 +249,7 @@ impl ReferenceService {
             return;
         }
         if self.rng.one_in(6) {
-            self.apply_lost_writes();
+            self.apply_unacked_writes();
         }
         match self.rng.below(10) {
             0..=3 => self.invoke(client),
@@ -264,10 +264,10 @@ impl ReferenceService {
         }
     }
 
-    fn apply_lost_writes(&mut self) {
+    fn apply_unacked_writes(&mut self) {
         for client in 0..self.clients.len() {
             if self.rng.one_in(2)
-                && let Some((xid, op)) = self.clients[client].lost_writes.pop_front()
+                && let Some((xid, op)) = self.clients[client].unacked_writes.pop_front()
             {
                 let _ = self.write(client, xid, &op);
             }
@@ -283,7 +283,7 @@ impl ReferenceService {
         pending.completed = true;
         let (xid, op) = (pending.xid, pending.op.clone());
         let (zxid, result) = if op.is_transaction() {
-            me.lost_writes.clear();
+            me.unacked_writes.clear();
             let (zxid, result) = self.write(client, xid, &op);
             let head = self.head();
             self.advance(client, head);

@@ -61,19 +61,19 @@ impl ReferenceService {
         let in_flight = pending
             .iter()
             .filter(|pending| !pending.completed && pending.op.is_transaction());
-        me.lost_writes
+        me.unacked_writes
             .extend(in_flight.map(|pending| (pending.xid, pending.op.clone())));
-        let reach = self.rng.below(me.lost_writes.len() + 1);
-        me.lost_writes.truncate(reach);
+        let reach = self.rng.below(me.unacked_writes.len() + 1);
+        me.unacked_writes.truncate(reach);
         for pending in pending {
-            self.record(client, Body::Lost { xid: pending.xid });
+            self.record(client, Body::Indeterminate { xid: pending.xid });
         }
         self.record_session(client, SessionEvent::Disconnected);
     }
 
     pub(super) fn while_disconnected(&mut self, client: usize) {
         match self.rng.below(12) {
-            0..=3 => self.apply_lost_writes(),
+            0..=3 => self.apply_unacked_writes(),
             4 => self.expire(client),
             5..=6 => self.reattach(client),
             _ => {}

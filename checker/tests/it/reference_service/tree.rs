@@ -143,7 +143,7 @@ impl ReferenceService {
     pub(super) fn close_session(&mut self, client: usize) {
         let _ = self.write(client, 0, &Op::Close);
         self.clients[client].closing = true;
-        self.clients[client].lost_writes.clear();
+        self.clients[client].unacked_writes.clear();
     }
 
     pub(super) fn apply(

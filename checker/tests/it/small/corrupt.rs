@@ -53,7 +53,7 @@ fn invoke_of(history: &History, at: usize) -> Option<usize> {
     let (process, number) = match &history.records[at] {
         Record {
             process,
-            body: Body::Return { xid, .. } | Body::Lost { xid },
+            body: Body::Return { xid, .. } | Body::Indeterminate { xid },
             ..
         } => (*process, *xid),
         _ => return None,
@@ -163,10 +163,10 @@ fn forget(history: &mut History, at: usize) {
     }
 }
 
-/// Replaces a response with a `Lost` record, so that the request becomes indeterminate.
+/// Replaces a response with a `Indeterminate` record, so that the request becomes indeterminate.
 fn lose(history: &mut History, at: usize) {
     if let Body::Return { xid, .. } = history.records[at].body {
-        history.records[at].body = Body::Lost { xid };
+        history.records[at].body = Body::Indeterminate { xid };
     }
 }
 

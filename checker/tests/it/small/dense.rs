@@ -21,9 +21,9 @@ struct Dense {
     log: Vec<(i64, State)>,
     history: History,
     /// The lost requests of each session, which may still take effect.
-    lost: BTreeMap<i64, VecDeque<Op>>,
+    unacked: BTreeMap<i64, VecDeque<Op>>,
     /// How many more requests may be lost.
-    lost_max: usize,
+    unacked_max: usize,
     /// The last state that a session has seen.
     seen: BTreeMap<i64, usize>,
     gone: Vec<i64>,
@@ -43,8 +43,8 @@ pub fn dense(seed: u64) -> History {
             start,
             ..Header::default()
         }),
-        lost: BTreeMap::new(),
-        lost_max: 2 + rng.below(4),
+        unacked: BTreeMap::new(),
+        unacked_max: 2 + rng.below(4),
         seen: BTreeMap::new(),
         gone: Vec::new(),
         ephemeral: rng.one_in(4),
@@ -68,7 +68,7 @@ impl Dense {
         match self.rng.below(12) {
             0..=3 => self.lose(lossy),
             4..=6 => {
-                let found = self.lost.get_mut(&lossy).and_then(VecDeque::pop_front);
+                let found = self.unacked.get_mut(&lossy).and_then(VecDeque::pop_front);
                 if let Some(op) = found.filter(|_| !self.rng.one_in(6)) {
                     let _ = self.apply(lossy, &op);
                 }
@@ -86,11 +86,11 @@ impl Dense {
     }
 
     fn lose(&mut self, session: i64) {
-        if self.lost_max > 0 && !self.gone.contains(&session) {
+        if self.unacked_max > 0 && !self.gone.contains(&session) {
             let op = self.likely_op(session, 3);
             self.invoke(session, &op);
-            self.lost_max -= 1;
-            self.lost.entry(session).or_default().push_back(op);
+            self.unacked_max -= 1;
+            self.unacked.entry(session).or_default().push_back(op);
         }
     }
 
@@ -99,7 +99,7 @@ impl Dense {
             self.zxid += 1;
             let state = model::end(self.state(), session, self.zxid);
             self.log.push((self.zxid, state));
-            self.lost.remove(&session);
+            self.unacked.remove(&session);
             self.gone.push(session);
         }
     }
@@ -111,7 +111,7 @@ impl Dense {
             return;
         }
         let op = self.likely_op(session, 4);
-        self.lost.remove(&session);
+        self.unacked.remove(&session);
         let xid = self.invoke(session, &op);
         let (zxid, result) = self.apply(session, &op);
         self.seen.insert(session, self.log.len() - 1);

@@ -21,7 +21,7 @@ struct Client {
     session: i64,
     pending: VecDeque<Pending>,
     /// Lost requests that may still take effect.
-    lost_writes: VecDeque<(i32, Op)>,
+    unacked_writes: VecDeque<(i32, Op)>,
     position: usize,
     gone: bool,
 }
@@ -89,7 +89,7 @@ impl World {
             16..=21 => self.reply(client),
             22 if self.lossy => self.lose(client),
             23 if self.ephemeral && self.rng.one_in(4) => self.expire(client),
-            _ => self.apply_lost_write(client),
+            _ => self.apply_unacked_write(client),
         }
     }
 
@@ -206,7 +206,7 @@ impl World {
         );
         let done = if op.is_transaction() {
             // Requests sent on an older connection are rejected from here on.
-            me.lost_writes.clear();
+            me.unacked_writes.clear();
             let done = self.transact(session, xid, &op);
             self.clients[client].position = self.log.len() - 1;
             done
@@ -246,20 +246,20 @@ impl World {
         let late: Vec<(i32, Op)> = late
             .map(|pending| (pending.xid, pending.op.clone()))
             .collect();
-        me.lost_writes.extend(late);
+        me.unacked_writes.extend(late);
         me.gone |= me.pending.iter().any(|pending| pending.op == Op::Close);
         self.abandon_pending(client);
     }
 
     fn abandon_pending(&mut self, client: usize) {
         for Pending { xid, .. } in std::mem::take(&mut self.clients[client].pending) {
-            self.record(client, Body::Lost { xid });
+            self.record(client, Body::Indeterminate { xid });
         }
     }
 
-    fn apply_lost_write(&mut self, client: usize) {
+    fn apply_unacked_write(&mut self, client: usize) {
         let session = self.clients[client].session;
-        if let Some((xid, op)) = self.clients[client].lost_writes.pop_front() {
+        if let Some((xid, op)) = self.clients[client].unacked_writes.pop_front() {
             // No client receives the response.
             let _ = self.transact(session, xid, &op);
         }
@@ -279,7 +279,7 @@ impl World {
             kind,
         });
         self.clients[client].gone = true;
-        self.clients[client].lost_writes.clear();
+        self.clients[client].unacked_writes.clear();
         self.abandon_pending(client);
     }
 }

@@ -30,7 +30,7 @@ fn command_reads_server_data_directories() {
         fs::write(path, bytes).unwrap();
     };
     let lines = [
-        Lost {
+        Indeterminate {
             session: 1,
             time: (1, 2),
             op: crate::op::set("/x", "lost", -1),

@@ -107,7 +107,7 @@ fn check_shape(history: &History) {
                     assert!(values.insert(data.clone()), "{data:?} is written twice");
                 }
             }
-            Body::Return { xid, .. } | Body::Lost { xid } => {
+            Body::Return { xid, .. } | Body::Indeterminate { xid } => {
                 assert!(
                     open.remove(&(*process, *xid)),
                     "a completion without an invocation"
