@@ -608,7 +608,10 @@ pub fn describe_event(event: &Event) -> Option<String> {
         }
         Event::SnapshotTaken { zxid } => format!("snapshot taken at {zxid}"),
         Event::SessionExpiring { session } => format!("expires session {session:#x}"),
-        Event::Probe { name } => format!("probe: {name}"),
+        Event::Probe { name } => match name.strip_prefix("problem: ") {
+            Some(problem) => format!("warns: {problem}"),
+            None => format!("notes: {name}"),
+        },
         Event::Halted { reason } => format!("halted: {reason}"),
         Event::Received { message, .. } | Event::Lost { message, .. } => message.clone(),
         Event::DiskFailed { operation, error } => format!("disk: {operation}: {error}"),
@@ -652,6 +655,7 @@ fn of_world(event: &TraceEvent, servers: u16) -> Option<TimelineEntry> {
     const ENDS: [&str; 3] = ["space None", "slow by 0 ns", "stuck false"];
     let (mut to, mut kind) = (Vec::new(), EntryKind::Rare);
     let text = match (event.kind, &event.detail) {
+        (TraceKind::Crash, _) if event.time == 0 => "is down from the start".into(),
         (TraceKind::Crash, _) => "crashes".into(),
         (TraceKind::PowerLoss, _) => "loses power".into(),
         (TraceKind::Pause, _) => "is paused".into(),

@@ -393,9 +393,9 @@ impl HealthyClients {
 fn describe_lost(lost: &LostConnection) -> Vec<String> {
     let (client, server) = (lost.process, lost.server);
     let what = match lost.until - lost.since {
-        0 => format!("server {server} closed the connection of client {client}"),
+        0 => format!("server {server} closed the connection of client process {client}"),
         ns => format!(
-            "client {client} had no response from server {server} for {}",
+            "client process {client} had no response from server {server} for {}",
             seconds(ns)
         ),
     };
