@@ -347,7 +347,8 @@ impl Conductor {
             add_unresolved(&mut cluster_health, &state);
         }
         for (id, health) in &mut cluster_health {
-            health.works &= !state.deployment.releases.is_too_old(ServerId(*id));
+            health.works &= !state.deployment.releases.is_too_old(ServerId(*id))
+                && !state.statuses[&ServerId(*id)].is_exiting;
         }
         let observed = Observed {
             cluster_health: &cluster_health,

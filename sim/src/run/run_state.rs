@@ -58,6 +58,8 @@ pub struct ServerStatus {
     steps: (u64, u64),
     /// The reason for the server's latest halt, if it has not served clients since.
     halted: Option<String>,
+    /// This process has halted. It may still be sending its last responses to slow clients.
+    pub is_exiting: bool,
     /// The number of snapshots received from leaders, across all processes of the server.
     pub snapshots_installed: u64,
     /// The addresses that this process has dialled successfully.
@@ -484,7 +486,10 @@ impl RunState {
                 (self.delivered, self.progress_ns) = (*zxid, by.at_ns);
             }
             // `Signal::Halted` is sent later, when the server's main task returns.
-            Event::Halted { reason } => self.status(by.server).halted = Some(reason.clone()),
+            Event::Halted { reason } => {
+                let status = self.status(by.server);
+                (status.halted, status.is_exiting) = (Some(reason.clone()), true);
+            }
             Event::SessionExpiring(session) => self.ledger.expiring(*session),
             Event::Configuration(last) => self.status(by.server).level = last.level,
             Event::Notice(_)
