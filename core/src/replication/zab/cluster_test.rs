@@ -622,6 +622,12 @@ fn a_follower_leaves_a_leader_that_cannot_commit_only_if_another_quorum_exists()
             cluster.crash(ServerId(4), 0, 0);
         }
         let zxid = cluster.must_propose(leader);
+        cluster.wait(cluster.config.quorum_timeout_ms() / 2 + 1);
+        let old = cluster.servers[&leader]
+            .zab
+            .as_ref()
+            .expect("it is running");
+        assert!(!old.has_quorum_contact(cluster.clock()));
         cluster.wait(3_000);
         let zab = |id| cluster.servers[&id].zab.as_ref().expect("it is running");
         if has_other_quorum {

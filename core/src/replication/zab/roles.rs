@@ -653,10 +653,7 @@ impl Zab {
     pub fn has_quorum_contact(&self, now: Now) -> bool {
         let within_ms = self.local.config.quorum_timeout_ms().div_ceil(2);
         match &self.state {
-            RoleState::Leading(leader) => {
-                leader.can_commit(&self.local)
-                    && leader.has_quorum_contact(&self.local, within_ms, now)
-            }
+            RoleState::Leading(leader) => leader.can_commit(&self.local, within_ms, now),
             RoleState::Looking(_) | RoleState::Learning(_) => true,
         }
     }

@@ -140,7 +140,7 @@ impl Leader {
     }
 
     /// True if a quorum has responded within the last `within_ms`.
-    pub fn has_quorum_contact(&self, local: &LocalState, within_ms: u64, now: Now) -> bool {
+    fn has_quorum_contact(&self, local: &LocalState, within_ms: u64, now: Now) -> bool {
         let is_responsive = |voter: ReplicaId| {
             let last_contact = self.learner(voter).map(|learner| learner.last_contact);
             last_contact.is_some_and(|at| at.plus_ms(within_ms) > now.mono)
@@ -148,11 +148,14 @@ impl Leader {
         (local.voters()).is_quorum(|voter| voter == local.replica() || is_responsive(voter))
     }
 
-    /// True if the synchronised learners form a quorum with this server.
-    pub fn can_commit(&self, local: &LocalState) -> bool {
+    /// True if a quorum is synchronised and has responded within the last `within_ms`.
+    pub fn can_commit(&self, local: &LocalState, within_ms: u64, now: Now) -> bool {
         local.voters().is_quorum(|voter| {
-            let stage = self.learner(voter).map(|learner| learner.stage);
-            voter == local.replica() || stage >= Some(SyncStage::NewLeaderAcked)
+            voter == local.replica()
+                || self.learner(voter).is_some_and(|learner| {
+                    learner.stage >= SyncStage::NewLeaderAcked
+                        && learner.last_contact.plus_ms(within_ms) > now.mono
+                })
         })
     }
 
