@@ -49,7 +49,7 @@ fn numbered(session: i64, time: (u64, u64), number: i32, zxid: i64) -> Line {
 
 /// No client saw the ephemeral node, but the counters of its parent show that it existed.
 #[test]
-fn parent_stat_reveals_a_unacked_ephemeral_and_its_session_end() {
+fn parent_stat_reveals_an_unacked_ephemeral_and_its_session_end() {
     let unacked = unacked(1, create_with("/q/e", true, false));
     let last = create(2, (4000, 4001), "/q/z", 9);
     assert_eq!(verdict(&[unacked.clone(), parent(8, 4, 0, 6)]), "valid");

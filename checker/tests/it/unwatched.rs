@@ -15,7 +15,7 @@ const OMITTED: Body = Body::Session(SessionEvent::WatchesOmitted);
 fn unwatched(history: &History, seed: u64, is_marked: bool) -> History {
     let mut rng = Rng(seed);
     let mut recorded = History::new(history.header.clone());
-    let mut unacked = BTreeSet::new();
+    let mut unwatched = BTreeSet::new();
     for record in &history.records {
         let process = record.process;
         let mark_omission = |recorded: &mut History| {
@@ -23,8 +23,8 @@ fn unwatched(history: &History, seed: u64, is_marked: bool) -> History {
                 recorded.push(process, record.time, OMITTED);
             }
         };
-        if !unacked.contains(&process) && process % 4 != 0 && rng.one_in(8) {
-            unacked.insert(process);
+        if !unwatched.contains(&process) && process % 4 != 0 && rng.one_in(8) {
+            unwatched.insert(process);
             mark_omission(&mut recorded);
         }
         let of_watches = matches!(
@@ -34,12 +34,12 @@ fn unwatched(history: &History, seed: u64, is_marked: bool) -> History {
                     SessionEvent::SetWatches { .. } | SessionEvent::SetWatchesDone { .. }
                 )
         );
-        if of_watches && unacked.contains(&process) {
+        if of_watches && unwatched.contains(&process) {
             continue;
         }
         recorded.records.push(record.clone());
         let connected = matches!(record.body, Body::Session(SessionEvent::Connected { .. }));
-        if connected && unacked.contains(&process) {
+        if connected && unwatched.contains(&process) {
             mark_omission(&mut recorded);
         }
     }
