@@ -347,7 +347,8 @@ mod tests {
             voters: voters.iter().copied().map(ServerId).collect(),
             ..Roster::default()
         };
-        let change = Change::new(&roster(&[1, 2]), &roster(&[1]), &BTreeMap::new(), true);
+        let hosts = BTreeMap::from([(ServerId(1), "a".to_string())]);
+        let change = Change::new(&roster(&[1, 2]), &roster(&[1]), &hosts, true);
         assert_eq!(change.request.leaving.as_deref(), Some("2"));
         let shows = |text: &'static str| change.is_shown_by(Some(Bytes::from(text)));
         assert!(shows("server.1=a:1:2:participant\nversion=5"));
