@@ -324,7 +324,8 @@ impl Check {
             let why = "a later read of the same session did not see the write";
             require(request.session == 0 || number >= seen, "R2", record, why)?;
             let (synced, read) = self.synced;
-            let why = "the read missed a write that completed before an earlier sync";
+            let why =
+                "a read after sync missed a write that had completed before the sync was sent";
             let is_exempt = self.sync != SyncGuarantee::Quorum;
             require(is_exempt || ret >= synced, "R4", read, why)?;
         }

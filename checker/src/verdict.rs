@@ -33,7 +33,7 @@ macro_rules! properties {
 
 properties! {
     LinearizableWrites = "P1", "linearizable-writes",
-        "All writes have one order that explains every response. A write sent after another one completed comes later in that order.";
+        "Writes are linearizable: one total order explains every response. A write sent after another one completed comes later in that order.";
     ConditionalWrites = "P2", "conditional-writes",
         "A write or delete with an expected version succeeds if and only if the node has that version.";
     SessionFifo = "P3", "session-fifo",
@@ -55,7 +55,7 @@ properties! {
     WatchOneShot = "P11", "watch-one-shot",
         "A one-shot watch delivers one notification; a persistent watch delivers one for each change.";
     WatchNotSpurious = "P12", "watch-not-spurious",
-        "Each notification has a registered watch and a change of its type, in the order of the changes.";
+        "Each notification matches a registered watch and a change of the reported type. Notifications arrive in the order of the changes.";
     EphemeralsEnd = "P13", "ephemerals-end-with-session",
         "The end of a session deletes all its ephemeral nodes atomically, and no request of the session takes effect later.";
     NoEarlyExpiry = "P14", "no-early-expiry",
@@ -63,7 +63,7 @@ properties! {
     SequentialNames = "P15", "sequential-names",
         "The number in a sequential name is the number of children previously created under the parent.";
     MultiAtomic = "P16", "multi-atomic",
-        "All parts of a multi take effect at one point of the order, or none.";
+        "A multi is atomic: either all of its parts take effect at one zxid, or none does.";
     StatArithmetic = "P17", "stat-arithmetic",
         "Every field of a Stat follows from the writes to the node.";
     ReplicasAgree = "P18", "replicas-agree",

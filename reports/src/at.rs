@@ -124,7 +124,7 @@ pub fn text(run: &Run, time: u64) -> String {
         ));
         let since = state
             .differ
-            .map(|since| format!("; different since {} s", seconds(since)));
+            .map(|since| format!("; memory and disk have differed since {} s", seconds(since)));
         line(format_args!(
             "    log up to {} in memory, up to {} written{}",
             state.memory,
@@ -186,7 +186,7 @@ mod tests {
         let text = text(&run, 1_060_000_000);
         for part in [
             "s1  leads epoch 1 since 0.500000 s",
-            "up to 0x100000001 in memory, up to 0x0 written; different since 1.055000 s",
+            "up to 0x100000001 in memory, up to 0x0 written; memory and disk have differed since 1.055000 s",
             "sessions: 0x1 (process 1)",
             "s1 -> s3  in flight or lost: Propose 0x100000001",
         ] {

@@ -588,12 +588,15 @@ pub fn describe_event(event: &Event) -> Option<String> {
             }
             Role::Halted => "halted".into(),
         },
-        Event::EpochAccepted { epoch } => format!("has accepted epoch {epoch} on disk"),
+        Event::EpochAccepted { epoch } => format!("persists accepted epoch {epoch}"),
         Event::Members { since, majorities } => {
             let sets: Vec<String> = majorities.iter().map(|ids| format!("{ids:?}")).collect();
-            format!("has configuration {since}, voters {}", sets.join(" and "))
+            format!(
+                "uses the configuration from zxid {since}, voters {}",
+                sets.join(" and ")
+            )
         }
-        Event::EpochCurrent { epoch } => format!("has current epoch {epoch} on disk"),
+        Event::EpochCurrent { epoch } => format!("persists current epoch {epoch}"),
         Event::Established { epoch, last } => {
             format!("established epoch {epoch}, its history ends at {last}")
         }
@@ -610,7 +613,7 @@ pub fn describe_event(event: &Event) -> Option<String> {
         Event::SessionExpiring { session } => format!("expires session {session:#x}"),
         Event::Probe { name } => match name.strip_prefix("problem: ") {
             Some(problem) => format!("warns: {problem}"),
-            None => format!("notes: {name}"),
+            None => format!("probe: {name}"),
         },
         Event::Halted { reason } => format!("halted: {reason}"),
         Event::Received { message, .. } | Event::Lost { message, .. } => message.clone(),
@@ -629,7 +632,7 @@ fn describe_disk_fault(text: &str) -> String {
         return format!("the disk is full at {} bytes", bytes.trim_end_matches(')'));
     }
     match text.split(' ').collect::<Vec<_>>()[..] {
-        ["SyncError", "on", file] => format!("{} fails", on("sync", file)),
+        ["SyncError", "on", file] => format!("{} fails", on("fsync", file)),
         ["WriteError", "on", file] => format!("{} fails", on("write", file)),
         ["ShortWrite", "on", file] => format!("{} fails after a partial write", on("write", file)),
         [pattern, "in", file, bytes] => {

@@ -172,7 +172,7 @@ fn reduced(reduction: &Reduction, all: usize) -> Reduced {
 pub fn summary(left: usize, all: usize, noun: &str, checks: u32, spent: Option<&str>) -> String {
     let why = match spent {
         None => "nothing more can be removed".into(),
-        Some(spent) => format!("{spent} ran out, so it may not be minimal"),
+        Some(spent) => format!("{spent} ran out, so the result may not be minimal"),
     };
     format!(
         "from {all} {noun} to {left} that reproduce the violation ({checks} checker runs; {why})"

@@ -203,8 +203,11 @@ fn check_completed(
         let session = prepared.sessions.get(request.session as usize);
         let why = match found.map(|index| txns[index]) {
             Ok(txn) if session.is_none_or(|session| session.id == txn.session) => continue,
-            Ok(txn) => format!("has a transaction of session {:#x} there", txn.session),
-            Err(_) if is_complete => "has nothing there".to_string(),
+            Ok(txn) => format!(
+                "has a transaction of session {:#x} at that zxid",
+                txn.session
+            ),
+            Err(_) if is_complete => "has no transaction at that zxid".to_string(),
             Err(_) => continue,
         };
         let reason = format!(
@@ -241,7 +244,7 @@ fn check_window(
         (Some(_), true) => (
             Property::LinearizableWrites,
             format!(
-                "an indeterminate write took effect at {zxid:#x}, but a client had seen {low:#x} before it was sent"
+                "an indeterminate write took effect at {zxid:#x}, but a client had seen {low:#x} before the write was sent"
             ),
         ),
         (Some(_), false) => (

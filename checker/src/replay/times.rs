@@ -266,7 +266,7 @@ fn zxid_regression(
         format!("stayed at {:#x}", request.zxid)
     };
     let indices = [earlier.invoke, earlier.done, request.invoke, request.done];
-    let reason = format!("the zxid {went} after {what} of session {session:#x}");
+    let reason = format!("the zxid in the responses to session {session:#x} {went} after {what}");
     prepared.violation(property, &indices, reason)
 }
 
@@ -300,7 +300,7 @@ fn check_synced(
         SyncGuarantee::Leader => format!("; the only leader was that of epoch {new}"),
         SyncGuarantee::Quorum if two_leaders => {
             format!(
-                "; the leader of epoch {old} may still have been alive alongside that of epoch {new}"
+                "; the deposed leader of epoch {old} may still have been serving during epoch {new}"
             )
         }
         SyncGuarantee::Quorum => String::new(),
@@ -407,7 +407,7 @@ fn check_real_time(prepared: &PreparedHistory<'_>, times: &Times) -> Result<(), 
         if let Some(step) = last(&times.anything, anything).filter(|step| step.zxid >= request.zxid)
         {
             let reason = format!(
-                "zxid {:#x} was shown to a client before the transaction at {:#x} was sent",
+                "a client saw zxid {:#x} before the transaction at {:#x} was sent",
                 step.zxid, request.zxid
             );
             let records = [step.record, index, request.done];

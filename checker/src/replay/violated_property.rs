@@ -73,7 +73,7 @@ pub fn of_mismatch(
                 ),
             };
             let reason = format!(
-                "the transaction seen at {zxid:#x}, which no completed request made, {how}"
+                "the transaction seen at {zxid:#x}, which matches no completed request, {how}"
             );
             Finding::new(Property::StatArithmetic, observation.path, reason)
                 .with([observation.record])
@@ -89,7 +89,7 @@ pub fn of_mismatch(
                 path => format!(" of {}", replay.tree.paths.name(path)),
             };
             let reason = format!(
-                "no order of the indeterminate writes explains what was seen{of} up to {zxid:#x}"
+                "no order of the indeterminate writes explains the observed state{of} up to {zxid:#x}"
             );
             Finding::new(Property::LinearizableWrites, path, reason)
         }
@@ -152,8 +152,9 @@ fn of_unattributed(replay: &Replay<'_, '_>, zxid: i64, observation: &Observation
         .is_some_and(|data| !ever_written(replay, observation.path, data));
     let record = &replay.prepared.history.records[observation.record as usize];
     if early {
-        let reason =
-            format!("an ephemeral node is gone at {zxid:#x}, before its session can have expired");
+        let reason = format!(
+            "an ephemeral node is gone at {zxid:#x}, before its session could have expired"
+        );
         return finding(Property::NoEarlyExpiry, reason);
     }
     if let Body::Notify { event, .. } = record.body {
@@ -231,7 +232,9 @@ fn finding_of(
         Diff::Missing(path) | Diff::NameMissing { child: path, .. } => {
             let node = replay.tree.node(path);
             let name = name(path);
-            let reason = format!("{name} did not exist at {zxid:#x}, but it must have existed");
+            let reason = format!(
+                "a response shows {name} as absent at {zxid:#x}, but the node should exist at that zxid"
+            );
             let property = if node.owner == NO_SESSION {
                 stale(replay, request, path)
             } else {
@@ -241,13 +244,16 @@ fn finding_of(
         }
         Diff::Extra(path) | Diff::NameExtra { child: path, .. } => {
             let name = name(path);
-            let reason = format!("{name} existed at {zxid:#x}, but it cannot have existed");
+            let reason = format!(
+                "a response shows {name} as present at {zxid:#x}, but the node should not exist at that zxid"
+            );
             let (property, records) = extra(replay, path);
             Finding::new(property, path, reason).with(records)
         }
         Diff::Data(path) => {
             let name = name(path);
-            let reason = format!("the data read from {name} differs from its data at {zxid:#x}");
+            let reason =
+                format!("the data read from {name} differs from the expected data at {zxid:#x}");
             let seen = match replay.prepared.request(request).reply {
                 Some(Ok(Reply::Data { data, .. })) => data.as_ref(),
                 _ => None,
@@ -296,8 +302,9 @@ fn finding_of(
         }
         Diff::Name { expected, ref got } => {
             let name = name(expected);
-            let reason =
-                format!("the sequential node created at {zxid:#x} must be {name}, not {got}");
+            let reason = format!(
+                "the sequential node created at {zxid:#x} was named {got}, expected {name}"
+            );
             Finding::new(Property::SequentialNames, request_path, reason)
         }
         Diff::MultiForm => Finding::new(
@@ -336,8 +343,9 @@ fn finding_of(
             let [expected, got] =
                 [expected, got].map(|code| code.map_or("success".into(), |code| code.to_string()));
             let (op, name) = (op.name(), name(path));
-            let reason =
-                format!("the {op} of {name} at {zxid:#x}{part} must return {expected}, not {got}");
+            let reason = format!(
+                "the {op} of {name} at {zxid:#x}{part} returned {got}, expected {expected}"
+            );
             Finding::new(property, path, reason).with(last_writer(path))
         }
     }

@@ -121,7 +121,7 @@ fn mass_session_expiry_is_ordered_by_reads_of_ephemeral_nodes() {
     builder.valid_within(2 * u64::from(MANY));
     // A read that shows `/q/e1` again, after its session has ended, is a violation.
     builder.names(1000, "/q", &names(1, 2), stat.mzxid);
-    builder.invalid("/q/e1 existed");
+    builder.invalid("/q/e1 as present");
 }
 
 /// A session sends two creates and a close, and then loses its connection. Later its first node is
@@ -309,8 +309,9 @@ fn notifications_without_a_zxid_are_matched_in_order() {
         builder
     };
     builder(EventType::NodeDataChanged, 1).valid();
-    builder(EventType::NodeDeleted, 1).invalid("can only have fired on NodeDataChanged");
-    builder(EventType::NodeDataChanged, 2).invalid("came before the transaction at 0x8 was sent");
+    builder(EventType::NodeDeleted, 1).invalid("expected NodeDataChanged");
+    builder(EventType::NodeDataChanged, 2)
+        .invalid("arrived before the transaction at 0x8 was sent");
 }
 
 /// Asserts that only a known bug of Apache ZooKeeper explains the history: by default, the verdict

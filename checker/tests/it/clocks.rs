@@ -51,7 +51,7 @@ fn p8_quorum_sync_sees_every_completed_write() {
     // A deposed leader may be the cause, but with `sync = quorum` the stale read is still a
     // violation.
     let reason = violates(&header, &missed(SECOND_EPOCH, 1), Property::SyncThenRead);
-    assert!(reason.contains("may still have been alive"), "{reason}");
+    assert!(reason.contains("may still have been serving"), "{reason}");
     // The write completed at the same instant as the sync was sent, so the read need not see it.
     is_valid(&header, &missed(5, 0));
 }

@@ -257,7 +257,7 @@ fn acknowledged_write_missing_from_the_log_is_a_violation_if_the_search_is_incon
     let found = with_logs(&bare, &options, &[logged(&log)]);
     let verdict = check(&found, &options);
     assert_eq!(verdict.property(), Some(Property::Durability), "{verdict}");
-    let reason = "has a transaction of session 0x4d there";
+    let reason = "has a transaction of session 0x4d at that zxid";
     assert!(verdict.to_string().contains(reason), "{verdict}");
 
     // With the default limits, the search finds a valid order by itself, and that verdict takes
@@ -332,7 +332,7 @@ fn logged_write_at_an_impossible_zxid_is_a_violation() {
         (
             &[(10, 6, 9)][..],
             Property::LinearizableWrites,
-            "took effect at 0xa, but a client had seen 0xb before it was sent",
+            "took effect at 0xa, but a client had seen 0xb before the write was sent",
         ),
         (
             &[(12, 6, 9), (14, 6, 7)],

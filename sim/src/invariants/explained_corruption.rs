@@ -33,15 +33,15 @@ impl Invariant for ExplainedCorruption {
         let (server, last) = (by.server, found.last);
         let what = match found.condition {
             DiskCondition::Intact | DiskCondition::Empty => return Ok(()),
-            DiskCondition::Corrupt { mark } => format!("a log that reached zxid {mark}"),
-            DiskCondition::EpochsLost => "epochs that are now lost".to_string(),
+            DiskCondition::Corrupt { mark } => format!("its log previously reached zxid {mark}"),
+            DiskCondition::EpochsLost => "its epoch records are lost".to_string(),
         };
         if self.disk_corrupted.contains(&by.server) {
             return Ok(());
         }
         Err(violation!(
             "ExplainedCorruption",
-            "{by} recovered a log up to zxid {last} and reports corruption: the disk once had \
+            "{by} recovered a log up to zxid {last} and reports corruption: \
              {what}",
             "no fault has corrupted the disk of server {server}",
         ))

@@ -233,7 +233,13 @@ fn longest_fields(text: &str) -> Vec<String> {
         }
     }
     fields.sort_by_key(|field| std::cmp::Reverse(field.len()));
-    let shorten = |field: &String| format!("{} characters in {:.120}", field.len(), field.trim());
+    let shorten = |field: &String| {
+        format!(
+            "large field ({} characters of debug output): {:.120}",
+            field.len(),
+            field.trim()
+        )
+    };
     fields.iter().take(3).map(shorten).collect()
 }
 

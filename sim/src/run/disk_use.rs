@@ -35,7 +35,7 @@ pub fn check(
     let is_unfinished = |name: &&String| name.ends_with(UNFINISHED_SUFFIX);
     let unfinished = names.clone().filter(is_unfinished).count();
     if unfinished > UNFINISHED_MAX {
-        return Err(grew(server, format!("{unfinished} unfinished files")));
+        return Err(grew(server, format!("{unfinished} temporary files")));
     }
     let is_snapshot = |name: &&String| name.starts_with(SNAPSHOT_PREFIX);
     let snapshots = names.clone().filter(is_snapshot).count() as u64;

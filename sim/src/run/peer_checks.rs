@@ -217,7 +217,7 @@ impl PeerChecks {
                 let (peer, round) = (*peer, syncs.remove(&id)?);
                 let has_confirmed = |id| self.pongs.get(&id).is_some_and(|pong| *pong > round);
                 (!self.is_quorum(server, has_confirmed)).then(|| {
-                    let what = format!("replies to a sync from server {peer}, but no quorum has acknowledged a ping since it arrived");
+                    let what = format!("replies to a sync from server {peer}, but no quorum has acknowledged a ping since the sync arrived");
                     ("SyncQuorum", what)
                 })
             }

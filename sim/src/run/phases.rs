@@ -198,7 +198,9 @@ impl Conductor {
             let members: Vec<ServerId> = self.state.lock().deployment.desired.members().collect();
             let equal = |conductor: &Conductor| conductor.trees_are_equal(&members);
             if !self.run_until_done(self.converge_deadline(), equal).await {
-                self.fail_liveness("the servers' trees were not equal after the recovery".into());
+                self.fail_liveness(
+                    "the servers' trees did not converge after recovery from quorum loss".into(),
+                );
             }
         }
     }
@@ -481,7 +483,7 @@ impl Conductor {
         }
         let equal = |conductor: &Conductor| conductor.trees_are_equal(survivors);
         if !self.run_until_done(deadline_ns, equal).await {
-            return self.fail_liveness(late("the servers' trees were not equal"));
+            return self.fail_liveness(late("the servers' trees did not converge"));
         }
         let are_all_up = survivors.len() == self.state.lock().deployment.desired.members().count();
         let is_settled = |conductor: &Conductor| {

@@ -100,12 +100,12 @@ fn operation(op: &DiskOp) -> String {
     match op {
         DiskOp::Create { file } => format!("create {file}"),
         DiskOp::Write { file, data, .. } => format!("write {} bytes of {file}", data.len()),
-        DiskOp::Sync { file } => format!("sync {file}"),
+        DiskOp::Sync { file } => format!("fsync {file}"),
         DiskOp::Truncate { file, len } => format!("truncate {file} to {len} bytes"),
         DiskOp::Rename { from, to } => format!("rename {from} to {to}"),
         DiskOp::Delete { file } => format!("delete {file}"),
         DiskOp::Read { file, .. } => format!("read {file}"),
-        DiskOp::SyncDir => "sync the directory".into(),
+        DiskOp::SyncDir => "fsync the directory".into(),
         DiskOp::List => "list the directory".into(),
         DiskOp::Space => "measure the free space".into(),
     }
@@ -123,7 +123,7 @@ pub fn describe_message(message: &Bytes) -> Option<String> {
                     format!("votes for server {}", vote.server)
                 });
                 format!(
-                    "Status: Looking, {vote}, history up to {} of epoch {}",
+                    "Status: Looking, {vote}, history up to {}, current epoch {}",
                     position.last, position.current
                 )
             }
@@ -208,10 +208,12 @@ fn describe_request(request: &ForwardedRequest) -> Option<String> {
             ..
         } => format!("Request: open session {session}, timeout {timeout_ms} ms"),
         ForwardedRequest::AttachSession { session, .. } => {
-            format!("Request: session {session} has moved here")
+            format!("Request: session {session} reattaches to the sender")
         }
         ForwardedRequest::Sync { session, .. } => format!("Request: sync of session {session}"),
-        ForwardedRequest::Pace { session } => format!("Request: pace session {session}"),
+        ForwardedRequest::Pace { session } => {
+            format!("Request: pace (throttle) the writes of session {session}")
+        }
         ForwardedRequest::Mark | ForwardedRequest::Touch { .. } => return None,
     })
 }
@@ -222,7 +224,9 @@ fn describe_reply(reply: &LeaderReply) -> Option<String> {
             format!("Begun: the leader's last proposal is {last_proposed}")
         }
         LeaderReply::Marked | LeaderReply::Touched { .. } => return None,
-        LeaderReply::Pace { session } => format!("Reply: pace session {session}"),
+        LeaderReply::Pace { session } => {
+            format!("Reply: pace (throttle) the writes of session {session}")
+        }
         LeaderReply::Rejected { .. } => "Reply: rejected".into(),
         LeaderReply::SessionUnknown { .. } => "Reply: unknown session".into(),
         LeaderReply::Synced { upto, .. } => format!("Reply: synced up to {upto}"),
@@ -245,7 +249,10 @@ fn describe_txn(txn: &Txn) -> String {
         }
         Txn::CloseSession { paths } => {
             let paths = paths.iter().flatten().map(|path| format!(" {path}"));
-            format!("close session, delete{}", paths.collect::<String>())
+            format!(
+                "close session, delete its ephemeral nodes (if any){}",
+                paths.collect::<String>()
+            )
         }
         Txn::Error { code } => match ErrorCode::from_wire(*code) {
             Some(known) => format!("error {known:?}"),

@@ -227,7 +227,7 @@ impl ServerMonitor {
             Ok(Message::AckEpoch { promised: true, .. }) => {
                 if !std::mem::take(&mut self.may_promise) {
                     let what = format!(
-                        "{} promised an epoch without having newly accepted it",
+                        "{} sent AckEpoch as a new promise without first persisting a new accepted epoch",
                         self.source()
                     );
                     self.state.violated("PromisedOnce", vec![what]);

@@ -154,7 +154,7 @@ impl Ledger {
         let previous = std::mem::replace(&mut self.joint, next.is_joint().then_some(next.ensemble));
         if previous == Some(next.ensemble) && next.is_joint() && session != SessionId::NONE {
             return Err(format!(
-                "committed a reconfig at zxid {} during another one",
+                "committed a reconfig at zxid {} while another reconfiguration was in progress",
                 next.zxid
             ));
         }
@@ -471,7 +471,7 @@ impl ServiceChecks {
             drop(state);
             let (id, time, session) = (self.server, seconds(now_ns), request.session.0);
             let what = format!(
-                "server {id} has reported session {session:#x} as expired, but at {time} its end is not committed"
+                "server {id} has reported session {session:#x} as expired, but at {time} the expiry is not committed"
             );
             self.state.violated("FinalExpiry", vec![what]);
         }
@@ -484,7 +484,10 @@ impl ServiceChecks {
     fn check_grants(&self, server: &Server) -> Option<(&'static str, String)> {
         self.conns.values().find_map(|granted| {
             let (invariant, how) = if !granted.is_authorised {
-                ("SessionPassword", "for a client without its password")
+                (
+                    "SessionPassword",
+                    "to a client that did not present the session password",
+                )
             } else if granted.is_read_only && server.role().serves() {
                 (
                     "ReadOnlyEnds",
@@ -577,7 +580,10 @@ impl ServiceChecks {
             self.free_bytes < FREE_BYTES_AMPLE,
         );
         if store.is_low() && !is_limited && self.snapshot_ops.is_empty() {
-            let what = format!("is low on disk space with {} bytes free", self.free_bytes);
+            let what = format!(
+                "reports low disk space although {} bytes are free",
+                self.free_bytes
+            );
             return Some(("DiskReserve", what));
         }
         let may_begin = self.snapshot_ops.is_empty() && (!is_limited || store.has_snapshot_space());
@@ -591,7 +597,8 @@ impl ServiceChecks {
         let is_stuck = !self.log_ops.is_empty() && stuck_ms > bound_ms;
         (is_stuck && self.is_timer && server.role().serves()).then(|| {
             let stuck = seconds(stuck_ms * NS_PER_MS);
-            let what = format!("serves, although its log has been stuck for {stuck}");
+            let what =
+                format!("still serves clients, although its log I/O has been stalled for {stuck}");
             ("StuckDiskServes", what)
         })
     }
@@ -614,7 +621,7 @@ fn check_staleness(
     let bound_ms = config.sync_limit * config.tick_ms * 101 / 100;
     (behind_ms > bound_ms && !server.clients().is_read_only()).then(|| {
         let what = format!(
-            "serves session {:#x} without zxid {missing}, which was committed {} ago",
+            "serves session {:#x} without having applied zxid {missing}, which was committed {} ago",
             session.0,
             seconds(now_ns - committed_ns)
         );
@@ -626,17 +633,17 @@ fn check_staleness(
 fn describe_wait(server: &Server, c: &Conn, now: Mono) -> Option<String> {
     let request = c.queue.front()?;
     let place = match request.waiting {
-        _ if c.queue.needs_capacity() => "until the client has read earlier responses",
+        _ if c.queue.needs_capacity() => "for the client to read earlier responses",
         Waiting::Write(_) | Waiting::Sync { .. } if !server.role().serves() => "for a leader",
         Waiting::Write(_) | Waiting::Sync { .. } if c.in_fair_queue => {
-            "for credit to be forwarded to the leader"
+            "for flow-control credit before it can be forwarded to the leader"
         }
         Waiting::Write(_) if !c.queue.has_write_in_flight() => "to be forwarded to the leader",
         Waiting::Write(_) => "for its transaction; it was forwarded to the leader",
         Waiting::Sync { upto: None, .. } => "for the leader's confirmation",
-        Waiting::Sync { .. } => "until the leader's commit index is applied",
+        Waiting::Sync { .. } => "for this server to apply the leader's last committed zxid",
         Waiting::Reconfigured => "for the final configuration",
-        _ => "for nothing: it is ready",
+        _ => "although nothing blocks it",
     };
     let op = OpCode::from_wire(request.op).map_or(request.op.to_string(), |op| format!("{op:?}"));
     Some(format!(

@@ -86,7 +86,7 @@ impl Application {
         if state.credentials.get(state.credentials_sent - 1) == Some(secret) {
             return Ok(());
         }
-        Err("sent a credential other than the next one that its application added".into())
+        Err("sent a credential out of order, or one that the application never added".into())
     }
 
     /// Records that the library has sent a request.

@@ -209,8 +209,9 @@ impl<'c, 'h> Watcher<'c, 'h> {
                 let registered_by = connection.registered_by(path, *watches, zxid);
                 if let Some(registered) = registered_by {
                     let indices = [registered, request.invoke, index];
-                    let reason =
-                        format!("a watch on {path} was registered, but the server has none");
+                    let reason = format!(
+                        "a watch on {path} was registered, but the server returned NoWatcher"
+                    );
                     return Err(self.violation(Property::WatchOneShot, &indices, reason));
                 }
             }
@@ -318,15 +319,18 @@ impl<'c, 'h> Watcher<'c, 'h> {
             self.comes_after(process, records, &trigger, path)
         };
         let (property, came) = if key.0.is_one_shot() || late.is_some() {
-            (Property::WatchBeforeData, "arrived before its notification")
+            (
+                Property::WatchBeforeData,
+                "arrived before the watch's notification",
+            )
         } else {
             (
                 Property::WatchOneShot,
-                "arrived, and its notification never did",
+                "arrived and the watch's notification never did",
             )
         };
         let reason = format!(
-            "the watch on {} fires for {} of {path} at {:#x}, but {how} {came}",
+            "the watch on {} was triggered by {} of {path} at {:#x}, but {how} {came}",
             key.1,
             trigger.event.name(),
             trigger.zxid

@@ -140,7 +140,7 @@ impl<'h> Watcher<'_, 'h> {
         match self.connections[&process].newest_reply {
             Some((newest, reply)) if (1..=newest).contains(&zxid) => {
                 let reason = format!(
-                    "a notification of {path} at {zxid:#x} came after a response that showed {newest:#x}"
+                    "a notification of {path} at {zxid:#x} came after a response with zxid {newest:#x}"
                 );
                 Err(self.violation(Property::WatchBeforeData, &[reply, index], reason))
             }
@@ -197,7 +197,7 @@ impl<'h> Watcher<'_, 'h> {
                 _ if key.0.is_one_shot() => {
                     let next = registration.next();
                     let next = next.map_or("another event", |next| next.event.name());
-                    let reason = format!("the watch on {path} can only have fired on {next}");
+                    let reason = format!("the watch on {path} reported {event}, expected {next}");
                     (Property::WatchNotSpurious, reason)
                 }
                 Unexpected::Repeated => {
@@ -243,7 +243,7 @@ impl<'h> Watcher<'_, 'h> {
         let connection = self.connections.entry(process).or_default();
         if zxid < connection.last_zxid {
             let reason = format!(
-                "a notification of {zxid:#x} came after one of {:#x}",
+                "a notification for zxid {zxid:#x} arrived after one for the later zxid {:#x}",
                 connection.last_zxid
             );
             return Err(self.violation(Property::WatchNotSpurious, &[record, index], reason));
@@ -251,7 +251,7 @@ impl<'h> Watcher<'_, 'h> {
         connection.last_zxid = zxid;
         let identities = connection.identities;
         if let Some(key) = connection.overdue(zxid - 1, true) {
-            let how = format!("a notification of {zxid:#x}");
+            let how = format!("a notification for zxid {zxid:#x}");
             return Err(self.missed_notification(process, key, &[index], &how));
         }
         if let (Some(order), Some(identities), Some(acl)) =
@@ -279,7 +279,7 @@ impl<'h> Watcher<'_, 'h> {
             return Ok(());
         }
         let reason = format!(
-            "a notification can only be for {zxid:#x}, but came before the transaction at {:#x} was sent",
+            "a notification that only the write at {zxid:#x} could have triggered arrived before the transaction at {:#x} was sent",
             latest.zxid
         );
         let indices = [index, latest.invoke, latest.done];

@@ -150,7 +150,7 @@ impl<'h> Watcher<'_, 'h> {
         };
         if let Some((event, path)) = due.iter().find(|due| !is_notified(due)) {
             let reason = format!(
-                "{} of {path} was missed while disconnected and never reported afterwards",
+                "{} of {path} occurred while the client was disconnected, but setWatches triggered no notification for it",
                 event.name()
             );
             return Err(self.violation(Property::WatchBeforeData, &[sent, index], reason));
@@ -172,7 +172,7 @@ impl<'h> Watcher<'_, 'h> {
                 if connection.set_watches_pending.is_empty() && is_known =>
             {
                 let reason = format!(
-                    "{} of {path} was notified during a setWatches, but no watch in that request had missed such a change",
+                    "the client was notified of {} on {path} during a setWatches, but no watch in that request had missed such a change",
                     event.name()
                 );
                 let indices = [sent, record, index];

@@ -251,7 +251,8 @@ impl Nemesis {
                 keeps_clients,
                 ..
             } => {
-                let mut what = "partitioned from a majority, which notices immediately".to_string();
+                let mut what =
+                    "partitioned from a majority (which detects it immediately)".to_string();
                 if !keeps_clients {
                     what += ", and at first from all clients";
                 }

@@ -177,7 +177,7 @@ impl Reconfig {
         let write = client.delete("/no-such-node", -1).await;
         if write.is_ok() {
             self.violated(
-                "the write after a reconfig succeeded, although its node does not exist".into(),
+                "a delete of a nonexistent node succeeded when pipelined after a reconfig".into(),
             );
         }
         match reconfig.outcome().await {
@@ -301,7 +301,7 @@ impl Operator {
                         Err(ClientError::Server(ErrorCode::BadVersion)) => return,
                         Err(ClientError::Server(ErrorCode::NoNode)) => {
                             let what = format!(
-                                "{path} was on the survivor, but is missing after the recovery"
+                                "{path} existed on the surviving server, but is missing after recovery from quorum loss"
                             );
                             return state.violated("CommittedIsKept", vec![what]);
                         }

@@ -25,7 +25,7 @@ pub(super) async fn work<R: Runtime>(actor: &mut Actor<R>) {
         };
         let (client, _events) = Client::open(&actor.rt, config, ());
         if let Err(error) = use_session(actor, &client).await {
-            let error = format!("a server in a read-only client's session {error}");
+            let error = format!("in a read-only client's session, a server {error}");
             actor.recorder.report_protocol_error(error);
         }
         let _lost = client.close().await;
