@@ -209,12 +209,13 @@ impl SessionTracker {
     /// [`SessionTracker::pause_check_at`]. A gap of more than a tick between two calls means that
     /// this server was paused and has not yet received the heartbeats sent in the meantime. All
     /// deadlines are postponed by the gap (rounded down to whole ticks) plus two ticks, so that no
-    /// session expires because of the pause.
+    /// session expires because of the pause. No session gets more time than a heartbeat at `now`
+    /// would give it.
     pub fn detect_pause(&mut self, now: Mono) {
         let gap = now.0.saturating_sub(self.last_step_at.0);
         self.last_step_at = now;
         if gap > self.tick_ns {
-            self.postpone(gap / self.tick_ns + 2);
+            self.postpone(gap / self.tick_ns + 2, now);
         }
     }
 
@@ -227,16 +228,20 @@ impl SessionTracker {
         due
     }
 
-    fn postpone(&mut self, ticks: u64) {
-        let later = |at: Mono| Mono(at.0 + ticks * self.tick_ns);
-        let buckets = std::mem::take(&mut self.buckets);
-        self.buckets = buckets
-            .into_iter()
-            .map(|(at, set)| (later(at), set))
-            .collect();
-        for tracked in self.sessions.values_mut() {
-            tracked.deadline = later(tracked.deadline);
+    fn postpone(&mut self, ticks: u64, now: Mono) {
+        let mut sessions = std::mem::take(&mut self.sessions);
+        let mut buckets: BTreeMap<Mono, Vec<SessionId>> = BTreeMap::new();
+        for (session, tracked) in sessions.iter_mut().filter(|(_, tracked)| !tracked.closing) {
+            let later = Mono(tracked.deadline.0 + ticks * self.tick_ns);
+            tracked.deadline = later.min(self.bucket(now, tracked.timeout_ms));
+            buckets.entry(tracked.deadline).or_default().push(*session);
         }
+        self.sessions = sessions;
+        // Building each set from a sorted list takes linear time.
+        let buckets = buckets.into_iter();
+        self.buckets = buckets
+            .map(|(at, ids)| (at, BTreeSet::from_iter(ids)))
+            .collect();
     }
 
     /// The number of distinct times at which sessions expire.
@@ -404,6 +409,14 @@ mod tests {
         t.detect_pause(at(400));
         assert!(t.expire_due(at(400)).is_empty());
         assert_eq!(t.expire_due(at(700)), [S]);
+    }
+
+    #[test]
+    fn repeated_pauses_extend_a_session_by_at_most_its_timeout() {
+        let mut t = tracker_with_session(250, at(0));
+        (1..=10).for_each(|pause| t.detect_pause(at(110 * pause)));
+        assert!(t.expire_due(at(1_350)).is_empty());
+        assert_eq!(t.expire_due(at(1_400)), [S]);
     }
 
     #[test]
