@@ -9,7 +9,7 @@
 
 use super::message::{LearnerInfo, Message};
 use super::status::{PeerState, Position, Status};
-use super::test_cluster::TestCluster;
+use super::test_cluster::{Item, TestCluster};
 use super::test_disk::Disk;
 use super::{LinkKind, ZabInput};
 use crate::base::event::Role;
@@ -637,4 +637,41 @@ fn a_follower_leaves_a_leader_that_cannot_commit_only_if_another_quorum_exists()
             assert!(!zab(leader).has_quorum_contact(cluster.clock()));
         }
     }
+}
+
+#[test]
+fn followers_replace_a_leader_whose_statuses_arrive_but_whose_proposals_do_not() {
+    let mut cluster = TestCluster::new(3, 0);
+    cluster.start_all();
+    cluster.wait(1_000);
+    cluster.is_blocked = |end| {
+        end.peer == ServerId(3)
+            && matches!(end.inbox.front(), Some(Item::Message(Message::Propose(_))))
+    };
+    cluster.must_propose(ServerId(3));
+    cluster.run_until(2_500, "another leader", |cluster| {
+        cluster.leader().is_some_and(|leader| leader != ServerId(3))
+    });
+}
+
+#[test]
+fn a_candidate_that_drops_new_connections_is_not_elected_again() {
+    let mut cluster = TestCluster::new(5, 0);
+    cluster.start_all();
+    cluster.wait(1_000);
+    cluster.is_blocked = |end| end.peer == ServerId(4) && end.dialling;
+    cluster.crash(ServerId(5), 0, 0);
+    cluster.run_until(2_500, "a leader", |cluster| cluster.leader().is_some());
+}
+
+#[test]
+fn an_unresponsive_learner_does_not_count_toward_a_new_configuration() {
+    let (mut cluster, frozen, leader) = (TestCluster::new(3, 0), ServerId(1), ServerId(3));
+    cluster.config.tick_ms = 2_000;
+    cluster.start_all();
+    cluster.wait(20_500);
+    assert!(cluster.servers[&leader].synced.contains_key(&frozen));
+    cluster.partitions.insert((leader, frozen));
+    cluster.wait(cluster.config.leader_timeout_ms() + cluster.config.ping_ms());
+    assert!(!cluster.servers[&leader].synced.contains_key(&frozen));
 }

@@ -179,6 +179,13 @@ pub(super) fn can_replace(local: &LocalState, leader: ReplicaId) -> bool {
     )
 }
 
+/// True if this server is connected to a quorum that does not include `leader`.
+pub(super) fn has_quorum_without(local: &LocalState, leader: ReplicaId) -> bool {
+    can_lead_with(local, |peer| {
+        peer.replica != leader && peer.state != PeerState::Unavailable
+    })
+}
+
 /// True if this server may lead, and forms a quorum with connected peers that satisfy `may_vote`.
 fn can_lead_with(local: &LocalState, may_vote: impl Fn(&Status) -> bool) -> bool {
     let Some(configuration) = local.configuration() else {

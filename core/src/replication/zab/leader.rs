@@ -207,7 +207,7 @@ impl Leader {
             // A learner that lags by more than its window does not count: its disk report is stale.
             let is_responsive = learner.stage >= SyncStage::NewLeaderAcked
                 && (learner.sent >= self.committed || learner.has_capacity(window_bytes))
-                && learner.last_contact.plus_ms(timeout_ms) > now.mono;
+                && learner.is_responsive(timeout_ms, now.mono);
             is_responsive.then_some(learner.is_disk_low)
         };
         let voters = local.voters();

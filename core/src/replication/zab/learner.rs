@@ -14,7 +14,7 @@
 //!
 //! In ZooKeeper: `Learner`, `Follower`, `Observer`.
 
-use super::election::{can_replace, has_rival, may_follow};
+use super::election::{can_replace, has_quorum_without, has_rival, may_follow};
 use super::local_state::{LocalState, Transition};
 use super::message::{LeaderInfo, LearnerInfo, Message};
 use super::status::{PeerState, Status};
@@ -183,8 +183,7 @@ impl Learner {
             self.early_timeout_at.get_or_insert(at);
         }
         if self.detect_stalled_leader(local, now) {
-            let until = now.mono.plus_ms(local.config.quorum_timeout_ms());
-            local.stalled_leader = Some((self.process, until));
+            self.mark_leader_stalled(local, now);
             return Transition::Elect("the leader is stalled, and another quorum is available");
         }
         // Checked only while serving. During synchronisation, the log may hold the entry that
@@ -197,6 +196,11 @@ impl Learner {
             return self.reject_leader(local);
         }
         Transition::None
+    }
+
+    fn mark_leader_stalled(&self, local: &mut LocalState, now: Now) {
+        let until = now.mono.plus_ms(local.config.quorum_timeout_ms());
+        local.stalled_leader = Some((self.process, until));
     }
 
     /// Returns true if, for `syncLimit` ticks, the leader has committed nothing while this server's
@@ -251,6 +255,13 @@ impl Learner {
             return Transition::None;
         }
         if self.leader_deadline() <= now.mono {
+            // The leader's statuses may still arrive, for example if its network drops only new
+            // connections or large packets. It would then win the next election too.
+            if self.stage == LearnerStage::Dialling {
+                local.links.disconnect(self.leader(), now.mono, out);
+            } else if !self.is_serving() && has_quorum_without(local, self.leader) {
+                self.mark_leader_stalled(local, now);
+            }
             return Transition::Elect("leader timed out");
         }
         Transition::None

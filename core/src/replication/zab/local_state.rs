@@ -74,7 +74,7 @@ pub struct LocalState {
     /// The leaders that this server has abandoned. The last status of each may be stale, so it is
     /// ignored until a new one arrives.
     pub(super) suspects: BTreeSet<ServerId>,
-    /// A leader that this server has abandoned because it committed nothing, and the time until
+    /// A leader that this server has abandoned because it made no progress, and the time until
     /// which elections ignore it. Otherwise this server would immediately follow it again.
     pub(super) stalled_leader: Option<(ProcessId, Mono)>,
     /// The leader processes that this server has rejected because their history lacks entries that

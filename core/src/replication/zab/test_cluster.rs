@@ -80,6 +80,8 @@ pub struct TestCluster {
     pub identifies_peers: bool,
     /// Partitions as pairs (a, b): messages from b do not reach a.
     pub partitions: BTreeSet<(ServerId, ServerId)>,
+    /// Selects the link ends at which the next event never arrives.
+    pub is_blocked: fn(&End) -> bool,
     pub invariants: InvariantChecker,
     /// What the servers did and sent, as text.
     pub transcript: Vec<String>,
@@ -150,6 +152,7 @@ impl TestCluster {
             reconfig_enabled: false,
             identifies_peers: false,
             partitions: BTreeSet::new(),
+            is_blocked: |_| false,
             invariants: InvariantChecker::default(),
             transcript: Vec::new(),
             logging: false,

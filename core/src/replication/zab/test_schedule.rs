@@ -12,6 +12,7 @@ impl TestCluster {
         let ends = self.servers[&id].ends.iter();
         let open = |peer| !self.partitions.contains(&(id, peer));
         ends.filter(|(_, end)| open(end.peer) && (end.dialling || !end.inbox.is_empty()))
+            .filter(|(_, end)| !(self.is_blocked)(end))
             .map(|(link, _)| *link)
             .collect()
     }

@@ -37,6 +37,12 @@ impl Leader {
         out.push(Update::Pinged.into());
         self.count_pongs(local, now, out);
         self.drop_unresponsive(local, now, out);
+        // A reconfiguration must not rely on an unresponsive learner, so refresh `Update::Synced`.
+        let timeout_ms = local.config.leader_timeout_ms();
+        local.is_changed |= self
+            .learners
+            .values()
+            .any(|learner| !learner.is_responsive(timeout_ms, now.mono));
         self.dismiss_excluded(local, now, out);
         if self.serves {
             self.review_disks(local, now, out);
@@ -142,8 +148,8 @@ impl Leader {
     /// True if a quorum has responded within the last `within_ms`.
     fn has_quorum_contact(&self, local: &LocalState, within_ms: u64, now: Now) -> bool {
         let is_responsive = |voter: ReplicaId| {
-            let last_contact = self.learner(voter).map(|learner| learner.last_contact);
-            last_contact.is_some_and(|at| at.plus_ms(within_ms) > now.mono)
+            self.learner(voter)
+                .is_some_and(|learner| learner.is_responsive(within_ms, now.mono))
         };
         (local.voters()).is_quorum(|voter| voter == local.replica() || is_responsive(voter))
     }
@@ -154,7 +160,7 @@ impl Leader {
             voter == local.replica()
                 || self.learner(voter).is_some_and(|learner| {
                     learner.stage >= SyncStage::NewLeaderAcked
-                        && learner.last_contact.plus_ms(within_ms) > now.mono
+                        && learner.is_responsive(within_ms, now.mono)
                 })
         })
     }

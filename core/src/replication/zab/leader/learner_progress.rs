@@ -77,6 +77,11 @@ pub(super) struct LearnerProgress {
 }
 
 impl LearnerProgress {
+    /// True if bytes have arrived from the learner within the last `within_ms`.
+    pub(super) fn is_responsive(&self, within_ms: u64, now: Mono) -> bool {
+        self.last_contact.plus_ms(within_ms) > now
+    }
+
     pub(super) fn new(replica: ReplicaId, level_max: FeatureLevel, now: Mono) -> LearnerProgress {
         LearnerProgress {
             replica,

@@ -25,7 +25,9 @@ impl Leader {
         let learners = self.learners.values();
         let synced = learners
             .filter(|learner| {
-                learner.stage >= SyncStage::NewLeaderAcked && learner.dismissal.is_none()
+                learner.stage >= SyncStage::NewLeaderAcked
+                    && learner.dismissal.is_none()
+                    && learner.is_responsive(local.config.leader_timeout_ms(), now.mono)
             })
             .map(|learner| learner.replica)
             .chain([local.replica()]);
