@@ -1,5 +1,6 @@
 //! Reconstructs the state of every server at a given time from its earlier events.
 
+use crate::lanes::{Lanes, State};
 use crate::read::Run;
 use crate::rundir::{Event, Role, ServerEvent, Zxid};
 use crate::system::RecordKind;
@@ -87,7 +88,7 @@ pub fn first_zxid(text: &str) -> Option<Zxid> {
 }
 
 /// Describes every server, and the messages between them, at `time` (in nanoseconds).
-pub fn text(run: &Run, time: u64) -> String {
+pub fn text(run: &Run, lanes: &Lanes, time: u64) -> String {
     let mut servers: BTreeMap<u16, ServerState> = BTreeMap::new();
     // Keyed by sender and receiver.
     let mut in_flight: BTreeMap<(u16, u16), Vec<&str>> = BTreeMap::new();
@@ -113,6 +114,14 @@ pub fn text(run: &Run, time: u64) -> String {
     let mut out = format!("at {} s\n", seconds(time));
     let mut line = |text: std::fmt::Arguments<'_>| out += &format!("{text}\n");
     for (id, state) in &servers {
+        let own = lanes.servers.iter().filter(|lane| lane.id == *id);
+        let span = own
+            .flat_map(|lane| &lane.spans)
+            .rfind(|span| span.from <= time);
+        if let Some(down) = span.filter(|span| span.state == State::Down) {
+            line(format_args!("s{id}  down since {} s", seconds(down.from)));
+            continue;
+        }
         let role = state.role.map(|(role, since)| {
             let role = describe_event(&Event::Role(role)).unwrap_or_default();
             format!("{role} since {} s", seconds(since))
@@ -181,9 +190,16 @@ mod tests {
     use crate::testing::Directory;
 
     #[test]
+    fn crashed_leader_is_shown_as_down() {
+        let run = Directory::new().read().unwrap();
+        let text = text(&run, &Lanes::of(&run), 2_000_000_001);
+        assert!(text.contains("s1  down since 2.000000 s"), "{text}");
+    }
+
+    #[test]
     fn state_shows_entries_that_are_not_yet_on_disk() {
         let run = Directory::new().read().unwrap();
-        let text = text(&run, 1_060_000_000);
+        let text = text(&run, &Lanes::of(&run), 1_060_000_000);
         for part in [
             "s1  leads epoch 1 since 0.500000 s",
             "up to 0x100000001 in memory, up to 0x0 written; memory and disk have differed since 1.055000 s",

@@ -90,7 +90,7 @@ impl RunArguments {
             fs::write(file, trace).map_err(|error| format!("{}: {error}", file.display()))?;
         }
         let text = match (self.at, self.window()) {
-            (Some(time), _) => at::text(&run, time),
+            (Some(time), _) => at::text(&run, &lanes, time),
             (None, Some((from, to))) => {
                 let mut entries = lanes.entries;
                 entries.retain(|entry| {

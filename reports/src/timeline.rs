@@ -18,6 +18,8 @@ use std::fmt;
 /// Maximum number of events in a timeline. A third is reserved for events that mention a zxid,
 /// session or path from the verdict.
 const ENTRIES_MAX: usize = 32;
+/// The description of a disk rollback.
+const ROLLED_BACK: &str = "the disk is rolled back to an earlier state";
 /// The number of final events that are shown even if they are routine.
 const LAST: usize = 5;
 /// Maximum number of lines of each machine's output that are shown. Without this limit, a server's
@@ -402,6 +404,9 @@ pub fn choose(run: &Run, evidence: &Evidence, all: &[TimelineEntry]) -> Vec<usiz
     let crashes = (0..all.len()).filter(|index| all[*index].is_server_crash());
     let crashes: BTreeMap<Actor, usize> = crashes.map(|index| (all[index].who, index)).collect();
     chosen.extend(crashes.into_values());
+    // A disk rollback is outside the fault model, so it is the likely cause of any violation.
+    let rollbacks = (0..all.len()).filter(|index| all[*index].text.ends_with(ROLLED_BACK));
+    take_ends(&mut chosen, rollbacks.collect(), ENTRIES_MAX / 3);
     // The election of the current leader is irrelevant to violations that concern clients.
     let established = if ABOUT_CLIENTS.contains(&property_of(run)) {
         all.iter()
@@ -613,7 +618,7 @@ pub fn describe_event(event: &Event) -> Option<String> {
         Event::SessionExpiring { session } => format!("expires session {session:#x}"),
         Event::Probe { name } => match name.strip_prefix("problem: ") {
             Some(problem) => format!("warns: {problem}"),
-            None => format!("probe: {name}"),
+            None => format!("event: {name}"),
         },
         Event::Halted { reason } => format!("halted: {reason}"),
         Event::Received { message, .. } | Event::Lost { message, .. } => message.clone(),
@@ -644,7 +649,7 @@ fn describe_disk_fault(text: &str) -> String {
             let delay = rundir::seconds(ns.parse().unwrap_or(0));
             format!("every disk operation is delayed by up to {delay}")
         }
-        ["restored", ..] => "the disk is rolled back to an earlier state".into(),
+        ["restored", ..] => ROLLED_BACK.into(),
         ["wiped"] => "the disk is wiped".into(),
         ["stuck", "true"] => "the disk hangs".into(),
         ["stuck", "false"] => "the disk responds again".into(),

@@ -248,11 +248,11 @@ fn describe_txn(txn: &Txn) -> String {
             format!("open or reattach session, timeout {timeout_ms} ms")
         }
         Txn::CloseSession { paths } => {
-            let paths = paths.iter().flatten().map(|path| format!(" {path}"));
-            format!(
-                "close session, delete its ephemeral nodes (if any){}",
-                paths.collect::<String>()
-            )
+            let deletes = paths
+                .iter()
+                .flatten()
+                .map(|path| format!(", delete {path}"));
+            format!("close session{}", deletes.collect::<String>())
         }
         Txn::Error { code } => match ErrorCode::from_wire(*code) {
             Some(known) => format!("error {known:?}"),
