@@ -129,13 +129,15 @@ impl Configuration {
     }
 
     /// True if a majority of the voters in `roles` is caught up. A previously removed server cannot
-    /// catch up until it is added again. It therefore counts as caught up, provided that `roles`
-    /// keeps all current voters that are caught up. Those voters still form a quorum, because the
-    /// returning server does not count toward the quorum size until the leader admits it.
+    /// catch up until it is added again. It therefore counts as caught up, provided that the
+    /// current voters that are caught up form a quorum and `roles` keeps all of them. They remain a
+    /// quorum, because the returning server does not count toward the quorum size until the leader
+    /// admits it.
     pub fn may_change_to(&self, roles: &Roles, synced: &BTreeMap<ServerId, Incarnation>) -> bool {
-        let keeps_voters = voters(&self.members).all(|voter| {
-            roles.voters.contains(&voter.server) || !synced.contains_key(&voter.server)
-        });
+        let keeps_voters = self.is_quorum(|voter| synced.contains_key(&voter.server))
+            && voters(&self.members).all(|voter| {
+                roles.voters.contains(&voter.server) || !synced.contains_key(&voter.server)
+            });
         roles.has_majority(|id| synced.contains_key(&id) || keeps_voters && self.was_removed(id))
     }
 

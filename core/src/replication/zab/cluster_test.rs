@@ -665,13 +665,35 @@ fn a_candidate_that_drops_new_connections_is_not_elected_again() {
 }
 
 #[test]
-fn an_unresponsive_learner_does_not_count_toward_a_new_configuration() {
-    let (mut cluster, frozen, leader) = (TestCluster::new(3, 0), ServerId(1), ServerId(3));
-    cluster.config.tick_ms = 2_000;
+fn a_leader_that_receives_no_pongs_is_not_elected_again() {
+    let mut cluster = TestCluster::new(3, 0);
     cluster.start_all();
-    cluster.wait(20_500);
-    assert!(cluster.servers[&leader].synced.contains_key(&frozen));
-    cluster.partitions.insert((leader, frozen));
-    cluster.wait(cluster.config.leader_timeout_ms() + cluster.config.ping_ms());
-    assert!(!cluster.servers[&leader].synced.contains_key(&frozen));
+    cluster.wait(1_000);
+    cluster.is_blocked =
+        |end| matches!(end.inbox.front(), Some(Item::Message(Message::Pong { .. })));
+    cluster.run_until(1_000, "another leader", |cluster| {
+        cluster.leader().is_some_and(|leader| leader != ServerId(3))
+    });
+}
+
+#[test]
+fn a_stalled_learner_does_not_count_toward_a_new_configuration() {
+    for is_disk_hung in [true, false] {
+        let (mut cluster, stalled, leader) = (TestCluster::new(3, 0), ServerId(1), ServerId(3));
+        cluster.config.tick_ms = 2_000;
+        cluster.start_all();
+        cluster.wait(20_500);
+        if is_disk_hung {
+            cluster.paused_disks.insert(stalled);
+            cluster.must_propose(leader);
+        } else {
+            cluster.partitions.insert((leader, stalled));
+        }
+        cluster.wait(cluster.config.quorum_timeout_ms() + cluster.config.ping_ms());
+        assert!(!cluster.servers[&leader].synced.contains_key(&stalled));
+        cluster.paused_disks.clear();
+        cluster.partitions.clear();
+        cluster.wait(cluster.config.ping_ms());
+        assert!(cluster.servers[&leader].synced.contains_key(&stalled));
+    }
 }

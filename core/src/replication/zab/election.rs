@@ -152,8 +152,8 @@ fn choose_vote(local: &LocalState, may_be_candidate: bool) -> Option<ReplicaId> 
         }
         _ => None,
     });
-    let own =
-        (may_be_candidate && is_candidate(local)).then(|| (local.position(), local.replica()));
+    let own = (may_be_candidate && is_candidate(local) && !defers_to_peers(local))
+        .then(|| (local.position(), local.replica()));
     let rank = |&(position, replica): &_| (position, Some(replica) == successor, replica);
     candidates
         .chain(own)
@@ -169,6 +169,16 @@ fn is_candidate(local: &LocalState) -> bool {
         PeerState::Looking { position, .. } => position <= local.position(),
         PeerState::Following { .. } | PeerState::Elected { .. } | PeerState::Leading { .. } => true,
     })
+}
+
+/// True if this server has just lost its quorum as a leader, and its peers form a quorum without
+/// it. Its own network may be the cause, so the peers get the first chance to lead.
+fn defers_to_peers(local: &LocalState) -> bool {
+    let is_available = |peer: &Status| peer.state != PeerState::Unavailable;
+    local.is_stalled(local.config.process)
+        && local.configuration().is_some_and(|configuration| {
+            configuration.is_quorum(|voter| local.peer(voter).is_some_and(is_available))
+        })
 }
 
 /// True if this server forms a quorum with voters that have no leader and do not vote for `leader`.

@@ -183,7 +183,7 @@ impl Learner {
             self.early_timeout_at.get_or_insert(at);
         }
         if self.detect_stalled_leader(local, now) {
-            self.mark_leader_stalled(local, now);
+            local.mark_stalled(self.process, now.mono);
             return Transition::Elect("the leader is stalled, and another quorum is available");
         }
         // Checked only while serving. During synchronisation, the log may hold the entry that
@@ -196,11 +196,6 @@ impl Learner {
             return self.reject_leader(local);
         }
         Transition::None
-    }
-
-    fn mark_leader_stalled(&self, local: &mut LocalState, now: Now) {
-        let until = now.mono.plus_ms(local.config.quorum_timeout_ms());
-        local.stalled_leader = Some((self.process, until));
     }
 
     /// Returns true if, for `syncLimit` ticks, the leader has committed nothing while this server's
@@ -260,7 +255,7 @@ impl Learner {
             if self.stage == LearnerStage::Dialling {
                 local.links.disconnect(self.leader(), now.mono, out);
             } else if !self.is_serving() && has_quorum_without(local, self.leader) {
-                self.mark_leader_stalled(local, now);
+                local.mark_stalled(self.process, now.mono);
             }
             return Transition::Elect("leader timed out");
         }

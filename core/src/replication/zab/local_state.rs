@@ -74,8 +74,8 @@ pub struct LocalState {
     /// The leaders that this server has abandoned. The last status of each may be stale, so it is
     /// ignored until a new one arrives.
     pub(super) suspects: BTreeSet<ServerId>,
-    /// A leader that this server has abandoned because it made no progress, and the time until
-    /// which elections ignore it. Otherwise this server would immediately follow it again.
+    /// A leader that made no progress, and the time until which elections avoid it. It can be this
+    /// server itself. Without this mark, the same leader would usually win the next election.
     pub(super) stalled_leader: Option<(ProcessId, Mono)>,
     /// The leader processes that this server has rejected because their history lacks entries that
     /// are committed on this server.
@@ -403,8 +403,7 @@ impl LocalState {
             PeerState::Elected { .. } | PeerState::Leading { .. }
         );
         let is_stale = leads && self.suspects.contains(&peer.replica.server);
-        let is_stalled = (self.stalled_leader).is_some_and(|(process, _)| process == peer.process);
-        !is_stale && !is_stalled && !self.is_contradicted_by(peer)
+        !is_stale && !self.is_stalled(peer.process) && !self.is_contradicted_by(peer)
     }
 
     /// Prefers a voter in elections, for long enough that the leader can step down and the voter
@@ -534,6 +533,16 @@ impl LocalState {
     /// it does not retry in a tight loop.
     pub(super) fn back_off(&mut self, now: Mono) {
         self.backoff_until = Some(now.plus_ms(self.config.quorum_timeout_ms()));
+    }
+
+    /// Makes this server's elections avoid a leader for one quorum timeout.
+    pub(super) fn mark_stalled(&mut self, leader: ProcessId, now: Mono) {
+        self.stalled_leader = Some((leader, now.plus_ms(self.config.quorum_timeout_ms())));
+    }
+
+    pub(super) fn is_stalled(&self, process: ProcessId) -> bool {
+        self.stalled_leader
+            .is_some_and(|(leader, _)| leader == process)
     }
 
     /// True while an entry or the epoch record is not durable.

@@ -440,3 +440,15 @@ fn a_removed_server_is_limited_to_one_election_link_and_no_learner_link() {
         assert_eq!(out.iter().filter(is_close).count(), 20 - kept);
     }
 }
+
+#[test]
+fn a_removed_server_counts_as_caught_up_only_while_a_quorum_is() {
+    let mut cluster = four_voters(false);
+    reconfigure(&mut cluster, &[2, 3, 4]);
+    let current = zab(&cluster, FOUR).configuration().expect("it leads");
+    let mut synced = cluster.servers[&FOUR].synced.clone();
+    synced.remove(&TWO);
+    assert!(current.may_change_to(&roles(&[1, 2, 3, 4]), &synced));
+    synced.remove(&THREE);
+    assert!(!current.may_change_to(&roles(&[1, 2, 4]), &synced));
+}

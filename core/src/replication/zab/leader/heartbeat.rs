@@ -37,12 +37,9 @@ impl Leader {
         out.push(Update::Pinged.into());
         self.count_pongs(local, now, out);
         self.drop_unresponsive(local, now, out);
-        // A reconfiguration must not rely on an unresponsive learner, so refresh `Update::Synced`.
-        let timeout_ms = local.config.leader_timeout_ms();
-        local.is_changed |= self
-            .learners
-            .values()
-            .any(|learner| !learner.is_responsive(timeout_ms, now.mono));
+        for learner in self.learners.values_mut() {
+            local.is_changed |= learner.detect_stall(self.committed, &local.config, now.mono);
+        }
         self.dismiss_excluded(local, now, out);
         if self.serves {
             self.review_disks(local, now, out);
@@ -104,6 +101,7 @@ impl Leader {
             return self.check_own_disk(local, now);
         }
         if !self.has_quorum_contact(local, local.config.quorum_timeout_ms(), now) {
+            local.mark_stalled(local.config.process, now.mono);
             return Transition::Elect("leader lost its quorum");
         }
         if self.next_counter > local.config.limits.epoch_txns {

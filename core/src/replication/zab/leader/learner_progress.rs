@@ -8,6 +8,7 @@
 //! In ZooKeeper: `LearnerHandler`. In etcd's raft: `tracker.Progress`.
 
 use crate::base::{FeatureLevel, Mono, ReplicaId, Zxid};
+use crate::replication::zab::ZabConfig;
 use std::collections::VecDeque;
 
 /// The stages of a learner, from connecting to serving clients.
@@ -71,6 +72,11 @@ pub(super) struct LearnerProgress {
     pub(super) pong: u64,
     pub(super) ping_sent_at: Mono,
     pub(super) last_contact: Mono,
+    /// The value of `acked` at the last ping at which it had advanced or had reached the commit
+    /// index, and the time of that ping.
+    progress: (Zxid, Mono),
+    /// True if a synchronised learner has stopped responding or acknowledging.
+    pub(super) is_stalled: bool,
     pub(super) dismissal: Option<Dismissal>,
     /// The learner's disk space is below its reserve.
     pub(super) is_disk_low: bool,
@@ -97,9 +103,22 @@ impl LearnerProgress {
             pong: 0,
             ping_sent_at: Mono(0),
             last_contact: now,
+            progress: (Zxid::ZERO, now),
+            is_stalled: false,
             dismissal: None,
             is_disk_low: false,
         }
+    }
+
+    /// Updates `is_stalled`, and returns true if it has changed. Called at every ping.
+    pub(super) fn detect_stall(&mut self, committed: Zxid, config: &ZabConfig, now: Mono) -> bool {
+        if self.acked >= committed || self.acked > self.progress.0 {
+            self.progress = (self.acked, now);
+        }
+        let is_healthy = self.is_responsive(config.leader_timeout_ms(), now)
+            && now.ms_since(self.progress.1) < config.quorum_timeout_ms();
+        let is_stalled = self.stage >= SyncStage::NewLeaderAcked && !is_healthy;
+        std::mem::replace(&mut self.is_stalled, is_stalled) != is_stalled
     }
 
     /// True if the window allows more entries. An empty window admits one entry of any size.

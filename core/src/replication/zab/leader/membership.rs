@@ -27,7 +27,7 @@ impl Leader {
             .filter(|learner| {
                 learner.stage >= SyncStage::NewLeaderAcked
                     && learner.dismissal.is_none()
-                    && learner.is_responsive(local.config.leader_timeout_ms(), now.mono)
+                    && !learner.is_stalled
             })
             .map(|learner| learner.replica)
             .chain([local.replica()]);
