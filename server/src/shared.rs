@@ -66,7 +66,7 @@ pub(crate) enum IoEvent<W> {
 /// Why reading has ended.
 #[derive(Debug, Error)]
 pub(crate) enum ReadEnd {
-    /// The driver has closed the connection, or has ended itself.
+    /// The driver has closed the connection, or the driver has exited.
     #[error("closed by this server")]
     ClosedLocally,
     #[error("closed by the other side")]

@@ -56,8 +56,8 @@ pub struct ReadContext<'a> {
     pub session: SessionId,
     pub identities: &'a Identities,
     /// Makes `/zookeeper/config` read as empty. This is set on a standalone server, as in
-    /// ZooKeeper, and while the node may hold the addresses of the ensemble from which this
-    /// server's data was copied.
+    /// ZooKeeper. It is also set if this server's data was copied from another ensemble and the
+    /// node may still hold that ensemble's addresses.
     pub hides_config: bool,
 }
 

@@ -26,7 +26,7 @@ impl Certificate {
         CertificateInner::from_der(encoded).map(Certificate)
     }
 
-    /// The subject, as ACLs of the scheme `x509` name it.
+    /// The subject, in the format that `x509` ACLs use.
     pub(crate) fn subject(&self) -> der::Result<String> {
         crate::subject::format(self.0.tbs_certificate().subject())
     }

@@ -115,7 +115,7 @@ pub struct RunState {
     pub(super) deployment: Deployment,
     /// The servers whose disks have ever reported little free space.
     pub(super) limited_disks: BTreeSet<ServerId>,
-    /// The snapshot from which each server last recovered with a corrupt log.
+    /// For each server, the snapshot that it loaded the last time recovery found its log corrupt.
     pub(super) repaired_from: BTreeMap<ServerId, Zxid>,
     /// Operator actions that were executed, by kind; and those that were not, by kind and
     /// reason.

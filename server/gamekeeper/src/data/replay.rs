@@ -1,10 +1,10 @@
 //! Rebuilds the state of an Apache ZooKeeper server from a snapshot and the log after it.
 //!
 //! The snapshot is fuzzy: it is taken while transactions are applied, so each node in it is from
-//! some moment at or after the snapshot's zxid. A node may even be a later node with the same path.
-//! Replay is exact nevertheless, because a create replaces the node and the log contains everything
-//! that happened to the node afterwards. Every other change sets a value or raises a maximum, so
-//! repeating it is harmless.
+//! some moment at or after the snapshot's zxid. A node may even have been deleted and recreated
+//! since that zxid. Replay is exact nevertheless, because a create replaces the node and the log
+//! contains everything that happened to the node afterwards. Every other change is idempotent: it
+//! either sets a field, or takes the maximum of the old and new values.
 //!
 //! In ZooKeeper: `FileTxnSnapLog.restore` and `DataTree.processTxn`.
 
@@ -181,8 +181,8 @@ impl<'a> State<'a> {
     }
 
     /// A checksum of the nodes that an import of this state would keep. It omits the ephemeral
-    /// nodes of unknown sessions, so a server that has lost a session that holds a lock gets a
-    /// different checksum than the other servers.
+    /// nodes of unknown sessions. If a lock holder's session is missing on one server, that
+    /// server's checksum therefore differs from the others.
     pub fn checksum(&self) -> u64 {
         let lost = (self.ephemerals.iter()).filter(|(owner, _)| !self.sessions.contains(**owner));
         let lost = lost.flat_map(|(_, paths)| paths);
