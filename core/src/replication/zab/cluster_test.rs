@@ -15,7 +15,7 @@ use super::{LinkKind, ZabInput};
 use crate::base::event::Role;
 use crate::base::limits::EPOCHS_AHEAD_MAX;
 use crate::base::{Addresses, Epoch, Incarnation, LinkId, ProcessId, ReplicaId, ServerId, Zxid};
-use crate::members::Roles;
+use crate::members::{Members, Roles};
 
 struct Rng(u64);
 
@@ -677,9 +677,10 @@ fn a_leader_that_receives_no_pongs_is_not_elected_again() {
 }
 
 #[test]
-fn a_stalled_learner_does_not_count_toward_a_new_configuration() {
-    for is_disk_hung in [true, false] {
-        let (mut cluster, stalled, leader) = (TestCluster::new(3, 0), ServerId(1), ServerId(3));
+fn a_stalled_voter_does_not_count_toward_a_new_configuration() {
+    for (stalled, is_disk_hung) in [(1, true), (1, false), (3, true)] {
+        let (mut cluster, stalled, leader) =
+            (TestCluster::new(3, 0), ServerId(stalled), ServerId(3));
         cluster.config.tick_ms = 2_000;
         cluster.start_all();
         cluster.wait(20_500);
@@ -689,11 +690,51 @@ fn a_stalled_learner_does_not_count_toward_a_new_configuration() {
         } else {
             cluster.partitions.insert((leader, stalled));
         }
-        cluster.wait(cluster.config.quorum_timeout_ms() + cluster.config.ping_ms());
+        cluster.wait(3_000);
         assert!(!cluster.servers[&leader].synced.contains_key(&stalled));
         cluster.paused_disks.clear();
         cluster.partitions.clear();
         cluster.wait(cluster.config.ping_ms());
         assert!(cluster.servers[&leader].synced.contains_key(&stalled));
     }
+}
+
+#[test]
+fn a_former_leader_does_not_defer_to_a_frozen_follower() {
+    let (mut cluster, leader) = (TestCluster::new(3, 0), ServerId(3));
+    cluster.config.tick_ms = 2_000;
+    cluster.start_all();
+    cluster.wait(20_500);
+    cluster.leave_half_open(ServerId(1));
+    cluster.crash(ServerId(1), 0, 0);
+    cluster.crash(ServerId(2), 0, 0);
+    cluster.must_propose(leader);
+    cluster.run_until(3_000, "it steps down", |cluster| cluster.leader().is_none());
+    cluster.start(ServerId(2));
+    cluster.run_until(500, "a majority serves", TestCluster::is_serving);
+}
+
+#[test]
+fn edited_files_do_not_make_the_quorum_depend_on_a_hung_disk() {
+    let mut cluster = TestCluster::new(3, 0);
+    cluster.config.tick_ms = 2_000;
+    cluster.start_all();
+    cluster.wait(20_500);
+    for id in [1, 2].map(ServerId) {
+        cluster.crash(id, 0, 0);
+        cluster.files.insert(id, Members::numbered(2, 0));
+        cluster.start(id);
+        cluster.wait(1_000);
+        cluster.paused_disks.insert(ServerId(1));
+    }
+    let zxid = cluster.must_propose(ServerId(3));
+    cluster.wait(1_000);
+    assert_eq!(
+        super::test_disk::last_of(&cluster.servers[&ServerId(2)].state),
+        zxid
+    );
+    cluster.paused_disks.clear();
+    cluster.run_until(1_000, "server 3 is removed", |cluster| {
+        cluster.leader() == Some(ServerId(2))
+    });
 }

@@ -174,8 +174,11 @@ fn is_candidate(local: &LocalState) -> bool {
 /// True if this server has just lost its quorum as a leader, and its peers form a quorum without
 /// it. Its own network may be the cause, so the peers get the first chance to lead.
 fn defers_to_peers(local: &LocalState) -> bool {
-    let is_available = |peer: &Status| peer.state != PeerState::Unavailable;
+    // A peer that still reports following this server may be frozen.
+    let stale = PeerState::Following { leader: local.me() };
+    let is_available = |peer: &Status| ![stale, PeerState::Unavailable].contains(&peer.state);
     local.is_stalled(local.config.process)
+        && local.successor.is_none()
         && local.configuration().is_some_and(|configuration| {
             configuration.is_quorum(|voter| local.peer(voter).is_some_and(is_available))
         })

@@ -100,6 +100,8 @@ pub struct Leader {
     /// The time at which a quorum of other servers completed the current phase. From then on, the
     /// leader is waiting only for its own disk.
     overtaken_at: Option<Mono>,
+    /// True if, at the last ping, this server's own disk had stopped making progress.
+    is_disk_stalled: bool,
     handover: Option<Handover>,
     /// The last [`Update::RejectGrowth`].
     rejects_growth: bool,
@@ -123,6 +125,7 @@ impl Leader {
             progress_at: now.mono,
             elected_at: now.mono,
             overtaken_at: None,
+            is_disk_stalled: false,
             handover: None,
             rejects_growth: false,
         }

@@ -128,6 +128,13 @@ impl ZabConfig {
         (2 * self.leader_timeout_ms()).min(self.sync_limit * self.tick_ms)
     }
 
+    /// How long a voter's disk may make no progress before a `reconfig` stops relying on it, in ms.
+    /// Within the timing conditions, this allows for at least two fsyncs.
+    pub fn disk_stall_ms(&self) -> u64 {
+        self.quorum_timeout_ms()
+            .max(self.sync_limit * self.tick_ms / 4)
+    }
+
     /// Time between two pings of the leader, ms. Renewing a session lease takes two pings, and both
     /// must fit into a third of the minimum session timeout.
     pub fn ping_ms(&self) -> u64 {

@@ -28,7 +28,8 @@ pub struct HistoryLimits {
     pub entries: usize,
     /// Maximum total payload size, in bytes.
     pub bytes: usize,
-    /// Maximum total payload size while a connected learner still needs the entries, in bytes.
+    /// Maximum total payload size while a connected learner still needs the entries, in bytes. One
+    /// entry is retained whatever its size, because a non-voter receives it only after the commit.
     pub bytes_for_learners: usize,
 }
 
@@ -121,7 +122,8 @@ impl RecentLog {
         while let Some(first) = self.entries.front()
             && self.kept > 0
             && (self.kept > limits.entries || self.kept_bytes > limits.bytes)
-            && (first.zxid <= needed || self.kept_bytes > limits.bytes_for_learners)
+            && (first.zxid <= needed
+                || self.kept > 1 && self.kept_bytes > limits.bytes_for_learners)
         {
             let entry = self.entries.pop_front().expect("just seen");
             self.kept -= 1;

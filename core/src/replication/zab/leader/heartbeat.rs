@@ -37,9 +37,7 @@ impl Leader {
         out.push(Update::Pinged.into());
         self.count_pongs(local, now, out);
         self.drop_unresponsive(local, now, out);
-        for learner in self.learners.values_mut() {
-            local.is_changed |= learner.detect_stall(self.committed, &local.config, now.mono);
-        }
+        self.detect_stalls(local, now);
         self.dismiss_excluded(local, now, out);
         if self.serves {
             self.review_disks(local, now, out);

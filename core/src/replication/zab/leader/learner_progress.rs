@@ -116,7 +116,7 @@ impl LearnerProgress {
             self.progress = (self.acked, now);
         }
         let is_healthy = self.is_responsive(config.leader_timeout_ms(), now)
-            && now.ms_since(self.progress.1) < config.quorum_timeout_ms();
+            && now.ms_since(self.progress.1) < config.disk_stall_ms();
         let is_stalled = self.stage >= SyncStage::NewLeaderAcked && !is_healthy;
         std::mem::replace(&mut self.is_stalled, is_stalled) != is_stalled
     }

@@ -25,9 +25,7 @@ impl Leader {
         let learners = self.learners.values();
         let synced = learners
             .filter(|learner| {
-                learner.stage >= SyncStage::NewLeaderAcked
-                    && learner.dismissal.is_none()
-                    && !learner.is_stalled
+                learner.stage >= SyncStage::NewLeaderAcked && learner.dismissal.is_none()
             })
             .map(|learner| learner.replica)
             .chain([local.replica()]);
@@ -36,22 +34,41 @@ impl Leader {
             .filter(|replica| self.is_admissible(local, **replica))
             .map(|replica| (replica.server, replica.incarnation))
             .collect();
+        // A client's `reconfig` has no trial, so it must not rely on a stalled server.
+        let mut healthy = admissible.clone();
+        let stalled = self.learners.values().filter(|learner| learner.is_stalled);
+        let stalled = stalled.map(|learner| learner.replica.server);
+        for server in stalled.chain(self.is_disk_stalled.then(|| local.me())) {
+            healthy.remove(&server);
+        }
         if let Some(current) = local.delivered_configuration() {
             if !current.is_voter(local.replica()) {
                 return Transition::Elect("leader is no longer a voter");
             }
             let next = next_configuration(local, current, &synced, &admissible);
             if self.serves {
-                let next = self.after_trial(current, next);
+                let next = self.after_trial(local, current, next);
                 out.extend(next.map(|next| Update::Configure(next).into()));
             } else if !waits_for_listed_voters(local, current)
                 || next.as_ref().is_some_and(Configuration::is_joint)
             {
-                self.serve(local, next, admissible.clone(), now, out);
+                self.serve(local, next, healthy.clone(), now, out);
             }
         }
-        out.push(Update::Synced(admissible).into());
+        out.push(Update::Synced(healthy).into());
         Transition::None
+    }
+
+    /// Schedules [`Leader::reconfigure`] if a server has stalled or recovered, or if a trial is
+    /// waiting for acknowledgements. Called at every ping.
+    pub fn detect_stalls(&mut self, local: &mut LocalState, now: Now) {
+        for learner in self.learners.values_mut() {
+            local.is_changed |= learner.detect_stall(self.committed, &local.config, now.mono);
+        }
+        let waited_ms = local.disk_waiting_since.map(|at| now.mono.ms_since(at));
+        let is_stalled = waited_ms >= Some(local.config.disk_stall_ms());
+        local.is_changed |= std::mem::replace(&mut self.is_disk_stalled, is_stalled) != is_stalled;
+        local.is_changed |= self.trial_after.is_some();
     }
 
     /// True if a server that is caught up may become a voter.
@@ -107,12 +124,13 @@ impl Leader {
     }
 
     /// Returns the configuration to propose. Before a joint configuration, the leader proposes an
-    /// unchanged copy of the current one as a trial, whose commit shows that a quorum of the
-    /// current voters can still write. The trial is needed because a joint configuration that
-    /// cannot be committed blocks all writes. That could happen if, for example, one voter's disk
-    /// has just failed and another voter has restarted with an empty disk.
+    /// unchanged copy of the current one as a trial, and waits until majorities of both the current
+    /// and the new voters have acknowledged it. The trial is needed because a joint configuration
+    /// that cannot be committed blocks all writes. That could happen if, for example, one voter's
+    /// disk has just failed and another voter has restarted with an empty disk.
     fn after_trial(
         &mut self,
+        local: &LocalState,
         current: &Configuration,
         next: Option<Configuration>,
     ) -> Option<Configuration> {
@@ -121,7 +139,11 @@ impl Leader {
         } else if *self.trial_after.get_or_insert(current.zxid) == current.zxid {
             return Some(current.clone());
         }
-        next
+        let has_acked = |voter| {
+            let acked = self.learner(voter).map(|learner| learner.acked);
+            voter == local.replica() && local.durable >= current.zxid || acked >= Some(current.zxid)
+        };
+        next.filter(|next| !next.is_joint() || next.is_quorum(has_acked))
     }
 
     /// Notifies the service that this server leads, and sends UpToDate to the synchronised
