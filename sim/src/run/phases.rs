@@ -535,14 +535,17 @@ impl Conductor {
         self.liveness_failure = Some(LivenessFailure(records));
     }
 
+    /// False for the current leader if the run sets `leaderServes=no`.
+    fn accepts_clients(&self, server: u32) -> bool {
+        let leader = self.state.lock().leader().map(|id| u32::from(id.0));
+        !self.scenario.settings.has(Feature::LeaderDoesNotServe) || leader != Some(server)
+    }
+
     async fn do_final_reads(&mut self, survivors: &[ServerId]) {
         let read: Arc<Mutex<Option<FinalReads>>> = Arc::default();
         let (result, recorder) = (read.clone(), self.recorder.clone());
         let mut servers = self.addresses_of(survivors);
-        if self.scenario.settings.has(Feature::LeaderDoesNotServe) {
-            let leader = self.state.lock().leader().map(|id| u32::from(id.0));
-            servers.retain(|server| Some(server.id) != leader);
-        }
+        servers.retain(|server| self.accepts_clients(server.id));
         let timeout_ms = self.timeout_ms();
         let read_ms_max = READ_MS_MAX + 10 * Delays::of(&self.scenario).commit_ms();
         let reads_ms_max = read_ms_max * (servers.len() as u64 + 1);
@@ -557,7 +560,11 @@ impl Conductor {
         let deadline_ns = self.world.now_ns() + reads_ms_max * NS_PER_MS;
         let done = |_: &Conductor| lock(&read).is_some();
         self.run_until_done(deadline_ns, done).await;
-        let reads = lock(&read).take();
+        let mut reads = lock(&read).take();
+        // An exhausted zxid counter can move the leadership during the reads.
+        if let Some(reads) = &mut reads {
+            reads.missed.retain(|id| self.accepts_clients(*id));
+        }
         match reads {
             Some(reads) if reads.missed.is_empty() => {}
             Some(reads) => {
