@@ -711,11 +711,11 @@ fn a_former_leader_does_not_defer_to_a_frozen_follower() {
     cluster.must_propose(leader);
     cluster.run_until(3_000, "it steps down", |cluster| cluster.leader().is_none());
     cluster.start(ServerId(2));
-    cluster.run_until(500, "a majority serves", TestCluster::is_serving);
+    cluster.run_until(700, "a majority serves", TestCluster::is_serving);
 }
 
-#[test]
-fn edited_files_do_not_make_the_quorum_depend_on_a_hung_disk() {
+/// Removes server 3 from the other voters' files while the disk of server 1 hangs.
+fn shrinking_with_a_hung_disk() -> TestCluster {
     let mut cluster = TestCluster::new(3, 0);
     cluster.config.tick_ms = 2_000;
     cluster.start_all();
@@ -727,6 +727,12 @@ fn edited_files_do_not_make_the_quorum_depend_on_a_hung_disk() {
         cluster.wait(1_000);
         cluster.paused_disks.insert(ServerId(1));
     }
+    cluster
+}
+
+#[test]
+fn edited_files_do_not_make_the_quorum_depend_on_a_hung_disk() {
+    let mut cluster = shrinking_with_a_hung_disk();
     let zxid = cluster.must_propose(ServerId(3));
     cluster.wait(1_000);
     assert_eq!(
@@ -737,4 +743,31 @@ fn edited_files_do_not_make_the_quorum_depend_on_a_hung_disk() {
     cluster.run_until(1_000, "server 3 is removed", |cluster| {
         cluster.leader() == Some(ServerId(2))
     });
+}
+
+#[test]
+fn a_voter_that_froze_after_acknowledging_the_trial_does_not_count() {
+    let mut cluster = shrinking_with_a_hung_disk();
+    cluster.leave_half_open(ServerId(2));
+    cluster.crash(ServerId(2), 0, 0);
+    cluster.wait(1_500);
+    cluster.paused_disks.clear();
+    cluster.wait(5_000);
+    assert!(cluster.is_serving());
+}
+
+#[test]
+fn a_former_leader_waits_for_the_status_of_a_distant_follower() {
+    let (mut cluster, leader) = (TestCluster::new(3, 0), ServerId(3));
+    cluster.config.tick_ms = 2_000;
+    cluster.start_all();
+    cluster.wait(20_500);
+    cluster.is_blocked =
+        |end| matches!(end.inbox.front(), Some(Item::Message(Message::Pong { .. })));
+    cluster.partitions.insert((leader, ServerId(1)));
+    cluster.run_until(2_500, "it steps down", |cluster| cluster.leader().is_none());
+    cluster.wait(cluster.config.leader_timeout_ms() / 2);
+    cluster.partitions.clear();
+    cluster.wait(50);
+    assert_eq!(cluster.leader(), Some(ServerId(2)));
 }

@@ -74,7 +74,11 @@ impl Election {
         }
         let is_unanimous =
             (local.peers()).all(|peer| agrees(peer) || !configuration.is_voter(peer.replica));
-        let wait_ms = local.config.finalize_wait_ms;
+        let mut wait_ms = local.config.finalize_wait_ms;
+        if local.is_stalled(local.config.process) {
+            // `defers_to_peers` needs each peer's new status, so allow for the longest round trip.
+            wait_ms += local.config.leader_timeout_ms() / 2;
+        }
         let finalize_at = *self.finalize_at.get_or_insert(now.mono.plus_ms(wait_ms));
         if !is_unanimous && now.mono < finalize_at {
             Transition::None

@@ -47,7 +47,7 @@ impl Leader {
             }
             let next = next_configuration(local, current, &synced, &admissible);
             if self.serves {
-                let next = self.after_trial(local, current, next);
+                let next = self.after_trial(local, current, next, now);
                 out.extend(next.map(|next| Update::Configure(next).into()));
             } else if !waits_for_listed_voters(local, current)
                 || next.as_ref().is_some_and(Configuration::is_joint)
@@ -133,6 +133,7 @@ impl Leader {
         local: &LocalState,
         current: &Configuration,
         next: Option<Configuration>,
+        now: Now,
     ) -> Option<Configuration> {
         if !next.as_ref().is_some_and(Configuration::is_joint) {
             self.trial_after = None;
@@ -140,7 +141,10 @@ impl Leader {
             return Some(current.clone());
         }
         let has_acked = |voter| {
-            let acked = self.learner(voter).map(|learner| learner.acked);
+            let acked = self
+                .learner(voter)
+                .filter(|learner| learner.is_responsive(local.config.leader_timeout_ms(), now.mono))
+                .map(|learner| learner.acked);
             voter == local.replica() && local.durable >= current.zxid || acked >= Some(current.zxid)
         };
         next.filter(|next| !next.is_joint() || next.is_quorum(has_acked))
