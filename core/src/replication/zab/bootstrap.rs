@@ -85,6 +85,17 @@ pub(super) fn listens_until(local: &LocalState, now: Mono) -> Option<Mono> {
     listens.then_some(until)
 }
 
+/// Records the peers whose ensemble lists this empty server as a member, if this server could
+/// bootstrap alone. They prevent a bootstrap until the process exits, because otherwise a broken
+/// link would be enough to create a second ensemble.
+pub(super) fn remember_members(local: &mut LocalState) {
+    if local.ensemble().is_none() && !local.config.file.lists_other_voters() {
+        let members = peers_with_data(local).filter(|peer| peer.members.contains(&local.me()));
+        let members: Vec<ServerId> = members.map(|peer| peer.replica.server).collect();
+        local.known_members.extend(members);
+    }
+}
+
 /// The listed voters, if this empty server and its peers may bootstrap.
 ///
 /// # Errors
@@ -102,9 +113,10 @@ pub(super) fn initial_voters(local: &LocalState, now: Mono) -> Result<Vec<Initia
             _ => Problem::OtherEnsemble(with_data),
         });
     }
-    let rejecting: Vec<ServerId> = local.links.listed_with_data().collect();
-    if !rejecting.is_empty() {
-        return Err(Problem::WaitsForLeader(rejecting));
+    let mut disconnected = local.known_members.clone();
+    disconnected.extend(local.links.listed_with_data());
+    if !disconnected.is_empty() {
+        return Err(Problem::WaitsForLeader(disconnected.into_iter().collect()));
     }
     if !local.config.file.may_bootstrap {
         return Err(Problem::BootstrapForbidden);

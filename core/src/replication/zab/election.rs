@@ -54,6 +54,7 @@ impl Election {
         local.successor.take_if(|(_, until)| *until <= now.mono);
         self.listens_until =
             bootstrap::listens_until(local, now.mono).or(dials_until(local, now.mono));
+        bootstrap::remember_members(local);
         bootstrap::try_bootstrap(local, now, out);
         let vote = choose_vote(local, self.listens_until.is_none());
         if std::mem::replace(&mut self.vote, vote) != vote {

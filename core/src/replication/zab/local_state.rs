@@ -41,6 +41,8 @@ pub struct LocalState {
     pub(super) config: ZabConfig,
     replica: ReplicaId,
     pub(super) started_at: Mono,
+    /// See [`bootstrap::remember_members`](super::bootstrap::remember_members).
+    pub(super) known_members: BTreeSet<ServerId>,
     pub(super) links: Links,
     pub(super) log: RecentLog,
     /// The lineage of the delivered entries: their last configuration, and the last zxid of each
@@ -111,6 +113,7 @@ impl LocalState {
         let mut local = LocalState {
             replica: boot.replica,
             started_at: now.mono,
+            known_members: BTreeSet::new(),
             links: Links::new(&config),
             delivered: boot.lineage,
             undelivered: boot.configurations.into(),
