@@ -85,14 +85,18 @@ pub(super) fn listens_until(local: &LocalState, now: Mono) -> Option<Mono> {
     listens.then_some(until)
 }
 
-/// Records the peers whose ensemble lists this empty server as a member, if this server could
-/// bootstrap alone. They prevent a bootstrap until the process exits, because otherwise a broken
-/// link would be enough to create a second ensemble.
+/// Records the peers whose ensemble lists this empty server as a member. Each of them prevents a
+/// bootstrap until it reports that it is empty, because otherwise a broken link would be enough for
+/// servers with outdated files to create a second ensemble. A restart clears the record.
 pub(super) fn remember_members(local: &mut LocalState) {
-    if local.ensemble().is_none() && !local.config.file.lists_other_voters() {
-        let members = peers_with_data(local).filter(|peer| peer.members.contains(&local.me()));
-        let members: Vec<ServerId> = members.map(|peer| peer.replica.server).collect();
-        local.known_members.extend(members);
+    if local.ensemble().is_some() {
+        return;
+    }
+    let members = peers_with_data(local).filter(|peer| peer.members.contains(&local.me()));
+    let members: Vec<ServerId> = members.map(|peer| peer.replica.server).collect();
+    local.known_members.extend(members);
+    for empty in local.links.peers().filter(|peer| peer.ensemble.is_none()) {
+        local.known_members.remove(&empty.replica.server);
     }
 }
 

@@ -9,7 +9,7 @@
 
 use super::message::{LearnerInfo, Message};
 use super::status::{PeerState, Position, Status};
-use super::test_cluster::{Item, TestCluster};
+use super::test_cluster::TestCluster;
 use super::test_disk::Disk;
 use super::{LinkKind, ZabInput};
 use crate::base::event::Role;
@@ -541,233 +541,26 @@ fn a_synchronising_learner_leaves_a_deposed_leader_without_waiting_for_a_timeout
     assert!(cluster.servers[&learner].serving);
 }
 
-/// Crashes the leader of three voters, and stops the next election while `slow` is storing the
-/// epoch that server 2 has proposed.
-fn interrupted_discovery(slow: ServerId) -> TestCluster {
-    let mut cluster = TestCluster::new(3, 0);
-    cluster.config.init_limit = 1_000;
-    cluster.start_all();
-    cluster.wait(1_000);
-    cluster.paused_disks.insert(slow);
-    // Only the old leader has this entry, so after a restart it cannot follow server 2.
-    cluster.must_propose(ServerId(3));
-    cluster.break_all_links(ServerId(3));
-    cluster.crash(ServerId(3), 1, 0);
-    cluster.wait(100);
-    assert_eq!(cluster.servers[&slow].disk.saves.len(), 1);
-    cluster.paused_disks.clear();
-    cluster
-}
-
 #[test]
-fn a_majority_does_not_wait_for_a_server_that_vanished_during_discovery() {
-    for vanished in [1, 2].map(ServerId) {
-        let mut cluster = interrupted_discovery(ServerId(1));
-        cluster.leave_half_open(vanished);
-        cluster.crash(vanished, 0, 0);
-        cluster.start(ServerId(3));
-        cluster.run_until(2_000, "a majority serves", TestCluster::is_serving);
-    }
-}
-
-#[test]
-fn a_majority_does_not_wait_for_a_disk_that_hung_during_discovery() {
-    for hung in [1, 2].map(ServerId) {
-        let mut cluster = interrupted_discovery(hung);
-        cluster.paused_disks.insert(hung);
-        cluster.start(ServerId(3));
-        cluster.run_until(2_000, "a leader", |cluster| cluster.leader().is_some());
-    }
-}
-
-#[test]
-fn a_lost_promise_makes_the_leader_propose_another_epoch() {
-    let mut cluster = interrupted_discovery(ServerId(1));
-    cluster.leave_half_open(ServerId(1));
-    cluster.crash(ServerId(1), 0, 1);
-    cluster.start(ServerId(1));
-    cluster.run_until(2_000, "a majority serves", TestCluster::is_serving);
-}
-
-#[test]
-fn learners_elect_another_leader_if_theirs_vanishes_while_all_are_synchronising() {
-    let mut cluster = TestCluster::new(5, 0);
-    cluster.config.init_limit = 1_000;
-    cluster.start_all();
-    cluster.wait(1_000);
-    cluster.paused_disks.insert(ServerId(4));
-    cluster.crash(ServerId(5), 0, 0);
-    cluster.wait(100);
-    cluster.leave_half_open(ServerId(4));
-    cluster.crash(ServerId(4), 0, 0);
-    cluster.run_until(2_000, "a majority serves", TestCluster::is_serving);
-}
-
-#[test]
-fn a_follower_leaves_a_leader_that_cannot_commit_only_if_another_quorum_exists() {
-    for has_other_quorum in [true, false] {
-        let (mut cluster, slow, leader) = (TestCluster::new(5, 0), ServerId(1), ServerId(5));
-        cluster.config.init_limit = 1_000;
+fn empty_servers_with_stale_files_do_not_bootstrap_once_their_ensemble_has_reached_them() {
+    for listed in 1..=3u16 {
+        let mut cluster = TestCluster::new(listed as u8 + 1, 0);
+        cluster.reconfig_enabled = true;
         cluster.start_all();
         cluster.wait(1_000);
-        cluster.crash(slow, 0, 0);
-        cluster.must_propose(leader);
-        cluster.start(slow);
-        cluster.paused_disks.insert(slow);
-        cluster.wait(100);
-        for id in [3, 4].map(ServerId) {
-            cluster.partitions.extend([(id, leader), (leader, id)]);
+        let (wiped, survivor) = ((1..=listed).map(ServerId), ServerId(listed + 1));
+        for id in wiped.clone() {
+            cluster.crash(id, 0, 0);
+            cluster.corrupt(id, |disk| *disk = Disk::default());
+            cluster.files.insert(id, Members::numbered(listed, 0));
         }
-        if !has_other_quorum {
-            cluster.crash(ServerId(4), 0, 0);
-        }
-        let zxid = cluster.must_propose(leader);
-        cluster.wait(cluster.config.quorum_timeout_ms() / 2 + 1);
-        let old = cluster.servers[&leader]
-            .zab
-            .as_ref()
-            .expect("it is running");
-        assert!(!old.has_quorum_contact(cluster.clock()));
-        cluster.wait(3_000);
-        let zab = |id| cluster.servers[&id].zab.as_ref().expect("it is running");
-        if has_other_quorum {
-            assert!(zab(ServerId(3)).delivered() >= zxid);
-        } else {
-            assert_eq!(cluster.leader(), Some(leader));
-            assert!(!zab(leader).has_quorum_contact(cluster.clock()));
-        }
-    }
-}
-
-#[test]
-fn followers_replace_a_leader_whose_statuses_arrive_but_whose_proposals_do_not() {
-    let mut cluster = TestCluster::new(3, 0);
-    cluster.start_all();
-    cluster.wait(1_000);
-    cluster.is_blocked = |end| {
-        end.peer == ServerId(3)
-            && matches!(end.inbox.front(), Some(Item::Message(Message::Propose(_))))
-    };
-    cluster.must_propose(ServerId(3));
-    cluster.run_until(2_500, "another leader", |cluster| {
-        cluster.leader().is_some_and(|leader| leader != ServerId(3))
-    });
-}
-
-#[test]
-fn a_candidate_that_drops_new_connections_is_not_elected_again() {
-    let mut cluster = TestCluster::new(5, 0);
-    cluster.start_all();
-    cluster.wait(1_000);
-    cluster.is_blocked = |end| end.peer == ServerId(4) && end.dialling;
-    cluster.crash(ServerId(5), 0, 0);
-    cluster.run_until(2_500, "a leader", |cluster| cluster.leader().is_some());
-}
-
-#[test]
-fn a_leader_that_receives_no_pongs_is_not_elected_again() {
-    let mut cluster = TestCluster::new(3, 0);
-    cluster.start_all();
-    cluster.wait(1_000);
-    cluster.is_blocked =
-        |end| matches!(end.inbox.front(), Some(Item::Message(Message::Pong { .. })));
-    cluster.run_until(1_000, "another leader", |cluster| {
-        cluster.leader().is_some_and(|leader| leader != ServerId(3))
-    });
-}
-
-#[test]
-fn a_stalled_voter_does_not_count_toward_a_new_configuration() {
-    for (stalled, is_disk_hung) in [(1, true), (1, false), (3, true)] {
-        let (mut cluster, stalled, leader) =
-            (TestCluster::new(3, 0), ServerId(stalled), ServerId(3));
-        cluster.config.tick_ms = 2_000;
-        cluster.start_all();
-        cluster.wait(20_500);
-        if is_disk_hung {
-            cluster.paused_disks.insert(stalled);
-            cluster.must_propose(leader);
-        } else {
-            cluster.partitions.insert((leader, stalled));
-        }
-        cluster.wait(3_000);
-        assert!(!cluster.servers[&leader].synced.contains_key(&stalled));
-        cluster.paused_disks.clear();
-        cluster.partitions.clear();
-        cluster.wait(cluster.config.ping_ms());
-        assert!(cluster.servers[&leader].synced.contains_key(&stalled));
-    }
-}
-
-#[test]
-fn a_former_leader_does_not_defer_to_a_frozen_follower() {
-    let (mut cluster, leader) = (TestCluster::new(3, 0), ServerId(3));
-    cluster.config.tick_ms = 2_000;
-    cluster.start_all();
-    cluster.wait(20_500);
-    cluster.leave_half_open(ServerId(1));
-    cluster.crash(ServerId(1), 0, 0);
-    cluster.crash(ServerId(2), 0, 0);
-    cluster.must_propose(leader);
-    cluster.run_until(3_000, "it steps down", |cluster| cluster.leader().is_none());
-    cluster.start(ServerId(2));
-    cluster.run_until(700, "a majority serves", TestCluster::is_serving);
-}
-
-/// Removes server 3 from the other voters' files while the disk of server 1 hangs.
-fn shrinking_with_a_hung_disk() -> TestCluster {
-    let mut cluster = TestCluster::new(3, 0);
-    cluster.config.tick_ms = 2_000;
-    cluster.start_all();
-    cluster.wait(20_500);
-    for id in [1, 2].map(ServerId) {
-        cluster.crash(id, 0, 0);
-        cluster.files.insert(id, Members::numbered(2, 0));
-        cluster.start(id);
         cluster.wait(1_000);
-        cluster.paused_disks.insert(ServerId(1));
+        for id in wiped.clone().rev() {
+            cluster.start(id);
+            cluster.wait(300);
+        }
+        cluster.crash(survivor, 0, 0);
+        cluster.wait(5_000);
+        assert_eq!(cluster.leader(), None, "{listed} listed voters");
     }
-    cluster
-}
-
-#[test]
-fn edited_files_do_not_make_the_quorum_depend_on_a_hung_disk() {
-    let mut cluster = shrinking_with_a_hung_disk();
-    let zxid = cluster.must_propose(ServerId(3));
-    cluster.wait(1_000);
-    assert_eq!(
-        super::test_disk::last_of(&cluster.servers[&ServerId(2)].state),
-        zxid
-    );
-    cluster.paused_disks.clear();
-    cluster.run_until(1_000, "server 3 is removed", |cluster| {
-        cluster.leader() == Some(ServerId(2))
-    });
-}
-
-#[test]
-fn a_voter_that_froze_after_acknowledging_the_trial_does_not_count() {
-    let mut cluster = shrinking_with_a_hung_disk();
-    cluster.leave_half_open(ServerId(2));
-    cluster.crash(ServerId(2), 0, 0);
-    cluster.wait(1_500);
-    cluster.paused_disks.clear();
-    cluster.wait(5_000);
-    assert!(cluster.is_serving());
-}
-
-#[test]
-fn a_former_leader_waits_for_the_status_of_a_distant_follower() {
-    let (mut cluster, leader) = (TestCluster::new(3, 0), ServerId(3));
-    cluster.config.tick_ms = 2_000;
-    cluster.start_all();
-    cluster.wait(20_500);
-    cluster.is_blocked =
-        |end| matches!(end.inbox.front(), Some(Item::Message(Message::Pong { .. })));
-    cluster.partitions.insert((leader, ServerId(1)));
-    cluster.run_until(2_500, "it steps down", |cluster| cluster.leader().is_none());
-    cluster.wait(cluster.config.leader_timeout_ms() / 2);
-    cluster.partitions.clear();
-    cluster.wait(50);
-    assert_eq!(cluster.leader(), Some(ServerId(2)));
 }

@@ -23,9 +23,11 @@ pub struct Election {
     /// Set while a quorum agrees with `vote`: the time at which the election ends even if other
     /// connected voters still disagree.
     finalize_at: Option<Mono>,
-    /// The deadline until which a newly started server waits for its peers, instead of
-    /// bootstrapping or becoming a candidate.
+    /// The deadline until which this server waits for its peers, instead of bootstrapping or
+    /// becoming a candidate.
     listens_until: Option<Mono>,
+    /// Since when [`defers_to_peers`] has been true.
+    defers_since: Option<Mono>,
 }
 
 impl Election {
@@ -43,6 +45,15 @@ impl Election {
         earlier(self.finalize_at, self.listens_until)
     }
 
+    /// Starts or continues the delay of a penalised server's candidacy, and returns its deadline.
+    /// The delay allows for the longest round trip, so that the peers can elect one of themselves.
+    fn defer(&mut self, local: &LocalState, now: Mono) -> Option<Mono> {
+        let since = self.defers_since.unwrap_or(now);
+        self.defers_since = defers_to_peers(local, now).then_some(since);
+        let delay_ms = local.config.leader_timeout_ms() / 2 + local.config.finalize_wait_ms;
+        Some(self.defers_since?.plus_ms(delay_ms)).filter(|until| now < *until)
+    }
+
     /// Updates the vote, and ends the election if it is decided. Called after every input.
     pub(super) fn decide(
         &mut self,
@@ -52,8 +63,9 @@ impl Election {
     ) -> Transition {
         local.backoff_until.take_if(|until| *until <= now.mono);
         local.successor.take_if(|(_, until)| *until <= now.mono);
-        self.listens_until =
-            bootstrap::listens_until(local, now.mono).or(dials_until(local, now.mono));
+        self.listens_until = bootstrap::listens_until(local, now.mono)
+            .or(dials_until(local, now.mono))
+            .or(self.defer(local, now.mono));
         bootstrap::remember_members(local);
         bootstrap::try_bootstrap(local, now, out);
         let vote = choose_vote(local, self.listens_until.is_none());
@@ -75,11 +87,7 @@ impl Election {
         }
         let is_unanimous =
             (local.peers()).all(|peer| agrees(peer) || !configuration.is_voter(peer.replica));
-        let mut wait_ms = local.config.finalize_wait_ms;
-        if local.is_stalled(local.config.process) {
-            // `defers_to_peers` needs each peer's new status, so allow for the longest round trip.
-            wait_ms += local.config.leader_timeout_ms() / 2;
-        }
+        let wait_ms = local.config.finalize_wait_ms;
         let finalize_at = *self.finalize_at.get_or_insert(now.mono.plus_ms(wait_ms));
         if !is_unanimous && now.mono < finalize_at {
             Transition::None
@@ -157,8 +165,8 @@ fn choose_vote(local: &LocalState, may_be_candidate: bool) -> Option<ReplicaId> 
         }
         _ => None,
     });
-    let own = (may_be_candidate && is_candidate(local) && !defers_to_peers(local))
-        .then(|| (local.position(), local.replica()));
+    let own =
+        (may_be_candidate && is_candidate(local)).then(|| (local.position(), local.replica()));
     let rank = |&(position, replica): &_| (position, Some(replica) == successor, replica);
     candidates
         .chain(own)
@@ -176,17 +184,12 @@ fn is_candidate(local: &LocalState) -> bool {
     })
 }
 
-/// True if this server has just lost its quorum as a leader, and its peers form a quorum without
-/// it. Its own network may be the cause, so the peers get the first chance to lead.
-fn defers_to_peers(local: &LocalState) -> bool {
-    // A peer that still reports following this server may be frozen.
-    let stale = PeerState::Following { leader: local.me() };
-    let is_available = |peer: &Status| ![stale, PeerState::Unavailable].contains(&peer.state);
-    local.is_stalled(local.config.process)
+/// True if this server has recently failed as a leader, and its peers form a quorum without it.
+fn defers_to_peers(local: &LocalState, now: Mono) -> bool {
+    now < local.penalty_until
         && local.successor.is_none()
-        && local.configuration().is_some_and(|configuration| {
-            configuration.is_quorum(|voter| local.peer(voter).is_some_and(is_available))
-        })
+        && (local.configuration())
+            .is_some_and(|last| last.is_quorum(|voter| local.peer(voter).is_some()))
 }
 
 /// True if this server forms a quorum with voters that have no leader and do not vote for `leader`.

@@ -175,7 +175,11 @@ impl Leader {
                 .voters()
                 .is_quorum(|voter| self.may_count_on(local, voter))
             {
-                return Transition::Elect("candidate lost its quorum of votes");
+                return if self.phase == LeaderPhase::Synchronisation {
+                    local.step_down_with_penalty("learners abandoned synchronisation", now.mono)
+                } else {
+                    Transition::Elect("candidate lost its quorum of votes")
+                };
             }
             return Transition::None;
         }
@@ -188,7 +192,7 @@ impl Leader {
             .voters()
             .is_quorum(|voter| local.peer(voter).is_some_and(is_elsewhere))
         {
-            return Transition::Elect("a quorum follows another leader");
+            return local.step_down_with_penalty("a quorum follows another leader", now.mono);
         }
         self.review_disks(local, now, out);
         match self.reconfigure(local, now, out) {

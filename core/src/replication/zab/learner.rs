@@ -171,9 +171,8 @@ impl Learner {
         // Synchronisation is expensive to repeat, so it normally tolerates a pause of `initLimit`
         // ticks. An election may need this server's vote sooner. The shorter timeout starts now
         // rather than at the last message, because loading a snapshot may have paused this server.
-        if !self.is_connecting()
-            && (local.peer(self.leader).is_none() || has_rival(local, self.process))
-        {
+        let still_leads = (local.peer(self.leader)).is_some_and(|peer| peer.state.is_leader());
+        if !self.is_connecting() && (!still_leads || has_rival(local, self.process)) {
             // An interrupted snapshot transfer must start again, so it gets more time.
             let at = if matches!(self.stage, LearnerStage::ReceivingSnapshot { .. }) {
                 local.after_ticks(now.mono, local.config.sync_limit)
@@ -183,7 +182,7 @@ impl Learner {
             self.early_timeout_at.get_or_insert(at);
         }
         if self.detect_stalled_leader(local, now) {
-            local.mark_stalled(self.process, now.mono);
+            local.mark_stalled(self.leader(), now.mono);
             return Transition::Elect("the leader is stalled, and another quorum is available");
         }
         // Checked only while serving. During synchronisation, the log may hold the entry that
@@ -255,7 +254,7 @@ impl Learner {
             if self.stage == LearnerStage::Dialling {
                 local.links.disconnect(self.leader(), now.mono, out);
             } else if !self.is_serving() && has_quorum_without(local, self.leader) {
-                local.mark_stalled(self.process, now.mono);
+                local.mark_stalled(self.leader(), now.mono);
             }
             return Transition::Elect("leader timed out");
         }

@@ -73,12 +73,12 @@ pub struct LocalState {
     next_record: Option<EpochRecord>,
     /// The greatest epoch that a learner has reported. The next epoch of this server must exceed it.
     pub(super) highest_reported: Epoch,
-    /// The leaders that this server has abandoned. The last status of each may be stale, so it is
-    /// ignored until a new one arrives.
-    pub(super) suspects: BTreeSet<ServerId>,
-    /// A leader that made no progress, and the time until which elections avoid it. It can be this
-    /// server itself. Without this mark, the same leader would usually win the next election.
-    pub(super) stalled_leader: Option<(ProcessId, Mono)>,
+    /// The leaders that this server has abandoned. Elections ignore each one until it reports that
+    /// it no longer leads, or until a status from it arrives after the given time.
+    pub(super) suspects: BTreeMap<ServerId, Mono>,
+    /// The time until which this server delays its candidacy in every election, because it has
+    /// failed as a leader.
+    pub(super) penalty_until: Mono,
     /// The leader processes that this server has rejected because their history lacks entries that
     /// are committed on this server.
     pub(super) contradicting: BTreeMap<ServerId, ProcessId>,
@@ -129,8 +129,8 @@ impl LocalState {
             saving: None,
             next_record: None,
             highest_reported: Epoch::ZERO,
-            suspects: BTreeSet::new(),
-            stalled_leader: None,
+            suspects: BTreeMap::new(),
+            penalty_until: Mono::default(),
             contradicting: BTreeMap::new(),
             has_claimant: false,
             has_served_as_member: false,
@@ -401,12 +401,8 @@ impl LocalState {
     }
 
     fn takes_part(&self, peer: &Status) -> bool {
-        let leads = matches!(
-            peer.state,
-            PeerState::Elected { .. } | PeerState::Leading { .. }
-        );
-        let is_stale = leads && self.suspects.contains(&peer.replica.server);
-        !is_stale && !self.is_stalled(peer.process) && !self.is_contradicted_by(peer)
+        let is_suspect = peer.state.is_leader() && self.suspects.contains_key(&peer.replica.server);
+        !is_suspect && !self.is_contradicted_by(peer)
     }
 
     /// Prefers a voter in elections, for long enough that the leader can step down and the voter
@@ -538,14 +534,19 @@ impl LocalState {
         self.backoff_until = Some(now.plus_ms(self.config.quorum_timeout_ms()));
     }
 
-    /// Makes this server's elections avoid a leader for one quorum timeout.
-    pub(super) fn mark_stalled(&mut self, leader: ProcessId, now: Mono) {
-        self.stalled_leader = Some((leader, now.plus_ms(self.config.quorum_timeout_ms())));
+    /// Makes this server's elections ignore a leader that makes no progress, for one quorum timeout.
+    pub(super) fn mark_stalled(&mut self, leader: ServerId, now: Mono) {
+        let until = now.plus_ms(self.config.quorum_timeout_ms());
+        self.suspects.insert(leader, until);
     }
 
-    pub(super) fn is_stalled(&self, process: ProcessId) -> bool {
-        self.stalled_leader
-            .is_some_and(|(leader, _)| leader == process)
+    /// Steps down after a failure that this leader's own network may have caused. The penalty lasts
+    /// long enough for every other member of a faulty minority to be elected and to fail too.
+    pub(super) fn step_down_with_penalty(&mut self, reason: &'static str, now: Mono) -> Transition {
+        let minority = self.voters().members.len() as u64 / 2;
+        let ticks = minority * (self.config.init_limit + self.config.sync_limit);
+        self.penalty_until = self.after_ticks(now, ticks);
+        Transition::Elect(reason)
     }
 
     /// True while an entry or the epoch record is not durable.

@@ -40,6 +40,8 @@ mod every_order_test;
 #[cfg(test)]
 mod import_test;
 #[cfg(test)]
+mod liveness_test;
+#[cfg(test)]
 mod removal_test;
 #[cfg(test)]
 mod script_test;

@@ -327,7 +327,7 @@ impl Zab {
                     return;
                 }
                 learner.end(out);
-                local.suspects.insert(learner.leader());
+                local.suspects.entry(learner.leader()).or_default();
                 report_role_end(reason, out);
                 RoleState::Looking(Election::default())
             }
@@ -438,7 +438,12 @@ impl Zab {
         if !is_other_ensemble && !local.is_epoch_plausible(peer, status.state.epoch(), now, out) {
             return;
         }
-        local.is_changed |= local.suspects.remove(&peer);
+        if let Some(&until) = local.suspects.get(&peer)
+            && (until <= now.mono || !status.state.is_leader())
+        {
+            local.suspects.remove(&peer);
+            local.is_changed = true;
+        }
         // A peer that has abandoned this leader ignores the leader's last status, so resend it.
         let may_ignore = !is_other_ensemble && matches!(status.state, PeerState::Looking { .. });
         if may_ignore && matches!(self.state, RoleState::Leading(_)) && !link.is_dialled() {
@@ -471,9 +476,6 @@ impl Zab {
         let tick_ms = local.config.tick_ms;
         self.tick_at = now.mono.plus_ms(tick_ms);
         local.is_changed = true;
-        local
-            .stalled_leader
-            .take_if(|(_, until)| *until <= now.mono);
         for link in local.links.idle_links(now.mono, IDLE_TICKS_MAX * tick_ms) {
             out.push(Event::Probe("election link timed out").into());
             local.links.close(link, now.mono, out);

@@ -57,6 +57,11 @@ pub enum PeerState {
 }
 
 impl PeerState {
+    /// True for the winner of an election, whether or not its epoch is established.
+    pub fn is_leader(self) -> bool {
+        matches!(self, PeerState::Elected { .. } | PeerState::Leading { .. })
+    }
+
     /// The epoch that the sender claims to have reached.
     pub fn epoch(self) -> Epoch {
         match self {

@@ -80,6 +80,8 @@ pub struct TestCluster {
     pub identifies_peers: bool,
     /// Partitions as pairs (a, b): messages from b do not reach a.
     pub partitions: BTreeSet<(ServerId, ServerId)>,
+    /// MTU black holes as pairs (a, b): a link from b to a stalls at its first large message.
+    pub black_holes: BTreeSet<(ServerId, ServerId)>,
     /// Selects the link ends at which the next event never arrives.
     pub is_blocked: fn(&End) -> bool,
     pub invariants: InvariantChecker,
@@ -152,6 +154,7 @@ impl TestCluster {
             reconfig_enabled: false,
             identifies_peers: false,
             partitions: BTreeSet::new(),
+            black_holes: BTreeSet::new(),
             is_blocked: |_| false,
             invariants: InvariantChecker::default(),
             transcript: Vec::new(),
@@ -572,7 +575,7 @@ impl TestCluster {
         }
     }
 
-    fn send(&mut self, id: ServerId, link: LinkId, message: Message) {
+    pub fn send(&mut self, id: ServerId, link: LinkId, message: Message) {
         let end = self.server(id).ends.get(&link);
         if let Some((peer, far)) = end.and_then(|end| Some((end.peer, end.far?)))
             && let Some(end) = self.server(peer).ends.get_mut(&far)

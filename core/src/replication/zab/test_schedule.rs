@@ -1,10 +1,21 @@
 //! Scheduling for a [`TestCluster`]: finds the enabled events, runs them, and advances time.
 
 use super::ZabInput;
-use super::test_cluster::TestCluster;
+use super::message::Message;
+use super::test_cluster::{End, Item, TestCluster};
 use super::test_disk::last_of;
 use crate::base::event::Role;
 use crate::base::{LinkId, Mono, ServerId, Zxid};
+
+/// True if the next event is a message that can carry a client's data.
+fn is_next_large(end: &End) -> bool {
+    matches!(
+        end.inbox.front(),
+        Some(Item::Message(
+            Message::Propose(_) | Message::SnapChunk(_) | Message::App(_)
+        ))
+    )
+}
 
 impl TestCluster {
     /// The links of a server that have a deliverable event.
@@ -13,6 +24,7 @@ impl TestCluster {
         let open = |peer| !self.partitions.contains(&(id, peer));
         ends.filter(|(_, end)| open(end.peer) && (end.dialling || !end.inbox.is_empty()))
             .filter(|(_, end)| !(self.is_blocked)(end))
+            .filter(|(_, end)| !(self.black_holes.contains(&(id, end.peer)) && is_next_large(end)))
             .map(|(link, _)| *link)
             .collect()
     }

@@ -86,12 +86,16 @@ impl Leader {
     pub fn check_quorum(&mut self, local: &mut LocalState, now: Now) -> Transition {
         if self.phase != LeaderPhase::Broadcast {
             if local.after_ticks(self.progress_at, local.config.init_limit) <= now.mono {
-                return Transition::Elect("epoch not established within initLimit");
+                return local
+                    .step_down_with_penalty("epoch not established within initLimit", now.mono);
             }
             if local.after_ticks(self.progress_at, local.config.sync_limit) <= now.mono
                 && has_rival(local, local.config.process)
             {
-                return Transition::Elect("epoch not established, and another server can lead");
+                return local.step_down_with_penalty(
+                    "epoch not established, and another server can lead",
+                    now.mono,
+                );
             }
             if self.needs_new_epoch(local, now) {
                 return Transition::Elect("a voter had already accepted the proposed epoch");
@@ -99,8 +103,7 @@ impl Leader {
             return self.check_own_disk(local, now);
         }
         if !self.has_quorum_contact(local, local.config.quorum_timeout_ms(), now) {
-            local.mark_stalled(local.config.process, now.mono);
-            return Transition::Elect("leader lost its quorum");
+            return local.step_down_with_penalty("leader lost its quorum", now.mono);
         }
         if self.next_counter > local.config.limits.epoch_txns {
             return Transition::Elect("zxid counter exhausted");

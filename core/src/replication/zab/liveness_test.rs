@@ -1,0 +1,317 @@
+//! A healthy majority makes progress while other voters have failed only partially: they are frozen,
+//! their disks hang, or their networks drop some of the packets.
+
+use super::LinkKind;
+use super::message::Message;
+use super::test_cluster::{Item, TestCluster};
+use super::test_disk::last_of;
+use crate::base::ServerId;
+use crate::members::Members;
+
+/// Crashes the leader of three voters, and stops the next election while `slow` is storing the
+/// epoch that server 2 has proposed.
+fn interrupted_discovery(slow: ServerId) -> TestCluster {
+    let mut cluster = TestCluster::new(3, 0);
+    cluster.config.init_limit = 1_000;
+    cluster.start_all();
+    cluster.wait(1_000);
+    cluster.paused_disks.insert(slow);
+    // Only the old leader has this entry, so after a restart it cannot follow server 2.
+    cluster.must_propose(ServerId(3));
+    cluster.break_all_links(ServerId(3));
+    cluster.crash(ServerId(3), 1, 0);
+    cluster.wait(100);
+    assert_eq!(cluster.servers[&slow].disk.saves.len(), 1);
+    cluster.paused_disks.clear();
+    cluster
+}
+
+#[test]
+fn a_majority_does_not_wait_for_a_server_that_vanished_during_discovery() {
+    for vanished in [1, 2].map(ServerId) {
+        let mut cluster = interrupted_discovery(ServerId(1));
+        cluster.leave_half_open(vanished);
+        cluster.crash(vanished, 0, 0);
+        cluster.start(ServerId(3));
+        cluster.run_until(2_000, "a majority serves", TestCluster::is_serving);
+    }
+}
+
+#[test]
+fn a_majority_does_not_wait_for_a_disk_that_hung_during_discovery() {
+    for hung in [1, 2].map(ServerId) {
+        let mut cluster = interrupted_discovery(hung);
+        cluster.paused_disks.insert(hung);
+        cluster.start(ServerId(3));
+        cluster.run_until(2_000, "a leader", |cluster| cluster.leader().is_some());
+    }
+}
+
+#[test]
+fn a_lost_promise_makes_the_leader_propose_another_epoch() {
+    let mut cluster = interrupted_discovery(ServerId(1));
+    cluster.leave_half_open(ServerId(1));
+    cluster.crash(ServerId(1), 0, 1);
+    cluster.start(ServerId(1));
+    cluster.run_until(2_000, "a majority serves", TestCluster::is_serving);
+}
+
+#[test]
+fn learners_elect_another_leader_if_theirs_vanishes_while_all_are_synchronising() {
+    let mut cluster = TestCluster::new(5, 0);
+    cluster.config.init_limit = 1_000;
+    cluster.start_all();
+    cluster.wait(1_000);
+    cluster.paused_disks.insert(ServerId(4));
+    cluster.crash(ServerId(5), 0, 0);
+    cluster.wait(100);
+    cluster.leave_half_open(ServerId(4));
+    cluster.crash(ServerId(4), 0, 0);
+    cluster.run_until(2_000, "a majority serves", TestCluster::is_serving);
+}
+
+#[test]
+fn a_follower_leaves_a_leader_that_cannot_commit_only_if_another_quorum_exists() {
+    for has_other_quorum in [true, false] {
+        let (mut cluster, slow, leader) = (TestCluster::new(5, 0), ServerId(1), ServerId(5));
+        cluster.config.init_limit = 1_000;
+        cluster.start_all();
+        cluster.wait(1_000);
+        cluster.crash(slow, 0, 0);
+        cluster.must_propose(leader);
+        cluster.start(slow);
+        cluster.paused_disks.insert(slow);
+        cluster.wait(100);
+        for id in [3, 4].map(ServerId) {
+            cluster.partitions.extend([(id, leader), (leader, id)]);
+        }
+        if !has_other_quorum {
+            cluster.crash(ServerId(4), 0, 0);
+        }
+        let zxid = cluster.must_propose(leader);
+        cluster.wait(cluster.config.quorum_timeout_ms() / 2 + 1);
+        let old = cluster.servers[&leader]
+            .zab
+            .as_ref()
+            .expect("it is running");
+        assert!(!old.has_quorum_contact(cluster.clock()));
+        cluster.wait(3_000);
+        let zab = |id| cluster.servers[&id].zab.as_ref().expect("it is running");
+        if has_other_quorum {
+            assert!(zab(ServerId(3)).delivered() >= zxid);
+        } else {
+            assert_eq!(cluster.leader(), Some(leader));
+            assert!(!zab(leader).has_quorum_contact(cluster.clock()));
+        }
+    }
+}
+
+#[test]
+fn followers_replace_a_leader_whose_statuses_arrive_but_whose_proposals_do_not() {
+    let mut cluster = TestCluster::new(3, 0);
+    cluster.start_all();
+    cluster.wait(1_000);
+    cluster.is_blocked = |end| {
+        end.peer == ServerId(3)
+            && matches!(end.inbox.front(), Some(Item::Message(Message::Propose(_))))
+    };
+    cluster.must_propose(ServerId(3));
+    cluster.run_until(2_500, "another leader", |cluster| {
+        cluster.leader().is_some_and(|leader| leader != ServerId(3))
+    });
+}
+
+#[test]
+fn a_candidate_that_drops_new_connections_is_not_elected_again() {
+    let mut cluster = TestCluster::new(5, 0);
+    cluster.start_all();
+    cluster.wait(1_000);
+    cluster.is_blocked = |end| end.peer == ServerId(4) && end.dialling;
+    cluster.crash(ServerId(5), 0, 0);
+    cluster.run_until(2_500, "a leader", |cluster| cluster.leader().is_some());
+}
+
+#[test]
+fn a_leader_that_receives_no_pongs_is_not_elected_again() {
+    let mut cluster = TestCluster::new(3, 0);
+    cluster.start_all();
+    cluster.wait(1_000);
+    cluster.is_blocked =
+        |end| matches!(end.inbox.front(), Some(Item::Message(Message::Pong { .. })));
+    cluster.run_until(1_000, "another leader", |cluster| {
+        cluster.leader().is_some_and(|leader| leader != ServerId(3))
+    });
+}
+
+#[test]
+fn a_stalled_voter_does_not_count_toward_a_new_configuration() {
+    for (stalled, is_disk_hung) in [(1, true), (1, false), (3, true)] {
+        let (mut cluster, stalled, leader) =
+            (TestCluster::new(3, 0), ServerId(stalled), ServerId(3));
+        cluster.config.tick_ms = 2_000;
+        cluster.start_all();
+        cluster.wait(20_500);
+        if is_disk_hung {
+            cluster.paused_disks.insert(stalled);
+            cluster.must_propose(leader);
+        } else {
+            cluster.partitions.insert((leader, stalled));
+        }
+        cluster.wait(3_000);
+        assert!(!cluster.servers[&leader].synced.contains_key(&stalled));
+        cluster.paused_disks.clear();
+        cluster.partitions.clear();
+        cluster.wait(cluster.config.ping_ms());
+        assert!(cluster.servers[&leader].synced.contains_key(&stalled));
+    }
+}
+
+#[test]
+fn a_former_leader_does_not_defer_to_a_frozen_follower() {
+    let (mut cluster, leader) = (TestCluster::new(3, 0), ServerId(3));
+    cluster.config.tick_ms = 2_000;
+    cluster.start_all();
+    cluster.wait(20_500);
+    cluster.leave_half_open(ServerId(1));
+    cluster.crash(ServerId(1), 0, 0);
+    cluster.crash(ServerId(2), 0, 0);
+    cluster.must_propose(leader);
+    cluster.run_until(3_000, "it steps down", |cluster| cluster.leader().is_none());
+    cluster.start(ServerId(2));
+    cluster.run_until(700, "a majority serves", TestCluster::is_serving);
+}
+
+/// Removes server 3 from the other voters' files while the disk of server 1 hangs.
+fn shrinking_with_a_hung_disk() -> TestCluster {
+    let mut cluster = TestCluster::new(3, 0);
+    cluster.config.tick_ms = 2_000;
+    cluster.start_all();
+    cluster.wait(20_500);
+    for id in [1, 2].map(ServerId) {
+        cluster.crash(id, 0, 0);
+        cluster.files.insert(id, Members::numbered(2, 0));
+        cluster.start(id);
+        cluster.wait(1_000);
+        cluster.paused_disks.insert(ServerId(1));
+    }
+    cluster
+}
+
+#[test]
+fn edited_files_do_not_make_the_quorum_depend_on_a_hung_disk() {
+    let mut cluster = shrinking_with_a_hung_disk();
+    let zxid = cluster.must_propose(ServerId(3));
+    cluster.wait(1_000);
+    assert_eq!(last_of(&cluster.servers[&ServerId(2)].state), zxid);
+    cluster.paused_disks.clear();
+    cluster.run_until(1_000, "server 3 is removed", |cluster| {
+        cluster.leader() == Some(ServerId(2))
+    });
+}
+
+#[test]
+fn a_voter_that_froze_after_acknowledging_the_trial_does_not_count() {
+    let mut cluster = shrinking_with_a_hung_disk();
+    cluster.leave_half_open(ServerId(2));
+    cluster.crash(ServerId(2), 0, 0);
+    cluster.wait(1_500);
+    cluster.paused_disks.clear();
+    cluster.wait(5_000);
+    assert!(cluster.is_serving());
+}
+
+#[test]
+fn a_former_leader_defers_before_it_has_the_status_of_a_distant_follower() {
+    let (mut cluster, leader) = (TestCluster::new(3, 0), ServerId(3));
+    cluster.config.tick_ms = 2_000;
+    cluster.start_all();
+    cluster.wait(20_500);
+    cluster.is_blocked =
+        |end| matches!(end.inbox.front(), Some(Item::Message(Message::Pong { .. })));
+    cluster.partitions.insert((leader, ServerId(1)));
+    cluster.run_until(2_500, "server 2 leads", |cluster| {
+        cluster.leader() == Some(ServerId(2))
+    });
+}
+
+#[test]
+fn a_former_leader_defers_only_briefly_to_peers_that_cannot_elect_one_another() {
+    let mut cluster = TestCluster::new(3, 0);
+    cluster.config.tick_ms = 2_000;
+    cluster.start_all();
+    cluster.wait(20_500);
+    let [one, two, leader] = [1, 2, 3].map(ServerId);
+    cluster.partitions.extend([(one, two), (two, one)]);
+    cluster.wait(10_000);
+    // Only the leader logs this entry, so it cannot vote for either peer.
+    cluster.is_blocked = |end| end.kind == LinkKind::Learner;
+    cluster.must_propose(leader);
+    cluster.run_until(2_500, "it steps down", |cluster| cluster.leader().is_none());
+    cluster.is_blocked = |_| false;
+    cluster.run_until(700, "all serve", TestCluster::is_serving);
+}
+
+/// Lets a client of each healthy server retry a large write. Returns false if no such write is
+/// committed within `ms_max`.
+fn commit_large_write(cluster: &mut TestCluster, healthy: &[ServerId], ms_max: u64) -> bool {
+    let ids = cluster.ids();
+    let (start, mut first) = (cluster.now, None);
+    while cluster.now.ms_since(start) <= ms_max {
+        for (&id, &leader) in healthy
+            .iter()
+            .flat_map(|id| ids.iter().map(move |to| (id, to)))
+        {
+            let zab = cluster.servers[&id].zab.as_ref().expect("it is running");
+            let Some(link) = zab.app_link(leader) else {
+                continue;
+            };
+            if !cluster.black_holes.contains(&(leader, id)) {
+                let proposed = cluster.propose(leader);
+                first = first.or(proposed);
+            } else if cluster.leader() != Some(id) {
+                cluster.send(id, link, Message::App("a forwarded write".into()));
+            }
+        }
+        cluster.wait(cluster.config.tick_ms / 4);
+        let is_committed =
+            |id| first.is_some_and(|zxid| last_of(&cluster.servers[id].state) >= zxid);
+        if healthy.iter().all(is_committed) {
+            return true;
+        }
+    }
+    false
+}
+
+#[test]
+fn a_healthy_majority_commits_although_a_minority_drops_large_packets() {
+    for (voters, tick_ms) in [(3, 2_000), (5, 100), (5, 2_000), (7, 2_000)] {
+        let mut started = TestCluster::new(voters, 0);
+        started.config.tick_ms = tick_ms;
+        started.start_all();
+        started.wait(11 * tick_ms);
+        // The highest ids win ties, so they are the worst choice of faulty voters.
+        let ids = started.ids();
+        let (healthy, faulty) = ids.split_at(ids.len() / 2 + 1);
+        for case in 0..2 * 3usize.pow(faulty.len() as u32) {
+            let mut cluster = started.clone();
+            // In half of the cases, the faulty voters share a site, within which nothing is dropped.
+            let others = if case % 2 == 0 { healthy } else { &ids };
+            for (&id, place) in faulty.iter().zip(0..) {
+                let (inbound, outbound) =
+                    [(true, false), (false, true), (true, true)][case / 2 / 3usize.pow(place) % 3];
+                for &other in others {
+                    cluster.black_holes.extend(inbound.then_some((id, other)));
+                    cluster.black_holes.extend(outbound.then_some((other, id)));
+                }
+            }
+            let ticks =
+                faulty.len() as u64 * (cluster.config.init_limit + cluster.config.sync_limit);
+            assert!(
+                commit_large_write(&mut cluster, healthy, ticks * tick_ms),
+                "tickTime={tick_ms}, black holes {:?}: {}",
+                cluster.black_holes,
+                cluster.roles()
+            );
+        }
+    }
+}
