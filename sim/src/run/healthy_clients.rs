@@ -8,7 +8,8 @@
 //!   for longer than the session's lease or `syncLimit` allows, if it could not reach a quorum, if
 //!   it has installed a snapshot, or if it needs a third of the session timeout to join a new
 //!   leader.
-//! * An available server responds to pings and requests within a deadline.
+//! * An available server responds to pings and requests within a deadline. A leadership transfer
+//!   can add one leader timeout, because it pauses writes.
 //! * While the cluster is stable, no server stops serving.
 //! * While the cluster is stable, the session of an unresponsive client expires.
 
@@ -79,6 +80,10 @@ pub struct HealthyClients {
     /// The number of events other than faults that justify a role change: reconfigurations,
     /// exhausted zxid counters and transfers of the leadership.
     causes: u64,
+    /// The number of leadership transfers that have begun.
+    transfers: u64,
+    /// The time by which the last leadership transfer must have ended.
+    transfer_deadline_ns: u64,
     /// The number of times that a server had stopped serving, as of the last check.
     role_losses: u64,
     /// The time of the last check, and the leader at that time.
@@ -104,6 +109,8 @@ impl HealthyClients {
             link_fault_ns: BTreeMap::new(),
             before: ClusterHealth::new(),
             causes: 0,
+            transfers: 0,
+            transfer_deadline_ns: 0,
             role_losses: 0,
             checked: (0, None),
             last_leader: None,
@@ -209,6 +216,11 @@ impl HealthyClients {
         }
         self.before.clone_from(observed.cluster_health);
         let probe = |name| state.probes.get(name).copied().unwrap_or_default();
+        let transfers = probe("leadership transfer began");
+        if std::mem::replace(&mut self.transfers, transfers) != transfers {
+            let pause_ms = self.delays.leader_timeout_ms + self.delays.ping_ms;
+            self.transfer_deadline_ns = now_ns + pause_ms * NS_PER_MS;
+        }
         let causes = state.invariants.configuration_count() as u64
             + probe("zxid counter exhausted")
             + probe("leadership transferred");
@@ -324,7 +336,8 @@ impl HealthyClients {
             let since = self.available_since(lost.server, lost.connected);
             return since.is_some_and(|since| {
                 let unresponsive_since = lost.since.max(since + self.settle_ns / 2);
-                unresponsive_since + self.response_ns_max() <= lost.until
+                unresponsive_since.max(self.transfer_deadline_ns) + self.response_ns_max()
+                    <= lost.until
             });
         }
         let Some(history) = self.servers.get(&ServerId(lost.server as u16)) else {
@@ -362,7 +375,8 @@ impl HealthyClients {
     fn is_overdue(&self, now_ns: u64, request: &Outstanding) -> bool {
         let deadline_ns = COMMITS_PER_REQUEST_MAX * self.response_ns_max();
         let since = self.available_since(request.server, request.connected);
-        since.is_some_and(|since| since.max(request.since) + deadline_ns <= now_ns)
+        let waiting_since = request.since.max(self.transfer_deadline_ns);
+        since.is_some_and(|since| since.max(waiting_since) + deadline_ns <= now_ns)
     }
 
     /// Finds a session that should have expired. Each new leader restarts all session timeouts, so

@@ -1,10 +1,10 @@
 //! A healthy majority makes progress while other voters have failed only partially: they are frozen,
 //! their disks hang, or their networks drop some of the packets.
 
-use super::LinkKind;
 use super::message::Message;
 use super::test_cluster::{Item, TestCluster};
 use super::test_disk::last_of;
+use super::{LinkKind, ZabInput};
 use crate::base::ServerId;
 use crate::members::Members;
 
@@ -314,4 +314,20 @@ fn a_healthy_majority_commits_although_a_minority_drops_large_packets() {
             );
         }
     }
+}
+
+#[test]
+fn a_leadership_transfer_does_not_pause_writes_for_a_hung_disk() {
+    let (mut cluster, [hung, healthy, leader]) = (TestCluster::new(3, 0), [1, 2, 3].map(ServerId));
+    cluster.config.tick_ms = 2_000;
+    cluster.start_all();
+    cluster.wait(20_500);
+    cluster.paused_disks.insert(hung);
+    cluster.must_propose(leader);
+    cluster.wait(3_000);
+    cluster.step(leader, ZabInput::Transfer(hung));
+    cluster.step(leader, ZabInput::Transfer(healthy));
+    cluster.run_until(100, "the healthy voter leads", |cluster| {
+        cluster.leader() == Some(healthy)
+    });
 }

@@ -86,6 +86,7 @@ impl Leader {
         });
         match learner.ok_or(TransferError::Unavailable(to))? {
             learner if learner.is_disk_low => Err(TransferError::DiskLow(to)),
+            learner if learner.is_stalled => Err(TransferError::Lagging(to)),
             learner => Ok(learner.replica),
         }
     }
@@ -106,6 +107,7 @@ impl Leader {
                 began_at: now.mono,
                 announced_in: None,
             });
+            out.push(Event::Probe("leadership transfer began").into());
             out.push(Update::Pause(true).into());
         }
     }
@@ -136,7 +138,8 @@ impl Leader {
         let is_ready = |learner: &LearnerProgress| learner.acked >= last && learner.pong >= round;
         // A learner that lags might need a snapshot from the successor, which would disconnect its
         // clients. The leader waits for such learners too, but only for half of the leader timeout.
-        let mut serving = (self.learners.values()).filter(|it| it.stage == SyncStage::UpToDate);
+        let mut serving =
+            (self.learners.values()).filter(|it| it.stage == SyncStage::UpToDate && !it.is_stalled);
         if !is_ready(successor)
             || local.log.delivered() < last
             || voters.is_joint()
