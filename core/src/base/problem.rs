@@ -80,7 +80,7 @@ pub enum Problem {
     },
     #[error(
         "this server is empty and servers {} have data, so it waits for their leader. If one of them is no longer \
-         a member, stop it and restart this server. If a majority of the disks is lost, run `gamekeeper recover` on a survivor. \
+         a member, stop it and restart the empty servers. If a majority of the disks is lost, run `gamekeeper recover` on a survivor. \
          To restore a backup, import it on every server",
         id_list(.0)
     )]

@@ -119,6 +119,7 @@ pub(super) fn initial_voters(local: &LocalState, now: Mono) -> Result<Vec<Initia
     }
     let mut disconnected = local.known_members.clone();
     disconnected.extend(local.links.listed_with_data());
+    disconnected.extend(local.links.peers().flat_map(|peer| &peer.members));
     if !disconnected.is_empty() {
         return Err(Problem::WaitsForLeader(disconnected.into_iter().collect()));
     }

@@ -555,11 +555,11 @@ fn empty_servers_with_stale_files_do_not_bootstrap_once_their_ensemble_has_reach
             cluster.files.insert(id, Members::numbered(listed, 0));
         }
         cluster.wait(1_000);
-        for id in wiped.clone().rev() {
-            cluster.start(id);
-            cluster.wait(300);
-        }
+        // The survivor reaches only server 1, but the highest id writes the first configuration.
+        cluster.start(ServerId(1));
+        cluster.wait(300);
         cluster.crash(survivor, 0, 0);
+        wiped.skip(1).for_each(|id| cluster.start(id));
         cluster.wait(5_000);
         assert_eq!(cluster.leader(), None, "{listed} listed voters");
     }

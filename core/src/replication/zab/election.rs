@@ -16,6 +16,39 @@ use super::local_state::{LocalState, Transition};
 use super::status::{PeerState, Position, Status};
 use crate::base::{Mono, Now, ProcessId, ReplicaId, earlier};
 
+/// The factor by which each further failure lengthens the delay of a [`Penalty`].
+const PENALTY_FACTOR: u64 = 4;
+
+/// Exponential backoff for a server that has failed as a leader. Its own network may be the cause,
+/// so it delays its candidacy to let its peers elect one of themselves.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Penalty {
+    /// The delay in each election.
+    delay_ms: u64,
+    expires_at: Mono,
+}
+
+impl Penalty {
+    /// The penalty after one more failure. The first delay allows for the longest round trip. The
+    /// penalty lasts long enough for every other member to be elected and to fail too.
+    pub(super) fn after_failure(self, local: &LocalState, now: Mono) -> Penalty {
+        let config = &local.config;
+        let first_ms = config.leader_timeout_ms() / 2 + config.finalize_wait_ms;
+        let last_ms = if now < self.expires_at {
+            self.delay_ms
+        } else {
+            0
+        };
+        let ticks = local.voters().members.len() as u64 * (config.init_limit + config.sync_limit);
+        Penalty {
+            delay_ms: (PENALTY_FACTOR * last_ms)
+                .min(config.sync_limit * config.tick_ms)
+                .max(first_ms),
+            expires_at: local.after_ticks(now, ticks),
+        }
+    }
+}
+
 /// The state of one election.
 #[derive(Clone, Debug, Default)]
 pub struct Election {
@@ -46,12 +79,10 @@ impl Election {
     }
 
     /// Starts or continues the delay of a penalised server's candidacy, and returns its deadline.
-    /// The delay allows for the longest round trip, so that the peers can elect one of themselves.
     fn defer(&mut self, local: &LocalState, now: Mono) -> Option<Mono> {
         let since = self.defers_since.unwrap_or(now);
         self.defers_since = defers_to_peers(local, now).then_some(since);
-        let delay_ms = local.config.leader_timeout_ms() / 2 + local.config.finalize_wait_ms;
-        Some(self.defers_since?.plus_ms(delay_ms)).filter(|until| now < *until)
+        Some(self.defers_since?.plus_ms(local.penalty.delay_ms)).filter(|until| now < *until)
     }
 
     /// Updates the vote, and ends the election if it is decided. Called after every input.
@@ -186,7 +217,7 @@ fn is_candidate(local: &LocalState) -> bool {
 
 /// True if this server has recently failed as a leader, and its peers form a quorum without it.
 fn defers_to_peers(local: &LocalState, now: Mono) -> bool {
-    now < local.penalty_until
+    now < local.penalty.expires_at
         && local.successor.is_none()
         && (local.configuration())
             .is_some_and(|last| last.is_quorum(|voter| local.peer(voter).is_some()))

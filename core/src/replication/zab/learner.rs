@@ -168,11 +168,19 @@ impl Learner {
         if self.is_connecting() && !local.peer(self.leader).is_some_and(is_eligible) {
             return Transition::Elect("the chosen leader has withdrawn");
         }
+        // The end of the link may be queued behind data that never arrives. A candidate's status
+        // proves nothing, because the leader's first message can overtake its new status.
+        let has_stepped_down =
+            |peer: &Status| !peer.state.is_leader() && peer.vote() != Some(self.leader);
+        if !self.delivers() && local.peer(self.leader).is_some_and(has_stepped_down) {
+            return Transition::Elect("the leader has stepped down");
+        }
         // Synchronisation is expensive to repeat, so it normally tolerates a pause of `initLimit`
         // ticks. An election may need this server's vote sooner. The shorter timeout starts now
         // rather than at the last message, because loading a snapshot may have paused this server.
-        let still_leads = (local.peer(self.leader)).is_some_and(|peer| peer.state.is_leader());
-        if !self.is_connecting() && (!still_leads || has_rival(local, self.process)) {
+        if !self.is_connecting()
+            && (local.peer(self.leader).is_none() || has_rival(local, self.process))
+        {
             // An interrupted snapshot transfer must start again, so it gets more time.
             let at = if matches!(self.stage, LearnerStage::ReceivingSnapshot { .. }) {
                 local.after_ticks(now.mono, local.config.sync_limit)

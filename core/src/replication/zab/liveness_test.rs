@@ -331,3 +331,42 @@ fn a_leadership_transfer_does_not_pause_writes_for_a_hung_disk() {
         cluster.leader() == Some(healthy)
     });
 }
+
+#[test]
+fn a_leader_that_keeps_failing_eventually_waits_for_followers_with_slow_disks() {
+    for busy_ms in [1_500, 5_000] {
+        let (mut cluster, faulty) = (TestCluster::new(3, 0), ServerId(3));
+        cluster.config.tick_ms = 2_000;
+        cluster.start_all();
+        cluster.wait(20_500);
+        let is_replaced = (0..3).any(|_| {
+            cluster.paused_disks.extend([1, 2].map(ServerId));
+            cluster.is_blocked =
+                |end| matches!(end.inbox.front(), Some(Item::Message(Message::Pong { .. })));
+            cluster.must_propose(faulty);
+            cluster.run_until(2_500, "it steps down", |cluster| cluster.leader().is_none());
+            cluster.wait(busy_ms);
+            cluster.paused_disks.clear();
+            cluster.is_blocked = |_| false;
+            cluster.run_until(100, "all serve", TestCluster::is_serving);
+            cluster.leader() != Some(faulty)
+        });
+        assert!(is_replaced, "the disks are busy for {busy_ms} ms");
+    }
+}
+
+#[test]
+fn a_synchronising_learner_leaves_a_former_leader_before_the_link_closes() {
+    let mut cluster = TestCluster::new(3, 0);
+    let [late, other, leader] = [1, 2, 3].map(ServerId);
+    cluster.config.tick_ms = 2_000;
+    cluster.start_all();
+    cluster.wait(20_500);
+    cluster.crash(late, 0, 0);
+    cluster.must_propose(leader);
+    cluster.black_holes.insert((late, leader));
+    cluster.start(late);
+    cluster.wait(1_000);
+    cluster.step(leader, ZabInput::Transfer(other));
+    cluster.run_until(100, "all serve", TestCluster::is_serving);
+}

@@ -4,6 +4,7 @@
 //! Invariants: `epochs` and `durable` change only after the disk has confirmed the write (ZOOKEEPER-2307); the
 //! epochs never decrease; the configuration is the last one in the log.
 
+use super::election::Penalty;
 use super::exclusion::Removals;
 use super::links::Links;
 use super::message::Message;
@@ -76,9 +77,7 @@ pub struct LocalState {
     /// The leaders that this server has abandoned. Elections ignore each one until it reports that
     /// it no longer leads, or until a status from it arrives after the given time.
     pub(super) suspects: BTreeMap<ServerId, Mono>,
-    /// The time until which this server delays its candidacy in every election, because it has
-    /// failed as a leader.
-    pub(super) penalty_until: Mono,
+    pub(super) penalty: Penalty,
     /// The leader processes that this server has rejected because their history lacks entries that
     /// are committed on this server.
     pub(super) contradicting: BTreeMap<ServerId, ProcessId>,
@@ -130,7 +129,7 @@ impl LocalState {
             next_record: None,
             highest_reported: Epoch::ZERO,
             suspects: BTreeMap::new(),
-            penalty_until: Mono::default(),
+            penalty: Penalty::default(),
             contradicting: BTreeMap::new(),
             has_claimant: false,
             has_served_as_member: false,
@@ -433,7 +432,11 @@ impl LocalState {
             state,
             level: self.level(),
             level_max: self.config.level_max,
-            members: members().map(|(id, _)| *id).collect(),
+            members: if configuration.is_some() {
+                members().map(|(id, _)| *id).collect()
+            } else {
+                self.known_members.iter().copied().collect()
+            },
             voters: members()
                 .filter_map(|(id, member)| member.incarnation.and(Some(*id)))
                 .collect(),
@@ -540,12 +543,9 @@ impl LocalState {
         self.suspects.insert(leader, until);
     }
 
-    /// Steps down after a failure that this leader's own network may have caused. The penalty lasts
-    /// long enough for every other member of a faulty minority to be elected and to fail too.
+    /// Steps down after a failure that this leader's own network may have caused.
     pub(super) fn step_down_with_penalty(&mut self, reason: &'static str, now: Mono) -> Transition {
-        let minority = self.voters().members.len() as u64 / 2;
-        let ticks = minority * (self.config.init_limit + self.config.sync_limit);
-        self.penalty_until = self.after_ticks(now, ticks);
+        self.penalty = self.penalty.after_failure(self, now);
         Transition::Elect(reason)
     }
 

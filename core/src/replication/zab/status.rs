@@ -96,7 +96,8 @@ pub struct Status {
     pub level: FeatureLevel,
     /// The highest level that the sender's release supports.
     pub level_max: FeatureLevel,
-    /// The members of that configuration.
+    /// The members of that configuration. An empty sender instead lists the peers whose ensemble
+    /// has listed it as a member.
     pub members: Vec<ServerId>,
     /// The members that vote.
     pub voters: Vec<ServerId>,
