@@ -10,42 +10,49 @@
 //! In ZooKeeper: `FastLeaderElection`. The rule that a candidate must be connected to a quorum is that of ballot
 //! leader election in Omni-Paxos (EuroSys 2023).
 
-use super::ZabOutput;
 use super::bootstrap;
 use super::local_state::{LocalState, Transition};
 use super::status::{PeerState, Position, Status};
+use super::{ZabConfig, ZabOutput};
 use crate::base::{Mono, Now, ProcessId, ReplicaId, earlier};
 
-/// The factor by which each further failure lengthens the delay of a [`Penalty`].
-const PENALTY_FACTOR: u64 = 4;
-
-/// Exponential backoff for a server that has failed as a leader. Its own network may be the cause,
-/// so it delays its candidacy to let its peers elect one of themselves.
+/// The record of a server's recent failure as a leader. Its own network may be the cause, so it
+/// delays its candidacy in every election, to let its peers elect one of themselves.
+///
+/// The delay does not depend on the peers' statuses, because a server with a faulty network cannot
+/// tell whether its peers form a quorum.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Penalty {
-    /// The delay in each election.
-    delay_ms: u64,
+    failed_at: Mono,
     expires_at: Mono,
+    /// True if the previous penalty had not expired when the server failed.
+    is_repeated: bool,
 }
 
 impl Penalty {
-    /// The penalty after one more failure. The first delay allows for the longest round trip. The
-    /// penalty lasts long enough for every other member to be elected and to fail too.
+    /// The penalty after one more failure. It lasts long enough for every other member to be
+    /// elected and to fail too.
     pub(super) fn after_failure(self, local: &LocalState, now: Mono) -> Penalty {
         let config = &local.config;
-        let first_ms = config.leader_timeout_ms() / 2 + config.finalize_wait_ms;
-        let last_ms = if now < self.expires_at {
-            self.delay_ms
-        } else {
-            0
-        };
         let ticks = local.voters().members.len() as u64 * (config.init_limit + config.sync_limit);
         Penalty {
-            delay_ms: (PENALTY_FACTOR * last_ms)
-                .min(config.sync_limit * config.tick_ms)
-                .max(first_ms),
+            failed_at: now,
             expires_at: local.after_ticks(now, ticks),
+            is_repeated: now < self.expires_at,
         }
+    }
+
+    /// The delay in an election that starts now, in ms.
+    fn delay_ms(self, config: &ZabConfig, now: Mono) -> u64 {
+        // The time that the peers need for an election, at the longest permitted round trip.
+        let election_ms = config.leader_timeout_ms() / 2 + config.finalize_wait_ms;
+        if !self.is_repeated {
+            return election_ms;
+        }
+        // The peers may have to finish their disk writes first. They may also have penalties
+        // themselves, so the server that has just failed waits the longest.
+        let elections = if self.failed_at == now { 2 } else { 1 };
+        config.disk_stall_ms() + elections * election_ms
     }
 }
 
@@ -59,11 +66,23 @@ pub struct Election {
     /// The deadline until which this server waits for its peers, instead of bootstrapping or
     /// becoming a candidate.
     listens_until: Option<Mono>,
-    /// Since when [`defers_to_peers`] has been true.
-    defers_since: Option<Mono>,
+    /// The end of the delay that a [`Penalty`] imposes.
+    defers_until: Option<Mono>,
 }
 
 impl Election {
+    /// Starts the election that follows the end of a role.
+    pub(super) fn new(local: &LocalState, now: Mono) -> Election {
+        let is_transfer = local.successor.is_some_and(|(_, until)| now < until);
+        let is_dispensable = (local.configuration())
+            .is_some_and(|last| last.is_quorum(|voter| voter != local.replica()));
+        let defers = now < local.penalty.expires_at && is_dispensable && !is_transfer;
+        Election {
+            defers_until: defers.then(|| now.plus_ms(local.penalty.delay_ms(&local.config, now))),
+            ..Election::default()
+        }
+    }
+
     pub(super) fn state(&self, local: &LocalState) -> PeerState {
         if !local.is_available() {
             return PeerState::Unavailable;
@@ -78,13 +97,6 @@ impl Election {
         earlier(self.finalize_at, self.listens_until)
     }
 
-    /// Starts or continues the delay of a penalised server's candidacy, and returns its deadline.
-    fn defer(&mut self, local: &LocalState, now: Mono) -> Option<Mono> {
-        let since = self.defers_since.unwrap_or(now);
-        self.defers_since = defers_to_peers(local, now).then_some(since);
-        Some(self.defers_since?.plus_ms(local.penalty.delay_ms)).filter(|until| now < *until)
-    }
-
     /// Updates the vote, and ends the election if it is decided. Called after every input.
     pub(super) fn decide(
         &mut self,
@@ -96,7 +108,7 @@ impl Election {
         local.successor.take_if(|(_, until)| *until <= now.mono);
         self.listens_until = bootstrap::listens_until(local, now.mono)
             .or(dials_until(local, now.mono))
-            .or(self.defer(local, now.mono));
+            .or(self.defers_until.filter(|until| now.mono < *until));
         bootstrap::remember_members(local);
         bootstrap::try_bootstrap(local, now, out);
         let vote = choose_vote(local, self.listens_until.is_none());
@@ -213,14 +225,6 @@ fn is_candidate(local: &LocalState) -> bool {
         PeerState::Looking { position, .. } => position <= local.position(),
         PeerState::Following { .. } | PeerState::Elected { .. } | PeerState::Leading { .. } => true,
     })
-}
-
-/// True if this server has recently failed as a leader, and its peers form a quorum without it.
-fn defers_to_peers(local: &LocalState, now: Mono) -> bool {
-    now < local.penalty.expires_at
-        && local.successor.is_none()
-        && (local.configuration())
-            .is_some_and(|last| last.is_quorum(|voter| local.peer(voter).is_some()))
 }
 
 /// True if this server forms a quorum with voters that have no leader and do not vote for `leader`.

@@ -292,13 +292,23 @@ fn a_healthy_majority_commits_although_a_minority_drops_large_packets() {
         // The highest ids win ties, so they are the worst choice of faulty voters.
         let ids = started.ids();
         let (healthy, faulty) = ids.split_at(ids.len() / 2 + 1);
-        for case in 0..2 * 3usize.pow(faulty.len() as u32) {
+        for case in 0..3 * 3usize.pow(faulty.len() as u32) {
             let mut cluster = started.clone();
-            // In half of the cases, the faulty voters share a site, within which nothing is dropped.
-            let others = if case % 2 == 0 { healthy } else { &ids };
+            // The faulty voters may share a site, within which nothing is dropped. That site may
+            // also be unable to reach all but one of the healthy voters.
+            let others = if case % 3 == 0 { &ids } else { healthy };
+            if case % 3 == 2 {
+                for &id in faulty {
+                    let pairs = healthy[1..]
+                        .iter()
+                        .flat_map(|&other| [(id, other), (other, id)]);
+                    cluster.partitions.extend(pairs);
+                }
+                cluster.wait(5 * tick_ms);
+            }
             for (&id, place) in faulty.iter().zip(0..) {
                 let (inbound, outbound) =
-                    [(true, false), (false, true), (true, true)][case / 2 / 3usize.pow(place) % 3];
+                    [(true, false), (false, true), (true, true)][case / 3 / 3usize.pow(place) % 3];
                 for &other in others {
                     cluster.black_holes.extend(inbound.then_some((id, other)));
                     cluster.black_holes.extend(outbound.then_some((other, id)));
@@ -334,12 +344,12 @@ fn a_leadership_transfer_does_not_pause_writes_for_a_hung_disk() {
 
 #[test]
 fn a_leader_that_keeps_failing_eventually_waits_for_followers_with_slow_disks() {
-    for busy_ms in [1_500, 5_000] {
+    for busy_ms in [1_000, 2_500] {
         let (mut cluster, faulty) = (TestCluster::new(3, 0), ServerId(3));
         cluster.config.tick_ms = 2_000;
         cluster.start_all();
         cluster.wait(20_500);
-        let is_replaced = (0..3).any(|_| {
+        let is_replaced = (0..2).any(|_| {
             cluster.paused_disks.extend([1, 2].map(ServerId));
             cluster.is_blocked =
                 |end| matches!(end.inbox.front(), Some(Item::Message(Message::Pong { .. })));
@@ -369,4 +379,21 @@ fn a_synchronising_learner_leaves_a_former_leader_before_the_link_closes() {
     cluster.wait(1_000);
     cluster.step(leader, ZabInput::Transfer(other));
     cluster.run_until(100, "all serve", TestCluster::is_serving);
+}
+
+#[test]
+fn a_failed_leader_loses_the_next_election_even_if_all_voters_have_penalties() {
+    let mut cluster = TestCluster::new(3, 0);
+    cluster.config.tick_ms = 2_000;
+    cluster.start_all();
+    cluster.wait(20_500);
+    cluster.is_blocked =
+        |end| matches!(end.inbox.front(), Some(Item::Message(Message::Pong { .. })));
+    for _ in 0..15 {
+        let (old, epochs) = (cluster.leader(), cluster.invariants.established.len());
+        cluster.run_until(6_000, "a new epoch", |cluster| {
+            cluster.invariants.established.len() > epochs
+        });
+        assert_ne!(cluster.leader(), old);
+    }
 }

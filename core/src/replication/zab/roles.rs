@@ -329,12 +329,12 @@ impl Zab {
                 learner.end(out);
                 local.suspects.entry(learner.leader()).or_default();
                 report_role_end(reason, out);
-                RoleState::Looking(Election::default())
+                RoleState::Looking(Election::new(local, now.mono))
             }
             (Transition::Elect(reason), RoleState::Leading(leader)) => {
                 leader.end(local, now, out);
                 report_role_end(reason, out);
-                RoleState::Looking(Election::default())
+                RoleState::Looking(Election::new(local, now.mono))
             }
             (Transition::Lead, _) => RoleState::Leading(Box::new(Leader::new(local, now))),
             (Transition::Follow(leader), _) => {
