@@ -65,11 +65,12 @@ pub fn read_log(mut input: impl Read) -> Result<Vec<Txn>, LogError> {
         let mut head = Vec::new();
         (&mut input).take(12).read_to_end(&mut head)?;
         let mut fields = Fields(&head);
-        let (Some(sum), Some(length @ 1..)) = (fields.long(), fields.int()) else {
+        let (Some(sum), Some(length)) = (fields.long(), fields.int().filter(|length| *length != 0))
+        else {
             return Ok(txns);
         };
-        if length > PAYLOAD_BYTES_MAX {
-            return Err(corrupt("exceeds the maximum transaction size"));
+        if !(1..=PAYLOAD_BYTES_MAX).contains(&length) {
+            return Err(corrupt("has an invalid length"));
         }
         payload.clear();
         (&mut input)

@@ -73,6 +73,10 @@ fn torn_log_tail_is_ignored_and_corruption_is_reported() {
     torn[last..].fill(0);
     assert_eq!(read_log(&torn[..]).unwrap().len(), 2, "never written");
 
+    let mut negative_length = whole.clone();
+    negative_length[16 + 8] |= 0x80;
+    assert!(read_log(&negative_length[..]).is_err());
+
     let mut corrupt = whole;
     corrupt[16 + 12 + 3] ^= 1;
     let error = read_log(&corrupt[..]).unwrap_err();
