@@ -292,7 +292,10 @@ impl Outcome {
             line("legend", "process N is a client, as in Jepsen");
         }
         if self.records().iter().any(|it| it.contains(" (start ")) {
-            line("legend", "(start N) increases with each server restart");
+            line(
+                "legend",
+                "(start N) after a server id is a counter that increases when that server restarts",
+            );
         }
         line("verdict", &self.verdict.to_string());
         for record in self.records() {

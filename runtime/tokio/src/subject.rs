@@ -21,8 +21,8 @@ const TYPES: [(&str, &str); 9] = [
     ("0.9.2342.19200300.100.1.25", "DC"),
 ];
 
-/// The string types that are read as UTF-8. Java also reads a BMPString that way, although it is
-/// UTF-16, so a CA and Java can see entirely different names in it.
+/// The string types that are read as UTF-8. BMPString is deliberately omitted: it is UTF-16, but
+/// Java decodes it as UTF-8, and can therefore see a different name than the one that the CA signed.
 const TEXTS: [Tag; 5] = [
     Tag::Utf8String,
     Tag::PrintableString,

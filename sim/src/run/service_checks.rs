@@ -639,7 +639,7 @@ fn describe_wait(server: &Server, c: &Conn, now: Mono) -> Option<String> {
             "for flow-control credit before it can be forwarded to the leader"
         }
         Waiting::Write(_) if !c.queue.has_write_in_flight() => "to be forwarded to the leader",
-        Waiting::Write(_) => "for its transaction; it was forwarded to the leader",
+        Waiting::Write(_) => "to be committed and applied; it was forwarded to the leader",
         Waiting::Sync { upto: None, .. } => "for the leader's confirmation",
         Waiting::Sync { .. } => "for this server to apply the leader's last committed zxid",
         Waiting::Reconfigured => "for the final configuration",
@@ -647,7 +647,7 @@ fn describe_wait(server: &Server, c: &Conn, now: Mono) -> Option<String> {
     };
     let op = OpCode::from_wire(request.op).map_or(request.op.to_string(), |op| format!("{op:?}"));
     Some(format!(
-        "{op} (xid {}), the first of {} requests, has waited {} {place}",
+        "{op} (xid {}), first in a queue of {}, has waited {} {place}",
         request.xid,
         c.queue.len(),
         seconds(now.ms_since(request.received_at) * NS_PER_MS)

@@ -5,7 +5,7 @@ use std::fs;
 
 const STEPS: [&str; 3] = ["enableSasl", "learnerRequireSasl", "serverRequireSasl"];
 
-/// Writes the files of a server after this many steps of the rolling switch to passwords.
+/// Writes a server's `jaas.conf` and `zoo.cfg`, and enables the first `steps` settings in `STEPS`.
 fn configure(host: &Host, lines: &str, steps: usize, password: &str) {
     let module = "org.apache.zookeeper.server.auth.DigestLoginModule required";
     let jaas = format!(
