@@ -178,6 +178,8 @@ fn without_a_leader_clients_may_read_if_they_allow_it() {
     c.run(2000);
     let (conn, session, password) = c.connect(ONE);
     c.expect_ok(ONE, conn, 1, &create_node("/a", 0));
+    let (closing, closed, closed_password) = c.connect(ONE);
+    c.expect_ok(ONE, closing, 1, &CLOSE);
     c.crash(ServerId(2));
     c.crash(ServerId(3));
     let reader = ConnectRequest {
@@ -208,7 +210,8 @@ fn without_a_leader_clients_may_read_if_they_allow_it() {
     let old = connect(session, &password, true);
     let new = connect(SessionId::NONE, &Bytes::new(), true);
     let stranger = connect(session, &Bytes::from_static(&[7; 16]), true);
-    for rejected in [stranger, connect(session, &password, false)] {
+    let closed = connect(closed, &closed_password, true);
+    for rejected in [stranger, closed, connect(session, &password, false)] {
         assert!(c.handshake(ONE, &rejected).is_none());
     }
     let mut conns = Vec::new();

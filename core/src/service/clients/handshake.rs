@@ -115,7 +115,8 @@ impl ClientConnections {
         let password = if out.database.sessions().contains(c.session) {
             out.database.sessions().password(c.session)
         } else {
-            Password::new(self.accounts.secret, c.session)
+            // Use another key, so that an expired session does not pass as a local one.
+            Password::new(!self.accounts.secret, c.session)
         };
         // After a restart this server has only what is in its last snapshot. It does not serve
         // reads from an imported snapshot, because the zxid of an import comes from the clock and
