@@ -43,7 +43,10 @@ impl Penalty {
     }
 
     /// The delay in an election that starts now, in ms.
-    fn delay_ms(self, config: &ZabConfig, now: Mono) -> u64 {
+    pub(super) fn delay_ms(self, config: &ZabConfig, now: Mono) -> u64 {
+        if self.expires_at <= now {
+            return 0;
+        }
         // The time that the peers need for an election, at the longest permitted round trip.
         let election_ms = config.leader_timeout_ms() / 2 + config.finalize_wait_ms;
         if !self.is_repeated {
@@ -76,9 +79,10 @@ impl Election {
         let is_transfer = local.successor.is_some_and(|(_, until)| now < until);
         let is_dispensable = (local.configuration())
             .is_some_and(|last| last.is_quorum(|voter| voter != local.replica()));
-        let defers = now < local.penalty.expires_at && is_dispensable && !is_transfer;
+        let delay_ms = local.penalty.delay_ms(&local.config, now);
+        let defers = delay_ms > 0 && is_dispensable && !is_transfer;
         Election {
-            defers_until: defers.then(|| now.plus_ms(local.penalty.delay_ms(&local.config, now))),
+            defers_until: defers.then(|| now.plus_ms(delay_ms)),
             ..Election::default()
         }
     }
@@ -155,7 +159,7 @@ fn dials_until(local: &LocalState, now: Mono) -> Option<Mono> {
 /// sees that the peer's leader is not established yet.
 pub(super) fn has_quorum(local: &LocalState) -> bool {
     let is_winner =
-        |peer: &Status| matches!(peer.state, PeerState::Elected { .. }) && may_follow(local, peer);
+        |peer: &Status| matches!(peer.state, PeerState::Elected { .. }) && can_join(local, peer);
     let takes_part = |peer: &Status| match peer.state {
         PeerState::Unavailable | PeerState::Looking { .. } | PeerState::Elected { .. } => true,
         PeerState::Following { leader } => local
@@ -278,11 +282,16 @@ pub(super) fn may_follow(local: &LocalState, peer: &Status) -> bool {
         PeerState::Leading { .. } => true,
         PeerState::Unavailable | PeerState::Following { .. } => false,
     };
+    let is_avoided = matches!(local.suspects.get(&peer.replica.server), Some(Some(_)));
+    is_eligible && !is_avoided && can_join(local, peer)
+}
+
+/// True if this server can become a learner of the peer once that peer is an established leader.
+fn can_join(local: &LocalState, peer: &Status) -> bool {
     let ensemble = local
         .ensemble()
         .or_else(|| bootstrap::ensemble_to_join(local));
-    is_eligible
-        && ensemble.is_some()
+    ensemble.is_some()
         && peer.ensemble == ensemble
         && peer.level <= local.config.level_max
         && local.links.can_dial(peer.replica.server)

@@ -190,7 +190,15 @@ impl Learner {
             self.early_timeout_at.get_or_insert(at);
         }
         if self.detect_stalled_leader(local, now) {
-            local.mark_stalled(self.leader(), now.mono);
+            // Avoid the leader's other followers too, because they may depend on the same quorum.
+            let following = PeerState::Following {
+                leader: self.leader(),
+            };
+            let followers = local.peers().filter(|peer| peer.state == following);
+            let followers: Vec<_> = followers.map(|peer| peer.replica.server).collect();
+            for peer in followers.into_iter().chain([self.leader()]) {
+                local.avoid(peer, now.mono);
+            }
             return Transition::Elect("the leader is stalled, and another quorum is available");
         }
         // Checked only while serving. During synchronisation, the log may hold the entry that
@@ -262,7 +270,7 @@ impl Learner {
             if self.stage == LearnerStage::Dialling {
                 local.links.disconnect(self.leader(), now.mono, out);
             } else if !self.is_serving() && has_quorum_without(local, self.leader) {
-                local.mark_stalled(self.leader(), now.mono);
+                local.avoid(self.leader(), now.mono);
             }
             return Transition::Elect("leader timed out");
         }

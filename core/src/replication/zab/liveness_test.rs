@@ -397,3 +397,46 @@ fn a_failed_leader_loses_the_next_election_even_if_all_voters_have_penalties() {
         assert_ne!(cluster.leader(), old);
     }
 }
+
+/// The middle voter belongs to two quorums: the healthy lower half, and the upper half, which has
+/// the leader but depends on a voter whose synchronisation never ends.
+#[test]
+fn a_voter_that_abandons_a_stalled_leader_does_not_elect_the_same_quorum_again() {
+    for (voters, failures) in [(5, 2), (7, 0), (7, 2), (9, 0)] {
+        let mut cluster = TestCluster::new(voters, 0);
+        (cluster.config.tick_ms, cluster.config.init_limit) = (2_000, 1_000);
+        cluster.start_all();
+        cluster.wait(20_500);
+        let ids = cluster.ids();
+        let middle = ids.len() / 2;
+        let (shared, slow, leader) = (ids[middle], ids[middle + 1], ids[ids.len() - 1]);
+        for _ in 0..failures {
+            transfer(&mut cluster, shared);
+            cluster.is_blocked =
+                |end| matches!(end.inbox.front(), Some(Item::Message(Message::Pong { .. })));
+            cluster.wait(2_500);
+            cluster.is_blocked = |_| false;
+        }
+        transfer(&mut cluster, leader);
+        cluster.crash(slow, 0, 0);
+        cluster.must_propose(leader);
+        cluster.black_holes.extend(ids.iter().map(|&id| (slow, id)));
+        cluster.start(slow);
+        cluster.wait(100);
+        for &lower in &ids[..middle] {
+            for &upper in &ids[middle + 1..] {
+                cluster.partitions.extend([(lower, upper), (upper, lower)]);
+            }
+        }
+        let zxid = cluster.must_propose(leader);
+        cluster.run_until(20_000, "the lower half commits", |cluster| {
+            last_of(&cluster.servers[&ids[0]].state) >= zxid
+        });
+    }
+}
+
+fn transfer(cluster: &mut TestCluster, to: ServerId) {
+    cluster.step(cluster.leader().expect("a leader"), ZabInput::Transfer(to));
+    cluster.wait(3_000);
+    assert_eq!(cluster.leader(), Some(to));
+}

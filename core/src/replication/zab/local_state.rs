@@ -74,9 +74,10 @@ pub struct LocalState {
     next_record: Option<EpochRecord>,
     /// The greatest epoch that a learner has reported. The next epoch of this server must exceed it.
     pub(super) highest_reported: Epoch,
-    /// The leaders that this server has abandoned. Elections ignore each one until it reports that
-    /// it no longer leads, or until a status from it arrives after the given time.
-    pub(super) suspects: BTreeMap<ServerId, Mono>,
+    /// The peers that this server does not follow. With `None`, the peer is an abandoned leader
+    /// whose last status may be stale, and its next status clears the entry. With a time, the peer
+    /// gets no vote either, and its first status after that time clears the entry.
+    pub(super) suspects: BTreeMap<ServerId, Option<Mono>>,
     pub(super) penalty: Penalty,
     /// The leader processes that this server has rejected because their history lacks entries that
     /// are committed on this server.
@@ -537,10 +538,11 @@ impl LocalState {
         self.backoff_until = Some(now.plus_ms(self.config.quorum_timeout_ms()));
     }
 
-    /// Makes this server's elections ignore a leader that makes no progress, for one quorum timeout.
-    pub(super) fn mark_stalled(&mut self, leader: ServerId, now: Mono) {
-        let until = now.plus_ms(self.config.quorum_timeout_ms());
-        self.suspects.insert(leader, until);
+    /// Stops voting for a peer and following it, until this server has had one quorum timeout to
+    /// win an election itself.
+    pub(super) fn avoid(&mut self, peer: ServerId, now: Mono) {
+        let ms = self.penalty.delay_ms(&self.config, now) + self.config.quorum_timeout_ms();
+        self.suspects.insert(peer, Some(now.plus_ms(ms)));
     }
 
     /// Steps down after a failure that this leader's own network may have caused.

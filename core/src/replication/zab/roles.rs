@@ -439,7 +439,7 @@ impl Zab {
             return;
         }
         if let Some(&until) = local.suspects.get(&peer)
-            && (until <= now.mono || !status.state.is_leader())
+            && until.is_none_or(|until| until <= now.mono)
         {
             local.suspects.remove(&peer);
             local.is_changed = true;
