@@ -559,6 +559,7 @@ impl Zab {
             && !self.halted
         {
             leader.propose(&mut self.local, entry, out);
+            self.local.disk_waiting_since.get_or_insert(now.mono);
             if self.local.is_changed {
                 self.settle(Transition::None, now, out);
             }
