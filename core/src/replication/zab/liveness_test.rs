@@ -440,3 +440,17 @@ fn transfer(cluster: &mut TestCluster, to: ServerId) {
     cluster.wait(3_000);
     assert_eq!(cluster.leader(), Some(to));
 }
+
+#[test]
+fn a_voter_without_an_election_link_does_not_count_toward_a_new_configuration() {
+    let (mut cluster, voter, leader) = (TestCluster::new(3, 0), ServerId(1), ServerId(3));
+    cluster.start_all();
+    cluster.wait(1_000);
+    cluster.is_blocked = |end| end.peer == ServerId(1) && end.kind == LinkKind::Election;
+    cluster.wait(1_000);
+    assert!(cluster.is_serving());
+    assert!(!cluster.servers[&leader].synced.contains_key(&voter));
+    cluster.is_blocked = |_| false;
+    cluster.wait(1_000);
+    assert!(cluster.servers[&leader].synced.contains_key(&voter));
+}

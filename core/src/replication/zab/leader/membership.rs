@@ -34,9 +34,14 @@ impl Leader {
             .filter(|replica| self.is_admissible(local, **replica))
             .map(|replica| (replica.server, replica.incarnation))
             .collect();
-        // A client's `reconfig` has no trial, so it must not rely on a stalled server.
+        // A client's `reconfig` has no trial, so it must not rely on a stalled server. Nor may it
+        // rely on a server whose status is missing, because the new configuration must record that
+        // server's file. A sole voter would otherwise take its file for edited, and revert to it.
         let mut healthy = admissible.clone();
-        let stalled = self.learners.values().filter(|learner| learner.is_stalled);
+        let stalled = self
+            .learners
+            .values()
+            .filter(|learner| learner.is_stalled || local.peer(learner.replica).is_none());
         let stalled = stalled.map(|learner| learner.replica.server);
         for server in stalled.chain(self.is_disk_stalled.then(|| local.me())) {
             healthy.remove(&server);
