@@ -59,7 +59,7 @@ pub(super) fn waits_for_listed_voters(local: &LocalState, current: &Configuratio
 
 /// Drafts the configuration that follows `current`, which must be committed. `synced` are the
 /// replicas that are caught up, the leader included, and `admissible` are those of them that may
-/// become voters. Returns `None` if nothing has to change.
+/// become voters. Returns `None` if nothing has to change, or if the change must wait.
 pub(super) fn next_configuration(
     local: &LocalState,
     current: &Configuration,
@@ -70,6 +70,15 @@ pub(super) fn next_configuration(
         outgoing: None,
         ..current.clone()
     };
+    // The final configuration must record the file of a new sole voter, which would otherwise take
+    // its file for edited and revert to the membership in it. Wait for that voter's status.
+    if current.is_joint() && local.config.file.reconfig_enabled {
+        let reports = reports(local, synced);
+        let mut unreported = next.members.keys().filter(|id| !reports.contains_key(id));
+        if unreported.any(|id| next.is_quorum(|voter| voter.server == *id)) {
+            return None;
+        }
+    }
     // A joint configuration is normally followed by its final configuration. The exception is a
     // sole voter that waits for the voters in its file: it must not propose anything except the
     // joint configuration that adds them, so it skips the final one. This is safe because

@@ -452,3 +452,25 @@ fn a_removed_server_counts_as_caught_up_only_while_a_quorum_is() {
     synced.remove(&THREE);
     assert!(!current.may_change_to(&roles(&[1, 2, 4]), &synced));
 }
+
+#[test]
+fn a_new_sole_voter_stays_alone_if_its_election_links_break_during_the_reconfiguration() {
+    const FIVE: ServerId = ServerId(5);
+    let mut cluster = four_voters(false);
+    cluster.add_server(FIVE);
+    cluster.start(FIVE);
+    cluster.wait(2_000);
+    assert!(cluster.reconfigure(FOUR, &roles(&[5])));
+    cluster.is_blocked = |end| end.kind == LinkKind::Election && end.dialling;
+    for (link, end) in cluster.servers[&FIVE].ends.clone() {
+        if end.kind == LinkKind::Election {
+            cluster.break_link(FIVE, link, (0, 0));
+        }
+    }
+    cluster.wait(200);
+    cluster.is_blocked = |_| false;
+    cluster.wait(5_000);
+    assert_eq!(cluster.leader(), Some(FIVE));
+    let configuration = zab(&cluster, FIVE).configuration().expect("it has one");
+    assert_eq!(configuration.roles(), roles(&[5]));
+}

@@ -35,8 +35,8 @@ impl Leader {
             .map(|replica| (replica.server, replica.incarnation))
             .collect();
         // A client's `reconfig` has no trial, so it must not rely on a stalled server. Nor may it
-        // rely on a server whose status is missing, because the new configuration must record that
-        // server's file. A sole voter would otherwise take its file for edited, and revert to it.
+        // rely on a server whose status is missing, because the final configuration may have to
+        // wait for that status.
         let mut healthy = admissible.clone();
         let stalled = self
             .learners
