@@ -89,6 +89,8 @@ impl Lineage {
 pub enum LeaderProspect {
     /// This server cannot expect to have a leader soon.
     None,
+    /// This server has lost its leader, but the other voters may not have noticed the failure yet.
+    Unknown,
     /// This server takes part in an election with a quorum of the voters, or in establishing the
     /// winner's epoch.
     Election,

@@ -219,12 +219,16 @@ pub const EPOCHS_AHEAD_MAX: u32 = 10_000;
 pub const EPOCH_MAX: u32 = i32::MAX as u32;
 
 /// How long a server keeps its clients connected when it has no leader and sees no election with a
-/// quorum, in ms. It then disconnects them, because another server may have a leader. The wait
-/// is a fifth longer than the leader timeout (half a tick), because the other servers may need that
-/// timeout to notice that the leader has failed, and their statuses then have to arrive. A longer
+/// quorum, in ms. It then disconnects them, because another server may have a leader. A longer
 /// wait would leave the clients of a partitioned server too little time to move their sessions.
 pub fn leader_wait_ms(tick_ms: u64) -> u64 {
-    (tick_ms * 3 / 5).max(1_000)
+    (tick_ms / 2).max(1_000)
+}
+
+/// Replaces [`leader_wait_ms`] on a server that lost its leader without waiting for a timeout. The
+/// other voters may need the leader timeout (half a tick) and a round trip to join the election.
+pub fn early_leader_wait_ms(tick_ms: u64) -> u64 {
+    (tick_ms * 3 / 4).max(1_000)
 }
 
 /// Lower bound of the leader timeout, in ms. A busy host can stall a healthy leader for this long.

@@ -80,8 +80,7 @@ pub struct ClientConnections {
     established_at: Option<Mono>,
     /// The time at which to disconnect the clients that are waiting for a leader.
     release_at: Option<Mono>,
-    /// See [`leader_wait_ms`].
-    leader_wait_ms: u64,
+    tick_ms: u64,
     /// When this server lost its leader. It is cleared once a new leader has renewed the leases.
     leaderless_since: Option<Mono>,
     leads: bool,
@@ -167,7 +166,7 @@ impl ClientConnections {
             prospect: LeaderProspect::None,
             established_at: None,
             release_at: None,
-            leader_wait_ms: leader_wait_ms(tick_ms),
+            tick_ms,
             leaderless_since: None,
             leads: false,
             leader_serves: config.leader_serves,
@@ -366,7 +365,7 @@ impl ClientConnections {
         if is_due && !self.by_session.is_empty() {
             // Entering read-only mode would disconnect the clients that are waiting for a leader,
             // so postpone it.
-            let later = now.mono.plus_ms(self.leader_wait_ms);
+            let later = now.mono.plus_ms(leader_wait_ms(self.tick_ms));
             self.reads_from = Some(self.release_at.unwrap_or(later));
         } else if is_due {
             outbox.extend(Event::warning("read-only mode").map(Output::Event));

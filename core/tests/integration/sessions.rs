@@ -772,3 +772,35 @@ fn a_session_is_reported_as_expired_only_after_its_close_is_committed() {
         assert_eq!(timeout_ms, (!is_paused).then_some(0));
     }
 }
+
+/// Starts three servers with a leader timeout of one second. Also returns the leader.
+fn cluster_with_default_tick() -> (Cluster, ServerId) {
+    let mut c = Cluster::configured(3, |config| config.zab.tick_ms = 2_000);
+    c.run(4_000);
+    let leader = c.leader().expect("a leader");
+    (c, leader)
+}
+
+#[test]
+fn a_server_that_notices_a_crash_immediately_waits_for_a_voter_that_needs_a_timeout() {
+    let (mut c, leader) = cluster_with_default_tick();
+    let (early, late) = (c.others(leader)[0], c.others(leader)[1]);
+    let (conn, ..) = c.connect(early);
+    c.pause(late);
+    c.crash(leader);
+    // The leader timeout, plus almost the longest permitted round trip.
+    c.run(1_490);
+    c.resume(late);
+    c.run(1_000);
+    c.expect_ok(early, conn, 1, &create_node("/kept", 0));
+}
+
+#[test]
+fn a_partitioned_server_disconnects_its_clients_after_two_leader_timeouts() {
+    let (mut c, leader) = cluster_with_default_tick();
+    let follower = c.others(leader)[0];
+    c.connect(follower);
+    c.mute(follower);
+    c.run(2_010);
+    assert_eq!(c.server(follower).service().clients().conns().count(), 0);
+}

@@ -9,7 +9,7 @@
 //!   it has installed a snapshot, or if it needs a third of the session timeout to join a new
 //!   leader.
 //! * An available server responds to pings and requests within a deadline. A leadership transfer
-//!   can add one leader timeout, because it pauses writes.
+//!   pauses writes for up to a leader timeout and a ping interval; the deadline restarts after that.
 //! * While the cluster is stable, no server stops serving.
 //! * While the cluster is stable, the session of an unresponsive client expires.
 

@@ -71,6 +71,9 @@ pub struct Election {
     listens_until: Option<Mono>,
     /// The end of the delay that a [`Penalty`] imposes.
     defers_until: Option<Mono>,
+    /// True if this server left its leader before the leader timeout, usually because the link was
+    /// closed. The other voters may need that timeout to notice a failure.
+    pub(super) is_early: bool,
 }
 
 impl Election {

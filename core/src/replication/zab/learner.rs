@@ -248,7 +248,7 @@ impl Learner {
         }
     }
 
-    fn leader_deadline(&self) -> Mono {
+    pub(super) fn leader_deadline(&self) -> Mono {
         (self.early_timeout_at).map_or(self.timeout_at, |at| at.min(self.timeout_at))
     }
 

@@ -178,10 +178,15 @@ impl Zab {
         let prospect = match &self.state {
             _ if self.is_disk_stalled(now) => LeaderProspect::None,
             _ if self.role.serves() => LeaderProspect::Established,
-            RoleState::Looking(_)
-                if local.is_displaced() || local.disk_full || !election::has_quorum(local) =>
-            {
+            RoleState::Looking(_) if local.is_displaced() || local.disk_full => {
                 LeaderProspect::None
+            }
+            RoleState::Looking(election) if !election::has_quorum(local) => {
+                if election.is_early {
+                    LeaderProspect::Unknown
+                } else {
+                    LeaderProspect::None
+                }
             }
             RoleState::Learning(learner)
                 if (local.links.peer(learner.leader())).is_some_and(is_established) =>
@@ -329,7 +334,9 @@ impl Zab {
                 learner.end(out);
                 local.suspects.entry(learner.leader()).or_default();
                 report_role_end(reason, out);
-                RoleState::Looking(Election::new(local, now.mono))
+                let mut election = Election::new(local, now.mono);
+                election.is_early = learner.is_serving() && now.mono < learner.leader_deadline();
+                RoleState::Looking(election)
             }
             (Transition::Elect(reason), RoleState::Leading(leader)) => {
                 leader.end(local, now, out);

@@ -1,7 +1,7 @@
 //! Connection deadlines: session leases, bounded staleness, and the wait for a leader.
 
 use super::{ClientConnections, Serving};
-use crate::base::limits::SESSIONLESS_CONN_MS_MAX;
+use crate::base::limits::{SESSIONLESS_CONN_MS_MAX, early_leader_wait_ms, leader_wait_ms};
 use crate::base::{ConnId, Mono, Outbox, SessionId, Zxid, earlier};
 use crate::committed_log::LeaderProspect;
 use crate::service::StepContext;
@@ -137,7 +137,7 @@ impl ClientConnections {
     pub fn set_prospect(&mut self, prospect: LeaderProspect, now: Mono) {
         self.prospect = prospect;
         self.established_at = match prospect {
-            LeaderProspect::None => self.established_at,
+            LeaderProspect::None | LeaderProspect::Unknown => self.established_at,
             LeaderProspect::Election => None,
             LeaderProspect::Established => {
                 self.leaderless_since.and(self.established_at.or(Some(now)))
@@ -151,10 +151,13 @@ impl ClientConnections {
     /// Keeps clients waiting while there is no leader. If this server does not expect a leader
     /// soon, it starts a timer that disconnects them, because another server may have a leader.
     pub(super) fn hold(&mut self, now: Mono) {
-        let expects_leader = self.prospect != LeaderProspect::None;
-        if !expects_leader && self.serving != Serving::Reads && !self.conns.is_empty() {
-            self.release_at
-                .get_or_insert(now.plus_ms(self.leader_wait_ms));
+        let wait_ms = match self.prospect {
+            LeaderProspect::None => leader_wait_ms(self.tick_ms),
+            LeaderProspect::Unknown => early_leader_wait_ms(self.tick_ms),
+            LeaderProspect::Election | LeaderProspect::Established => return,
+        };
+        if self.serving != Serving::Reads && !self.conns.is_empty() {
+            self.release_at.get_or_insert(now.plus_ms(wait_ms));
         }
     }
 }
