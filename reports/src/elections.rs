@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 pub struct Election {
     pub epoch: u32,
     pub leader: u16,
-    /// Which of the server's successive processes was the leader. The first process is 1.
+    /// The leader's process number, which starts at 1 and increases with each restart.
     #[serde(rename = "incarnation")]
     pub process: u32,
     /// When the leader was established, in nanoseconds.

@@ -206,8 +206,8 @@ impl Summary {
         for server in &self.servers {
             let observer = if server.observer { " (observer)" } else { "" };
             let processes = match server.processes {
-                1 => "1 process".to_string(),
-                processes => format!("{processes} processes"),
+                1 => "started once".to_string(),
+                processes => format!("started {processes} times"),
             };
             let states = server.states_ns.iter();
             let states: Vec<String> = states
@@ -220,7 +220,7 @@ impl Summary {
 
     fn print_elections(&self, out: &mut String) {
         out.push_str(
-            "\nelections   (s2 #3 is the third process of server 2: each restart begins a new one)\n  \
+            "\nelections   (s2 #3 means server 2 after its third start)\n  \
              epoch  leader  established       led for   leaderless  commits  history up to  learners\n",
         );
         for election in &self.elections {
@@ -249,7 +249,7 @@ impl Summary {
         let has_sessions = self.outcome.system.is_none();
         out.push_str("\nclients\n  process      ok  failed  unknown");
         if has_sessions {
-            out.push_str("  connections  expired  notified");
+            out.push_str("  connections  expired sessions  watch events");
         }
         for client in &self.clients {
             *out += &format!(
@@ -258,7 +258,7 @@ impl Summary {
             );
             if has_sessions {
                 *out += &format!(
-                    " {:>12} {:>8} {:>9}",
+                    " {:>12} {:>17} {:>13}",
                     client.connections, client.expired, client.notified
                 );
             }
@@ -268,7 +268,7 @@ impl Summary {
 
     fn print_requests(&self, out: &mut String) {
         out.push_str(
-            "\nrequests (latency in milliseconds)\n               completed        p50        p99        max  unknown  max (unknown)\n",
+            "\nrequests (latency in milliseconds; the last column is the longest wait that ended in an unknown outcome)\n               completed        p50        p99        max  unknown  max (unknown)\n",
         );
         for row in &self.requests {
             *out += &format!(
@@ -456,7 +456,7 @@ mod tests {
             "invalid: P5 monotonic-reads",
             "- went back",
             "3 servers",
-            "2 processes",
+            "started 2 times",
             "LLLL",
             "2.300 s",
             "kill 1",
@@ -471,7 +471,7 @@ mod tests {
         let terms = [
             "? looking",
             "o observing",
-            "expired  notified",
+            "expired sessions  watch events",
             "leads epoch",
         ];
         let text = summary(&dir).text();

@@ -1,4 +1,4 @@
-//! Escaping of text that a client has chosen, for output that operators and their tools read.
+//! Escapes untrusted, client-supplied text in output that operators and their tools read.
 
 use std::borrow::Cow;
 use std::fmt::Write;

@@ -51,7 +51,7 @@ pub struct AppliedTxn {
     pub result: Result<Response, ErrorCode>,
     /// Events for the watches, in order. They are sent before the reply.
     pub events: Vec<TreeEvent>,
-    /// The session that was closed. It may have been closed before.
+    /// The session that this transaction closes. Set even if that session was already closed.
     pub closed_session: Option<SessionId>,
     /// The new owner of a session that was opened or reattached.
     pub owner: Option<SessionOwner>,

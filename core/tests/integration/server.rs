@@ -90,7 +90,7 @@ fn snapshots_become_less_frequent_as_they_grow_but_within_a_bound() {
 }
 
 #[test]
-fn three_servers_elect_commit_through_any_of_them_and_agree() {
+fn writes_through_any_server_commit_and_replicas_converge() {
     let (mut c, leader) = Cluster::with_leader(3);
     for id in 1..=3 {
         let id = ServerId(id);
@@ -182,7 +182,7 @@ fn clients_of_other_servers_do_not_notice_a_failover() {
 }
 
 #[test]
-fn a_leader_accepts_no_new_clients_if_it_does_not_serve() {
+fn a_leader_rejects_new_clients_if_leader_serves_is_off() {
     let mut c = Cluster::configured(3, |config| config.service.leader_serves = false);
     c.run(2000);
     let leader = c.leader().expect("a leader");
@@ -239,7 +239,7 @@ fn a_write_is_audited_even_if_the_server_has_closed_its_connection() {
 }
 
 #[test]
-fn a_leader_sends_no_more_than_the_limit_before_it_is_acknowledged() {
+fn a_leader_limits_the_bytes_in_flight_to_each_follower() {
     let mut c = Cluster::new(3);
     c.run(5_000);
     let leader = c.leader().unwrap();

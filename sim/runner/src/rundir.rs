@@ -32,7 +32,7 @@ pub struct Recorded<S> {
     pub revision: String,
 }
 
-/// Returns the system file of a run of executables.
+/// Returns the path of the system file (`sim --system`), if the recorded run used one.
 pub fn system_file(dir: &Path) -> Option<PathBuf> {
     Some(RunDir::open(dir).ok()?.outcome().ok()?.system?.path.into())
 }
@@ -144,8 +144,8 @@ pub fn write<S: System>(
     Ok(explained)
 }
 
-/// Returns the real files that both the recording and the replay have read, and whose contents
-/// differ.
+/// Returns the input files on the host that have changed since the run was recorded. Only files
+/// that both the recorded run and the replay read are compared.
 pub fn changed_inputs(dir: &Path, run: &Run) -> Vec<String> {
     let recorded = fs::read_to_string(dir.join(INPUTS)).unwrap_or_default();
     let entries = recorded.lines().filter_map(|line| line.split_once("  "));

@@ -7,8 +7,10 @@
 //! | command | effect |
 //! |---|---|
 //! | `ensemble VOTERS OBSERVERS ENTRIES` | creates a cluster that keeps ENTRIES delivered entries in memory |
-//! | `start`, `crash`, `wipe`, `lose-epochs`, `snapshot`, `confirm` IDS | applies the action to these servers |
-//! | `reconfig LEADER VOTERS…` | a client asks the leader for these voters (needs `reconfig-enabled` before the start) |
+//! | `start`, `crash`, `wipe`, `lose-epochs`, `snapshot` IDS | applies the action to each server |
+//! | `confirm` IDS | makes each of these leaders confirm its leadership with a quorum |
+//! | `reconfig LEADER VOTERS…` | asks the leader to change the set of voters to VOTERS |
+//! | `reconfig-enabled` | enables `reconfig`; must precede `start` |
 //! | `propose ID [N]` | proposes transactions on a leader |
 //! | `pause-disk`, `resume-disk` IDS | pauses or resumes the disk operations of these servers |
 //! | `disconnect A B`, `reconnect` | partitions A from B until `reconnect` |

@@ -81,8 +81,8 @@ impl fmt::Display for Error {
                  password and passwordPath settings"
             }
             Error::KeyPassword => {
-                "the password does not decrypt the private key: the key must have the password in \
-                 the store's password or passwordPath setting"
+                "the password does not decrypt the private key: encrypt the key with the password \
+                 that the store's password or passwordPath setting specifies"
             }
             Error::Malformed => {
                 "the file is not a valid PEM, JKS or PKCS12 store: if Java can read it, convert it \

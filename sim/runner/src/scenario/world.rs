@@ -40,8 +40,8 @@ impl<S> Scenario<S> {
         }
     }
 
-    /// Sets the latencies of all routes. Each client is paired with the server that it is near, or
-    /// with `None` if it is equally near all servers.
+    /// Sets the latencies of all routes. Each entry of `clients` holds a client's host and the id
+    /// of the server with which it is colocated, if any.
     pub fn set_latencies(
         &self,
         world: &World,
