@@ -44,6 +44,7 @@ fn reports<'a>(local: &'a LocalState, synced: &[ReplicaId]) -> BTreeMap<ServerId
 
 /// True if this leader is the sole voter and must not serve until the other voters in its file have
 /// joined it. It does not wait if the ensemble has already added them and only has to admit them.
+/// With `reconfigEnabled`, it does not wait for voters that were removed or demoted either.
 pub(super) fn waits_for_listed_voters(local: &LocalState, current: &Configuration) -> bool {
     let file = &local.config.file;
     let is_added = |id: &ServerId| {
@@ -52,9 +53,29 @@ pub(super) fn waits_for_listed_voters(local: &LocalState, current: &Configuratio
             .get(id)
             .is_some_and(|member| !member.observes)
     };
+    let is_awaited = |id: &ServerId| {
+        *id != local.me() && !is_added(id) && !is_line_outdated(local, current, *id)
+    };
     current.is_sole_voter(local.replica())
-        && (file.roles().voters.iter()).any(|id| *id != local.me() && !is_added(id))
+        && file.roles().voters.iter().any(is_awaited)
         && !(file.reconfig_enabled && file.trusts(current))
+}
+
+/// True if this server's file lists `voter` only because the file predates the `reconfig` that
+/// removed or demoted that voter. The addresses must match, because the same server id at another
+/// address may belong to another ensemble.
+fn is_line_outdated(local: &LocalState, current: &Configuration, voter: ServerId) -> bool {
+    let file = &local.config.file;
+    // `gamekeeper recover` records no fingerprint, and takes the membership from the file.
+    let is_recovered = current
+        .member(local.me())
+        .is_some_and(|me| me.files.is_empty());
+    let removed = current.removed.iter().find(|former| former.server == voter);
+    let demoted = current.member(voter).filter(|member| member.is_requested);
+    let stored = removed.map(|former| &former.line).into_iter();
+    let mut stored = stored.chain(demoted.map(|member| &member.line)).flatten();
+    let listed = file.members().0.get(&voter).map(Member::name);
+    file.reconfig_enabled && !is_recovered && stored.any(|line| Some(line.name()) == listed)
 }
 
 /// Drafts the configuration that follows `current`, which must be committed. `synced` are the
@@ -200,8 +221,9 @@ pub(super) fn refresh_addresses(
 /// original file. It is dropped once the file has been edited by hand.
 fn with_first_file(recorded: &[Fingerprint], reported: &[Fingerprint]) -> Vec<Fingerprint> {
     let is_unedited = recorded.iter().any(|file| reported.contains(file));
-    let first = (recorded.first()).filter(|first| is_unedited && !reported.contains(first));
-    first.into_iter().chain(reported).copied().collect()
+    let first = (recorded.first()).filter(|_| is_unedited);
+    let others = reported.iter().filter(|file| Some(*file) != first);
+    first.into_iter().chain(others).copied().collect()
 }
 
 /// Chooses a member's line from the servers' files. The leader's file takes precedence, followed by
@@ -220,4 +242,16 @@ fn listed_line<'a>(
         .or(stored.filter(is_confirmed))
         .or_else(|| others.next())
         .or(stored)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_original_fingerprint_survives_a_return_to_the_original_membership() {
+        let [original, second, third] = [1, 2, 3].map(Fingerprint);
+        let recorded = with_first_file(&[original, second], &[second, original, third]);
+        assert_eq!(with_first_file(&recorded, &[third]), [original, third]);
+    }
 }

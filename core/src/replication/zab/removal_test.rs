@@ -474,3 +474,24 @@ fn a_new_sole_voter_stays_alone_if_its_election_links_break_during_the_reconfigu
     let configuration = zab(&cluster, FIVE).configuration().expect("it has one");
     assert_eq!(configuration.roles(), roles(&[5]));
 }
+
+#[test]
+fn a_sole_voter_with_an_unrecorded_file_waits_only_for_voters_that_it_has_not_removed() {
+    let mut elsewhere = Members::numbered(3, 0);
+    elsewhere.0.get_mut(&TWO).expect("it is listed").host = "elsewhere".into();
+    for (file, serves) in [
+        (Members::numbered(3, 0), true),
+        (Members::numbered(5, 0), false),
+        (elsewhere, false),
+    ] {
+        let mut cluster = four_voters(false);
+        cluster.add_server(ServerId(5));
+        reconfigure(&mut cluster, &[1]);
+        for id in [TWO, THREE, FOUR] {
+            cluster.crash(id, 0, 0);
+        }
+        cluster.files.insert(ONE, file);
+        restart(&mut cluster, ONE);
+        assert_eq!(zab(&cluster, ONE).role().serves(), serves);
+    }
+}
