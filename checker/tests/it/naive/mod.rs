@@ -2,8 +2,8 @@
 //! rule names W1 to R4 are defined in `gamekeeper_checker::certify`.
 //!
 //! It handles only histories of about a dozen requests without watches, ACLs or reconnects.
-//! Completed writes are placed at their zxid. An indeterminate write or a session end may have any
-//! free zxid, or none.
+//! Completed writes are placed at their zxid. An indeterminate write, or the end of a session, may
+//! take effect at any unused zxid, or may not take effect at all.
 
 use crate::small::model::{self, START_ZXID, State};
 use gamekeeper_checker::history::*;
@@ -18,7 +18,8 @@ struct Invocation<'h> {
     reply: Option<&'h Result<Reply, ErrorCode>>,
 }
 
-/// A change that may have happened at a free zxid.
+/// A transaction that may have been committed at an unused zxid: an indeterminate write, or the end
+/// of a session.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Candidate {
     Indeterminate(usize),
@@ -27,12 +28,12 @@ enum Candidate {
 
 struct Naive<'h> {
     requests: Vec<Invocation<'h>>,
-    /// Zxids that a change can have, sorted.
+    /// The zxids that a transaction can have, sorted.
     numbers: Vec<i64>,
     candidates: Vec<Candidate>,
 }
 
-/// The changes placed so far.
+/// The transactions to which the search has assigned zxids so far.
 #[derive(Clone, Default)]
 struct Placed {
     at: BTreeMap<i64, Candidate>,
@@ -108,9 +109,9 @@ fn makes_ephemeral(op: &Op) -> bool {
     }
 }
 
-/// Returns the zxids that a change can have: those near a zxid that a client saw, and those near
-/// the start of an epoch. These ranges are wide enough for every unobserved change to get a zxid of
-/// its own.
+/// Returns the zxids that a transaction can have: those near a zxid that a client saw, and those
+/// near the start of an epoch. These ranges are wide enough for every unobserved transaction to get
+/// a zxid of its own.
 fn numbers(requests: &[Invocation<'_>]) -> Vec<i64> {
     let spare = candidates(requests).len() as i64;
     let mut last: BTreeMap<i64, i64> = BTreeMap::from([(0, START_ZXID)]);
@@ -282,8 +283,8 @@ impl Naive<'_> {
         })
     }
 
-    /// True if real time and session order (W1, W2, R2, R3) allow a change at `zxid`. The end of a
-    /// session must come after all its writes.
+    /// True if real-time order and session order (W1, W2, R2, R3) allow `candidate` to commit at
+    /// `zxid`. The end of a session must come after all its writes.
     fn may_take_effect(&self, candidate: Candidate, zxid: i64, placed: &Placed) -> bool {
         if placed.at.values().any(|&other| other == candidate) {
             return false;

@@ -35,8 +35,8 @@ pub struct Network {
     pub peers: Latency,
     /// The latency between clients and servers.
     pub clients: Latency,
-    /// Long-distance links. If several links connect two servers, the one that covers the fewest
-    /// pairs applies.
+    /// WAN links between groups of servers. If several links match a pair of servers, the most
+    /// specific link applies, which is the one that matches the fewest pairs.
     #[serde(default)]
     pub links: Vec<Link>,
     /// Unacknowledged bytes on one connection before its writer has to wait.
@@ -67,7 +67,8 @@ impl Network {
         link.map_or(0, |link| link.round_trip_ms)
     }
 
-    /// Of the links between two locations, returns those that cover the fewest pairs of servers.
+    /// Returns the most specific links between two locations: those that match the fewest pairs of
+    /// servers.
     pub fn narrowest_links(&self, a: Option<u16>, b: Option<u16>) -> impl Iterator<Item = &Link> {
         let joins = move |link: &&Link| {
             let here = |place: Option<u16>| place.is_some_and(|id| link.servers.contains(&id));
@@ -122,7 +123,8 @@ pub struct ClockSkew {
     pub drift_ppm_max: u64,
 }
 
-/// TOML integers end at 2^63 - 1, seeds at 2^64 - 1: larger seeds are written as strings.
+/// Serializes a seed as an integer, or as a string if it exceeds 2^63 - 1, the largest integer in
+/// TOML.
 mod seed_text {
     use serde::de::Error as _;
     use serde::{Deserialize, Deserializer, Serializer};
