@@ -335,7 +335,7 @@ impl Zab {
                 local.suspects.entry(learner.leader()).or_default();
                 report_role_end(reason, out);
                 let mut election = Election::new(local, now.mono);
-                election.is_early = learner.is_serving() && now.mono < learner.leader_deadline();
+                election.is_early = now.mono < learner.leader_deadline();
                 RoleState::Looking(election)
             }
             (Transition::Elect(reason), RoleState::Leading(leader)) => {
