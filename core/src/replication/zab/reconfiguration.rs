@@ -44,7 +44,7 @@ fn reports<'a>(local: &'a LocalState, synced: &[ReplicaId]) -> BTreeMap<ServerId
 
 /// True if this leader is the sole voter and must not serve until the other voters in its file have
 /// joined it. It does not wait if the ensemble has already added them and only has to admit them.
-/// With `reconfigEnabled`, it does not wait for voters that were removed or demoted either.
+/// With `reconfigEnabled`, it does not wait for voters that were removed either.
 pub(super) fn waits_for_listed_voters(local: &LocalState, current: &Configuration) -> bool {
     let file = &local.config.file;
     let is_added = |id: &ServerId| {
@@ -62,7 +62,7 @@ pub(super) fn waits_for_listed_voters(local: &LocalState, current: &Configuratio
 }
 
 /// True if this server's file lists `voter` only because the file predates the `reconfig` that
-/// removed or demoted that voter. The addresses must match, because the same server id at another
+/// removed that voter. The addresses must match, because the same server id at another
 /// address may belong to another ensemble.
 fn is_line_outdated(local: &LocalState, current: &Configuration, voter: ServerId) -> bool {
     let file = &local.config.file;
@@ -71,11 +71,9 @@ fn is_line_outdated(local: &LocalState, current: &Configuration, voter: ServerId
         .member(local.me())
         .is_some_and(|me| me.files.is_empty());
     let removed = current.removed.iter().find(|former| former.server == voter);
-    let demoted = current.member(voter).filter(|member| member.is_requested);
-    let stored = removed.map(|former| &former.line).into_iter();
-    let mut stored = stored.chain(demoted.map(|member| &member.line)).flatten();
-    let listed = file.members().0.get(&voter).map(Member::name);
-    file.reconfig_enabled && !is_recovered && stored.any(|line| Some(line.name()) == listed)
+    let stored = removed.and_then(|former| former.line.as_ref());
+    let lines = stored.zip(file.members().0.get(&voter));
+    file.reconfig_enabled && !is_recovered && lines.is_some_and(|(a, b)| a.name() == b.name())
 }
 
 /// Drafts the configuration that follows `current`, which must be committed. `synced` are the
