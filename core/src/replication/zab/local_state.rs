@@ -19,7 +19,7 @@ use crate::base::{
     ServerId, Zxid,
 };
 use crate::committed_log::{Entry, Lineage, Update};
-use crate::members::{Configuration, Members};
+use crate::members::{Configuration, Fingerprint, Members};
 use crate::replication::log::{EpochRecord, LogCommand, StoreCommand};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -88,6 +88,9 @@ pub struct LocalState {
     has_served_as_member: bool,
     /// The `server.N` lines that `zoo.cfg` should have. The listeners use the ports in these lines.
     wanted_lines: Members,
+    /// The fingerprint of `wanted_lines`, until a committed configuration records it. The file is
+    /// rewritten only then, so that a restarted server does not take its own rewrite for an edit.
+    pending_rewrite: Option<Fingerprint>,
     /// The addresses in this server's status. They are cached, because the status is computed far
     /// more often than the file or the configuration changes.
     relayed_addresses: Addresses,
@@ -135,6 +138,7 @@ impl LocalState {
             has_claimant: false,
             has_served_as_member: false,
             wanted_lines: config.file.members().clone(),
+            pending_rewrite: None,
             relayed_addresses: Addresses::new(),
             is_changed: true,
             config,
@@ -365,13 +369,24 @@ impl LocalState {
         }
         let file = &self.config.file;
         let (lines, version) = (file.view(last), last.version);
+        #[cfg(test)]
+        let lines = if file.is_frozen {
+            file.members().clone()
+        } else {
+            lines
+        };
+        let is_recorded = |file| last.has_addresses_for(self.me(), &[file]);
         if file.reconfig_enabled && file.trusts(last) && lines != self.wanted_lines {
             let own = lines.0.get(&self.me());
             if own != self.wanted_lines.0.get(&self.me()) {
                 out.extend(own.map(|own| Output::Listen(own.clone()).into()));
             }
-            self.wanted_lines = lines.clone();
-            let members = lines;
+            self.pending_rewrite = Some(lines.fingerprint());
+            self.config.file.announce(lines.fingerprint());
+            (self.wanted_lines, self.is_changed) = (lines, true);
+        } else if self.pending_rewrite.is_some_and(is_recorded) {
+            self.pending_rewrite = None;
+            let members = self.wanted_lines.clone();
             out.push(Event::RewriteFile { members, version }.into());
         }
         self.has_served_as_member = true;
@@ -384,7 +399,7 @@ impl LocalState {
     }
 
     pub(super) fn is_file_outdated(&self) -> bool {
-        self.wanted_lines != *self.config.file.members()
+        self.pending_rewrite.is_none() && self.wanted_lines != *self.config.file.members()
     }
 
     // --- peers ----------------------------------------------------------------------------------

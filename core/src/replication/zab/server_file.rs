@@ -16,7 +16,7 @@ pub struct ServerFile {
     me: ServerId,
     members: Members,
     /// The file's fingerprint when the process started, followed by its fingerprint after each of
-    /// the most recent rewrites.
+    /// the most recent rewrites, including those that are still pending.
     fingerprints: Vec<Fingerprint>,
     /// `reconfigEnabled`: if true, clients change the membership with `reconfig`. If false, the
     /// servers' `zoo.cfg` files determine it.
@@ -29,6 +29,9 @@ pub struct ServerFile {
     /// True if a peer must prove its server id with a certificate. Otherwise a removed server could
     /// use any id, so nothing is gained by distrusting what it reports about itself.
     pub identifies_peers: bool,
+    /// Disables rewrites, whose configuration entries would multiply the states of a search.
+    #[cfg(test)]
+    pub is_frozen: bool,
 }
 
 impl ServerFile {
@@ -42,6 +45,8 @@ impl ServerFile {
             may_bootstrap: true,
             needs_imports: false,
             identifies_peers: false,
+            #[cfg(test)]
+            is_frozen: false,
         }
     }
 
@@ -78,12 +83,18 @@ impl ServerFile {
         }
     }
 
-    pub(super) fn set_members(&mut self, members: Members) {
+    /// Adds the fingerprint that the file will have after a rewrite, so that the leader records it.
+    pub(super) fn announce(&mut self, fingerprint: Fingerprint) {
         if self.fingerprints.len() == FINGERPRINTS_MAX {
             // Keep the first fingerprint, because a container may regenerate its original file.
-            self.fingerprints.remove(1);
+            // Also keep the fingerprint of the current file.
+            let is_current = self.fingerprints[1] == self.members.fingerprint();
+            self.fingerprints.remove(1 + usize::from(is_current));
         }
-        self.fingerprints.push(members.fingerprint());
+        self.fingerprints.push(fingerprint);
+    }
+
+    pub(super) fn set_members(&mut self, members: Members) {
         self.members = members;
     }
 

@@ -219,6 +219,7 @@ impl TestCluster {
         };
         config.file.reconfig_enabled = self.reconfig_enabled;
         config.file.identifies_peers = self.identifies_peers;
+        config.file.is_frozen = self.config.file.is_frozen;
         config.file.needs_imports = self.config.file.needs_imports;
         let clock = self.clock();
         let server = self.server(id);
