@@ -6,7 +6,7 @@ use gamekeeper_reports::system::Meaning;
 /// One row per invariant: its name in verdicts, what it requires, and the usual cause of a
 /// violation. Many invariants are named after the property in Zab's TLA+ specification.
 #[rustfmt::skip]
-const INVARIANTS: [(&str, &str, &str); 61] = [
+const INVARIANTS: [(&str, &str, &str); 62] = [
     ("Leadership1", "an epoch has at most one established leader", "an accepted epoch that was not persisted, or two quorums that do not overlap"),
     ("PrefixConsistency", "for any two servers, the transactions delivered by one are a prefix of those delivered by the other", "a DIFF that omits a record, or a log that was not truncated"),
     ("Agreement", "all servers deliver the same transaction at a zxid", "an epoch that was used twice, or a log that was not truncated"),
@@ -53,6 +53,7 @@ const INVARIANTS: [(&str, &str, &str); 61] = [
     ("CompleteClose", "the transaction that closes a session lists all of its ephemeral nodes", "a closeSession that ignores ephemeral nodes whose creation is not yet committed"),
     ("PromptDelivery", "a server begins to deliver as soon as it learns that a durable entry is committed", "an acknowledgement or a commit that was ignored during synchronisation"),
     ("LeaderIsVoter", "a leader proposes nothing once it is no longer a voter", "a leader that does not step down after it has become an observer"),
+    ("RewriteIsRecorded", "a server's configuration records the fingerprint of the zoo.cfg that the server has written", "a rewrite before the commit of its fingerprint, or a leader that drops fingerprints"),
     ("SerialReconfig", "no reconfig request takes effect while the configuration is joint", "a check for a reconfiguration in progress that ignores uncommitted entries"),
     ("PromisedOnce", "a server promises each epoch to at most one leader", "a comparison that accepts an equal epoch as new"),
     ("EpochIsDurable", "both copies of the epoch record are durable before a server acts on it", "a missing fsync"),

@@ -143,8 +143,9 @@ pub enum Problem {
     #[error("zoo.cfg lists {file}, but the ensemble has {ensemble}. {}", remedy(.file, .ensemble))]
     MembershipDiffers { file: Roles, ensemble: Roles },
     #[error(
-        "the server.N lines in this server's files are out of date and could not be rewritten. Make zoo.cfg and \
-         its directory writable and restart the server, or copy the output of `zkcli config` into the file"
+        "the server.N lines in this server's files are out of date and could not be rewritten. Check that this \
+         server and the leader can connect to each other's quorum port. If they can, make zoo.cfg and its directory \
+         writable and restart the server, or copy the output of `zkcli config` into the file"
     )]
     FileOutdated,
     #[error(

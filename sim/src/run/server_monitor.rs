@@ -3,6 +3,7 @@
 
 use super::disk_corruption::{LOG_PREFIX, Segment};
 use super::log_writes::LogWrites;
+use super::rewrite_check::RewriteCheck;
 use super::run_state::{RunStateHandle, Signal};
 use super::server_log::ServerLog;
 use crate::invariants::EventSource;
@@ -109,6 +110,7 @@ pub struct ServerMonitor {
     may_promise: bool,
     /// The membership that the server has asked to write to its `zoo.cfg`, until that is done.
     rewritten: Option<Members>,
+    rewrite_check: RewriteCheck,
     waker: Option<Waker>,
     log_writes: LogWrites,
     server_log: ServerLog,
@@ -133,6 +135,7 @@ impl ServerMonitor {
             is_candidate: false,
             may_promise: false,
             rewritten: None,
+            rewrite_check: RewriteCheck::default(),
             waker: None,
             log_writes: LogWrites::default(),
             server_log,
@@ -368,6 +371,10 @@ impl Monitor for ServerMonitor {
         self.state.event(by, event);
         self.check_log(event);
         self.check_epoch(event);
+        if let Err(what) = self.rewrite_check.observe(self.server, event) {
+            let records = vec![format!("{by} {what}")];
+            self.state.violated("RewriteIsRecorded", records);
+        }
         if let Event::RewriteFile { members, .. } = event
             && (self.state.lock().deployment).rewrite_file(self.server, members)
         {

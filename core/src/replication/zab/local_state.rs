@@ -12,7 +12,7 @@ use super::recent_log::{HistoryLimits, RecentLog};
 use super::reconfiguration::waits_for_listed_voters;
 use super::status::{Origin, PeerState, Position, Status};
 use super::{Boot, ZabConfig, ZabOutput};
-use crate::base::event::{Event, Notice};
+use crate::base::event::{Event, Notice, Role};
 use crate::base::limits::{EPOCH_MAX, EPOCHS_AHEAD_MAX};
 use crate::base::{
     Addresses, EnsembleId, Epoch, FeatureLevel, LinkId, Mono, Now, Output, ProcessId, ReplicaId,
@@ -381,8 +381,8 @@ impl LocalState {
             if own != self.wanted_lines.0.get(&self.me()) {
                 out.extend(own.map(|own| Output::Listen(own.clone()).into()));
             }
-            self.pending_rewrite = Some(lines.fingerprint());
-            self.config.file.announce(lines.fingerprint());
+            self.pending_rewrite = Some(file.fingerprint_of(&lines));
+            self.config.file.announce(&lines);
             (self.wanted_lines, self.is_changed) = (lines, true);
         } else if self.pending_rewrite.is_some_and(is_recorded) {
             self.pending_rewrite = None;
@@ -395,11 +395,20 @@ impl LocalState {
 
     pub(super) fn file_rewritten(&mut self, members: Members) {
         self.config.file.set_members(members);
+        self.config.file.announce(&self.wanted_lines);
         self.configure_links();
     }
 
-    pub(super) fn is_file_outdated(&self) -> bool {
-        self.pending_rewrite.is_none() && self.wanted_lines != *self.config.file.members()
+    /// True if the rewrite of `zoo.cfg` has failed, or cannot begin because the leader does not
+    /// receive this server's status.
+    pub(super) fn is_file_outdated(&self, role: Role) -> bool {
+        let is_unreported = matches!(
+            role,
+            Role::Following { leader, .. } | Role::Observing { leader, .. }
+                if self.links.peer(leader).is_none()
+        );
+        (self.pending_rewrite.is_none() || is_unreported)
+            && self.wanted_lines != *self.config.file.members()
     }
 
     // --- peers ----------------------------------------------------------------------------------

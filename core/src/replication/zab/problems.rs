@@ -58,7 +58,7 @@ pub(super) fn diagnose(local: &LocalState, role: Role, now: Mono) -> Vec<Problem
     } else if !file.reconfig_enabled && file.roles() != configuration.roles() {
         let (file, ensemble) = (file.roles(), configuration.roles());
         problems.push(Problem::MembershipDiffers { file, ensemble });
-    } else if local.is_file_outdated() {
+    } else if local.is_file_outdated(role) {
         problems.push(Problem::FileOutdated);
     }
     let members = configuration.members.iter();

@@ -3,6 +3,7 @@
 //! addresses. A server's *file* is its `zoo.cfg`, and a *line* is a `server.N` line in it.
 
 use super::local_state::LocalState;
+use super::server_file::FINGERPRINTS_MAX;
 use crate::base::{Incarnation, ReplicaId, ServerId};
 use crate::members::{Configuration, Fingerprint, Member, MemberEntry, Members, Roles};
 use std::collections::{BTreeMap, BTreeSet};
@@ -10,6 +11,9 @@ use std::collections::{BTreeMap, BTreeSet};
 /// The fingerprint recorded for a member whose line changed while the member was absent. It matches
 /// no file, so the line in the member's own file takes precedence when the member returns.
 const UNKNOWN_FILE: Fingerprint = Fingerprint(0);
+
+/// How many fingerprints a configuration records for one member.
+const FILES_MAX: usize = 2 * FINGERPRINTS_MAX;
 
 /// What a server reports about its file.
 #[derive(Clone, Copy)]
@@ -193,7 +197,7 @@ pub(super) fn refresh_addresses(
             line
         });
         let files = match own {
-            Some(report) if keeps_stored => with_first_file(&member.files, report.fingerprints),
+            Some(report) if keeps_stored => merge_files(&member.files, report.fingerprints),
             Some(report) => report.fingerprints.to_vec(),
             None if (!is_trusted || keeps_stored) && line != member.line => vec![UNKNOWN_FILE],
             None => member.files.clone(),
@@ -214,14 +218,20 @@ pub(super) fn refresh_addresses(
     }
 }
 
-/// The fingerprints to record for a member: that of its original file, followed by those that it
-/// reports now. The original fingerprint is kept because a container may be recreated with its
-/// original file. It is dropped once the file has been edited by hand.
-fn with_first_file(recorded: &[Fingerprint], reported: &[Fingerprint]) -> Vec<Fingerprint> {
-    let is_unedited = recorded.iter().any(|file| reported.contains(file));
-    let first = (recorded.first()).filter(|_| is_unedited);
-    let others = reported.iter().filter(|file| Some(*file) != first);
-    first.into_iter().chain(others).copied().collect()
+/// The fingerprints to record for a member. An edit by hand replaces the recorded ones. Otherwise
+/// they are kept, because the member may be writing any file whose fingerprint it has seen
+/// committed. Beyond [`FILES_MAX`] the least recently reported ones are dropped, but never the
+/// first, because a container may be recreated with its original file.
+fn merge_files(recorded: &[Fingerprint], reported: &[Fingerprint]) -> Vec<Fingerprint> {
+    if !recorded.iter().any(|file| reported.contains(file)) {
+        return reported.to_vec();
+    }
+    let first = recorded[0];
+    let older = recorded.iter().filter(|file| !reported.contains(file));
+    let others = older.chain(reported).filter(|file| **file != first);
+    let mut files: Vec<_> = std::iter::once(&first).chain(others).copied().collect();
+    files.drain(1..1 + files.len().saturating_sub(FILES_MAX));
+    files
 }
 
 /// Chooses a member's line from the servers' files. The leader's file takes precedence, followed by
@@ -247,9 +257,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_original_fingerprint_survives_a_return_to_the_original_membership() {
-        let [original, second, third] = [1, 2, 3].map(Fingerprint);
-        let recorded = with_first_file(&[original, second], &[second, original, third]);
-        assert_eq!(with_first_file(&recorded, &[third]), [original, third]);
+    fn the_original_and_the_most_recent_fingerprints_are_kept_until_an_edit() {
+        let mut recorded = vec![Fingerprint(1)];
+        for file in 1..40 {
+            let reported = [file, file + 1].map(Fingerprint);
+            recorded = merge_files(&recorded, &reported);
+            assert_eq!(merge_files(&recorded, &reported), recorded);
+        }
+        let expected: Vec<_> = [1].into_iter().chain(26..=40).map(Fingerprint).collect();
+        assert_eq!(recorded, expected);
+        let after_return = merge_files(&recorded, &[40, 1].map(Fingerprint));
+        assert_eq!(after_return, expected);
+        let edited = [Fingerprint(99)];
+        assert_eq!(merge_files(&recorded, &edited), edited);
     }
 }

@@ -495,3 +495,30 @@ fn a_sole_voter_with_an_unrecorded_file_waits_only_for_voters_that_it_has_not_re
         assert_eq!(zab(&cluster, ONE).role().serves(), serves);
     }
 }
+
+#[test]
+fn a_restart_with_an_older_file_does_not_discard_the_fingerprint_of_a_rewrite() {
+    let mut cluster = four_voters(false);
+    reconfigure(&mut cluster, &[1, 2, 3]);
+    let rewritten = [Members::numbered(3, 0).fingerprint()];
+    let is_recorded = |entry| Some(configuration_of(entry)?.has_addresses_for(ONE, &rewritten));
+    restart(&mut cluster, ONE);
+    let entries = cluster.servers[&ONE].state.chunks(1);
+    let mut recorded: Vec<bool> = entries.filter_map(is_recorded).collect();
+    recorded.dedup();
+    assert_eq!(recorded, [false, true]);
+}
+
+#[test]
+fn a_member_warns_if_a_missing_election_link_delays_its_rewrite() {
+    let mut cluster = four_voters(false);
+    cluster.is_blocked = |end| end.kind == LinkKind::Election && end.dialling;
+    for (link, end) in cluster.servers[&ONE].ends.clone() {
+        if end.kind == LinkKind::Election {
+            cluster.break_link(ONE, link, (0, 0));
+        }
+    }
+    reconfigure(&mut cluster, &[1, 3, 4]);
+    let problems = zab(&cluster, ONE).problems(cluster.clock());
+    assert_eq!(problems, [Problem::FileOutdated]);
+}

@@ -7,7 +7,7 @@
 use crate::base::{Addresses, ProcessId, ServerId};
 use crate::members::{Configuration, Fingerprint, Member, Members, Roles};
 
-/// How many fingerprints a process reports.
+/// How many fingerprints a status may contain.
 pub(super) const FINGERPRINTS_MAX: usize = 8;
 
 /// What `zoo.cfg` says about the membership.
@@ -15,9 +15,11 @@ pub(super) const FINGERPRINTS_MAX: usize = 8;
 pub struct ServerFile {
     me: ServerId,
     members: Members,
-    /// The file's fingerprint when the process started, followed by its fingerprint after each of
-    /// the most recent rewrites, including those that are still pending.
+    /// The distinct fingerprints of the file: when the process started, now, and after the pending
+    /// rewrite.
     fingerprints: Vec<Fingerprint>,
+    /// See [`ServerFile::bind_to`].
+    salt: u64,
     /// `reconfigEnabled`: if true, clients change the membership with `reconfig`. If false, the
     /// servers' `zoo.cfg` files determine it.
     pub reconfig_enabled: bool,
@@ -40,6 +42,7 @@ impl ServerFile {
         ServerFile {
             me,
             fingerprints: vec![members.fingerprint()],
+            salt: 0,
             members,
             reconfig_enabled: false,
             may_bootstrap: true,
@@ -77,21 +80,28 @@ impl ServerFile {
     /// file is the same in every deployment, so a matching fingerprint would not prove that the
     /// stored addresses belong to this one.
     pub(super) fn bind_to(&mut self, process: ProcessId) {
-        let is_generic = !self.is_standalone() && self.members.0.values().all(Member::is_wildcard);
-        if is_generic && self.reconfig_enabled {
-            self.fingerprints[0].0 ^= process.to_wire() as u64;
-        }
+        self.salt = process.to_wire() as u64;
+        self.fingerprints[0] = self.fingerprint_of(&self.members);
     }
 
-    /// Adds the fingerprint that the file will have after a rewrite, so that the leader records it.
-    pub(super) fn announce(&mut self, fingerprint: Fingerprint) {
-        if self.fingerprints.len() == FINGERPRINTS_MAX {
-            // Keep the first fingerprint, because a container may regenerate its original file.
-            // Also keep the fingerprint of the current file.
-            let is_current = self.fingerprints[1] == self.members.fingerprint();
-            self.fingerprints.remove(1 + usize::from(is_current));
+    pub(super) fn fingerprint_of(&self, lines: &Members) -> Fingerprint {
+        let mut fingerprint = lines.fingerprint();
+        let is_generic = !lines.0.is_empty() && lines.0.values().all(Member::is_wildcard);
+        if is_generic && self.reconfig_enabled {
+            fingerprint.0 ^= self.salt;
         }
-        self.fingerprints.push(fingerprint);
+        fingerprint
+    }
+
+    /// Reports the fingerprints of the current and the `wanted` lines, so that the leader records
+    /// them.
+    pub(super) fn announce(&mut self, wanted: &Members) {
+        self.fingerprints.truncate(1);
+        for fingerprint in [&self.members, wanted].map(|lines| self.fingerprint_of(lines)) {
+            if !self.fingerprints.contains(&fingerprint) {
+                self.fingerprints.push(fingerprint);
+            }
+        }
     }
 
     pub(super) fn set_members(&mut self, members: Members) {
@@ -183,6 +193,8 @@ mod tests {
             let mut file = ServerFile::new(ServerId(1), members);
             file.reconfig_enabled = true;
             file.bind_to(ProcessId::new(process));
+            file.announce(&file.members.clone());
+            assert_eq!(file.fingerprints.len(), 1);
             file.fingerprints[0]
         };
         let (generic, named) = ("server.1=0.0.0.0:2888:3888", "server.1=zk1:2888:3888");

@@ -103,7 +103,7 @@ pub struct Status {
     pub voters: Vec<ServerId>,
     /// The `server.N` lines of the sender's `zoo.cfg`.
     pub file: Members,
-    /// The fingerprints that the sender's `zoo.cfg` has had since the process started.
+    /// The fingerprints of the sender's `zoo.cfg`: at its start, now, and after a pending rewrite.
     pub fingerprints: Vec<Fingerprint>,
     /// The addresses that the sender may relay, its own included.
     pub addresses: Addresses,
