@@ -9,7 +9,8 @@ use crate::members::{Configuration, Fingerprint, Member, MemberEntry, Members, R
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The fingerprint recorded for a member whose line changed while the member was absent. It matches
-/// no file, so the line in the member's own file takes precedence when the member returns.
+/// no file, so the line in the member's own file takes precedence when the member returns, unless a
+/// `reconfig` request has set the line since.
 const UNKNOWN_FILE: Fingerprint = Fingerprint(0);
 
 /// How many fingerprints a configuration records for one member.
@@ -26,6 +27,21 @@ impl Report<'_> {
     /// The file's line for a server, unless it has a wildcard address.
     fn line(&self, server: ServerId) -> Option<&Member> {
         self.lines.0.get(&server).filter(|line| !line.is_wildcard())
+    }
+
+    /// The line of the reporting server itself, as its peers would dial it. A line that a `reconfig`
+    /// request has set has the same ports in every file, so only a wildcard host must be replaced.
+    fn own_line(&self, server: ServerId, member: &MemberEntry) -> Option<Member> {
+        let mut line = self.lines.0.get(&server)?.clone();
+        if line.is_wildcard() {
+            // A file with only wildcard addresses appears to be edited at every start.
+            if !member.is_requested || self.lines.0.values().all(Member::is_wildcard) {
+                return None;
+            }
+            let requested = member.line.as_ref()?;
+            line.host.clone_from(&requested.host);
+        }
+        Some(line)
     }
 }
 
@@ -176,12 +192,22 @@ pub(super) fn refresh_addresses(
     for (&server, member) in sides.flatten() {
         let stored = member.line.as_ref().filter(|_| is_stored_valid);
         let own = reports.get(&server);
+        let own_line = own.and_then(|own| own.own_line(server, member));
         let chosen = if keeps_stored && stored.is_some() {
             // An edit in the member's own file takes precedence. Other files count only if the
             // member is absent or lists itself with a wildcard address.
+            let edits = if member.is_requested {
+                &by_hand
+            } else {
+                &edited
+            };
+            let own_edit = own_line.as_ref().filter(|_| edits.contains_key(&server));
             let edit = match own.and_then(|own| own.line(server)) {
-                Some(line) => edited.contains_key(&server).then_some(line),
-                None => by_hand.values().find_map(|report| report.line(server)),
+                Some(_) => own_edit,
+                None => by_hand
+                    .values()
+                    .find_map(|report| report.line(server))
+                    .or(own_edit),
             };
             edit.or(stored)
         } else {
@@ -206,7 +232,7 @@ pub(super) fn refresh_addresses(
         // that line, it stays marked as requested, so that the edit reaches every file too. A line
         // taken from another server's file loses the mark, because it may be valid only on that
         // host.
-        let is_for_all_files = [stored, own.and_then(|own| own.line(server))]
+        let is_for_all_files = [stored, own_line.as_ref()]
             .map(|line| line.map(Member::name))
             .contains(&line.as_ref().map(Member::name));
         *member = MemberEntry {

@@ -400,3 +400,35 @@ fn manual_edits_override_reconfig_addresses_after_a_rolling_restart() {
         });
     }
 }
+
+#[test]
+fn a_returning_member_adopts_an_address_that_was_edited_and_then_reconfigured_in_its_absence() {
+    let mut all = hosts::<3>();
+    bootstrap(&all, RECONFIG);
+    all[2].kill();
+    all[2].quorum = free_addr();
+    all[0].configure(&lines(&all), RECONFIG);
+    all[0].restart();
+    wait_until("the edit", || all[0].published_lines() == lines(&all));
+    all[2].quorum = free_addr();
+    all[0].reconfig(&all[2].line(), "");
+    all[2].start();
+    all[2].wait_rewritten(&lines(&all));
+    assert_eq!(all[0].published_lines(), lines(&all));
+}
+
+#[test]
+fn an_edit_of_a_wildcard_line_overrides_the_port_that_a_reconfig_has_set() {
+    let with_wildcard = |all: &[Host]| lines(all).replace("3=127.0.0.1", "3=0.0.0.0");
+    let mut all = hosts::<3>();
+    bootstrap(&all, RECONFIG);
+    all[2].quorum = free_addr();
+    all[0].reconfig(&all[2].line(), "");
+    all[2].wait_rewritten(&lines(&all));
+    all[2].kill();
+    all[2].quorum = free_addr();
+    all[2].configure(&with_wildcard(&all), RECONFIG);
+    all[2].start();
+    all[0].wait_rewritten(&lines(&all));
+    assert!(TcpStream::connect(all[2].quorum).is_ok());
+}
