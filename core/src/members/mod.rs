@@ -225,6 +225,13 @@ pub fn id_list<'a>(ids: impl IntoIterator<Item = &'a ServerId>) -> String {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Fingerprint(pub u64);
 
+impl Fingerprint {
+    /// A marker that matches no file. It is recorded for an absent member whose line was taken from
+    /// another server's file. When the member returns, the line in its own file takes precedence,
+    /// unless a `reconfig` request has set the line since.
+    pub const UNCONFIRMED: Fingerprint = Fingerprint(0);
+}
+
 /// Server lines by server id.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Members(pub BTreeMap<ServerId, Member>);

@@ -63,7 +63,8 @@ pub fn draft(
         if has_no_port || line.is_wildcard() && !line.observes {
             return Err(ErrorCode::BadArguments);
         }
-        member.is_requested |= member.line.as_ref() != Some(line);
+        member.is_requested |=
+            member.line.as_ref() != Some(line) || member.files.contains(&Fingerprint::UNCONFIRMED);
         member.line = Some(line.clone());
     }
     let lines = joint.members.iter();

@@ -24,7 +24,7 @@ impl RewriteCheck {
                 self.written = (!is_generic).then(|| members.fingerprint());
             }
             Event::Configuration(next) => {
-                // A removal, or an edit of the server's address, discards all of its fingerprints.
+                // A removal, or edits of all files, discard all of the server's fingerprints.
                 if !next.has_addresses_for(server, &self.recorded) {
                     self.written = None;
                 }

@@ -8,11 +8,6 @@ use crate::base::{Incarnation, ReplicaId, ServerId};
 use crate::members::{Configuration, Fingerprint, Member, MemberEntry, Members, Roles};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The fingerprint recorded for a member whose line changed while the member was absent. It matches
-/// no file, so the line in the member's own file takes precedence when the member returns, unless a
-/// `reconfig` request has set the line since.
-const UNKNOWN_FILE: Fingerprint = Fingerprint(0);
-
 /// How many fingerprints a configuration records for one member.
 const FILES_MAX: usize = 2 * FINGERPRINTS_MAX;
 
@@ -175,13 +170,11 @@ pub(super) fn refresh_addresses(
     let is_edited = |(server, report): &(&ServerId, &Report<'_>)| {
         draft
             .member(**server)
-            .is_some_and(|member| !member.files.is_empty())
+            .is_some_and(|member| !matches!(member.files[..], [] | [Fingerprint::UNCONFIRMED]))
             && !draft.has_addresses_for(**server, report.fingerprints)
     };
     let edited = reports.iter().filter(is_edited);
     let edited: BTreeMap<_, _> = edited.map(|(server, report)| (*server, *report)).collect();
-    let mut by_hand = edited.clone();
-    by_hand.retain(|server, _| !draft.has_addresses_for(*server, &[UNKNOWN_FILE]));
     // The stored lines belong to this deployment if any synced member's file matches its recorded
     // fingerprint. The leader's own file does not suffice as a test, because a new member may
     // become leader before its fingerprint is recorded.
@@ -193,18 +186,16 @@ pub(super) fn refresh_addresses(
         let stored = member.line.as_ref().filter(|_| is_stored_valid);
         let own = reports.get(&server);
         let own_line = own.and_then(|own| own.own_line(server, member));
+        let is_unconfirmed = member.files.contains(&Fingerprint::UNCONFIRMED);
         let chosen = if keeps_stored && stored.is_some() {
             // An edit in the member's own file takes precedence. Other files count only if the
             // member is absent or lists itself with a wildcard address.
-            let edits = if member.is_requested {
-                &by_hand
-            } else {
-                &edited
-            };
-            let own_edit = own_line.as_ref().filter(|_| edits.contains_key(&server));
+            let prefers_own =
+                edited.contains_key(&server) || is_unconfirmed && !member.is_requested;
+            let own_edit = own_line.as_ref().filter(|_| prefers_own);
             let edit = match own.and_then(|own| own.line(server)) {
                 Some(_) => own_edit,
-                None => by_hand
+                None => edited
                     .values()
                     .find_map(|report| report.line(server))
                     .or(own_edit),
@@ -225,7 +216,11 @@ pub(super) fn refresh_addresses(
         let files = match own {
             Some(report) if keeps_stored => merge_files(&member.files, report.fingerprints),
             Some(report) => report.fingerprints.to_vec(),
-            None if (!is_trusted || keeps_stored) && line != member.line => vec![UNKNOWN_FILE],
+            None if line == member.line => member.files.clone(),
+            None if keeps_stored && !is_unconfirmed => {
+                [&member.files[..], &[Fingerprint::UNCONFIRMED]].concat()
+            }
+            None if !keeps_stored && !is_trusted => vec![Fingerprint::UNCONFIRMED],
             None => member.files.clone(),
         };
         // A line that a `reconfig` request set has been written to every file. If the member edits
@@ -253,7 +248,8 @@ fn merge_files(recorded: &[Fingerprint], reported: &[Fingerprint]) -> Vec<Finger
         return reported.to_vec();
     }
     let first = recorded[0];
-    let older = recorded.iter().filter(|file| !reported.contains(file));
+    let is_older = |file: &&_| **file != Fingerprint::UNCONFIRMED && !reported.contains(file);
+    let older = recorded.iter().filter(is_older);
     let others = older.chain(reported).filter(|file| **file != first);
     let mut files: Vec<_> = std::iter::once(&first).chain(others).copied().collect();
     files.drain(1..1 + files.len().saturating_sub(FILES_MAX));
@@ -292,6 +288,7 @@ mod tests {
         }
         let expected: Vec<_> = [1].into_iter().chain(26..=40).map(Fingerprint).collect();
         assert_eq!(recorded, expected);
+        recorded.push(Fingerprint::UNCONFIRMED);
         let after_return = merge_files(&recorded, &[40, 1].map(Fingerprint));
         assert_eq!(after_return, expected);
         let edited = [Fingerprint(99)];

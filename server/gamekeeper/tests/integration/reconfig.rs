@@ -401,8 +401,8 @@ fn manual_edits_override_reconfig_addresses_after_a_rolling_restart() {
     }
 }
 
-#[test]
-fn a_returning_member_adopts_an_address_that_was_edited_and_then_reconfigured_in_its_absence() {
+/// An ensemble in which server 3 is down, and its address has been edited in server 1's file.
+fn edit_address_of_absent_member() -> [Host; 3] {
     let mut all = hosts::<3>();
     bootstrap(&all, RECONFIG);
     all[2].kill();
@@ -410,11 +410,32 @@ fn a_returning_member_adopts_an_address_that_was_edited_and_then_reconfigured_in
     all[0].configure(&lines(&all), RECONFIG);
     all[0].restart();
     wait_until("the edit", || all[0].published_lines() == lines(&all));
+    all
+}
+
+#[test]
+fn a_returning_member_adopts_an_address_that_was_edited_and_then_reconfigured_in_its_absence() {
+    for is_same_address in [false, true] {
+        let mut all = edit_address_of_absent_member();
+        if !is_same_address {
+            all[2].quorum = free_addr();
+        }
+        all[0].reconfig(&all[2].line(), "");
+        all[2].start();
+        all[2].wait_rewritten(&lines(&all));
+        assert_eq!(all[0].published_lines(), lines(&all));
+    }
+}
+
+#[test]
+fn an_edit_in_the_file_of_a_returning_member_overrides_the_changes_made_in_its_absence() {
+    let mut all = edit_address_of_absent_member();
     all[2].quorum = free_addr();
     all[0].reconfig(&all[2].line(), "");
+    all[2].quorum = free_addr();
+    all[2].configure(&lines(&all), RECONFIG);
     all[2].start();
-    all[2].wait_rewritten(&lines(&all));
-    assert_eq!(all[0].published_lines(), lines(&all));
+    all[0].wait_rewritten(&lines(&all));
 }
 
 #[test]
