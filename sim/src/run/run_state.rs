@@ -88,7 +88,10 @@ impl fmt::Display for ServerStatus {
             Some(Role::Recovering) => write!(f, "recovering"),
             Some(Role::Looking) => write!(f, "looking for a leader"),
             Some(Role::Electing { leader }) => {
-                write!(f, "server {leader} is elected but not established")
+                write!(
+                    f,
+                    "in discovery or synchronisation (leader: server {leader})"
+                )
             }
             Some(Role::Leading { epoch }) => write!(f, "leading epoch {epoch}"),
             Some(Role::Following { leader, epoch }) => {

@@ -225,8 +225,8 @@ impl Search<'_, '_, '_> {
         (too_few || providers.iter().any(got_another_name)).then_some(created)
     }
 
-    /// Returns the candidates that may have made a change that clients saw but no completed request
-    /// made.
+    /// Returns the candidates that may have caused an unattributed change: a change that clients
+    /// observed, but that no completed request explains.
     pub(super) fn possible_causes(&self, unattributed: usize) -> Vec<CandidateIndex> {
         let mut found = Vec::new();
         let Some(observation) = self.replay.unattributed[unattributed].1.first() else {
@@ -275,15 +275,16 @@ impl Search<'_, '_, '_> {
         self.siblings(number).iter().copied().filter(placed)
     }
 
-    /// All candidates of the same session; none for a removal by the servers.
+    /// All candidates of the same session. Empty for the server-side deletion of a container or
+    /// TTL node, which belongs to no session.
     pub(super) fn siblings(&self, number: CandidateIndex) -> &[CandidateIndex] {
         let session = self.replay.candidate(number).session;
         let of_session = self.replay.candidates.of_session.get(session as usize);
         of_session.map_or(&[], Vec::as_slice)
     }
 
-    /// True if a candidate can have made the change that clients saw at a zxid without a completed
-    /// write.
+    /// True if a candidate could have caused the unattributed change at zxid `place`. Clients
+    /// observed a change at that zxid, but no completed write has that zxid.
     pub(super) fn fits_unattributed(
         &self,
         number: CandidateIndex,
@@ -296,7 +297,7 @@ impl Search<'_, '_, '_> {
         let mut observations = self.replay.unattributed[unattributed].1.iter();
         match self.replay.candidate_op(number) {
             Some(op) => observations.all(|observation| self.could_be(op, observation)),
-            // The end of a session and a removal by the servers only delete nodes.
+            // The end of a session and the expiry of a container or TTL node only delete nodes.
             None => observations.all(|observation| {
                 let deletions = [EventType::NodeDeleted, EventType::NodeChildrenChanged];
                 deletions.contains(&observation.events[0])

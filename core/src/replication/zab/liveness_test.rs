@@ -295,7 +295,7 @@ fn a_healthy_majority_commits_although_a_minority_drops_large_packets() {
         for case in 0..3 * 3usize.pow(faulty.len() as u32) {
             let mut cluster = started.clone();
             // The faulty voters may share a site, within which nothing is dropped. That site may
-            // also be unable to reach all but one of the healthy voters.
+            // also be partitioned, so that it can reach only one of the healthy voters.
             let others = if case % 3 == 0 { &ids } else { healthy };
             if case % 3 == 2 {
                 for &id in faulty {

@@ -24,8 +24,9 @@ impl Report<'_> {
         self.lines.0.get(&server).filter(|line| !line.is_wildcard())
     }
 
-    /// The line of the reporting server itself, as its peers would dial it. A line that a `reconfig`
-    /// request has set has the same ports in every file, so only a wildcard host must be replaced.
+    /// The line of the reporting server itself, as its peers would dial it. A wildcard line is
+    /// usable only if a `reconfig` request set the member's address, because every file then lists
+    /// the same ports. In that case, the stored host replaces the wildcard host.
     fn own_line(&self, server: ServerId, member: &MemberEntry) -> Option<Member> {
         let mut line = self.lines.0.get(&server)?.clone();
         if line.is_wildcard() {
@@ -239,9 +240,10 @@ pub(super) fn refresh_addresses(
     }
 }
 
-/// The fingerprints to record for a member. An edit by hand replaces the recorded ones. Otherwise
-/// they are kept, because the member may be writing any file whose fingerprint it has seen
-/// committed. Beyond [`FILES_MAX`] the least recently reported ones are dropped, but never the
+/// The fingerprints to record for a member. If the operator has edited the member's file, the
+/// reported fingerprints replace the recorded ones. Otherwise the two lists are merged, because
+/// once a fingerprint is committed, the member may be writing that version of its file.
+/// Beyond [`FILES_MAX`] the least recently reported ones are dropped, but never the
 /// first, because a container may be recreated with its original file.
 fn merge_files(recorded: &[Fingerprint], reported: &[Fingerprint]) -> Vec<Fingerprint> {
     if !recorded.iter().any(|file| reported.contains(file)) {
