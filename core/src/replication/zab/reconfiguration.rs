@@ -217,7 +217,7 @@ pub(super) fn refresh_addresses(
         let files = match own {
             Some(report) if keeps_stored => merge_files(&member.files, report.fingerprints),
             Some(report) => report.fingerprints.to_vec(),
-            None if line == member.line => member.files.clone(),
+            None if line == member.line => continue,
             None if keeps_stored && !is_unconfirmed => {
                 [&member.files[..], &[Fingerprint::UNCONFIRMED]].concat()
             }

@@ -453,3 +453,21 @@ fn an_edit_of_a_wildcard_line_overrides_the_port_that_a_reconfig_has_set() {
     all[0].wait_rewritten(&lines(&all));
     assert!(TcpStream::connect(all[2].quorum).is_ok());
 }
+
+#[test]
+fn a_returning_member_adopts_its_reconfigured_address_after_all_other_files_were_edited() {
+    let mut all = hosts::<3>();
+    bootstrap(&all, RECONFIG);
+    all[2].kill();
+    all[2].quorum = free_addr();
+    all[0].reconfig(&all[2].line(), "");
+    kill_all(&all);
+    all[0].clients = free_addr();
+    for host in &all[..2] {
+        host.configure(&lines(&all), RECONFIG);
+    }
+    start_all(&all[..2]);
+    wait_until("the edit", || all[0].published_lines() == lines(&all));
+    all[2].start();
+    wait_until("the new port", || TcpStream::connect(all[2].quorum).is_ok());
+}
