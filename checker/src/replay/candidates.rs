@@ -23,11 +23,11 @@ pub type Placements = BTreeMap<i64, CandidateIndex>;
 
 #[derive(Debug, Clone)]
 pub struct Candidate {
-    /// The indeterminate write; None for the end of a session or a removal by the servers.
+    /// The indeterminate write; None for the end of a session or the expiry of a container or TTL node.
     pub request: Option<RequestIndex>,
     /// The container or TTL node that the servers removed.
     pub removed: Option<PathId>,
-    /// [`NO_SESSION`] for a removal by the servers.
+    /// [`NO_SESSION`] for the expiry of a container or TTL node.
     pub session: SessionIndex,
     /// Exclusive lower bound of the zxid.
     pub low: i64,

@@ -1,4 +1,4 @@
-//! `RewriteIsRecorded`: a server that restarts must not take its own rewrite of `zoo.cfg` for an
+//! `RewriteIsRecorded`: a server that restarts must not mistake its own rewrite of `zoo.cfg` for an
 //! edit by the operator. Its configuration must therefore record the fingerprint of the new lines
 //! before the rewrite, and keep that fingerprint afterwards.
 

@@ -89,7 +89,7 @@ pub struct LocalState {
     /// The `server.N` lines that `zoo.cfg` should have. The listeners use the ports in these lines.
     wanted_lines: Members,
     /// The fingerprint of `wanted_lines`, until a committed configuration records it. The file is
-    /// rewritten only then, so that a restarted server does not take its own rewrite for an edit.
+    /// rewritten only then, so that a restarted server does not mistake its own rewrite for an edit.
     pending_rewrite: Option<Fingerprint>,
     /// The addresses in this server's status. They are cached, because the status is computed far
     /// more often than the file or the configuration changes.

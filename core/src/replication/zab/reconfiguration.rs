@@ -105,8 +105,8 @@ pub(super) fn next_configuration(
         outgoing: None,
         ..current.clone()
     };
-    // The final configuration must record the file of a new sole voter, which would otherwise take
-    // its file for edited and revert to the membership in it. Wait for that voter's status.
+    // The final configuration must record the file of a new sole voter, which would otherwise treat
+    // its file as edited and revert to the membership in it. Wait for that voter's status.
     if current.is_joint() && local.config.file.reconfig_enabled {
         let reports = reports(local, synced);
         let mut unreported = next.members.keys().filter(|id| !reports.contains_key(id));
