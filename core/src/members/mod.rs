@@ -228,7 +228,7 @@ pub struct Fingerprint(pub u64);
 impl Fingerprint {
     /// A marker that matches no file. It is recorded for an absent member whose line was taken from
     /// another server's file. When the member returns, the line in its own file takes precedence,
-    /// unless a `reconfig` request has set the line since.
+    /// unless a `reconfig` request has changed the line since.
     pub const UNCONFIRMED: Fingerprint = Fingerprint(0);
 }
 

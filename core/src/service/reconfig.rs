@@ -63,8 +63,7 @@ pub fn draft(
         if has_no_port || line.is_wildcard() && !line.observes {
             return Err(ErrorCode::BadArguments);
         }
-        member.is_requested |=
-            member.line.as_ref() != Some(line) || member.files.contains(&Fingerprint::UNCONFIRMED);
+        member.is_requested |= member.line.as_ref() != Some(line);
         member.line = Some(line.clone());
     }
     let lines = joint.members.iter();

@@ -176,6 +176,10 @@ pub(super) fn refresh_addresses(
     };
     let edited = reports.iter().filter(is_edited);
     let edited: BTreeMap<_, _> = edited.map(|(server, report)| (*server, *report)).collect();
+    // The file of a member that was moved in its absence may have missed later changes, so it
+    // supplies no lines for other members.
+    let mut sources = edited.clone();
+    sources.retain(|server, _| !draft.has_addresses_for(*server, &[Fingerprint::UNCONFIRMED]));
     // The stored lines belong to this deployment if any synced member's file matches its recorded
     // fingerprint. The leader's own file does not suffice as a test, because a new member may
     // become leader before its fingerprint is recorded.
@@ -196,7 +200,7 @@ pub(super) fn refresh_addresses(
             let own_edit = own_line.as_ref().filter(|_| prefers_own);
             let edit = match own.and_then(|own| own.line(server)) {
                 Some(_) => own_edit,
-                None => edited
+                None => sources
                     .values()
                     .find_map(|report| report.line(server))
                     .or(own_edit),

@@ -415,16 +415,25 @@ fn edit_address_of_absent_member() -> [Host; 3] {
 
 #[test]
 fn a_returning_member_adopts_an_address_that_was_edited_and_then_reconfigured_in_its_absence() {
-    for is_same_address in [false, true] {
-        let mut all = edit_address_of_absent_member();
-        if !is_same_address {
-            all[2].quorum = free_addr();
-        }
-        all[0].reconfig(&all[2].line(), "");
-        all[2].start();
-        all[2].wait_rewritten(&lines(&all));
-        assert_eq!(all[0].published_lines(), lines(&all));
-    }
+    let mut all = edit_address_of_absent_member();
+    all[2].quorum = free_addr();
+    all[0].reconfig(&all[2].line(), "");
+    all[2].start();
+    all[2].wait_rewritten(&lines(&all));
+    assert_eq!(all[0].published_lines(), lines(&all));
+}
+
+#[test]
+fn the_edited_file_of_a_returning_member_does_not_undo_the_reconfig_of_a_wildcard_member() {
+    let mut all = edit_address_of_absent_member();
+    all[2].configure(&lines(&all), RECONFIG);
+    all[1].configure(&lines(&all).replace("2=127.0.0.1", "2=0.0.0.0"), RECONFIG);
+    all[1].restart();
+    all[1].wait_ready();
+    all[1].quorum = free_addr();
+    all[0].reconfig(&all[1].line(), "");
+    all[2].start();
+    all[2].wait_rewritten(&lines(&all));
 }
 
 #[test]
