@@ -519,12 +519,18 @@ impl Conn {
     }
 }
 
+/// Flips one bit. Half of the flips are aimed at the first four bytes, where protocols usually have
+/// a length that must be used before any checksum can be verified.
 fn corrupted(data: &[u8], key: Key) -> Vec<u8> {
     let mut data = data.to_vec();
-    let bit = key
-        .and(purpose::CORRUPT)
-        .and(1)
-        .below(data.len() as u64 * 8);
+    let key = key.and(purpose::CORRUPT);
+    let is_aimed = key.and(2).below(2) == 0;
+    let bytes = if is_aimed {
+        data.len().min(4)
+    } else {
+        data.len()
+    };
+    let bit = key.and(1).below(bytes as u64 * 8);
     data[bit as usize / 8] ^= 1 << (bit % 8);
     data
 }
