@@ -50,6 +50,8 @@ pub struct ServerStatus {
     pub is_importing: bool,
     /// Some process of this server has served clients since its disk was last replaced.
     pub has_served: bool,
+    /// The recovery in progress has discarded a corrupt log that the snapshot covers.
+    has_restarted_log: bool,
     /// The last leader that this process chose.
     pub chosen: Option<ServerId>,
     /// The last applied transaction, and the digest after it if it is known.
@@ -466,7 +468,8 @@ impl RunState {
                 condition,
                 ..
             } => {
-                if matches!(condition, DiskCondition::Corrupt { .. }) {
+                let has_restarted = std::mem::take(&mut self.status(by.server).has_restarted_log);
+                if has_restarted || matches!(condition, DiskCondition::Corrupt { .. }) {
                     self.repaired_from.insert(by.server, *snapshot);
                 }
                 self.recoveries += u64::from(by.process > 1);
@@ -479,7 +482,12 @@ impl RunState {
                 status.snapshots_installed +=
                     u64::from(matches!(event, Event::SnapshotInstalled { .. }));
             }
-            Event::Probe(name) => *self.probes.entry(name).or_default() += 1,
+            Event::Probe(name) => {
+                *self.probes.entry(name).or_default() += 1;
+                if *name == "log: restarted after the snapshot" {
+                    self.status(by.server).has_restarted_log = true;
+                }
+            }
             Event::Established {
                 epoch,
                 history_last,
