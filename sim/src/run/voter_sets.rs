@@ -52,20 +52,42 @@ impl RunState {
 
     /// The voters of every configuration that may be in force.
     fn voter_sets(&self) -> Vec<VoterSet> {
+        self.voter_sets_among(|_| true)
+    }
+
+    fn voter_sets_among(&self, remains: impl Fn(ServerId) -> bool) -> Vec<VoterSet> {
         let main = self.invariants.main();
         let exists = |replica: &&Replica| main.is_some_and(|main| main.quorums.exists(replica));
         let sets = self
             .in_force()
             .flat_map(|configuration| &configuration.voter_sets);
-        sets.map(|voters| VoterSet {
-            intact: voters
-                .iter()
-                .filter(exists)
-                .map(|replica| replica.server)
-                .collect(),
-            needed: majority(voters),
+        sets.map(|voters| {
+            let mut voters = voters.clone();
+            voters.retain(|voter| remains(voter.server));
+            VoterSet {
+                intact: voters
+                    .iter()
+                    .filter(exists)
+                    .map(|replica| replica.server)
+                    .collect(),
+                needed: majority(&voters),
+            }
         })
         .collect()
+    }
+
+    /// True if the available servers are a quorum after a reconfiguration to `voters`. A remaining
+    /// voter that is not admitted does not count, because it may not catch up before the change.
+    pub(super) fn survives_change_to(
+        &self,
+        voters: &BTreeSet<ServerId>,
+        is_available: impl Fn(ServerId) -> bool,
+    ) -> bool {
+        let mut sets = self.voter_sets_among(|id| voters.contains(&id));
+        // A set that loses no server is safe, because the leader waits until it has a quorum.
+        sets.retain(|set| !set.intact.iter().all(|id| is_available(*id)));
+        sets.push(VoterSet::majority_of(voters.clone()));
+        sets.iter().all(|set| set.is_met(&is_available))
     }
 
     /// The servers that must be healthy for the ensemble to make progress.
@@ -91,9 +113,8 @@ impl RunState {
     /// True if the current and the desired voters keep a quorum without the servers that are lost.
     pub(super) fn survives(&self, is_lost: impl Fn(ServerId) -> bool) -> bool {
         let is_available = |id| !is_lost(id) && !self.deployment.absent.contains(&id);
-        let desired = VoterSet::majority_of(self.deployment.desired.voters.clone());
-        let mut sets = self.voter_sets().into_iter().chain([desired]);
-        sets.all(|set| set.is_met(is_available))
+        self.voter_sets().iter().all(|set| set.is_met(is_available))
+            && self.survives_change_to(&self.deployment.desired.voters, is_available)
     }
 
     /// True if the leader has admitted only some of the new voters, and `running` contains no

@@ -233,7 +233,7 @@ impl Situation<'_> {
             return Err(WRONG_SIZE);
         }
         let is_available = |id: ServerId| !absent.contains(&id) && !self.nemesis.is_corrupt(id.0);
-        if !self.can_lose(absent) || !sets[1].is_met(is_available) {
+        if !self.can_lose(absent) || !self.state.survives_change_to(&next.voters, is_available) {
             return Err(NO_QUORUM);
         }
         self.state.deployment.desired = next.clone();
