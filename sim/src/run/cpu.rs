@@ -124,7 +124,14 @@ impl Cpu {
         let leads = usize::from(machine.proposer().is_some());
         // Exclude the password throttle, whose state for each address must outlive the sessions.
         let throttle = format!("{:?}", machine.clients().throttle());
-        if left.len() - throttle.len() > IDLE_STATE_BYTES_MAX * (1 + leads) {
+        // Also exclude the file fingerprints in the leader's configuration, whose number depends on
+        // past reconfigurations and not on clients.
+        let configuration = machine.database().configuration().filter(|_| leads == 1);
+        let members = configuration.iter().flat_map(|last| last.members.values());
+        let files: usize = members
+            .map(|member| format!("{:?}", member.files).len())
+            .sum();
+        if left.len().saturating_sub(throttle.len() + files) > IDLE_STATE_BYTES_MAX * (1 + leads) {
             let what = format!(
                 "server {} still keeps state of clients that are gone",
                 self.server
