@@ -9,7 +9,7 @@ use crate::listing::{self, Format, Listing, Part, WatchCounts};
 use crate::metrics;
 use crate::server_stats::{
     NOT_SERVING, TRACE_MASK, VERSION, dir_sizes, is_serving, mean_ms, mode, ms, node_count,
-    op_name, outstanding, proposal_bytes, unix_ms,
+    op_name, outstanding, pending_changes, proposal_bytes, unix_ms,
 };
 use crate::zoo_cfg::{FOUR_LETTER_COMMANDS, MEMBERSHIP, ZooCfg};
 use gamekeeper_core::base::{Input, Mono, Now, SessionId, Zxid};
@@ -19,7 +19,8 @@ use httpdate::fmt_http_date;
 use std::fmt::Write;
 use std::time::{Duration, UNIX_EPOCH};
 
-/// The prefix of the lines at the end of `srvr` that report a membership problem.
+/// The prefix of the lines at the end of `srvr` that report a membership problem or an incomplete
+/// membership change.
 pub const PROBLEM: &str = "Warning: ";
 
 /// Returns the response and an optional input for the state machine, or `None` for an unknown
@@ -76,8 +77,10 @@ pub fn respond(
     };
     written.expect("writing to a string succeeds");
     if word == "srvr" {
-        let problems = server.problems(now).into_iter();
-        out.extend(problems.map(|problem| format!("{PROBLEM}{problem}\n")));
+        let problems = server.problems(now);
+        let problems = problems.iter().map(ToString::to_string);
+        let warnings = problems.chain(pending_changes(server));
+        out.extend(warnings.map(|warning| format!("{PROBLEM}{warning}\n")));
     }
     Some((Listing::new(vec![out.into()]), input))
 }

@@ -83,6 +83,29 @@ pub fn votes(server: &Server) -> bool {
     matches!(server.role(), Role::Leading { .. } | Role::Following { .. })
 }
 
+/// Describes the membership changes that this server knows to be incomplete. Until they complete,
+/// stopping a single server may cost the ensemble its quorum.
+pub fn pending_changes(server: &Server) -> Vec<String> {
+    let zab = server.zab().filter(|_| server.role().serves());
+    let Some(configuration) = zab.and_then(|zab| zab.configuration()) else {
+        return Vec::new();
+    };
+    let mut pending = Vec::new();
+    for (id, member) in &configuration.members {
+        // After a disk replacement, the configuration still lists the old incarnation.
+        let is_waiting = *id == server.config().zab.me && !votes(server);
+        if !member.observes && (member.incarnation.is_none() || is_waiting) {
+            pending.push(format!(
+                "server {id} cannot vote until it has caught up and the leader has admitted it"
+            ));
+        }
+    }
+    if configuration.is_joint() {
+        pending.push("a reconfiguration is in progress".to_string());
+    }
+    pending
+}
+
 /// Checks readiness. In a rolling restart, the next server may be restarted once this one is ready.
 ///
 /// # Errors

@@ -61,7 +61,7 @@ pub fn status(cfg: &ZooCfg) -> Result<(String, bool), String> {
         let response = ask(&at, "srvr").and_then(|srvr| {
             let reported = srvr.lines().filter_map(|line| line.strip_prefix(PROBLEM));
             problems.extend(reported.map(|problem| (format!("server {id}"), problem.to_string())));
-            let (role, zxid) = state(&srvr, &ask(&at, "mntr")?)?;
+            let (role, zxid) = state(&srvr)?;
             if role == "observer" && voters.contains(&id) {
                 let problem = "this server has not yet learned that it was promoted to a voter";
                 problems.push((format!("server {id}"), problem.to_string()));
@@ -91,8 +91,7 @@ pub fn status(cfg: &ZooCfg) -> Result<(String, bool), String> {
     for (who, problem) in &problems {
         text += &format!("warning: {who}: {problem}\n");
     }
-    let is_healthy =
-        |(role, _): &(String, Zxid)| role != "read-only" && !role.ends_with("(non-voting)");
+    let is_healthy = |(role, _): &(String, Zxid)| role != "read-only";
     let all = responses
         .iter()
         .all(|(_, _, state)| state.as_ref().is_ok_and(is_healthy));
@@ -110,7 +109,7 @@ pub fn check_quorum(cfg: &ZooCfg) -> Result<(), String> {
     let ip = Some(cfg.client_addr.ip()).filter(|ip| !ip.is_unspecified());
     let ip = ip.unwrap_or([127, 0, 0, 1].into());
     let srvr = ask(&(ip.to_string(), cfg.client_addr.port()), "srvr");
-    match srvr.and_then(|srvr| state(&srvr, "")) {
+    match srvr.and_then(|srvr| state(&srvr)) {
         Ok((mode, _)) if mode == "read-only" => Err("the server is in read-only mode".into()),
         Ok(_) => Ok(()),
         Err(error) => Err(format!("srvr: {error}")),
@@ -139,15 +138,12 @@ fn ask(at: &(String, u16), word: &str) -> io::Result<String> {
     Ok(response)
 }
 
-/// Parses the role and the last zxid. `srvr` does not show that a voter cannot vote yet, so this is
-/// detected only if `mntr` is whitelisted.
-fn state(srvr: &str, mntr: &str) -> io::Result<(String, Zxid)> {
+/// Parses the role and the last zxid.
+fn state(srvr: &str) -> io::Result<(String, Zxid)> {
     let value = |key| srvr.lines().find_map(|line| line.strip_prefix(key));
     let zxid = value("Zxid: 0x").and_then(|zxid| u64::from_str_radix(zxid, 16).ok());
     let (Some(mode), Some(zxid)) = (value("Mode: "), zxid) else {
         return Err(io::Error::other(srvr.lines().next().unwrap_or_default()));
     };
-    let is_non_voting = mode == "follower" && mntr.contains("\tobserving - ");
-    let vote = if is_non_voting { " (non-voting)" } else { "" };
-    Ok((format!("{mode}{vote}"), Zxid(zxid)))
+    Ok((mode.to_string(), Zxid(zxid)))
 }

@@ -584,6 +584,10 @@ mod tests {
                 "dynamicConfigFile=/nothing",
                 "put its server.N lines into this file",
             ),
+            (
+                "dynamicConfigFile=/dev/null\nserver.1=a:1:2",
+                "server.1 cannot be combined with dynamicConfigFile",
+            ),
             ("enforce.auth.enabled=true", "sasl, x509, digest or ip"),
             (
                 "enforce.auth.enabled=true\nenforce.auth.schemes=x509",

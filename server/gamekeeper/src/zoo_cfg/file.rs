@@ -473,6 +473,13 @@ impl File<'_> {
         let Some((line, path)) = self.take("dynamicConfigFile") else {
             return self.server_lines();
         };
+        let mut keys = self.lines.iter();
+        if let Some((key, (at, _))) = keys.find(|(key, _)| key.starts_with("server.")) {
+            return invalid(format!(
+                "line {at}: {key} cannot be combined with dynamicConfigFile; either edit the \
+                 server.N lines in {path}, or list all servers here and remove line {line}"
+            ));
+        }
         let bytes = fs::read(&path).map_err(|error| {
             let hint = "put its server.N lines into this file instead";
             ConfigError(format!("line {line}: cannot read {path}: {error}; {hint}"))

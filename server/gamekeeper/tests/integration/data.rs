@@ -368,8 +368,10 @@ fn a_server_with_a_new_disk_votes_again() {
     fs::remove_dir_all(format!("{data}/gamekeeper")).expect("deletes");
     let _back = sites[2].0.start();
     while get(sites[2].1, "/readyz").0 != 200 {}
-    let (code, text) = status(&sites);
-    assert!(code == Some(0) && text.contains(": leader, 0x"), "{text}");
+    crate::deployment::wait_until("a healthy status", || {
+        let (code, text) = status(&sites);
+        code == Some(0) && text.contains(": leader, 0x")
+    });
 }
 
 #[tokio::test]

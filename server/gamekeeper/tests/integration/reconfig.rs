@@ -85,6 +85,27 @@ fn read_only_files_cause_a_persistent_warning_and_the_ensemble_survives_a_restar
 }
 
 #[test]
+fn status_reports_a_new_voter_that_cannot_vote_although_only_srvr_is_enabled() {
+    let all = hosts::<4>();
+    let settings = format!("{RECONFIG}\n4lw.commands.whitelist=srvr");
+    bootstrap(&all[..3], &settings);
+    // This host runs only `status`, with a file that never lists the new voter.
+    let workstation = Host::new(1);
+    workstation.configure(&lines(&all[..3]), &settings);
+    workstation.wait_healthy();
+
+    all[0].reconfig(&all[3].line(), "");
+    let (code, text) = workstation.run("status", &[]);
+    assert!(
+        code == Some(1) && text.contains("server 4 cannot vote"),
+        "{text}"
+    );
+    all[3].configure(&lines(&all), &settings);
+    all[3].start();
+    workstation.wait_healthy();
+}
+
+#[test]
 fn a_running_server_moves_to_its_new_ports() {
     let mut all = hosts::<3>();
     bootstrap(&all, RECONFIG);
