@@ -141,7 +141,7 @@ impl HealthyClients {
                 seconds(now_ns),
                 seconds(self.stable_since_ns)
             )]
-        } else if let Some(lost) = lost.find(|lost| self.is_unexplained(lost)) {
+        } else if let Some(lost) = lost.find(|lost| self.is_unexplained(lost, state)) {
             describe_lost(lost)
         } else if let Some(request) = outstanding.find(|request| self.is_overdue(now_ns, request)) {
             let since = seconds(self.available_since(request.server, request.connected)?);
@@ -330,7 +330,7 @@ impl HealthyClients {
         (RESPONSE_MS_MIN + 2 * (way_ms + self.delays.commit_ms())) * NS_PER_MS
     }
 
-    fn is_unexplained(&self, lost: &LostConnection) -> bool {
+    fn is_unexplained(&self, lost: &LostConnection, state: &RunState) -> bool {
         if lost.since < lost.until {
             // The client has timed out on an unresponsive server.
             let since = self.available_since(lost.server, lost.connected);
@@ -340,7 +340,8 @@ impl HealthyClients {
                     <= lost.until
             });
         }
-        let Some(history) = self.servers.get(&ServerId(lost.server as u16)) else {
+        let server = ServerId(lost.server as u16);
+        let Some(history) = self.servers.get(&server) else {
             return false;
         };
         let was_reachable = history
@@ -357,7 +358,11 @@ impl HealthyClients {
             end,
             must_keep_clients,
         } = history.outage;
-        if end.is_some_and(|end| end + self.renewal_ns() < lost.until) {
+        // A slow client sees the close only after it has read the responses that precede it.
+        let closes = &state.statuses[&server].closed_ns;
+        let closed_ns = closes.get(&SessionId(lost.session)).copied();
+        let closed_ns = closed_ns.filter(|ns| (lost.connected..lost.until).contains(ns));
+        if end.is_some_and(|end| end + self.renewal_ns() < closed_ns.unwrap_or(lost.until)) {
             return true;
         }
         // The longest outage that a connection must survive. Up to a third of the session timeout

@@ -68,6 +68,8 @@ pub struct ServerStatus {
     pub reached: BTreeSet<Arc<str>>,
     /// Where the oldest request of each session was waiting at the last sample.
     pub waiting: BTreeMap<SessionId, String>,
+    /// When this process last decided to close a connection of each session, in ns.
+    pub closed_ns: BTreeMap<SessionId, u64>,
     /// A command of the operator that this process has not received yet.
     pub command: Option<Input>,
     /// This process leads, and rejects writes that grow the data.

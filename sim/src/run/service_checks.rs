@@ -349,10 +349,12 @@ impl ServiceChecks {
         }
         let mut served = None;
         for output in outputs {
-            if let Output::ClientClose { conn } = output
-                && !outputs.iter().any(|output| is_send_to(output, *conn))
-            {
-                must_close.retain(|(other, _)| other != conn);
+            if let Output::ClientClose { conn } = output {
+                let closed = self.conns.get(conn).map(|open| (open.session, now_ns));
+                state.status(self.server).closed_ns.extend(closed);
+                if !outputs.iter().any(|output| is_send_to(output, *conn)) {
+                    must_close.retain(|(other, _)| other != conn);
+                }
             }
             served = self.output(now_ns, output).or(served);
         }
