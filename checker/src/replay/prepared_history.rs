@@ -1,7 +1,7 @@
 //! Prepares a history for checking: pairs requests with replies, and numbers requests, sessions and
 //! paths.
 //!
-//! Returns [`Verdict::Malformed`] for records that no recorder can have observed.
+//! Returns [`Verdict::Malformed`] for impossible records, such as a reply without a request.
 
 use crate::history::{Body, ErrorCode, Header, History, Op, Reply, SessionEvent, SyncGuarantee};
 use crate::model::{
@@ -19,7 +19,8 @@ pub type RequestIndex = u32;
 pub struct Request<'h> {
     /// Record of the request.
     pub invoke: u32,
-    /// Record of the reply or of the abandonment; equal to `invoke` if there is neither.
+    /// Index of the record that holds the reply or marks the request as indeterminate; equal to
+    /// `invoke` if there is no such record.
     pub done: u32,
     pub session: SessionIndex,
     /// When the request was sent, in nanoseconds.
@@ -74,8 +75,8 @@ pub struct Session {
     /// The record of the request that determines `renewed`.
     pub renewed_record: u32,
     /// The send time of the latest request that a follower has certainly reported to the leader as
-    /// session activity. The report is certain if, after that request, the follower kept responding
-    /// for longer than is possible without a leader (see [`lag_ns`]).
+    /// session activity. A follower without a leader stops responding within [`lag_ns`], so a
+    /// follower that was still responding that long after its reply must have reported the request.
     pub completed: Option<u64>,
     /// The record of the request that determines `completed`.
     pub reply_record: u32,
@@ -103,8 +104,9 @@ impl Session {
 ///
 /// In the worst case, only the direction towards the leader is partitioned. The leader then keeps
 /// sending for `syncLimit` ticks before it drops the unresponsive follower, and the follower waits
-/// equally long before it abandons the leader. Each may notice one tick late. On Gamekeeper,
-/// clients stay connected for one more second while the follower waits for the next leader.
+/// equally long before it abandons the leader. Each may notice one tick late. The bound for
+/// Gamekeeper adds a margin of one second, because its followers keep their clients during an
+/// election.
 pub fn lag_ns(header: &Header) -> u64 {
     let tick = header.tick_ms.saturating_mul(1_000_000);
     let wait = tick.saturating_mul(header.sync_limit.saturating_add(1));
@@ -489,7 +491,7 @@ impl<'h> Request<'h> {
         }
     }
 
-    /// Converts the request to the form that the tree takes.
+    /// Converts the request to the input type of the data tree model.
     ///
     /// # Panics
     /// If the request has no response.

@@ -274,7 +274,7 @@ impl Database {
     /// Loads a snapshot.
     ///
     /// # Errors
-    /// When the bytes are not exactly what a database wrote.
+    /// If the snapshot is malformed or incomplete, or does not match its digests.
     pub fn load(body: &[u8]) -> Result<Database, SnapshotError> {
         DatabaseLoader::load(body, 0)
     }

@@ -4,8 +4,8 @@
 //! every node, End. A snapshot on disk and one sent to a learner have the same content; the file
 //! and the link add checksums. A Pad record is written when a step would otherwise return no bytes.
 //!
-//! Invariants: [`Database::load`] accepts only a complete snapshot whose records are in order and
-//! match the digests in it. Malformed bytes are a [`SnapshotError`], never a panic.
+//! Invariants: [`Database::load`] accepts only a complete snapshot whose sessions and nodes match
+//! the digests in it. Malformed bytes are a [`SnapshotError`], never a panic.
 
 use super::database::Database;
 use crate::base::limits::SNAPSHOT_RECORD_BYTES_MAX;
@@ -42,8 +42,10 @@ pub enum SnapshotError {
     Version(i32),
     #[error("invalid record length: {0} bytes")]
     RecordLength(u32),
+    #[error("unexpected bytes after the last record")]
+    TrailingBytes,
     /// A record that is not allowed here.
-    #[error("unexpected record with tag {tag} {place}")]
+    #[error("unexpected record {place} (tag {tag})")]
     Unexpected { tag: u8, place: &'static str },
     #[error(transparent)]
     Tree(#[from] LoadError),
@@ -231,10 +233,7 @@ impl DatabaseLoader {
             return Err(SnapshotError::Truncated);
         };
         if !rest.is_empty() {
-            return Err(SnapshotError::Unexpected {
-                tag: TAG_PAD,
-                place: "after the end",
-            });
+            return Err(SnapshotError::TrailingBytes);
         }
         let sessions = self.sessions;
         if wire_count(sessions.len()) != header.sessions

@@ -131,9 +131,12 @@ impl Cpu {
         let files: usize = members
             .map(|member| format!("{:?}", member.files).len())
             .sum();
-        if left.len().saturating_sub(throttle.len() + files) > IDLE_STATE_BYTES_MAX * (1 + leads) {
+        let size = left.len().saturating_sub(throttle.len() + files);
+        let limit = IDLE_STATE_BYTES_MAX * (1 + leads);
+        if size > limit {
             let what = format!(
-                "server {} still keeps state of clients that are gone",
+                "server {} may have leaked client state: the debug output of its idle state has \
+                 {size} characters, and the limit is {limit}",
                 self.server
             );
             let conns = machine.clients().conns();

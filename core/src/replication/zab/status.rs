@@ -18,7 +18,7 @@ pub struct Position {
     pub last: Zxid,
 }
 
-/// Checksums of the content that imported data had at some zxids of its old ensemble.
+/// Checksums of the imported state as of selected zxids in the old ensemble's history.
 pub type Checksums = BTreeMap<Zxid, u64>;
 
 /// Where imported data comes from.
@@ -96,8 +96,8 @@ pub struct Status {
     pub level: FeatureLevel,
     /// The highest level that the sender's release supports.
     pub level_max: FeatureLevel,
-    /// The members of that configuration. An empty sender instead lists the peers whose ensemble
-    /// has listed it as a member.
+    /// The members of that configuration. If the sender is empty, it has no configuration, and this
+    /// field holds the peers that have reported the sender as a member of their ensemble.
     pub members: Vec<ServerId>,
     /// The members that vote.
     pub voters: Vec<ServerId>,

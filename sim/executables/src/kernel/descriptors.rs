@@ -220,7 +220,7 @@ impl Task {
     /// Copies data to the process, starting at `skip`. Returns the number of bytes that fit.
     pub(super) fn scatter(&self, into: &Buffers, skip: u64, data: &[u8]) -> Result {
         let Buffers::Process(parts) = into else {
-            unreachable!("kernel buffers are only written from");
+            unreachable!("a kernel buffer is never the destination of a read");
         };
         let mut done = 0;
         for [address, len] in window(parts, skip, data.len() as u64) {

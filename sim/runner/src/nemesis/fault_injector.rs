@@ -37,7 +37,8 @@ pub enum Condition {
     Armed(u16, CrashPoint),
 }
 
-/// A fault with an amount, which is 0 normally. Amounts of overlapping faults are added.
+/// A latency or clock drift that faults add to a server. It is 0 while no fault is active, and the
+/// amounts of overlapping faults are summed.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Adjustment {
     /// Maximum delay added to all traffic from and to this server, in microseconds.
@@ -90,7 +91,7 @@ pub trait FaultInjector {
     /// Kills a server's process. A power loss may also drop unsynced writes.
     fn kill(&mut self, server: u16, mode: KillMode, random: u64);
     /// Sends a server a termination signal. Returns false if the system has no such signal. The
-    /// exit is reported like a halt.
+    /// nemesis learns of the server's exit through `observe_halt`.
     fn terminate(&mut self, _server: u16) -> bool {
         false
     }
