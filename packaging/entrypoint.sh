@@ -41,7 +41,8 @@ if [ ! -e "$conf/zoo.cfg" ]; then
   } > "$conf/zoo.cfg"
 fi
 if [ ! -e "$data/myid" ]; then
-  listed=$(sed -nE "s/^server\.([0-9]+)=$(uname -n)[.:].*/\1/p" "$conf/zoo.cfg")
+  lines=$(sed -nE 's/^dynamicConfigFile *= *(.*[^[:space:]]).*/\1/p' "$conf/zoo.cfg")
+  listed=$(sed -nE "s/^server\.([0-9]+)=$(uname -n)[.:].*/\1/p" "${lines:-$conf/zoo.cfg}")
   case $listed in '' | *[!0-9]*) listed=1 ;; esac # No line has this host, or several do.
   echo "${ZOO_MY_ID:-$listed}" > "$data/myid"
 fi

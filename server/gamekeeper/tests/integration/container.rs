@@ -68,3 +68,25 @@ fn the_takeover_variable_also_applies_to_a_mounted_configuration() {
     assert!(fs::exists(format!("{dir}/data/version-2")).expect("looks"));
     server.logs("the takeover waits");
 }
+
+#[test]
+fn the_server_id_comes_from_the_host_name_in_either_configuration_file() {
+    let host = Command::new("uname").arg("-n").output().expect("runs");
+    let host = String::from_utf8(host.stdout).expect("is UTF-8");
+    let lines = format!("server.1=192.0.2.1:1:2\nserver.2={}:1:2\n", host.trim());
+    let dir = temp_dir();
+    let at = |name: &str| format!("{}/{name}", dir.path().display());
+    fs::write(at("start"), SCRIPT).expect("writes");
+    fs::write(at("dynamic"), &lines).expect("writes");
+    for cfg in [lines, format!("dynamicConfigFile={}\n", at("dynamic"))] {
+        fs::write(at("zoo.cfg"), &cfg).expect("writes");
+        let status = Command::new("sh")
+            .args([&at("start"), "true"])
+            .envs([("ZOO_CONF_DIR", dir.path()), ("ZOO_DATA_DIR", dir.path())])
+            .status();
+        assert!(status.expect("runs").success());
+        let id = fs::read_to_string(at("myid")).expect("is written");
+        assert_eq!(id, "2\n", "{cfg}");
+        fs::remove_file(at("myid")).expect("deletes");
+    }
+}
