@@ -100,7 +100,8 @@ pub fn pending_changes(server: &Server) -> Vec<String> {
             ));
         }
     }
-    if configuration.is_joint() {
+    let applied = server.database().configuration();
+    if configuration.is_joint() || applied.is_some_and(|applied| applied.is_joint()) {
         pending.push("a reconfiguration is in progress".to_string());
     }
     pending
