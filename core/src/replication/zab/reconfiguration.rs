@@ -132,7 +132,7 @@ pub(super) fn next_configuration(
             next = joint;
         }
     }
-    refresh_addresses(&mut next, local, synced);
+    refresh_addresses(&mut next, Some(current), local, synced);
     (next != *current).then_some(next)
 }
 
@@ -161,8 +161,10 @@ fn desired_roles(
 }
 
 /// Updates the lines in a draft from the files, and records the fingerprints of the `synced` members.
+/// `current` is the configuration that the draft follows, if any.
 pub(super) fn refresh_addresses(
     draft: &mut Configuration,
+    current: Option<&Configuration>,
     local: &LocalState,
     synced: &[ReplicaId],
 ) {
@@ -182,9 +184,11 @@ pub(super) fn refresh_addresses(
     sources.retain(|server, _| !draft.has_addresses_for(*server, &[Fingerprint::UNCONFIRMED]));
     // The stored lines belong to this deployment if any synced member's file matches its recorded
     // fingerprint. The leader's own file does not suffice as a test, because a new member may
-    // become leader before its fingerprint is recorded.
-    let is_stored_valid = (reports.iter())
-        .any(|(server, report)| draft.has_addresses_for(*server, report.fingerprints));
+    // become leader before its fingerprint is recorded. Members that the draft removes count too,
+    // because they may be the only ones with a recorded fingerprint.
+    let is_stored_valid = reports.iter().any(|(server, report)| {
+        current.is_some_and(|current| current.has_addresses_for(*server, report.fingerprints))
+    });
     let keeps_stored = is_stored_valid && local.config.file.reconfig_enabled;
     let sides = std::iter::once(&mut draft.members).chain(&mut draft.outgoing);
     for (&server, member) in sides.flatten() {

@@ -501,3 +501,23 @@ fn a_returning_member_adopts_its_reconfigured_address_after_all_other_files_were
     all[2].start();
     wait_until("the new port", || TcpStream::connect(all[2].quorum).is_ok());
 }
+
+/// No file has a usable address for a new server, so only the request supplies one.
+#[test]
+fn a_request_that_replaces_every_member_keeps_its_addresses() {
+    let all = hosts::<6>();
+    let (old, new) = all.split_at(3);
+    bootstrap(old, RECONFIG);
+    for host in new {
+        let own = host.line().replacen("127.0.0.1", "0.0.0.0", 1);
+        host.configure(&(lines(old) + &own), RECONFIG);
+    }
+    start_all(new);
+    new[0].reconfig(&lines(new).trim().replace('\n', ","), "1,2,3");
+    assert_eq!(new[0].published_lines(), lines(new));
+
+    new[0].wait_healthy();
+    kill_all(&all);
+    start_all(new);
+    assert_nodes(new, &["data"]);
+}
