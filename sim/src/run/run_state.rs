@@ -10,7 +10,9 @@ use crate::invariants::ensembles::Ensembles;
 use crate::invariants::{EventSource, Invariant, Violation};
 use bytes::Bytes;
 use gamekeeper_core::base::event::{DiskCondition, Notice, Role};
-use gamekeeper_core::base::{Epoch, Event, FeatureLevel, Input, ServerId, SessionId, Zxid};
+use gamekeeper_core::base::{
+    Epoch, Event, FeatureLevel, Input, Problem, ServerId, SessionId, Zxid,
+};
 use gamekeeper_reports::rundir;
 use gamekeeper_server::Flow;
 use gamekeeper_world::lock;
@@ -76,6 +78,10 @@ pub struct ServerStatus {
     pub rejects_growth: bool,
     /// The feature level of the last configuration in the log.
     pub level: FeatureLevel,
+    /// The last configuration in the log lists this server.
+    pub is_member: bool,
+    /// This process has warned that its peers have no address in common with it.
+    pub has_rejected_peers: bool,
 }
 
 impl ServerStatus {
@@ -504,7 +510,14 @@ impl RunState {
                 (status.halted, status.is_exiting) = (Some(reason.clone()), true);
             }
             Event::SessionExpiring(session) => self.ledger.expiring(*session),
-            Event::Configuration(last) => self.status(by.server).level = last.level,
+            Event::Configuration(last) => {
+                let status = self.status(by.server);
+                status.level = last.level;
+                status.is_member = last.member(by.server).is_some();
+            }
+            Event::Notice(Notice::Problem(Problem::OtherDeployment(_))) => {
+                self.status(by.server).has_rejected_peers = true;
+            }
             Event::Notice(_)
             | Event::EpochAccepted(_)
             | Event::EpochCurrent(_)
