@@ -87,7 +87,8 @@ impl Summary {
             )
         });
         let workloads = run.scenario.workloads.iter();
-        let traffic = workloads.map(|workload| format!("{} {}", workload.clients, workload.kind));
+        let traffic =
+            workloads.map(|workload| format!("{} (clients: {})", workload.kind, workload.clients));
         let servers = lanes.servers.iter();
         let explanation = run.explanation.as_deref().unwrap_or_default();
         let reduced = explanation.split_once("\n  reduced ");

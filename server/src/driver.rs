@@ -3,8 +3,9 @@
 //! Every wake-up handles the same sources in the same order: unsent bytes, peers, disk completions,
 //! the timer, clients. The driver then writes once to every connection that has output. One such
 //! pass is a round. Frames arrive in batches, so the cost of a channel message is shared among
-//! them. Client load delays the other sources by at most [`CLIENT_BYTES_PER_ROUND`] or
-//! [`CLIENT_MS_PER_ROUND`].
+//! them. A round starts no further time slice for a client once it has used
+//! [`CLIENT_BYTES_PER_ROUND`] or [`CLIENT_MS_PER_ROUND`]. Clients that were waiting for capacity
+//! then get another [`CLIENT_MS_PER_ROUND`]. One long request can overrun either time budget.
 //!
 //! Clients with queued requests are served in time slices of at most [`TIME_SLICE_NS`], with fair
 //! queueing per address. One address therefore delays another by at most one time slice, or by one
@@ -58,8 +59,8 @@ const TIME_SLICE_BYTES: usize = 64 << 10;
 const TIME_SLICE_NS: RangeInclusive<u64> = 100_000..=1_000_000;
 
 /// While link events are backlogged, clients are served only once per this many link events. The
-/// count carries over across rounds and yields. With a smaller number, a busy client could delay
-/// the heartbeats of peers.
+/// count is not reset when a round ends or the driver yields. With a smaller number, a busy client
+/// could delay the heartbeats of peers.
 const LINK_EVENTS_PER_ROUND: usize = 256;
 
 /// Maximum number of rounds in one poll before yielding to other tasks.

@@ -9,7 +9,7 @@
 //! | [`decoder`] | decodes the bytes of a connection |
 //! | [`session_registry`] | assigns connections to sessions and writes the history |
 //! | `relay` | forwards one connection |
-//! | `start` | reads the tree before the first record |
+//! | `start` | reads the initial znode tree before recording starts, for `--exclusive` |
 //!
 //! TLS is not supported. The servers check ACLs of the scheme `ip` against the proxy's address, not
 //! the client's.

@@ -37,7 +37,8 @@ impl TraceEvent {
 }
 
 /// The kind of a trace event. An event has three numbers or a text as its detail. Each variant
-/// lists the meaning of its numbers in order; unused numbers are 0.
+/// lists the meaning of its numbers in order; unused numbers are 0. A side is 0 for the end of a
+/// connection that dialled, and 1 for the end that accepted.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum TraceKind {
@@ -54,7 +55,7 @@ pub enum TraceKind {
     Resume,
     /// A connection was requested. Host, port.
     Dial,
-    /// A connection was established, at the listener.
+    /// A connection was established. Recorded on the dialling host. Host, port, time of the reply.
     Connect,
     /// A connection request was refused (`ECONNREFUSED`). Host, port, time of the reply.
     Refuse,

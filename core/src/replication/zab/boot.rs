@@ -98,11 +98,15 @@ impl Boot {
         self.tail.last().map_or(self.snapshot, |entry| entry.zxid)
     }
 
-    /// True if the log holds only a first configuration that no client or peer has used, and that
-    /// must be discarded. There are two cases. Either this server never accepted an epoch, or it
-    /// has only ever run alone and the operator has since changed its id or listed other voters in
-    /// `zoo.cfg`. The caller clears the epoch record before it clears the log, so this function
-    /// still returns true after a crash between those two steps.
+    /// True if the log must be discarded because its only entry is an initial configuration that no
+    /// client or peer has used. This applies in two cases:
+    ///
+    /// * This server has never accepted an epoch.
+    /// * This server has never seen a peer, and the operator has changed the server id or listed
+    ///   other voters in `zoo.cfg`.
+    ///
+    /// The caller clears the epoch record before it clears the log. After a crash between those two
+    /// steps, the first case applies, so this function still returns true.
     pub fn is_unused(&self, config: &ZabConfig) -> bool {
         let ([first], [_], None) = (
             &self.configurations[..],
