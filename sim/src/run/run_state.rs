@@ -509,7 +509,11 @@ impl RunState {
                 let status = self.status(by.server);
                 (status.halted, status.is_exiting) = (Some(reason.clone()), true);
             }
-            Event::SessionExpiring(session) => self.ledger.expiring(*session),
+            Event::SessionExpiring(session) => {
+                if let Some(Role::Leading { epoch }) = self.status(by.server).role {
+                    self.ledger.expiring(epoch, *session);
+                }
+            }
             Event::Configuration(last) => {
                 let status = self.status(by.server);
                 status.level = last.level;

@@ -24,8 +24,8 @@
 use super::run_state::{RunState, RunStateHandle};
 use super::server_monitor::{ACK, PROPOSE, STATUS, file_of};
 use gamekeeper_core::base::{
-    ConnId, DiskLane, DiskOp, DiskToken, DiskValue, EnsembleId, Event, LinkId, Mono, ServerId,
-    SessionId, Zxid,
+    ConnId, DiskLane, DiskOp, DiskToken, DiskValue, EnsembleId, Epoch, Event, LinkId, Mono,
+    ServerId, SessionId, Zxid,
 };
 use gamekeeper_core::base::{event::Role, work::Meter};
 use gamekeeper_core::jute::Record;
@@ -64,8 +64,9 @@ pub struct Ledger {
     /// When each transaction was first delivered.
     commits: Vec<(Zxid, u64)>,
     pub sessions: BTreeMap<SessionId, OpenSession>,
-    /// Sessions that a leader has begun to expire.
-    expiring: BTreeSet<SessionId>,
+    /// Sessions that a leader has begun to expire, each with that leader's epoch. A deposed leader
+    /// may begin to expire a session that its client then closes in a later epoch.
+    expiring: BTreeSet<(Epoch, SessionId)>,
     /// Sessions whose expiry is committed, in that order.
     expired: Vec<SessionId>,
     ttl_nodes: BTreeMap<Arc<str>, TtlNode>,
@@ -161,8 +162,8 @@ impl Ledger {
         Ok(())
     }
 
-    pub fn expiring(&mut self, session: SessionId) {
-        self.expiring.insert(session);
+    pub fn expiring(&mut self, epoch: Epoch, session: SessionId) {
+        self.expiring.insert((epoch, session));
     }
 
     /// Records the first delivery of a transaction.
@@ -186,7 +187,8 @@ impl Ledger {
             // If ending a session takes several transactions, the first is a `CreateSession` with a
             // timeout of 0.
             Txn::CreateSession { .. } | Txn::CloseSession { .. } => {
-                let was_expiring = self.expiring.remove(&session) && header.cxid == 0;
+                let was_expiring =
+                    self.expiring.remove(&(header.zxid.epoch(), session)) && header.cxid == 0;
                 let ended = self.sessions.remove(&session).filter(|_| was_expiring);
                 self.expired.extend(ended.map(|_| session));
             }
