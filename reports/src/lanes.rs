@@ -186,6 +186,8 @@ fn server_lane(run: &Run, id: u16, observer: bool, end: u64) -> ServerLane {
         pauses: Vec::new(),
     };
     let mut paused = None;
+    // A spare server is started and stopped at time 0, before its process runs.
+    let mut unused_starts = 0;
     let about_process = |event: &&TraceEvent| {
         use TraceKind::{Crash, Exit, Pause, PowerLoss, Resume, Start};
         matches!(
@@ -213,7 +215,9 @@ fn server_lane(run: &Run, id: u16, observer: bool, end: u64) -> ServerLane {
                 TraceKind::Resume => {}
                 TraceKind::Start => {
                     if let TraceDetail::Numbers([process, ..]) = event.detail {
-                        lane.processes = lane.processes.max(process as u32);
+                        lane.processes = lane
+                            .processes
+                            .max((process as u32).saturating_sub(unused_starts));
                     }
                     let begins = match run.scenario.timing {
                         Some(_) => State::Recovering,
@@ -221,7 +225,12 @@ fn server_lane(run: &Run, id: u16, observer: bool, end: u64) -> ServerLane {
                     };
                     enter(&mut lane.spans, Span::open(time, begins, None, None));
                 }
-                _ => enter(&mut lane.spans, Span::open(time, State::Down, None, None)),
+                _ => {
+                    if time == 0 {
+                        unused_starts += std::mem::take(&mut lane.processes);
+                    }
+                    enter(&mut lane.spans, Span::open(time, State::Down, None, None));
+                }
             }
             lane.pauses.extend(paused.take().map(|from| (from, time)));
         } else if let Some(event) = events.next() {
