@@ -115,33 +115,3 @@ fn a_transfer_needs_the_leader_and_a_member() {
     );
     assert_eq!(check(&c, leader, follower), Ok(()));
 }
-
-#[test]
-fn a_removed_server_replies_to_the_reconfig_and_disconnects_its_clients_immediately() {
-    for removes_leader in [true, false] {
-        let mut c = Cluster::configured(3, |config| {
-            config.zab.file.reconfig_enabled = true;
-            config.service.accounts.skips_acls = true;
-        });
-        c.run(2000);
-        let leader = c.leader().expect("a leader");
-        let leaving = if removes_leader {
-            leader
-        } else {
-            c.others(leader)[0]
-        };
-        let staying = c.others(leader)[1];
-        c.connect(staying);
-        let (conn, ..) = c.connect(leaving);
-        let reconfig = Request::Write(WriteRequest::Reconfig(ReconfigRequest {
-            joining: None,
-            leaving: Some(leaving.to_string()),
-            members: None,
-            version: -1,
-        }));
-        c.expect_ok(leaving, conn, 1, &reconfig);
-        c.run(100);
-        let conns = [leaving, staying].map(|id| c.server(id).clients().conns().count());
-        assert_eq!(conns, [0, 1], "removes the leader: {removes_leader}");
-    }
-}

@@ -182,9 +182,7 @@ impl Zab {
                 LeaderProspect::None
             }
             RoleState::Looking(election) if !election::has_quorum(local) => {
-                if !local.links.excluded_by.is_empty() {
-                    LeaderProspect::Removed
-                } else if election.is_early {
+                if election.is_early {
                     LeaderProspect::Unknown
                 } else {
                     LeaderProspect::None

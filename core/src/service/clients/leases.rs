@@ -137,9 +137,7 @@ impl ClientConnections {
     pub fn set_prospect(&mut self, prospect: LeaderProspect, now: Mono) {
         self.prospect = prospect;
         self.established_at = match prospect {
-            LeaderProspect::None | LeaderProspect::Removed | LeaderProspect::Unknown => {
-                self.established_at
-            }
+            LeaderProspect::None | LeaderProspect::Unknown => self.established_at,
             LeaderProspect::Election => None,
             LeaderProspect::Established => {
                 self.leaderless_since.and(self.established_at.or(Some(now)))
@@ -154,7 +152,6 @@ impl ClientConnections {
     /// soon, it starts a timer that disconnects them, because another server may have a leader.
     pub(super) fn hold(&mut self, now: Mono) {
         let wait_ms = match self.prospect {
-            LeaderProspect::Removed => 0,
             LeaderProspect::None => leader_wait_ms(self.tick_ms),
             LeaderProspect::Unknown => early_leader_wait_ms(self.tick_ms),
             LeaderProspect::Election | LeaderProspect::Established => return,
