@@ -89,6 +89,8 @@ impl Lineage {
 pub enum LeaderProspect {
     /// This server cannot expect to have a leader soon.
     None,
+    /// The peers report that this server was removed, so no leader will accept it.
+    Removed,
     /// This server has lost its leader, but the other voters may not have noticed the failure yet.
     Unknown,
     /// This server takes part in an election with a quorum of the voters, or in establishing the

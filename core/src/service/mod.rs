@@ -422,7 +422,10 @@ impl Service {
                     proposer.confirm_heartbeats(at, committed, &mut self.replies);
                 }
             }
-            Update::Prospect(prospect) => self.clients.set_prospect(prospect, now.mono),
+            Update::Prospect(prospect) => {
+                let (clients, _, mut context) = self.parts(now, out);
+                clients.set_prospect(prospect, &mut context);
+            }
             Update::Synced(synced) => {
                 if let Leader::This(proposer) = &mut self.leader {
                     proposer.synced = synced;

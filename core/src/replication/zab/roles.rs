@@ -182,7 +182,9 @@ impl Zab {
                 LeaderProspect::None
             }
             RoleState::Looking(election) if !election::has_quorum(local) => {
-                if election.is_early {
+                if !local.links.excluded_by.is_empty() {
+                    LeaderProspect::Removed
+                } else if election.is_early {
                     LeaderProspect::Unknown
                 } else {
                     LeaderProspect::None

@@ -30,6 +30,7 @@ impl ClientConnections {
             }
         }
         if matches!(self.serving, Serving::Nothing { .. }) {
+            self.release_if_removed(conn, out);
             return self.hold(out.now.mono);
         }
         if self.serving == Serving::Everything && !self.credit.is_available() {

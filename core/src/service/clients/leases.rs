@@ -134,10 +134,13 @@ impl ClientConnections {
     }
 
     /// See [`Update::Prospect`](crate::committed_log::Update::Prospect).
-    pub fn set_prospect(&mut self, prospect: LeaderProspect, now: Mono) {
+    pub fn set_prospect(&mut self, prospect: LeaderProspect, out: &mut StepContext<'_>) {
+        let now = out.now.mono;
         self.prospect = prospect;
         self.established_at = match prospect {
-            LeaderProspect::None | LeaderProspect::Unknown => self.established_at,
+            LeaderProspect::None | LeaderProspect::Removed | LeaderProspect::Unknown => {
+                self.established_at
+            }
             LeaderProspect::Election => None,
             LeaderProspect::Established => {
                 self.leaderless_since.and(self.established_at.or(Some(now)))
@@ -146,13 +149,30 @@ impl ClientConnections {
         self.reschedule_expiries();
         self.release_at = None;
         self.hold(now);
+        for conn in self.conns.keys().copied().collect::<Vec<_>>() {
+            self.release_if_removed(conn, out);
+        }
+    }
+
+    /// On a removed server, closes a connection once it has no notification or ready response left
+    /// to send. The timer that [`ClientConnections::hold`] starts limits the time for sending them.
+    pub(super) fn release_if_removed(&mut self, conn: ConnId, out: &mut StepContext<'_>) {
+        let applied = out.database.last_zxid();
+        if self.prospect == LeaderProspect::Removed
+            && matches!(self.serving, Serving::Nothing { .. })
+            && let Some(c) = self.conns.get(&conn)
+            && !c.queue.front().is_some_and(|next| next.is_ready(applied))
+            && self.watches.next_event_zxid(conn).is_none()
+        {
+            self.close(conn, out.outbox);
+        }
     }
 
     /// Keeps clients waiting while there is no leader. If this server does not expect a leader
     /// soon, it starts a timer that disconnects them, because another server may have a leader.
     pub(super) fn hold(&mut self, now: Mono) {
         let wait_ms = match self.prospect {
-            LeaderProspect::None => leader_wait_ms(self.tick_ms),
+            LeaderProspect::None | LeaderProspect::Removed => leader_wait_ms(self.tick_ms),
             LeaderProspect::Unknown => early_leader_wait_ms(self.tick_ms),
             LeaderProspect::Election | LeaderProspect::Established => return,
         };

@@ -304,6 +304,7 @@ impl ClientConnections {
                 self.record_progress(conn, out.now.mono);
             }
         }
+        self.release_if_removed(conn, out);
         self.resume_reading(conn, out.outbox);
         self.send_waiting(conn, out);
     }
