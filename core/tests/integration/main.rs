@@ -7,6 +7,7 @@ mod forwarded;
 mod guesses;
 mod hostile;
 mod quotas;
+mod removal;
 mod scaling;
 mod server;
 mod sessions;

@@ -10,6 +10,8 @@
 //!   leader.
 //! * An available server responds to pings and requests within a deadline. A leadership transfer
 //!   pauses writes for up to a leader timeout and a ping interval; the deadline restarts after that.
+//! * A healthy leader applies its own removal before any other server does. Otherwise it could lose
+//!   its followers, and step down without replying to the `reconfig`.
 //! * While the cluster is stable, no server stops serving.
 //! * While the cluster is stable, the session of an unresponsive client expires.
 
@@ -140,6 +142,12 @@ impl HealthyClients {
                 state.role_losses.1,
                 seconds(now_ns),
                 seconds(self.stable_since_ns)
+            )]
+        } else if let Some(leader) = self.find_abandoned_leader(now_ns, state) {
+            vec![format!(
+                "at {} the removal of leader {leader} had taken effect before that server could \
+                 reply to the reconfig, although it was healthy",
+                seconds(now_ns)
             )]
         } else if let Some(lost) = lost.find(|lost| self.is_unexplained(lost, state)) {
             describe_lost(lost)
@@ -382,6 +390,13 @@ impl HealthyClients {
         let since = self.available_since(request.server, request.connected);
         let waiting_since = request.since.max(self.transfer_deadline_ns);
         since.is_some_and(|since| since.max(waiting_since) + deadline_ns <= now_ns)
+    }
+
+    fn find_abandoned_leader(&self, now_ns: u64, state: &RunState) -> Option<ServerId> {
+        let leader = state.leader_behind_its_removal()?;
+        // A write that began during a disk fault can still be pending after the fault has ended.
+        let recovered_ns = self.servers[&leader].healthy_since? + self.sync_limit_ms * NS_PER_MS;
+        (self.meets_conditions && recovered_ns <= now_ns).then_some(leader)
     }
 
     /// Finds a session that should have expired. Each new leader restarts all session timeouts, so

@@ -80,6 +80,8 @@ pub struct ServerStatus {
     pub level: FeatureLevel,
     /// The last configuration in the log lists this server.
     pub is_member: bool,
+    /// The zxid of the last configuration in the log.
+    configured_at: Zxid,
     /// This process has warned that its peers have no address in common with it.
     pub has_rejected_peers: bool,
 }
@@ -347,6 +349,17 @@ impl RunState {
         Some(self.statuses.iter().filter_map(leads).max()?.1)
     }
 
+    /// The leader, if another server has applied the leader's removal and the leader has not.
+    pub(super) fn leader_behind_its_removal(&self) -> Option<ServerId> {
+        let epoch = self.delivered.epoch();
+        self.leader().filter(|leader| {
+            let status = &self.statuses[leader];
+            status.role == Some(Role::Leading { epoch })
+                && !status.is_member
+                && status.configured_at <= self.delivered
+        })
+    }
+
     pub(super) fn serves(&self, server: ServerId) -> bool {
         self.statuses[&server].role.is_some_and(Role::serves)
     }
@@ -516,7 +529,7 @@ impl RunState {
             }
             Event::Configuration(last) => {
                 let status = self.status(by.server);
-                status.level = last.level;
+                (status.level, status.configured_at) = (last.level, last.zxid);
                 status.is_member = last.member(by.server).is_some();
             }
             Event::Notice(Notice::Problem(Problem::OtherDeployment(_))) => {

@@ -1,6 +1,6 @@
-//! An in-process cluster whose links and disks never fail or delay, and whose clock advances only
-//! on request. It is used by end-to-end tests and by the benchmarks of the commit path. Faults are
-//! tested in the simulator.
+//! An in-process cluster whose links and disks fail or delay, and whose clock advances, only on
+//! request. It is used by end-to-end tests and by the benchmarks of the commit path. Random faults
+//! are tested in the simulator.
 
 #![allow(dead_code)] // Tests and benchmarks use different parts of it.
 
@@ -123,6 +123,8 @@ struct Host {
     server: Option<Server>,
     disk: MemDisk,
     boots: u64,
+    /// The completions that a paused disk has not reported yet.
+    paused_disk: Option<Vec<DiskDone>>,
 }
 
 pub struct Cluster {
@@ -194,6 +196,7 @@ impl Cluster {
                 server: None,
                 disk: MemDisk::default(),
                 boots: 0,
+                paused_disk: None,
             };
             cluster.hosts.insert(id, host);
         }
@@ -275,6 +278,17 @@ impl Cluster {
         self.queue.push_back((id, Input::Timer));
         self.queue
             .extend(waiting.into_iter().map(|input| (id, input)));
+    }
+
+    /// Delays the completion of a server's disk operations until [`Cluster::resume_disk`].
+    pub fn pause_disk(&mut self, id: ServerId) {
+        self.host(id).paused_disk.get_or_insert_default();
+    }
+
+    pub fn resume_disk(&mut self, id: ServerId) {
+        for done in self.host(id).paused_disk.take().expect("it is paused") {
+            self.input(id, Input::Disk(done));
+        }
     }
 
     /// Bytes of the messages that wait for a paused server.
@@ -425,8 +439,11 @@ impl Cluster {
                 }
                 Output::Disk(DiskRequest { token, op, .. }) => {
                     let result = self.host(id).disk.execute_op(op);
-                    self.queue
-                        .push_back((id, Input::Disk(DiskDone { token, result })));
+                    let done = DiskDone { token, result };
+                    match &mut self.host(id).paused_disk {
+                        Some(waiting) => waiting.push(done),
+                        None => self.input(id, Input::Disk(done)),
+                    }
                 }
                 Output::Event(event) => {
                     if self.keep_events {

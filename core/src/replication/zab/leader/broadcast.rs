@@ -90,6 +90,7 @@ impl Leader {
             return;
         }
         let committed = local.voters().reached(|voter| self.held_by(local, voter));
+        let committed = self.wait_for_own_disk(local, committed);
         if committed > self.committed {
             self.committed = committed;
             for link in self.links_at(SyncStage::UpToDate) {
@@ -97,6 +98,16 @@ impl Leader {
             }
         }
         self.deliver(local, out);
+    }
+
+    /// Returns the zxid to commit when a quorum holds `reached`. A leader that is removing itself
+    /// also waits for its own disk, unless that disk has stalled. Otherwise its followers could
+    /// apply the removal and leave before the leader has replied to its clients.
+    fn wait_for_own_disk(&self, local: &LocalState, reached: Zxid) -> Zxid {
+        if local.voters().member(local.me()).is_some() || self.is_disk_stalled {
+            return reached;
+        }
+        reached.min(local.durable)
     }
 
     /// Delivers committed entries, and retains those that learners still need.

@@ -38,6 +38,9 @@ impl Leader {
         self.count_pongs(local, now, out);
         self.drop_unresponsive(local, now, out);
         self.detect_stalls(local, now);
+        if self.is_disk_stalled {
+            self.advance(local, out);
+        }
         self.dismiss_excluded(local, now, out);
         if self.serves {
             self.review_disks(local, now, out);

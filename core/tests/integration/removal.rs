@@ -1,0 +1,113 @@
+//! What clients observe when a `reconfig` removes their server.
+
+use crate::server::{create_node, get, set};
+use crate::testbed::Cluster;
+use gamekeeper_core::base::{ConnId, ServerId};
+use gamekeeper_core::proto::{
+    AddWatchMode, ConnectRequest, ReadRequest, ReconfigRequest, Request, WriteRequest,
+};
+
+/// Starts three servers that accept `reconfig`, and returns the leader and a follower.
+fn start() -> (Cluster, [ServerId; 2]) {
+    let mut c = Cluster::configured(3, |config| {
+        config.zab.file.reconfig_enabled = true;
+        config.service.accounts.skips_acls = true;
+    });
+    c.run(2000);
+    let leader = c.leader().expect("a leader");
+    let follower = c.others(leader)[0];
+    (c, [leader, follower])
+}
+
+fn remove(server: ServerId) -> Request {
+    Request::Write(WriteRequest::Reconfig(ReconfigRequest {
+        leaving: Some(server.to_string()),
+        version: -1,
+        ..ReconfigRequest::default()
+    }))
+}
+
+/// Takes the frames sent to a client, and returns the xids of those that report no error.
+fn take_xids(c: &mut Cluster, conn: ConnId) -> Vec<i32> {
+    let headers = std::iter::from_fn(|| Some(c.reply(conn)?.0));
+    headers.filter(|it| it.err == 0).map(|it| it.xid).collect()
+}
+
+/// Asks the leader to remove itself, and pauses its disk once it has applied the joint
+/// configuration.
+fn remove_with_paused_disk(c: &mut Cluster, leader: ServerId) -> ConnId {
+    let (conn, ..) = c.connect(leader);
+    c.send(leader, conn, 1, &remove(leader));
+    assert!(c.run_until(|c| {
+        let applied = c.server(leader).database().configuration();
+        applied.is_some_and(|it| it.is_joint())
+    }));
+    c.pause_disk(leader);
+    conn
+}
+
+#[test]
+fn a_removed_server_does_not_keep_clients_waiting() {
+    for index in 0..2 {
+        let (mut c, servers) = start();
+        let (leaving, staying) = (servers[index], servers[1 - index]);
+        c.connect(staying);
+        let (conn, ..) = c.connect(leaving);
+        c.expect_ok(leaving, conn, 1, &remove(leaving));
+        c.run(100);
+        assert_eq!(c.handshake(leaving, &ConnectRequest::default()), None);
+        let conns = [leaving, staying].map(|id| c.server(id).clients().conns().count());
+        assert_eq!(conns, [0, 1]);
+    }
+}
+
+#[test]
+fn a_removed_server_sends_queued_notifications_and_responses_before_it_disconnects() {
+    const WRITES: i32 = 400;
+    const READS: i32 = 40;
+    for index in 0..2 {
+        let (mut c, servers) = start();
+        let leaving = servers[index];
+        let (conn, ..) = c.connect(leaving);
+        c.expect_ok(leaving, conn, 1, &create_node("/large", 0));
+        c.expect_ok(leaving, conn, 2, &set("/large", &"x".repeat(1_000_000)));
+        let (path, mode) = ("/".into(), AddWatchMode::PersistentRecursive);
+        let watch = Request::from(ReadRequest::AddWatch { path, mode });
+        let watchers = Vec::from_iter((0..300).map(|_| c.connect(leaving).0));
+        for watcher in &watchers {
+            c.expect_ok(leaving, *watcher, 1, &watch);
+        }
+        let writes = (0..WRITES).map(|n| create_node(&format!("/{n}"), 0));
+        let reads = (0..READS).map(|_| get("/large", false));
+        for (xid, request) in (1..).zip(writes.chain([remove(leaving)]).chain(reads)) {
+            c.send(leaving, conn, xid, &request);
+        }
+        c.run(100);
+        let all = Vec::from_iter(1..=WRITES + 1 + READS);
+        assert_eq!(take_xids(&mut c, conn), all);
+        for watcher in watchers {
+            assert!(take_xids(&mut c, watcher).len() >= WRITES as usize);
+        }
+        assert_eq!(c.server(leaving).clients().conns().count(), 0);
+    }
+}
+
+#[test]
+fn a_leader_with_a_slow_disk_replies_to_its_own_removal() {
+    let (mut c, [leader, _]) = start();
+    let conn = remove_with_paused_disk(&mut c, leader);
+    c.run(800);
+    c.resume_disk(leader);
+    c.run(100);
+    assert_eq!(take_xids(&mut c, conn), [1]);
+}
+
+#[test]
+fn a_leader_with_a_hung_disk_does_not_block_its_own_removal() {
+    let (mut c, [leader, follower]) = start();
+    let (conn, ..) = c.connect(follower);
+    remove_with_paused_disk(&mut c, leader);
+    c.run(2000);
+    assert_ne!(c.leader(), Some(leader));
+    c.expect_ok(follower, conn, 1, &create_node("/a", 0));
+}
