@@ -112,7 +112,7 @@ pub enum BugKind {
     /// The change record of a setACL still has the old ACL.
     OldAcl,
     /// Closing a session does not update the parent's number of children.
-    EndedChild,
+    StaleChildCount,
 }
 
 /// The tree after the writes applied so far.

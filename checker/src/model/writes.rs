@@ -338,7 +338,7 @@ impl Tree<'_> {
         });
         let missed = end.map(|(end, _)| *end);
         if let Some(missed) = missed {
-            self.record_bug(id, missed, BugKind::EndedChild);
+            self.record_bug(id, missed, BugKind::StaleChildCount);
         }
         missed.is_some()
     }

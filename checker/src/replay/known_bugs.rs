@@ -36,7 +36,7 @@ fn describe(replay: &Replay<'_, '_>, bug: &BugOccurrence) -> (&'static str, Prop
             Property::AccessControl,
             format!("a write was checked against the ACL that {path} had before {missed:#x}"),
         ),
-        BugKind::EndedChild => (
+        BugKind::StaleChildCount => (
             "a delete is rejected with NotEmpty soon after the last child was deleted with its session",
             Property::LinearizableWrites,
             format!(

@@ -79,9 +79,10 @@ pub enum Problem {
         zxid: Zxid,
     },
     #[error(
-        "this server is empty and servers {} have data, so it waits for their leader. If one of them is no longer \
-         a member, stop it and restart the empty servers. If a majority of the disks is lost, run `gamekeeper recover` on a survivor. \
-         To restore a backup, import it on every server",
+        "this server is empty and servers {} have data, so it waits for them to elect a leader \
+         instead of bootstrapping. If one of those servers is no longer a member, stop that \
+         server and restart the empty servers. If a majority of the disks is lost, run \
+         `gamekeeper recover` on a survivor. To restore a backup, import it on every server",
         id_list(.0)
     )]
     WaitsForLeader(Vec<ServerId>),

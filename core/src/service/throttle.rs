@@ -107,9 +107,10 @@ impl Throttle {
     }
 
     /// Decides whether a credential may bypass the queue of a throttled address, so that a client
-    /// is not delayed by guesses for other users. It may if it is the only credential that the
-    /// address has presented for this user. Any other password for the user ends the exemption,
-    /// even if that password is never checked, so the exemption cannot be used to test guesses.
+    /// is not delayed by guesses for other users. A credential is exempt if the address has
+    /// presented it before, and has presented no other password for this user. Any other password
+    /// ends the exemption, even if that password is never checked, so the exemption cannot be used
+    /// to test guesses.
     pub fn try_bypass(&mut self, addr: IpAddr, credential: Credential) -> bool {
         self.update(addr, |address| {
             let mut of_user = (address.credentials.iter()).filter(|it| it.user == credential.user);

@@ -145,8 +145,8 @@ impl HealthyClients {
             )]
         } else if let Some(leader) = self.find_abandoned_leader(now_ns, state) {
             vec![format!(
-                "at {} the removal of leader {leader} had taken effect before that server could \
-                 reply to the reconfig, although it was healthy",
+                "at {} leader {leader} was healthy, but its removal took effect before it could \
+                 reply to the reconfig",
                 seconds(now_ns)
             )]
         } else if let Some(lost) = lost.find(|lost| self.is_unexplained(lost, state)) {

@@ -290,7 +290,7 @@ impl Conductor {
         })
     }
 
-    /// Operations by result, without those of clients that have not finished.
+    /// Returns the number of operations with each result. Only finished clients are counted.
     pub(super) fn stats(&self) -> Stats {
         lock(&self.client_results).stats
     }
@@ -338,9 +338,9 @@ impl Conductor {
         let quorum = self.healthy_quorum.as_mut()?;
         let mut state = self.state.lock();
         let mut lost = self.recorder.take_lost_connections();
-        // Ignore a connection that the server closed if the log has more connect requests for the
-        // session than the client has completed. A server may have forwarded an old connect request
-        // late, which moves the session to that server and closes the current connection.
+        // A server may forward an old connect request late. That moves the session, so the client's
+        // current server is right to close its connection. Ignore such a close, which is possible
+        // if the session has more connect requests in the log than completed handshakes.
         lost.retain(|lost| {
             lost.since < lost.until || self.server_log.opened(lost.session) <= lost.connects
         });

@@ -85,10 +85,10 @@ fn streams_are_checked_like_files() {
 fn byte_order_marks_and_line_endings_do_not_change_the_verdict() {
     for (name, text) in FORMATS {
         for (kind, bytes) in [
-            ("marked", format!("\u{feff}{text}")),
+            ("bom", format!("\u{feff}{text}")),
             ("windows", text.replace('\n', "\r\n")),
             ("blank", format!("{text}\n\n\r\n")),
-            ("endless", text.trim_end().to_owned()),
+            ("no-final-newline", text.trim_end().to_owned()),
         ] {
             let output = run(&[], &file(&format!("{kind}-{name}"), bytes));
             let printed = printed_text(&output);
