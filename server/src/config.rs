@@ -58,6 +58,9 @@ pub struct HostConfig {
     /// Linger timeout, ms: a closed connection with unsent bytes is dropped once the other side has
     /// read nothing for this long.
     pub linger_ms_max: u64,
+    /// How long the server waits, after closing a client connection, for the client to close its
+    /// side, in ms.
+    pub half_closed_ms_max: u64,
 }
 
 impl HostConfig {
@@ -91,6 +94,7 @@ impl HostConfig {
             lookup_ms_max: 15_000,
             hello_ms_max: 5_000,
             linger_ms_max: 10_000,
+            half_closed_ms_max: 2_000,
         }
     }
 

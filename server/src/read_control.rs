@@ -1,8 +1,8 @@
 //! Lets the server's event loop (the driver) end the task that reads a connection, and limits how
 //! far that task reads ahead.
 //!
-//! The driver holds the [`ReadControl`], the reader the [`ReadPermit`]. Dropping the control ends
-//! the reader, so no reader outlives the connection's entry in the driver's tables.
+//! The driver holds the [`ReadControl`], the reader the [`ReadPermit`]. Dropping the control stops
+//! the reader, so no frame is read once the connection has left the driver's tables.
 
 use std::future::poll_fn;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};

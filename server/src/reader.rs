@@ -11,13 +11,13 @@ use crate::shared::{IoEvent, ReadEnd, Shared};
 use crate::wire::{ClientFraming, FrameError, Framing, PeerFraming};
 use bytes::{Bytes, BytesMut};
 use gamekeeper_core::base::{ConnId, LinkId, ServerId};
-use gamekeeper_runtime::Runtime;
-use std::future::{Future, poll_fn};
+use gamekeeper_runtime::{Runtime, race};
+use std::future::{Future, pending, poll_fn};
 use std::io;
 use std::pin::pin;
 use std::sync::Arc;
 use std::task::{Poll, ready};
-use tokio::io::{AsyncRead, AsyncReadExt};
+use tokio::io::{AsyncRead, AsyncReadExt, copy, sink};
 use tokio::sync::mpsc;
 use tracing::debug;
 
@@ -111,7 +111,7 @@ impl<R: AsyncRead + Unpin, F: Framing> FrameReader<R, F> {
 /// Reads a client until its connection ends.
 pub(crate) async fn read_client<R: Runtime>(
     shared: Arc<Shared<R>>,
-    read: R::Read,
+    mut read: R::Read,
     permit: ReadPermit,
     conn: ConnId,
     _slot: Arc<ClientSlot>,
@@ -119,7 +119,7 @@ pub(crate) async fn read_client<R: Runtime>(
     let framing = ClientFraming {
         bytes_max: shared.config.client_frame_bytes_max,
     };
-    let reader = FrameReader::new(read, permit, framing, shared.config.read_buffer_bytes);
+    let reader = FrameReader::new(&mut read, permit, framing, shared.config.read_buffer_bytes);
     let batch = |frames| IoEvent::ClientFrames {
         conn,
         frames,
@@ -128,7 +128,26 @@ pub(crate) async fn read_client<R: Runtime>(
     if let Some(end) = read_all(&shared.client_events, reader, batch).await {
         let gone = IoEvent::ClientGone { conn, end };
         let _ = shared.client_events.send(gone).await;
+    } else {
+        wait_for_client_close(&shared, read).await;
     }
+}
+
+/// Keeps a socket open until the client closes its side or a timeout expires. If a request arrived
+/// at a closed socket, the kernel would reset the connection and discard the responses that it has
+/// not sent yet (RFC 9112, section 9.6).
+async fn wait_for_client_close<R: Runtime>(shared: &Shared<R>, read: R::Read) {
+    let (runtime, config) = (&shared.runtime, &shared.config);
+    let deadline = runtime.now().mono.plus_ms(config.half_closed_ms_max);
+    // Read only a limited amount, because this work bypasses fair queueing.
+    let mut input = read.take(config.read_ahead_bytes as u64);
+    let closed = async {
+        let _discarded = copy(&mut input, &mut sink()).await;
+        if input.limit() == 0 {
+            pending::<()>().await;
+        }
+    };
+    race(closed, runtime.sleep_until(deadline)).await;
 }
 
 /// Reads a link until it ends.

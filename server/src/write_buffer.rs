@@ -29,6 +29,15 @@ impl<W: AsyncWrite + Unpin> Outgoing<W> {
         done
     }
 
+    /// Signals the end of the stream to a client. Dropping the write half of a TLS connection would
+    /// not do that while the reader waits for the client to close its side.
+    pub(crate) fn poll_shutdown(&mut self, cx: &mut Context<'_>) -> Poll<()> {
+        if self.slot.is_none() {
+            return Poll::Ready(());
+        }
+        Pin::new(&mut self.write).poll_shutdown(cx).map(drop)
+    }
+
     /// Appends to the unsent bytes.
     pub(crate) fn append<T>(&mut self, put: impl FnOnce(&mut Vec<u8>) -> T) -> T {
         put(&mut self.staged)

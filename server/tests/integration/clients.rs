@@ -173,6 +173,20 @@ async fn replies_before_a_close_arrive_at_a_slow_reader() {
 }
 
 #[tokio::test]
+async fn a_request_after_a_close_does_not_discard_the_replies() {
+    let mut server = Server::with(|config| config.half_closed_ms_max = 3_600_000).await;
+    let mut client = server.client(1).await;
+    client.send_text("flood 1000000").await;
+    client.send_text("close").await;
+    sleep_ms(50).await;
+    client.send_text("echo late").await;
+    sleep_ms(50).await;
+    client.expect_length(1_000_000).await;
+    client.expect_text("bye").await;
+    client.expect_closed().await;
+}
+
+#[tokio::test]
 async fn clients_over_the_limit_are_closed() {
     let mut server = Server::with(|config| config.clients_max = 2).await;
     let first = server.client(1).await;
