@@ -96,7 +96,7 @@ fn a_removed_server_sends_queued_notifications_and_responses_before_it_disconnec
 fn a_leader_with_a_slow_disk_replies_to_its_own_removal() {
     let (mut c, [leader, _]) = start();
     let conn = remove_with_paused_disk(&mut c, leader);
-    c.run(800);
+    c.run(400);
     c.resume_disk(leader);
     c.run(100);
     assert_eq!(take_xids(&mut c, conn), [1]);
@@ -110,4 +110,22 @@ fn a_leader_with_a_hung_disk_does_not_block_its_own_removal() {
     c.run(2000);
     assert_ne!(c.leader(), Some(leader));
     c.expect_ok(follower, conn, 1, &create_node("/a", 0));
+}
+
+#[test]
+fn a_leader_with_a_disk_backlog_does_not_block_its_own_removal() {
+    let (mut c, [leader, follower]) = start();
+    let [operator, writer] = [(); 2].map(|()| c.connect(follower).0);
+    c.expect_ok(follower, writer, 1, &create_node("/a", 0));
+    c.pause_disk(leader);
+    c.send(follower, operator, 1, &remove(leader));
+    for xid in 2..22 {
+        c.send(follower, writer, xid, &set("/a", &"x".repeat(1_000_000)));
+    }
+    for _ in 0..15 {
+        c.run(200);
+        c.resume_disk(leader);
+        c.pause_disk(leader);
+    }
+    assert_eq!(take_xids(&mut c, operator), [1]);
 }

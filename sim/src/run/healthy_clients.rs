@@ -10,8 +10,8 @@
 //!   leader.
 //! * An available server responds to pings and requests within a deadline. A leadership transfer
 //!   pauses writes for up to a leader timeout and a ping interval; the deadline restarts after that.
-//! * A healthy leader applies its own removal before any other server does. Otherwise it could lose
-//!   its followers, and step down without replying to the `reconfig`.
+//! * A healthy leader applies its own removal before any other server does, unless its disk needs
+//!   more than a leader timeout. Otherwise it could step down without replying to the `reconfig`.
 //! * While the cluster is stable, no server stops serving.
 //! * While the cluster is stable, the session of an unresponsive client expires.
 
@@ -394,9 +394,11 @@ impl HealthyClients {
 
     fn find_abandoned_leader(&self, now_ns: u64, state: &RunState) -> Option<ServerId> {
         let leader = state.leader_behind_its_removal()?;
-        // A write that began during a disk fault can still be pending after the fault has ended.
-        let recovered_ns = self.servers[&leader].healthy_since? + self.sync_limit_ms * NS_PER_MS;
-        (self.meets_conditions && recovered_ns <= now_ns).then_some(leader)
+        let logged_ns = state.statuses[&leader].configured_ns;
+        // The margin allows for clock drift.
+        let wait_ns = self.delays.leader_timeout_ms * NS_PER_MS * 98 / 100;
+        let is_healthy = self.servers[&leader].healthy_since? + wait_ns <= logged_ns;
+        (is_healthy && now_ns < logged_ns + wait_ns).then_some(leader)
     }
 
     /// Finds a session that should have expired. Each new leader restarts all session timeouts, so

@@ -82,6 +82,8 @@ pub struct ServerStatus {
     pub is_member: bool,
     /// The zxid of the last configuration in the log.
     configured_at: Zxid,
+    /// When this process logged or recovered that configuration, in ns.
+    pub configured_ns: u64,
     /// This process has warned that its peers have no address in common with it.
     pub has_rejected_peers: bool,
 }
@@ -530,6 +532,7 @@ impl RunState {
             Event::Configuration(last) => {
                 let status = self.status(by.server);
                 (status.level, status.configured_at) = (last.level, last.zxid);
+                status.configured_ns = by.at_ns;
                 status.is_member = last.member(by.server).is_some();
             }
             Event::Notice(Notice::Problem(Problem::OtherDeployment(_))) => {

@@ -102,6 +102,8 @@ pub struct Leader {
     overtaken_at: Option<Mono>,
     /// True if, at the last ping, this server's own disk had stopped making progress.
     is_disk_stalled: bool,
+    /// The time at which a leader that is removing itself stops waiting for its own disk.
+    removal_deadline: Option<Mono>,
     handover: Option<Handover>,
     /// The last [`Update::RejectGrowth`].
     rejects_growth: bool,
@@ -126,6 +128,7 @@ impl Leader {
             elected_at: now.mono,
             overtaken_at: None,
             is_disk_stalled: false,
+            removal_deadline: None,
             handover: None,
             rejects_growth: false,
         }
@@ -415,7 +418,7 @@ impl Leader {
                 if learner.record_ack(zxid) && self.phase != LeaderPhase::Broadcast {
                     self.progress_at = now.mono;
                 }
-                self.advance(local, out);
+                self.advance(local, now, out);
                 Transition::None
             }
             (Message::Pong { round, sent }, _) => {

@@ -85,12 +85,12 @@ impl Leader {
     }
 
     /// Commits what is durable on a quorum.
-    pub fn advance(&mut self, local: &mut LocalState, out: &mut Vec<ZabOutput>) {
+    pub fn advance(&mut self, local: &mut LocalState, now: Now, out: &mut Vec<ZabOutput>) {
         if self.phase != LeaderPhase::Broadcast {
             return;
         }
         let committed = local.voters().reached(|voter| self.held_by(local, voter));
-        let committed = self.wait_for_own_disk(local, committed);
+        let committed = self.wait_for_own_disk(local, committed, now);
         if committed > self.committed {
             self.committed = committed;
             for link in self.links_at(SyncStage::UpToDate) {
@@ -101,13 +101,22 @@ impl Leader {
     }
 
     /// Returns the zxid to commit when a quorum holds `reached`. A leader that is removing itself
-    /// also waits for its own disk, unless that disk has stalled. Otherwise its followers could
-    /// apply the removal and leave before the leader has replied to its clients.
-    fn wait_for_own_disk(&self, local: &LocalState, reached: Zxid) -> Zxid {
-        if local.voters().member(local.me()).is_some() || self.is_disk_stalled {
+    /// also waits for its own disk, because its followers could otherwise apply the removal and
+    /// leave before the leader has replied to its clients. The wait delays all writes, so it is
+    /// limited to one leader timeout in total.
+    fn wait_for_own_disk(&mut self, local: &LocalState, reached: Zxid, now: Now) -> Zxid {
+        if reached <= local.durable
+            || local.disk_full
+            || local.voters().member(local.me()).is_some()
+        {
             return reached;
         }
-        reached.min(local.durable)
+        let deadline = now.mono.plus_ms(local.config.leader_timeout_ms());
+        if now.mono < *self.removal_deadline.get_or_insert(deadline) {
+            local.durable
+        } else {
+            reached
+        }
     }
 
     /// Delivers committed entries, and retains those that learners still need.
@@ -143,7 +152,7 @@ impl Leader {
                 }
                 .into(),
             );
-            self.advance(local, out);
+            self.advance(local, now, out);
         } else {
             self.establish(local, out);
         }

@@ -38,8 +38,8 @@ impl Leader {
         self.count_pongs(local, now, out);
         self.drop_unresponsive(local, now, out);
         self.detect_stalls(local, now);
-        if self.is_disk_stalled {
-            self.advance(local, out);
+        if self.removal_deadline.is_some() {
+            self.advance(local, now, out);
         }
         self.dismiss_excluded(local, now, out);
         if self.serves {

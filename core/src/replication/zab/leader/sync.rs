@@ -221,7 +221,7 @@ impl Leader {
             self.send_up_to_date(local, link, now, out);
         }
         self.establish(local, out);
-        self.advance(local, out);
+        self.advance(local, now, out);
         Transition::None
     }
 
