@@ -19,8 +19,8 @@ use tokio::io::{AsyncRead, AsyncWrite};
 /// The tasks, clocks, network and disk available to one process.
 pub trait Runtime: Clone + Send + Sync + 'static {
     type Read: AsyncRead + Unpin + Send + 'static;
-    /// The write half of a connection. Dropping both halves closes the connection. The other side
-    /// receives all flushed bytes, then the end of the stream.
+    /// The write half of a connection. When it is dropped, the other side receives all flushed
+    /// bytes, then the end of the stream. Dropping both halves closes the connection.
     type Write: AsyncWrite + Unpin + Send + 'static;
     type Listener: Listener<Read = Self::Read, Write = Self::Write>;
     type Timer: Timer;

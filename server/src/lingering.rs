@@ -47,15 +47,17 @@ impl<W: AsyncWrite + Unpin> Lingering<W> {
         }
     }
 
-    /// Takes over a connection, to send its remaining output and then close it.
+    /// Takes over a connection, or drops it if it has no output left.
     pub(crate) fn add(&mut self, now: Mono, outgoing: Outgoing<W>, rest: Option<Box<dyn Report>>) {
-        self.sockets.push_back(Closed {
-            outgoing,
-            rest,
-            until: now.plus_ms(self.timeout_ms),
-            has_progressed: false,
-            served: self.chunks,
-        });
+        if outgoing.backlog() > 0 || rest.is_some() {
+            self.sockets.push_back(Closed {
+                outgoing,
+                rest,
+                until: now.plus_ms(self.timeout_ms),
+                has_progressed: false,
+                served: self.chunks,
+            });
+        }
     }
 
     /// The time at which [`Lingering::expire`] must be called next.
@@ -84,10 +86,7 @@ impl<W: AsyncWrite + Unpin> Lingering<W> {
             closed.has_progressed |= closed.outgoing.backlog() < before;
             match written {
                 Poll::Pending => true,
-                Poll::Ready(Ok(())) => {
-                    closed.rest.is_some() || closed.outgoing.poll_shutdown(cx).is_pending()
-                }
-                Poll::Ready(Err(_)) => false,
+                Poll::Ready(result) => result.is_ok() && closed.rest.is_some(),
             }
         });
     }

@@ -147,7 +147,8 @@ async fn wait_for_client_close<R: Runtime>(shared: &Shared<R>, read: R::Read) {
             pending::<()>().await;
         }
     };
-    race(closed, runtime.sleep_until(deadline)).await;
+    // The timer comes first, because reading can use up the task's cooperative budget.
+    race(runtime.sleep_until(deadline), closed).await;
 }
 
 /// Reads a link until it ends.

@@ -29,15 +29,6 @@ impl<W: AsyncWrite + Unpin> Outgoing<W> {
         done
     }
 
-    /// Signals the end of the stream to a client. Dropping the write half of a TLS connection would
-    /// not do that while the reader waits for the client to close its side.
-    pub(crate) fn poll_shutdown(&mut self, cx: &mut Context<'_>) -> Poll<()> {
-        if self.slot.is_none() {
-            return Poll::Ready(());
-        }
-        Pin::new(&mut self.write).poll_shutdown(cx).map(drop)
-    }
-
     /// Appends to the unsent bytes.
     pub(crate) fn append<T>(&mut self, put: impl FnOnce(&mut Vec<u8>) -> T) -> T {
         put(&mut self.staged)
@@ -79,6 +70,15 @@ impl<W: AsyncWrite + Unpin> Outgoing<W> {
         if self.written > self.staged.len() / 2 {
             self.staged.drain(..self.written);
             self.written = 0;
+        }
+    }
+}
+
+/// Releases the buffer's share of the response memory. The reader may hold the slot for longer.
+impl<W> Drop for Outgoing<W> {
+    fn drop(&mut self) {
+        if let Some(slot) = &self.slot {
+            slot.set_unread(0);
         }
     }
 }

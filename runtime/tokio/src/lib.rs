@@ -24,14 +24,15 @@ use std::collections::BTreeMap;
 use std::future::{Future, poll_fn};
 use std::io;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
-use std::pin::Pin;
+use std::pin::{Pin, pin};
 use std::sync::{Arc, OnceLock};
-use std::task::{Context, Poll, ready};
+use std::task::{Context, Poll, Waker, ready};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
-use tokio::io::{AsyncRead, AsyncWrite, ReadBuf, ReadHalf, WriteHalf, split};
+use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt, ReadBuf, ReadHalf, WriteHalf, split};
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::net::{TcpListener, TcpStream, lookup_host};
 use tokio::runtime::Handle;
+use tokio::task::coop::unconstrained;
 use tokio::time::{Instant, Sleep};
 
 /// Longest sleep passed to tokio, whose clock could otherwise overflow.
@@ -263,6 +264,17 @@ pub enum TokioWrite {
     Plain(OwnedWriteHalf),
     /// The write half, and the identity in the peer's certificate.
     Tls(WriteHalf<Connection>, Arc<OnceLock<Identity>>),
+}
+
+/// Ends the outgoing stream of a TLS connection, as `OwnedWriteHalf` does for a plaintext one. If
+/// the socket's send buffer is full, the stream ends only when the read half is dropped too.
+impl Drop for TokioWrite {
+    fn drop(&mut self) {
+        if let TokioWrite::Tls(write, _) = self {
+            let shutdown = pin!(unconstrained(write.shutdown()));
+            let _best_effort = shutdown.poll(&mut Context::from_waker(Waker::noop()));
+        }
+    }
 }
 
 impl AsyncWrite for TokioWrite {

@@ -371,6 +371,19 @@ async fn large_responses_wait_until_their_address_has_read_earlier_ones() {
 }
 
 #[tokio::test]
+async fn an_aborted_connection_releases_its_memory_before_the_client_closes() {
+    let mut server = Server::with(|config| {
+        (config.clients_backlog_bytes_max, config.half_closed_ms_max) = (500_000, 3_600_000);
+    })
+    .await;
+    let (mut aborted, mut other) = (server.client(1).await, server.client(2).await);
+    aborted.send_text("events 400").await;
+    server.expect_note("closed 1").await;
+    other.send_text("long 1000").await;
+    server.expect_note("granted 2").await;
+}
+
+#[tokio::test]
 async fn read_progress_of_a_slow_client_is_reported() {
     let mut server = Server::with(|_| ()).await;
     let mut client = server.client(1).await;

@@ -270,6 +270,25 @@ async fn member_sends_its_hello_only_to_the_verified_peer() {
 }
 
 #[tokio::test]
+async fn dropping_the_write_half_ends_the_stream() {
+    let ca = CertificateAuthority::new();
+    let tls = ca.load(ca.sign(certificate("x", &["127.0.0.1"], &[])));
+    let addr = free_addr();
+    let runtime = runtime(addr, &tls);
+    let mut server = runtime.listen(addr).await.expect("listens");
+    tokio::spawn(async move {
+        let (mut read, write, _) = server.accept().await.expect("accepts");
+        read.read_u8().await.expect("reads");
+        drop(write);
+        let _closed = read.read_u8().await;
+    });
+    let (mut read, mut write) = runtime.connect(addr).await.expect("connects");
+    write.write_u8(1).await.expect("writes");
+    write.flush().await.expect("flushes");
+    assert_eq!(read.read(&mut [0]).await.expect("reads"), 0);
+}
+
+#[tokio::test]
 async fn client_verifies_the_server_host_name() {
     let ca = CertificateAuthority::new();
     let tls = ca.load(ca.sign(certificate("x", &["zk1", "127.0.0.1"], &[])));
