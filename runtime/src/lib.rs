@@ -20,7 +20,8 @@ use tokio::io::{AsyncRead, AsyncWrite};
 pub trait Runtime: Clone + Send + Sync + 'static {
     type Read: AsyncRead + Unpin + Send + 'static;
     /// The write half of a connection. When it is dropped, the other side receives all flushed
-    /// bytes, then the end of the stream. Dropping both halves closes the connection.
+    /// bytes, then the end of the stream. With TLS, the end of the stream may be delayed until the
+    /// read half is dropped too.
     type Write: AsyncWrite + Unpin + Send + 'static;
     type Listener: Listener<Read = Self::Read, Write = Self::Write>;
     type Timer: Timer;

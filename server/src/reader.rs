@@ -133,9 +133,9 @@ pub(crate) async fn read_client<R: Runtime>(
     }
 }
 
-/// Keeps a socket open until the client closes its side or a timeout expires. If a request arrived
-/// at a closed socket, the kernel would reset the connection and discard the responses that it has
-/// not sent yet (RFC 9112, section 9.6).
+/// Keeps a socket open until the client closes its side, a timeout expires, or the server halts. If
+/// a request arrived at a closed socket, the kernel would reset the connection and discard the
+/// responses that it has not sent yet (RFC 9112, section 9.6).
 async fn wait_for_client_close<R: Runtime>(shared: &Shared<R>, read: R::Read) {
     let (runtime, config) = (&shared.runtime, &shared.config);
     let deadline = runtime.now().mono.plus_ms(config.half_closed_ms_max);
@@ -148,7 +148,8 @@ async fn wait_for_client_close<R: Runtime>(shared: &Shared<R>, read: R::Read) {
         }
     };
     // The timer comes first, because reading can use up the task's cooperative budget.
-    race(runtime.sleep_until(deadline), closed).await;
+    let ended = race(runtime.sleep_until(deadline), shared.client_events.closed());
+    race(ended, closed).await;
 }
 
 /// Reads a link until it ends.

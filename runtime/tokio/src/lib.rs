@@ -267,7 +267,8 @@ pub enum TokioWrite {
 }
 
 /// Ends the outgoing stream of a TLS connection, as `OwnedWriteHalf` does for a plaintext one. If
-/// the socket's send buffer is full, the stream ends only when the read half is dropped too.
+/// the handshake is incomplete or the socket's send buffer is full, the stream ends only when the
+/// read half is dropped too.
 impl Drop for TokioWrite {
     fn drop(&mut self) {
         if let TokioWrite::Tls(write, _) = self {

@@ -225,6 +225,7 @@ async fn disk_completions_and_timers_are_delivered() {
 async fn a_halted_server_can_be_started_again() {
     let dir = TempDir::new();
     let mut config = config(1, &dir);
+    config.half_closed_ms_max = 3_600_000;
     let mut server = Server::start(config.clone()).await;
     let mut client = server.client(1).await;
     let mut idle = server.client(2).await;
