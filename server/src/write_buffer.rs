@@ -74,7 +74,8 @@ impl<W: AsyncWrite + Unpin> Outgoing<W> {
     }
 }
 
-/// Releases the buffer's share of the response memory. The reader may hold the slot for longer.
+/// Stops counting this buffer toward the memory limit for unread responses. This cannot wait until
+/// the connection slot is dropped, because the reader task may still hold the slot.
 impl<W> Drop for Outgoing<W> {
     fn drop(&mut self) {
         if let Some(slot) = &self.slot {

@@ -142,7 +142,8 @@ fn check_reply_order(prepared: &PreparedHistory<'_>) -> Result<(), Box<Violation
     Err(prepared.violation(Property::SessionFifo, &records.concat(), reason.into()))
 }
 
-/// Checks that no sync fails with an error that depends on the tree, or returns a payload.
+/// Checks the response to each sync: it must contain neither a payload nor an error that depends on
+/// the tree.
 fn check_syncs(prepared: &PreparedHistory<'_>) -> Result<(), Box<Violation>> {
     let mut syncs = prepared.with_role(Role::Sync);
     let Some(sync) = syncs.find(|sync| !matches!(sync.reply, Some(Ok(Reply::Done)))) else {
@@ -272,7 +273,8 @@ fn zxid_regression(
 
 /// Checks P8. With `sync = leader`, the leader of an older epoch may still serve the sync if it
 /// does not know yet that it was deposed. Even a leader that has not been deposed may respond
-/// before it has applied a write that a follower has already acknowledged, which is a known bug.
+/// before it has applied a write whose client already has a response from a follower. That is a
+/// known bug in Apache ZooKeeper.
 fn check_synced(
     prepared: &PreparedHistory<'_>,
     times: &Times,
@@ -317,7 +319,7 @@ fn check_synced(
         return Err(violation);
     }
     let cause =
-        "the leader responds to a sync before applying a write that a follower has acknowledged";
+        "the leader responds to a sync before applying a write that has completed on a follower";
     KnownBug::add(bugs, cause, *violation);
     Ok(())
 }

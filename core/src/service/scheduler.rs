@@ -16,8 +16,8 @@ pub(super) enum Queue {
 
 #[derive(Debug)]
 pub(super) struct Scheduler {
-    /// For each queue, how much more its tasks have cost than those of the queue that was furthest
-    /// behind, in units of work.
+    /// The virtual time of each queue (its "pass" in stride scheduling), in units of work. It is
+    /// relative to the virtual time at which the latest task started.
     lead: [usize; 3],
     /// The lowest cost of a task, because even a small proposal counts toward the limit on
     /// outstanding proposals.

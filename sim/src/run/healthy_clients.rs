@@ -10,8 +10,8 @@
 //!   leader.
 //! * An available server responds to pings and requests within a deadline. A leadership transfer
 //!   pauses writes for up to a leader timeout and a ping interval; the deadline restarts after that.
-//! * A healthy leader applies its own removal before any other server does, unless its disk needs
-//!   more than a leader timeout. Otherwise it could step down without replying to the `reconfig`.
+//! * A healthy leader applies its own removal before any other server does, so that it can reply to
+//!   the `reconfig`. A leader is exempt if its disk lags by more than a leader timeout.
 //! * While the cluster is stable, no server stops serving.
 //! * While the cluster is stable, the session of an unresponsive client expires.
 

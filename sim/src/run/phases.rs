@@ -339,8 +339,8 @@ impl Conductor {
         let mut state = self.state.lock();
         let mut lost = self.recorder.take_lost_connections();
         // A server may forward an old connect request late. That moves the session, so the client's
-        // current server is right to close its connection. Ignore such a close, which is possible
-        // if the session has more connect requests in the log than completed handshakes.
+        // current server is right to close its connection. A close by the server is therefore
+        // ignored if the log has more connect requests for the session than the client completed.
         lost.retain(|lost| {
             lost.since < lost.until || self.server_log.opened(lost.session) <= lost.connects
         });

@@ -256,8 +256,9 @@ impl Inferable for Register {
 }
 
 impl Inferable for Text {
-    /// Returns the possible initial strings: the result of each `get` that can observe the initial
-    /// state, and each prefix of that result that is followed by the argument of an append.
+    /// Returns the possible initial strings, based on each `get` that can observe the initial
+    /// state. The whole result of the `get` is one candidate. If the result contains an appended
+    /// string, the text before that string is another.
     fn starts(object: &Object<Self>, violating: usize, _: &Symbols) -> Vec<Start<Self::State>> {
         let early = early::<Self>(object, violating, |one| {
             !matches!(one.op.1, TextOp::Append(_))

@@ -113,7 +113,7 @@ impl SessionTracker {
         }
     }
 
-    /// Extends a session's timeout. Returns false if the session does not exist or is closing.
+    /// Restarts a session's timeout. Returns false if the session does not exist or is closing.
     pub fn touch(&mut self, session: SessionId, now: Mono) -> bool {
         let Some(mut tracked) = self.sessions.get(&session).copied() else {
             return false;

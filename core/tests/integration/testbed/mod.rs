@@ -1,6 +1,6 @@
-//! An in-process cluster whose links and disks fail or delay, and whose clock advances, only on
-//! request. It is used by end-to-end tests and by the benchmarks of the commit path. Random faults
-//! are tested in the simulator.
+//! An in-process cluster for end-to-end tests and for the benchmarks of the commit path. The caller
+//! advances the clock, and injects any link or disk faults explicitly. Random faults are tested in
+//! the simulator.
 
 #![allow(dead_code)] // Tests and benchmarks use different parts of it.
 

@@ -45,7 +45,7 @@ pub(super) struct Member {
     pub(super) started_ns: u64,
     /// Whether the command has ended since it was last started.
     pub(super) has_ended: bool,
-    /// The number of consecutive exits.
+    /// The number of consecutive unexpected exits, which is used to detect a crash loop.
     pub(super) exits: u32,
     /// How long the command had been running at its latest unexpected exit.
     pub(super) failed_after_ns: u64,

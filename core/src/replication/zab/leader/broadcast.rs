@@ -100,10 +100,10 @@ impl Leader {
         self.deliver(local, out);
     }
 
-    /// Returns the zxid to commit when a quorum holds `reached`. A leader that is removing itself
-    /// also waits for its own disk, because its followers could otherwise apply the removal and
-    /// leave before the leader has replied to its clients. The wait delays all writes, so it is
-    /// limited to one leader timeout in total.
+    /// Returns the zxid to commit. This is normally `reached`, the highest zxid that a quorum has
+    /// acknowledged. A leader that is removing itself also waits for its own disk, because its
+    /// followers could otherwise apply the removal and leave before the leader has replied to its
+    /// clients. The wait delays all writes, so it is limited to one leader timeout in total.
     fn wait_for_own_disk(&mut self, local: &LocalState, reached: Zxid, now: Now) -> Zxid {
         if reached <= local.durable
             || local.disk_full
