@@ -226,7 +226,7 @@ advisories() { part advisories check_advisories; }
 
 # Sweeps the system files in examples/, each of which states its expected result.
 examples() {
-    SIM=$sim REPORT=$reports/report KEEP=$reports/examples-kept \
+    REPORT=$reports/report KEEP=$reports/examples-kept \
         part examples ci/steps/examples.sh $((500 * scale / 100 + 1)) "$first"
 }
 

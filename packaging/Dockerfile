@@ -18,7 +18,7 @@ RUN cd /src && GAMEKEEPER_REVISION=$REVISION cargo build --locked --profile dist
 # `--build-context binaries=DIR` replaces this stage, and so skips the compilation.
 FROM scratch AS binaries
 COPY --from=build /src/target/dist/gamekeeper /src/target/dist/zkcli /src/target/dist/sim \
-  /src/target/dist/zkcheck /src/target/dist/report /
+  /src/target/dist/sim-exec /src/target/dist/zkcheck /src/target/dist/report /
 
 FROM $BASE
 COPY --from=binaries / /tmp/built/

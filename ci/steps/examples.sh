@@ -5,7 +5,7 @@
 #   ci/steps/examples.sh [COUNT [FIRST]]     default: 200 seeds, starting at 0
 #
 #   EXAMPLES="redis sqlite"   check only these directories of examples/
-#   SIM=PATH, REPORT=PATH     use these binaries instead of release builds of `sim` and `report`
+#   SIM=PATH, REPORT=PATH     use these binaries instead of release builds of `sim-exec` and `report`
 #   KEEP=DIR                  keep the results and the failing runs in this directory
 #
 # A system file describes itself in comment lines, of which the first is required:
@@ -54,7 +54,7 @@ done
 mapfile -t binaries < <(grep -ohE 'target/(debug|release)/[[:alnum:]_-]+' "${files[@]}" | sort -u)
 if [[ ${binaries[*]} == *target/debug/* ]]; then
     cargo clippy --quiet --locked -p gamekeeper-examples --all-features -- -D warnings
-    cargo build --quiet --locked -p gamekeeper-examples --all-features
+    cargo build --quiet --locked --profile test -p gamekeeper-examples --all-features
 fi
 if [[ ${binaries[*]} == *target/release/* || -z ${SIM:-} || -z ${REPORT:-} ]]; then
     PROFILE=release ci/steps/build.sh >/dev/null
@@ -64,7 +64,7 @@ for binary in "${binaries[@]}"; do
     mkdir -p "$(dirname "$binary")"
     [ "$binary" -ef "$target/${binary#target/}" ] || ln -sf "$target/${binary#target/}" "$binary"
 done
-sim=${SIM:-$target/release/sim}
+sim=${SIM:-$target/release/sim-exec}
 report=${REPORT:-$target/release/report}
 
 scratch=$(mktemp -d)

@@ -4,7 +4,6 @@
 //! settings of servers and clients, [`run`] executes it, and [`invariants`] and the checker verify
 //! the run. `docs/SIMULATION.md` is the manual.
 
-mod command;
 mod coverage_goals;
 mod interpreter;
 pub mod invariants;
@@ -13,5 +12,4 @@ pub mod run;
 pub mod scenario;
 mod system;
 
-pub use command::{execute, report};
 pub use system::Gamekeeper;

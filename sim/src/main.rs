@@ -1,5 +1,5 @@
 //! The `sim` binary; see `gamekeeper_runner::cli`.
 
 fn main() -> std::process::ExitCode {
-    gamekeeper_runner::cli::main_with(gamekeeper_sim::execute)
+    gamekeeper_runner::cli::main(&gamekeeper_sim::Gamekeeper::default())
 }

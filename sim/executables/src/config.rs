@@ -2,6 +2,7 @@
 
 use crate::fs::DiskModel;
 use gamekeeper_linearizability::formats::ModelName;
+use gamekeeper_runner::scenario::ScenarioFile;
 use regex_lite::Regex;
 use serde::Deserialize;
 use std::collections::BTreeMap;
@@ -243,6 +244,12 @@ impl Config {
     pub fn read(path: &Path) -> Result<Config, String> {
         let read = || {
             let text = fs::read_to_string(path).map_err(|error| error.to_string())?;
+            if ScenarioFile::parse(&text).is_ok_and(|file| !file.has_key("server")) {
+                let remedy = "if this is a scenario for Gamekeeper, use `sim --scenario FILE`";
+                return Err(format!(
+                    "a system file needs a [[server]] section; {remedy}"
+                ));
+            }
             let mut config: Config =
                 toml::from_str(&text).map_err(|error| describe(&text, &error))?;
             config.path = fs::canonicalize(path).map_err(|error| error.to_string())?;

@@ -33,20 +33,5 @@ mod machine;
 mod restarts;
 mod system;
 
+pub use history::JsonHistory;
 pub use system::{Executables, Settings};
-
-use gamekeeper_reports::cli::RunArguments;
-use gamekeeper_runner::cli::Cli;
-use std::path::Path;
-
-/// Executes the command line of `sim` for the system file at `file`. Returns the exit code or a
-/// one-line error.
-pub fn execute(cli: &Cli, file: &Path) -> Result<u8, String> {
-    cli.execute(&Executables::open(file)?)
-}
-
-/// Reports on the run directory of a system file. Returns a one-line error if a file cannot be read
-/// or written.
-pub fn report(arguments: &RunArguments) -> Result<(), String> {
-    arguments.report(&history::JsonHistory)
-}

@@ -56,7 +56,7 @@ impl Executables {
         // Run the check on a new thread, because a tracer pins its thread to one CPU.
         world::on_new_thread(0, check_tracing).unwrap_or(Ok(())).map_err(|reason| {
             format!(
-                "--system needs ptrace, seccomp, /proc and personality(ADDR_NO_RANDOMIZE), which this machine does not \
+                "the simulator needs ptrace, seccomp, /proc and personality(ADDR_NO_RANDOMIZE), which this machine does not \
                  allow ({reason}); in Docker, use --security-opt seccomp=unconfined"
             )
         })?;
@@ -244,7 +244,7 @@ impl System for Executables {
     }
 
     fn name(&self) -> String {
-        "sim --system".into()
+        "sim-exec".into()
     }
 
     fn file(&self) -> Option<&Path> {

@@ -3,7 +3,8 @@
 
 #![cfg(all(target_os = "linux", target_arch = "x86_64"))]
 
-use gamekeeper_executables::Executables;
+mod common;
+
 use gamekeeper_reports::rundir::Verdict;
 use gamekeeper_runner::{Keep, System};
 use std::fs;
@@ -120,9 +121,8 @@ fn check(name: &str, family: &str, placement: Placement) {
         "{PHASES}\n[[server]]\ncommand = '{server}'\n[[client]]\ncommand = '{client}'\nwait = true\n"
     );
     fs::write(&file, text.replace("{program}", "\"{dir}/program\"")).unwrap();
-    let system = match Executables::open(&file) {
-        Err(reason) if reason.contains("needs ptrace") => return println!("skipped: {reason}"),
-        opened => opened.unwrap(),
+    let Some(system) = common::open(&file) else {
+        return;
     };
     compile(family, &program);
     let native = run_natively(&program, &native);

@@ -6,6 +6,8 @@
     reason = "a real listener shows that nothing escapes"
 )]
 
+mod common;
+
 use gamekeeper_executables::{Executables, Settings};
 use gamekeeper_reports::rundir::Verdict;
 use gamekeeper_runner::scenario::{INTENSITY_NORMAL, Scenario, ScenarioFile};
@@ -50,13 +52,7 @@ fn system(name: &str, text: &str) -> Option<(Executables, PathBuf)> {
         assert!(built.unwrap().success());
     }
     fs::write(dir.join("system.toml"), text).unwrap();
-    match Executables::open(&dir.join("system.toml")) {
-        Err(reason) if reason.starts_with("--system needs") => {
-            eprintln!("skipped: {reason}");
-            None
-        }
-        opened => Some((opened.unwrap(), dir)),
-    }
+    Some((common::open(&dir.join("system.toml"))?, dir))
 }
 
 fn planned(system: &Executables, plan: &str) -> Scenario<Settings> {
@@ -448,5 +444,43 @@ fn invalid_system_file_gives_one_line_that_names_the_problem() {
             error.contains(expected) && !error.contains('\n'),
             "{text}\n{error}"
         );
+    }
+}
+
+#[test]
+fn binary_replays_its_own_runs_and_points_to_sim_for_others() {
+    let Some((_, dir)) = system("binary", &COUNTER.replace("$SYNC", "sync")) else {
+        return;
+    };
+    let sim_exec = |line: &str| {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_sim-exec"));
+        command
+            .current_dir(&dir)
+            .args(line.split(' '))
+            .output()
+            .unwrap()
+    };
+    for line in [
+        "--system system.toml --seed 1 --intensity 0 --out run",
+        "replay run",
+        "report run",
+    ] {
+        let output = sim_exec(line);
+        assert!(output.status.success(), "{line}: {output:?}");
+    }
+    let outcome = dir.join("run/outcome.json");
+    let mut json: serde_json::Value = serde_json::from_slice(&fs::read(&outcome).unwrap()).unwrap();
+    json.as_object_mut().unwrap().remove("system");
+    fs::write(outcome, format!("{json}\n")).unwrap();
+    fs::write(dir.join("scenario.toml"), "workloads = []").unwrap();
+    for line in [
+        "--seed 1",
+        "replay run",
+        "report run",
+        "--system scenario.toml --seed 1",
+        "--system system.toml --scenario scenario.toml",
+    ] {
+        let error = String::from_utf8(sim_exec(line).stderr).unwrap();
+        assert!(error.contains("use `sim"), "{line}: {error}");
     }
 }

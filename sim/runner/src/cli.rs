@@ -18,6 +18,7 @@ use gamekeeper_reports::lanes::Lanes;
 use gamekeeper_reports::results::SHARDS_MAX;
 use gamekeeper_reports::rundir::{RunDir, counted, seconds};
 use gamekeeper_reports::summary::Summary;
+use gamekeeper_reports::system::Interpreter;
 use indicatif::{ProgressBar, ProgressStyle};
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -53,8 +54,8 @@ const EXIT_USAGE: u8 = 2;
 /// Exit code: 0 valid, 1 violation, 2 usage error or invalid input, 3 unknown or vacuous.
 #[derive(Parser, Debug)]
 #[command(version = crate::VERSION)]
-pub struct Cli {
-    /// Run the executables that this system file (TOML) describes, instead of Gamekeeper.
+struct Cli {
+    /// Run the executables that this system file (TOML) describes.
     #[arg(long, value_name = "FILE", global = true)]
     system: Option<PathBuf>,
     #[command(subcommand)]
@@ -164,21 +165,74 @@ struct SweepArgs {
     json: bool,
 }
 
-/// The `main` of a simulator for one system.
+/// The `main` of a simulator whose system is compiled into it.
 pub fn main(system: &impl System) -> ExitCode {
-    main_with(|cli| match cli.system_file() {
-        Some(_) => Err("only the binary `sim` runs system files".into()),
-        None => cli.execute(system),
+    let command = Cli::command()
+        .mut_arg("system", |arg| arg.hide(true))
+        .after_help("To test unmodified executables, use sim-exec.");
+    parse_and(command, |cli| {
+        if let Some(file) = &cli.system {
+            return Err(use_sim_exec(file, "--system runs executables"));
+        }
+        cli.run_dir().map_or(Ok(()), reject_run_of_executables)?;
+        cli.execute(system)
     })
 }
 
+/// The `main` of `sim-exec`. `open` reads the system file that the command line names, or else the
+/// one that its run directory records. Reports need only the `interpreter`.
+pub fn main_with_system_file<S: System>(
+    open: impl FnOnce(&Path) -> Result<S, String>,
+    interpreter: &dyn Interpreter,
+) -> ExitCode {
+    let command = Cli::command().after_help("To simulate Gamekeeper's own code, use sim.");
+    parse_and(command, |cli| {
+        let recorded = cli.run_dir().map(recorded_system_file).transpose()?;
+        if let Some(Command::Report(args)) = &cli.command {
+            return args.report(interpreter).map(|()| 0);
+        }
+        let usage = "specify --system FILE (see --help); to simulate Gamekeeper, use `sim`";
+        cli.execute(&open(&cli.system.clone().or(recorded).ok_or(usage)?)?)
+    })
+}
+
+/// Reports on a run directory of a system that is compiled into the binary. Returns the exit code
+/// or a one-line error.
+pub fn report(system: &impl System, args: &RunArguments) -> Result<u8, String> {
+    reject_run_of_executables(&args.dir)?;
+    args.report(system.interpreter()).map(|()| 0)
+}
+
+fn recorded_system_file(dir: &Path) -> Result<PathBuf, String> {
+    let recorded = RunDir::open(dir)?.outcome()?.system;
+    let other = || {
+        format!(
+            "{}: this is not a run of executables; use `sim`",
+            dir.display()
+        )
+    };
+    Ok(recorded.ok_or_else(other)?.path.into())
+}
+
+fn reject_run_of_executables(dir: &Path) -> Result<(), String> {
+    match recorded_system_file(dir) {
+        Ok(_) => Err(use_sim_exec(dir, "this is a run of executables")),
+        Err(_) => Ok(()),
+    }
+}
+
+fn use_sim_exec(input: &Path, reason: &str) -> String {
+    let remedy = "use `sim-exec` (cargo run --release --bin sim-exec -- --help)";
+    format!("{}: {reason}; {remedy}", input.display())
+}
+
 /// Parses the command line and calls `execute`, which returns an exit code or a one-line error.
-pub fn main_with(execute: impl FnOnce(&Cli) -> Result<u8, String>) -> ExitCode {
-    let mut command = Cli::command().name(&*binary_name().leak());
+fn parse_and(command: clap::Command, execute: impl FnOnce(&Cli) -> Result<u8, String>) -> ExitCode {
+    let mut command = command.name(&*binary_name().leak());
     let parsed = command.try_get_matches_from_mut(std::env::args_os());
     let done = match parsed.and_then(|matches| Cli::from_arg_matches(&matches)) {
         Ok(cli) if cli.command.is_some() && cli.run != RunArgs::default() => {
-            Err("options other than --system must follow the subcommand (see --help)".into())
+            Err("the options of a subcommand must follow it (see --help)".into())
         }
         Ok(cli) => execute(&cli),
         // `--help` and `--version` are not errors.
@@ -191,29 +245,18 @@ pub fn main_with(execute: impl FnOnce(&Cli) -> Result<u8, String>) -> ExitCode {
 }
 
 impl Cli {
-    /// The system file that the command line names, or else the one that its run directory records.
-    pub fn system_file(&self) -> Option<PathBuf> {
-        let recorded = || {
-            let dir = match self.command.as_ref()? {
-                Command::Replay { dir, .. } => dir,
-                Command::Shrink(args) => args.dir.as_ref()?,
-                Command::Report(_) | Command::Sweep(_) => return None,
-            };
-            rundir::system_file(dir)
-        };
-        self.system.clone().or_else(recorded)
-    }
-
-    /// The arguments of the subcommand `report`, which needs no system.
-    pub fn report(&self) -> Option<&RunArguments> {
-        match &self.command {
-            Some(Command::Report(args)) => Some(args),
-            _ => None,
+    /// The run directory that the command reads.
+    fn run_dir(&self) -> Option<&Path> {
+        match self.command.as_ref()? {
+            Command::Replay { dir, .. } => Some(dir),
+            Command::Shrink(args) => args.dir.as_deref(),
+            Command::Report(args) => Some(&args.dir),
+            Command::Sweep(_) => None,
         }
     }
 
     /// Executes the command, and returns the exit code.
-    pub fn execute(&self, system: &impl System) -> Result<u8, String> {
+    fn execute(&self, system: &impl System) -> Result<u8, String> {
         match &self.command {
             None => run(system, &self.run),
             Some(Command::Sweep(args)) => run_sweep(system, args),
@@ -246,7 +289,7 @@ impl ScenarioArgs {
     /// Builds the scenario. Fails with `usage` if there is neither a seed nor a file.
     fn load<S: System>(&self, system: &S, usage: &str) -> Result<Scenario<S::Settings>, String> {
         let file = match &self.scenario {
-            Some(path) => read_scenario(path)?,
+            Some(path) => read_scenario(system, path)?,
             None if self.seed.is_some() => ScenarioFile::default(),
             None => return Err(format!("specify {usage} (see --help)")),
         };
@@ -358,7 +401,7 @@ fn run_sweep(system: &impl System, args: &SweepArgs) -> Result<u8, String> {
     let mut scenarios = Vec::new();
     let paths = args.scenario.as_deref().map(files_of).transpose()?;
     for path in paths.unwrap_or_default() {
-        let (name, file) = (path.display().to_string(), read_scenario(&path)?);
+        let (name, file) = (path.display().to_string(), read_scenario(system, &path)?);
         // Report an invalid scenario before the first run. Validity does not depend on the seed.
         file.resolve(system, Some(args.seeds.0), args.intensity)
             .map_err(|error| format!("{name}: {error}"))?;
@@ -427,7 +470,7 @@ fn shrink_kept(system: &impl System, dir: &Path, out: &Path) -> Result<(), Strin
 fn read_for_replay<S: System>(system: &S, dir: &Path) -> Result<Recorded<S::Settings>, String> {
     let ran = RunDir::open(dir)?.outcome()?.binary;
     let this = system.name();
-    if ran != this && !ran.is_empty() {
+    if ran != this && !ran.is_empty() && system.file().is_none() {
         return Err(format!(
             "{}: this run was recorded by the binary {ran}, not by {this}",
             dir.display()
@@ -596,7 +639,7 @@ fn shrink_with_bar<S: System>(
     shrunk
 }
 
-fn read_scenario(path: &Path) -> Result<ScenarioFile, String> {
+fn read_scenario(system: &impl System, path: &Path) -> Result<ScenarioFile, String> {
     let at_path = |what: String| format!("{}: {what}", path.display());
     let hint = "a scenario is a TOML file, such as scenario.toml in a run directory";
     let meta = fs::metadata(path).map_err(|e| at_path(format!("{e}; {hint}")))?;
@@ -611,7 +654,21 @@ fn read_scenario(path: &Path) -> Result<ScenarioFile, String> {
         let hint = "set at least one key, or omit --scenario";
         return Err(at_path(format!("the file sets no value; {hint}")));
     }
-    Ok(file)
+    if file.has_key("server") {
+        let remedy = "run it with `sim-exec --system FILE`";
+        return Err(at_path(format!(
+            "this is a system file, not a scenario; {remedy}"
+        )));
+    }
+    match system.file() {
+        None if file.has_key("disk_model") => {
+            Err(use_sim_exec(path, "this scenario is for executables"))
+        }
+        Some(_) if file.has_key("workloads") => Err(at_path(
+            "this scenario has workloads for Gamekeeper; use `sim`".into(),
+        )),
+        _ => Ok(file),
+    }
 }
 
 /// The file itself, or every `.toml` file of a directory, sorted by name.

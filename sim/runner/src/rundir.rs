@@ -32,11 +32,6 @@ pub struct Recorded<S> {
     pub revision: String,
 }
 
-/// Returns the path of the system file (`sim --system`), if the recorded run used one.
-pub fn system_file(dir: &Path) -> Option<PathBuf> {
-    Some(RunDir::open(dir).ok()?.outcome().ok()?.system?.path.into())
-}
-
 /// Reads a run directory and validates all of its files.
 pub fn read<S: System>(system: &S, dir: &Path) -> Result<Recorded<S::Settings>, Error> {
     let dir = RunDir::open(dir)?;

@@ -59,7 +59,7 @@ pub trait System: Sync + Sized {
         inspection: &Inspection,
     ) -> Result<Run, String> {
         if *inspection != Inspection::default() {
-            return Err("--strace and --export-disk apply only to runs of --system".into());
+            return Err("--strace and --export-disk apply only to runs of sim-exec".into());
         }
         Ok(self.run(scenario, Keep::Everything))
     }

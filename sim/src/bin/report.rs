@@ -8,6 +8,8 @@ use gamekeeper_reports::cli::{RunArguments, check_output, print, print_error};
 use gamekeeper_reports::diff::Difference;
 use gamekeeper_reports::sweep::merge;
 use gamekeeper_reports::{ci, nightly};
+use gamekeeper_runner::cli::report;
+use gamekeeper_sim::Gamekeeper;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
@@ -87,7 +89,7 @@ fn execute(cli: &Cli) -> Result<u8, String> {
     match (&cli.command, &cli.run) {
         (Some(Command::Merge(arguments)), _) => report_merged(arguments),
         (Some(Command::Diff { old, new, json }), _) => report_difference(old, new, *json),
-        (None, Some(arguments)) => gamekeeper_sim::report(arguments),
+        (None, Some(arguments)) => report(&Gamekeeper::default(), arguments),
         (None, None) => Err("no run directory was given (see --help)".into()),
     }
 }

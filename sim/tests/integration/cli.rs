@@ -67,6 +67,20 @@ fn usage_error_is_exit_code_2_and_one_line() {
 }
 
 #[test]
+fn input_for_executables_points_to_sim_exec() {
+    let temp = TempDir::new().unwrap();
+    let system = write_in(&temp, "system.toml", "[[server]]\ncommand = 'true'");
+    let scenario = write_in(&temp, "shrunk.toml", "disk_model = 'ext4'");
+    fails_with(&["--system", &system, "--seed", "1"], "sim-exec");
+    fails_with(
+        &["sweep", "--seeds", "0..1", "--system", &system],
+        "sim-exec",
+    );
+    fails_with(&["--scenario", &system], "sim-exec");
+    fails_with(&["--scenario", &scenario], "sim-exec");
+}
+
+#[test]
 fn unwritable_path_is_reported_before_a_run() {
     let temp = TempDir::new().unwrap();
     let inside = &(write_in(&temp, "in-the-way", "") + "/run");

@@ -105,6 +105,15 @@ fn simulator_of_executables_depends_on_no_zookeeper_crate() {
 }
 
 #[test]
+fn only_the_simulator_of_executables_compiles_ptrace_code() {
+    for (user, dependencies) in &Workspace::read().0 {
+        assert!(!dependencies.contains("sim/executables"), "{user}");
+        let is_used = dependencies.contains("sim/tracee");
+        assert_eq!(is_used, user == "sim/executables", "{user}");
+    }
+}
+
+#[test]
 fn examples_depend_on_no_crate_of_the_workspace() {
     Workspace::read().assert_uses_only("examples", &[]);
 }

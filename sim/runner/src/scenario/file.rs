@@ -68,6 +68,11 @@ impl ScenarioFile {
         self.table.is_empty()
     }
 
+    /// True if the file sets this top-level key.
+    pub fn has_key(&self, key: &str) -> bool {
+        self.table.contains_key(key)
+    }
+
     fn seed(&self, system: &impl System) -> Result<u64, ScenarioError> {
         Ok(self.number(system, "seed", |s| s.seed)?.unwrap_or(0))
     }

@@ -1,0 +1,15 @@
+//! The `sim-exec` binary; see `gamekeeper_runner::cli`.
+
+use std::process::ExitCode;
+
+#[cfg(all(target_os = "linux", target_arch = "x86_64"))]
+fn main() -> ExitCode {
+    use gamekeeper_executables::{Executables, JsonHistory};
+    gamekeeper_runner::cli::main_with_system_file(Executables::open, &JsonHistory)
+}
+
+#[cfg(not(all(target_os = "linux", target_arch = "x86_64")))]
+fn main() -> ExitCode {
+    eprintln!("sim-exec: running executables needs Linux on x86-64");
+    ExitCode::from(2)
+}
