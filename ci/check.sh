@@ -50,6 +50,9 @@ if [ "$(id -u)" = 0 ]; then
     cargo test "${as_root[@]}"
 elif sudo -n true 2>/dev/null; then
     cargo test --config 'target."cfg(unix)".runner = "sudo -n"' "${as_root[@]}"
+elif [ -n "${CI:-}" ]; then
+    echo "check.sh: these tests need root or passwordless sudo" >&2
+    exit 1
 else
     echo "check.sh: SKIPPED, because this user is not root and has no passwordless sudo" >&2
 fi

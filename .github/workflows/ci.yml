@@ -16,7 +16,8 @@ jobs:
     # The client tests install Debian packages, which requires root.
     container:
       image: rust:1-bookworm
-      options: --init
+      # The default seccomp profile forbids the personality(2) call that sim-exec needs.
+      options: --init --security-opt seccomp=unconfined
     steps:
       - uses: actions/checkout@v6
       # The checkout belongs to the runner's user, not to the container's root.
@@ -32,3 +33,36 @@ jobs:
           name: runs
           path: runs
           if-no-files-found: ignore
+
+  # A seed must produce the same run on every platform. The macOS and ARM jobs have not run yet.
+  platform:
+    strategy:
+      fail-fast: false
+      matrix:
+        runner: [ubuntu-24.04, ubuntu-24.04-arm, macos-15]
+    runs-on: ${{ matrix.runner }}
+    timeout-minutes: 60
+    steps:
+      - uses: actions/checkout@v6
+      - run: rustup default 1.95
+      - run: cargo run --locked --profile test --bin sim -- sweep --seeds 0..50 --out results
+      - uses: actions/upload-artifact@v7
+        with:
+          name: results-${{ matrix.runner }}
+          path: results
+      # The job `check` runs the tests on x86-64 Linux.
+      - if: matrix.runner != 'ubuntu-24.04'
+        run: cargo test --workspace --locked
+
+  fingerprints:
+    needs: platform
+    if: ${{ !cancelled() }}
+    runs-on: ubuntu-24.04
+    steps:
+      - uses: actions/checkout@v6
+      - uses: actions/download-artifact@v7
+        with:
+          pattern: results-*
+      - run: rustup default 1.95
+      - run: cargo run --locked --bin report -- diff results-ubuntu-24.04 results-ubuntu-24.04-arm
+      - run: cargo run --locked --bin report -- diff results-ubuntu-24.04 results-macos-15

@@ -290,6 +290,7 @@ mod tests {
         assert_eq!(output.file.metadata().unwrap().len(), 8);
     }
 
+    #[cfg_attr(not(target_os = "linux"), ignore = "needs /dev/full")]
     #[test]
     fn write_error_fails_the_recording_and_keeps_earlier_records() {
         let dir = tempfile::tempdir().unwrap();

@@ -544,6 +544,9 @@ impl SweepSummary {
     }
 
     pub fn speed(&self) -> String {
+        if self.cpu_ns == 0 {
+            return "not measured".into();
+        }
         let cpu_ms = (self.cpu_ns / 1_000_000).max(1);
         let checker = match self.checker_ns / 10_000 / cpu_ms {
             0 => String::new(),

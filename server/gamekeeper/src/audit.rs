@@ -162,6 +162,7 @@ mod tests {
     use super::*;
     use std::fs;
 
+    #[cfg_attr(not(target_os = "linux"), ignore = "needs /dev/full")]
     #[test]
     fn records_lost_to_a_full_disk_are_counted_in_the_next_record() {
         let dir = tempfile::tempdir().expect("a directory");

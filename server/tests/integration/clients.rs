@@ -352,6 +352,7 @@ async fn connect_from(addr: [u8; 4], to: SocketAddr) -> TcpStream {
     socket.connect(to).await.expect("connects")
 }
 
+#[cfg_attr(not(target_os = "linux"), ignore = "needs 127.0.0.2")]
 #[tokio::test]
 async fn large_responses_wait_until_their_address_has_read_earlier_ones() {
     let mut server = Server::with(|config| config.clients_backlog_bytes_max = 40_000_000).await;

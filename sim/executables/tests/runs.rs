@@ -426,7 +426,8 @@ fn replay_exports_a_disk_and_names_changed_files() {
 fn invalid_system_file_gives_one_line_that_names_the_problem() {
     let path = Path::new(env!("CARGO_TARGET_TMPDIR")).join("invalid.toml");
     for (text, expected) in [
-        (String::new(), "1 to 9 servers"),
+        (String::new(), "needs a [[server]] section"),
+        ("server = []".into(), "1 to 9 servers"),
         ("[server]\ncommand = 'x'".into(), "double brackets"),
         (
             format!("{IDLE}model = 'set'"),

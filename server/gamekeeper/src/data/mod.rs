@@ -28,7 +28,7 @@ use gamekeeper_core::server::recover::close_sessions;
 use gamekeeper_core::service::database::Database;
 use gamekeeper_core::service::tree::{DataTree, Owner, StoredStat, path};
 use gamekeeper_tokio::disk::{DirectoryLock, TokioDisk, volume_of};
-use nix::unistd::{Gid, Uid, setgid, setgroups, setuid};
+use nix::unistd::{Gid, Uid, setgid, setuid};
 use std::fmt::Display;
 use std::fs;
 use std::io;
@@ -135,7 +135,9 @@ pub fn become_owner(cfg: &ZooCfg) -> Result<(), String> {
         return Ok(());
     }
     let become_user = || {
-        setgroups(&[])?;
+        // On macOS, a directory service manages the supplementary groups.
+        #[cfg(not(target_vendor = "apple"))]
+        nix::unistd::setgroups(&[])?;
         setgid(group)?;
         setuid(user)
     };

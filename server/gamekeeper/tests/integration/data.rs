@@ -16,6 +16,13 @@ pub async fn create(client: &Client, path: &str) {
     created.await.expect("creates");
 }
 
+/// For `find -perm`: any permission for the group or for others, in GNU's or in BSD's syntax.
+const GROUP_OR_OTHERS: &str = if cfg!(target_os = "linux") {
+    "/077"
+} else {
+    "+077"
+};
+
 /// The output of `find`.
 fn find(arguments: &[&str]) -> String {
     let output = Command::new("find").args(arguments).output().expect("runs");
@@ -181,7 +188,7 @@ fn other_users_cannot_read_data_logs_and_exports() {
     let cfg = site.cfg();
     assert_eq!(run(&["export", &cfg, "--to", &backup]).0, Some(0));
     let log = format!("{log}/gamekeeper");
-    let open = find(&[&data, &log, &audit, &backup, "-perm", "/077"]);
+    let open = find(&[&data, &log, &audit, &backup, "-perm", GROUP_OR_OTHERS]);
     assert_eq!(open, "");
 }
 
@@ -207,7 +214,7 @@ fn export_to_a_world_writable_directory_stays_private() {
     assert_eq!(code, Some(0), "{text}");
     let found = find(&[&shared, "-mindepth", "1", "-maxdepth", "1"]);
     assert_eq!(found.lines().count(), 2, "{found}");
-    let open = find(&[&format!("{shared}/version-2"), "-perm", "/077"]);
+    let open = find(&[&format!("{shared}/version-2"), "-perm", GROUP_OR_OTHERS]);
     assert_eq!(open, "");
 }
 

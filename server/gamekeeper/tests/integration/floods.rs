@@ -70,7 +70,7 @@ async fn listings_are_complete_and_escape_paths() {
     assert_eq!(*ephemerals, json!({session: ["/e", "/e\u{202e}"]}));
 }
 
-#[cfg(target_os = "linux")]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs /proc")]
 #[tokio::test]
 async fn unread_listings_take_little_memory() {
     let (site, http) = admin_site("");
@@ -99,7 +99,7 @@ async fn unread_listings_take_little_memory() {
     assert!(growth < 16 << 10, "{growth} KiB for 16 listings of 16 MB");
 }
 
-#[cfg(target_os = "linux")]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs 127.0.0.2")]
 #[tokio::test]
 async fn monitoring_gets_a_response_when_all_connections_are_taken() {
     let site = Site::new("maxCnxns=8");

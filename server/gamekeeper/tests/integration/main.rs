@@ -1,6 +1,7 @@
 //! All integration tests of the crate, in one binary so that they are linked once.
 
 mod binary;
+#[cfg(target_os = "linux")]
 mod container;
 mod control;
 mod data;

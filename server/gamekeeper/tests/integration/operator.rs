@@ -512,6 +512,7 @@ async fn audit_log_marks_users_with_unverified_passwords() {
     }
 }
 
+#[cfg_attr(not(target_os = "linux"), ignore = "needs /dev/full")]
 #[tokio::test]
 async fn server_logs_lost_audit_records() {
     let site = Site::new("audit.enable=true\ngamekeeper.auditFile=/dev/full");
