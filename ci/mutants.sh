@@ -62,8 +62,6 @@ done
 (cd "$copy" && find . -path ./.git -prune -o -type f -print) | while IFS= read -r file; do
     [ -f "$file" ] || rm "$copy/$file"
 done
-# A patch may leave code unused, which must not fail the build.
-sed -i 's/^warnings = "deny"/warnings = "allow"/' "$copy/Cargo.toml"
 here=$PWD
 cd "$copy"
 # Favour build time over run time, because a mutant is found within a few runs.
