@@ -4,18 +4,21 @@
 //!
 //! One iteration is a burst of 16 requests from each of 32 clients, followed by all the replies.
 //! The writes are spread over the whole tree, as in production, so with a million nodes cache
-//! misses dominate the time.
+//! misses dominate the time. Every iteration asserts that its writes were committed, so that a bug
+//! that rejects or drops writes cannot pass for a speedup.
 
 #[path = "../tests/integration/testbed/mod.rs"]
 mod testbed;
 
 use criterion::{BenchmarkId, Criterion, Throughput, criterion_group, criterion_main};
-use gamekeeper_core::base::{ConnId, ServerId};
+use gamekeeper_core::base::{ConnId, ServerId, Zxid};
 use gamekeeper_core::proto::{Acl, CreateOp, CreateRequest, MultiOp, Request, WriteRequest};
+use std::cell::LazyCell;
 use testbed::Cluster;
 
 const CLIENTS: usize = 32;
 const IN_FLIGHT: usize = 16;
+const BURST_WRITES: u64 = (CLIENTS * IN_FLIGHT) as u64;
 const VALUE_BYTES: usize = 100;
 
 struct Ensemble {
@@ -73,6 +76,7 @@ impl Ensemble {
     /// Sends a burst and consumes the replies. `request` is called with a request counter and the
     /// number of nodes.
     fn burst(&mut self, request: impl Fn(usize, usize) -> Request) {
+        let before = self.last_applied();
         for xid in 0..IN_FLIGHT {
             for conn in self.conns.clone() {
                 self.next += 1;
@@ -82,11 +86,25 @@ impl Ensemble {
             }
         }
         self.cluster.run_until_idle();
-        for conn in &self.conns {
-            let replies = self.cluster.inbox.get_mut(conn).expect("replies");
-            assert_eq!(replies.len(), IN_FLIGHT);
-            replies.clear();
+        self.assert_burst_committed(before);
+    }
+
+    /// Asserts that every write succeeded, and that every server has applied one transaction per
+    /// write since `before`.
+    fn assert_burst_committed(&mut self, before: Zxid) {
+        for &conn in &self.conns {
+            for _ in 0..IN_FLIGHT {
+                let (reply, _) = self.cluster.reply(conn).expect("a reply to every write");
+                assert_eq!(reply.err, 0, "a write failed");
+            }
         }
+        let committed = self.last_applied().0 - before.0;
+        assert_eq!(committed, BURST_WRITES, "a write was not committed");
+        assert!(self.cluster.agrees(), "a follower differs from the leader");
+    }
+
+    fn last_applied(&self) -> Zxid {
+        self.cluster.server(self.leader).database().last_zxid()
     }
 }
 
@@ -110,16 +128,18 @@ fn create_delete(number: usize, _: usize) -> Request {
 
 fn commit(c: &mut Criterion) {
     let mut group = c.benchmark_group("commit");
-    group.throughput(Throughput::Elements((CLIENTS * IN_FLIGHT) as u64));
+    group.throughput(Throughput::Elements(BURST_WRITES));
     for voters in [1, 3] {
         for nodes in [1, 1_000_000] {
-            let mut ensemble = Ensemble::new(voters, nodes);
-            let name = format!("{voters} voters, {nodes} nodes");
+            // Lazy, so that a benchmark that is filtered out does not build its tree.
+            let mut ensemble = LazyCell::new(|| Ensemble::new(voters, nodes));
+            let name = format!("servers={voters}/znodes={nodes}");
             group.bench_function(BenchmarkId::new("set", &name), |b| {
+                let ensemble = &mut *ensemble;
                 b.iter(|| ensemble.burst(set));
             });
-            ensemble.next = 0;
-            group.bench_function(BenchmarkId::new("create and delete", &name), |b| {
+            group.bench_function(BenchmarkId::new("create-delete", &name), |b| {
+                let ensemble = &mut *ensemble;
                 b.iter(|| ensemble.burst(create_delete));
             });
         }
