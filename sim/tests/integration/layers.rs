@@ -6,9 +6,9 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 /// The top-level directories, from the bottom layer to the top layer.
-const LAYERS: [&str; 11] = [
+const LAYERS: [&str; 12] = [
     "io", "runtime", "protocol", "core", "client", "server", "checker", "reports", "sim", "cli",
-    "examples",
+    "bench", "examples",
 ];
 
 /// The direct dependencies of each crate, including those of its tests. A crate is identified by
@@ -123,6 +123,11 @@ fn client_and_tokio_runtime_do_not_depend_on_the_server() {
     let workspace = Workspace::read();
     workspace.assert_uses_only("client", &["io", "runtime", "runtime/tokio", "protocol"]);
     workspace.assert_uses_only("runtime/tokio", &["io", "runtime"]);
+}
+
+#[test]
+fn load_generator_depends_only_on_the_protocol() {
+    Workspace::read().assert_uses_only("bench", &["protocol"]);
 }
 
 #[test]

@@ -1,0 +1,191 @@
+#!/usr/bin/env python3
+"""Compare the throughput and latency of Gamekeeper and Apache ZooKeeper on this machine.
+
+Starts both systems on the loopback interface, warms them up, measures them in interleaved rounds,
+and writes results.json, comparison.md and comparison.svg. See docs/PERFORMANCE.md.
+"""
+
+import argparse
+import contextlib
+import json
+import os
+import platform
+import re
+import shutil
+import signal
+import socket
+import subprocess
+import sys
+import time
+from pathlib import Path
+
+import report
+
+ROOT = Path(__file__).resolve().parent.parent
+ENSEMBLE_SIZES = [3, 1]
+WORKLOADS = {
+    "Writes, one at a time": "--clients=1 --in-flight=1",
+    "Writes, 64 clients": "--clients=64 --in-flight=1",
+    "Writes, pipelined": "--clients=32 --in-flight=16",
+    "90% reads, pipelined": "--clients=32 --in-flight=16 --read-percent=90",
+    "Reads, one at a time": "--clients=1 --in-flight=1 --read-percent=100",
+    "Reads, pipelined": "--clients=32 --in-flight=16 --read-percent=100",
+}
+DEBIAN_CLASSPATH = "/usr/share/java/zookeeper.jar:/usr/share/java/slf4j-simple.jar"
+ZOO_CFG = """\
+tickTime=2000
+initLimit=10
+syncLimit=5
+dataDir={directory}/data
+clientPort={port}
+clientPortAddress=127.0.0.1
+maxClientCnxns=0
+admin.enableServer=false
+"""
+
+
+def main():
+    args = parse_arguments()
+    # Raises an exception, so that the servers are stopped.
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit("compare.py: terminated"))
+    results = json.loads(args.results.read_text()) if args.results else compare(args)
+    args.out.mkdir(parents=True, exist_ok=True)
+    (args.out / "results.json").write_text(json.dumps(results, indent=1) + "\n")
+    (args.out / "comparison.md").write_text(report.format_tables(results), "utf-8")
+    (args.out / "comparison.svg").write_text(report.format_chart(results), "utf-8")
+    print(report.format_tables(results))
+    print(f"written: {args.out}", file=sys.stderr)
+    if args.publish:
+        shutil.copy(args.out / "comparison.svg", ROOT / "docs")
+        replace_section(ROOT / "docs/PERFORMANCE.md", report.format_tables(results))
+        replace_section(ROOT / "README.md", report.format_summary(results))
+
+
+def parse_arguments():
+    parser = argparse.ArgumentParser(description=__doc__)
+    add = parser.add_argument
+    add("--server", help="use this gamekeeper binary instead of building one")
+    add("--zkbench", help="use this zkbench binary instead of building one")
+    add("--classpath", default=DEBIAN_CLASSPATH, help="load ZooKeeper from these jars (default: Debian's)")
+    add("--warm-up", type=float, default=60, help="load the JVMs for this many seconds first (default: 60)")
+    add("--rounds", type=int, default=3, help="measure each workload this many times (default: 3)")
+    add("--seconds", type=float, default=2.5, help="run each measurement for this long (default: 2.5)")
+    add("--port", type=int, default=27100, help="use the 60 ports after this one (default: 27100)")
+    add("--out", type=Path, default=ROOT / "runs/comparison", help="write data and results here (default: runs/comparison)")
+    add("--results", type=Path, help="report this results.json instead of measuring")
+    add("--publish", action="store_true", help="update README.md, docs/PERFORMANCE.md and docs/comparison.svg")
+    args = parser.parse_args()
+    if args.rounds < 1 or args.seconds <= 0 or args.warm_up < 0:
+        parser.error("--rounds and --seconds must be positive, and --warm-up must not be negative")
+    return args
+
+
+def compare(args):
+    java = ["java", "-Xms1g", "-Xmx1g", "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn", "-cp", args.classpath]
+    try:
+        version = run(*java, "org.apache.zookeeper.version.VersionInfoMain")
+    except (OSError, subprocess.CalledProcessError):
+        sys.exit("compare.py: cannot run ZooKeeper; install Java and libzookeeper-java, or pass --classpath")
+    args.server = args.server or build("gamekeeper", "gamekeeper")
+    args.zkbench = args.zkbench or build("gamekeeper-bench", "zkbench")
+    commands = {"Gamekeeper": [args.server], "ZooKeeper": [*java, "org.apache.zookeeper.server.quorum.QuorumPeerMain"]}
+    zookeeper = re.search(r"\d+\.\d+\.\d+", version)[0]
+    jvm = " ".join(run("java", "--version").split()[:2])
+    conditions = (
+        f"Measured with `{run(args.server, '--version')}` and ZooKeeper {zookeeper} ({jvm}),\n"
+        f"on {platform.system()} {platform.machine()} with {os.cpu_count()} cores, "
+        f"in {args.rounds} rounds of {args.seconds:g} s after a JVM warm-up of {args.warm_up:g} s."
+    )
+    return {"conditions": conditions, "rows": [row for size in ENSEMBLE_SIZES for row in measure(args, commands, size)]}
+
+
+def measure(args, commands, size):
+    """Returns a row per workload, with each system's measurements in the order of the rounds."""
+    with contextlib.ExitStack() as cleanup:
+        addresses = {}
+
+        def load(system, workload, seconds):
+            return json.loads(run(args.zkbench, addresses[system], f"--seconds={seconds}", *WORKLOADS[workload].split()))
+
+        for index, (system, command) in enumerate(commands.items()):
+            print(f"warming up system={system} servers={size}", file=sys.stderr)
+            directory = args.out.resolve() / f"{system.lower()}-{size}"
+            addresses[system] = start_ensemble(cleanup, command, directory, size, args.port + 30 * index)
+            seconds = args.warm_up if system == "ZooKeeper" else args.warm_up / 10
+            # Several passes, because a JVM discards compiled code when a workload takes new branches.
+            schedule = list(WORKLOADS) * 3
+            for workload in schedule:
+                load(system, workload, seconds / len(schedule))
+
+        rows = [{"servers": size, "workload": workload, "Gamekeeper": [], "ZooKeeper": []} for workload in WORKLOADS]
+        for number in range(args.rounds):
+            print(f"measuring round={number + 1} servers={size}", file=sys.stderr)
+            for row in rows:
+                for system in sorted(commands, reverse=number % 2 == 1):
+                    row[system].append(load(system, row["workload"], args.seconds))
+        return rows
+
+
+def start_ensemble(cleanup, command, directory, size, base_port):
+    """Starts servers, which `cleanup` stops. Returns their client addresses, the leader's first."""
+    ports = {server_id: base_port + server_id for server_id in range(1, size + 1)}
+    members = "".join(f"server.{server_id}=127.0.0.1:{port + 10}:{port + 20}\n" for server_id, port in ports.items())
+    processes = []
+    for server_id, port in ports.items():
+        if query_mode(port):
+            sys.exit(f"compare.py: another server listens on port {port}; stop it, or pass --port")
+        home = directory / str(server_id)
+        shutil.rmtree(home / "data", ignore_errors=True)
+        (home / "data").mkdir(parents=True)
+        cleanup.callback(shutil.rmtree, home / "data")
+        (home / "data/myid").write_text(f"{server_id}\n")
+        (home / "zoo.cfg").write_text(ZOO_CFG.format(directory=home, port=port) + (members if size > 1 else ""))
+        with open(home / "log", "w") as log:
+            process = cleanup.enter_context(subprocess.Popen([*command, home / "zoo.cfg"], stdout=log, stderr=log))
+        cleanup.callback(process.kill)
+        processes.append(process)
+
+    deadline = time.monotonic() + 60
+    while time.monotonic() < deadline and all(process.poll() is None for process in processes):
+        modes = {f"127.0.0.1:{port}": query_mode(port) for port in ports.values()}
+        if all(modes.values()):
+            return ",".join(sorted(modes, key=lambda address: modes[address] != "leader"))
+        time.sleep(0.2)
+    sys.exit(f"compare.py: the servers did not start; see {directory}/*/log")
+
+
+def query_mode(port):
+    """Returns a server's role, or None if it does not serve clients."""
+    try:
+        with socket.create_connection(("127.0.0.1", port), timeout=2) as connection:
+            connection.sendall(b"srvr")
+            mode = re.search("Mode: (leader|follower|standalone)", connection.makefile().read())
+            return mode and mode[1]
+    except OSError:
+        return None
+
+
+def build(package, binary):
+    subprocess.run(["cargo", "build", "--release", "--locked", "-p", package, "--bin", binary], cwd=ROOT, check=True)
+    return ROOT / os.environ.get("CARGO_TARGET_DIR", "target") / "release" / binary
+
+
+def run(*command):
+    return subprocess.check_output(command, text=True).strip()
+
+
+def replace_section(path, text):
+    before, begin, rest = path.read_text("utf-8").partition("<!-- comparison:begin -->")
+    _, end, after = rest.partition("<!-- comparison:end -->")
+    if not end:
+        sys.exit(f"compare.py: {path} lacks the markers comparison:begin and comparison:end")
+    path.write_text(f"{before}{begin}\n\n{text}\n{end}{after}", "utf-8")
+
+
+if __name__ == "__main__":
+    try:
+        main()
+    except (OSError, subprocess.CalledProcessError) as error:
+        sys.exit(f"compare.py: {error}")
+    except KeyboardInterrupt:
+        sys.exit(130)
