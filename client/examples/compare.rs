@@ -29,6 +29,8 @@ const SESSIONS: usize = 2;
 const ROUND: usize = 20;
 /// How long to wait for a further watch event.
 const EVENTS_WAIT: Duration = Duration::from_millis(30);
+/// The nodes that get quotas.
+const QUOTA_PATHS: [&str; 2] = ["/a", "/b"];
 
 struct Server {
     sessions: Vec<(Client, Events)>,
@@ -154,7 +156,12 @@ impl Requests {
         self.one_of(&[-1, -1, -1, 0, 0, 1, 2, -2])
     }
 
-    fn acl(&mut self) -> Option<Vec<Acl>> {
+    /// Generates an ACL for the node. The ACLs that control access to quotas stay open, because
+    /// Gamekeeper intentionally requires more permissions to change a quota than ZooKeeper does.
+    fn acl(&mut self, path: &str) -> Option<Vec<Acl>> {
+        if matches!(path, "/" | "/zookeeper/quota") || QUOTA_PATHS.contains(&path) {
+            return Some(Acl::open());
+        }
         let entry = |perms, scheme: &str, id: &str| Acl::new(perms, Id::new(scheme, id));
         Some(match self.0.random_range(0..30) {
             0 => vec![],
@@ -188,11 +195,12 @@ impl Requests {
             (CreateOp::CreateTtl { ttl_ms }, 5),
             (CreateOp::CreateTtl { ttl_ms }, 6),
         ]);
+        let path = self.path();
         CreateRequest {
             op,
-            path: self.path(),
             data: self.data(),
-            acl: self.acl(),
+            acl: self.acl(&path),
+            path,
             flags,
         }
     }
@@ -232,7 +240,7 @@ impl Requests {
     /// Sets or deletes a quota as the shells do, or reads its usage. Hard limits and nested quotas
     /// are omitted because they differ intentionally.
     fn quota(&mut self) -> Request {
-        let quota = format!("/zookeeper/quota{}", self.one_of(&["/a", "/b"]));
+        let quota = format!("/zookeeper/quota{}", self.one_of(&QUOTA_PATHS));
         let nodes =
             ["", "/zookeeper_limits", "/zookeeper_stats"].map(|name| format!("{quota}{name}"));
         let create = |path: &String| {
@@ -276,8 +284,8 @@ impl Requests {
             63..67 => Request::get_children2(&path, watch),
             67..70 => Request::Read(ReadRequest::GetAcl { path }),
             70..74 => Request::Write(WriteRequest::SetAcl(SetAclRequest {
+                acl: self.acl(&path),
                 path,
-                acl: self.acl(),
                 version: self.version(),
             })),
             74..86 => {
