@@ -19,8 +19,8 @@ pub struct Arguments {
 /// Options of the shell. ZooKeeper's single-dash spellings work too: see [`accept_single_dashes`].
 #[derive(Args, Debug, Clone)]
 pub struct ShellOptions {
-    /// Connect to host[:port][,host[:port]][/chroot]. The default port is 2181, and all paths are
-    /// relative to the chroot.
+    /// Connect to `host[:port][,host[:port]][/chroot]`. The default port is 2181, and all paths
+    /// are relative to the chroot.
     #[arg(long, default_value = "localhost:2181")]
     pub server: String,
     /// Request this session timeout, in milliseconds.

@@ -33,7 +33,7 @@ const END: i32 = -1;
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum MultiOp {
-    /// A create, normalised to its standalone form by [`CreateRequest::in_multi`]. Its flags are
+    /// A create, normalised to its standalone form by `CreateRequest::in_multi`. Its flags are
     /// valid and its ACL is not null.
     Create(CreateRequest),
     Delete(DeleteRequest),

@@ -111,7 +111,7 @@ pub struct CreateRequest {
 impl CreateRequest {
     /// Returns the create mode, or the error code for invalid flags or an invalid TTL. As in
     /// ZooKeeper, the kind of node is determined by the operation rather than by the flags. Within
-    /// a multi the flags determine the kind, so [`CreateRequest::in_multi`] derives the operation
+    /// a multi the flags determine the kind, so `CreateRequest::in_multi` derives the operation
     /// from them.
     pub fn mode(&self) -> Result<CreateMode, ErrorCode> {
         let mode = match (self.op, self.flags) {

@@ -18,7 +18,7 @@ pub struct RunArguments {
     /// Write an HTML page with a timeline diagram of servers, clients and messages.
     #[arg(long, value_name = "FILE")]
     html: Option<PathBuf>,
-    /// Write a trace for https://ui.perfetto.dev, with messages as flows.
+    /// Write a trace for ui.perfetto.dev, with messages as flows.
     #[arg(long, value_name = "FILE")]
     trace: Option<PathBuf>,
     /// Print the state of every server at this time, in seconds.

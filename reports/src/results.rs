@@ -5,7 +5,7 @@
 //! partial write and is ignored.
 //!
 //! Files written by older versions remain readable because every new field has a default. Any other
-//! change requires a new [`VERSION`].
+//! change requires a new `VERSION`.
 
 use crate::rundir::{Error, Outcome, without_position};
 use serde::de::DeserializeOwned;

@@ -4,11 +4,11 @@
 //! |---|---|
 //! | [`commands`] | the table of commands, and how their lines are parsed |
 //! | `output` | formats responses and errors as text or JSON |
-//! | [`session`] | the connection to the servers |
+//! | `session` | the connection to the servers |
 //! | `endpoint` | chooses the address of each connection attempt |
 //! | `usage` | `du`: the largest subtrees |
-//! | [`quota`] | the quota commands |
-//! | [`prompt`] | reads commands from a terminal or a pipe |
+//! | `quota` | the quota commands |
+//! | `prompt` | reads commands from a terminal or a pipe |
 
 pub mod commands;
 mod endpoint;

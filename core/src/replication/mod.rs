@@ -77,7 +77,7 @@ pub struct Replication {
 
 impl Replication {
     /// Starts recovery. A snapshot is due after `snapshot_txns` transactions or
-    /// `snapshot_log_bytes` of log, unless [`SnapshotSchedule`] requires one earlier.
+    /// `snapshot_log_bytes` of log, unless `SnapshotSchedule` requires one earlier.
     pub fn new(
         config: ZabConfig,
         store: StoreConfig,

@@ -10,7 +10,7 @@
 //! Repeating one is free, a new user name is cheap, and another password for a known user name
 //! counts as a failure.
 //!
-//! Invariant: the state is bounded by [`ADDRESSES_MAX`], [`CREDENTIALS_MAX`] and the number of open
+//! Invariant: the state is bounded by `ADDRESSES_MAX`, `CREDENTIALS_MAX` and the number of open
 //! connections. An address is forgotten soon after it has paid its debt and has no connection.
 
 use crate::base::fair_queue::client_key;

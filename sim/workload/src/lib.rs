@@ -7,7 +7,7 @@
 //! | module | content |
 //! |---|---|
 //! | [`spec`] | the specification of a workload |
-//! | [`run`] | runs the clients of a workload |
+//! | [`mod@run`] | runs the clients of a workload |
 //! | `actor` | one client |
 //! | `application` | checks the client library against what the application submitted |
 //! | `time_limit` | timeouts for a client's waits |
