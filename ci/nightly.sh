@@ -1,13 +1,16 @@
 #!/usr/bin/env bash
 # The nightly checks: new seeds, crash tests of real servers, all mutants, and every other check
 # that is too slow for ci/check.sh. Every part runs, even if an earlier part failed.
+# .github/workflows/nightly.yml schedules the parts.
 #
-#   ci/nightly.sh              everything; three to four hours on two cores
-#   ci/nightly.sh sweeps …     only these parts; the variable `known` below lists their names
+#   ci/nightly.sh              everything, which takes many hours
+#   ci/nightly.sh sweeps …     only these parts
+#   ci/nightly.sh --list       print the names of the parts
 #
 #   FIRST=700000 ci/nightly.sh     start at this seed (default: a different range each day)
-#   SCALE=10 ci/nightly.sh         run this percentage of the seeds
+#   SCALE=10 ci/nightly.sh         run this percentage of the seeds, durations and mutants
 #   NIGHT=runs/mine ci/nightly.sh  write failures and reports here (default: runs/night-DATE)
+#   DEFAULT_SWEEP=no ci/nightly.sh omit the sweep at the default fault intensity
 #
 # Writes report.txt, which lists each sweep failure and when it first appeared, the simulation speed,
 # and the result of each part. Exit code: 0 if everything passed except the failures in
@@ -15,8 +18,12 @@
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
-known="sweeps logless scenarios zab determinism speed crashes changes leaders faults fuzz hostile waits"
+known="sweeps logless scenarios zab determinism speed criterion crashes changes leaders faults fuzz hostile waits"
 known+=" imports takeover upgrade disks deployments chart kerberos page published porcupine compare rustdoc advisories examples mutants"
+if [ "$*" = --list ]; then
+    tr ' ' '\n' <<<"$known"
+    exit
+fi
 parts=${*:-$known}
 for part in $parts; do
     case " $known " in
@@ -49,6 +56,21 @@ part() {
     [ $code -eq 0 ] || failed+=("$name")
 }
 
+# AMOUNT MINIMUM: prints SCALE percent of the amount, but at least the minimum.
+scaled() { echo $(($1 * scale / 100 > $2 ? $1 * scale / 100 : $2)); }
+
+# PACKAGE…: installs the Debian packages that are missing. A failure is only a warning, because the
+# system may provide the same tools in another way.
+install_packages() {
+    local package missing=()
+    for package; do
+        [ "$(dpkg-query -Wf '${db:Status-Status}' "$package" 2>/dev/null)" = installed ] || missing+=("$package")
+    done
+    [ ${#missing[@]} = 0 ] ||
+        { apt-get -q update && apt-get -qy --no-install-recommends install "${missing[@]}"; } >/dev/null ||
+        echo "ci/nightly.sh: failed to install ${missing[*]}, which needs root and apt-get" >&2
+}
+
 # NAME FLAG…: runs a sweep in its own directory. The verdicts of all sweeps are evaluated at the
 # end.
 sweep() {
@@ -59,20 +81,18 @@ sweep() {
 # COMMAND…: runs a sweep. Exit codes 1 and 3 are verdicts, which `summary` evaluates, not errors.
 swept() { "$@" || case $? in 1 | 3) ;; *) return 1 ;; esac; }
 
-# NAME COUNT [FLAG…]: sweeps the next COUNT seeds of this nightly run.
-offset=0
+# NAME COUNT OFFSET [FLAG…]: sweeps COUNT seeds, from this offset in the range of the nightly run.
 seeds() {
-    local name=$1 count=$(($2 * scale / 100 + 1)) from=$((first + offset))
-    shift 2
+    local name=$1 count=$(($2 * scale / 100 + 1)) from=$((first + $3))
+    shift 3
     sweep "$name" --seeds "$from..$((from + count))" "$@"
-    offset=$((offset + 20000))
 }
 
 sweeps() {
-    seeds default 6000
-    seeds intensity-3 3000 --intensity 3
-    seeds intensity-8 500 --intensity 8
-    seeds gentle 500 --intensity 0.3
+    if [ "${DEFAULT_SWEEP:-}" != no ]; then seeds default 6000 0; fi
+    seeds intensity-3 3000 20000 --intensity 3
+    seeds intensity-8 500 40000 --intensity 8
+    seeds gentle 500 60000 --intensity 0.3
 }
 
 # Checks runs from the client history alone, as for a real cluster.
@@ -111,16 +131,19 @@ speed() {
         --ignored --nocapture scaling
 }
 
+# Benchmarks the commit path at this commit and at the previous one, and reports the ratio.
+criterion() { part criterion ci/steps/criterion.sh; }
+
 # Runs three real servers, which are killed every few seconds and restarted immediately.
 crashes() {
-    cargo build --release --quiet --locked --bins
     SERVER=${CARGO_TARGET_DIR:-target}/release/gamekeeper CLIENTS='' KEEP=$reports/crashes-kept \
-        part crashes ci/steps/apache.sh 600 "$((first % 30000))"
+        part crashes ci/steps/apache.sh "$(scaled 600 30)" "$((first % 30000))"
 }
 
 # NAME: runs the nightly tests in ci/e2e/test_NAME.py against the built server.
 e2e() {
     local venv=${CARGO_TARGET_DIR:-target}/clients
+    install_packages python3-venv
     python3 -m venv "$venv" &&
         "$venv/bin/pip" install -q --disable-pip-version-check kazoo==2.11.0 pytest==9.2.0 zookeeper-utils==0.0.3 pyyaml==6.0.5 &&
         PYTHONDONTWRITEBYTECODE=1 "$venv/bin/pytest" -q -s -p no:cacheprovider -m nightly "ci/e2e/test_$1.py"
@@ -140,18 +163,14 @@ upgrade() { part upgrade upgrade_tests; }
 # Checks that a leader failure is invisible to clients of the other servers, including ClickHouse if
 # it is installed.
 leaders() {
-    if [ "$(id -u)" = 0 ] && command -v apt-get >/dev/null; then
-        { apt-get update && apt-get install -y --no-install-recommends clickhouse-server; } >/dev/null || true
-    fi
+    install_packages clickhouse-server
     part leaders e2e leaders
     cat "$reports/leaders.txt"
 }
 
 # Tests real servers under partitions, network delay, slow disks and DNS outages. Fails without root.
 faults() {
-    if [ "$(id -u)" = 0 ] && ! command -v ip >/dev/null && command -v apt-get >/dev/null; then
-        { apt-get update && apt-get install -y --no-install-recommends iproute2; } >/dev/null || true
-    fi
+    install_packages iproute2
     SEED=$first KEEP=$reports/faults-kept part faults e2e faults
     cat "$reports/faults.txt"
 }
@@ -162,7 +181,7 @@ fuzz() {
     for target in ci/fuzz/fuzz_targets/*.rs; do
         target=$(basename "$target" .rs)
         part "$target" cargo +nightly fuzz run --fuzz-dir ci/fuzz -O "$target" -- \
-            -max_total_time=$((600 * scale / 100 + 1))
+            -max_total_time=$((600 * scale / 100 + 1)) -artifact_prefix="$(realpath "$reports")/$target-"
     done
 }
 
@@ -170,7 +189,7 @@ fuzz() {
 hostile() { HOSTILE_SECONDS=$((36 * scale)) part hostile ci/steps/clients.sh -k test_hostile; }
 
 # Checks that one client's expensive requests cannot delay other clients for long.
-waits() { part waits e2e waits; }
+waits() { WAITS_SECONDS=$(scaled 10 2) part waits e2e waits; }
 
 # Imports the files of a real Apache ZooKeeper, and limits the CPU time for a million znodes.
 apache_files() { ci/steps/install-clients.sh && SEED=$first e2e import; }
@@ -181,10 +200,14 @@ imports() {
 
 # Takes over Apache ZooKeeper ensembles under writing clients, and kills a server at each step.
 takeover_tests() { ci/steps/install-clients.sh && e2e takeover; }
-takeover() { part takeover takeover_tests; }
+takeover() { TAKEOVER_NODES=${TAKEOVER_NODES:-$(scaled 100000 5000)} part takeover takeover_tests; }
 
 # Fills real file systems, and checks that deleting znodes makes the ensemble writable again.
-disks() { part disks e2e full_disks; }
+# Fails without root.
+disks() {
+    install_packages iproute2
+    part disks e2e full_disks
+}
 
 # Starts ensembles from the configurations that deployment tools generate.
 generated_configurations() { ci/steps/install-kerberos.sh && e2e deployments; }
@@ -192,9 +215,7 @@ deployments() { part deployments generated_configurations; }
 
 # Runs the pods of the Helm chart and of the Compose file in namespaces. Fails without root.
 chart_tests() {
-    if [ "$(id -u)" = 0 ] && ! hash ip bwrap 2>/dev/null && command -v apt-get >/dev/null; then
-        { apt-get update && apt-get install -y --no-install-recommends iproute2 bubblewrap; } >/dev/null || true
-    fi
+    install_packages iproute2 bubblewrap default-jre-headless libzookeeper-java
     ci/steps/install-tools.sh && PATH=$PATH:$(realpath -m "${CARGO_TARGET_DIR:-target}/tools/bin") e2e chart
 }
 chart() { part chart chart_tests; }
@@ -210,12 +231,18 @@ page() { part page ci/steps/page.sh; }
 published() { part published ci/steps/published.sh; }
 
 # zkcheck and Porcupine must agree. The histories are short, so that Porcupine needs little memory.
-porcupine() { part porcupine ci/steps/porcupine.sh 5 10000 3; }
+porcupine() {
+    install_packages golang-go
+    part porcupine ci/steps/porcupine.sh 5 10000 "$(scaled 3 1)"
+}
 
 # Gamekeeper and Apache ZooKeeper must respond identically to random requests.
-compare() { part compare ci/steps/compare.sh "$first" $((20 * scale / 100 + 1)); }
+compare() {
+    install_packages default-jre-headless python3-venv
+    part compare ci/steps/compare.sh "$first" $((20 * scale / 100 + 1))
+}
 
-rustdoc() { RUSTDOCFLAGS="--cfg madsim -D warnings" part rustdoc cargo doc --workspace --no-deps --locked; }
+rustdoc() { RUSTDOCFLAGS="--cfg madsim -D warnings" part rustdoc cargo doc --workspace --no-deps --locked --keep-going; }
 
 # Fetches the RustSec advisory database, so it needs internet access.
 check_advisories() {
@@ -230,7 +257,12 @@ examples() {
         part examples ci/steps/examples.sh $((500 * scale / 100 + 1)) "$first"
 }
 
-mutants() { part mutants ci/mutants.sh --first "$first" --seeds $((1000 * scale / 100 + 1)); }
+# SCALE reduces the number of mutants and not of seeds, because a mutant may survive a short sweep.
+mutants() {
+    local names
+    mapfile -t names < <(basename -s .patch ci/mutants/*.patch)
+    part mutants ci/mutants.sh --first "$first" --seeds 1000 "${names[@]:0:$(scaled ${#names[@]} 3)}"
+}
 
 # Summarises the failures of all sweeps in this nightly run, and when each first appeared.
 summary() {
@@ -244,7 +276,7 @@ for wanted in $parts; do "$wanted"; done
 [ ! -d "$reports/sweeps" ] || part summary summary
 {
     echo "$(basename "$reports"): seeds from $first, revision $(git rev-parse --short=12 HEAD)"
-    cat "$reports/summary.txt" "$reports/speed-figures" 2>/dev/null || true
+    cat "$reports/summary.txt" "$reports/speed-figures" "$reports/criterion.txt" 2>/dev/null || true
     printf '\n'
     cat "$reports/parts"
 } >"$reports/report.txt"

@@ -97,7 +97,7 @@ def escape(binary, root, volumes):
 @pytest.mark.parametrize("volumes", [["dataDir"], ["dataDir", "dataLogDir"]], ids=["shared", "separate"])
 def test_deleting_nodes_recovers_from_full_disks(binary, tmp_path, volumes):
     if not shutil.which("unshare") or subprocess.run([*UNSHARE, "true"], capture_output=True).returncode != 0:
-        pytest.skip("needs the permission to create namespaces")
+        pytest.fail("needs the permission to create namespaces")
     subprocess.run([*UNSHARE, sys.executable, __file__, binary, tmp_path, *volumes], check=True)
 
 

@@ -7,12 +7,15 @@ if a latency exceeded 100 ms, or 300 ms for requests that must be processed in o
 The requests in PRODUCTS multiply sizes that a client chooses. For those, a latency is measured as the CPU
 time that the server spends during it, which other load on the machine hardly changes. It must be under
 200 ms, and there must be no election. Needs the loopback ports 25001 to 25203.
+
+WAITS_SECONDS (10) is the duration of each case.
 """
 
 import collections
 import contextlib
 import functools
 import multiprocessing
+import os
 import pathlib
 import queue
 import random
@@ -29,7 +32,7 @@ import pytest
 pytestmark = pytest.mark.nightly
 
 PORT = 25000
-SECONDS = 10
+SECONDS = int(os.environ.get("WAITS_SECONDS", 10))
 WAIT_MS_MAX = 100
 # These requests are atomic, so the server cannot spread them over several steps.
 ONE_STEP_MS_MAX = 300

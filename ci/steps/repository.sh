@@ -10,9 +10,16 @@ mdbook build docs
 # Links are checked in the Markdown sources, because some point to repository files outside the book.
 lychee --offline --include-fragments --no-progress ./*.md 'docs/**/*.md'
 actionlint .github/workflows/*.yml
+scheduled=$(sed -n 's/^ *- parts: \([^#]*\).*/\1/p' .github/workflows/nightly.yml | xargs -n 1 | sort)
+diff <(ci/nightly.sh --list | sort) - <<<"$scheduled" || {
+    echo "repository.sh: each part of ci/nightly.sh (<) must be in exactly one job of .github/workflows/nightly.yml (>)" >&2
+    exit 1
+}
 shellcheck packaging/*.sh packaging/release/{postinst,prerm} packaging/helm/gamekeeper/files/*.sh
 for values in packaging/helm/gamekeeper/values.yaml ci/steps/chart-values.yaml; do
     helm lint --strict packaging/helm/gamekeeper --values "$values"
     helm template zk packaging/helm/gamekeeper --values "$values" >/dev/null
 done
 cargo deny --locked check licenses bans sources
+# The fuzz targets are a separate workspace, so no other check notices a stale lock file.
+cargo update --quiet --workspace --locked --manifest-path ci/fuzz/Cargo.toml

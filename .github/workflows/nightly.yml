@@ -1,0 +1,98 @@
+# Runs every part of ci/nightly.sh, nightly or when started manually. Each job shows its report in
+# the run summary, and uploads its logs and failing runs.
+name: nightly
+on:
+  schedule:
+    - cron: "0 3 * * *"
+  workflow_dispatch:
+    inputs:
+      scale:
+        description: Percentage of the seeds, durations and mutants
+        default: "100"
+      first:
+        description: First seed (by default, a different one each day)
+permissions:
+  contents: read
+defaults:
+  run:
+    shell: bash
+jobs:
+  nightly:
+    name: ${{ matrix.parts }}
+    strategy:
+      fail-fast: false
+      matrix:
+        # ci/steps/repository.sh checks that each part is in exactly one `- parts:` line.
+        include:
+          - parts: sweeps scenarios
+            history: true
+          - parts: logless determinism
+          - parts: zab
+          - parts: mutants
+          - parts: examples
+            setup: rustup component add clippy
+          - parts: fuzz
+            setup: rustup toolchain install nightly --profile minimal && cargo install --locked cargo-fuzz@0.13.2
+          - parts: criterion
+          - parts: speed waits
+          - parts: hostile
+          - parts: crashes faults disks
+          - parts: changes leaders upgrade
+          - parts: imports takeover compare
+          - parts: deployments kerberos chart
+            micromamba: true
+          - parts: published porcupine page
+          - parts: rustdoc advisories
+            micromamba: true
+    runs-on: ubuntu-latest
+    # The parts install their own Debian packages, create namespaces, mount file systems and use ptrace.
+    container:
+      image: rust:1-bookworm
+      options: --init --privileged
+    env:
+      DEBIAN_FRONTEND: noninteractive
+      # sweep.yml runs far more seeds at the default fault intensity.
+      DEFAULT_SWEEP: "no"
+      FIRST: ${{ inputs.first }}
+      NIGHT: runs/night-${{ github.run_number }}
+      SCALE: ${{ inputs.scale || 100 }}
+    steps:
+      # `criterion`, `upgrade` and `examples` build earlier commits.
+      - uses: actions/checkout@v6
+        with:
+          fetch-depth: 0
+      # The checkout belongs to the runner's user, not to the container's root.
+      - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
+      - uses: mamba-org/setup-micromamba@v2
+        if: matrix.micromamba
+        with:
+          micromamba-binary-path: /usr/local/bin/micromamba
+          init-shell: none
+      - run: ${{ matrix.setup }}
+        if: matrix.setup
+      # The history records when each sweep failure first appeared.
+      - uses: actions/cache/restore@v5
+        if: matrix.history
+        with:
+          path: runs/nights.jsonl
+          key: nightly-${{ github.run_id }}-${{ github.run_attempt }}
+          restore-keys: nightly-
+      # The timeout leaves time for the upload within a job's limit of six hours.
+      - run: ci/nightly.sh ${{ matrix.parts }}
+        timeout-minutes: 330
+      - uses: actions/cache/save@v5
+        if: always() && matrix.history
+        with:
+          path: runs/nights.jsonl
+          key: nightly-${{ github.run_id }}-${{ github.run_attempt }}
+      - name: Collect the reports
+        if: always()
+        run: |
+          { echo '```'; cat "$NIGHT/report.txt" || echo "ci/nightly.sh did not finish"; echo '```'; } >>"$GITHUB_STEP_SUMMARY"
+          tar -czf reports.tar.gz runs
+      - uses: actions/upload-artifact@v7
+        if: always()
+        with:
+          name: ${{ matrix.parts }}
+          path: reports.tar.gz
+          retention-days: 14
