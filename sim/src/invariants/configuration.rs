@@ -1,7 +1,10 @@
 //! The simulator's own model of configurations and quorums. It shares no code with the server's.
+//!
+//! The voters are the participants in the text of `/zookeeper/config`, because an operator counts
+//! those when deciding how many servers may fail.
 
 use gamekeeper_core::base::{Epoch, Event, ServerId, Zxid};
-use gamekeeper_core::members::MemberEntries;
+use gamekeeper_core::members::{self, MemberEntries};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
@@ -26,23 +29,25 @@ impl Configuration {
         let Event::Configuration(reported) = event else {
             return None;
         };
-        let voters = |members: &MemberEntries| {
-            let voters = members.iter().filter(|(_, member)| !member.observes);
-            let replicas = voters.map(|(server, member)| Replica {
-                server: *server,
-                incarnation: member.incarnation.map(|id| id.to_wire() as u64),
-            });
-            replicas.collect()
+        let mut configuration = Configuration {
+            voter_sets: Vec::new(),
+            observers: BTreeSet::new(),
         };
-        let observers = reported
-            .members
-            .iter()
-            .filter(|(_, member)| member.observes);
-        let sets = reported.outgoing.iter().chain([&reported.members]);
-        let configuration = Configuration {
-            voter_sets: sets.map(voters).collect(),
-            observers: observers.map(|(server, _)| *server).collect(),
-        };
+        for members in reported.outgoing.iter().chain([&reported.members]) {
+            let text = published(reported, members);
+            let replica = |server| Replica {
+                server,
+                incarnation: members[&server].incarnation.map(|id| id.to_wire() as u64),
+            };
+            // A standalone server publishes nothing.
+            let voters = if text.is_empty() {
+                members.keys().copied().map(replica).collect()
+            } else {
+                with_role(&text, ":participant").map(replica).collect()
+            };
+            configuration.voter_sets.push(voters);
+            configuration.observers = with_role(&text, ":observer").collect();
+        }
         Some((reported.zxid, configuration))
     }
 
@@ -57,10 +62,25 @@ impl Configuration {
     }
 }
 
-/// The size of a majority of these voters. Voters whose incarnation is unknown are not counted.
+/// The text of `/zookeeper/config` while `members` are the only members.
+fn published(reported: &members::Configuration, members: &MemberEntries) -> String {
+    members::Configuration::first(reported.zxid, reported.ensemble, members.clone()).text()
+}
+
+/// The servers whose line in the text of `/zookeeper/config` has this role.
+pub fn with_role(text: &str, role: &str) -> impl Iterator<Item = ServerId> {
+    text.lines().filter_map(move |line| {
+        let (id, rest) = line.strip_prefix("server.")?.split_once('=')?;
+        id.parse()
+            .ok()
+            .filter(|_| rest.contains(role))
+            .map(ServerId)
+    })
+}
+
+/// The size of a majority of these voters.
 pub fn majority(voters: &BTreeSet<Replica>) -> usize {
-    let admitted = voters.iter().filter(|voter| voter.incarnation.is_some());
-    admitted.count() / 2 + 1
+    voters.len() / 2 + 1
 }
 
 impl fmt::Display for Replica {

@@ -121,13 +121,6 @@ impl Deployment {
         }
     }
 
-    /// True if the file of `server` has the current address of a member, which may be the server
-    /// itself.
-    pub fn lists_member_address(&self, server: ServerId) -> bool {
-        let mut lines = self.files[&server].lines.iter();
-        lines.any(|(id, line)| self.desired.contains(*id) && line.host == self.hosts[id])
-    }
-
     pub fn update_file(&mut self, server: ServerId) {
         self.files.insert(server, self.current_file(server));
     }

@@ -68,9 +68,6 @@ pub(super) struct Conductor {
     /// When the conductor's latest wait began. If the wait times out, this is the start of the
     /// stall.
     stall_ns: u64,
-    /// The members that run while the ensemble converges, and the time by which a leader must have
-    /// noticed that the others are down. `None` in the other phases.
-    survivors: Option<(Vec<ServerId>, u64)>,
     stop: Stop,
     /// The host of the client that wrote after the faults ended, and the path of the znode that it
     /// created.
@@ -143,7 +140,6 @@ impl Conductor {
             healthy_clients,
             armed: (Vec::new(), 0),
             stall_ns: 0,
-            survivors: None,
             stop,
             writer: None,
             client_results,
@@ -170,10 +166,7 @@ impl Conductor {
         let Some(survivors) = self.heal().await else {
             return;
         };
-        let timeout_ns = election_ms_max(&self.scenario.settings.timing) * NS_PER_MS;
-        self.survivors = Some((survivors.clone(), self.world.now_ns() + timeout_ns));
         self.converge(&survivors).await;
-        self.survivors = None;
         if !self.has_failed() {
             self.await_expiry().await;
             self.do_final_reads(&survivors).await;
@@ -398,7 +391,6 @@ impl Conductor {
                     };
                     self.operator
                         .observe_configuration(server, is_joint, controls);
-                    self.restart_needed_voters();
                 }
                 Signal::Recovered(server) => self.nemesis.observe_recovery(server.0),
                 Signal::Halted(server) => {
@@ -411,18 +403,6 @@ impl Conductor {
                 }
                 Signal::InvariantViolated => {}
             }
-        }
-    }
-
-    /// Restarts the voters that were left down, if a quorum now needs them. This can happen if they
-    /// were killed while the leader was admitting new voters. The deadline for convergence is not
-    /// extended.
-    fn restart_needed_voters(&mut self) {
-        if let Some((running, noticed_ns)) = &self.survivors
-            && self.world.now_ns() <= *noticed_ns
-            && self.state.lock().is_blocked_by_partial_admission(running)
-        {
-            self.nemesis.heal_all(&mut self.injector);
         }
     }
 

@@ -10,9 +10,7 @@ use crate::invariants::ensembles::Ensembles;
 use crate::invariants::{EventSource, Invariant, Violation};
 use bytes::Bytes;
 use gamekeeper_core::base::event::{DiskCondition, Notice, Role};
-use gamekeeper_core::base::{
-    Epoch, Event, FeatureLevel, Input, Problem, ServerId, SessionId, Zxid,
-};
+use gamekeeper_core::base::{Epoch, Event, FeatureLevel, Input, ServerId, SessionId, Zxid};
 use gamekeeper_reports::rundir;
 use gamekeeper_server::Flow;
 use gamekeeper_world::lock;
@@ -84,8 +82,6 @@ pub struct ServerStatus {
     configured_at: Zxid,
     /// When this process logged or recovered that configuration, in ns.
     pub configured_ns: u64,
-    /// This process has warned that its peers have no address in common with it.
-    pub has_rejected_peers: bool,
 }
 
 impl ServerStatus {
@@ -534,9 +530,6 @@ impl RunState {
                 (status.level, status.configured_at) = (last.level, last.zxid);
                 status.configured_ns = by.at_ns;
                 status.is_member = last.member(by.server).is_some();
-            }
-            Event::Notice(Notice::Problem(Problem::OtherDeployment(_))) => {
-                self.status(by.server).has_rejected_peers = true;
             }
             Event::Notice(_)
             | Event::EpochAccepted(_)

@@ -117,18 +117,6 @@ impl RunState {
             && self.survives_change_to(&self.deployment.desired.voters, is_available)
     }
 
-    /// True if the leader has admitted only some of the new voters, and `running` contains no
-    /// majority of the admitted voters. The ensemble is then unavailable until another admitted
-    /// voter returns, as OPERATING.md describes for `reconfig`.
-    pub(super) fn is_blocked_by_partial_admission(&self, running: &[ServerId]) -> bool {
-        let is_admitted = |voter: &Replica| voter.incarnation.is_some();
-        let counts = |voter: &&Replica| is_admitted(voter) && running.contains(&voter.server);
-        self.in_force()
-            .flat_map(|configuration| &configuration.voter_sets)
-            .filter(|voters| !voters.iter().all(is_admitted))
-            .any(|voters| voters.iter().filter(counts).count() < majority(voters))
-    }
-
     /// True if every configuration that may be in force has the desired ids and roles.
     pub(super) fn has_desired_membership(&self) -> bool {
         let Roster { voters, observers } = &self.deployment.desired;

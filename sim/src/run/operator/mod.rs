@@ -16,7 +16,6 @@ use super::hosts::WorldBuilder;
 use super::run_state::RunState;
 use crate::scenario::{Aim, PlannedAction, election_ms_max};
 use copy::RestoredCopy;
-use gamekeeper_core::base::event::Role;
 use gamekeeper_core::base::{FeatureLevel, Input, ServerId};
 use gamekeeper_reports::rundir::OPERATOR_STOP;
 use gamekeeper_runner::nemesis::{FaultInjector, Nemesis};
@@ -201,31 +200,10 @@ impl Operator {
                     return self.steps.push_front(step);
                 }
                 self.since_ns = self.now_ns();
-            } else if let Some(id) = self.locked_out_member() {
-                *self
-                    .state()
-                    .actions
-                    .entry("repair-file".into())
-                    .or_default() += 1;
-                self.steps = [Step::Stop(id), Step::UpdateFile(id), Step::Start(id)].into();
             } else if !self.begin_action(controls) {
                 return;
             }
         }
-    }
-
-    /// Finds a new member that still rejects its peers after the faults have ended, because its log
-    /// does not record its addition and its file has no member's address. The operator must update
-    /// that file. See "Reconfiguration with `reconfig`" in OPERATING.md.
-    fn locked_out_member(&self) -> Option<ServerId> {
-        let state = self.are_faults_over.then(|| self.state())?;
-        state.deployment.desired.members().find(|id| {
-            let status = &state.statuses[id];
-            status.role == Some(Role::Looking)
-                && status.has_rejected_peers
-                && !status.is_member
-                && !state.deployment.lists_member_address(*id)
-        })
     }
 
     /// Handles a configuration entry that `server` has created: injects the pending [`Aim`] if it
