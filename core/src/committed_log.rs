@@ -9,7 +9,7 @@ use crate::base::{Epoch, FeatureLevel, Incarnation, LinkId, Mono, ServerId, Sess
 use crate::members::Configuration;
 use crate::txn::{self, Txn, TxnError, TxnHeader};
 use bytes::Bytes;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
 
@@ -158,8 +158,18 @@ pub enum Update {
     /// This server's prospect of getting a leader has changed. The initial value is
     /// [`LeaderProspect::None`].
     Prospect(LeaderProspect),
-    /// The replicas that are caught up with this leader, the leader included.
-    Synced(BTreeMap<ServerId, Incarnation>),
+    /// The servers on which this leader can base a reconfiguration.
+    Synced {
+        /// The replicas that are caught up, the leader included.
+        synced: BTreeMap<ServerId, Incarnation>,
+        /// The removed servers that are connected. They can catch up once they are members.
+        excluded: BTreeSet<ServerId>,
+    },
+    /// The configurations from this zxid on have the addresses of this deployment. Others may have
+    /// those of the original of a restored copy, and must not be published.
+    OwnAddresses {
+        since: Option<Zxid>,
+    },
     /// Stop proposing requests (true), because the leadership is being transferred, or continue
     /// (false).
     Pause(bool),

@@ -53,7 +53,7 @@ const INVARIANTS: [(&str, &str, &str); 62] = [
     ("CompleteClose", "the transaction that closes a session lists all of its ephemeral nodes", "a closeSession that ignores ephemeral nodes whose creation is not yet committed"),
     ("PromptDelivery", "a server begins to deliver as soon as it learns that a durable entry is committed", "an acknowledgement or a commit that was ignored during synchronisation"),
     ("LeaderIsVoter", "a leader proposes nothing once it is no longer a voter", "a leader that does not step down after it has become an observer"),
-    ("RewriteIsRecorded", "a server's configuration records the fingerprint of the zoo.cfg that the server has written", "a rewrite before the commit of its fingerprint, or a leader that drops fingerprints"),
+    ("RewriteIsRecorded", "a server stores the hash of a zoo.cfg before it writes that file", "a rewrite that does not wait for the epoch record"),
     ("SerialReconfig", "no reconfig request takes effect while the configuration is joint", "a check for a reconfiguration in progress that ignores uncommitted entries"),
     ("PromisedOnce", "a server promises each epoch to at most one leader", "a comparison that accepts an equal epoch as new"),
     ("EpochIsDurable", "both copies of the epoch record are durable before a server acts on it", "a missing fsync"),

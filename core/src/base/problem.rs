@@ -144,14 +144,20 @@ pub enum Problem {
     #[error("zoo.cfg lists {file}, but the ensemble has {ensemble}. {}", remedy(.file, .ensemble))]
     MembershipDiffers { file: Roles, ensemble: Roles },
     #[error(
-        "the server.N lines in this server's files are out of date and could not be rewritten. Check that this \
-         server and the leader can connect to each other's quorum port. If they can, make zoo.cfg and its directory \
-         writable and restart the server, or copy the output of `zkcli config` into the file"
+        "the server.N lines in this server's files are out of date and could not be rewritten. Make zoo.cfg and \
+         its directory writable and restart the server, or copy the output of `zkcli config` into the file"
     )]
     FileOutdated,
     #[error(
-        "servers {} are members, but no running server lists their addresses in zoo.cfg, so /zookeeper/config omits \
-         them. Voters among them still count toward the quorum: start them, or remove them from the ensemble",
+        "zoo.cfg and /zookeeper/config have different addresses for servers {}. With reconfigEnabled, editing a \
+         file publishes nothing: run `reconfig -add` with the right lines, or copy the output of `zkcli config` \
+         into the file and restart this server",
+        id_list(.0)
+    )]
+    AddressesDiffer(Vec<ServerId>),
+    #[error(
+        "servers {} are members, but no running server lists their addresses in zoo.cfg. Voters among them still \
+         count toward the quorum: start them, or remove them (with reconfigEnabled, by `reconfig -remove`)",
         id_list(.0)
     )]
     AddressUnknown(Vec<ServerId>),

@@ -7,7 +7,7 @@
 //! `docs/ZAB.md` has the safety argument. In Raft: section 6, joint consensus. In etcd:
 //! `quorum.JointConfig`.
 
-use super::{Fingerprint, Member, Members, Roles};
+use super::{Member, Members, Roles};
 use crate::base::limits::MEMBERS_MAX;
 use crate::base::{EnsembleId, FeatureLevel, Incarnation, ReplicaId, ServerId, Zxid};
 use crate::jute::{JuteError, Reader, Writer};
@@ -15,25 +15,24 @@ use std::collections::BTreeMap;
 
 /// How many earlier ensemble ids a recovered ensemble remembers.
 const RETIRED_MAX: usize = 8;
+/// The line that is published for a member whose address is unknown. The name never resolves
+/// (RFC 2606), and ZooKeeper's parser requires two different ports.
+const UNKNOWN_ADDRESS: &str = "unknown.invalid:0:1";
 
 /// What a configuration records about one member: its role, its incarnation and its address.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct MemberEntry {
-    /// True for an observer.
+    /// True if the operator has requested an observer.
     pub observes: bool,
-    /// The incarnation that votes. Observers have none. A new voter has none either, and does not
-    /// count toward a quorum until it has caught up and a reconfiguration has admitted it.
+    /// The incarnation that votes. Observers have none. A requested participant has none either,
+    /// and is published as an observer, until it has caught up and the leader has admitted it.
     pub incarnation: Option<Incarnation>,
     /// The member's addresses, if they are known.
     pub line: Option<Member>,
-    /// True if a `reconfig` request set `line`, or if the member has since edited such a line in its
-    /// own file. `line` then overrides the line in each server's file. Otherwise `line` was copied
-    /// from one server's file and may not be valid on other hosts, for example behind NAT.
+    /// True if a `reconfig` request set `line`, which then overrides the line in each server's
+    /// file. Otherwise `line` was copied from one file and may not be valid on other hosts, for
+    /// example behind NAT.
     pub is_requested: bool,
-    /// The fingerprints of the member's file. The member uses the addresses in this configuration
-    /// only if its file matches one, so that a restored copy with another `zoo.cfg` never contacts
-    /// the original ensemble.
-    pub files: Vec<Fingerprint>,
 }
 
 pub type MemberEntries = BTreeMap<ServerId, MemberEntry>;
@@ -128,17 +127,20 @@ impl Configuration {
         }
     }
 
-    /// True if a majority of the voters in `roles` is caught up. A previously removed server cannot
-    /// catch up until it is added again. It therefore counts as caught up, provided that the
-    /// current voters that are caught up form a quorum and `roles` keeps all of them. They remain a
-    /// quorum, because the returning server does not count toward the quorum size until the leader
-    /// admits it.
-    pub fn may_change_to(&self, roles: &Roles, synced: &BTreeMap<ServerId, Incarnation>) -> bool {
-        let keeps_voters = self.is_quorum(|voter| synced.contains_key(&voter.server))
-            && voters(&self.members).all(|voter| {
-                roles.voters.contains(&voter.server) || !synced.contains_key(&voter.server)
+    /// Drafts the configuration that adds the servers of `draft` that are not members, as
+    /// observers. A removed server can catch up only after this step.
+    pub fn with_newcomers_of(&self, draft: &Configuration) -> Configuration {
+        let mut next = self.clone();
+        for (id, member) in &draft.members {
+            let (observes, line) = (true, member.line.clone());
+            next.members.entry(*id).or_insert(MemberEntry {
+                observes,
+                incarnation: None,
+                line: line.map(|line| Member { observes, ..line }),
+                ..*member
             });
-        roles.has_majority(|id| synced.contains_key(&id) || keeps_voters && self.was_removed(id))
+        }
+        next
     }
 
     /// Turns a draft into the entry at `zxid`, which follows `previous`.
@@ -217,19 +219,17 @@ impl Configuration {
         reached.min().expect("there is at least one side")
     }
 
-    /// True if one of `files` matches a fingerprint recorded for `server`, which allows that server
-    /// to use the stored addresses.
-    pub fn has_addresses_for(&self, server: ServerId, files: &[Fingerprint]) -> bool {
-        let member = self.member(server);
-        member.is_some_and(|member| member.files.iter().any(|file| files.contains(file)))
-    }
-
-    /// The server lines that clients see. During joint consensus these are the lines of the
-    /// outgoing members, so clients see a reconfiguration only once it reaches its final
-    /// configuration.
+    /// The server lines that clients see. The participants are exactly the voters. During joint
+    /// consensus these are the outgoing members, so clients see a reconfiguration only once it
+    /// reaches its final configuration. A standalone server has no lines.
     pub fn lines(&self) -> Members {
-        let members = self.outgoing.as_ref().unwrap_or(&self.members).iter();
-        let lines = members.filter_map(|(id, member)| Some((*id, member.line.clone()?)));
+        let members = self.outgoing.as_ref().unwrap_or(&self.members);
+        let unknown = || Member::parse(UNKNOWN_ADDRESS).filter(|_| members.len() > 1);
+        let lines = members.iter().filter_map(|(id, member)| {
+            let line = member.line.clone().or_else(unknown)?;
+            let observes = member.incarnation.is_none();
+            Some((*id, Member { observes, ..line }))
+        });
         Members(lines.collect())
     }
 
@@ -323,19 +323,20 @@ impl MemberEntry {
         out.long(self.incarnation.map_or(0, Incarnation::to_wire));
         write_line(self.line.as_ref(), out);
         out.bool(self.is_requested);
-        out.vector(&self.files, |out, file| out.long(file.0 as i64));
+        out.count(0);
     }
 
     fn read(from: &mut Reader<'_>) -> Result<MemberEntry, JuteError> {
         let observes = from.bool()?;
-        let read_file = |from: &mut Reader<'_>| Ok(Fingerprint(from.long()? as u64));
-        Ok(MemberEntry {
+        let member = MemberEntry {
             observes,
             incarnation: Incarnation::from_wire(from.long()?).filter(|_| !observes),
             line: read_line(from)?,
             is_requested: from.bool()?,
-            files: from.vector(read_file)?.unwrap_or_default(),
-        })
+        };
+        // In a data directory of format 2, this list holds hashes of the member's file.
+        from.vector(|from| from.long())?;
+        Ok(member)
     }
 }
 
@@ -396,7 +397,6 @@ mod tests {
                 incarnation: (!line.observes).then(|| Incarnation::new(1)),
                 line: Some(line),
                 is_requested: id.0 == 1,
-                files: vec![Fingerprint(7)],
             };
             (id, member)
         };
@@ -433,6 +433,16 @@ mod tests {
     fn a_voter_that_is_not_admitted_does_not_enlarge_the_quorum() {
         let joint = configuration(3, 0).joint(&Members::numbered(4, 0).roles(), &BTreeMap::new());
         assert!(is_quorum(&joint, &[(1, 1), (2, 1)]));
+    }
+
+    #[test]
+    fn the_published_participants_are_the_voters() {
+        let mut three = configuration(3, 0);
+        three.members.get_mut(&ServerId(2)).unwrap().line = None;
+        three.members.get_mut(&ServerId(3)).unwrap().incarnation = None;
+        let expected = "server.1=s1:2888:3888:participant\nserver.2=unknown.invalid:0:1:participant\n\
+                        server.3=s3:2888:3888:observer\nversion=1";
+        assert_eq!(three.text(), expected);
     }
 
     #[test]

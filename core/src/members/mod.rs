@@ -225,11 +225,33 @@ pub fn id_list<'a>(ids: impl IntoIterator<Item = &'a ServerId>) -> String {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Fingerprint(pub u64);
 
-impl Fingerprint {
-    /// A marker that matches no file. It is recorded for an absent member whose line was taken from
-    /// another server's file. When the member returns, the line in its own file takes precedence,
-    /// unless a `reconfig` request has changed the line since.
-    pub const UNCONFIRMED: Fingerprint = Fingerprint(0);
+/// The versions of a server's `zoo.cfg` that belong to the same deployment as the addresses in its
+/// log. Each server keeps its own list on its own disk.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct KnownFiles {
+    /// The zxid of the first configuration with this deployment's addresses. Earlier ones may be
+    /// those of the original of a restored copy.
+    pub since: Zxid,
+    /// The file that the operator wrote, and then the server's own rewrites, newest first.
+    pub fingerprints: [Option<Fingerprint>; 8],
+    /// True while the operator's file contradicts the log. The server does not overwrite it.
+    pub is_disputed: bool,
+}
+
+impl KnownFiles {
+    pub fn contains(&self, file: Fingerprint) -> bool {
+        self.fingerprints.contains(&Some(file))
+    }
+
+    /// Adds a rewrite in place of the oldest one. The operator's file is kept, because a container
+    /// may be recreated with it.
+    pub fn add_rewrite(&mut self, file: Fingerprint) {
+        let rewrites = &mut self.fingerprints[1..];
+        let known = rewrites.iter().position(|known| *known == Some(file));
+        let replaced = known.unwrap_or(rewrites.len() - 1);
+        rewrites[..=replaced].rotate_right(1);
+        rewrites[0] = Some(file);
+    }
 }
 
 /// Server lines by server id.

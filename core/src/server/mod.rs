@@ -68,7 +68,7 @@ impl Server {
     pub fn new(config: ServerConfig) -> Server {
         let (zab, mut service) = (&config.zab, config.service.clone());
         service.members.may_change = zab.file.reconfig_enabled;
-        service.members.file = Some(zab.file.members().fingerprint());
+        service.members.is_standalone = zab.file.is_standalone();
         Server {
             service: Service::new(zab.me, zab.tick_ms, zab.sync_limit, zab.limits, service),
             replication: Replication::new(

@@ -40,7 +40,6 @@ use crate::base::work::{self, Meter};
 use crate::base::{ConnId, Event, Mono, Now, ServerId, SessionId, Zxid, earlier};
 use crate::base::{Outbox, Output};
 use crate::committed_log::LeaderProspect;
-use crate::members::Fingerprint;
 use crate::proto::Id;
 use crate::service::auth::{self, Accounts};
 use crate::service::session::SessionIds;
@@ -85,8 +84,8 @@ pub struct ClientConnections {
     leaderless_since: Option<Mono>,
     leads: bool,
     leader_serves: bool,
-    /// The fingerprint of the server lines in `zoo.cfg`.
-    file: Option<Fingerprint>,
+    /// See [`Update::OwnAddresses`](crate::committed_log::Update::OwnAddresses).
+    pub(super) own_since: Option<Zxid>,
     /// `standaloneEnabled`.
     may_be_standalone: bool,
     freshness: Freshness,
@@ -170,7 +169,7 @@ impl ClientConnections {
             leaderless_since: None,
             leads: false,
             leader_serves: config.leader_serves,
-            file: config.members.file,
+            own_since: None,
             may_be_standalone: config.members.voters_min > 1,
             freshness: Freshness::new(sync_limit * tick_ms),
             report_at: Mono(0),

@@ -387,7 +387,7 @@ impl Service {
                     &self.database,
                 );
                 proposer.rejects_growth = self.rejects_growth;
-                proposer.synced = synced;
+                proposer.reconfigs.synced = synced;
                 self.leader = Leader::This(Box::new(proposer));
                 let (clients, leader, mut context) = self.parts(now, out);
                 if let (Leader::This(proposer), Some(draft)) = (leader, configuration) {
@@ -426,11 +426,15 @@ impl Service {
                 let (clients, _, mut context) = self.parts(now, out);
                 clients.set_prospect(prospect, &mut context);
             }
-            Update::Synced(synced) => {
-                if let Leader::This(proposer) = &mut self.leader {
-                    proposer.synced = synced;
+            Update::Synced { synced, excluded } => {
+                if let (_, Leader::This(proposer), mut context) = self.parts(now, out) {
+                    (proposer.reconfigs.synced, proposer.reconfigs.excluded) = (synced, excluded);
+                    if proposer.reconfigs.deadline().is_some() {
+                        proposer.process_backlog(&mut context);
+                    }
                 }
             }
+            Update::OwnAddresses { since } => self.clients.own_since = since,
             Update::Pause(is_paused) => {
                 if let (_, Leader::This(proposer), mut context) = self.parts(now, out) {
                     proposer.is_paused = is_paused;

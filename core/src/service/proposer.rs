@@ -16,7 +16,7 @@
 use super::database::Database;
 use super::forwarding::{ForwardedRequest, ForwardedWrite, LeaderReply, RequestId};
 use super::outstanding_changes::OutstandingChanges;
-use super::reconfig::{self, MemberConfig};
+use super::reconfig::{Draft, Reconfigs};
 use super::scheduler::{Queue, Scheduler};
 use super::{ServiceConfig, StepContext, prep};
 use crate::base::event::Notice;
@@ -25,11 +25,11 @@ use crate::base::limits::{
     txn_bytes_max,
 };
 use crate::base::{
-    Epoch, Event, Incarnation, Mono, Now, Output, ServerId, SessionId, SessionOwner, Zxid, work,
+    Epoch, Event, Mono, Now, Output, ServerId, SessionId, SessionOwner, Zxid, earlier, work,
 };
 use crate::committed_log::{Command, Entry};
 use crate::members::{CONFIG, Configuration};
-use crate::proto::{ErrorCode, Password, ReconfigRequest, WriteRequest, perms};
+use crate::proto::{Password, ReconfigRequest, WriteRequest, perms};
 use crate::service::auth::{self, Identities};
 use crate::service::session::{SessionCheck, SessionTracker};
 use crate::service::tree::StoredStat;
@@ -116,11 +116,9 @@ pub struct Proposer {
     pub rejects_growth: bool,
     enforces_quotas: bool,
     is_audited: bool,
-    members: MemberConfig,
+    pub reconfigs: Reconfigs,
     /// The last configuration that is proposed or applied.
     configuration: Option<Arc<Configuration>>,
-    /// The replicas that are caught up.
-    pub synced: BTreeMap<ServerId, Incarnation>,
     /// A token bucket that limits how many nodes are counted for new quotas: the time of its last
     /// update, and the number of nodes that remained in the budget.
     node_budget: (Mono, usize),
@@ -170,9 +168,8 @@ impl Proposer {
             rejects_growth: false,
             enforces_quotas: config.enforces_quotas,
             is_audited: config.audit.is_some(),
-            members: config.members.clone(),
+            reconfigs: Reconfigs::new(config.members.clone(), tick_ms),
             configuration: database.lineage().configuration.clone(),
-            synced: BTreeMap::new(),
             node_budget: (now.mono, COUNTABLE_NODES_MAX),
             proposal_bytes: None,
         }
@@ -222,8 +219,9 @@ impl Proposer {
         if self.is_deferred {
             return Some(Mono::default());
         }
-        let expiry = self.tracker.deadline().filter(|_| !self.stopping)?;
-        Some(expiry.min(self.tracker.pause_check_at()))
+        let expiry = self.tracker.deadline().filter(|_| !self.stopping);
+        let expiry = expiry.map(|at| at.min(self.tracker.pause_check_at()));
+        earlier(expiry, self.reconfigs.deadline())
     }
 
     /// Proposes the closing of sessions that have expired, and continues with the backlog.
@@ -265,7 +263,7 @@ impl Proposer {
         match queue {
             Queue::Closes => !self.closes.iter().all(VecDeque::is_empty),
             Queue::ExpiredNodes => !self.expired.is_empty(),
-            Queue::Requests => !self.backlog.is_empty(),
+            Queue::Requests => !self.backlog.is_empty() && self.reconfigs.deadline().is_none(),
         }
     }
 
@@ -369,6 +367,7 @@ impl Proposer {
     pub fn process_backlog(&mut self, context: &mut StepContext<'_>) {
         let meter = context.database.tree().meter();
         self.is_deferred = false;
+        self.reconfigs.review_wait(context.now.mono);
         while self.may_propose(context.database)
             && let Some(queue) = self.scheduler.next(|queue| self.has_task(queue))
         {
@@ -522,15 +521,10 @@ impl Proposer {
             self.tracker.set_closing(session);
             return self.queue_close(write);
         }
-        let txn = is_allowed.then(|| match &write.request {
-            WriteRequest::Reconfig(request) => {
-                let joint = self.reconfig(write, request, context.database);
-                joint.unwrap_or_else(|code| Txn::Error {
-                    code: code.to_wire(),
-                })
-            }
-            _ => self.prepare(write, context),
-        });
+        if is_allowed && let WriteRequest::Reconfig(request) = &write.request {
+            return self.reconfig(origin, write, request, context);
+        }
+        let txn = is_allowed.then(|| self.prepare(write, context));
         match txn {
             // The session has too many ephemeral nodes for one transaction. The leader queues the
             // remainder as a request of its own.
@@ -552,35 +546,48 @@ impl Proposer {
         });
     }
 
-    /// Builds the joint configuration for a `reconfig` request. Replication proposes the final one.
+    /// Proposes the joint configuration for a `reconfig` request. Replication proposes the final one.
     fn reconfig(
         &mut self,
+        origin: ServerId,
         write: &ForwardedWrite,
         request: &ReconfigRequest,
-        database: &Database,
-    ) -> Result<Txn, ErrorCode> {
-        if !self.members.may_change {
-            return Err(ErrorCode::ReconfigDisabled);
-        }
-        let current = self.configuration.as_deref();
-        let current = current
-            .filter(|_| !self.members.is_standalone())
-            .ok_or(ErrorCode::Unimplemented)?;
-        if current.is_joint()
-            || database
-                .configuration()
-                .is_some_and(Configuration::is_joint)
-        {
-            return Err(ErrorCode::ReconfigInProgress);
-        }
-        let meter = database.tree().meter();
-        meter.charge(write.bytes.min(RECONFIG_BYTES_MAX) * work::RECONFIG_BYTE);
-        let joint = reconfig::draft(&self.members, request, current, &self.synced)?;
-        let node = database.tree().get(CONFIG).expect("the node always exists");
-        auth::check(node.acl(), perms::WRITE, &write.identities, meter)?;
-        Ok(self
-            .number(joint)
-            .expect("the draft is based on the last configuration"))
+        context: &mut StepContext<'_>,
+    ) {
+        let (tree, applied) = (context.database.tree(), context.database.configuration());
+        tree.meter()
+            .charge(write.bytes.min(RECONFIG_BYTES_MAX) * work::RECONFIG_BYTE);
+        let acl = tree.get(CONFIG).expect("the node always exists").acl();
+        let authorise =
+            |draft| auth::check(acl, perms::WRITE, &write.identities, tree.meter()).map(|()| draft);
+        let draft = self
+            .reconfigs
+            .draft(request, self.configuration.as_deref(), applied);
+        let txn = match draft.and_then(authorise) {
+            Ok(Draft::Joint(joint)) => self
+                .number(joint)
+                .expect("the draft is based on the last configuration"),
+            Ok(Draft::Observers(draft)) => {
+                self.reconfigs.begin_wait(&draft, context.now.mono);
+                self.configure(draft, context);
+                // The version has been checked, and no other request can come between.
+                let request = WriteRequest::Reconfig(ReconfigRequest {
+                    version: -1,
+                    ..request.clone()
+                });
+                let again = ForwardedWrite {
+                    request,
+                    ..write.clone()
+                };
+                return self
+                    .backlog
+                    .push_front((origin, ForwardedRequest::Write(again.into())));
+            }
+            Err(code) => Txn::Error {
+                code: code.to_wire(),
+            },
+        };
+        self.propose(write.session, write.cxid, txn, context);
     }
 
     /// Proposes a configuration that replication has drafted; see

@@ -3,34 +3,121 @@
 //! In ZooKeeper: `PrepRequestProcessor` (case `OpCode.reconfig`) and `ReconfigCommand`.
 
 use crate::base::limits::{MEMBERS_MAX, RECONFIG_BYTES_MAX};
-use crate::base::{Incarnation, ServerId, Zxid};
-use crate::members::{Configuration, Fingerprint, Member, Members, Roles};
+use crate::base::{Incarnation, Mono, ServerId, Zxid};
+use crate::members::{Configuration, Member, Members, Roles};
 use crate::proto::{ErrorCode, ReconfigRequest};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The membership settings from the server's configuration.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct MemberConfig {
     /// Minimum number of voters after a `reconfig`: 2, or 1 without `standaloneEnabled`.
     pub voters_min: usize,
-    /// `reconfigEnabled`. [`Server::new`](crate::server::Server::new) sets this field and `file`.
+    /// `reconfigEnabled`. [`Server::new`](crate::server::Server::new) sets this field and the next.
     pub(crate) may_change: bool,
-    /// The fingerprint of the server lines at the start of the process.
-    pub(crate) file: Option<Fingerprint>,
+    /// True if the server has no server lines.
+    pub(crate) is_standalone: bool,
 }
 
-impl MemberConfig {
-    pub(super) fn is_standalone(&self) -> bool {
-        self.file == Some(Members::default().fingerprint())
+/// The next log entry for a `reconfig` request.
+#[derive(Debug)]
+pub enum Draft {
+    /// The joint configuration, which is the request's transaction.
+    Joint(Configuration),
+    /// A configuration that adds the request's new servers as observers, because some of them were
+    /// removed and cannot catch up otherwise. The request waits until they have caught up.
+    Observers(Configuration),
+}
+
+/// The wait of the first request in the leader's backlog, after a [`Draft::Observers`].
+#[derive(Debug)]
+struct Wait {
+    returning: Vec<ServerId>,
+    until: Mono,
+}
+
+/// What a leader needs in order to decide on `reconfig` requests.
+#[derive(Debug)]
+pub struct Reconfigs {
+    config: MemberConfig,
+    /// See [`Update::Synced`](crate::committed_log::Update::Synced).
+    pub synced: BTreeMap<ServerId, Incarnation>,
+    pub excluded: BTreeSet<ServerId>,
+    /// The limit of a wait, in ms. It is short, because all other requests wait too.
+    wait_ms: u64,
+    wait: Option<Wait>,
+}
+
+impl Reconfigs {
+    pub fn new(config: MemberConfig, wait_ms: u64) -> Reconfigs {
+        Reconfigs {
+            config,
+            synced: BTreeMap::new(),
+            excluded: BTreeSet::new(),
+            wait_ms,
+            wait: None,
+        }
+    }
+
+    /// Decides on a request. `current` is the last configuration that was proposed, and `applied`
+    /// the last one that was applied.
+    ///
+    /// # Errors
+    /// Why the request is rejected.
+    pub fn draft(
+        &self,
+        request: &ReconfigRequest,
+        current: Option<&Configuration>,
+        applied: Option<&Configuration>,
+    ) -> Result<Draft, ErrorCode> {
+        if !self.config.may_change {
+            return Err(ErrorCode::ReconfigDisabled);
+        }
+        let current = current.filter(|_| !self.config.is_standalone);
+        let current = current.ok_or(ErrorCode::Unimplemented)?;
+        if current.is_joint() || applied.is_some_and(Configuration::is_joint) {
+            return Err(ErrorCode::ReconfigInProgress);
+        }
+        let joint = joint(&self.config, request, current, &self.synced)?;
+        let roles = joint.roles();
+        let returns = |id| self.excluded.contains(&id) && current.member(id).is_none();
+        if !roles.has_majority(|id| self.synced.contains_key(&id) || returns(id)) {
+            Err(ErrorCode::NewConfigNoQuorum)
+        } else if roles.voters.into_iter().any(returns) {
+            Ok(Draft::Observers(current.with_newcomers_of(&joint)))
+        } else {
+            Ok(Draft::Joint(joint))
+        }
+    }
+
+    /// Begins to wait for the removed servers that `draft` adds.
+    pub fn begin_wait(&mut self, draft: &Configuration, now: Mono) {
+        let returning = self.excluded.iter().copied();
+        self.wait = Some(Wait {
+            returning: returning.filter(|id| draft.member(*id).is_some()).collect(),
+            until: now.plus_ms(self.wait_ms),
+        });
+    }
+
+    /// Ends the wait if the servers have caught up or the time is over.
+    pub fn review_wait(&mut self, now: Mono) {
+        let is_synced = |id: &ServerId| self.synced.contains_key(id);
+        self.wait
+            .take_if(|wait| wait.until <= now || wait.returning.iter().all(is_synced));
+    }
+
+    /// The time at which the wait ends at the latest; `None` if no request waits.
+    pub fn deadline(&self) -> Option<Mono> {
+        self.wait.as_ref().map(|wait| wait.until)
     }
 }
 
 /// Drafts the joint configuration that a request asks for. `current` must be committed or differ
-/// from the committed one in addresses only. `synced` are the replicas that are caught up.
+/// from the committed one in addresses and observers only.
 ///
 /// # Errors
 /// Why the request is rejected.
-pub fn draft(
+fn joint(
     config: &MemberConfig,
     request: &ReconfigRequest,
     current: &Configuration,
@@ -74,9 +161,6 @@ pub fn draft(
     );
     if lines.conflicts().iter().any(|id| given.0.contains_key(id)) {
         return Err(ErrorCode::BadArguments);
-    }
-    if !current.may_change_to(&roles, synced) {
-        return Err(ErrorCode::NewConfigNoQuorum);
     }
     Ok(joint)
 }

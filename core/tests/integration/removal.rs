@@ -1,10 +1,10 @@
-//! What clients observe when a `reconfig` removes their server.
+//! What clients observe when a `reconfig` removes a server, or adds it again.
 
 use crate::server::{create_node, get, set};
 use crate::testbed::Cluster;
 use gamekeeper_core::base::{ConnId, ServerId};
 use gamekeeper_core::proto::{
-    AddWatchMode, ConnectRequest, ReadRequest, ReconfigRequest, Request, WriteRequest,
+    AddWatchMode, ConnectRequest, ErrorCode, ReadRequest, ReconfigRequest, Request, WriteRequest,
 };
 
 /// Starts three servers that accept `reconfig`, and returns the leader and a follower.
@@ -128,4 +128,61 @@ fn a_leader_with_a_disk_backlog_does_not_block_its_own_removal() {
         c.pause_disk(leader);
     }
     assert_eq!(take_xids(&mut c, operator), [1]);
+}
+
+/// A conditional request that makes these servers the only members.
+fn replace_members(c: &Cluster, leader: ServerId, ids: &[ServerId]) -> Request {
+    let lines = ids
+        .iter()
+        .map(|id| format!("server.{id}=s{id}:2888:3888;2181"));
+    let current = c
+        .server(leader)
+        .database()
+        .configuration()
+        .expect("it leads");
+    Request::Write(WriteRequest::Reconfig(ReconfigRequest {
+        members: Some(Vec::from_iter(lines).join(",")),
+        version: current.version.to_wire(),
+        ..ReconfigRequest::default()
+    }))
+}
+
+/// Removes a follower, and then asks for it to replace the other follower. Returns the error code
+/// of that request, and the role in which the returning server is published.
+fn swap_back(fault: impl Fn(&mut Cluster, ServerId)) -> (i32, Option<&'static str>) {
+    let (mut c, [leader, returning]) = start();
+    let (conn, ..) = c.connect(leader);
+    c.expect_ok(leader, conn, 1, &remove(returning));
+    c.run(100);
+    fault(&mut c, returning);
+    c.run(100);
+    c.send(
+        leader,
+        conn,
+        2,
+        &replace_members(&c, leader, &[leader, returning]),
+    );
+    c.send(leader, conn, 3, &create_node("/after", 0));
+    c.run(c.server(leader).config().zab.tick_ms + 100);
+    let (reply, _) = c.reply(conn).expect("the wait is bounded");
+    assert_eq!((reply.xid, take_xids(&mut c, conn)), (2, vec![3]));
+    let text = c
+        .server(leader)
+        .database()
+        .configuration()
+        .expect("it leads")
+        .text();
+    let is_published = |role: &&str| text.contains(&format!("s{returning}:2888:3888:{role}"));
+    (
+        reply.err,
+        ["participant", "observer"].into_iter().find(is_published),
+    )
+}
+
+#[test]
+fn a_former_member_returns_only_if_it_catches_up() {
+    let rejected = ErrorCode::NewConfigNoQuorum.to_wire();
+    assert_eq!(swap_back(|_, _| ()), (0, Some("participant")));
+    assert_eq!(swap_back(Cluster::crash), (rejected, None));
+    assert_eq!(swap_back(Cluster::pause_disk), (rejected, Some("observer")));
 }

@@ -4,7 +4,7 @@ use crate::data::{self, ServerData};
 use crate::zoo_cfg::ZooCfg;
 use crate::{host_config, print_line};
 use gamekeeper_core::base::{EnsembleId, Epoch, ReplicaId, ServerId, Zxid};
-use gamekeeper_core::members::Configuration;
+use gamekeeper_core::members::{Configuration, KnownFiles};
 use gamekeeper_core::replication::log::StoreConfig;
 use gamekeeper_core::replication::zab::status::{PeerState, Position, Status};
 use gamekeeper_core::replication::zab::{BootError, ServerFile};
@@ -47,7 +47,7 @@ pub async fn recover(
         server: cfg.me,
         incarnation: data.incarnation.unwrap_or(store.new_incarnation),
     };
-    let survey = survey(cfg, runtime, &old).await;
+    let survey = survey(cfg, runtime, &old, &data.files).await;
     report(&data, &old, &survey);
     check(me, position(&data), &old, &survey)?;
     if !accept_loss {
@@ -78,9 +78,15 @@ pub async fn recover(
 /// Queries the status of the other servers. Their addresses come from `zoo.cfg`, from the stored
 /// configuration (if its addresses are valid for this server; see "Restored copies" in
 /// `docs/ZAB.md`), and from the responses of the servers already queried.
-async fn survey(cfg: &ZooCfg, runtime: &TokioRuntime, old: &Configuration) -> Survey {
+async fn survey(
+    cfg: &ZooCfg,
+    runtime: &TokioRuntime,
+    old: &Configuration,
+    known: &KnownFiles,
+) -> Survey {
     let mut file = ServerFile::new(cfg.me, cfg.members());
     file.reconfig_enabled = cfg.may_reconfigure;
+    file.look_up(known);
     let (mut addresses, host) = (file.addresses(Some(old)), host_config(cfg));
     let mut survey = Survey::new();
     while let Some((server, candidates)) = addresses.pop_first() {

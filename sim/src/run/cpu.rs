@@ -124,14 +124,7 @@ impl Cpu {
         let leads = usize::from(machine.proposer().is_some());
         // Exclude the password throttle, whose state for each address must outlive the sessions.
         let throttle = format!("{:?}", machine.clients().throttle());
-        // Also exclude the file fingerprints in the leader's configuration, whose number depends on
-        // past reconfigurations and not on clients.
-        let configuration = machine.database().configuration().filter(|_| leads == 1);
-        let members = configuration.iter().flat_map(|last| last.members.values());
-        let files: usize = members
-            .map(|member| format!("{:?}", member.files).len())
-            .sum();
-        let size = left.len().saturating_sub(throttle.len() + files);
+        let size = left.len().saturating_sub(throttle.len());
         let limit = IDLE_STATE_BYTES_MAX * (1 + leads);
         if size > limit {
             let what = format!(

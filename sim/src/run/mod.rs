@@ -46,7 +46,6 @@ mod operator;
 mod peer_checks;
 mod phases;
 pub mod releases;
-mod rewrite_check;
 pub mod run_state;
 pub mod server_io;
 pub mod server_log;

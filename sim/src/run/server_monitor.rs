@@ -3,7 +3,6 @@
 
 use super::disk_corruption::{LOG_PREFIX, Segment};
 use super::log_writes::LogWrites;
-use super::rewrite_check::RewriteCheck;
 use super::run_state::{RunStateHandle, Signal};
 use super::server_log::ServerLog;
 use crate::invariants::EventSource;
@@ -110,7 +109,6 @@ pub struct ServerMonitor {
     may_promise: bool,
     /// The membership that the server has asked to write to its `zoo.cfg`, until that is done.
     rewritten: Option<Members>,
-    rewrite_check: RewriteCheck,
     waker: Option<Waker>,
     log_writes: LogWrites,
     server_log: ServerLog,
@@ -135,7 +133,6 @@ impl ServerMonitor {
             is_candidate: false,
             may_promise: false,
             rewritten: None,
-            rewrite_check: RewriteCheck::default(),
             waker: None,
             log_writes: LogWrites::default(),
             server_log,
@@ -145,6 +142,25 @@ impl ServerMonitor {
     /// The number of the process on its server, from 1.
     pub fn process(&self) -> u32 {
         self.process
+    }
+
+    /// Checks `RewriteIsRecorded`: a server that restarts must not mistake its own rewrite of
+    /// `zoo.cfg` for an edit. A file with only wildcard addresses is never recognised after a
+    /// restart, because it is the same in every deployment.
+    fn check_rewrite(&self, event: &Event) {
+        if let Event::RewriteFile { members, .. } = event
+            && !members.0.values().all(|line| line.is_wildcard())
+            && let Some(disk) = self.context.disk()
+            && let record = disk.durable_bytes("epoch.b").unwrap_or_default()
+            && let hash = members.fingerprint().0.to_le_bytes()
+            && !record.windows(hash.len()).any(|bytes| bytes == hash)
+        {
+            let what = format!(
+                "{} rewrites its zoo.cfg before the hash is durable",
+                self.source()
+            );
+            self.state.violated("RewriteIsRecorded", vec![what]);
+        }
     }
 
     /// Checks `EpochIsDurable` and `EpochHasHistory` against the disk.
@@ -371,10 +387,7 @@ impl Monitor for ServerMonitor {
         self.state.event(by, event);
         self.check_log(event);
         self.check_epoch(event);
-        if let Err(what) = self.rewrite_check.observe(self.server, event) {
-            let records = vec![format!("{by} {what}")];
-            self.state.violated("RewriteIsRecorded", records);
-        }
+        self.check_rewrite(event);
         if let Event::RewriteFile { members, .. } = event
             && (self.state.lock().deployment).rewrite_file(self.server, members)
         {

@@ -102,12 +102,17 @@ impl RunState {
             }];
         }
         let mut sets = self.voter_sets();
-        // A sole voter does not serve until a majority of the voters that its `zoo.cfg` lists have
-        // joined it, so those voters are needed too.
-        if sets.iter().any(|set| set.needed == 1) && !deployment.settings.reconfig_enabled {
-            sets.push(VoterSet::majority_of(deployment.desired.voters.clone()));
-        }
+        sets.extend(self.growing_sole_voter_exemption(&sets));
         sets
+    }
+
+    /// The one case in which a majority of the published participants does not suffice. A sole voter
+    /// whose `zoo.cfg` lists other voters must not acknowledge a write on one disk, so it also needs
+    /// a majority of those.
+    fn growing_sole_voter_exemption(&self, published: &[VoterSet]) -> Option<VoterSet> {
+        let is_sole = published.iter().any(|set| set.needed == 1);
+        (is_sole && !self.deployment.settings.reconfig_enabled)
+            .then(|| VoterSet::majority_of(self.deployment.desired.voters.clone()))
     }
 
     /// True if the current and the desired voters keep a quorum without the servers that are lost.

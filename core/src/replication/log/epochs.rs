@@ -14,19 +14,22 @@ use super::record::{u32_at, u64_at};
 use super::version::version_of;
 use super::{EpochRecord, LogEvent, StoreError, StoreOut};
 use crate::base::disk::{DiskLane, DiskOp};
-use crate::base::ids::{EnsembleId, Epoch, Incarnation, ServerId};
+use crate::base::ids::{EnsembleId, Epoch, Incarnation, ServerId, Zxid};
 use crate::base::limits::LOG_RETRY_MS;
 use crate::base::time::Mono;
+use crate::members::{Fingerprint, KnownFiles};
 use bytes::{BufMut, Bytes, BytesMut};
 use std::collections::VecDeque;
 
 /// Maximum size of a copy in any format version, in bytes.
 pub(super) const COPY_BYTES_MAX: u64 = 512;
 
-const COPY_BYTES: usize = 52;
+const COPY_BYTES: usize = 124;
+/// A copy of format 2 ends before the known files.
+const FORMAT_2_BYTES: usize = 52;
 const MAGIC: u64 = 0x0031_4f50_454b_4700;
 /// The format version of the whole data directory.
-pub(super) const FORMAT: u32 = 2;
+pub(super) const FORMAT: u32 = 3;
 
 /// Returns the format version of an intact copy.
 pub(super) fn format_of(bytes: &[u8]) -> Option<u32> {
@@ -51,6 +54,7 @@ impl EpochCopy {
             record.has_met_peers,
             record.server.is_some(),
             record.has_lost_data,
+            record.files.is_disputed,
         ];
         let flags = flags
             .iter()
@@ -65,17 +69,28 @@ impl EpochCopy {
         buf.put_u32_le(record.current.0);
         buf.put_i64_le(record.incarnation.map_or(0, Incarnation::to_wire));
         buf.put_i64_le(record.ensemble.map_or(0, EnsembleId::to_wire));
+        buf.put_u64_le(record.files.since.0);
+        for file in record.files.fingerprints {
+            buf.put_u64_le(file.map_or(0, |file| file.0));
+        }
         let crc = crc32fast::hash(&buf);
         buf.put_u32_le(crc);
         buf.freeze()
     }
 
-    /// Decodes a copy. Returns `None` if it is corrupt or has another format version.
+    /// Decodes a copy. Returns `None` if it is corrupt or has an unsupported format version.
     pub fn decode(bytes: &[u8]) -> Option<EpochCopy> {
-        let is_good = bytes.len() == COPY_BYTES
-            && format_of(bytes) == Some(FORMAT)
-            && u64_at(bytes, 16) < NUMBER_END;
+        let is_good = matches!(
+            (format_of(bytes), bytes.len()),
+            (Some(FORMAT), COPY_BYTES) | (Some(2), FORMAT_2_BYTES)
+        ) && u64_at(bytes, 16) < NUMBER_END;
         let flag = |bit: u32| u32_at(bytes, 12) >> bit & 1 == 1;
+        let known = |at| (bytes.len() == COPY_BYTES).then(|| u64_at(bytes, at));
+        let file = |index| {
+            known(56 + 8 * index)
+                .filter(|hash| *hash != 0)
+                .map(Fingerprint)
+        };
         is_good.then(|| EpochCopy {
             seq: u64_at(bytes, 16),
             record: EpochRecord {
@@ -89,6 +104,11 @@ impl EpochCopy {
                 is_retired: flag(3),
                 has_met_peers: flag(4),
                 has_lost_data: flag(6),
+                files: KnownFiles {
+                    since: known(48).map_or(Zxid::ZERO, Zxid),
+                    fingerprints: std::array::from_fn(file),
+                    is_disputed: flag(7),
+                },
                 server: flag(5).then(|| ServerId(u16::from_le_bytes([bytes[14], bytes[15]]))),
             },
         })
@@ -257,6 +277,13 @@ mod tests {
                 ensemble: Some(EnsembleId::new(6)),
                 server: Some(ServerId(300)),
                 is_claimed: true,
+                files: KnownFiles {
+                    since: Zxid(5),
+                    fingerprints: std::array::from_fn(|index| {
+                        (index != 3).then_some(Fingerprint(index as u64 + 1))
+                    }),
+                    is_disputed: true,
+                },
                 ..EpochRecord::default()
             },
         }

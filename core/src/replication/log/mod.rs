@@ -68,6 +68,7 @@ use crate::base::disk::{DiskError, DiskRequest};
 use crate::base::event::DiskCondition;
 use crate::base::ids::{EnsembleId, Epoch, Incarnation, ServerId, Zxid};
 use crate::committed_log::Entry;
+use crate::members::KnownFiles;
 use bytes::Bytes;
 
 /// The identity of a replica and the epochs that it has promised. Stored in two files with checksums.
@@ -97,6 +98,7 @@ pub struct EpochRecord {
     /// Recovery has found corruption at some time, so the other fields may understate what this
     /// server has acknowledged.
     pub has_lost_data: bool,
+    pub files: KnownFiles,
 }
 
 /// Limits of the store. The simulator uses small ones.

@@ -21,6 +21,7 @@ pub fn check_format(file: &str, bytes: &[u8]) -> Result<(), StoreError> {
     let (found, supported) = match (file, names::parse(file)) {
         (names::EPOCH_A | names::EPOCH_B, _) => match epochs::format_of(bytes) {
             Some(1) => return Err(StoreError::Format1),
+            Some(2) => return Ok(()),
             found => (found, epochs::FORMAT),
         },
         (names::MARK, _) => (high_water_mark::format_of(bytes), high_water_mark::VERSION),

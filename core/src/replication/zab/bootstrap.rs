@@ -333,7 +333,7 @@ pub(super) fn try_bootstrap(local: &mut LocalState, now: Now, out: &mut Vec<ZabO
         Some(_) | None => Zxid::new(Epoch(highest.epoch().0.saturating_add(1)), 1),
     };
     let mut first = Configuration::first(zxid, local.config.new_ensemble, members.collect());
-    refresh_addresses(&mut first, None, local, &voters);
+    refresh_addresses(&mut first, false, local, &voters);
     let entry = Entry::of_configuration(first, now.wall_ms);
     let hash = crc32fast::hash(&entry.payload);
     out.push(Event::Probe("bootstrapped an ensemble").into());

@@ -470,7 +470,7 @@ fn no_server_can_exhaust_the_epochs() {
                 members: Vec::new(),
                 voters: Vec::new(),
                 file: file.clone(),
-                fingerprints: Vec::new(),
+                trusts_addresses: false,
                 recognised: Vec::new(),
                 configuration: Zxid::ZERO,
                 excluded: Vec::new(),

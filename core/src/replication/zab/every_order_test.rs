@@ -326,7 +326,6 @@ fn started(history_entries_max: usize) -> TestCluster {
     let mut cluster = TestCluster::new(3, 0);
     cluster.config.history_entries_max = history_entries_max;
     cluster.reconfig_enabled = true;
-    cluster.config.file.is_frozen = true;
     cluster.start_all();
     cluster
 }
@@ -475,7 +474,6 @@ fn the_leader_removes_itself_and_one_crashes() {
 fn the_leader_of_two_removes_itself_during_a_transaction_and_one_crashes() {
     let mut cluster = TestCluster::new(2, 0);
     cluster.reconfig_enabled = true;
-    cluster.config.file.is_frozen = true;
     cluster.start_all();
     cluster.run_until(1_000, "both serve", TestCluster::is_serving);
     assert_eq!(cluster.leader(), Some(IDS[1]));

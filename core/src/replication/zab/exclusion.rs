@@ -7,7 +7,7 @@
 //! Invariant: a server is excluded only after its removal is committed, so no quorum needs it.
 //! `docs/ZAB.md` explains each exception.
 
-use super::status::Status;
+use super::status::{PeerState, Status};
 use crate::base::{ServerId, Zxid};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -40,9 +40,17 @@ impl Removals {
         // member.
         let removed = self.removed.iter();
         let mut removed: BTreeMap<_, _> = removed.map(|id| (*id, self.configuration)).collect();
-        // This server may have missed a removal, or forgotten it when its disk was lost.
+        // This server may have missed a removal, or forgotten it when its disk was lost. A peer
+        // without a leader is no witness, because it may have missed the return of that server.
         for (sender, status) in statuses.iter().filter(|(id, _)| is_known(**id)) {
-            if status.configuration <= self.configuration || self.removed.contains(sender) {
+            let has_leader = matches!(
+                status.state,
+                PeerState::Following { .. } | PeerState::Leading { .. }
+            );
+            if !has_leader
+                || status.configuration <= self.configuration
+                || self.removed.contains(sender)
+            {
                 continue;
             }
             for server in &status.excluded {

@@ -179,6 +179,14 @@ impl Links {
         })
     }
 
+    /// The removed servers that are running and could catch up if they were added again.
+    pub fn connected_but_excluded(&self) -> BTreeSet<ServerId> {
+        let statuses = self.links.values().filter_map(|link| link.status.as_ref());
+        let own = statuses.filter(|status| !status.is_outside_of(self.ensemble));
+        let servers = own.map(|status| status.replica.server);
+        servers.filter(|id| self.excluded.contains(id)).collect()
+    }
+
     /// True if this server has dialled the peer, and can therefore also open a learner link to it.
     pub fn can_dial(&self, server: ServerId) -> bool {
         self.dialled_peer(server).is_some()

@@ -19,7 +19,7 @@ use crate::base::{
     ServerId, Zxid,
 };
 use crate::committed_log::{Entry, Lineage, Update};
-use crate::members::{Configuration, Fingerprint, Members};
+use crate::members::{Configuration, KnownFiles, Members};
 use crate::replication::log::{EpochRecord, LogCommand, StoreCommand};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -88,9 +88,9 @@ pub struct LocalState {
     has_served_as_member: bool,
     /// The `server.N` lines that `zoo.cfg` should have. The listeners use the ports in these lines.
     wanted_lines: Members,
-    /// The fingerprint of `wanted_lines`, until a committed configuration records it. The file is
-    /// rewritten only then, so that a restarted server does not mistake its own rewrite for an edit.
-    pending_rewrite: Option<Fingerprint>,
+    /// True until `wanted_lines` is durably a known file. `zoo.cfg` is rewritten only then, so that
+    /// a restarted server does not mistake its own rewrite for an edit.
+    is_rewrite_pending: bool,
     /// The addresses in this server's status. They are cached, because the status is computed far
     /// more often than the file or the configuration changes.
     relayed_addresses: Addresses,
@@ -102,11 +102,16 @@ pub struct LocalState {
 impl LocalState {
     pub(super) fn new(
         mut config: ZabConfig,
-        boot: Boot,
+        mut boot: Boot,
         now: Now,
         out: &mut Vec<ZabOutput>,
     ) -> LocalState {
+        // `gamekeeper recover` may have been interrupted before it reset the record.
+        if boot.epochs.ensemble != boot.ensemble() {
+            boot.epochs.files = KnownFiles::default();
+        }
         config.file.bind_to(config.process);
+        config.file.look_up(&boot.epochs.files);
         let limits = HistoryLimits {
             entries: config.history_entries_max,
             bytes: config.history_bytes_max,
@@ -138,7 +143,7 @@ impl LocalState {
             has_claimant: false,
             has_served_as_member: false,
             wanted_lines: config.file.members().clone(),
-            pending_rewrite: None,
+            is_rewrite_pending: false,
             relayed_addresses: Addresses::new(),
             is_changed: true,
             config,
@@ -298,35 +303,33 @@ impl LocalState {
     }
 
     fn configuration_changed(&mut self, out: &mut Vec<ZabOutput>) {
-        self.configure_links();
+        self.configure_links(out);
         let last = self.configurations().next().cloned();
         out.extend(last.map(|last| Event::Configuration(last).into()));
     }
 
-    /// The configuration whose stored addresses this server may use. A server whose removal is not
-    /// known to be committed may still have to lead, so it keeps the addresses of the previous
-    /// configuration.
-    fn addressed_configuration(&self) -> Option<&Configuration> {
-        let mut all = self.configurations().map(Arc::as_ref);
-        let last = all.next()?;
-        let is_leaving = last.member(self.me()).is_none() && last.zxid > self.committed();
-        all.next().filter(|_| is_leaving).or(Some(last))
+    /// True if `zoo.cfg` is a known file, so that this server uses the addresses in its log.
+    pub(super) fn trusts_addresses(&self) -> bool {
+        (self.configuration()).is_some_and(|last| self.config.file.trusts(last))
     }
 
-    fn configure_links(&mut self) {
-        let addresses = self.config.file.addresses(self.addressed_configuration());
+    fn configure_links(&mut self, out: &mut Vec<ZabOutput>) {
+        out.push(
+            Update::OwnAddresses {
+                since: self.config.file.known_since(),
+            }
+            .into(),
+        );
+        let addresses = self.config.file.addresses(self.configuration());
         self.links.configure(self.ensemble(), addresses);
-        self.relayed_addresses = self
-            .config
-            .file
-            .relayed_addresses(self.addressed_configuration());
+        self.relayed_addresses = self.config.file.relayed_addresses(self.configuration());
         // Servers recognise their deployment by the addresses that they have in common. A server
         // that lists itself with a wildcard address has only its peers' addresses to compare. If
         // its `zoo.cfg` is unchanged, all of those addresses may be out of date, so it skips the
         // check.
-        let file = &self.config.file;
-        let is_unchanged = (self.addressed_configuration()).is_some_and(|last| file.trusts(last));
-        self.links.checks_deployment = !(is_unchanged && file.has_wildcard_line());
+        let is_member = (self.configuration()).is_some_and(|last| last.member(self.me()).is_some());
+        self.links.checks_deployment =
+            !(is_member && self.trusts_addresses() && self.config.file.has_wildcard_line());
         self.configure_removals();
     }
 
@@ -337,6 +340,9 @@ impl LocalState {
         let removed = self.committed_configuration().into_iter();
         let removed = removed.flat_map(|committed| &committed.removed);
         let removed = removed.filter(|former| !members.contains(&former.server));
+        // A removed server misses the return of other servers, so it excludes none.
+        let is_member = removed.clone().all(|former| former.server != self.me());
+        let removed = removed.filter(|_| is_member);
         let former = removed.clone().filter(|_| file.identifies_peers);
         let former = former.filter_map(|former| {
             let name = former.line.as_ref()?.name();
@@ -358,6 +364,29 @@ impl LocalState {
         self.is_changed = true;
     }
 
+    /// Makes `zoo.cfg` a known file once the committed configuration has this deployment's
+    /// addresses: because this process has drafted it, or because a peer knows so. Called only while
+    /// this server serves in `role`.
+    pub(super) fn record_file(&mut self, role: Role, out: &mut Vec<ZabOutput>) {
+        let (file, mut known) = (&self.config.file, self.newest_record().files);
+        let Some(last) = self.delivered_configuration() else {
+            return;
+        };
+        let vouches = |peer: &Status| peer.trusts_addresses && peer.configuration == last.zxid;
+        if file.trusts(last) || known != self.epochs.files {
+            known.is_disputed &= !file.conflicts(last).is_empty();
+        } else if role
+            == (Role::Leading {
+                epoch: last.zxid.epoch(),
+            })
+            || last.ensemble == self.config.new_ensemble
+            || self.links.peers().any(vouches)
+        {
+            file.record(&mut known, last);
+        }
+        self.save(|record| record.files = known, out);
+    }
+
     /// Moves the listeners and rewrites `zoo.cfg` to match the committed configuration. Called only
     /// while this server serves, so that the configuration is known to be current.
     pub(super) fn follow_configuration(&mut self, out: &mut Vec<ZabOutput>) {
@@ -369,46 +398,37 @@ impl LocalState {
         }
         let file = &self.config.file;
         let (lines, version) = (file.view(last), last.version);
-        #[cfg(test)]
-        let lines = if file.is_frozen {
-            file.members().clone()
-        } else {
-            lines
-        };
-        let is_recorded = |file| last.has_addresses_for(self.me(), &[file]);
-        if file.reconfig_enabled && file.trusts(last) && lines != self.wanted_lines {
+        let mut known = self.newest_record().files;
+        let may_rewrite = file.reconfig_enabled && file.trusts(last) && !known.is_disputed;
+        if may_rewrite && lines != self.wanted_lines {
             let own = lines.0.get(&self.me());
             if own != self.wanted_lines.0.get(&self.me()) {
                 out.extend(own.map(|own| Output::Listen(own.clone()).into()));
             }
-            self.pending_rewrite = Some(file.fingerprint_of(&lines));
-            self.config.file.announce(&lines);
-            (self.wanted_lines, self.is_changed) = (lines, true);
-        } else if self.pending_rewrite.is_some_and(is_recorded) {
-            self.pending_rewrite = None;
+            known.add_rewrite(file.fingerprint_of(file.members()));
+            known.add_rewrite(file.fingerprint_of(&lines));
+            (self.wanted_lines, self.is_rewrite_pending) = (lines, true);
+        }
+        if self.is_rewrite_pending && known == self.epochs.files {
+            self.is_rewrite_pending = false;
             let members = self.wanted_lines.clone();
             out.push(Event::RewriteFile { members, version }.into());
         }
         self.has_served_as_member = true;
-        self.save(|record| record.was_member = true, out);
-    }
-
-    pub(super) fn file_rewritten(&mut self, members: Members) {
-        self.config.file.set_members(members);
-        self.config.file.announce(&self.wanted_lines);
-        self.configure_links();
-    }
-
-    /// True if the rewrite of `zoo.cfg` has failed, or cannot begin because the leader does not
-    /// receive this server's status.
-    pub(super) fn is_file_outdated(&self, role: Role) -> bool {
-        let is_unreported = matches!(
-            role,
-            Role::Following { leader, .. } | Role::Observing { leader, .. }
-                if self.links.peer(leader).is_none()
+        self.save(
+            |record| (record.was_member, record.files) = (true, known),
+            out,
         );
-        (self.pending_rewrite.is_none() || is_unreported)
-            && self.wanted_lines != *self.config.file.members()
+    }
+
+    pub(super) fn file_rewritten(&mut self, members: Members, out: &mut Vec<ZabOutput>) {
+        self.config.file.set_members(members);
+        self.configure_links(out);
+    }
+
+    /// True if the rewrite of `zoo.cfg` has failed.
+    pub(super) fn is_file_outdated(&self) -> bool {
+        !self.is_rewrite_pending && self.wanted_lines != *self.config.file.members()
     }
 
     // --- peers ----------------------------------------------------------------------------------
@@ -466,7 +486,7 @@ impl LocalState {
                 .filter_map(|(id, member)| member.incarnation.and(Some(*id)))
                 .collect(),
             file: file.members().clone(),
-            fingerprints: file.fingerprints().to_vec(),
+            trusts_addresses: self.trusts_addresses(),
             addresses: self.relayed_addresses.clone(),
             recognised: self.links.recognised(),
             configuration: self.links.removals.configuration,
@@ -696,6 +716,10 @@ impl LocalState {
         );
         let before = std::mem::replace(&mut self.epochs, record);
         self.is_changed |= record.has_met_peers != before.has_met_peers;
+        if record.files != before.files {
+            self.config.file.look_up(&record.files);
+            self.configure_links(out);
+        }
         if record.accepted > before.accepted {
             out.push(Event::EpochAccepted(record.accepted).into());
         }

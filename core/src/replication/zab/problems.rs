@@ -58,7 +58,11 @@ pub(super) fn diagnose(local: &LocalState, role: Role, now: Mono) -> Vec<Problem
     } else if !file.reconfig_enabled && file.roles() != configuration.roles() {
         let (file, ensemble) = (file.roles(), configuration.roles());
         problems.push(Problem::MembershipDiffers { file, ensemble });
-    } else if local.is_file_outdated(role) {
+    } else if local.epochs.files.is_disputed && local.trusts_addresses() {
+        problems.extend(
+            some_of(file.conflicts(configuration).into_iter()).map(Problem::AddressesDiffer),
+        );
+    } else if local.is_file_outdated() {
         problems.push(Problem::FileOutdated);
     }
     let members = configuration.members.iter();
@@ -73,7 +77,10 @@ pub(super) fn diagnose(local: &LocalState, role: Role, now: Mono) -> Vec<Problem
 fn is_about_files(problem: &Problem) -> bool {
     matches!(
         problem,
-        Problem::MembershipDiffers { .. } | Problem::FileOutdated | Problem::AddressUnknown(_)
+        Problem::MembershipDiffers { .. }
+            | Problem::FileOutdated
+            | Problem::AddressesDiffer(_)
+            | Problem::AddressUnknown(_)
     )
 }
 

@@ -1,77 +1,32 @@
 //! Computes the configuration that a leader has to propose next. A new configuration completes a
 //! joint one, adopts the membership in the servers' files, admits a new incarnation, or updates
 //! addresses. A server's *file* is its `zoo.cfg`, and a *line* is a `server.N` line in it.
+//!
+//! Each mode has one authority for the addresses in the log: `reconfig` requests with
+//! `reconfigEnabled`, and the files without. In both modes, an ensemble in which no server knows
+//! its file is a restored copy or has moved as a whole, and takes all addresses from the files.
 
 use super::local_state::LocalState;
-use super::server_file::FINGERPRINTS_MAX;
 use crate::base::{Incarnation, ReplicaId, ServerId};
-use crate::members::{Configuration, Fingerprint, Member, MemberEntry, Members, Roles};
+use crate::members::{Configuration, KnownFiles, Member, Members, Roles};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// How many fingerprints a configuration records for one member.
-const FILES_MAX: usize = 2 * FINGERPRINTS_MAX;
+/// The lines in each server's file.
+type Files<'a> = BTreeMap<ServerId, &'a Members>;
 
-/// What a server reports about its file.
-#[derive(Clone, Copy)]
-struct Report<'a> {
-    lines: &'a Members,
-    fingerprints: &'a [Fingerprint],
-}
-
-impl Report<'_> {
-    /// The file's line for a server, unless it has a wildcard address.
-    fn line(&self, server: ServerId) -> Option<&Member> {
-        self.lines.0.get(&server).filter(|line| !line.is_wildcard())
-    }
-
-    /// The line of the reporting server itself, as its peers would dial it. A wildcard line is
-    /// usable only if a `reconfig` request set the member's address, because every file then lists
-    /// the same ports. In that case, the stored host replaces the wildcard host.
-    fn own_line(&self, server: ServerId, member: &MemberEntry) -> Option<Member> {
-        let mut line = self.lines.0.get(&server)?.clone();
-        if line.is_wildcard() {
-            // A file with only wildcard addresses appears to be edited at every start.
-            if !member.is_requested || self.lines.0.values().all(Member::is_wildcard) {
-                return None;
-            }
-            let requested = member.line.as_ref()?;
-            line.host.clone_from(&requested.host);
-        }
-        Some(line)
-    }
-}
-
-fn reports<'a>(local: &'a LocalState, synced: &[ReplicaId]) -> BTreeMap<ServerId, Report<'a>> {
+fn files<'a>(local: &'a LocalState, synced: &[ReplicaId]) -> Files<'a> {
     let peers = synced.iter().filter_map(|replica| local.peer(*replica));
-    let peers = peers.map(|peer| (peer.replica.server, &peer.file, &peer.fingerprints[..]));
-    let file = &local.config.file;
-    let all = peers.chain([(local.me(), file.members(), file.fingerprints())]);
-    all.map(|(server, lines, fingerprints)| {
-        (
-            server,
-            Report {
-                lines,
-                fingerprints,
-            },
-        )
-    })
-    .collect()
+    let peers = peers.map(|peer| (peer.replica.server, &peer.file));
+    peers
+        .chain([(local.me(), local.config.file.members())])
+        .collect()
 }
 
 /// True if this leader is the sole voter and must not serve until the other voters in its file have
-/// joined it. It does not wait if the ensemble has already added them and only has to admit them.
-/// With `reconfigEnabled`, it does not wait for voters that were removed either.
+/// joined it. With `reconfigEnabled`, it does not wait if the file is older than the configuration.
 pub(super) fn waits_for_listed_voters(local: &LocalState, current: &Configuration) -> bool {
     let file = &local.config.file;
-    let is_added = |id: &ServerId| {
-        current
-            .members
-            .get(id)
-            .is_some_and(|member| !member.observes)
-    };
-    let is_awaited = |id: &ServerId| {
-        *id != local.me() && !is_added(id) && !is_line_outdated(local, current, *id)
-    };
+    let is_awaited = |id: &ServerId| *id != local.me() && !is_line_outdated(local, current, *id);
     current.is_sole_voter(local.replica())
         && file.roles().voters.iter().any(is_awaited)
         && !(file.reconfig_enabled && file.trusts(current))
@@ -82,10 +37,8 @@ pub(super) fn waits_for_listed_voters(local: &LocalState, current: &Configuratio
 /// address may belong to another ensemble.
 fn is_line_outdated(local: &LocalState, current: &Configuration, voter: ServerId) -> bool {
     let file = &local.config.file;
-    // `gamekeeper recover` records no fingerprint, and takes the membership from the file.
-    let is_recovered = current
-        .member(local.me())
-        .is_some_and(|me| me.files.is_empty());
+    // `gamekeeper recover` forgets the known files, and takes the membership from the file.
+    let is_recovered = !current.retired.is_empty() && local.epochs.files == KnownFiles::default();
     let removed = current.removed.iter().find(|former| former.server == voter);
     let stored = removed.and_then(|former| former.line.as_ref());
     let lines = stored.zip(file.members().0.get(&voter));
@@ -105,35 +58,37 @@ pub(super) fn next_configuration(
         outgoing: None,
         ..current.clone()
     };
-    // The final configuration must record the file of a new sole voter, which would otherwise treat
-    // its file as edited and revert to the membership in it. Wait for that voter's status.
-    if current.is_joint() && local.config.file.reconfig_enabled {
-        let reports = reports(local, synced);
-        let mut unreported = next.members.keys().filter(|id| !reports.contains_key(id));
-        if unreported.any(|id| next.is_quorum(|voter| voter.server == *id)) {
-            return None;
-        }
-    }
+    let trusts = |server: ServerId| match local.links.peer(server) {
+        Some(peer) => peer.trusts_addresses,
+        None => server == local.me() && local.trusts_addresses(),
+    };
+    let has_own_addresses = local.trusts_addresses()
+        || local.peers().any(|peer| peer.trusts_addresses)
+        || current.zxid.epoch() == local.epochs.current
+        || current.ensemble == local.config.new_ensemble;
     // A joint configuration is normally followed by its final configuration. The exception is a
     // sole voter that waits for the voters in its file: it must not propose anything except the
     // joint configuration that adds them, so it skips the final one. This is safe because
     // committing the current joint configuration already required a majority of its incoming
     // voters.
     if !current.is_joint() || waits_for_listed_voters(local, current) {
-        let mut roles = desired_roles(local, current, synced).unwrap_or_else(|| current.roles());
-        if !current.may_change_to(&roles, admissible) {
-            // Keep the current voters until enough of the servers that were added again can be
-            // admitted.
-            roles.voters.extend(current.roles().voters);
-            roles.observers.retain(|id| !roles.voters.contains(id));
-        }
+        let roles = desired_roles(local, current, synced).unwrap_or_else(|| current.roles());
         let joint = next.joint(&roles, admissible);
-        if joint.members != current.members {
+        if roles != current.roles() && !roles.has_majority(|id| admissible.contains_key(&id)) {
+            next = next.with_newcomers_of(&joint);
+        } else if joint.members != current.members {
             next = joint;
         }
+    } else if local.config.file.reconfig_enabled {
+        // A new sole voter must know its file first. It would otherwise treat the file as edited,
+        // and revert to the membership in it.
+        let mut unsure = next.members.keys().filter(|id| !trusts(**id));
+        if unsure.any(|id| next.is_quorum(|voter| voter.server == *id)) {
+            next = current.clone();
+        }
     }
-    refresh_addresses(&mut next, Some(current), local, synced);
-    (next != *current).then_some(next)
+    refresh_addresses(&mut next, has_own_addresses, local, synced);
+    (next != *current || !has_own_addresses).then_some(next)
 }
 
 /// The desired membership according to the servers' files. It must be listed by both a majority of
@@ -147,11 +102,8 @@ fn desired_roles(
         return None;
     }
     let mut lists: BTreeMap<Roles, BTreeSet<ServerId>> = BTreeMap::new();
-    for (server, report) in reports(local, synced) {
-        lists
-            .entry(report.lines.roles())
-            .or_default()
-            .insert(server);
+    for (server, lines) in files(local, synced) {
+        lists.entry(lines.roles()).or_default().insert(server);
     }
     let agreed = lists.into_iter().find(|(roles, servers)| {
         current.is_quorum(|voter| synced.contains(&voter) && servers.contains(&voter.server))
@@ -160,110 +112,29 @@ fn desired_roles(
     agreed.map(|(roles, _)| roles)
 }
 
-/// Updates the lines in a draft from the files, and records the fingerprints of the `synced` members.
-/// `current` is the configuration that the draft follows, if any.
+/// Updates the lines in a draft from the files of the `synced` servers. Unless the draft
+/// `has_own_addresses`, its lines may be those of another deployment, and are discarded.
 pub(super) fn refresh_addresses(
     draft: &mut Configuration,
-    current: Option<&Configuration>,
+    has_own_addresses: bool,
     local: &LocalState,
     synced: &[ReplicaId],
 ) {
-    let reports = reports(local, synced);
-    let is_trusted = local.config.file.trusts(draft);
-    let is_edited = |(server, report): &(&ServerId, &Report<'_>)| {
-        draft
-            .member(**server)
-            .is_some_and(|member| !matches!(member.files[..], [] | [Fingerprint::UNCONFIRMED]))
-            && !draft.has_addresses_for(**server, report.fingerprints)
-    };
-    let edited = reports.iter().filter(is_edited);
-    let edited: BTreeMap<_, _> = edited.map(|(server, report)| (*server, *report)).collect();
-    // The file of a member that was moved in its absence may have missed later changes, so it
-    // supplies no lines for other members.
-    let mut sources = edited.clone();
-    sources.retain(|server, _| !draft.has_addresses_for(*server, &[Fingerprint::UNCONFIRMED]));
-    // The stored lines belong to this deployment if any synced member's file matches its recorded
-    // fingerprint. The leader's own file does not suffice as a test, because a new member may
-    // become leader before its fingerprint is recorded. Members that the draft removes count too,
-    // because they may be the only ones with a recorded fingerprint.
-    let is_stored_valid = reports.iter().any(|(server, report)| {
-        current.is_some_and(|current| current.has_addresses_for(*server, report.fingerprints))
-    });
-    let keeps_stored = is_stored_valid && local.config.file.reconfig_enabled;
+    let files = files(local, synced);
     let sides = std::iter::once(&mut draft.members).chain(&mut draft.outgoing);
     for (&server, member) in sides.flatten() {
-        let stored = member.line.as_ref().filter(|_| is_stored_valid);
-        let own = reports.get(&server);
-        let own_line = own.and_then(|own| own.own_line(server, member));
-        let is_unconfirmed = member.files.contains(&Fingerprint::UNCONFIRMED);
-        let chosen = if keeps_stored && stored.is_some() {
-            // An edit in the member's own file takes precedence. Other files count only if the
-            // member is absent or lists itself with a wildcard address.
-            let prefers_own =
-                edited.contains_key(&server) || is_unconfirmed && !member.is_requested;
-            let own_edit = own_line.as_ref().filter(|_| prefers_own);
-            let edit = match own.and_then(|own| own.line(server)) {
-                Some(_) => own_edit,
-                None => sources
-                    .values()
-                    .find_map(|report| report.line(server))
-                    .or(own_edit),
-            };
-            edit.or(stored)
-        } else {
-            listed_line(server, local.me(), stored, &reports)
-        };
-        let line = chosen.map(|line| {
-            let mut line = Member {
-                observes: member.observes,
-                ..line.clone()
-            };
-            line.inherit_client_addresses(own.and_then(|own| own.lines.0.get(&server)));
+        let stored = member.line.as_ref().filter(|_| has_own_addresses);
+        let chosen = stored.filter(|_| local.config.file.reconfig_enabled);
+        let chosen = chosen.or_else(|| listed_line(server, local.me(), stored, &files));
+        let line = chosen.cloned().map(|mut line| {
+            line.observes = member.observes;
+            line.inherit_client_addresses(files.get(&server).and_then(|own| own.0.get(&server)));
             line.inherit_client_addresses(stored);
             line
         });
-        let files = match own {
-            Some(report) if keeps_stored => merge_files(&member.files, report.fingerprints),
-            Some(report) => report.fingerprints.to_vec(),
-            None if line == member.line => continue,
-            None if keeps_stored && !is_unconfirmed => {
-                [&member.files[..], &[Fingerprint::UNCONFIRMED]].concat()
-            }
-            None if !keeps_stored && !is_trusted => vec![Fingerprint::UNCONFIRMED],
-            None => member.files.clone(),
-        };
-        // A line that a `reconfig` request set has been written to every file. If the member edits
-        // that line, it stays marked as requested, so that the edit reaches every file too. A line
-        // taken from another server's file loses the mark, because it may be valid only on that
-        // host.
-        let is_for_all_files = [stored, own_line.as_ref()]
-            .map(|line| line.map(Member::name))
-            .contains(&line.as_ref().map(Member::name));
-        *member = MemberEntry {
-            is_requested: member.is_requested && keeps_stored && is_for_all_files,
-            line,
-            files,
-            ..*member
-        };
+        member.is_requested &= chosen.map(Member::name) == member.line.as_ref().map(Member::name);
+        member.line = line;
     }
-}
-
-/// The fingerprints to record for a member. If the operator has edited the member's file, the
-/// reported fingerprints replace the recorded ones. Otherwise the two lists are merged, because
-/// once a fingerprint is committed, the member may be writing that version of its file.
-/// Beyond [`FILES_MAX`] the least recently reported ones are dropped, but never the
-/// first, because a container may be recreated with its original file.
-fn merge_files(recorded: &[Fingerprint], reported: &[Fingerprint]) -> Vec<Fingerprint> {
-    if !recorded.iter().any(|file| reported.contains(file)) {
-        return reported.to_vec();
-    }
-    let first = recorded[0];
-    let is_older = |file: &&_| **file != Fingerprint::UNCONFIRMED && !reported.contains(file);
-    let older = recorded.iter().filter(is_older);
-    let others = older.chain(reported).filter(|file| **file != first);
-    let mut files: Vec<_> = std::iter::once(&first).chain(others).copied().collect();
-    files.drain(1..1 + files.len().saturating_sub(FILES_MAX));
-    files
 }
 
 /// Chooses a member's line from the servers' files. The leader's file takes precedence, followed by
@@ -273,35 +144,18 @@ fn listed_line<'a>(
     server: ServerId,
     leader: ServerId,
     stored: Option<&'a Member>,
-    reports: &'a BTreeMap<ServerId, Report<'_>>,
+    files: &Files<'a>,
 ) -> Option<&'a Member> {
-    let line_in = |file| reports.get(&file)?.line(server);
-    let mut others = reports.values().filter_map(|report| report.line(server));
+    let line_in = |file: &ServerId| {
+        (*files.get(file)?)
+            .0
+            .get(&server)
+            .filter(|line| !line.is_wildcard())
+    };
+    let mut others = files.keys().filter_map(line_in);
     let is_confirmed = |stored: &&Member| others.clone().any(|line| line.name() == stored.name());
-    (line_in(leader).or_else(|| line_in(server)))
+    (line_in(&leader).or_else(|| line_in(&server)))
         .or(stored.filter(is_confirmed))
         .or_else(|| others.next())
         .or(stored)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_original_and_the_most_recent_fingerprints_are_kept_until_an_edit() {
-        let mut recorded = vec![Fingerprint(1)];
-        for file in 1..40 {
-            let reported = [file, file + 1].map(Fingerprint);
-            recorded = merge_files(&recorded, &reported);
-            assert_eq!(merge_files(&recorded, &reported), recorded);
-        }
-        let expected: Vec<_> = [1].into_iter().chain(26..=40).map(Fingerprint).collect();
-        assert_eq!(recorded, expected);
-        recorded.push(Fingerprint::UNCONFIRMED);
-        let after_return = merge_files(&recorded, &[40, 1].map(Fingerprint));
-        assert_eq!(after_return, expected);
-        let edited = [Fingerprint(99)];
-        assert_eq!(merge_files(&recorded, &edited), edited);
-    }
 }

@@ -33,6 +33,13 @@ fn roles(ids: &[u16]) -> Roles {
 
 fn reconfigure(cluster: &mut TestCluster, ids: &[u16]) {
     let leader = cluster.leader().expect("there is a leader");
+    // As the service does, add removed servers as observers first.
+    let last = zab(cluster, leader).configuration().expect("it leads");
+    if ids.iter().any(|id| cluster.is_removed(ServerId(*id))) {
+        let draft = last.with_newcomers_of(&last.joint(&roles(ids), &Default::default()));
+        assert!(cluster.reconfigure(leader, &draft.roles()));
+        cluster.wait(2_000);
+    }
     assert!(cluster.reconfigure(leader, &roles(ids)));
     cluster.wait(2_000);
 }
@@ -131,14 +138,6 @@ fn a_server_keeps_the_stored_addresses_until_it_knows_that_its_removal_is_commit
     assert!(zab(&cluster, THREE).status().addresses.contains_key(&FOUR));
 }
 
-#[test]
-fn removed_servers_count_as_connected_only_if_every_voter_stays() {
-    let mut cluster = four_voters(false);
-    reconfigure(&mut cluster, &[3, 4]);
-    assert!(cluster.draft(FOUR, &roles(&[1, 2, 4])).is_none());
-    assert!(cluster.draft(FOUR, &roles(&[1, 2, 3, 4])).is_some());
-}
-
 /// Server 4 is removed, and added again while server 1 is down. In the end only servers 1 and 4
 /// run. They are a majority, but the log of server 1 still says that server 4 is removed.
 #[test]
@@ -198,23 +197,6 @@ fn with_certificates_observer_promotion_waits_until_it_knows_of_a_re_added_serve
 }
 
 #[test]
-fn a_sole_voter_does_not_wait_for_absent_servers_that_it_has_added_again() {
-    let mut cluster = four_voters(false);
-    reconfigure(&mut cluster, &[4]);
-    for id in [ONE, TWO, THREE] {
-        cluster.crash(id, 0, 0);
-    }
-    reconfigure(&mut cluster, &[1, 2, 4]);
-    let mut edited = Members::numbered(4, 0);
-    edited.0.remove(&THREE);
-    let own = edited.0.get_mut(&FOUR).expect("it is listed");
-    own.host = "moved".into();
-    cluster.files.insert(FOUR, edited);
-    restart(&mut cluster, FOUR);
-    assert!(zab(&cluster, FOUR).role().serves(), "{}", cluster.roles());
-}
-
-#[test]
 fn a_voter_that_was_never_admitted_is_not_reported_as_missing_or_lost() {
     let mut cluster = four_voters(false);
     reconfigure(&mut cluster, &[3, 4]);
@@ -243,8 +225,7 @@ fn a_crashed_voter_that_blocks_the_admission_of_re_added_servers_can_be_removed(
     reconfigure(&mut cluster, &[1, 2, 3]);
     cluster.crash(THREE, 0, 0);
     cluster.wait(2_000);
-    reconfigure(&mut cluster, &[1, 2, 3, 4, 5]);
-    assert!(!zab(&cluster, FOUR).may_vote());
+    reconfigure(&mut cluster, &[1, 2]);
     reconfigure(&mut cluster, &[1, 2, 4, 5]);
     assert!(cluster.is_serving() && zab(&cluster, FOUR).may_vote());
 }
@@ -395,7 +376,7 @@ fn a_removed_server_cannot_rejoin_with_forged_messages() {
                 ZabOutput::Out(Output::PeerAddresses(all)) => all.contains_key(&ServerId(9)),
                 ZabOutput::Out(_) => false,
                 ZabOutput::Send { message, .. } => !matches!(message, Message::Status(_)),
-                ZabOutput::Service(update) => !matches!(update, Update::Synced(_)),
+                ZabOutput::Service(update) => !matches!(update, Update::Synced { .. }),
                 _ => true,
             };
             assert!(!out.iter().any(is_harmful), "s{id}: {out:?}");
@@ -442,18 +423,6 @@ fn a_removed_server_is_limited_to_one_election_link_and_no_learner_link() {
 }
 
 #[test]
-fn a_removed_server_counts_as_caught_up_only_while_a_quorum_is() {
-    let mut cluster = four_voters(false);
-    reconfigure(&mut cluster, &[2, 3, 4]);
-    let current = zab(&cluster, FOUR).configuration().expect("it leads");
-    let mut synced = cluster.servers[&FOUR].synced.clone();
-    synced.remove(&TWO);
-    assert!(current.may_change_to(&roles(&[1, 2, 3, 4]), &synced));
-    synced.remove(&THREE);
-    assert!(!current.may_change_to(&roles(&[1, 2, 4]), &synced));
-}
-
-#[test]
 fn a_new_sole_voter_stays_alone_if_its_election_links_break_during_the_reconfiguration() {
     const FIVE: ServerId = ServerId(5);
     let mut cluster = four_voters(false);
@@ -497,28 +466,49 @@ fn a_sole_voter_with_an_unrecorded_file_waits_only_for_voters_that_it_has_not_re
 }
 
 #[test]
-fn a_restart_with_an_older_file_does_not_discard_the_fingerprint_of_a_rewrite() {
+fn the_original_file_and_its_rewrite_stay_known_across_restarts() {
     let mut cluster = four_voters(false);
     reconfigure(&mut cluster, &[1, 2, 3]);
-    let rewritten = [Members::numbered(3, 0).fingerprint()];
-    let is_recorded = |entry| Some(configuration_of(entry)?.has_addresses_for(ONE, &rewritten));
-    restart(&mut cluster, ONE);
-    let entries = cluster.servers[&ONE].state.chunks(1);
-    let mut recorded: Vec<bool> = entries.filter_map(is_recorded).collect();
-    recorded.dedup();
-    assert_eq!(recorded, [false, true]);
+    for (listed, is_known) in [(4, true), (3, true), (4, true), (2, false)] {
+        cluster.crash(ONE, 0, 0);
+        cluster.files.insert(ONE, Members::numbered(listed, 0));
+        cluster.start(ONE);
+        assert_eq!(zab(&cluster, ONE).status().trusts_addresses, is_known);
+        cluster.wait(2_000);
+    }
 }
 
 #[test]
-fn a_member_warns_if_a_missing_election_link_delays_its_rewrite() {
-    let mut cluster = four_voters(false);
-    cluster.is_blocked = |end| end.kind == LinkKind::Election && end.dialling;
-    for (link, end) in cluster.servers[&ONE].ends.clone() {
-        if end.kind == LinkKind::Election {
-            cluster.break_link(ONE, link, (0, 0));
-        }
+fn a_sole_voter_whose_file_lists_removed_servers_never_serves_alone() {
+    let mut cluster = scaled_down();
+    restart_with(&mut cluster, &[1, 2], &[1, 2]);
+    for id in [ONE, TWO] {
+        cluster.files.insert(id, Members::numbered(1, 1));
+        restart(&mut cluster, id);
     }
-    reconfigure(&mut cluster, &[1, 3, 4]);
-    let problems = zab(&cluster, ONE).problems(cluster.clock());
-    assert_eq!(problems, [Problem::FileOutdated]);
+    restart_with(&mut cluster, &[1], &[1, 4, 5]);
+    let before = cluster.servers[&ONE].state.len();
+    restart_with(&mut cluster, &[4], &[1, 4, 5]);
+    let first = configuration_of(&cluster.servers[&ONE].state[before..=before]);
+    assert!(first.is_some_and(|first| first.members[&FOUR].incarnation.is_some()));
+}
+
+#[test]
+fn an_empty_server_ignores_the_exclusions_of_a_peer_without_a_leader() {
+    let mut cluster = four_voters(true);
+    reconfigure(&mut cluster, &[1, 2, 3]);
+    cluster.crash(THREE, 0, 0);
+    reconfigure(&mut cluster, &[1, 2]);
+    reconfigure(&mut cluster, &[4]);
+    cluster.crash(ONE, 0, 0);
+    cluster.crash(TWO, 0, 0);
+    cluster.start(THREE);
+    cluster.add_server(ServerId(5));
+    cluster.start(ServerId(5));
+    cluster.wait(3_000);
+    assert!(
+        zab(&cluster, ServerId(5)).role().serves(),
+        "{}",
+        cluster.roles()
+    );
 }

@@ -104,6 +104,7 @@ impl Zab {
         self.report_prospect(now, out);
         let state = self.peer_state();
         if was_changed && self.role.serves() {
+            self.local.record_file(self.role, out);
             self.local.follow_configuration(out);
         }
         let sequence = self.status.sequence;
@@ -247,7 +248,7 @@ impl Zab {
                 Transition::None
             }
             ZabInput::FileRewritten(members) => {
-                self.local.file_rewritten(members);
+                self.local.file_rewritten(members, out);
                 Transition::None
             }
             ZabInput::RaiseLevel(level) => {

@@ -1,23 +1,19 @@
 //! The server lines of `zoo.cfg`, and which addresses a server may use.
 //!
-//! Invariant: a server dials, relays or saves an address from the log only if its `zoo.cfg` matches
-//! a fingerprint (a hash) that the configuration has recorded for this server. A restored copy with
-//! another `zoo.cfg` therefore never contacts the original ensemble.
+//! Invariant: a server dials, relays or saves an address from the log only if its `zoo.cfg` is one
+//! of its [`KnownFiles`]. A restored copy with another `zoo.cfg` therefore never contacts the
+//! original ensemble.
 
-use crate::base::{Addresses, ProcessId, ServerId};
-use crate::members::{Configuration, Fingerprint, Member, Members, Roles};
-
-/// How many fingerprints a status may contain.
-pub(super) const FINGERPRINTS_MAX: usize = 8;
+use crate::base::{Addresses, ProcessId, ServerId, Zxid};
+use crate::members::{Configuration, Fingerprint, KnownFiles, Member, Members, Roles};
 
 /// What `zoo.cfg` says about the membership.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ServerFile {
     me: ServerId,
     members: Members,
-    /// The distinct fingerprints of the file: when the process started, now, and after the pending
-    /// rewrite.
-    fingerprints: Vec<Fingerprint>,
+    /// [`KnownFiles::since`], if this file is known.
+    known_since: Option<Zxid>,
     /// See [`ServerFile::bind_to`].
     salt: u64,
     /// `reconfigEnabled`: if true, clients change the membership with `reconfig`. If false, the
@@ -31,9 +27,6 @@ pub struct ServerFile {
     /// True if a peer must prove its server id with a certificate. Otherwise a removed server could
     /// use any id, so nothing is gained by distrusting what it reports about itself.
     pub identifies_peers: bool,
-    /// Disables rewrites, whose configuration entries would multiply the states of a search.
-    #[cfg(test)]
-    pub is_frozen: bool,
 }
 
 impl ServerFile {
@@ -41,15 +34,13 @@ impl ServerFile {
     pub fn new(me: ServerId, members: Members) -> ServerFile {
         ServerFile {
             me,
-            fingerprints: vec![members.fingerprint()],
+            known_since: None,
             salt: 0,
             members,
             reconfig_enabled: false,
             may_bootstrap: true,
             needs_imports: false,
             identifies_peers: false,
-            #[cfg(test)]
-            is_frozen: false,
         }
     }
 
@@ -57,8 +48,8 @@ impl ServerFile {
         &self.members
     }
 
-    pub fn fingerprints(&self) -> &[Fingerprint] {
-        &self.fingerprints
+    pub(super) fn known_since(&self) -> Option<Zxid> {
+        self.known_since
     }
 
     pub fn is_standalone(&self) -> bool {
@@ -81,7 +72,6 @@ impl ServerFile {
     /// stored addresses belong to this one.
     pub(super) fn bind_to(&mut self, process: ProcessId) {
         self.salt = process.to_wire() as u64;
-        self.fingerprints[0] = self.fingerprint_of(&self.members);
     }
 
     pub(super) fn fingerprint_of(&self, lines: &Members) -> Fingerprint {
@@ -93,15 +83,43 @@ impl ServerFile {
         fingerprint
     }
 
-    /// Reports the fingerprints of the current and the `wanted` lines, so that the leader records
-    /// them.
-    pub(super) fn announce(&mut self, wanted: &Members) {
-        self.fingerprints.truncate(1);
-        for fingerprint in [&self.members, wanted].map(|lines| self.fingerprint_of(lines)) {
-            if !self.fingerprints.contains(&fingerprint) {
-                self.fingerprints.push(fingerprint);
-            }
+    /// Looks this file up in the server's durable record.
+    pub fn look_up(&mut self, known: &KnownFiles) {
+        if known.contains(self.fingerprint_of(&self.members)) {
+            self.known_since = Some(known.since);
         }
+    }
+
+    /// Records this file in place of the `known` ones. `current` must have this deployment's
+    /// addresses.
+    pub(super) fn record(&self, known: &mut KnownFiles, current: &Configuration) {
+        // The first file of a new server may name its peers differently, as it may behind NAT.
+        let is_edited = *known != KnownFiles::default();
+        let own = |lines: &Members| lines.0.get(&self.me).map(Member::name);
+        let would_move =
+            own(&self.lines_of(current, true)).is_some_and(|name| Some(name) != own(&self.members));
+        *known = KnownFiles {
+            since: current.zxid,
+            is_disputed: (is_edited || would_move) && !self.conflicts(current).is_empty(),
+            ..KnownFiles::default()
+        };
+        known.fingerprints[0] = Some(self.fingerprint_of(&self.members));
+    }
+
+    /// The members for which this file and the log have different addresses, although only the log
+    /// may decide. A wildcard host agrees with every host.
+    pub(super) fn conflicts(&self, configuration: &Configuration) -> Vec<ServerId> {
+        let conflicts = configuration.members.iter().filter_map(|(id, member)| {
+            let (listed, stored) = (self.members.0.get(id)?, member.line.as_ref()?);
+            let is_moved = if listed.is_wildcard() || stored.is_wildcard() {
+                member.is_requested && listed.port != stored.port
+            } else {
+                listed.name() != stored.name()
+            };
+            let is_new = |address| stored.client_addresses().all(|known| known != address);
+            (is_moved || *id == self.me && listed.client_addresses().any(is_new)).then_some(*id)
+        });
+        conflicts.filter(|_| self.reconfig_enabled).collect()
     }
 
     pub(super) fn set_members(&mut self, members: Members) {
@@ -110,7 +128,8 @@ impl ServerFile {
 
     /// True if this server may use the addresses in the configuration.
     pub fn trusts(&self, configuration: &Configuration) -> bool {
-        configuration.has_addresses_for(self.me, &self.fingerprints)
+        self.known_since
+            .is_some_and(|since| since <= configuration.zxid)
     }
 
     /// True if this server's own line has a wildcard address.
@@ -155,7 +174,10 @@ impl ServerFile {
 
     /// The line of every member as this server sees it. A member whose address is unknown is left out.
     pub fn view(&self, configuration: &Configuration) -> Members {
-        let is_trusted = self.trusts(configuration);
+        self.lines_of(configuration, self.trusts(configuration))
+    }
+
+    fn lines_of(&self, configuration: &Configuration, is_trusted: bool) -> Members {
         let members = configuration.members.iter();
         let lines = members.filter_map(|(id, member)| {
             let listed = self.members.0.get(id);
@@ -193,9 +215,7 @@ mod tests {
             let mut file = ServerFile::new(ServerId(1), members);
             file.reconfig_enabled = true;
             file.bind_to(ProcessId::new(process));
-            file.announce(&file.members.clone());
-            assert_eq!(file.fingerprints.len(), 1);
-            file.fingerprints[0]
+            file.fingerprint_of(&file.members)
         };
         let (generic, named) = ("server.1=0.0.0.0:2888:3888", "server.1=zk1:2888:3888");
         assert_ne!(fingerprint(generic, 1), fingerprint(generic, 2));

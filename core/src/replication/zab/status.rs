@@ -2,12 +2,11 @@
 //!
 //! In ZooKeeper: `FastLeaderElection.Notification`.
 
-use super::server_file::FINGERPRINTS_MAX;
 use crate::base::{
     Addresses, EnsembleId, Epoch, FeatureLevel, Incarnation, ProcessId, ReplicaId, ServerId, Zxid,
 };
 use crate::jute::{JuteError, Reader, Writer};
-use crate::members::{Fingerprint, Members};
+use crate::members::Members;
 use std::collections::BTreeMap;
 use std::fmt;
 
@@ -103,8 +102,8 @@ pub struct Status {
     pub voters: Vec<ServerId>,
     /// The `server.N` lines of the sender's `zoo.cfg`.
     pub file: Members,
-    /// The fingerprints of the sender's `zoo.cfg`: at its start, now, and after a pending rewrite.
-    pub fingerprints: Vec<Fingerprint>,
+    /// True if the sender knows that its last configuration has this deployment's addresses.
+    pub trusts_addresses: bool,
     /// The addresses that the sender may relay, its own included.
     pub addresses: Addresses,
     /// The processes whose links the sender has accepted although they have no address in common
@@ -160,7 +159,7 @@ impl Status {
         out.vector(&self.members, |out, id| out.int(id.0.into()));
         out.vector(&self.voters, |out, id| out.int(id.0.into()));
         self.file.write(out);
-        out.vector(&self.fingerprints, |out, file| out.long(file.0 as i64));
+        out.bool(self.trusts_addresses);
         out.count(self.addresses.len());
         for (id, addresses) in &self.addresses {
             out.int(id.0.into());
@@ -186,7 +185,7 @@ impl Status {
             members: read_list(from, ServerId::read)?,
             voters: read_list(from, ServerId::read)?,
             file: Members::read(from)?,
-            fingerprints: read_fingerprints(from)?,
+            trusts_addresses: from.bool()?,
             addresses: read_list(from, |from| {
                 Ok((ServerId::read(from)?, from.strings()?.unwrap_or_default()))
             })?,
@@ -203,17 +202,6 @@ fn read_list<T, C: FromIterator<T>>(
     read: impl FnMut(&mut Reader<'_>) -> Result<T, JuteError>,
 ) -> Result<C, JuteError> {
     Ok(from.vector(read)?.into_iter().flatten().collect())
-}
-
-/// Decodes a list of fingerprints. Its length is limited, because the leader copies the list into a
-/// configuration entry.
-fn read_fingerprints(from: &mut Reader<'_>) -> Result<Vec<Fingerprint>, JuteError> {
-    let list: Vec<_> = read_list(from, |from| Ok(Fingerprint(from.long()? as u64)))?;
-    if list.len() > FINGERPRINTS_MAX {
-        let count = list.len() as i64;
-        return Err(JuteError::BadValue(count, "number of fingerprints"));
-    }
-    Ok(list)
 }
 
 fn read_id<T>(from: &mut Reader<'_>, from_wire: fn(i64) -> Option<T>) -> Result<T, JuteError> {

@@ -219,7 +219,6 @@ impl TestCluster {
         };
         config.file.reconfig_enabled = self.reconfig_enabled;
         config.file.identifies_peers = self.identifies_peers;
-        config.file.is_frozen = self.config.file.is_frozen;
         config.file.needs_imports = self.config.file.needs_imports;
         let clock = self.clock();
         let server = self.server(id);
@@ -478,7 +477,7 @@ impl TestCluster {
         let last = server.proposed.and(server.configuration.as_ref())?;
         let is_ready = !last.is_joint()
             && last.zxid <= last_of(&server.state)
-            && last.may_change_to(roles, &server.synced);
+            && roles.has_majority(|id| server.synced.contains_key(&id));
         is_ready.then(|| last.joint(roles, &server.synced))
     }
 
@@ -682,9 +681,10 @@ impl TestCluster {
             Update::SnapshotCancel { reader } => {
                 server.feeds.remove(&reader);
             }
-            Update::Synced(synced) => server.synced = synced,
+            Update::Synced { synced, .. } => server.synced = synced,
             Update::HeartbeatAcked { .. }
             | Update::Message { .. }
+            | Update::OwnAddresses { .. }
             | Update::Pinged
             | Update::Pause(_)
             | Update::RejectGrowth(_)

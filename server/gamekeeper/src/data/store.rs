@@ -4,6 +4,7 @@ use super::{ReadOptions, Until};
 use gamekeeper_core::base::event::DiskCondition;
 use gamekeeper_core::base::{Epoch, Incarnation, Mono, Zxid};
 use gamekeeper_core::committed_log::Entry;
+use gamekeeper_core::members::KnownFiles;
 use gamekeeper_core::replication::log::{
     EpochRecord, LogCommand, LogEvent, Recovered, Store, StoreCommand, StoreConfig, StoreEvent,
     StoreOut,
@@ -29,6 +30,7 @@ pub struct ServerData {
     pub current: Epoch,
     pub incarnation: Option<Incarnation>,
     pub is_sole_voter: bool,
+    pub files: KnownFiles,
     /// The time of the database's last transaction, in Unix ms. If that transaction is not in the
     /// log, this is the latest `mtime` of any node, which may be earlier.
     pub time_ms: i64,
@@ -86,6 +88,7 @@ pub async fn read(
         }
     };
     Ok(ServerData {
+        files: epochs.files,
         accepted: epochs.accepted.max(log_end.epoch()),
         current: epochs.current.max(last.epoch()),
         incarnation: epochs.incarnation,

@@ -1,8 +1,8 @@
 //! `reconfig` requests: what they change on the servers, and which ones are rejected.
 
 use crate::deployment::{
-    Host, RECONFIG, assert_nodes, bootstrap, hosts, kill_all, leader, lines, start_all, wait_for,
-    wait_until,
+    Host, RECONFIG, assert_nodes, bootstrap, configure_all, hosts, kill_all, leader, lines,
+    start_all, wait_for, wait_until,
 };
 use crate::free_addr::free_addr;
 use gamekeeper_core::jute::{Reader, Record, Writer};
@@ -398,90 +398,47 @@ fn a_server_does_not_write_a_port_that_is_in_use_into_its_file() {
 }
 
 #[test]
-fn manual_edits_override_reconfig_addresses_after_a_rolling_restart() {
-    let all = hosts::<3>();
-    bootstrap(&all[..1], RECONFIG);
-    for (index, host) in all.iter().enumerate().skip(1) {
-        host.configure(&lines(&all[..=index]), RECONFIG);
-        host.start();
-        all[0].reconfig(&host.line(), "");
-        host.wait_ready();
-    }
-    let renamed = lines(&all).replace("=127.0.0.1", "=localhost");
-    for host in &all {
-        host.kill();
-        host.configure(&renamed, RECONFIG);
-        host.start();
-        all.iter().for_each(Host::wait_ready);
-    }
-    for host in &all {
-        wait_until("the edited addresses", || {
-            host.published_lines() == renamed
-                && host.dynamic_file().is_none_or(|lines| lines == renamed)
-        });
+fn an_edited_address_is_reported_and_kept_until_a_reconfig_publishes_it() {
+    for host in ["3=127.0.0.1", "3=0.0.0.0"] {
+        let mut all = hosts::<3>();
+        bootstrap(&all, RECONFIG);
+        all[2].quorum = free_addr();
+        all[0].reconfig(&all[2].line(), "");
+        let published = lines(&all);
+        all[2].wait_rewritten(&published);
+        all[2].kill();
+        all[2].quorum = free_addr();
+        all[2].configure(&lines(&all).replace("3=127.0.0.1", host), RECONFIG);
+        for _ in 0..2 {
+            all[2].restart();
+            wait_until("the conflict", || {
+                all[0]
+                    .run("status", &[])
+                    .1
+                    .contains("different addresses for servers [3]")
+            });
+            assert_eq!(all[2].dynamic_file(), None);
+            assert_eq!(all[0].published_lines(), published);
+        }
+        all[0].reconfig(&all[2].line(), "");
+        all[0].wait_rewritten(&lines(&all));
+        all[0].wait_healthy();
     }
 }
 
-/// An ensemble in which server 3 is down, and its address has been edited in server 1's file.
-fn edit_address_of_absent_member() -> [Host; 3] {
-    let mut all = hosts::<3>();
+#[test]
+fn voters_that_every_file_omits_are_still_published() {
+    let all = hosts::<5>();
     bootstrap(&all, RECONFIG);
+    kill_all(&all);
+    let kept = &all[..3];
+    configure_all(kept, RECONFIG);
+    start_all(kept);
+    assert_eq!(all[0].published_lines().matches(":participant").count(), 5);
+    all[0].wait_log("reconfig -remove");
+    all[0].reconfig("", "4,5");
     all[2].kill();
-    all[2].quorum = free_addr();
-    all[0].configure(&lines(&all), RECONFIG);
-    all[0].restart();
-    wait_until("the edit", || all[0].published_lines() == lines(&all));
-    all
-}
-
-#[test]
-fn a_returning_member_adopts_an_address_that_was_edited_and_then_reconfigured_in_its_absence() {
-    let mut all = edit_address_of_absent_member();
-    all[2].quorum = free_addr();
-    all[0].reconfig(&all[2].line(), "");
-    all[2].start();
-    all[2].wait_rewritten(&lines(&all));
-    assert_eq!(all[0].published_lines(), lines(&all));
-}
-
-#[test]
-fn the_edited_file_of_a_returning_member_does_not_undo_the_reconfig_of_a_wildcard_member() {
-    let mut all = edit_address_of_absent_member();
-    all[2].configure(&lines(&all), RECONFIG);
-    all[1].configure(&lines(&all).replace("2=127.0.0.1", "2=0.0.0.0"), RECONFIG);
-    all[1].restart();
-    all[1].wait_ready();
-    all[1].quorum = free_addr();
-    all[0].reconfig(&all[1].line(), "");
-    all[2].start();
-    all[2].wait_rewritten(&lines(&all));
-}
-
-#[test]
-fn an_edit_in_the_file_of_a_returning_member_overrides_the_changes_made_in_its_absence() {
-    let mut all = edit_address_of_absent_member();
-    all[2].quorum = free_addr();
-    all[0].reconfig(&all[2].line(), "");
-    all[2].quorum = free_addr();
-    all[2].configure(&lines(&all), RECONFIG);
-    all[2].start();
-    all[0].wait_rewritten(&lines(&all));
-}
-
-#[test]
-fn an_edit_of_a_wildcard_line_overrides_the_port_that_a_reconfig_has_set() {
-    let with_wildcard = |all: &[Host]| lines(all).replace("3=127.0.0.1", "3=0.0.0.0");
-    let mut all = hosts::<3>();
-    bootstrap(&all, RECONFIG);
-    all[2].quorum = free_addr();
-    all[0].reconfig(&all[2].line(), "");
-    all[2].wait_rewritten(&lines(&all));
-    all[2].kill();
-    all[2].quorum = free_addr();
-    all[2].configure(&with_wildcard(&all), RECONFIG);
-    all[2].start();
-    all[0].wait_rewritten(&lines(&all));
-    assert!(TcpStream::connect(all[2].quorum).is_ok());
+    assert_nodes(&all[..2], &["data"]);
 }
 
 #[test]

@@ -298,7 +298,11 @@ impl Situation<'_> {
         for member in self.shuffled_members() {
             steps.extend(self.restart(member, Step::UpdateFile(member)));
         }
-        steps.push(Step::SetMoving(None));
+        steps.extend([
+            Step::SetMoving(None),
+            Step::PublishAddresses,
+            Step::AwaitClient,
+        ]);
         steps
     }
 

@@ -28,9 +28,11 @@ const TIMEOUT_TICKS: u64 = 10;
 #[derive(Clone, Debug)]
 pub struct Change {
     next: Roster,
+    /// False if only addresses change, which a leader may also do by itself.
+    changes_roles: bool,
     request: ReconfigRequest,
-    /// The same change as a non-incremental request, which has the address of every member.
-    full_request: ReconfigRequest,
+    /// The start of each line that the request must publish, up to the host.
+    addresses: Vec<String>,
 }
 
 impl Change {
@@ -52,10 +54,6 @@ impl Change {
             )
         };
         let join = |parts: Vec<String>| (!parts.is_empty()).then(|| parts.join(","));
-        let full_request = ReconfigRequest {
-            members: join(next.members().map(line).collect()),
-            ..ReconfigRequest::default()
-        };
         let mut request = ReconfigRequest::default();
         if is_incremental {
             let differs = |id: &ServerId| {
@@ -65,32 +63,38 @@ impl Change {
             request.joining = join(next.members().filter(differs).map(line).collect());
             request.leaving = join(leaving.map(|id| id.to_string()).collect());
         } else {
-            request = full_request.clone();
+            request.members = join(next.members().map(line).collect());
         }
         Change {
             next: next.clone(),
+            changes_roles: current != next,
             request,
-            full_request,
+            addresses: next
+                .members()
+                .filter(|_| !is_incremental)
+                .map(|id| format!("server.{id}={}:", hosts[&id]))
+                .collect(),
         }
     }
 
-    /// True if this text of `/zookeeper/config` has the requested ids and roles.
+    /// True if this text of `/zookeeper/config` has the requested members and addresses. A minority
+    /// of the requested participants may still be observers.
     fn is_shown_by(&self, data: Option<Bytes>) -> bool {
-        parse(data).is_some_and(|(roster, _)| roster == self.next)
-    }
-
-    /// True if every member listed in `data`, the text of `/zookeeper/config`, is in the requested
-    /// membership with the same role.
-    fn is_partly_shown_by(&self, data: Option<Bytes>) -> bool {
-        parse(data).is_some_and(|(roster, _)| {
-            roster.voters.is_subset(&self.next.voters)
-                && roster.observers.is_subset(&self.next.observers)
-        })
+        let text = String::from_utf8_lossy(data.as_deref().unwrap_or_default());
+        // A sole member that knows no address of its own publishes nothing.
+        let is_alone = text.is_empty() && self.next.members().count() == 1;
+        is_alone
+            || self.addresses.iter().all(|line| text.contains(line))
+                && parse(data.clone()).is_some_and(|(roster, _)| {
+                    roster.members().eq(self.next.members())
+                        && roster.voters.is_subset(&self.next.voters)
+                        && 2 * roster.voters.len() > self.next.voters.len()
+                })
     }
 }
 
-/// The membership and version in the text of `/zookeeper/config`. If every member's address is
-/// unknown, the text is empty and has no version.
+/// The membership and version in the text of `/zookeeper/config`. The text of a sole member may be
+/// empty.
 fn parse(data: Option<Bytes>) -> Option<(Roster, i64)> {
     if data.as_ref().is_none_or(Bytes::is_empty) {
         return Some((Roster::default(), -1));
@@ -120,9 +124,6 @@ struct Reconfig {
     /// The outcome of an earlier request is unknown, so it may take effect at any time.
     is_in_doubt: bool,
     rejection: Option<ErrorCode>,
-    /// A reply may omit members. This happens if a server's file has only a wildcard line, because
-    /// a restart then invalidates the addresses that the server has stored.
-    may_omit_members: bool,
 }
 
 impl Reconfig {
@@ -149,16 +150,15 @@ impl Reconfig {
             .add_auth("digest", Bytes::from_static(SUPER_CREDENTIALS.as_bytes()))
             .await?;
         client.sync("/").await?;
-        let Some((roster, version)) = parse(client.get(CONFIG, false).await?.0) else {
+        let (data, _) = client.get(CONFIG, false).await?;
+        let Some((roster, version)) = parse(data.clone()) else {
             return Ok(false);
         };
-        // A member whose address is unknown is missing from the text, and so looks removed.
-        let is_misleading = {
-            let state = self.state.lock();
-            state.deployment.settings.wildcard && !state.has_desired_membership()
-        };
-        if roster == self.change.next && !is_misleading {
-            if let Some(code) = self.rejection.filter(|_| !self.is_in_doubt) {
+        if roster == self.change.next && self.change.is_shown_by(data) {
+            if let Some(code) = self
+                .rejection
+                .filter(|_| !self.is_in_doubt && self.change.changes_roles)
+            {
                 self.violated(format!(
                     "a reconfig was rejected with {code:?}, but took effect"
                 ));
@@ -181,18 +181,8 @@ impl Reconfig {
             );
         }
         match reconfig.outcome().await {
-            Ok((_, Response::GetData { data, .. }))
-                if self.change.is_shown_by(data.clone())
-                    || self.omits_only_lone_leader(data.clone()) =>
-            {
+            Ok((_, Response::GetData { data, .. })) if self.change.is_shown_by(data.clone()) => {
                 return Ok(true);
-            }
-            Ok((_, Response::GetData { data, .. }))
-                if self.may_omit_members && self.change.is_partly_shown_by(data.clone()) =>
-            {
-                // The documented remedy is a `reconfig` that supplies the missing addresses.
-                self.change.request = self.change.full_request.clone();
-                self.is_in_doubt = true
             }
             Ok((zxid, Response::GetData { data, .. })) => self.violated(format!(
                 "a reconfig succeeded at zxid {zxid}, but the configuration in its reply does not \
@@ -216,19 +206,6 @@ impl Reconfig {
         Ok(false)
     }
 
-    /// True if `data` lacks only a leader whose address no server can supply, because the leader
-    /// lists itself with a wildcard address and has no learner. See "Wildcard addresses" in ZAB.md.
-    fn omits_only_lone_leader(&self, data: Option<Bytes>) -> bool {
-        let (state, next) = (self.state.lock(), &self.change.next);
-        let (Some(leader), Some((mut roster, _))) = (state.leader(), parse(data)) else {
-            return false;
-        };
-        roster.voters.insert(leader);
-        state.deployment.settings.wildcard
-            && roster == *next
-            && next.members().all(|id| id == leader || !state.serves(id))
-    }
-
     fn violated(&self, what: String) {
         self.state.violated("ReconfigReply", vec![what]);
     }
@@ -250,14 +227,17 @@ fn client_config(servers: Vec<SocketAddr>, timeout_ms: u32) -> ClientConfig {
 }
 
 impl Operator {
-    pub(super) fn start_reconfig(&mut self, change: Change) {
+    /// Publishes the current host names, which takes a request with `reconfigEnabled`.
+    pub(super) fn start_publishing(&mut self) {
         let deployment = self.state().deployment.clone();
-        // Shrinking the ensemble to one member also produces a file with one line, because the
-        // servers may rewrite their files before the operator has a reply.
-        let has_one_line = deployment.files.values().any(|file| file.lines.len() == 1)
-            || change.next.members().count() == 1;
+        let (settings, desired) = (&deployment.settings, &deployment.desired);
+        if settings.reconfig_enabled && (desired.voters.len() > 1 || !settings.standalone_enabled) {
+            self.start_reconfig(Change::new(desired, desired, &deployment.hosts, false));
+        }
+    }
+
+    pub(super) fn start_reconfig(&mut self, change: Change) {
         let reconfig = Reconfig {
-            may_omit_members: deployment.settings.wildcard && has_one_line,
             change,
             servers: config::servers_of(&self.builder.scenario),
             timeout_ms: self.timeout_ms(),

@@ -74,6 +74,8 @@ enum Step {
     },
     /// Sends `reconfig` requests until the ensemble has the desired membership.
     Reconfig(client::Change),
+    /// Like `Reconfig`, for the current host names.
+    PublishAddresses,
     /// Creates a node on a server that runs standalone.
     WriteStandalone(ServerId),
     AwaitClient,
@@ -388,6 +390,7 @@ impl Operator {
                 return is_over || state.serves(*server);
             }
             Step::Reconfig(change) => self.start_reconfig(change.clone()),
+            Step::PublishAddresses => self.start_publishing(),
             Step::WriteStandalone(server) => self.start_standalone_write(*server),
             Step::AwaitClient => {
                 return !self

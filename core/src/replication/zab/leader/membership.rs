@@ -55,17 +55,25 @@ impl Leader {
                 let next = self.after_trial(local, current, next, now);
                 out.extend(next.map(|next| Update::Configure(next).into()));
             } else if !waits_for_listed_voters(local, current)
-                || next.as_ref().is_some_and(Configuration::is_joint)
+                || next
+                    .as_ref()
+                    .is_some_and(|next| !next.is_sole_voter(local.replica()))
             {
                 self.serve(local, next, healthy.clone(), now, out);
             }
         }
-        out.push(Update::Synced(healthy).into());
+        out.push(
+            Update::Synced {
+                synced: healthy,
+                excluded: local.links.connected_but_excluded(),
+            }
+            .into(),
+        );
         Transition::None
     }
 
-    /// Schedules [`Leader::reconfigure`] if a server has stalled or recovered, or if a trial is
-    /// waiting for acknowledgements. Called at every ping.
+    /// Schedules [`Leader::reconfigure`] if a server has stalled or recovered, or if a trial or a
+    /// returning server is waiting for acknowledgements. Called at every ping.
     pub fn detect_stalls(&mut self, local: &mut LocalState, now: Now) {
         for learner in self.learners.values_mut() {
             local.is_changed |= learner.detect_stall(self.committed, &local.config, now.mono);
@@ -73,7 +81,9 @@ impl Leader {
         let waited_ms = local.disk_waiting_since.map(|at| now.mono.ms_since(at));
         let is_stalled = waited_ms >= Some(local.config.disk_stall_ms());
         local.is_changed |= std::mem::replace(&mut self.is_disk_stalled, is_stalled) != is_stalled;
-        local.is_changed |= self.trial_after.is_some();
+        let current = local.voters();
+        let is_returning = current.members.keys().any(|id| current.was_removed(*id));
+        local.is_changed |= self.trial_after.is_some() || is_returning;
     }
 
     /// True if a server that is caught up may become a voter.
@@ -82,7 +92,7 @@ impl Leader {
     /// reconfiguration still excludes S. If peers are identified by certificates, that voter also
     /// ignores S's own claim to be a member again, so a quorum that needs both the voter and S
     /// could not elect a leader. A new voter must therefore have logged the current membership, and
-    /// S votes only once every voter has logged it too.
+    /// S votes only once every voter has logged it too. A sole voter has no voter to inform.
     fn is_admissible(&self, local: &LocalState, replica: ReplicaId) -> bool {
         let current = local.voters();
         let is_informed = |server: ServerId| {
@@ -98,6 +108,7 @@ impl Leader {
         };
         !local.config.file.identifies_peers
             || current.is_voter(replica)
+            || current.is_sole_voter(local.replica()) && current.member(replica.server).is_none()
             || is_informed(replica.server)
                 && (!current.was_removed(replica.server) || is_return_known())
     }
