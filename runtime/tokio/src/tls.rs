@@ -12,7 +12,7 @@ use crate::time_sliced::TimeSliced;
 use crate::trust::{Identity, Trust, explained};
 use rustls::client::Resumption;
 use rustls::crypto::CryptoProvider;
-use rustls::pki_types::{CertificateDer, ServerName};
+use rustls::pki_types::ServerName;
 use rustls::server::NoServerSessionStorage;
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::{ALL_VERSIONS, ClientConfig, ServerConfig, SupportedProtocolVersion};
@@ -194,7 +194,7 @@ impl Tls {
         let stream = TimeSliced::new(stream);
         let stream = TlsConnector::from(connect).connect(name, stream).await;
         let stream = Box::new(TlsStream::from(stream.map_err(explained)?));
-        let identity = identify(&stream, &trust, |own| !self.files.names || trust.lists(own));
+        let identity = identify(&stream, &trust, !self.files.names);
         Ok((stream, identity))
     }
 
@@ -205,11 +205,7 @@ impl Tls {
         let stream = acceptor.accept(TimeSliced::new(stream)).await;
         let stream = Box::new(TlsStream::from(stream.map_err(explained)?));
         let names = self.files.client_names;
-        let identity = identify(&stream, &trust, |own| match names {
-            ClientNames::Unchecked => true,
-            ClientNames::Claimed => trust.lists(own),
-            ClientNames::Address | ClientNames::Resolved => false,
-        });
+        let identity = identify(&stream, &trust, names == ClientNames::Unchecked);
         if let (ClientNames::Address | ClientNames::Resolved, Some(identity)) = (names, &identity) {
             check_address(identity, ip, names == ClientNames::Resolved).await?;
         }
@@ -220,15 +216,14 @@ impl Tls {
 /// A connection after the handshake, and the identity in the peer's certificate.
 type Secured = (Box<TlsStream<TimeSliced<TcpStream>>>, Option<Identity>);
 
-/// The identity in the peer's certificate. `any_host` exempts a certificate from hostname
-/// verification.
+/// The identity in the peer's certificate. `any_host` disables hostname verification.
 fn identify(
     stream: &TlsStream<TimeSliced<TcpStream>>,
     trust: &Trust,
-    any_host: impl FnOnce(&CertificateDer<'_>) -> bool,
+    any_host: bool,
 ) -> Option<Identity> {
     let chain = stream.get_ref().1.peer_certificates()?;
-    Some(trust.identity(chain, any_host(chain.first()?)))
+    (!chain.is_empty()).then(|| trust.identity(chain, any_host))
 }
 
 /// Checks that a client's certificate names `ip` or, if `resolves` is set, a host with that address.

@@ -120,11 +120,6 @@ impl Trust {
             || roots.any(|root| root.name_constraints.is_some() && is_issuer(&root.subject))
     }
 
-    /// Whether the certificate itself is in the trust store.
-    pub(crate) fn lists(&self, certificate: &CertificateDer<'_>) -> bool {
-        self.listed.iter().any(|listed| listed == certificate)
-    }
-
     fn verify(
         &self,
         certificate: &CertificateDer<'_>,
@@ -139,7 +134,7 @@ impl Trust {
         let algorithms: Vec<&dyn SignatureVerificationAlgorithm> =
             adapted.iter().map(|one| one as _).collect();
         let intermediates = without_repeated_subjects(intermediates);
-        let listed = self.lists(certificate);
+        let listed = self.listed.iter().any(|listed| listed == certificate);
         // A member uses the same certificate to accept and to make connections.
         let usages: &[&'static [u8]] = if self.members {
             &[SERVER_AUTH, CLIENT_AUTH]

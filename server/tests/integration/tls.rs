@@ -168,7 +168,7 @@ impl CertificateAuthority {
             |owner, hosts: &[&str], usages: &[_]| self.sign(certificate(owner, hosts, usages));
         let ca = || as_ca(certificate("x", two, both));
         let (trusted, signer) = self.trust(certificate("x", &["zk"], both));
-        let trusted_for_clients = self.trust(certificate("x", &[], &[ClientAuth])).0;
+        let trusted_for_clients = self.trust(certificate("x", two, &[ClientAuth])).0;
         let signed_by_trusted = self.sign_with(&signer, certificate("x", two, both));
         let cases = [
             ("its server id", sign("x", two, both), true),
@@ -190,7 +190,8 @@ impl CertificateAuthority {
             ("only for servers", sign("x", two, &[ServerAuth]), false),
             ("a CA", self.sign(ca()), false),
             ("a trusted CA", self.trust(ca()).0, true),
-            ("trusted, with another name", trusted, true),
+            ("trusted", self.trust(certificate("x", two, both)).0, true),
+            ("trusted, with another name", trusted, false),
             ("trusted, only for clients", trusted_for_clients, false),
             ("signed by a trusted leaf", signed_by_trusted, false),
         ];

@@ -16,7 +16,7 @@ fn members(lines: [&str; 2]) -> (TempDir, [Site; 2]) {
     let members = members.concat();
     let mut trusted = String::new();
     let sites = [1, 2].map(|id: u16| {
-        let mut certificate = CertificateParams::default();
+        let mut certificate = CertificateParams::new([format!("server.{id}")]).expect("is a name");
         certificate.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         let key = KeyPair::generate().expect("makes a key");
         let signed = certificate.self_signed(&key).expect("signs").pem();
