@@ -290,6 +290,22 @@ def dns(ensemble, hangs):
         assert_progress(start_writers(followers))
 
 
+def filtered_ipv6(ensemble):
+    """No connection waits for an address that drops packets, not even a server's first connection."""
+    for server in ensemble.servers:
+        server.kill()
+        # The resolver prefers this address, and the router drops IPv6.
+        run(f"ip -n {server.name} address add 2001:db8::{server.id}/64 dev peers nodad")
+        with open("hosts", "a") as hosts, open(server.directory / "zoo.cfg", "a") as cfg:
+            hosts.write(f"2001:db8::{server.id} {server.name}\n")
+            cfg.write("\ncnxTimeout=3600000")
+    for server in ensemble.servers:
+        server.start()
+    leader, followers = ensemble.wait_for_leader()
+    leader.kill()
+    ensemble.wait_for_leader(followers)
+
+
 def stale_lease(ensemble):
     """A lock holder in a minority with the old leader is disconnected before another client gets the lock."""
     leader, (*majority, learner) = ensemble.wait_for_leader()
@@ -370,6 +386,7 @@ CASES = {
     "failover-fsync": (lambda ensemble: failover(ensemble, fsync=0.2), {}),
     "dns:fails": (lambda ensemble: dns(ensemble, hangs=False), {}),
     "dns:hangs": (lambda ensemble: dns(ensemble, hangs=True), {}),
+    "filtered-ipv6": (filtered_ipv6, {}),
     "stale-lease:follower": (stale_lease, {"voters": 5}),
     "stale-lease:observer": (stale_lease, {"observers": 1}),
     "busy-client": (busy_client, {}),

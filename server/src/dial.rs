@@ -14,11 +14,12 @@ use gamekeeper_core::base::{LinkId, LinkKind, ServerId};
 use gamekeeper_core::replication::zab::{message::Message, status::Status, wire};
 use gamekeeper_runtime::{Either, Runtime, race};
 use std::collections::BTreeMap;
-use std::future::Future;
+use std::future::{Future, poll_fn};
 use std::io;
 use std::net::SocketAddr;
 use std::pin::pin;
 use std::sync::{Arc, Mutex, PoisonError};
+use std::task::Poll;
 use tokio::io::AsyncReadExt;
 
 /// Checks that the peer's certificate names `peer` or the host of one of its `addresses`. Succeeds
@@ -127,23 +128,34 @@ pub async fn probe<R: Runtime>(
     }
 }
 
-/// How long a dial waits for the name server before it tries the last address that worked, ms.
+/// How long a dial waits for the name server before it tries the cached addresses, ms.
 const RESOLVE_WAIT_MS: u64 = 100;
 
-/// For each peer, the name that was last dialled successfully and the address that it resolved to.
+/// How long a connection attempt runs before the name's next address is tried too, ms. This is the
+/// "Connection Attempt Delay" of RFC 8305.
+const ATTEMPT_DELAY_MS: u64 = 50;
+
+/// For each peer, the name that was last dialled successfully.
 #[derive(Default)]
-pub(crate) struct KnownAddresses(Mutex<BTreeMap<ServerId, (Arc<str>, SocketAddr)>>);
+pub(crate) struct KnownAddresses(Mutex<BTreeMap<ServerId, Resolved>>);
+
+struct Resolved {
+    name: Arc<str>,
+    /// The address that last worked comes first.
+    addrs: Vec<SocketAddr>,
+}
 
 impl KnownAddresses {
-    fn get(&self, peer: ServerId, name: &Arc<str>) -> Option<SocketAddr> {
+    fn get(&self, peer: ServerId, name: &Arc<str>) -> Vec<SocketAddr> {
         let all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let (_, addr) = all.get(&peer).filter(|(known, _)| known == name)?;
-        Some(*addr)
+        let known = all.get(&peer).filter(|known| known.name == *name);
+        known.map_or_else(Vec::new, |known| known.addrs.clone())
     }
 
-    fn set(&self, peer: ServerId, name: &Arc<str>, addr: SocketAddr) {
+    fn set(&self, peer: ServerId, name: &Arc<str>, addrs: Vec<SocketAddr>) {
         let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        all.insert(peer, (name.clone(), addr));
+        let name = name.clone();
+        all.insert(peer, Resolved { name, addrs });
     }
 }
 
@@ -159,23 +171,21 @@ async fn look_up<R: Runtime>(
     }
 }
 
-/// Updates the cached address of a peer if its name no longer resolves to that address. Without
-/// this, slow DNS would make every dial use the cached address, at which a server of another
+/// Updates the cached addresses of a peer if its name no longer resolves to them. Without
+/// this, slow DNS would make every dial use a cached address, at which a server of another
 /// deployment may be listening by now.
 async fn refresh_address<R: Runtime>(shared: Arc<Shared<R>>, peer: ServerId, name: Arc<str>) {
     let (runtime, known) = (&shared.runtime, &shared.known_addresses);
     let addrs = look_up(runtime, &shared.config, &name).await;
     let addrs = addrs.unwrap_or_default();
-    let is_outdated = known
-        .get(peer, &name)
-        .is_some_and(|addr| !addrs.contains(&addr));
-    if let Some(addr) = addrs.first().filter(|_| is_outdated) {
-        known.set(peer, &name, *addr);
+    let cached = known.get(peer, &name);
+    if !addrs.is_empty() && cached.iter().any(|addr| !addrs.contains(addr)) {
+        known.set(peer, &name, addrs);
     }
 }
 
-/// Tries the addresses of `name` in order. If the name does not resolve promptly, the last address
-/// that worked is tried meanwhile, so an ensemble survives a DNS outage. `refresh` is called if the
+/// Connects to one of the addresses of `name`. If the name does not resolve promptly, its cached
+/// addresses are tried meanwhile, so an ensemble survives a DNS outage. `refresh` is called if a
 /// cached address connects while the lookup is still pending. An error includes the address that
 /// failed.
 async fn connect<R: Runtime>(
@@ -188,13 +198,14 @@ async fn connect<R: Runtime>(
 ) -> Result<(R::Read, R::Write, LinkKeys), (String, LinkError)> {
     let mut resolve = pin!(look_up(runtime, config, name));
     let mut resolved = None;
-    if let Some(addr) = known.get(hello.to, name) {
+    let mut cached = known.get(hello.to, name);
+    if !cached.is_empty() {
         let wait = runtime.sleep_until(runtime.now().mono.plus_ms(RESOLVE_WAIT_MS));
         if let Either::First(result) = race(resolve.as_mut(), wait).await {
             resolved = Some(result);
         }
         if !matches!(resolved, Some(Ok(_)))
-            && let Ok(halves) = connect_and_handshake(runtime, config, hello, name, addr).await
+            && let Ok(halves) = connect_to_any(runtime, config, hello, name, &mut cached).await
         {
             if resolved.is_none() {
                 refresh();
@@ -206,31 +217,78 @@ async fn connect<R: Runtime>(
         Some(result) => result,
         None => resolve.await,
     };
-    let failed = |error| (name.to_string(), error);
-    let mut last = failed(LinkError::Io(io::ErrorKind::AddrNotAvailable.into()));
-    for addr in addrs.map_err(failed)? {
-        match connect_and_handshake(runtime, config, hello, name, addr).await {
-            Ok(halves) => {
-                known.set(hello.to, name, addr);
-                return Ok(halves);
-            }
-            Err(error) if addr.to_string() == **name => last = failed(error),
-            Err(error) => last = (format!("{name} ({})", addr.ip()), error),
-        }
-    }
-    Err(last)
+    let mut addrs = addrs.map_err(|error| (name.to_string(), error))?;
+    addrs.sort_by_key(|addr| cached.first() != Some(addr));
+    let halves = connect_to_any(runtime, config, hello, name, &mut addrs).await?;
+    known.set(hello.to, name, addrs);
+    Ok(halves)
 }
 
-/// Connects to one address, verifies the certificate and performs the handshake.
-async fn connect_and_handshake<R: Runtime>(
+/// Establishes a link at one of `addrs`, and moves that address to the front. Only one handshake
+/// runs at a time, because a second link would replace the first at the peer.
+async fn connect_to_any<R: Runtime>(
     runtime: &R,
     config: &HostConfig,
     hello: Hello,
     name: &Arc<str>,
-    addr: SocketAddr,
+    addrs: &mut [SocketAddr],
+) -> Result<(R::Read, R::Write, LinkKeys), (String, LinkError)> {
+    let mut left = addrs.to_vec();
+    let mut failure = (
+        name.to_string(),
+        LinkError::Io(io::ErrorKind::AddrNotAvailable.into()),
+    );
+    while !left.is_empty() {
+        let (addr, connected) = race_connections(runtime, config, &left).await;
+        let link = async { handshake(runtime, config, hello, name, connected?).await };
+        match link.await {
+            Ok(halves) => {
+                addrs.sort_by_key(|other| *other != addr);
+                return Ok(halves);
+            }
+            // An unreachable address must not hide, for example, a rejected certificate.
+            Err(_) if failure.1.is_misconfiguration() => {}
+            Err(error) if addr.to_string() == **name => failure = (name.to_string(), error),
+            Err(error) => failure = (format!("{name} ({})", addr.ip()), error),
+        }
+        left.retain(|other| *other != addr);
+    }
+    Err(failure)
+}
+
+/// Starts a connection attempt for each address, [`ATTEMPT_DELAY_MS`] apart. Returns the first
+/// attempt that ends, whether it has succeeded or failed, and cancels the others.
+async fn race_connections<R: Runtime>(
+    runtime: &R,
+    config: &HostConfig,
+    addrs: &[SocketAddr],
+) -> (SocketAddr, Result<(R::Read, R::Write), LinkError>) {
+    let mut attempts = Vec::new();
+    for (index, &addr) in (0..).zip(addrs) {
+        attempts.push(Box::pin(async move {
+            if index > 0 {
+                let start = runtime.now().mono.plus_ms(index * ATTEMPT_DELAY_MS);
+                runtime.sleep_until(start).await;
+            }
+            let connect = async { Ok(runtime.connect(addr).await?) };
+            (addr, within(runtime, config.connect_ms_max, connect).await)
+        }));
+    }
+    poll_fn(|cx| {
+        let mut polls = attempts.iter_mut().map(|attempt| attempt.as_mut().poll(cx));
+        polls.find(Poll::is_ready).unwrap_or(Poll::Pending)
+    })
+    .await
+}
+
+/// Verifies the peer's certificate and performs the handshake.
+async fn handshake<R: Runtime>(
+    runtime: &R,
+    config: &HostConfig,
+    hello: Hello,
+    name: &Arc<str>,
+    (mut read, mut write): (R::Read, R::Write),
 ) -> Result<(R::Read, R::Write, LinkKeys), LinkError> {
-    let connect = async { Ok(runtime.connect(addr).await?) };
-    let (mut read, mut write) = within(runtime, config.connect_ms_max, connect).await?;
     check_certificate::<R>(&write, hello.to, std::slice::from_ref(name))?;
     let auth = config.peer_auth.as_ref();
     let handshake = peer_auth::dial(&mut read, &mut write, hello, auth, runtime.now());
