@@ -463,7 +463,6 @@ async fn run(cfg: &ZooCfg, encrypted: Encrypted, operators: &Handle) -> Result<E
         1024
     });
     let runtime = TokioRuntime::with_tls(encrypted);
-    let cfg = &check_quorum_port(cfg, &runtime).await;
     let mut settings = server_config(cfg, runtime.now());
     settings.service.accounts.gssapi = cfg.kerberos.as_ref().map(kerberos::start).transpose()?;
     settings.zab.origin = takeover::origin::reported(cfg)?;
@@ -639,28 +638,9 @@ fn server_config(cfg: &ZooCfg, now: Now) -> ServerConfig {
     config
 }
 
-/// Returns the configuration to run with. A standalone server that has a `server.N` line opens its
-/// quorum port, so that new servers can join it. ZooKeeper ignores that line, so if the port cannot
-/// be bound, the line is dropped instead of failing the start.
-async fn check_quorum_port(cfg: &ZooCfg, runtime: &TokioRuntime) -> ZooCfg {
-    let mut cfg = cfg.clone();
-    if cfg.is_standalone()
-        && !cfg.members().0.is_empty()
-        && let Err(error) = runtime.listen(cfg.peer_addr).await
-    {
-        warn!(
-            addr = %cfg.peer_addr,
-            %error,
-            "cannot open the quorum port; no server can join this one"
-        );
-        cfg.servers.clear();
-    }
-    cfg
-}
-
 fn host_config(cfg: &ZooCfg) -> HostConfig {
     let dir = |dir: &PathBuf| own_dir(dir).display().to_string();
-    let peer_addr = (!cfg.members().0.is_empty()).then_some(cfg.peer_addr);
+    let peer_addr = (!cfg.is_standalone()).then_some(cfg.peer_addr);
     let mut config = HostConfig::new(cfg.me, cfg.client_addr, peer_addr, dir(&cfg.data_dir));
     config.log_dir = cfg.log_dir.as_ref().map(dir);
     config.peer_auth = cfg.peer_auth.clone();

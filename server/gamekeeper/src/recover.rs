@@ -37,7 +37,7 @@ pub async fn recover(
     runtime: &TokioRuntime,
     accept_loss: bool,
 ) -> Result<(), String> {
-    if cfg.members().0.is_empty() {
+    if cfg.is_standalone() {
         return Err(BootError::RecoveredWithoutLine.to_string());
     }
     let (lock, mut data) = data::read_stopped(cfg, store).await?;

@@ -30,7 +30,7 @@ pub fn status(cfg: &ZooCfg) -> Result<(String, bool), String> {
     });
     let mut servers = current.map_or_else(|| cfg.servers.clone(), |members| members.0);
     let mut problems = Vec::new();
-    if !cfg.may_reconfigure && !cfg.members().0.is_empty() {
+    if !cfg.may_reconfigure && !cfg.is_standalone() {
         let (file, ensemble) = (cfg.members().roles(), Members(servers.clone()).roles());
         if file != ensemble {
             problems.push((

@@ -356,10 +356,10 @@ impl ZooCfg {
         })
     }
 
-    /// The effective server lines. A standalone server ignores its only line if that line has
-    /// another server's id.
+    /// The effective server lines. As in ZooKeeper, a standalone server takes only its client
+    /// address from its line, and has no quorum port.
     pub fn members(&self) -> Members {
-        if !self.servers.contains_key(&self.me) && self.is_standalone() {
+        if self.is_standalone() {
             return Members::default();
         }
         Members(self.servers.clone())

@@ -46,7 +46,7 @@ pub fn server_config(
 ) -> ServerConfig {
     let (timing, sizes) = (&scenario.settings.timing, &scenario.settings.sizes);
     let mut rng = fork(scenario.seed, &format!("process {label}"));
-    let mut server_file = zab::ServerFile::new(me, members(me, file));
+    let mut server_file = zab::ServerFile::new(me, members(file));
     server_file.reconfig_enabled = file.reconfig_enabled;
     let mut member_config = MemberConfig::default();
     member_config.voters_min = if file.standalone_enabled { 2 } else { 1 };
@@ -135,10 +135,9 @@ fn member(line: &Line) -> Member {
     }
 }
 
-/// The membership that `file` lists. With `standaloneEnabled`, a file whose only `server.N` line is
-/// for another server lists no members.
-fn members(me: ServerId, file: &ServerFile) -> Members {
-    if file.lines.len() < 2 && file.standalone_enabled && !file.lines.contains_key(&me) {
+/// The membership that `file` lists. With `standaloneEnabled`, a single `server.N` line is ignored.
+fn members(file: &ServerFile) -> Members {
+    if file.lines.len() < 2 && file.standalone_enabled {
         return Members::default();
     }
     let lines = file.lines.iter();
@@ -207,7 +206,7 @@ pub fn host_config(scenario: &Scenario, me: ServerId, file: &ServerFile, ip: IpA
     let mut config = HostConfig::new(
         me,
         SocketAddr::new(ip, client_port),
-        (!members(me, file).0.is_empty()).then_some(SocketAddr::new(ip, PEER_PORT)),
+        (!members(file).0.is_empty()).then_some(SocketAddr::new(ip, PEER_PORT)),
         "data",
     );
     let sizes = &scenario.settings.sizes;

@@ -134,7 +134,10 @@ impl Deployment {
             };
             let lines = members.0.iter().map(|(id, member)| (*id, line(member)));
             let file = self.files.get_mut(&server);
-            file.expect("every machine has a file").lines = lines.collect();
+            let file = file.expect("every machine has a file");
+            file.lines = lines.collect();
+            // The server adds `standaloneEnabled=false` to a file with one line.
+            file.standalone_enabled &= file.lines.len() != 1;
         }
         self.settings.files_writable
     }

@@ -28,8 +28,9 @@ pub enum BootError {
     )]
     NotStandalone(crate::members::Roles),
     #[error(
-        "a recovered server needs its own server.N line in zoo.cfg, with its old address. Without a quorum port \
-         it cannot stop old servers that return, and they would form a second ensemble"
+        "a recovered server needs its own server.N line in zoo.cfg, with its old address, and \
+         standaloneEnabled=false if that is the only line. Without a quorum port it cannot stop old servers that \
+         return, and they would form a second ensemble"
     )]
     RecoveredWithoutLine,
 }

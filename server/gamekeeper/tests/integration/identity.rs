@@ -159,7 +159,7 @@ fn standalone_data_does_not_replace_the_data_of_an_ensemble() {
 
     // `recover`, which the error message suggests, returns the standalone data to service.
     kill_all(&all);
-    configure_all(&all[..1], "");
+    configure_all(&all[..1], "standaloneEnabled=false");
     let (code, text) = all[0].run("recover", &["--accept-loss"]);
     assert_eq!(code, Some(0), "{text}");
     all[0].start();

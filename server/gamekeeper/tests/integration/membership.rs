@@ -6,6 +6,7 @@ use crate::deployment::{
     start_all, wait_until,
 };
 use crate::free_addr::free_addr;
+use std::net::TcpStream;
 
 /// Restarts the servers from the highest id down, each once the previous one is ready, as
 /// Kubernetes does.
@@ -186,9 +187,29 @@ fn a_new_server_finds_a_leader_that_its_file_does_not_name() {
 }
 
 #[test]
-fn new_servers_join_a_standalone_server_with_a_server_line_before_it_restarts() {
+fn a_single_server_has_a_quorum_port_only_on_request() {
+    for settings in ["", "reconfigEnabled=true"] {
+        let all = hosts::<1>();
+        bootstrap(&all, settings);
+        let has_port = || TcpStream::connect(all[0].quorum).is_ok();
+        assert!(!has_port());
+        for is_standalone in [true, false, true] {
+            configure_all(
+                &all,
+                &format!("{settings}\nstandaloneEnabled={is_standalone}"),
+            );
+            all[0].restart();
+            assert_nodes(&all, &["data"]);
+            all[0].wait_healthy();
+            assert_eq!(has_port(), !is_standalone);
+        }
+    }
+}
+
+#[test]
+fn new_servers_join_a_single_server_with_a_quorum_port_before_it_restarts() {
     let all = hosts::<3>();
-    bootstrap(&all[..1], "");
+    bootstrap(&all[..1], "standaloneEnabled=false");
     configure_all(&all, "");
     start_all(&all[1..]);
     assert_nodes(&all, &["data"]);

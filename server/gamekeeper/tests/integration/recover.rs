@@ -224,6 +224,8 @@ fn a_recovered_server_needs_a_quorum_port() {
     all[0].configure("", "");
     recover(&all[0], &["--accept-loss"], 2, NEEDS_LINE);
     configure_all(&all[..1], "");
+    recover(&all[0], &["--accept-loss"], 2, "standaloneEnabled=false");
+    configure_all(&all, "");
     recover(&all[0], &["--accept-loss"], 0, "is retired");
     all[0].configure("", "");
     all[0].start();
