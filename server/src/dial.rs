@@ -8,10 +8,7 @@ use crate::read_control::ReadPermit;
 use crate::reader::read_link;
 use crate::records::RecordReader;
 use crate::shared::{IoEvent, Shared};
-use crate::wire::PEER_HEADER_BYTES;
-use bytes::Buf;
-use gamekeeper_core::base::{LinkId, LinkKind, ServerId};
-use gamekeeper_core::replication::zab::{message::Message, status::Status, wire};
+use gamekeeper_core::base::{LinkId, ServerId};
 use gamekeeper_runtime::{Either, Runtime, race};
 use std::collections::BTreeMap;
 use std::future::{Future, poll_fn};
@@ -20,7 +17,6 @@ use std::net::SocketAddr;
 use std::pin::pin;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::task::Poll;
-use tokio::io::AsyncReadExt;
 
 /// Checks that the peer's certificate names `peer` or the host of one of its `addresses`. Succeeds
 /// on a connection without TLS.
@@ -98,36 +94,6 @@ pub(crate) async fn dial<R: Runtime>(
     }
 }
 
-/// Asks a server for its status, without taking part in its election.
-///
-/// # Errors
-/// If the server is unreachable or sends no status.
-pub async fn probe<R: Runtime>(
-    runtime: &R,
-    config: &HostConfig,
-    to: ServerId,
-    address: &Arc<str>,
-) -> Result<Arc<Status>, String> {
-    let hello = config.hello(to, LinkKind::Election);
-    let known = KnownAddresses::default();
-    let connected = connect(runtime, config, &known, hello, address, || ()).await;
-    let (read, _write, keys) = connected.map_err(|(_, error)| error.to_string())?;
-    let mut read = RecordReader::new(read, keys.receive);
-    let first_message = async {
-        let mut frame = vec![0; PEER_HEADER_BYTES];
-        read.read_exact(&mut frame).await?;
-        let length = (&frame[..]).get_u32() as usize;
-        let mut body = vec![0; length.min(config.peer_frame_bytes_max)];
-        read.read_exact(&mut body).await?;
-        Ok(wire::decode(&body.into()))
-    };
-    match within(runtime, config.hello_ms_max, first_message).await {
-        Ok(Ok(Message::Status(status))) => Ok(status),
-        Ok(_) => Err("the peer sent no status".into()),
-        Err(error) => Err(error.to_string()),
-    }
-}
-
 /// How long a dial waits for the name server before it tries the cached addresses, ms.
 const RESOLVE_WAIT_MS: u64 = 100;
 
@@ -188,7 +154,7 @@ async fn refresh_address<R: Runtime>(shared: Arc<Shared<R>>, peer: ServerId, nam
 /// addresses are tried meanwhile, so an ensemble survives a DNS outage. `refresh` is called if a
 /// cached address connects while the lookup is still pending. An error includes the address that
 /// failed.
-async fn connect<R: Runtime>(
+pub(crate) async fn connect<R: Runtime>(
     runtime: &R,
     config: &HostConfig,
     known: &KnownAddresses,

@@ -24,6 +24,7 @@
 //! | `read_control` | lets the driver pause or end the reading of a connection |
 //! | `reader` | turns received bytes into batches of frames |
 //! | `accept`, `dial` | connection establishment |
+//! | `probe` | reads the status of peers for offline commands |
 //! | `port` | a listener that follows reconfigurations |
 //! | `pending_links` | limits peer connections that have not completed the hello |
 //! | `client_slots` | limits client connections and the memory for unread responses |
@@ -46,6 +47,7 @@ mod overflow;
 pub mod peer_auth;
 mod pending_links;
 mod port;
+mod probe;
 mod read_control;
 mod reader;
 mod records;
@@ -56,8 +58,8 @@ mod write_buffer;
 
 pub use accept::CONNECTIONS_REJECTED;
 pub use config::HostConfig;
-pub use dial::probe;
 pub use driver::Halted;
 pub use monitor::{Flow, Monitor, Query, Report};
 pub use port::quorum_addr;
+pub use probe::{probe, probe_accepted};
 pub use serve::{ServeError, serve};

@@ -9,13 +9,15 @@ use gamekeeper_core::replication::log::StoreConfig;
 use gamekeeper_core::replication::zab::status::{PeerState, Position, Status};
 use gamekeeper_core::replication::zab::{BootError, ServerFile};
 use gamekeeper_core::server::recover::{RecoverError, force_new_ensemble};
-use gamekeeper_runtime::Runtime;
-use gamekeeper_server::probe;
+use gamekeeper_runtime::{Listener, Runtime};
+use gamekeeper_server::{probe, probe_accepted};
 use gamekeeper_tokio::TokioRuntime;
 use std::collections::BTreeMap;
 use std::net::{TcpStream, ToSocketAddrs};
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep_until};
 
 /// The status of each queried server, or why there is none.
 type Survey = BTreeMap<ServerId, Result<Arc<Status>, NoStatus>>;
@@ -29,8 +31,8 @@ struct NoStatus {
 /// Reports what a recovery keeps and loses, and performs it if the loss is accepted.
 ///
 /// # Errors
-/// If the server is running, has no data, may be able to reach a quorum of its ensemble, or can
-/// reach a server with a more recent log. Nothing is changed in these cases.
+/// If the server is running, has no data, may be able to reach a quorum of its ensemble, cannot
+/// check a member, or can reach a server with a more recent log. Nothing is changed in these cases.
 pub async fn recover(
     cfg: &ZooCfg,
     store: StoreConfig,
@@ -50,6 +52,8 @@ pub async fn recover(
     let survey = survey(cfg, runtime, &old, &data.files).await;
     report(&data, &old, &survey);
     check(me, position(&data), &old, &survey)?;
+    check_complete(cfg.me, &old, &survey)?;
+    check_inbound(cfg, runtime, old.ensemble, &survey).await?;
     if !accept_loss {
         print_line("Nothing was changed. Run the command again with --accept-loss to continue.");
         return Ok(());
@@ -113,18 +117,75 @@ async fn survey(
             }
         }
     }
-    let members = old.sides().flat_map(|members| members.keys());
-    for server in members.filter(|id| **id != cfg.me) {
-        let error =
-            "NOT CHECKED, because zoo.cfg has no address for it; make sure that it is stopped";
-        survey.entry(*server).or_insert_with(|| {
-            Err(NoStatus {
-                reason: error.into(),
-                is_listening: false,
-            })
-        });
-    }
     survey
+}
+
+/// Fails if the survey had no address for a member.
+fn check_complete(me: ServerId, old: &Configuration, survey: &Survey) -> Result<(), String> {
+    let mut members = old.sides().flat_map(|members| members.keys());
+    match members.find(|id| **id != me && !survey.contains_key(id)) {
+        Some(server) => Err(format!(
+            "cannot check whether server {server} is running, because zoo.cfg has no address for it. List every \
+             member in zoo.cfg, including the lost ones, and run the command again. Remove their lines only \
+             afterwards. Nothing was changed"
+        )),
+        None => Ok(()),
+    }
+}
+
+/// Listens on the quorum port, and fails if a server of the old ensemble connects that the survey
+/// has missed. The recovered server would stop that server, which may belong to a working quorum.
+/// Running members redial within `syncLimit`.
+async fn check_inbound(
+    cfg: &ZooCfg,
+    runtime: &TokioRuntime,
+    old: EnsembleId,
+    survey: &Survey,
+) -> Result<(), String> {
+    let port = cfg.peer_addr;
+    let failed = |error| {
+        format!(
+            "cannot listen on {port} to check for running members: {error}. Run the command on the server's own \
+             host, while the port is free. Nothing was changed"
+        )
+    };
+    let mut listener = runtime.listen(port).await.map_err(failed)?;
+    let wait = Duration::from_millis(cfg.sync_limit * u64::from(cfg.tick_ms));
+    print_line(&format!(
+        "Listening on {port} for {wait:?}, in case other members are running."
+    ));
+    let is_missed = |status: &Status| {
+        let mut surveyed = survey.values().flatten();
+        status.ensemble == Some(old) && !surveyed.any(|known| known.process == status.process)
+    };
+    let (end, mut probes) = (Instant::now() + wait, JoinSet::new());
+    loop {
+        let (ip, probed) = tokio::select! {
+            () = sleep_until(end) => return Ok(()),
+            Some(ended) = probes.join_next() => ended.expect("a probe does not panic"),
+            accepted = listener.accept() => {
+                let accepted = accepted.map_err(failed)?;
+                let ip = accepted.2.ip().to_canonical();
+                let (runtime, host) = (runtime.clone(), host_config(cfg));
+                probes.spawn(async move { (ip, probe_accepted(&runtime, &host, accepted).await) });
+                continue;
+            }
+        };
+        let status = probed.map_err(|error| {
+            format!(
+                "cannot check a server that connects from {ip}: {error}. Correct zoo.cfg or stop that server, \
+                 and run the command again. Nothing was changed"
+            )
+        })?;
+        if let Some(status) = status.filter(|status| is_missed(status)) {
+            return Err(format!(
+                "server {} is running and connects from {ip}, but did not respond at its address in zoo.cfg, so \
+                 it may be part of a quorum. Correct its server.N line or stop it, and run the command again. \
+                 Nothing was changed",
+                status.replica.server
+            ));
+        }
+    }
 }
 
 /// True if the address accepts a TCP connection. A failed status probe cannot distinguish a paused

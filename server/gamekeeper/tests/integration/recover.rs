@@ -1,7 +1,7 @@
 //! `gamekeeper recover`, after the loss of a majority.
 
 use crate::deployment::{
-    Host, RECONFIG, assert_nodes, bootstrap, configure_all, hosts, kill_all, start_all,
+    Host, RECONFIG, assert_nodes, bootstrap, configure_all, hosts, kill_all, lines, start_all,
 };
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -29,6 +29,33 @@ fn recovery_is_rejected_while_a_quorum_is_reachable() {
     all[1].wait_unready("no leader");
     recover(&all[0], &["--accept-loss"], 2, REACHABLE);
     assert!(all[0].files() == before, "the files have changed");
+}
+
+#[test]
+fn recovery_is_rejected_if_the_file_hides_a_running_majority() {
+    let (all, replacements) = (hosts::<3>(), hosts::<3>());
+    bootstrap(&all, "");
+    all[0].kill();
+    let before = all[0].files();
+    configure_all(&all[..1], "standaloneEnabled=false");
+    recover(&all[0], &["--accept-loss"], 2, "zoo.cfg has no address");
+
+    // The command listens for `syncLimit`, unless a member connects earlier.
+    let wrong = lines(&all[..1]) + &lines(&replacements[1..]);
+    all[0].configure(&wrong, "syncLimit=1000");
+    recover(&all[0], &["--accept-loss"], 2, "is running and connects");
+    for empty in &replacements[1..] {
+        empty.configure(&wrong, "");
+        empty.start();
+        empty.wait_unready("bootstrap needs every voter");
+    }
+    recover(&all[0], &["--accept-loss"], 2, "is running and connects");
+    assert!(all[0].files() == before, "the files have changed");
+    all[1].create("/later");
+
+    kill_all(&all);
+    all[0].configure(&wrong, "");
+    recover(&all[0], &["--accept-loss"], 0, "is retired");
 }
 
 #[test]
@@ -116,7 +143,9 @@ fn a_shrink_to_one_server_needs_a_recovery() {
     kept[0].start();
     kept[0].wait_unready("gamekeeper recover");
     kept[0].kill();
+    configure_all(&all, "");
     recover(&kept[0], &["--accept-loss"], 0, "is retired");
+    configure_all(kept, "standaloneEnabled=false");
     start_all(kept);
     assert_nodes(kept, &["data"]);
 }
