@@ -154,12 +154,13 @@ def test_rolling_update_new_addresses_and_deleted_volume(cluster):
             writer.check(f"volume {ordinal} deleted", 3)
 
 
-def test_a_rolling_update_waits_while_dns_returns_old_addresses(cluster):
+@pytest.mark.parametrize("ignores_own_name", [False, True])
+def test_a_rolling_update_waits_while_dns_returns_old_addresses(cluster, ignores_own_name):
     with installed(cluster, {}) as writer:
         writer.check("first start", 3)
         old = dict(cluster.pods)
         cluster.is_dns_stale = True
-        cluster.helm({"config": {"jute.maxbuffer": 4_000_000}})
+        cluster.helm({"config": {"quorumListenOnAllIPs": ignores_own_name}})
         cluster.wait(lambda: old[1].is_terminating or "DNS cache" in cluster.pods[2].probe("readinessProbe")[1])
         assert not old[1].is_terminating, "the second pod was stopped while its peers could not reach the first"
         cluster.is_dns_stale = False

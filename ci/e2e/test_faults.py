@@ -290,6 +290,42 @@ def dns(ensemble, hangs):
         assert_progress(start_writers(followers))
 
 
+def cloned_machine(ensemble):
+    """A clone of server 1 starts only once the name is its own. The observer's machine runs the clone."""
+    original, *others, clone = ensemble.servers
+    hosts, cfg, log = pathlib.Path("hosts"), clone.directory / "zoo.cfg", clone.directory / "log"
+    names = hosts.read_text()
+    original.kill()
+    clone.kill()
+    shutil.rmtree(clone.directory / "gamekeeper")
+    shutil.copytree(original.directory / "gamekeeper", clone.directory / "gamekeeper")
+    shutil.copy(original.directory / "myid", clone.directory)
+
+    def start_clone(expected):
+        log.write_text("")
+        clone.start()
+        wait_for(lambda: re.search("waiting to start|recovery complete", log.read_text()), "the clone's decision")
+        assert expected in log.read_text(), f"the clone did not log `{expected}`"
+
+    # While the name does not resolve, the original starts and the clone does not.
+    hosts.write_text(names.replace("zk1", "unused"))
+    original.start()
+    ensemble.wait_for_leader([original, *others])
+    start_clone("waiting to start")
+    original.kill()
+    clone.kill()
+
+    hosts.write_text(names)
+    start_clone("waiting to start")
+    hosts.write_text(names.replace("10.1.0.1", f"10.1.0.{clone.id}"))
+    wait_for(lambda: "recovery complete" in log.read_text(), "the server to start at its new address")
+    clone.kill()
+
+    hosts.write_text(names)
+    cfg.write_text(cfg.read_text() + "\nquorumListenOnAllIPs=true")
+    start_clone("recovery complete")
+
+
 def filtered_ipv6(ensemble):
     """No connection waits for an address that drops packets, not even a server's first connection."""
     for server in ensemble.servers:
@@ -386,6 +422,8 @@ CASES = {
     "failover-fsync": (lambda ensemble: failover(ensemble, fsync=0.2), {}),
     "dns:fails": (lambda ensemble: dns(ensemble, hangs=False), {}),
     "dns:hangs": (lambda ensemble: dns(ensemble, hangs=True), {}),
+    "clone:voter": (cloned_machine, {"observers": 1}),
+    "clone:sole-voter": (cloned_machine, {"voters": 1, "observers": 1}),
     "filtered-ipv6": (filtered_ipv6, {}),
     "stale-lease:follower": (stale_lease, {"voters": 5}),
     "stale-lease:observer": (stale_lease, {"observers": 1}),

@@ -46,7 +46,7 @@ use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::runtime::Handle;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot, watch};
 use tokio::task::{AbortHandle, spawn_blocking};
 use tokio::time::{sleep, timeout};
 
@@ -77,6 +77,8 @@ pub struct Admin {
     /// Allows one snapshot download at a time, because building a snapshot takes as much memory as
     /// the server itself.
     pub snapshots: Arc<Semaphore>,
+    /// Why the server is waiting to start, if it is.
+    pub obstacle: watch::Sender<Option<String>>,
 }
 
 /// Holds the permit of the snapshot that a connection downloads.
@@ -191,6 +193,11 @@ impl Admin {
             return text(StatusCode::METHOD_NOT_ALLOWED, "use GET");
         }
         let path = request.uri().path().trim_end_matches('/');
+        if path != "/healthz"
+            && let Some(reason) = &*self.obstacle.borrow()
+        {
+            return text(StatusCode::SERVICE_UNAVAILABLE, reason);
+        }
         match path {
             "/healthz" => text(StatusCode::OK, "ok"),
             "/readyz" => match self.ask(|server, now| (readiness(server, now), None)).await {

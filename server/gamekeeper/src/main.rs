@@ -12,6 +12,7 @@ mod kerberos;
 mod listing;
 mod log_level;
 mod metrics;
+mod own_address;
 mod recover;
 mod server_stats;
 mod status;
@@ -29,7 +30,7 @@ use gamekeeper_core::base::{Event, Input, Now, Zxid};
 use gamekeeper_core::members::{Member, Members};
 use gamekeeper_core::server::{Server, ServerConfig};
 use gamekeeper_core::service::TimeoutBounds;
-use gamekeeper_runtime::Runtime;
+use gamekeeper_runtime::{Either, Runtime, race};
 use gamekeeper_server::{HostConfig, Monitor, Query, Report, serve};
 use gamekeeper_tokio::tls::Tls;
 use gamekeeper_tokio::{Encrypted, Encryption, TokioRuntime};
@@ -38,6 +39,7 @@ use sd_notify::NotifyState;
 use std::io::{self, IsTerminal, Write};
 use std::net::{SocketAddr, ToSocketAddrs};
 use std::path::{self, Path, PathBuf};
+use std::pin::pin;
 use std::process::ExitCode;
 use std::sync::{Arc, LazyLock, OnceLock};
 use std::task::{Context, Poll};
@@ -451,10 +453,10 @@ async fn run(cfg: &ZooCfg, encrypted: Encrypted, operators: &Handle) -> Result<E
     let [Ok(mut terminate), Ok(mut interrupt), Ok(mut hangup)] = signals.map(signal) else {
         return Err("cannot install signal handlers".to_string());
     };
-    let stop = async {
-        gamekeeper_runtime::race(terminate.recv(), interrupt.recv()).await;
+    let mut stop = pin!(async {
+        race(terminate.recv(), interrupt.recv()).await;
         info!("stopping");
-    };
+    });
     warn_of_unknown_names(cfg);
     LazyLock::force(&ENVIRONMENT);
     // Raise the soft limit, which is often 1,024, because each client takes a file descriptor.
@@ -479,6 +481,7 @@ async fn run(cfg: &ZooCfg, encrypted: Encrypted, operators: &Handle) -> Result<E
         cfg: Arc::new(cfg.clone()),
         store: server_config(cfg, Now::default()).store,
         snapshots: Arc::new(Semaphore::new(1)),
+        obstacle: watch::Sender::new(None),
     };
     for port in &cfg.http {
         let (admin, port) = (admin.clone(), port.clone());
@@ -492,7 +495,13 @@ async fn run(cfg: &ZooCfg, encrypted: Encrypted, operators: &Handle) -> Result<E
             reopened.reopen(&file);
         }
     });
+    let lookup_timeout = Duration::from_millis(config.lookup_ms_max);
+    let local = own_address::wait_until_local(cfg, lookup_timeout, &admin.obstacle);
+    let Either::First(own_address) = race(local, stop.as_mut()).await else {
+        return Ok(ExitCode::SUCCESS);
+    };
     let monitor = ProductionMonitor {
+        own_address,
         cfg: Arc::clone(&admin.cfg),
         clients: None,
         queries: query_receiver,
@@ -665,6 +674,8 @@ fn notify_systemd() {
 /// The production monitor. It logs how to connect once the server accepts clients, writes the audit
 /// log, handles four-letter commands and forwards the queries of [`Admin`].
 struct ProductionMonitor {
+    /// The local address of this server's name, which is saved once the data directory is open.
+    own_address: Option<SocketAddr>,
     cfg: Arc<ZooCfg>,
     clients: Option<SocketAddr>,
     queries: mpsc::Receiver<Query>,
@@ -692,6 +703,11 @@ impl Monitor for ProductionMonitor {
 
     fn listening(&mut self, clients: SocketAddr, _servers: Option<SocketAddr>) {
         self.clients = Some(clients);
+        if let Some(addr) = self.own_address
+            && let Err(error) = own_address::save(&self.cfg, addr)
+        {
+            warn!(%error, "cannot store this server's address in the data directory");
+        }
         self.audit.server("serverStart", "success");
     }
 

@@ -134,6 +134,8 @@ pub struct ZooCfg {
     pub servers: BTreeMap<ServerId, Member>,
     pub client_addr: SocketAddr,
     pub peer_addr: SocketAddr,
+    /// `quorumListenOnAllIPs`.
+    pub listens_everywhere: bool,
     pub client_tls: Option<ClientTls>,
     pub peer_tls: Option<PeerTls>,
     /// `quorum.auth.*`.
@@ -266,7 +268,7 @@ impl ZooCfg {
                 "minSessionTimeout ({min_ms}) is greater than maxSessionTimeout ({max_ms})"
             ));
         }
-        let everywhere = file.text("quorumListenOnAllIPs").as_deref() == Some("true");
+        let everywhere = file.switch("quorumListenOnAllIPs");
         let log_dir = file.text("dataLogDir").map(PathBuf::from);
         let client_tls = file.client_tls(this_server)?;
         let secure_addr = client_tls.as_ref().and_then(|tls| tls.addr);
@@ -288,6 +290,7 @@ impl ZooCfg {
             peer_tls: file.peer_tls()?,
             peer_auth,
             peer_addr: peer_addr(this_server, everywhere),
+            listens_everywhere: everywhere,
             log_dir: log_dir.filter(|dir| {
                 !is_same_dir(dir, &data_dir) && !is_same_dir(&own_dir(dir), &own_dir(&data_dir))
             }),
@@ -388,6 +391,14 @@ impl ZooCfg {
     /// The `server.N` line of a member. A standalone server has none.
     pub fn member(&self, id: ServerId) -> Option<&Member> {
         self.servers.get(&id).filter(|_| !self.is_standalone())
+    }
+
+    /// The host name in this server's own line, if it must resolve to this machine. An IP address
+    /// needs no such check, because the quorum port binds it.
+    pub fn own_name(&self) -> Option<&str> {
+        let line = self.member(self.me)?;
+        let is_name = self.peer_addr.ip().is_unspecified() && !line.is_wildcard();
+        (is_name && !self.listens_everywhere).then_some(&line.host)
     }
 
     /// The response to `conf`, given the sizes of the data and log directories.
