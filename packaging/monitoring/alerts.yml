@@ -22,6 +22,10 @@ groups:
         for: 15m
         annotations:
           summary: "{{ $labels.instance }} reports a membership problem: run gamekeeper status"
+      - alert: GamekeeperDigestMismatch
+        expr: increase(digest_mismatches_count{job="gamekeeper"}[5m]) > 0
+        annotations:
+          summary: "The data of {{ $labels.instance }} differs from its leader's: run gamekeeper status"
       - alert: GamekeeperElections
         expr: increase(looking_count{job="gamekeeper"}[1h]) > 5
         annotations:

@@ -217,6 +217,7 @@ pub(crate) fn log(now: Now, event: &Event, limiter: &mut RateLimiter) {
             }
         }
         // The binary writes the audit log.
+        Event::Notice(Notice::DigestMismatch(problem)) => error!(%problem, "digest mismatch"),
         Event::Notice(Notice::Audited(_)) => {}
         Event::Notice(Notice::DiskFull(false)) => info!("disk space is available again"),
         Event::Recovered {

@@ -6,7 +6,7 @@ use gamekeeper_reports::system::Meaning;
 /// One row per invariant: its name in verdicts, what it requires, and the usual cause of a
 /// violation. Many invariants are named after the property in Zab's TLA+ specification.
 #[rustfmt::skip]
-const INVARIANTS: [(&str, &str, &str); 62] = [
+const INVARIANTS: &[(&str, &str, &str)] = &[
     ("Leadership1", "an epoch has at most one established leader", "an accepted epoch that was not persisted, or two quorums that do not overlap"),
     ("PrefixConsistency", "for any two servers, the transactions delivered by one are a prefix of those delivered by the other", "a DIFF that omits a record, or a log that was not truncated"),
     ("Agreement", "all servers deliver the same transaction at a zxid", "an epoch that was used twice, or a log that was not truncated"),
@@ -31,6 +31,8 @@ const INVARIANTS: [(&str, &str, &str); 62] = [
     ("FeatureLevel", "the feature level rises only once every member has been upgraded, and never falls", "a member that the leader does not check, or a configuration that does not inherit the level"),
     ("ExplainedCorruption", "a server reports corruption only after a fault has corrupted its disk", "a failed fsync that was ignored, or a directory entry that was not synced"),
     ("TreeDigest", "all trees and session tables are equal after the same zxid", "a transaction whose result depends on the server, or an incomplete snapshot"),
+    ("DivergenceIsReported", "a server whose data differs from its leader's reports that within 10 s", "digests that are never compared at an equal zxid, or that omit a part of the data"),
+    ("NoFalseMismatch", "a server reports a digest mismatch only if its data differs from its leader's", "digests of different zxids, or of a state that a snapshot has replaced"),
     ("MonotonicEpochs", "the epochs on a disk never decrease", "an epoch that was not written"),
     ("Protocol", "no server or client receives a message or response that the protocol does not allow in its current state", "a message sent twice, too early, or to the wrong role; a response sent without validation"),
     ("Liveness", "a healthy quorum has a leader that commits, and its clients receive responses", "a message or a request that was dropped, or a timer that was not set"),

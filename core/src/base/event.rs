@@ -90,6 +90,17 @@ pub struct SlowRequest {
     pub latency_ms: u64,
 }
 
+/// A learner's digest differs from its leader's at this zxid.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
+#[error(
+    "this server's data differs from that of leader {leader} at zxid {zxid}. Either side may lack \
+     acknowledged writes. Export both, and follow \"GamekeeperDigestMismatch\" in RUNBOOKS.md"
+)]
+pub struct DigestMismatch {
+    pub leader: ServerId,
+    pub zxid: Zxid,
+}
+
 /// A message for the operator.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Notice {
@@ -140,6 +151,8 @@ pub enum Notice {
     /// This leader rejects writes that grow the data (true), or accepts them again (false).
     GrowthRejected(bool),
     SlowRequest(Box<SlowRequest>),
+    /// Reported when the mismatch appears, and periodically while it lasts.
+    DigestMismatch(DigestMismatch),
     /// A failure that the server has worked around, as a message for the log.
     Warning(&'static str),
     /// A line of the audit log.

@@ -1,4 +1,4 @@
-//! Messages between a server and the leader about clients' requests.
+//! Messages between a server and the leader about clients' requests, and about digests.
 //!
 //! Zab treats these messages as opaque bytes on the link that also carries proposals and commits,
 //! so they are delivered in order. The leader replies only to requests that produce no transaction,
@@ -137,6 +137,15 @@ pub enum LeaderReply {
     },
 }
 
+/// A message of the [digest comparison](super::digest_check).
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum DigestMessage {
+    /// A learner has applied this zxid.
+    Request(Zxid),
+    /// The leader's last two digests at or before that zxid, newest first.
+    Reply([(Zxid, u64); 2]),
+}
+
 /// Maximum number of sessions in one [`ForwardedRequest::Touch`].
 pub const TOUCH_MAX: usize = 4096;
 
@@ -159,6 +168,8 @@ const MARK: u8 = 12;
 const MARKED: u8 = 13;
 const PACE_REQUEST: u8 = 14;
 const PACE_REPLY: u8 = 15;
+const DIGEST_REQUEST: u8 = 16;
+const DIGEST_REPLY: u8 = 17;
 
 fn header(kind: u8) -> Writer {
     let mut w = Writer::new();
@@ -420,6 +431,37 @@ impl LeaderReply {
             PACE_REPLY => LeaderReply::Pace {
                 session: session(r)?,
             },
+            kind => return Err(unknown_kind(kind)),
+        })
+    }
+}
+
+impl DigestMessage {
+    pub fn encode(&self) -> Bytes {
+        let mut w;
+        match self {
+            DigestMessage::Request(applied) => {
+                w = header(DIGEST_REQUEST);
+                w.long(applied.to_wire());
+            }
+            DigestMessage::Reply(digests) => {
+                w = header(DIGEST_REPLY);
+                for (zxid, digest) in digests {
+                    w.long(zxid.to_wire());
+                    w.long(*digest as i64);
+                }
+            }
+        }
+        w.finish()
+    }
+
+    pub fn decode(bytes: &[u8]) -> Result<DigestMessage, JuteError> {
+        let r = &mut Reader::new(bytes);
+        Ok(match r.byte()? {
+            DIGEST_REQUEST => DigestMessage::Request(zxid(r)?),
+            DIGEST_REPLY => {
+                DigestMessage::Reply([(zxid(r)?, r.long()? as u64), (zxid(r)?, r.long()? as u64)])
+            }
             kind => return Err(unknown_kind(kind)),
         })
     }

@@ -16,6 +16,7 @@
 //! | [`reconfig`] | the established leader | validates a client's reconfig request |
 //! | [`expiry`] | every server | finds expired container and TTL nodes |
 //! | [`database`], [`snapshot_body`] | every server | the replicated state, and its snapshots |
+//! | [`digest_check`] | between servers | detects that a learner's state differs from the leader's |
 //! | [`throttle`] | every server | limits password guesses for each client address |
 //! | [`traffic`], [`namespaces`] | every server | counts and latencies |
 //! | [`audit`] | every server | the audit log |
@@ -26,6 +27,7 @@ pub mod clients;
 pub mod conn;
 pub mod credit;
 pub mod database;
+pub mod digest_check;
 pub mod expiry;
 pub mod forwarding;
 pub mod lease;
@@ -54,8 +56,9 @@ use crate::txn;
 use bytes::Bytes;
 use clients::ClientConnections;
 use database::{Database, DatabaseError, SnapshotId};
+use digest_check::DigestCheck;
 use expiry::Expiry;
-use forwarding::{ForwardedRequest, LeaderReply};
+use forwarding::{DigestMessage, ForwardedRequest, LeaderReply};
 use proposer::{Proposer, Term};
 use reconfig::MemberConfig;
 use snapshot_body::DatabaseLoader;
@@ -150,6 +153,7 @@ pub struct Service {
     /// See [`Update::RejectGrowth`].
     rejects_growth: bool,
     expiry: Expiry,
+    digest_check: DigestCheck,
     /// See [`StepContext`].
     requests: Vec<ForwardedRequest>,
     replies: Vec<(ServerId, LeaderReply)>,
@@ -189,6 +193,7 @@ impl Service {
             snapshots: BTreeMap::new(),
             leader: Leader::None,
             rejects_growth: false,
+            digest_check: DigestCheck::default(),
             requests: Vec::new(),
             replies: Vec::new(),
             commands: Vec::new(),
@@ -198,6 +203,10 @@ impl Service {
 
     pub fn database(&self) -> &Database {
         &self.database
+    }
+
+    pub fn digest_check(&self) -> &DigestCheck {
+        &self.digest_check
     }
 
     /// The limits in force, which are scaled with the frame size.
@@ -370,6 +379,7 @@ impl Service {
                 self.database.set_meter(self.meter.clone());
                 self.snapshots.clear();
                 self.clients.close_all(out);
+                self.digest_check.reset();
             }
             Update::Lead {
                 epoch,
@@ -389,6 +399,7 @@ impl Service {
                 proposer.rejects_growth = self.rejects_growth;
                 proposer.reconfigs.synced = synced;
                 self.leader = Leader::This(Box::new(proposer));
+                self.digest_check.lead();
                 let (clients, leader, mut context) = self.parts(now, out);
                 if let (Leader::This(proposer), Some(draft)) = (leader, configuration) {
                     proposer.configure(draft, &mut context);
@@ -404,6 +415,7 @@ impl Service {
                 self.leader = Leader::Other(leader);
                 let (clients, _, mut context) = self.parts(now, out);
                 clients.leader_found(false, &mut context);
+                self.request_digests(now);
             }
             Update::Stop => {
                 self.leader = Leader::None;
@@ -452,6 +464,7 @@ impl Service {
                 if !matches!(leader, Leader::None) {
                     clients.report_activity(&mut context);
                 }
+                self.request_digests(now);
             }
             Update::SnapshotBegin { reader, zxid } => {
                 assert_eq!(
@@ -498,6 +511,7 @@ impl Service {
             .map_err(DatabaseError::from)
             .and_then(|(header, txn)| {
                 self.clients.count_writes(&txn);
+                self.digest_check.advance(header.time_ms, &self.database);
                 self.database.apply_txn(zxid, header, txn)
             });
         let applied = applied.map_err(|error| CommitError { zxid, error })?;
@@ -514,21 +528,41 @@ impl Service {
 
     fn message(&mut self, now: Now, from: ServerId, message: &Bytes, out: &mut Outbox) {
         self.meter.charge(message.len());
-        let result = match self.leader {
-            Leader::This(_) => ForwardedRequest::decode(message).map(|request| {
+        let result = match (&self.leader, DigestMessage::decode(message)) {
+            (Leader::This(_), Ok(DigestMessage::Request(applied))) => {
+                if let Some(reply) = self.digest_check.reply(applied, &self.database) {
+                    let message = reply.encode();
+                    self.commands.push(Command::Send { to: from, message });
+                }
+                Ok(())
+            }
+            (Leader::Other(leader), Ok(DigestMessage::Reply(digests))) if *leader == from => {
+                (self.digest_check).compare(from, digests, &self.database, out);
+                Ok(())
+            }
+            (Leader::This(_), _) => ForwardedRequest::decode(message).map(|request| {
                 let attaches = matches!(request, ForwardedRequest::AttachSession { .. });
                 self.attach_requests += u64::from(attaches);
                 self.request(now, from, request, out);
             }),
-            Leader::Other(leader) if leader == from => {
+            (Leader::Other(leader), _) if *leader == from => {
                 LeaderReply::decode(message).map(|reply| self.reply(now, self.me, &reply, out))
             }
-            Leader::Other(_) | Leader::None => Ok(()),
+            (Leader::Other(_) | Leader::None, _) => Ok(()),
         };
         if result.is_err() {
             self.commands.push(Command::Disconnect(from));
             let probe = "closed a link after a forwarded message that cannot be decoded";
             out.extend(Event::warning(probe).map(Output::Event));
+        }
+    }
+
+    fn request_digests(&mut self, now: Now) {
+        if let Leader::Other(to) = self.leader
+            && let Some(request) = self.digest_check.request(now.mono, &self.database)
+        {
+            let message = request.encode();
+            self.commands.push(Command::Send { to, message });
         }
     }
 

@@ -79,6 +79,8 @@ pub fn respond(
     if word == "srvr" {
         let problems = server.problems(now);
         let problems = problems.iter().map(ToString::to_string);
+        let mismatch = server.service().digest_check().mismatch();
+        let problems = problems.chain(mismatch.iter().map(ToString::to_string));
         let warnings = problems.chain(pending_changes(server));
         out.extend(warnings.map(|warning| format!("{PROBLEM}{warning}\n")));
     }

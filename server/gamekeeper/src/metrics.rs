@@ -32,6 +32,7 @@ connection_request_count: connect requests, for new and existing sessions
 connection_revalidate_count: connect requests for an existing session
 dbinittime: time to load the data at startup, ms
 diff_count: learners that this leader synchronized from its log
+digest_mismatches_count: comparisons in which this server's data differed from its leader's
 disk_free_bytes: free space on the file system of dataDir, bytes
 disk_log_free_bytes: free space on the file system of the transaction log, bytes
 disk_low: 1 while this server's disk is full or its free space is below the reserve
@@ -180,6 +181,10 @@ pub fn metrics(server: &Server, now: Now) -> Vec<(String, Metric<'_>)> {
         ("proposal_count", measured.proposals),
         ("commit_count", measured.commits),
         ("diff_count", server.replication().diffs_sent),
+        (
+            "digest_mismatches_count",
+            server.service().digest_check().mismatch_count(),
+        ),
         ("snap_count", measured.snapshots_sent),
         ("stale_sessions_expired", measured.sessions_expired),
         ("revalidate_count", server.service().attach_requests),

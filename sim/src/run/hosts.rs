@@ -158,7 +158,7 @@ impl WorldBuilder {
         };
         let start = scenario.settings.start;
         let is_imported = first_zxid(start) != Zxid::ZERO && server.0 <= scenario.cluster.members();
-        if let (1, Some(image)) = (process, &machine.image) {
+        if let (1, Some(image)) = (world.pid(host), &machine.image) {
             // Opening the directory creates it.
             drop(runtime.disk(&host_config.data_dir, None));
             world.disk(host).restore(image);

@@ -9,6 +9,7 @@
 //! | [`deployment`] | configuration files, host names and the desired membership |
 //! | [`releases`] | which release each machine has, and what it may receive and store |
 //! | `operator` | executes the operator's plan |
+//! | `divergence` | disk rollbacks and clones, whose effect the servers must report |
 //! | `offline` | import and recovery on the disk of a stopped server |
 //! | `voter_sets` | which servers the ensemble needs |
 //! | `file_faults` | corrupts the files of a server |
@@ -33,6 +34,7 @@ mod delivery_check;
 pub mod deployment;
 pub mod disk_corruption;
 mod disk_use;
+mod divergence;
 mod evaluate;
 mod execute;
 mod file_faults;

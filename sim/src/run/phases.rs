@@ -5,6 +5,7 @@
 //! something, and at the end of a phase. Clients run on hosts of their own, with production code.
 
 use super::deployment::Deployment;
+use super::divergence::DivergencePhase;
 use super::evaluate::LivenessFailure;
 use super::file_faults::FileFaults;
 use super::healthy_clients::{HealthyClients, Observed};
@@ -18,7 +19,7 @@ use super::server_monitor::Trigger;
 use super::{config, disk_use};
 use crate::Gamekeeper;
 use crate::invariants::Violation;
-use crate::scenario::{Delays, Feature, Scenario, TIMEOUT_TICKS_MAX, election_ms_max};
+use crate::scenario::{Delays, Divergence, Feature, Scenario, TIMEOUT_TICKS_MAX, election_ms_max};
 use bytes::Bytes;
 use gamekeeper_client::{Client, State};
 use gamekeeper_core::base::event::Role;
@@ -58,6 +59,7 @@ pub(super) struct Conductor {
     pub(super) nemesis: Nemesis,
     pub(super) injector: WorldFaultInjector<FileFaults>,
     operator: Operator,
+    divergence: DivergencePhase,
     servers: Vec<HostId>,
     clients: Vec<HostId>,
     /// The quorum liveness check; `None` once the operator has abandoned the ensemble.
@@ -120,6 +122,7 @@ impl Conductor {
         let params = Gamekeeper::default().params(&scenario);
         Conductor {
             operator: Operator::new(builder.clone(), servers.clone(), recorder.clone()),
+            divergence: DivergencePhase::new(builder.clone(), &servers),
             nemesis: Nemesis::new(&scenario, &params, number, chaos_ns),
             injector: WorldFaultInjector::new(
                 world.clone(),
@@ -174,6 +177,14 @@ impl Conductor {
         }
         if self.scenario.settings.operator.recover && !self.has_failed() {
             self.lose_majority(&survivors).await;
+        }
+        if self.scenario.settings.operator.divergence != Divergence::None
+            && !self.has_failed()
+            && let Some((writer, path)) = self.writer.take()
+        {
+            self.world.crash(writer);
+            self.server_log.close();
+            self.divergence.run(&path).await;
         }
     }
 

@@ -4,6 +4,7 @@
 //! Events of a process that has ended are ignored. No event is checked after the first violation.
 
 use super::deployment::Deployment;
+use super::divergence::Inspection;
 use super::service_checks::Ledger;
 use crate::invariants::configuration::Configuration;
 use crate::invariants::ensembles::Ensembles;
@@ -72,6 +73,11 @@ pub struct ServerStatus {
     pub closed_ns: BTreeMap<SessionId, u64>,
     /// A command of the operator that this process has not received yet.
     pub command: Option<Input>,
+    /// The process must fill in `inspection` between its next two steps.
+    pub needs_inspection: bool,
+    pub inspection: Option<Inspection>,
+    /// This process has logged that its digest differs from the leader's.
+    pub has_logged_mismatch: bool,
     /// This process leads, and rejects writes that grow the data.
     pub rejects_growth: bool,
     /// The feature level of the last configuration in the log.
@@ -520,6 +526,9 @@ impl RunState {
                 let status = self.status(by.server);
                 (status.halted, status.is_exiting) = (Some(reason.clone()), true);
             }
+            Event::Notice(Notice::DigestMismatch(_)) => {
+                self.status(by.server).has_logged_mismatch = true;
+            }
             Event::SessionExpiring(session) => {
                 if let Some(Role::Leading { epoch }) = self.status(by.server).role {
                     self.ledger.expiring(epoch, *session);
@@ -551,6 +560,9 @@ fn recorded(event: &Event) -> Option<rundir::Event> {
     Some(match event {
         Event::Notice(Notice::Problem(problem)) => rundir::Event::Probe {
             name: format!("problem: {problem}"),
+        },
+        Event::Notice(Notice::DigestMismatch(mismatch)) => rundir::Event::Probe {
+            name: format!("problem: {mismatch}"),
         },
         Event::Notice(_) | Event::RewriteFile { .. } => return None,
         Event::Recovered {

@@ -2,6 +2,7 @@
 //! armed crash point.
 
 use super::disk_corruption::{LOG_PREFIX, Segment};
+use super::divergence::Inspection;
 use super::log_writes::LogWrites;
 use super::run_state::{RunStateHandle, Signal};
 use super::server_log::ServerLog;
@@ -362,6 +363,12 @@ impl Monitor for ServerMonitor {
             let what = format!("{by} is the only process with its id, but reports: {problem}");
             self.state.violated("NoFalseDuplicate", vec![what]);
         }
+        if let Event::Notice(Notice::DigestMismatch(mismatch)) = event
+            && !self.state.lock().invariants.is_suspended()
+        {
+            let what = format!("no disk was rolled back, but {by} reports: {mismatch}");
+            self.state.violated("NoFalseMismatch", vec![what]);
+        }
         if let Event::Delivered { zxid, hash } = event
             && !self.is_in_other_ensemble()
             && let Some((header, txn)) = self.server_log.deliver(*zxid, *hash)
@@ -400,6 +407,13 @@ impl Monitor for ServerMonitor {
         // A server polls at least once per tick, so a command needs no waker.
         if let Some(input) = self.state.lock().status(self.server).command.take() {
             return Poll::Ready(Box::new(|_, _| Some(input)));
+        }
+        if std::mem::take(&mut self.state.lock().status(self.server).needs_inspection) {
+            let (state, id) = (self.state.clone(), self.server);
+            return Poll::Ready(Box::new(move |server, _| {
+                state.lock().status(id).inspection = Some(Inspection::of(server));
+                None
+            }));
         }
         let Some(members) = self.rewritten.take() else {
             self.waker.get_or_insert_with(|| cx.waker().clone());

@@ -15,7 +15,7 @@ mod types;
 pub use conditions::{Delays, meets_conditions};
 pub use constraints::{TIMEOUT_TICKS_MAX, TIMEOUT_TICKS_MIN, election_ms_max};
 pub use gamekeeper_runner::scenario::{INTENSITY_NORMAL, ScenarioError, ScenarioFile};
-pub use operator::{Action, Aim, Operator, PlannedAction};
+pub use operator::{Action, Aim, Divergence, Operator, PlannedAction};
 pub use profile::Feature;
 pub use types::{Settings, Sizes, Start, Workload};
 

@@ -41,8 +41,33 @@ pub struct Operator {
     /// After the final reads a majority is lost permanently, and the operator runs
     /// `gamekeeper recover`.
     pub recover: bool,
+    #[serde(default)]
+    pub divergence: Divergence,
     /// Actions run one at a time, in this order.
     pub plan: Vec<PlannedAction>,
+}
+
+/// The unsafe operation with which the operator makes the servers diverge at the end of a run.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Divergence {
+    #[default]
+    None,
+    /// Restores earlier images of a majority's disks.
+    Rollback,
+    /// Replaces a majority's machines with earlier clones, which take over their host names.
+    Clone,
+}
+
+impl Divergence {
+    /// The name in output.
+    pub fn kind(self) -> &'static str {
+        match self {
+            Divergence::None => "none",
+            Divergence::Rollback => "diverge-by-rollback",
+            Divergence::Clone => "diverge-by-clone",
+        }
+    }
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -191,6 +216,9 @@ impl fmt::Display for Operator {
         let describe = |p: &PlannedAction| format!("{} at {} ms", p.action.kind(), p.at_ms);
         let mut actions: Vec<String> = self.plan.iter().map(describe).collect();
         actions.extend(self.recover.then(|| "recover at the end".into()));
+        if self.divergence != Divergence::None {
+            actions.push(format!("{} at the end", self.divergence.kind()));
+        }
         if actions.is_empty() {
             return Ok(());
         }
@@ -210,6 +238,7 @@ pub(super) fn generate_files(seed: u64) -> Operator {
         wildcard: rng.chance(200),
         previous_release: false,
         recover: false,
+        divergence: Divergence::None,
         plan: Vec::new(),
     }
 }
@@ -241,6 +270,10 @@ pub(super) fn generate_plan(scenario: &mut Scenario, is_set: &dyn Fn(&str) -> bo
     }
     if !is_set("operator.recover") {
         operator.recover = fork(scenario.seed, "recover").chance(250);
+    }
+    if !is_set("operator.divergence") {
+        let kinds = [Divergence::None, Divergence::Rollback, Divergence::Clone];
+        operator.divergence = kinds[fork(scenario.seed, "diverge").weighted(&[4, 1, 1])];
     }
     let mut at_ms = rng.log_range(1, 8_000);
     // An import takes place at bootstrap, and must not be interrupted.

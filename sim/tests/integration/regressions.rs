@@ -30,8 +30,12 @@ fn regression_scenarios_are_valid() {
         let scenario = file
             .complete(&system, 0, 1000)
             .expect("the scenario is complete");
-        let verdict = system.run(&scenario, Keep::Outcome).outcome.verdict;
-        assert_eq!(verdict, Verdict::Valid, "{}", path.display());
+        let outcome = system.run(&scenario, Keep::Outcome).outcome;
+        assert_eq!(outcome.verdict, Verdict::Valid, "{}", path.display());
+        if path.ends_with("silent-divergence.toml") {
+            let has_diverged = outcome.actions.contains_key("diverge-by-rollback");
+            assert!(has_diverged, "{:?}", outcome.skipped);
+        }
         ran += 1;
     }
     assert!(ran > 0, "no regression scenario was found");

@@ -173,6 +173,7 @@ const UNSUPPORTED: &[(&str, &str)] = &[
     ("IPAuthenticationProvider.usexforwardedfor", "false"),
     ("admin.commandURL", "/commands"),
     ("allowSaslFailedClients", "false"),
+    ("digest.enabled", "true"),
     ("ensembleAuthName", ""),
     ("forceSync", "yes"),
     ("multiAddress.enabled", "false"),
@@ -200,7 +201,7 @@ const IRRELEVANT: &str = "
     clientCnxnSocket clientPortListenBacklog clientTcpKeepAlive closeSessionTxn.enabled commitLogCount
     connectToLearnerMasterLimit connectionDecreaseRatio connectionDropDecrease connectionDropIncrease
     connectionFreezeTime connectionMaxTokens connectionTokenFillCount connectionTokenFillTime
-    db.autocreate digest.enabled electionAlg electionPortBindRetry emulate353TTLNodes
+    db.autocreate electionAlg electionPortBindRetry emulate353TTLNodes
     enableEagerACLCheck extendedTypesEnabled fips-mode flushDelay
     forward_learner_requests_to_commit_processor_disabled fsync.warningthresholdms
     globalOutstandingLimit jaasLoginRenew jute.maxbuffer.extrasize largeRequestMaxBytes

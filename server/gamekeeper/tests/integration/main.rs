@@ -6,6 +6,7 @@ mod container;
 mod control;
 mod data;
 mod deployment;
+mod divergence;
 mod floods;
 #[path = "../../../tests/integration/free_addr.rs"]
 mod free_addr;

@@ -1,0 +1,295 @@
+//! Makes the servers diverge after the final reads, and checks `DivergenceIsReported`.
+//!
+//! The ensemble commits a write, and then a majority of the voters returns to disk images from
+//! before that write. They usually choose the same epoch again, and reuse its zxids. The other
+//! members, the *witnesses*, then rejoin with a history that differs only in its content.
+//!
+//! This is outside the fault model, so the other invariants are suspended. A witness may also
+//! reject the leader, halt, or install a snapshot. It then serves no divergent tree.
+
+use super::config::{self, CLIENT_PORT};
+use super::hosts::{Machine, WorldBuilder};
+use super::run_state::RunState;
+use crate::scenario::{Divergence, election_ms_max};
+use gamekeeper_client::{Client, ClientConfig, ClientError};
+use gamekeeper_core::base::{ServerId, SessionId, Zxid};
+use gamekeeper_core::proto::{Acl, ErrorCode, Stat};
+use gamekeeper_core::server::Server;
+use gamekeeper_runtime::Runtime;
+use gamekeeper_world::random::fork;
+use gamekeeper_world::{DiskImage, HostId, SimRuntime};
+use std::collections::BTreeMap;
+use std::net::{IpAddr, SocketAddr};
+
+/// The time within which a server must report that it has diverged.
+const REPORT_MS: u64 = 10_000;
+const POLL_MS: u64 = 20;
+/// The pause between two writes of a client.
+const THINK_MS: u64 = 40;
+/// The expected versions with which a write always succeeds, and always fails. A failed write
+/// consumes a zxid too.
+const ANY_VERSION: i32 = -1;
+const BAD_VERSION: i32 = i32::MAX;
+
+/// Why the servers' trees could not be compared.
+type Obstacle = &'static str;
+
+/// What a server holds and reports at one moment. It does not depend on the server's digest.
+#[derive(Clone, Debug)]
+pub struct Inspection {
+    zxid: Zxid,
+    nodes: BTreeMap<String, Znode>,
+    sessions: Vec<(SessionId, u32)>,
+    reports_mismatch: bool,
+}
+
+#[derive(Clone, PartialEq, Debug)]
+struct Znode {
+    data: Option<Vec<u8>>,
+    acl: Vec<Acl>,
+    stat: Stat,
+}
+
+impl Inspection {
+    pub fn of(server: &Server) -> Inspection {
+        let database = server.database();
+        let nodes = database.tree().nodes().into_iter().map(|node| {
+            let znode = Znode {
+                data: node.data().map(<[u8]>::to_vec),
+                acl: node.acl().to_vec(),
+                stat: node.stat(),
+            };
+            (node.path().to_string(), znode)
+        });
+        Inspection {
+            zxid: database.last_zxid(),
+            nodes: nodes.collect(),
+            sessions: database.sessions().iter().collect(),
+            reports_mismatch: server.service().digest_check().mismatch().is_some(),
+        }
+    }
+}
+
+pub(super) struct DivergencePhase {
+    builder: WorldBuilder,
+    /// The machine that currently has each server's host name.
+    machines: BTreeMap<ServerId, (HostId, IpAddr)>,
+    clients: u8,
+}
+
+impl DivergencePhase {
+    pub(super) fn new(builder: WorldBuilder, servers: &[HostId]) -> DivergencePhase {
+        let numbered = (1..).map(ServerId).zip(servers);
+        let machines = numbered.map(|(id, host)| (id, (*host, config::server_ip(id))));
+        DivergencePhase {
+            builder,
+            machines: machines.collect(),
+            clients: 0,
+        }
+    }
+
+    /// Runs the phase. Every member has the znode at `path`.
+    pub(super) async fn run(&mut self, path: &str) {
+        let kind = self.builder.scenario.settings.operator.divergence.kind();
+        let outcome = self.diverge_and_check(path).await;
+        let mut state = self.builder.state.lock();
+        match outcome {
+            Ok(()) => state.actions.insert(kind.into(), 1),
+            Err(why) => (state.skipped_actions).insert(format!("operator {kind} ({why})"), 1),
+        };
+    }
+
+    async fn diverge_and_check(&mut self, path: &str) -> Result<(), Obstacle> {
+        let world = self.builder.world.clone();
+        let mut rng = fork(self.builder.scenario.seed, "divergence");
+        let desired = self.builder.state.lock().deployment.desired.clone();
+        let members: Vec<ServerId> = desired.members().collect();
+        let mut majority: Vec<ServerId> = desired.voters.into_iter().collect();
+        rng.shuffle(&mut majority);
+        majority.truncate(majority.len() / 2 + 1);
+        let mut witnesses = members.clone();
+        witnesses.retain(|id| !majority.contains(id));
+        if witnesses.is_empty() {
+            return Err("too few members");
+        }
+        self.builder.state.lock().invariants.suspend();
+
+        self.stop_all();
+        let image = |id: &ServerId| (*id, world.disk(self.machines[id].0).image());
+        let images: Vec<_> = majority.iter().map(image).collect();
+        self.start(&members).await;
+        self.write(path, ANY_VERSION, Zxid::ZERO).await?;
+        let (leader, trees) = self.inspect().await?;
+
+        self.stop_all();
+        for (id, image) in images {
+            self.revert(id, image);
+        }
+        self.start(&majority).await;
+        self.write(path, BAD_VERSION, trees[&leader].zxid).await?;
+
+        let load = (rng.chance(500)).then(|| self.start_client("/", ANY_VERSION, None));
+        self.start(&witnesses).await;
+        let serving = |state: &RunState| {
+            let serving = members.iter().filter(|id| state.serves(**id));
+            (state.role_losses, serving.count())
+        };
+        let before = serving(&self.builder.state.lock());
+        world.sleep_ms(REPORT_MS).await;
+        let statuses = self.builder.state.lock().statuses.clone();
+        load.into_iter().for_each(|host| world.crash_closing(host));
+        let (leader, trees) = self.inspect().await?;
+        if serving(&self.builder.state.lock()) != before {
+            return Err("the roles changed");
+        }
+        self.check(leader, &trees, |id| statuses[&id].has_logged_mismatch)?;
+        if self.write("/", ANY_VERSION, Zxid::ZERO).await.is_err() {
+            let what = "no write was committed after the servers had diverged";
+            self.builder.state.violated("Liveness", vec![what.into()]);
+        }
+        Ok(())
+    }
+
+    /// Requires reports from exactly those servers whose data differs from the leader's.
+    fn check(
+        &self,
+        leader: ServerId,
+        trees: &BTreeMap<ServerId, Inspection>,
+        has_logged_in_time: impl Fn(ServerId) -> bool,
+    ) -> Result<(), Obstacle> {
+        let (expected, state) = (&trees[&leader], &self.builder.state);
+        let mut outcome = Err("no divergent tree is served");
+        for (id, tree) in trees {
+            let both = format!("at zxid {}, server {id} and leader {leader}", tree.zxid);
+            if tree.nodes != expected.nodes || tree.sessions != expected.sessions {
+                outcome = Ok(());
+                if !(tree.reports_mismatch && has_logged_in_time(*id)) {
+                    let what = format!(
+                        "{both} have different data, but no mismatch is reported after {REPORT_MS} ms"
+                    );
+                    state.violated("DivergenceIsReported", vec![what]);
+                }
+            } else if tree.reports_mismatch {
+                let what = format!("{both} have equal data, but a mismatch is reported");
+                state.violated("NoFalseMismatch", vec![what]);
+            }
+        }
+        outcome
+    }
+
+    /// Returns a stopped server to an earlier state.
+    fn revert(&mut self, server: ServerId, image: DiskImage) {
+        if self.builder.scenario.settings.operator.divergence != Divergence::Clone {
+            let (host, _) = self.machines[&server];
+            return self.builder.world.disk(host).restore(&image);
+        }
+        let ip = IpAddr::from([10, 4, 0, server.0 as u8]);
+        let host = self.builder.server(Machine {
+            server,
+            name: format!("clone{server}"),
+            ip,
+            trigger: Default::default(),
+            image: Some(image),
+        });
+        self.machines.insert(server, (host, ip));
+    }
+
+    fn stop_all(&self) {
+        for (id, (host, _)) in &self.machines {
+            self.builder.world.crash_closing(*host);
+            self.builder.state.process_ended(*id);
+        }
+    }
+
+    /// Starts servers, and gives them time to serve.
+    async fn start(&self, servers: &[ServerId]) {
+        for id in servers {
+            self.builder.world.start(self.machines[id].0);
+        }
+        self.wait(|state| servers.iter().all(|id| state.serves(*id)).then_some(()))
+            .await;
+    }
+
+    /// Waits until `poll` returns a value, for at most the duration of a few elections.
+    async fn wait<T>(&self, poll: impl Fn(&mut RunState) -> Option<T>) -> Option<T> {
+        let wait_ms = 3 * election_ms_max(&self.builder.scenario.settings.timing);
+        for _ in 0..wait_ms.max(REPORT_MS) / POLL_MS {
+            if let Some(value) = poll(&mut self.builder.state.lock()) {
+                return Some(value);
+            }
+            self.builder.world.sleep_ms(POLL_MS).await;
+        }
+        None
+    }
+
+    /// Returns the leader, and the data of all serving servers at one zxid.
+    async fn inspect(&self) -> Result<(ServerId, BTreeMap<ServerId, Inspection>), Obstacle> {
+        let inspected = self.wait(|state| {
+            let (leader, zxid) = (state.leader()?, applied_by_leader(state)?);
+            let serving = self.machines.keys().copied();
+            let serving: Vec<ServerId> = serving
+                .filter(|id| state.serves(*id) && !state.statuses[id].is_exiting)
+                .collect();
+            let mut is_complete = serving.contains(&leader);
+            for id in &serving {
+                let status = state.status(*id);
+                status.inspection.take_if(|found| found.zxid != zxid);
+                status.needs_inspection = status.inspection.is_none();
+                is_complete &= !status.needs_inspection;
+            }
+            let take = |id| Some((id, state.status(id).inspection.take()?));
+            is_complete.then(|| (leader, serving.into_iter().filter_map(take).collect()))
+        });
+        inspected.await.ok_or("the servers do not reach one zxid")
+    }
+
+    /// Writes to a znode at least once, and until the leader has applied the zxid `until`.
+    async fn write(&mut self, path: &str, version: i32, until: Zxid) -> Result<(), Obstacle> {
+        let host = self.start_client(path, version, Some(until));
+        let world = &self.builder.world;
+        let ended = self.wait(|_| (!world.is_up(host)).then_some(())).await;
+        ended.ok_or("the writes do not complete")
+    }
+
+    /// Starts a client that is not recorded, because the history has ended.
+    fn start_client(&mut self, path: &str, version: i32, until: Option<Zxid>) -> HostId {
+        let (state, path) = (self.builder.state.clone(), path.to_string());
+        let servers = (self.machines.values()).map(|(_, ip)| SocketAddr::new(*ip, CLIENT_PORT));
+        let timeout_ms = config::narrow(self.builder.scenario.settings.timing.session_timeout_ms);
+        let config = ClientConfig {
+            backoff_ms: config::narrow(THINK_MS),
+            ..ClientConfig::new(servers.collect(), timeout_ms)
+        };
+        let main = move |runtime: SimRuntime| {
+            let (state, path, config) = (state.clone(), path.clone(), config.clone());
+            async move {
+                loop {
+                    let pause = || runtime.sleep_until(runtime.now().mono.plus_ms(THINK_MS));
+                    let (client, _) = Client::open(&runtime, config.clone(), ());
+                    while let Ok(_) | Err(ClientError::Server(ErrorCode::BadVersion)) =
+                        client.set(&path, "", version).await
+                    {
+                        if until.is_some() && applied_by_leader(&state.lock()) >= until {
+                            return;
+                        }
+                        pause().await;
+                    }
+                    pause().await;
+                }
+            }
+        };
+        self.clients += 1;
+        let (world, number) = (&self.builder.world, self.clients);
+        let host = world.host(
+            &format!("writer{number}"),
+            IpAddr::from([10, 4, 1, number]),
+            main,
+        );
+        world.start(host);
+        host
+    }
+}
+
+fn applied_by_leader(state: &RunState) -> Option<Zxid> {
+    Some(state.statuses[&state.leader()?].applied?.0)
+}
