@@ -22,6 +22,7 @@ const INVARIANTS: &[(&str, &str, &str)] = &[
     ("EpochHasHistory", "a replica stores a current epoch only when it holds that epoch's history durably", "NEWLEADER sent to a non-voter that has only the committed entries"),
     ("ConfigurationInLog", "a server uses the last configuration in its own log", "a configuration that survived a truncation, or one taken from zoo.cfg"),
     ("CommittedIsKept", "a committed entry is never truncated or replaced by an older snapshot", "a leader that was elected without the committed history"),
+    ("LastCopyIsKept", "no server destroys the last intact copy of a committed transaction, however many disks are corrupt or unreadable", "a repair that deletes files before a leader has replaced their content"),
     ("EnsembleIsolation", "a replica accepts no epoch and no data from another ensemble", "a handshake that does not compare ensemble ids"),
     ("SingleEnsemble", "a server never bootstraps a second ensemble while a reachable ensemble lists it as a member", "an empty server that trusts a stale zoo.cfg"),
     ("CopyIsolation", "an ensemble restored from a backup with its own zoo.cfg never dials the original ensemble or vice versa, and a server that inherits an address of another deployment does not join it", "addresses from the log that override those of zoo.cfg"),

@@ -15,6 +15,7 @@
 //! | `file_faults` | corrupts the files of a server |
 //! | [`disk_corruption`] | which durable bytes may be corrupted |
 //! | `disk_use` | what servers may keep on their disks |
+//! | `last_copies` | what servers must keep on their disks |
 //! | [`start_state`] | disks of servers that do not start empty |
 //! | `healthy_quorum`, `healthy_clients` | liveness: there is a leader; clients stay connected and get responses; the ensemble is stable |
 //! | `service_checks` | leases, staleness, stuck disks and the length of the log, checked at each step |
@@ -41,6 +42,7 @@ mod file_faults;
 mod healthy_clients;
 mod healthy_quorum;
 mod hosts;
+mod last_copies;
 pub mod log_writes;
 pub mod message_counts;
 mod offline;

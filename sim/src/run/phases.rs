@@ -4,6 +4,8 @@
 //! do not affect it. It wakes up when the nemesis has something to do, when a server signals
 //! something, and at the end of a phase. Clients run on hosts of their own, with production code.
 
+mod incident;
+
 use super::deployment::Deployment;
 use super::divergence::DivergencePhase;
 use super::evaluate::LivenessFailure;
@@ -62,9 +64,12 @@ pub(super) struct Conductor {
     divergence: DivergencePhase,
     servers: Vec<HostId>,
     clients: Vec<HostId>,
-    /// The quorum liveness check; `None` once the operator has abandoned the ensemble.
+    /// The quorum liveness check; `None` once the operator has abandoned the ensemble, or a
+    /// storage incident has begun.
     healthy_quorum: Option<HealthyQuorum>,
     healthy_clients: HealthyClients,
+    /// The servers whose reads a storage incident has made fail.
+    had_read_errors: BTreeSet<ServerId>,
     /// The liveness checks whose preconditions held at the last check, and the time of that check.
     armed: (Vec<&'static str>, u64),
     /// When the conductor's latest wait began. If the wait times out, this is the start of the
@@ -141,6 +146,7 @@ impl Conductor {
             clients,
             healthy_quorum,
             healthy_clients,
+            had_read_errors: BTreeSet::new(),
             armed: (Vec::new(), 0),
             stall_ns: 0,
             stop,
@@ -163,7 +169,7 @@ impl Conductor {
         }
         let chaos_end_ns = (phases.warmup_ms + phases.chaos_ms) * NS_PER_MS;
         self.run_until(chaos_end_ns).await;
-        if self.is_violated() {
+        if self.is_violated() || !self.run_incident().await {
             return;
         }
         let Some(survivors) = self.heal().await else {
@@ -391,7 +397,10 @@ impl Conductor {
                     let is_repaired = role.serves();
                     self.nemesis
                         .observe_role(server.0, leading, is_repaired, &self.injector);
-                    if is_repaired && !self.nemesis.is_corrupt(server.0) {
+                    if is_repaired
+                        && !self.nemesis.is_corrupt(server.0)
+                        && !self.had_read_errors.contains(&server)
+                    {
                         self.state.lock().invariants.disk_repaired(server);
                     }
                 }

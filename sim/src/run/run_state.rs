@@ -5,6 +5,7 @@
 
 use super::deployment::Deployment;
 use super::divergence::Inspection;
+use super::last_copies::LastCopies;
 use super::service_checks::Ledger;
 use crate::invariants::configuration::Configuration;
 use crate::invariants::ensembles::Ensembles;
@@ -134,6 +135,7 @@ pub struct RunState {
     pub(super) deployment: Deployment,
     /// The servers whose disks have ever reported little free space.
     pub(super) limited_disks: BTreeSet<ServerId>,
+    pub(super) last_copies: LastCopies,
     /// For each server, the snapshot that it loaded the last time recovery found its log corrupt.
     pub(super) repaired_from: BTreeMap<ServerId, Zxid>,
     /// Operator actions that were executed, by kind; and those that were not, by kind and
@@ -255,6 +257,7 @@ impl RunStateHandle {
         status.applied = None;
         status.rejects_growth = false;
         status.reached.clear();
+        state.last_copies.process_ended(server);
     }
 
     /// Records that the server has an empty disk.

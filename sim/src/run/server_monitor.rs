@@ -374,6 +374,7 @@ impl Monitor for ServerMonitor {
             && let Some((header, txn)) = self.server_log.deliver(*zxid, *hash)
         {
             self.state.lock().ledger.committed(by.at_ns, &header, &txn);
+            self.state.lock().last_copies.committed.insert(*zxid, *hash);
             let ttl = self.state.lock().ledger.check_ttl(by.at_ns, &txn);
             let close = self.state.lock().ledger.check_close(header.session, &txn);
             let reconfig = self
@@ -439,6 +440,13 @@ impl Monitor for ServerMonitor {
                 let zxid = rundir::Zxid(zxid.0);
                 let (now_ns, event) = (self.context.now_ns(), rundir::Event::Logged { zxid });
                 (self.state.lock()).record(now_ns, self.server, self.process, event);
+            }
+        }
+        if let Output::Disk(request) = output {
+            let lost = (self.state.lock().last_copies).check(self.server, &request.op);
+            if let Some(what) = lost {
+                let records = vec![format!("{} {what}", self.source())];
+                self.state.violated("LastCopyIsKept", records);
             }
         }
         if let Output::LinkSend { message, .. } = output {

@@ -37,6 +37,7 @@ const FIXED_BY_FILES: [&str; 9] = [
 
 const PRODUCTION_PERMILLE: u64 = 333;
 const COSTLY_PERMILLE: u64 = 40;
+const INCIDENT_PERMILLE: u64 = 120;
 const PRODUCTION_TICK_MS: u32 = 2_000;
 const TICK_MS_MAX: u64 = 4_000;
 /// Faults have their usual length and spacing with ticks in this range of milliseconds. Outside it,
@@ -90,6 +91,10 @@ pub enum Feature {
     /// A client searches for the most expensive request. The limits on work are small, so that
     /// cheap requests reach them.
     Costly,
+    /// After the planned faults, any number of servers restart while their reads fail.
+    ReadErrors,
+    /// After the planned faults, any number of servers restart with corrupt files.
+    WideCorruption,
 }
 
 /// An upper bound for the fsyncs of the import that prepares a disk.
@@ -167,6 +172,12 @@ pub(crate) fn apply(scenario: &mut Scenario, is_set: &dyn Fn(&str) -> bool) {
     }
     let rng = &mut fork(scenario.seed, "profile");
     scenario.settings.profile = generate_features(rng);
+    let incident = &mut fork(scenario.seed, "has incident");
+    if scenario.intensity_permille > 0 && incident.chance(INCIDENT_PERMILLE) {
+        let both = [Feature::ReadErrors, Feature::WideCorruption];
+        let features = [&both[..1], &both[1..], &both][incident.weighted(&[2, 2, 1])];
+        scenario.settings.profile.extend(features);
+    }
     if fork(scenario.seed, "costly").chance(COSTLY_PERMILLE) {
         scenario.settings.profile = vec![Feature::Production, Feature::Costly];
     }
@@ -316,6 +327,8 @@ fn set_values(scenario: &mut Scenario, feature: Feature, rng: &mut RandomStream)
         | Feature::Calm
         | Feature::Restarts
         | Feature::Overload
+        | Feature::ReadErrors
+        | Feature::WideCorruption
         | Feature::LeaderDoesNotServe
         | Feature::ReadOnlyMode => {}
     }

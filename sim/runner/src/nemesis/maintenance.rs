@@ -1,9 +1,11 @@
 //! Operator actions: stopping, starting and wiping servers outside of the fault plan. They go
 //! through the nemesis, so that faults and the corruption budget take them into account.
 
+use super::corruption_budget::SkipReason;
 use super::{Action, Condition, Corruption, Endpoint, FaultInjector, Nemesis};
 use crate::plan::{Fault, KillMode, PlannedFault, Target};
 use gamekeeper_world::lock;
+use gamekeeper_world::random::RandomStream;
 
 impl Nemesis {
     /// Sets the servers that targets such as `follower 1` choose from.
@@ -60,6 +62,32 @@ impl Nemesis {
         !self.tracked[&server].down
             && !self.conditions.keys().any(affects)
             && !adjusted.any(|(what, amounts)| what.server() == server && !amounts.is_empty())
+    }
+
+    /// Corrupts some of a server's files, even if that destroys the quorum. Each kind of file still
+    /// has at most one corruption, because a second one could erase the evidence of the first.
+    pub fn corrupt_beyond_budget(
+        &mut self,
+        server: u16,
+        rng: &mut RandomStream,
+        injector: &mut dyn FaultInjector,
+    ) {
+        let target = Target::Server(server);
+        for (fault, corruption, permille) in [
+            (Fault::Misdirect { target }, Corruption::Misdirect, 100),
+            (Fault::CorruptLog { target }, Corruption::Log, 900),
+            (Fault::CorruptSnapshot { target }, Corruption::Snapshot, 400),
+            (Fault::CorruptEpoch { target }, Corruption::Epoch, 200),
+        ] {
+            let allowed = self.corruption_budget.may_corrupt(server, &fault, true);
+            if rng.chance(permille)
+                && allowed != Err(SkipReason::AlreadyCorrupt)
+                && injector.corrupt(server, corruption, rng.word())
+            {
+                self.corruption_budget.record_corruption(server, &fault);
+                self.counts.inject(fault.kind());
+            }
+        }
     }
 
     /// Empties the disk of a stopped server. The caller has checked that a quorum remains.

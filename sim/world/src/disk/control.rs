@@ -69,6 +69,16 @@ impl DiskControl {
         });
     }
 
+    /// Fails this share of the reads, in thousandths, of the files whose names start with `prefix`,
+    /// until [`DiskControl::heal`]. The files stay intact.
+    pub fn set_read_errors(&self, prefix: &str, permille: u64) {
+        self.with(|directory, env| {
+            let event = format_args!("{permille} in 1000 reads of {prefix}* fail");
+            Self::trace(env, self.host, event);
+            directory.read_errors = Some((prefix.to_string(), permille));
+        });
+    }
+
     /// Removes all armed faults.
     pub fn disarm(&self) {
         self.with(|directory, _| directory.armed.clear());
@@ -139,6 +149,7 @@ impl DiskControl {
     /// Ends all faults except corruption.
     pub fn heal(&self) {
         self.disarm();
+        self.with(|directory, _| directory.read_errors = None);
         self.set_space(None);
         self.set_slow(0);
         self.set_stuck(false);

@@ -104,6 +104,8 @@ pub(super) struct Directory {
     stuck_ns: u64,
     extra_ns: u64,
     armed: Vec<Armed>,
+    /// See [`control::DiskControl::set_read_errors`].
+    read_errors: Option<(String, u64)>,
     space_bytes: Option<u64>,
     /// See [`control::DiskControl::set_soft_limit`].
     soft_limit_bytes: Option<u64>,
@@ -129,6 +131,7 @@ impl Directory {
             stuck_ns: 0,
             extra_ns: 0,
             armed: Vec::new(),
+            read_errors: None,
             space_bytes: None,
             soft_limit_bytes: None,
             faults_hit: 0,
@@ -308,6 +311,13 @@ impl Directory {
                 if self.store.visible(file).is_ok()
                     && self.take_armed_fault(DiskFault::ReadError, file)
                 {
+                    return Err(Error::Io);
+                }
+                if let Some((prefix, permille)) = &self.read_errors
+                    && file.starts_with(prefix)
+                    && key.chance(*permille)
+                {
+                    self.faults_hit += 1;
                     return Err(Error::Io);
                 }
                 self.store.read(file, *offset, *len).map(DiskValue::Bytes)

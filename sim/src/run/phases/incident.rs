@@ -1,0 +1,112 @@
+//! A *storage incident*: read errors and corruption on any number of servers, which exceeds the
+//! fault model. The clients keep running, and all safety invariants still apply. The ensemble must
+//! recover if the errors were transient, or if they spared a majority of the voters.
+
+use super::{Conductor, NS_PER_MS};
+use crate::run::disk_corruption::{LOG_PREFIX, SNAPSHOT_PREFIX};
+use crate::scenario::{Feature, election_ms_max};
+use gamekeeper_core::base::ServerId;
+use gamekeeper_runner::plan::{Fault, KillMode, PlannedFault, Target};
+use gamekeeper_world::random::{RandomStream, fork};
+use gamekeeper_world::{DiskControl, DiskFault};
+
+const ROUNDS_MAX: u64 = 4;
+
+impl Conductor {
+    /// Runs the scenario's incident, if it has one. Returns false if the run ends here, because it
+    /// has failed or because corruption has destroyed the quorum.
+    pub(super) async fn run_incident(&mut self) -> bool {
+        let settings = &self.scenario.settings;
+        if !settings.has(Feature::ReadErrors) && !settings.has(Feature::WideCorruption) {
+            return true;
+        }
+        let election_ms = election_ms_max(&settings.timing);
+        self.operator.end_plan();
+        self.end_faults();
+        let since = "the faults ended";
+        if !self.await_operator(since).await || !self.await_members(since).await {
+            return false;
+        }
+        self.healthy_quorum = None;
+        self.state.lock().is_stable = false;
+        let desired = self.state.lock().deployment.desired.clone();
+        let disks = desired.members().map(|id| (id, self.disk(id))).collect();
+        self.state.lock().last_copies.disks = disks;
+
+        let rng = &mut fork(self.scenario.seed, "incident");
+        for _ in 0..rng.range(1, ROUNDS_MAX) {
+            let permille = rng.pick(&[300, 600, 1000, 1000]);
+            for server in desired.members() {
+                if rng.chance(permille) {
+                    self.restart_on_bad_disk(server, rng);
+                }
+            }
+            let pause_ms = rng.log_range(election_ms / 20 + 1, election_ms);
+            self.run_until(self.world.now_ns() + pause_ms * NS_PER_MS)
+                .await;
+            if self.is_violated() {
+                return false;
+            }
+        }
+        self.end_faults();
+
+        let is_corrupt = |id: &ServerId| self.nemesis.is_corrupt(id.0);
+        let is_spared = |id: &&ServerId| !is_corrupt(id) && !self.had_read_errors.contains(id);
+        let voters = &desired.voters;
+        let must_recover = !voters.iter().any(is_corrupt)
+            || voters.iter().filter(is_spared).count() > voters.len() / 2;
+        let has_recovered = if must_recover {
+            self.await_members("the storage incident").await
+        } else {
+            let deadline_ns = self.world.now_ns() + election_ms * NS_PER_MS;
+            self.run_until_done(deadline_ns, Conductor::has_all_members)
+                .await
+        };
+        self.state.lock().last_copies.disks.clear();
+        has_recovered
+    }
+
+    fn restart_on_bad_disk(&mut self, server: ServerId, rng: &mut RandomStream) {
+        let target = Target::Server(server.0);
+        let mode = rng.pick(&[KillMode::Crash, KillMode::PowerLoss]);
+        let kill = PlannedFault::new(0, rng.log_range(1, 500), Fault::Kill { target, mode });
+        (self.nemesis).inject(self.world.now_ns(), &kill, &mut self.injector);
+        if self.scenario.settings.has(Feature::WideCorruption) {
+            (self.nemesis).corrupt_beyond_budget(server.0, rng, &mut self.injector);
+        }
+        if self.scenario.settings.has(Feature::ReadErrors) {
+            let prefix = rng.pick(&["", "", LOG_PREFIX, LOG_PREFIX, SNAPSHOT_PREFIX, "epoch."]);
+            let disk = self.disk(server);
+            disk.arm(DiskFault::ReadError, prefix);
+            disk.set_read_errors(prefix, rng.pick(&[0, 300, 700, 1000, 1000]));
+            self.had_read_errors.insert(server);
+            self.state.lock().invariants.disk_corrupted(server);
+        }
+    }
+
+    fn disk(&self, server: ServerId) -> DiskControl {
+        self.world.disk(self.servers[usize::from(server.0) - 1])
+    }
+
+    fn end_faults(&mut self) {
+        self.nemesis.heal_all(&mut self.injector);
+        self.injector.heal();
+    }
+
+    /// True if every member serves, and every voter has its vote.
+    fn has_all_members(&self) -> bool {
+        let state = self.state.lock();
+        (state.deployment.desired.members()).all(|id| state.serves(id))
+            && state.has_desired_membership()
+            && state.are_voters_admitted()
+    }
+
+    /// Waits for [`Conductor::has_all_members`]. Returns false if the run has failed.
+    async fn await_members(&mut self, since: &str) -> bool {
+        let is_done = self.run_until_done(self.converge_deadline(), Conductor::has_all_members);
+        if !is_done.await {
+            self.fail_liveness(format!("some members did not rejoin after {since}"));
+        }
+        !self.has_failed()
+    }
+}
