@@ -20,6 +20,10 @@
 use bytes::Bytes;
 use thiserror::Error;
 
+/// The prefix of the name under which a repair keeps a file. If the files are spread over several
+/// volumes, adding this prefix does not move a file to another one.
+pub const CORRUPT_PREFIX: &str = "corrupt.";
+
 /// Identifies a request, so that its completion can be matched to it.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Hash)]
 pub struct DiskToken(pub u64);
@@ -44,9 +48,7 @@ impl DiskLane {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum DiskOp {
     /// Creates an empty file, or fails with [`DiskError::Exists`].
-    Create {
-        file: String,
-    },
+    Create { file: String },
     /// Writes at an offset, extending the file (a gap reads as zeroes).
     Write {
         file: String,
@@ -54,30 +56,18 @@ pub enum DiskOp {
         data: Bytes,
     },
     /// Makes the file's bytes and length durable.
-    Sync {
-        file: String,
-    },
-    Truncate {
-        file: String,
-        len: u64,
-    },
+    Sync { file: String },
+    /// Frees the space after `len`. The caller must not rely on those bytes being gone, because a
+    /// file that has another hard link, as in a backup, is left unchanged.
+    Truncate { file: String, len: u64 },
     /// Renames, replacing `to` when it exists.
-    Rename {
-        from: String,
-        to: String,
-    },
+    Rename { from: String, to: String },
     /// Removes a file, or fails with [`DiskError::NotFound`].
-    Delete {
-        file: String,
-    },
+    Delete { file: String },
     /// Makes creates, renames and deletes durable.
     SyncDir,
     /// Reads up to `len` bytes; fewer at the end of the file.
-    Read {
-        file: String,
-        offset: u64,
-        len: u64,
-    },
+    Read { file: String, offset: u64, len: u64 },
     /// Lists every file with its length, sorted by name.
     List,
     /// Measures the free space.

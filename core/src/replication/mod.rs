@@ -85,10 +85,6 @@ impl Replication {
         snapshot_log_bytes: u64,
     ) -> Replication {
         let mut store_out = StoreOut::default();
-        let store = StoreConfig {
-            is_sole_voter: !config.file.lists_other_voters(),
-            ..store
-        };
         Replication {
             store: Store::open(store, &mut store_out),
             config,
@@ -212,6 +208,9 @@ impl Replication {
         if let Some(zab) = &mut self.zab {
             zab.step(now, input, &mut self.outputs);
             self.store.set_committed(zab.committed(), now.mono);
+            if zab.role().serves() {
+                self.store.delete_corrupt_files(&mut self.store_out);
+            }
         }
     }
 
@@ -374,7 +373,7 @@ impl Replication {
                 }
             }
             StoreCommand::InstallAbort => self.incoming = None,
-            StoreCommand::SaveEpochs(_) => {}
+            StoreCommand::SaveEpochs(_) | StoreCommand::RetryReads | StoreCommand::Repair => {}
         }
         self.store.command(command, &mut self.store_out);
     }
@@ -383,7 +382,9 @@ impl Replication {
     fn loaded(&mut self, now: Now, result: Result<Loaded, LoadFailure>) {
         match (self.recovered.take(), result) {
             (Some(found), Ok(loaded)) => {
-                self.outputs.push(Update::Restore.into());
+                if !found.unrepaired {
+                    self.outputs.push(Update::Restore.into());
+                }
                 self.recover(now, found, loaded.lineage);
             }
             (Some(found), Err(reason)) => {
@@ -410,7 +411,8 @@ impl Replication {
         self.outputs.push(ZabOutput::Halt { reason });
     }
 
-    /// Starts Zab from the recovered state.
+    /// Starts Zab from the recovered state. The service does not start while that state is
+    /// unrepaired, so that read-only mode never serves it.
     fn recover(&mut self, now: Now, found: Recovered, lineage: Lineage) {
         let (condition, is_unrepaired) = (found.condition, found.unrepaired);
         let emptied = Recovered {
@@ -440,20 +442,20 @@ impl Replication {
             ensemble: boot.ensemble(),
             condition,
         };
-        self.outputs.push(recovered.into());
-        if is_unrepaired {
-            let reason = "the data directory is corrupt, and no other voter has the data. The \
-                        files were not modified. Export from an observer if there is one; \
-                        otherwise run `gamekeeper export --accept-loss` to save the readable \
-                        data";
-            return self.halt(reason.to_string());
+        if !is_unrepaired {
+            self.outputs.push(recovered.into());
         }
         if let Err(error) = boot.check(&self.config) {
             return self.halt(error.to_string());
         }
-        let zab = Zab::new(self.config.clone(), boot, now, &mut self.outputs);
-        self.zab = Some(zab);
-        self.outputs.push(Update::Stop.into());
+        let (config, out) = (self.config.clone(), &mut self.outputs);
+        match &mut self.zab {
+            Some(zab) => zab.reboot(config, boot, now, out),
+            None => self.zab = Some(Zab::new(config, boot, now, out)),
+        }
+        if !is_unrepaired {
+            out.push(Update::Stop.into());
+        }
     }
 
     /// Performs the next step of emptying the directory: first the epoch record, then the log.

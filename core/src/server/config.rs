@@ -53,7 +53,6 @@ impl ServerConfig {
                 batch_bytes_max: 1 << 20,
                 snapshots_kept: 3,
                 read_bytes: 1 << 20,
-                is_sole_voter: false,
                 new_incarnation: Incarnation::new(session_seed),
                 reads_format_1: false,
                 level_max: FeatureLevel::LATEST,

@@ -12,11 +12,12 @@ mod log_identity;
 mod manifest;
 
 use bytes::Bytes;
-use gamekeeper_io::disk::{DiskSpace, Volume};
+use gamekeeper_io::disk::{CORRUPT_PREFIX, DiskSpace, Volume};
 use gamekeeper_io::{DiskDone, DiskError, DiskLane, DiskOp, DiskRequest, DiskValue};
 use gamekeeper_runtime::Disk;
 use log_identity::Claim;
 use nix::sys::statvfs::fstatvfs;
+use std::collections::BTreeSet;
 use std::fs::{self, File, OpenOptions, Permissions, TryLockError};
 use std::io;
 use std::iter;
@@ -357,6 +358,8 @@ struct Directory {
     open: Mutex<Vec<OpenFile>>,
     has_failed_sync: AtomicBool,
     has_synced: AtomicBool,
+    /// The files whose read errors were logged. Recovery retries such reads indefinitely.
+    unreadable: Mutex<BTreeSet<String>>,
 }
 
 /// An open file. The list is sorted by last use, most recent last.
@@ -381,12 +384,13 @@ impl Directory {
             open: Mutex::new(Vec::new()),
             has_failed_sync: AtomicBool::new(false),
             has_synced: AtomicBool::new(false),
+            unreadable: Mutex::default(),
         })
     }
 
     fn path_of(&self, name: &str) -> PathBuf {
         match &self.log {
-            Some((log, _)) if is_log(name) => log.join(name),
+            Some((log, _)) if is_beside_log(name) => log.join(name),
             Some(_) | None => self.path.join(name),
         }
     }
@@ -422,8 +426,10 @@ impl Directory {
                 self.has_failed_sync.store(true, Ordering::Relaxed);
             }
             let known = disk_error(&error);
+            let mut unreadable = self.unreadable.lock().unwrap_or_else(PoisonError::into_inner);
+            let is_repeated = matches!(op, DiskOp::Read { file, .. } if !unreadable.insert(file.clone()));
             // A full disk is not logged here: the server reports it once and keeps retrying.
-            if matches!(known, DiskError::Io | DiskError::Denied) {
+            if matches!(known, DiskError::Io | DiskError::Denied) && !is_repeated {
                 let files = names_of(op).join(", ");
                 tracing::warn!(dir = %self.path.display(), files, %error, "a disk operation failed");
             }
@@ -449,7 +455,10 @@ impl Directory {
     }
 
     fn truncate(&self, name: &str, len: u64) -> io::Result<DiskValue> {
-        self.file(name, true)?.set_len(len)?;
+        let file = self.file(name, true)?;
+        if file.metadata()?.nlink() <= 1 {
+            file.set_len(len)?;
+        }
         Ok(DiskValue::Done)
     }
 
@@ -487,9 +496,11 @@ impl Directory {
         fs::remove_file(path)?;
         let closed = evict_file(&mut self.files(), name);
         // Free the blocks incrementally. Freeing an old log segment in one step, when its last
-        // handle is closed, would stall syncs on other lanes for tens of milliseconds.
-        let mut len = file.metadata()?.len();
-        while len > FREED_BYTES {
+        // handle is closed, would stall syncs on other lanes for tens of milliseconds. A file that
+        // still has a link belongs to a backup.
+        let metadata = file.metadata()?;
+        let mut len = metadata.len();
+        while metadata.nlink() == 0 && len > FREED_BYTES {
             len -= FREED_BYTES;
             file.set_len(len)?;
         }
@@ -518,8 +529,12 @@ impl Directory {
     fn list(&self) -> io::Result<DiskValue> {
         let mut listing = files_of(&self.path)?;
         if let Some((log, _)) = &self.log {
-            listing.retain(|(name, _)| !is_log(name));
-            listing.extend(files_of(log)?.into_iter().filter(|(name, _)| is_log(name)));
+            listing.retain(|(name, _)| !is_beside_log(name));
+            listing.extend(
+                files_of(log)?
+                    .into_iter()
+                    .filter(|(name, _)| is_beside_log(name)),
+            );
         }
         listing.retain(|(name, _)| !log_identity::is_id_file(name));
         listing.sort();
@@ -579,6 +594,11 @@ pub fn volume_of(directory: &File) -> io::Result<Volume> {
 /// The files that are stored in the log's directory: its segments and the high-water mark.
 fn is_log(name: &str) -> bool {
     name.starts_with("log.") || name.starts_with("mark")
+}
+
+/// Like [`is_log`], but includes the segments that a repair has set aside.
+fn is_beside_log(name: &str) -> bool {
+    is_log(name.trim_start_matches(CORRUPT_PREFIX))
 }
 
 /// Names and lengths of the files in a directory, without those that begin with a dot.
@@ -679,6 +699,19 @@ mod tests {
             let expected = fs::read_to_string(dir.path().join("expected-log")).expect("reads");
             assert_eq!(expected.contains("mark 0"), has_manifest, "{synced:?}");
         }
+    }
+
+    #[test]
+    fn a_file_with_another_link_is_never_shortened() {
+        let dir = tempfile::tempdir().expect("makes a directory");
+        let directory = Directory::open(dir.path(), None).expect("opens");
+        let (backup, len) = (dir.path().join("backup"), 2 * FREED_BYTES);
+        directory.create("log.1").expect("creates");
+        directory.write("log.1", len - 1, b"x").expect("writes");
+        fs::hard_link(dir.path().join("log.1"), &backup).expect("links");
+        directory.truncate("log.1", 1).expect("truncates");
+        directory.delete("log.1").expect("deletes");
+        assert_eq!(fs::metadata(backup).expect("exists").len(), len);
     }
 
     #[test]

@@ -151,7 +151,6 @@ pub fn store_config(scenario: &Scenario) -> StoreConfig {
         batch_bytes_max: narrow(sizes.batch_bytes_max),
         snapshots_kept: narrow(sizes.snapshots_kept),
         read_bytes: sizes.read_bytes,
-        is_sole_voter: false,
         new_incarnation: Incarnation::new(scenario.seed),
         reads_format_1: false,
         level_max: FeatureLevel::LATEST,

@@ -37,6 +37,9 @@ pub fn check(
     if unfinished > UNFINISHED_MAX {
         return Err(grew(server, format!("{unfinished} temporary files")));
     }
+    if let Some(name) = names.clone().find(|name| name.starts_with("corrupt.")) {
+        return Err(grew(server, format!("{name} although it has caught up")));
+    }
     let is_snapshot = |name: &&String| name.starts_with(SNAPSHOT_PREFIX);
     let snapshots = names.clone().filter(is_snapshot).count() as u64;
     // Allow two extra snapshots: one that is about to be deleted, and an unfinished one.

@@ -3,6 +3,7 @@
 use super::epochs::EpochCopy;
 use super::names::{self, FileKind};
 use super::{Entry, EpochRecord, segment, snapshot_files};
+use crate::base::disk::CORRUPT_PREFIX;
 use bytes::Bytes;
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -16,7 +17,7 @@ pub enum FileContent {
 /// Returns the content of a log segment or snapshot, or `None` for other files and for a corrupt
 /// snapshot.
 pub fn read_file(name: &str, bytes: &Bytes) -> Option<FileContent> {
-    match names::parse(name) {
+    match names::parse(name.trim_start_matches(CORRUPT_PREFIX)) {
         FileKind::Segment(id) => {
             let found = segment::scan(bytes, id, u64::MAX, 0).found;
             Some(FileContent::Log(

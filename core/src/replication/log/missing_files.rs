@@ -1,8 +1,7 @@
 //! Finds files that are missing from a store. No crash removes a file that the store still needs,
 //! so a missing file means that an operator has moved or deleted it. Recovery would treat the
-//! missing file as corruption and delete the files that depend on it. This would happen on every
-//! server on which the operator has made the same mistake. A server therefore checks its files
-//! before it starts.
+//! missing file as corruption, and could not tell the operator what to move back. A server
+//! therefore checks its files before it starts.
 //!
 //! A file that exists but is corrupt is left to recovery.
 

@@ -24,7 +24,7 @@
 //! | `high_water_mark` | a file that records how far the log was durable |
 //! | `missing_files` | the check for files that an operator has moved or deleted |
 //! | `writer` | the log while the store runs: batches, new segments, truncations |
-//! | `reader` | reads one file, skipping bad sectors |
+//! | `reader` | reads one file, retrying errors and skipping bad sectors |
 //! | `recovery_plan` | decides from the files found whether the log is complete, torn or corrupt |
 //! | `repair` | what recovery writes |
 //! | `recovery` | reads the directory, then applies plan and repair |
@@ -112,9 +112,6 @@ pub struct StoreConfig {
     pub snapshots_kept: usize,
     /// Bytes per read during recovery.
     pub read_bytes: u64,
-    /// True if `zoo.cfg` lists no other voter. Recovery falls back on this value if the epoch
-    /// record names no ensemble; see [`StoreConfig::is_sole_copy`].
-    pub is_sole_voter: bool,
     /// The incarnation that the directory gets if it is empty or has lost data.
     pub new_incarnation: Incarnation,
     /// Open a directory in format 1 instead of rejecting it. Only an export sets this option, and
@@ -122,17 +119,6 @@ pub struct StoreConfig {
     pub reads_format_1: bool,
     /// Recovery rejects a directory with data of a higher feature level.
     pub level_max: FeatureLevel,
-}
-
-impl StoreConfig {
-    /// True if no other voter has the data. If recovery finds corruption in such a directory, it
-    /// leaves the files unchanged, and the store must not be used.
-    pub fn is_sole_copy(&self, epochs: Option<EpochRecord>) -> bool {
-        match epochs.filter(|record| record.ensemble.is_some()) {
-            Some(record) => record.is_sole_voter,
-            None => self.is_sole_voter,
-        }
-    }
 }
 
 /// The result of recovery.
@@ -148,7 +134,9 @@ pub struct Recovered {
     /// A lower bound for what was committed; see [`Store::set_committed`].
     pub committed: Zxid,
     pub condition: DiskCondition,
-    /// Corrupt files were left untouched, because no other server has the data.
+    /// Data is corrupt or unreadable, and the files are unchanged. The other fields describe what a
+    /// repair would leave. Until it reports another result, the store accepts only
+    /// [`StoreCommand::RetryReads`] and [`StoreCommand::Repair`].
     pub unrepaired: bool,
 }
 
@@ -168,6 +156,11 @@ pub enum LogCommand {
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum StoreCommand {
+    /// If the store is unrepaired and a read has failed, read the files again.
+    RetryReads,
+    /// If the store is unrepaired, continue with a new incarnation and without the corrupt files,
+    /// which are kept under other names. Failed reads are retried first.
+    Repair,
     /// Make this record durable in both files.
     SaveEpochs(EpochRecord),
     /// Start receiving a snapshot from the leader. An incomplete earlier one is dropped.

@@ -4,6 +4,7 @@
 //! store ignores files with any other name. A file whose name ends in `.tmp` was never relied on,
 //! and recovery deletes it.
 
+use crate::base::disk::CORRUPT_PREFIX;
 use crate::base::ids::Zxid;
 
 /// Exclusive upper bound of the numbers in file names, so that incrementing one cannot overflow. A
@@ -37,6 +38,8 @@ pub(super) enum FileKind {
     Small,
     /// An unfinished epoch file or high-water mark.
     SmallTemp,
+    /// A segment or snapshot that a repair has set aside.
+    Corrupt,
     Unknown,
 }
 
@@ -70,7 +73,17 @@ pub(super) fn temp(name: &str) -> String {
     format!("{name}.tmp")
 }
 
+/// The name under which a repair keeps the file `name`.
+pub(super) fn corrupt(name: &str) -> String {
+    format!("{CORRUPT_PREFIX}{name}")
+}
+
 pub(super) fn parse(file: &str) -> FileKind {
+    if let Some(FileKind::Segment(_) | FileKind::Snapshot { .. }) =
+        file.strip_prefix(CORRUPT_PREFIX).map(parse)
+    {
+        return FileKind::Corrupt;
+    }
     let parts: Vec<&str> = file.split('.').collect();
     let known = match parts.as_slice() {
         ["epoch", "a" | "b"] | ["mark"] => Some(FileKind::Small),

@@ -10,6 +10,11 @@ use bytes::{Bytes, BytesMut};
 
 /// Size of a sector, bytes.
 const SECTOR_BYTES: u64 = 512;
+/// A sector is unreadable once this many consecutive reads of it have failed.
+const ATTEMPTS_MAX: u32 = 4;
+/// After this many consecutive failed reads, the rest of the file counts as unreadable. This bounds
+/// the time spent on a device that has failed entirely.
+const FAILURES_MAX: u32 = 32 * ATTEMPTS_MAX;
 
 #[derive(Clone, Debug)]
 pub(super) struct FileReader {
@@ -18,6 +23,8 @@ pub(super) struct FileReader {
     len: u64,
     /// After a failed read: the offset up to which the file is read one sector at a time.
     by_sector_upto: u64,
+    /// The number of consecutive failed reads of single sectors.
+    failures: u32,
     unreadable_end: u64,
     bytes: BytesMut,
 }
@@ -30,6 +37,7 @@ impl FileReader {
             chunk_bytes: chunk_bytes.max(1),
             len,
             by_sector_upto: 0,
+            failures: 0,
             unreadable_end: 0,
             bytes: BytesMut::with_capacity(usize::try_from(len).unwrap_or(0)),
         }
@@ -61,6 +69,7 @@ impl FileReader {
                     self.len = at;
                 }
                 self.bytes.extend_from_slice(data);
+                self.failures = 0;
             }
             Err(DiskError::NotFound) => self.len = at,
             // A read returns bytes; anything else counts as a failed read.
@@ -68,7 +77,12 @@ impl FileReader {
             | Err(DiskError::Io | DiskError::Denied | DiskError::NoSpace | DiskError::Exists) => {
                 if next_len > SECTOR_BYTES && at >= self.by_sector_upto {
                     self.by_sector_upto = at + next_len;
-                } else {
+                    return;
+                }
+                self.failures += 1;
+                if self.failures == FAILURES_MAX {
+                    (self.unreadable_end, self.len) = (self.len, at);
+                } else if self.failures.is_multiple_of(ATTEMPTS_MAX) {
                     self.bytes.resize((at + next_len) as usize, 0);
                     self.unreadable_end = at + next_len;
                 }

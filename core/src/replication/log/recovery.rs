@@ -4,11 +4,12 @@
 //! header of every log segment and snapshot. It then reads the snapshots, newest first, until it finds a valid
 //! one. Finally it reads the log segments that follow that snapshot. `recovery_plan` interprets the
 //! result and `repair` performs the necessary writes. [`StoreEvent::Recovered`] is reported at the
-//! end. Nothing is written until everything has been read.
+//! end. Nothing is written until everything has been read, and if data is missing, not until the
+//! caller permits a repair.
 
 use super::epochs::{COPY_BYTES_MAX, EpochCopy};
 use super::high_water_mark::{self, HighWaterMark};
-use super::jobs::{Failure, JobId, JobResult, JobStep, Jobs};
+use super::jobs::{Failure, JobId, JobResult, Jobs};
 use super::names::{self, EPOCH_A, EPOCH_B, FileKind, MARK};
 use super::reader::FileReader;
 use super::recovery_plan::{ChosenSnapshot, DiskContents, RecoveryPlan};
@@ -22,7 +23,7 @@ use crate::base::ids::Zxid;
 use crate::base::limits::LOG_RETRY_MS;
 use crate::base::time::Mono;
 use crate::committed_log::Entry;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// A file to be read.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -42,9 +43,18 @@ enum RecoveryStage {
     Segments,
 }
 
+/// What recovery does if it finds that data is missing.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum OnLoss {
+    Report,
+    /// The loss was reported before. Report it again only if all reads have succeeded.
+    Wait,
+    Repair,
+}
+
 #[derive(Clone, Debug)]
 enum RecoveryWork {
-    /// Between two jobs, and when recovery is done.
+    /// Between two jobs, while the store is unrepaired, and when recovery is done.
     Idle,
     Listing(JobId),
     Reading(JobId, ReadTarget, Box<FileReader>),
@@ -62,6 +72,8 @@ pub(super) struct RecoveredStore {
     pub next_generation: u64,
     /// The first serial number that no temporary snapshot has used.
     pub next_serial: u64,
+    /// See [`Listing::corrupt`].
+    pub corrupt: BTreeSet<String>,
     pub report: Recovered,
 }
 
@@ -76,11 +88,18 @@ pub(super) struct Recovery {
     work: RecoveryWork,
     /// True once a disk-full error has occurred.
     full: bool,
+    on_loss: OnLoss,
+    has_read_errors: bool,
 }
 
 impl Recovery {
     /// Starts recovery by listing the directory.
-    pub fn begin(config: StoreConfig, jobs: &mut Jobs, out: &mut StoreOut) -> Recovery {
+    pub fn begin(
+        config: StoreConfig,
+        on_loss: OnLoss,
+        jobs: &mut Jobs,
+        out: &mut StoreOut,
+    ) -> Recovery {
         let job = jobs.all(DiskLane::Log, [DiskOp::List], out);
         Recovery {
             config,
@@ -91,6 +110,23 @@ impl Recovery {
             stage: RecoveryStage::SmallFilesAndHeaders,
             work: RecoveryWork::Listing(job),
             full: false,
+            on_loss,
+            has_read_errors: false,
+        }
+    }
+
+    /// Resumes a recovery that has reported a loss. The permission to repair is never withdrawn.
+    pub fn resume(&mut self, on_loss: OnLoss, jobs: &mut Jobs, out: &mut StoreOut) {
+        if self.on_loss != OnLoss::Repair {
+            self.on_loss = on_loss;
+        }
+        if !matches!(self.work, RecoveryWork::Idle) {
+            return;
+        }
+        if self.has_read_errors {
+            *self = Recovery::begin(self.config, on_loss, jobs, out);
+        } else if on_loss == OnLoss::Repair {
+            self.repair(self.plan(), jobs, out);
         }
     }
 
@@ -250,19 +286,29 @@ impl Recovery {
     }
 
     fn repair(&mut self, plan: Box<RecoveryPlan>, jobs: &mut Jobs, out: &mut StoreOut) {
-        let mut repair = repair::plan_repair(&mut self.listing, &self.contents, &plan);
-        let mut steps = std::mem::take(&mut repair.steps);
-        if self.is_unrepaired(&plan) {
-            // Use a directory listing as a no-op, because a job needs at least one operation.
-            steps = vec![JobStep::all(vec![DiskOp::List])];
+        if plan.condition.lacks_data() && self.on_loss != OnLoss::Repair {
+            if self.on_loss == OnLoss::Report || !self.has_read_errors {
+                out.events
+                    .push(StoreEvent::Recovered(self.report(*plan, true)));
+            }
+            return;
         }
+        let mut repair = repair::plan_repair(&mut self.listing, &self.contents, &plan);
+        let steps = std::mem::take(&mut repair.steps);
         let job = jobs.start(DiskLane::Log, steps, out);
         self.work = RecoveryWork::Repairing(job, plan, Box::new(repair));
     }
 
-    fn is_unrepaired(&self, plan: &RecoveryPlan) -> bool {
-        let epochs = plan.epochs.map(|copy| copy.record);
-        self.config.is_sole_copy(epochs) && plan.condition.lacks_data()
+    fn report(&self, plan: RecoveryPlan, unrepaired: bool) -> Recovered {
+        let mark = self.contents.mark.unwrap_or_default();
+        Recovered {
+            committed: mark.committed.min(plan.last()),
+            epochs: plan.epochs.unwrap_or_default().record,
+            snapshot: plan.snapshot,
+            tail: plan.tail,
+            condition: plan.condition,
+            unrepaired,
+        }
     }
 
     fn finish(
@@ -274,22 +320,13 @@ impl Recovery {
         for probe in &plan.probes {
             out.events.push(StoreEvent::Probe(probe));
         }
-        let unrepaired = self.is_unrepaired(&plan);
-        let epochs = plan.epochs.unwrap_or_default().record;
-        let committed = repair.mark.committed.min(plan.last());
         Box::new(RecoveredStore {
             next_generation: self.contents.next_generation.max(plan.generation + 1),
             next_serial: self.listing.next_serial,
             epochs: plan.epochs,
             repair,
-            report: Recovered {
-                epochs,
-                snapshot: plan.snapshot,
-                tail: plan.tail,
-                committed,
-                condition: plan.condition,
-                unrepaired,
-            },
+            corrupt: self.listing.corrupt.clone(),
+            report: self.report(plan, false),
         })
     }
 
@@ -325,6 +362,7 @@ impl Recovery {
                 }
                 FileKind::SmallTemp => listing.temps.push(file.clone()),
                 FileKind::Small => self.contents.second_copy |= file == EPOCH_B,
+                FileKind::Corrupt => _ = listing.corrupt.insert(file.clone()),
                 FileKind::Unknown => {}
             }
             self.lens.insert(file, len);
@@ -371,6 +409,7 @@ impl Recovery {
     fn read(&mut self, target: ReadTarget, reader: FileReader) -> Result<(), StoreError> {
         let file = reader.file().to_owned();
         let (bytes, unreadable_end) = reader.finish();
+        self.has_read_errors |= unreadable_end > 0;
         self.check_format(&file, &bytes)?;
         match target {
             ReadTarget::EpochCopy(n) => self.contents.copies[n] = EpochCopy::decode(&bytes),

@@ -76,7 +76,7 @@ pub(super) struct RecoveryPlan {
     /// The generation of the new segment.
     pub generation: u64,
     /// Records that are rewritten into the new segment: those that are not proven to be durable,
-    /// and all records of a short segment.
+    /// and the usable records of a short or corrupt segment.
     pub carried: Vec<Entry>,
     /// Records after the snapshot that stay where they are.
     pub index: Vec<Indexed>,
@@ -276,7 +276,12 @@ impl DiskContents {
         if self.snapshots.values().any(|good| !good) {
             plan.probes.push("log: corrupt snapshot skipped");
         }
-        plan.condition = self.condition(&plan, corrupt || lost_segment);
+        // A snapshot gets its name only once the log is durable up to its zxid.
+        let lost_tail = self
+            .candidates()
+            .iter()
+            .any(|(_, zxid)| *zxid > plan.last());
+        plan.condition = self.condition(&plan, corrupt || lost_segment || lost_tail);
         if plan.condition.lacks_data() {
             plan.probes.push("log: corruption detected");
             let last = plan.last().epoch();
@@ -351,6 +356,8 @@ impl DiskContents {
             plan.probes.push("log: a hole is covered by the snapshot");
         }
         let proven = match stopped.limit {
+            // The repair sets this segment aside, because intact records may follow the corrupt one.
+            _ if walk.corrupt => None,
             Some(_) => Some(u64::MAX),
             None if walk.end.offset <= HEADER_BYTES + moved_bytes_max => None,
             None => self.proven(&stopped.header),
@@ -403,8 +410,15 @@ impl DiskContents {
     }
 
     fn closed_upto(&self, follows: LogPosition) -> Vec<Closed> {
-        let mut closed = Vec::new();
-        for segment in self.chain() {
+        let chain = self.chain();
+        let (first, mut closed) = (chain[0].header, Vec::new());
+        // An unreadable header hides the earlier segments. The error may be transient, so they are
+        // retained until no snapshot needs them.
+        if self.segments.get(&first.follows.segment) == Some(&None) {
+            let (hidden, base) = (self.segments.range(..=first.follows.segment), first.base);
+            closed.extend(hidden.map(|(&id, _)| Closed { id, base, end: 0 }));
+        }
+        for segment in chain {
             if segment.header.id > follows.segment {
                 break;
             }

@@ -13,7 +13,8 @@
 //!    [`Incarnation`](crate::base::Incarnation).
 //! 3. Replace the high-water mark.
 //! 4. Create the new segment. From this step on, every later recovery finds the same log.
-//! 5. Delete obsolete files.
+//! 5. Delete obsolete files. If data was lost and no leader has replaced it yet, rename them
+//!    instead, because they may hold the last copy of a committed transaction.
 //!
 //! After a power loss between two steps, recovery reaches the same result. After a disk-full error,
 //! all steps are repeated with a new segment id.
@@ -21,13 +22,13 @@
 use super::epochs;
 use super::high_water_mark::HighWaterMark;
 use super::jobs::{JobStep, delete_files, replace_file};
-use super::names::{self, MARK};
+use super::names::{self, FileKind, MARK};
 use super::record::LogPosition;
 use super::recovery_plan::{DiskContents, RecoveryPlan};
 use super::segment::SegmentHeader;
 use super::writer::{Indexed, LogLayout, open_steps, truncate_file};
 use crate::base::disk::DiskOp;
-use crate::base::ids::Zxid;
+use crate::base::ids::{Epoch, Zxid};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// What the repair needs to know about the files.
@@ -35,6 +36,8 @@ use std::collections::{BTreeMap, BTreeSet};
 pub(super) struct Listing {
     pub segments: BTreeMap<u64, u64>,
     pub temps: Vec<String>,
+    /// The files that this repair and earlier ones have set aside.
+    pub corrupt: BTreeSet<String>,
     /// The first segment id that has never been used.
     pub next_segment: u64,
     /// The first serial number that no temporary snapshot has used.
@@ -80,6 +83,7 @@ pub(super) fn plan_repair(
         steps.push(JobStep::all(vec![DiskOp::SyncDir]));
     }
     if let Some((last, scan)) = contents.scans.last_key_value()
+        && !plan.condition.lacks_data()
         && let Some(len) = listing
             .segments
             .get_mut(last)
@@ -116,7 +120,7 @@ pub(super) fn plan_repair(
 }
 
 fn remove_obsolete(
-    listing: &Listing,
+    listing: &mut Listing,
     contents: &DiskContents,
     plan: &RecoveryPlan,
 ) -> Vec<JobStep> {
@@ -133,7 +137,25 @@ fn remove_obsolete(
     let obsolete = obsolete.filter(|key| !snapshots.contains(key));
     let segments = segments.map(|id| names::segment(*id));
     let obsolete = obsolete.map(|(generation, zxid)| names::snapshot(*generation, *zxid));
-    steps.push(delete_files(segments.chain(obsolete)));
+    // The epoch record decides, because after an interrupted repair the log is intact again.
+    let record = plan.epochs.unwrap_or_default().record;
+    let awaits_leader = record.has_lost_data && record.current == Epoch::ZERO;
+    // The new segment supersedes an intact active segment, and those of failed attempts.
+    let active = contents.active_segment().map_or(0, |(id, _)| id);
+    let superseded = active + u64::from(plan.condition.lacks_data());
+    let remove = |file: String| {
+        let is_superseded =
+            matches!(names::parse(&file), FileKind::Segment(id) if id >= superseded);
+        if is_superseded || !awaits_leader {
+            return DiskOp::Delete { file };
+        }
+        let to = names::corrupt(&file);
+        listing.corrupt.insert(to.clone());
+        DiskOp::Rename { from: file, to }
+    };
+    steps.push(JobStep::best_effort(
+        segments.chain(obsolete).map(remove).collect(),
+    ));
     steps.push(JobStep::all(vec![DiskOp::SyncDir]));
     steps
 }

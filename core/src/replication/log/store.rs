@@ -10,7 +10,7 @@
 use super::epochs::EpochSaver;
 use super::high_water_mark::HighWaterMarkWriter;
 use super::jobs::{JobId, JobResult, Jobs, delete_files};
-use super::recovery::{RecoveredStore, Recovery};
+use super::recovery::{OnLoss, RecoveredStore, Recovery};
 use super::snapshot_files::{SnapshotProgress, Snapshots};
 use super::space::{SpaceMonitor, Usage};
 use super::writer::LogWriter;
@@ -19,6 +19,7 @@ use crate::base::disk::{DiskDone, DiskLane, DiskSpace, SnapshotSize};
 use crate::base::ids::Zxid;
 use crate::base::time::{Mono, earlier};
 use bytes::Bytes;
+use std::collections::BTreeSet;
 
 #[derive(Clone, Debug)]
 struct RunningStore {
@@ -27,6 +28,8 @@ struct RunningStore {
     epochs: EpochSaver,
     mark: HighWaterMarkWriter,
     space: SpaceMonitor,
+    /// The files that [`Store::delete_corrupt_files`] deletes.
+    corrupt: BTreeSet<String>,
 }
 
 #[derive(Clone, Debug)]
@@ -60,7 +63,7 @@ impl Store {
             "a batch must hold at least one byte"
         );
         let mut jobs = Jobs::default();
-        let recovery = Recovery::begin(config, &mut jobs, out);
+        let recovery = Recovery::begin(config, OnLoss::Report, &mut jobs, out);
         Store {
             config,
             jobs,
@@ -152,7 +155,16 @@ impl Store {
     }
 
     pub fn command(&mut self, command: StoreCommand, out: &mut StoreOut) {
+        if let StorePhase::Recovering(recovery) = &mut self.phase {
+            let on_loss = match command {
+                StoreCommand::RetryReads => OnLoss::Wait,
+                StoreCommand::Repair => OnLoss::Repair,
+                _ => panic!("received a command during recovery"),
+            };
+            return recovery.resume(on_loss, &mut self.jobs, out);
+        }
         self.with(|running, jobs| match command {
+            StoreCommand::RetryReads | StoreCommand::Repair => {}
             StoreCommand::SaveEpochs(record) => running.epochs.save(record, jobs, out),
             StoreCommand::InstallBegin { zxid } => running.snapshots.install_begin(zxid, jobs, out),
             StoreCommand::InstallChunk(data) => running.snapshots.install_chunk(data, jobs, out),
@@ -162,9 +174,20 @@ impl Store {
 
     /// Sets the commit index, which is stored with the next high-water mark. No event follows.
     pub fn set_committed(&mut self, zxid: Zxid, now: Mono) {
-        self.with(|running, _| {
+        if let StorePhase::Running(running) = &mut self.phase {
             running.mark.committed = zxid;
             running.mark.durable(running.log.durable_end().0, now);
+        }
+    }
+
+    /// Deletes the files that repairs have set aside. Call it once the log has caught up with an
+    /// established leader.
+    pub fn delete_corrupt_files(&mut self, out: &mut StoreOut) {
+        self.with(|running, jobs| {
+            if !running.corrupt.is_empty() {
+                let step = delete_files(std::mem::take(&mut running.corrupt));
+                jobs.start(DiskLane::Snapshot, vec![step], out);
+            }
         });
     }
 
@@ -280,7 +303,13 @@ impl Store {
             epochs: EpochSaver::new(ready.epochs),
             mark: HighWaterMarkWriter::new(repair.mark),
             space: SpaceMonitor::default(),
+            corrupt: ready.corrupt,
         };
+        // `recover` and `import` clear this flag. They start a history that may lack what the files
+        // hold, so the files are left to the operator.
+        if !ready.report.epochs.has_lost_data {
+            running.corrupt.clear();
+        }
         let snapshot = ready.report.snapshot.as_ref();
         running.space.snapshot_bytes = snapshot.map_or(0, |(_, body)| body.len() as u64);
         running.mark.durable(running.log.durable_end().0, now);

@@ -53,6 +53,8 @@ pub struct TestDisk {
     pub faults: BTreeMap<u64, Fault>,
     /// While true, operations that need space fail.
     pub full: bool,
+    /// While true, reads fail.
+    pub fails_reads: bool,
     /// The capacity of the disk, in bytes.
     pub bytes_max: u64,
 }
@@ -65,6 +67,7 @@ impl TestDisk {
             executed: 0,
             faults: BTreeMap::new(),
             full: false,
+            fails_reads: false,
             bytes_max: u64::MAX,
         }
     }
@@ -78,6 +81,7 @@ impl TestDisk {
             Some(Fault::Denied) => return Err(DiskError::Denied),
             Some(Fault::Io) => self.fail(op).and(Err(Error::Io)),
             Some(Fault::NoSpace) => self.fail(op).and(Err(Error::NoSpace)),
+            None if self.fails_reads && matches!(op, DiskOp::Read { .. }) => Err(Error::Io),
             None => self.succeed(op),
         };
         result.map_err(|error| match error {

@@ -14,6 +14,12 @@ use thiserror::Error;
 pub enum BootError {
     #[error("the configuration at zxid {0} does not parse: {1}")]
     Configuration(Zxid, crate::txn::TxnError),
+    #[error(
+        "the data directory is corrupt or unreadable, and no other voter has the data. The files were not modified. \
+         After a read error, fix the disk and start the server again. Otherwise export from an observer if there is \
+         one, or run `gamekeeper export --accept-loss` to save the readable data"
+    )]
+    SoleCopyCorrupt,
     #[error("{RETIRED}")]
     Retired,
     #[error(
@@ -50,6 +56,8 @@ pub struct Boot {
     pub configurations: Vec<Arc<Configuration>>,
     /// A lower bound for the commit index.
     pub committed: Zxid,
+    /// See [`Recovered::unrepaired`].
+    pub is_unrepaired: bool,
 }
 
 impl Boot {
@@ -80,6 +88,7 @@ impl Boot {
             tail: found.tail,
             configurations,
             committed: found.committed,
+            is_unrepaired: found.unrepaired,
         })
     }
 
@@ -122,6 +131,13 @@ impl Boot {
 
     /// Checks that a server with this configuration may run on the directory.
     pub fn check(&self, config: &ZabConfig) -> Result<(), BootError> {
+        let is_sole_copy = match self.epochs.ensemble {
+            Some(_) => self.epochs.is_sole_voter,
+            None => !config.file.lists_other_voters(),
+        };
+        if self.is_unrepaired && is_sole_copy {
+            return Err(BootError::SoleCopyCorrupt);
+        }
         if self.epochs.is_retired {
             return Err(BootError::Retired);
         }

@@ -57,6 +57,8 @@ pub struct LocalState {
     pub(super) durable: Zxid,
     /// True if the entries after `durable` are waiting for disk space.
     pub(super) disk_full: bool,
+    /// True if the files are corrupt or unreadable; see [`repair`](super::repair).
+    pub(super) is_unrepaired: bool,
     /// True while the free disk space is below the reserve.
     pub(super) is_disk_low: bool,
     /// The voter to which the leader has transferred the leadership, and until when elections
@@ -128,6 +130,7 @@ impl LocalState {
             recovered_commit: boot.committed,
             durable: log.last(),
             disk_full: false,
+            is_unrepaired: boot.is_unrepaired,
             is_disk_low: false,
             successor: None,
             disk_waiting_since: None,
@@ -313,7 +316,7 @@ impl LocalState {
         (self.configuration()).is_some_and(|last| self.config.file.trusts(last))
     }
 
-    fn configure_links(&mut self, out: &mut Vec<ZabOutput>) {
+    pub(super) fn configure_links(&mut self, out: &mut Vec<ZabOutput>) {
         out.push(
             Update::OwnAddresses {
                 since: self.config.file.known_since(),
@@ -571,9 +574,12 @@ impl LocalState {
     }
 
     /// True if this server may vote, lead or follow: it has no write in flight, is neither retired
-    /// nor claimed, and is not backing off.
+    /// nor claimed, needs no repair, and is not backing off.
     pub(super) fn is_available(&self) -> bool {
-        !self.is_writing() && !self.is_displaced() && self.backoff_until.is_none()
+        !self.is_unrepaired
+            && !self.is_writing()
+            && !self.is_displaced()
+            && self.backoff_until.is_none()
     }
 
     /// Makes this server unavailable for a backoff period after a failed synchronisation, so that
@@ -697,7 +703,7 @@ impl LocalState {
         change(&mut record);
         record.accepted = record.accepted.max(newest.accepted);
         record.current = record.current.max(newest.current);
-        if record == newest {
+        if record == newest || self.is_unrepaired {
             return;
         }
         if self.saving.is_none() {

@@ -24,6 +24,7 @@ pub mod message;
 mod problems;
 pub mod recent_log;
 mod reconfiguration;
+mod repair;
 mod roles;
 mod server_file;
 pub mod status;

@@ -12,7 +12,7 @@ use std::collections::BTreeSet;
 /// The current problems of a server in this role, the most specific first.
 pub(super) fn diagnose(local: &LocalState, role: Role, now: Mono) -> Vec<Problem> {
     let links = &local.links;
-    let mut problems = Vec::new();
+    let mut problems = Vec::from_iter(local.is_unrepaired.then_some(Problem::Unrepaired));
     if local.is_claimed() {
         problems.push(Problem::Claimed);
     }
@@ -41,7 +41,7 @@ pub(super) fn diagnose(local: &LocalState, role: Role, now: Mono) -> Vec<Problem
     problems.extend(some_of(links.unrecognised()).map(Problem::OtherDeployment));
     let duplicated = some_of(links.duplicated()).into_iter().flatten();
     problems.extend(duplicated.map(Problem::DuplicatePeer));
-    if is_removed {
+    if is_removed || local.is_unrepaired {
         return problems;
     }
     let Some(configuration) = local.configuration() else {
@@ -95,7 +95,9 @@ fn missing_votes(local: &LocalState, configuration: &Configuration) -> Option<Pr
         if server == local.me() {
             return Some(local.replica());
         }
-        local.links.peer(server).map(|peer| peer.replica)
+        // The incarnation of an unavailable peer is not durable, so the old one may return.
+        let peer = local.links.peer(server)?;
+        (peer.state != PeerState::Unavailable).then_some(peer.replica)
     };
     let is_lost = |voter: ReplicaId| replica_of(voter.server).is_some_and(|found| found != voter);
     let is_present = |voter: ReplicaId| {

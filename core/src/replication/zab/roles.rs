@@ -6,13 +6,14 @@ use super::learner::Learner;
 use super::local_state::{LocalState, Transition};
 use super::message::Message;
 use super::problems::diagnose;
+use super::repair::may_repair;
 use super::status::{PeerState, Status};
 use super::{Boot, LinkKind, ServerFile, ZabConfig, ZabInput, ZabOutput};
 use crate::base::event::{Event, Notice, Role};
 use crate::base::{FeatureLevel, LinkId, Mono, Now, Problem, ServerId, Zxid, earlier};
 use crate::committed_log::{Entry, LeaderProspect, Lineage, Update};
 use crate::members::Configuration;
-use crate::replication::log::LogEvent;
+use crate::replication::log::{LogEvent, StoreCommand};
 use bytes::Bytes;
 use std::mem::{replace, take};
 use std::sync::Arc;
@@ -70,6 +71,18 @@ impl Zab {
         zab.report_role(out);
         zab.settle(Transition::None, now, out);
         zab
+    }
+
+    /// Continues from the result of a later recovery. Only the links are kept, because an unrepaired
+    /// server has had no role and has promised nothing.
+    pub fn reboot(&mut self, config: ZabConfig, boot: Boot, now: Now, out: &mut Vec<ZabOutput>) {
+        assert!(self.local.is_unrepaired, "the store has recovered twice");
+        if !self.halted {
+            let old = replace(&mut self.local, LocalState::new(config, boot, now, out));
+            self.local.links = old.links;
+            self.local.configure_links(out);
+            self.settle(Transition::None, now, out);
+        }
     }
 
     pub fn step(&mut self, now: Now, input: ZabInput, out: &mut Vec<ZabOutput>) {
@@ -177,7 +190,7 @@ impl Zab {
             _ => false,
         };
         let prospect = match &self.state {
-            _ if self.is_disk_stalled(now) => LeaderProspect::None,
+            _ if local.is_unrepaired || self.is_disk_stalled(now) => LeaderProspect::None,
             _ if self.role.serves() => LeaderProspect::Established,
             RoleState::Looking(_) if local.is_displaced() || local.disk_full => {
                 LeaderProspect::None
@@ -454,6 +467,9 @@ impl Zab {
             local.suspects.remove(&peer);
             local.is_changed = true;
         }
+        if local.is_unrepaired && may_repair(local, &status, now.mono) {
+            out.push(StoreCommand::Repair.into());
+        }
         // A peer that has abandoned this leader ignores the leader's last status, so resend it.
         let may_ignore = !is_other_ensemble && matches!(status.state, PeerState::Looking { .. });
         if may_ignore && matches!(self.state, RoleState::Leading(_)) && !link.is_dialled() {
@@ -486,6 +502,9 @@ impl Zab {
         let tick_ms = local.config.tick_ms;
         self.tick_at = now.mono.plus_ms(tick_ms);
         local.is_changed = true;
+        if local.is_unrepaired {
+            out.push(StoreCommand::RetryReads.into());
+        }
         for link in local.links.idle_links(now.mono, IDLE_TICKS_MAX * tick_ms) {
             out.push(Event::Probe("election link timed out").into());
             local.links.close(link, now.mono, out);

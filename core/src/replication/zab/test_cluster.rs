@@ -631,6 +631,7 @@ impl TestCluster {
                 let (_, bytes) = server.incoming.as_mut().expect("a snapshot has begun");
                 bytes.extend_from_slice(&chunk);
             }
+            StoreCommand::RetryReads | StoreCommand::Repair => panic!("the disk is repaired"),
             StoreCommand::InstallAbort => {
                 let incoming = server.incoming.take();
                 assert!(incoming.is_some(), "there is no snapshot to abort");

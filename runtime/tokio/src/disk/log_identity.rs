@@ -10,7 +10,7 @@ use super::{files_of, is_log, manifest};
 use std::fs::{self, File, OpenOptions};
 use std::hash::{BuildHasher, RandomState};
 use std::io;
-use std::os::unix::fs::FileExt;
+use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
@@ -445,6 +445,12 @@ fn replace(dir: &Path, name: &str, content: &str) -> io::Result<()> {
 
 fn overwrite(path: &Path, content: &str) -> io::Result<()> {
     let file = OpenOptions::new().write(true).open(path)?;
+    if file.metadata()?.nlink() > 1 {
+        return Err(io::Error::other(format!(
+            "the disk is full, and overwriting {} would also change its other hard links: free some space",
+            path.display()
+        )));
+    }
     // Truncate the file before writing to it. That removes the end marker of an old manifest, so a
     // crash cannot leave a garbled manifest that looks complete. Each step is synced before the
     // next, because a power loss could otherwise keep the end of a manifest without its beginning.
@@ -623,6 +629,8 @@ mod tests {
             overwrite(&path, content).expect("writes");
             assert_eq!(fs::read_to_string(&path).expect("reads"), content);
         }
+        fs::hard_link(&path, dir.path().join("backup")).expect("links");
+        overwrite(&path, "").expect_err("would change the backup");
     }
 
     #[test]

@@ -1,7 +1,6 @@
 //! The list of a server's files at a clean stop. It detects two mistakes of an operator: moving the
 //! files into a directory that contains leftover files, and copying them incompletely. Recovery
-//! could take the result for a different valid log or for a corrupt one, and would delete the real
-//! files in both cases.
+//! could take the result for a different valid log, and would then delete the real files.
 //!
 //! The manifest check tolerates missing files, except for the last segment, because operators
 //! delete old snapshots and segments. The server checks separately that it has the files that it
@@ -34,8 +33,10 @@ fn entries(dir: &Path, log: &Path) -> io::Result<Vec<(PathBuf, String)>> {
             }
             let path = dir.join(&name);
             let line = if is_epoch(&name) {
-                // Ignore a read error here, because recovery handles unreadable files.
-                let content = fs::read(&path).unwrap_or_default();
+                // Recovery handles unreadable files, and the error may be transient.
+                let Ok(content) = fs::read(&path) else {
+                    continue;
+                };
                 let digits: String = content.iter().map(|byte| format!("{byte:02x}")).collect();
                 format!("{name} {digits}")
             } else {
@@ -71,7 +72,10 @@ pub(super) fn find_difference(
     };
     let (same, changed): (Vec<_>, Vec<_>) =
         (entries(dir, log)?.into_iter()).partition(|(_, line)| manifest.contains(line));
-    let has_epochs = same.iter().any(|(_, line)| is_epoch(line));
+    // A copy that was unreadable at the stop may be the unchanged one.
+    let is_listed = |line: &&String| is_epoch(line);
+    let has_epochs = same.iter().any(|(_, line)| is_epoch(line))
+        || manifest.iter().filter(is_listed).count() < 2;
     let mut changed = changed.into_iter();
     let Some((path, _)) = changed.find(|(_, line)| !(has_epochs && is_epoch(line))) else {
         let last = log.join(last);

@@ -5,6 +5,7 @@ use super::store::{self, ServerData};
 use super::{ReadOptions, at, own_dir};
 use crate::zoo_cfg::ZooCfg;
 use gamekeeper_core::base::Zxid;
+use gamekeeper_core::base::disk::CORRUPT_PREFIX;
 use gamekeeper_core::base::limits::DISK_RESERVE_BYTES;
 use gamekeeper_core::replication::log::{
     FileContent, HEADERS_BYTES_MAX, MissingFile, StoreConfig, StoreError, check_complete,
@@ -72,6 +73,7 @@ impl StoreDirs {
         (files.flatten())
             .map(|file| (file.file_name().to_string_lossy().into_owned(), file.path()))
             .filter(|(name, _)| !name.starts_with('.') && !name.ends_with(".tmp"))
+            .filter(|(name, _)| !name.starts_with(CORRUPT_PREFIX))
             .collect()
     }
 

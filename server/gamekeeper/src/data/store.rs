@@ -132,13 +132,15 @@ pub async fn write(
     record: EpochRecord,
 ) -> Result<(), String> {
     let (mut open, found) = OpenStore::open(dir, disk, config).await?;
-    if found.unrepaired {
+    if found.unrepaired && found.epochs.is_sole_voter {
         return Err(format!(
             "{} is corrupt and is the only copy, so it is left as it is: use `gamekeeper export --accept-loss` and \
              `gamekeeper import`",
             dir.display()
         ));
     }
+    open.command(StoreCommand::Repair);
+    open.run_until_idle().await?;
     let snapshot = database.snapshot_begin();
     let zxid = database.last_zxid();
     open.command(StoreCommand::InstallBegin { zxid });

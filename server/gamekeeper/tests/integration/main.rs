@@ -18,6 +18,7 @@ mod quorum_auth;
 mod reconfig;
 mod recover;
 mod restore;
+mod storage;
 mod takeover;
 mod tls;
 mod upgrade;

@@ -7,7 +7,10 @@ use crate::base::event::DiskCondition;
 use crate::base::ids::Zxid;
 use crate::replication::log::names::{self, EPOCH_A, EPOCH_B, FileKind, MARK};
 use crate::replication::log::testdisk::{PowerLoss, Prng};
-use crate::replication::log::{Recovered, StoreEvent};
+use crate::replication::log::{
+    FileContent, Recovered, StoreCommand, StoreEvent, StoreOut, read_file,
+};
+use std::collections::BTreeSet;
 
 /// A stopped store with a durable log that the high-water mark covers.
 fn fixture_with_mark() -> StoreFixture {
@@ -34,6 +37,24 @@ fn fixture_with_unmarked_record() -> (StoreFixture, Zxid) {
 fn files(fixture: &StoreFixture) -> Vec<(String, usize)> {
     let listing = fixture.disk.listing().into_iter();
     listing.map(|(file, len)| (file, len as usize)).collect()
+}
+
+fn contents(fixture: &StoreFixture) -> Vec<(Vec<u8>, String)> {
+    let names = files(fixture).into_iter().map(|(file, _)| file);
+    names
+        .map(|file| (fixture.disk.bytes(&file), file))
+        .collect()
+}
+
+/// The zxids of the intact records in all files.
+fn records(fixture: &StoreFixture) -> BTreeSet<Zxid> {
+    let mut zxids = BTreeSet::new();
+    for (bytes, file) in contents(fixture) {
+        if let Some(FileContent::Log(entries)) = read_file(&file, &bytes.into()) {
+            zxids.extend(entries.iter().map(|entry| entry.zxid));
+        }
+    }
+    zxids
 }
 
 /// The name of the newest segment, and its length without the trailing zeroes.
@@ -457,12 +478,6 @@ fn corruption_before_the_snapshot_is_harmless() {
 
 #[test]
 fn intact_file_of_a_later_version_stops_recovery_and_nothing_changes() {
-    let contents = |fixture: &StoreFixture| -> Vec<(Vec<u8>, String)> {
-        let names = files(fixture).into_iter().map(|(file, _)| file);
-        names
-            .map(|file| (fixture.disk.bytes(&file), file))
-            .collect()
-    };
     let mut snapshots = 0;
     for (mut bytes, file) in contents(&fixture_with_mark()) {
         let crc_at = match names::parse(&file) {
@@ -496,4 +511,65 @@ fn intact_file_of_a_later_version_stops_recovery_and_nothing_changes() {
         snapshots > 1,
         "one snapshot must be older than the one that recovery uses"
     );
+}
+
+#[test]
+fn read_errors_of_any_length_cost_neither_data_nor_the_incarnation() {
+    for last_command in [StoreCommand::RetryReads, StoreCommand::Repair] {
+        let mut fixture = fixture_with_mark();
+        let (before, promise) = (contents(&fixture), fixture.recovered_promise());
+        fixture.disk.fails_reads = true;
+        fixture.restart_without_leader(None);
+        assert!(fixture.run_recovery().unrepaired);
+        for _ in 0..3 {
+            fixture.command(StoreCommand::RetryReads);
+            assert!(fixture.run_recovery().unrepaired);
+        }
+        assert_eq!(contents(&fixture), before);
+        fixture.disk.fails_reads = false;
+        fixture.command(last_command);
+        assert_eq!(fixture.run_recovery().epochs, promise);
+        assert_eq!(fixture.recover(), DiskCondition::Intact);
+    }
+}
+
+#[test]
+fn interrupted_repairs_keep_every_intact_record_until_the_server_has_caught_up() {
+    let mut intact = fixture_with_mark();
+    intact.complete(&[Append(20), Tick]);
+    let mut repairs = 0;
+    for (file, len) in files(&intact) {
+        for at in [20, len / 2] {
+            let mut corrupt = intact.clone();
+            flip(&mut corrupt, &file, at, 1);
+            let (before, expected) = (contents(&corrupt), records(&corrupt));
+            corrupt.restart_without_leader(None);
+            if !corrupt.run_recovery().unrepaired {
+                continue;
+            }
+            assert_eq!(contents(&corrupt), before);
+            corrupt.command(StoreCommand::Repair);
+            repairs += 1;
+            for n in corrupt.disk.executed.. {
+                let mut fixture = corrupt.clone();
+                let end = fixture.run_to(n);
+                let counts = [0, 1, 2].map(|round| {
+                    fixture.restart(Some(PowerLoss::Mix(Prng(n + round))));
+                    fixture.run_recovery();
+                    files(&fixture).len()
+                });
+                assert_eq!(counts[1], counts[2], "restarts accumulate files");
+                assert_eq!(records(&fixture), expected, "{file} at {at}, operation {n}");
+                let mut out = StoreOut::default();
+                fixture.store.delete_corrupt_files(&mut out);
+                fixture.process_output(out);
+                fixture.run();
+                assert!(files(&fixture).iter().all(|f| !f.0.starts_with("corrupt.")));
+                if end == RunEnd::Idle {
+                    break;
+                }
+            }
+        }
+    }
+    assert!(repairs > 4, "{repairs} repairs");
 }

@@ -67,15 +67,14 @@ fn a_failed_operation_of_a_recovery_is_survived_by_the_next_one() {
         let first = before.disk.executed;
         let mut uninterrupted = before.clone();
         uninterrupted.recover();
-        // Skip the first half of the operations, because recovery starts with its reads. Failed
-        // reads count as corruption and are tested in `corruption`.
-        let reads = uninterrupted.disk.executed - first;
-        for m in (first..uninterrupted.disk.executed).skip(reads as usize / 2) {
+        for m in first..uninterrupted.disk.executed {
             let mut fixture = before.clone();
             fixture.disk.faults.insert(m, Fault::Io);
             if fixture.run() == RunEnd::Failed {
                 fixture.check_recovery_is_durable();
                 fixture.check_still_works();
+            } else {
+                fixture.recover_intact();
             }
         }
     }

@@ -22,7 +22,6 @@ pub const CONFIG: StoreConfig = StoreConfig {
     batch_bytes_max: 300,
     snapshots_kept: 2,
     read_bytes: 600,
-    is_sole_voter: false,
     new_incarnation: Incarnation::new(77),
     reads_format_1: false,
     level_max: crate::base::FeatureLevel::LATEST,
@@ -584,6 +583,12 @@ impl StoreFixture {
 
     /// Restarts the process, after a power loss if `loss` is given.
     pub fn restart(&mut self, loss: Option<PowerLoss>) {
+        self.restart_without_leader(loss);
+        self.command(StoreCommand::Repair);
+    }
+
+    /// Like [`StoreFixture::restart`], but does not permit a repair.
+    pub fn restart_without_leader(&mut self, loss: Option<PowerLoss>) {
         if let Some(loss) = loss {
             self.disk.lose_power(loss);
         }
@@ -600,6 +605,12 @@ impl StoreFixture {
     pub fn run_recovery(&mut self) -> Recovered {
         assert_eq!(self.run(), RunEnd::Idle, "{:?}", self.events.last());
         self.recovered.clone().expect("recovery ended")
+    }
+
+    pub fn command(&mut self, command: StoreCommand) {
+        let mut out = StoreOut::default();
+        self.store.command(command, &mut out);
+        self.process_output(out);
     }
 
     fn forget_commands(&mut self) {

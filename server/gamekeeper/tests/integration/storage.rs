@@ -1,0 +1,94 @@
+//! Corrupt logs in an ensemble, and backups that share their files with a server.
+
+use crate::deployment::{Host, assert_nodes, bootstrap, hosts, kill_all, start_all, wait_until};
+use std::fs;
+
+const NODES: [&str; 5] = ["data", "node-1", "node-2", "node-3", "node-4"];
+
+/// Three stopped servers that have [`NODES`].
+fn stopped_ensemble() -> [Host; 3] {
+    let all = hosts();
+    bootstrap(&all, "");
+    for node in &NODES[1..] {
+        all[0].create(&format!("/{node}"));
+        // This waits until the record is durable everywhere, which the next record then proves.
+        all.iter().for_each(|host| drop(host.nodes()));
+    }
+    kill_all(&all);
+    all
+}
+
+/// Flips a bit in a record that differs between the servers. A second call undoes that.
+fn flip(host: &Host) {
+    let text = format!("node-{}", host.id);
+    for (path, mut bytes) in host.files() {
+        if let Some(at) = bytes
+            .windows(text.len())
+            .position(|it| it == text.as_bytes())
+        {
+            bytes[at - 1] ^= 1;
+            fs::write(path, bytes).expect("writes");
+        }
+    }
+}
+
+#[test]
+fn corrupt_servers_change_nothing_until_there_is_a_leader() {
+    let all = stopped_ensemble();
+    all.iter().for_each(flip);
+    let before = all.each_ref().map(Host::files);
+    all.iter().for_each(Host::start);
+    for host in &all {
+        host.wait_unready("corrupt or unreadable");
+    }
+    assert!(all.each_ref().map(Host::files) == before);
+
+    kill_all(&all[1..]);
+    all[1..].iter().for_each(flip);
+    start_all(&all[1..]);
+    all[0].wait_healthy();
+    assert_nodes(&all, &NODES);
+    wait_until("the corrupt files to be deleted", || {
+        let files = fs::read_dir(all[0].path("data/gamekeeper")).expect("lists");
+        let mut names = files.map(|file| file.expect("lists").file_name());
+        !names.any(|name| name.to_string_lossy().starts_with("corrupt."))
+    });
+}
+
+#[test]
+fn a_recovered_server_keeps_the_records_after_a_corrupt_one() {
+    let all = stopped_ensemble();
+    flip(&all[1]);
+    let (code, text) = all[1].run("recover", &["--accept-loss"]);
+    assert_eq!(code, Some(0), "{text}");
+    all[0].wipe();
+    all[2].wipe();
+    start_all(&all);
+    assert_nodes(&all, &NODES[..2]);
+    kill_all(&all);
+    assert!(all[1].stores("/node-4"));
+}
+
+#[test]
+fn a_backup_of_hard_links_stays_unchanged_and_can_be_imported() {
+    let (live, [backup], restored) = (hosts::<1>(), hosts(), hosts::<1>());
+    bootstrap(&live, "");
+    live[0].signal("-TERM");
+    live[0].wait_exit();
+    let to = backup.path("data/gamekeeper");
+    fs::create_dir_all(&to).expect("creates");
+    for file in fs::read_dir(live[0].path("data/gamekeeper")).expect("lists") {
+        let file = file.expect("lists");
+        fs::hard_link(file.path(), to.join(file.file_name())).expect("links");
+    }
+    let before = backup.files();
+    start_all(&live);
+    live[0].create("/later");
+    assert!(backup.files() == before, "the backup has changed");
+
+    restored[0].configure(&restored[0].line(), "");
+    let (code, text) = restored[0].run("import", &["--from", &to.to_string_lossy()]);
+    assert_eq!(code, Some(0), "{text}");
+    start_all(&restored);
+    assert_nodes(&restored, &["data"]);
+}
