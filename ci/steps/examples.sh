@@ -79,7 +79,7 @@ sweep() {
     "$sim" sweep --system "$1" --seeds "$first..$((first + $2))" --out "$3" "${flags[@]}"
 }
 
-# FILE SEEDS DIRECTORY: succeeds if the sweep has the expected result.
+# FILE SEEDS DIRECTORY [FLAG…]: succeeds if the sweep has the expected result.
 meets_expectation() {
     local expected code=0 violations
     expected=$(field "$1" Expected)
@@ -108,9 +108,14 @@ failures=()
 for file in "${files[@]}"; do
     limit=$(field "$file" "Nightly seeds")
     seeds=$((${limit:-count} < count ? ${limit:-count} : count))
+    # A small COUNT must not hide an expected violation, so such a sweep continues until it finds one.
+    flags=()
+    if [ "$(field "$file" Expected)" != valid ] && [ $seeds -lt "${limit:-500}" ]; then
+        seeds=${limit:-500} flags=(--stop-at-first)
+    fi
     out=$runs/${file%.toml}
-    printf '== %s: %d seeds (after %d s)\n' "$file" $seeds $SECONDS
-    meets_expectation "$file" $seeds "$out/sweep" ||
+    printf '== %s: %d seeds (after %d s)\n' "$file" "$seeds" $SECONDS
+    meets_expectation "$file" "$seeds" "$out/sweep" "${flags[@]}" ||
         failures+=("$file: the result is not as expected ($(field "$file" Expected))")
     is_deterministic "$file" $((seeds < repeated_max ? seeds : repeated_max)) "$out" ||
         failures+=("$file: the same seeds did not produce the same runs")
