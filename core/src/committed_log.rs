@@ -5,7 +5,9 @@
 //! replayed log, an import or another ensemble, can replace replication.
 
 use crate::base::limits::EPOCH_ENDS_MAX;
-use crate::base::{Epoch, FeatureLevel, Incarnation, LinkId, Mono, ServerId, SessionId, Zxid};
+use crate::base::{
+    Epoch, FeatureLevel, Incarnation, LinkId, Mono, ProcessId, ServerId, SessionId, Zxid,
+};
 use crate::members::Configuration;
 use crate::txn::{self, Txn, TxnError, TxnHeader};
 use bytes::Bytes;
@@ -165,11 +167,9 @@ pub enum Update {
         /// The removed servers that are connected. They can catch up once they are members.
         excluded: BTreeSet<ServerId>,
     },
-    /// The configurations from this zxid on have the addresses of this deployment. Others may have
-    /// those of the original of a restored copy, and must not be published.
-    OwnAddresses {
-        since: Option<Zxid>,
-    },
+    /// The deployment to which this server belongs, if it is known. A configuration of another
+    /// deployment is that of the original of a restored copy, and must not be published.
+    Deployment(Option<ProcessId>),
     /// Stop proposing requests (true), because the leadership is being transferred, or continue
     /// (false).
     Pause(bool),

@@ -9,7 +9,7 @@
 
 use super::{Member, Members, Roles};
 use crate::base::limits::MEMBERS_MAX;
-use crate::base::{EnsembleId, FeatureLevel, Incarnation, ReplicaId, ServerId, Zxid};
+use crate::base::{EnsembleId, FeatureLevel, Incarnation, ProcessId, ReplicaId, ServerId, Zxid};
 use crate::jute::{JuteError, Reader, Writer};
 use std::collections::BTreeMap;
 
@@ -50,6 +50,7 @@ pub struct FormerMember {
 const IS_JOINT: u8 = 1;
 const HAS_REMOVED: u8 = 2;
 const HAS_LEVEL: u8 = 4;
+const HAS_DEPLOYMENT: u8 = 8;
 
 /// The content of a configuration entry.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -59,6 +60,9 @@ pub struct Configuration {
     /// The version that clients see: the zxid of the last entry that changed `/zookeeper/config`.
     pub version: Zxid,
     pub ensemble: EnsembleId,
+    /// Identifies the deployment whose addresses these are, by the last process that took all of
+    /// them from the files. A restored copy keeps the ensemble id, but replaces this one.
+    pub deployment: Option<ProcessId>,
     /// The ensembles that `gamekeeper recover` replaced with this one, oldest first.
     pub retired: Vec<EnsembleId>,
     /// The feature level. Only the operator raises it, and it never decreases.
@@ -79,6 +83,7 @@ impl Configuration {
             zxid,
             version: zxid,
             ensemble,
+            deployment: None,
             retired: Vec::new(),
             level: FeatureLevel::FIRST,
             members,
@@ -127,11 +132,15 @@ impl Configuration {
         }
     }
 
-    /// Drafts the configuration that adds the servers of `draft` that are not members, as
-    /// observers. A removed server can catch up only after this step.
-    pub fn with_newcomers_of(&self, draft: &Configuration) -> Configuration {
+    /// Drafts the configuration that adds the removed servers of `draft` again, as observers. They
+    /// can catch up only after this step.
+    pub fn with_former_members_of(&self, draft: &Configuration) -> Configuration {
         let mut next = self.clone();
-        for (id, member) in &draft.members {
+        for (id, member) in draft
+            .members
+            .iter()
+            .filter(|(id, _)| self.was_removed(**id))
+        {
             let (observes, line) = (true, member.line.clone());
             next.members.entry(*id).or_insert(MemberEntry {
                 observes,
@@ -249,10 +258,14 @@ impl Configuration {
         out.byte(
             u8::from(self.is_joint()) * IS_JOINT
                 + u8::from(has_removed) * HAS_REMOVED
-                + u8::from(has_level) * HAS_LEVEL,
+                + u8::from(has_level) * HAS_LEVEL
+                + u8::from(self.deployment.is_some()) * HAS_DEPLOYMENT,
         );
         if has_level {
             self.level.write(out);
+        }
+        if let Some(deployment) = self.deployment {
+            out.long(deployment.to_wire());
         }
         for members in self.sides() {
             out.count(members.len());
@@ -292,10 +305,13 @@ impl Configuration {
         let ensemble = read_id(from)?;
         let retired = from.vector(read_id)?.unwrap_or_default();
         let (flags, level) = read_flags(from)?;
-        if flags & !(IS_JOINT | HAS_REMOVED | HAS_LEVEL) != 0 {
+        if flags & !(IS_JOINT | HAS_REMOVED | HAS_LEVEL | HAS_DEPLOYMENT) != 0 {
             return Err(JuteError::BadValue(flags.into(), "configuration flags"));
         }
         let (is_joint, has_removed) = (flags & IS_JOINT != 0, flags & HAS_REMOVED != 0);
+        let deployment = (flags & HAS_DEPLOYMENT != 0)
+            .then(|| from.long())
+            .transpose()?;
         let read_former = |from: &mut Reader<'_>| {
             let (server, line) = (ServerId::read(from)?, read_line(from)?);
             Ok(FormerMember { server, line })
@@ -306,6 +322,7 @@ impl Configuration {
             ensemble,
             retired,
             level,
+            deployment: deployment.and_then(ProcessId::from_wire),
             members: read_members(from)?,
             outgoing: is_joint.then(|| read_members(from)).transpose()?,
             removed: if has_removed {
@@ -462,7 +479,14 @@ mod tests {
         let old = raised.successor(Zxid(5), EnsembleId::new(3), replica(2, 8));
         let joint = old.joint(&Members::numbered(2, 1).roles(), &BTreeMap::new());
         assert_eq!(joint.level, raised.level);
-        for configuration in [configuration(3, 1), joint] {
+        let deployment = Some(ProcessId::new(4));
+        for configuration in [
+            configuration(3, 1),
+            Configuration {
+                deployment,
+                ..joint
+            },
+        ] {
             let mut out = Writer::new();
             configuration.write(&mut out);
             let bytes = out.finish();

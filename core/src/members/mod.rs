@@ -6,7 +6,7 @@ mod configuration;
 
 pub use configuration::{Configuration, MemberEntries, MemberEntry};
 
-use crate::base::{ServerId, Zxid};
+use crate::base::{ProcessId, ServerId, Zxid};
 use crate::jute::{JuteError, Reader, Writer};
 use sha1::{Digest, Sha1};
 use std::collections::{BTreeMap, BTreeSet};
@@ -229,9 +229,8 @@ pub struct Fingerprint(pub u64);
 /// log. Each server keeps its own list on its own disk.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct KnownFiles {
-    /// The zxid of the first configuration with this deployment's addresses. Earlier ones may be
-    /// those of the original of a restored copy.
-    pub since: Zxid,
+    /// The [`Configuration::deployment`] to which the files belong.
+    pub deployment: Option<ProcessId>,
     /// The file that the operator wrote, and then the server's own rewrites, newest first.
     pub fingerprints: [Option<Fingerprint>; 8],
     /// True while the operator's file contradicts the log. The server does not overwrite it.

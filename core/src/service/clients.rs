@@ -38,7 +38,7 @@ use crate::base::fair_queue::{FairQueue, client_key};
 use crate::base::limits::{DISCONNECTED_CONNS_MAX, Limits, leader_wait_ms, unread_bytes};
 use crate::base::work::{self, Meter};
 use crate::base::{ConnId, Event, Mono, Now, ServerId, SessionId, Zxid, earlier};
-use crate::base::{Outbox, Output};
+use crate::base::{Outbox, Output, ProcessId};
 use crate::committed_log::LeaderProspect;
 use crate::proto::Id;
 use crate::service::auth::{self, Accounts};
@@ -84,8 +84,8 @@ pub struct ClientConnections {
     leaderless_since: Option<Mono>,
     leads: bool,
     leader_serves: bool,
-    /// See [`Update::OwnAddresses`](crate::committed_log::Update::OwnAddresses).
-    pub(super) own_since: Option<Zxid>,
+    /// See [`Update::Deployment`](crate::committed_log::Update::Deployment).
+    pub(super) deployment: Option<ProcessId>,
     /// `standaloneEnabled`.
     may_be_standalone: bool,
     freshness: Freshness,
@@ -169,7 +169,7 @@ impl ClientConnections {
             leaderless_since: None,
             leads: false,
             leader_serves: config.leader_serves,
-            own_since: None,
+            deployment: None,
             may_be_standalone: config.members.voters_min > 1,
             freshness: Freshness::new(sync_limit * tick_ms),
             report_at: Mono(0),

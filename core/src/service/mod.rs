@@ -446,7 +446,7 @@ impl Service {
                     }
                 }
             }
-            Update::OwnAddresses { since } => self.clients.own_since = since,
+            Update::Deployment(id) => self.clients.deployment = id,
             Update::Pause(is_paused) => {
                 if let (_, Leader::This(proposer), mut context) = self.parts(now, out) {
                     proposer.is_paused = is_paused;

@@ -24,8 +24,8 @@ pub struct MemberConfig {
 pub enum Draft {
     /// The joint configuration, which is the request's transaction.
     Joint(Configuration),
-    /// A configuration that adds the request's new servers as observers, because some of them were
-    /// removed and cannot catch up otherwise. The request waits until they have caught up.
+    /// A configuration that adds the request's removed servers as observers, because they
+    /// cannot catch up otherwise. The request waits until they have caught up.
     Observers(Configuration),
 }
 
@@ -80,11 +80,13 @@ impl Reconfigs {
         }
         let joint = joint(&self.config, request, current, &self.synced)?;
         let roles = joint.roles();
-        let returns = |id| self.excluded.contains(&id) && current.member(id).is_none();
+        let returns = |id| {
+            self.excluded.contains(&id) && current.was_removed(id) && current.member(id).is_none()
+        };
         if !roles.has_majority(|id| self.synced.contains_key(&id) || returns(id)) {
             Err(ErrorCode::NewConfigNoQuorum)
         } else if roles.voters.into_iter().any(returns) {
-            Ok(Draft::Observers(current.with_newcomers_of(&joint)))
+            Ok(Draft::Observers(current.with_former_members_of(&joint)))
         } else {
             Ok(Draft::Joint(joint))
         }

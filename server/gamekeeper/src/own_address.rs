@@ -47,7 +47,8 @@ pub async fn wait_until_local(
         let reason = format!(
             "{name}, the host of server.{}, last resolved to {}, which is not an address of this machine. If \
              this machine is a clone, stop it. If the server has moved, correct DNS or wait for the DNS cache to \
-             expire. Behind NAT or a proxy, set quorumListenOnAllIPs=true",
+             expire; while DNS is down, delete gamekeeper/{FILE} from dataDir and restart. Behind \
+             NAT or a proxy, set quorumListenOnAllIPs=true",
             cfg.me,
             other.ip()
         );

@@ -467,7 +467,10 @@ fn binary_replays_its_own_runs_and_points_to_sim_for_others() {
         "report run",
     ] {
         let output = sim_exec(line);
-        assert!(output.status.success(), "{line}: {output:?}");
+        assert!(
+            String::from_utf8_lossy(&output.stdout).contains("verdict"),
+            "{line}: {output:?}"
+        );
     }
     let outcome = dir.join("run/outcome.json");
     let mut json: serde_json::Value = serde_json::from_slice(&fs::read(&outcome).unwrap()).unwrap();

@@ -14,7 +14,7 @@ use super::record::{u32_at, u64_at};
 use super::version::version_of;
 use super::{EpochRecord, LogEvent, StoreError, StoreOut};
 use crate::base::disk::{DiskLane, DiskOp};
-use crate::base::ids::{EnsembleId, Epoch, Incarnation, ServerId, Zxid};
+use crate::base::ids::{EnsembleId, Epoch, Incarnation, ProcessId, ServerId};
 use crate::base::limits::LOG_RETRY_MS;
 use crate::base::time::Mono;
 use crate::members::{Fingerprint, KnownFiles};
@@ -69,7 +69,7 @@ impl EpochCopy {
         buf.put_u32_le(record.current.0);
         buf.put_i64_le(record.incarnation.map_or(0, Incarnation::to_wire));
         buf.put_i64_le(record.ensemble.map_or(0, EnsembleId::to_wire));
-        buf.put_u64_le(record.files.since.0);
+        buf.put_i64_le(record.files.deployment.map_or(0, ProcessId::to_wire));
         for file in record.files.fingerprints {
             buf.put_u64_le(file.map_or(0, |file| file.0));
         }
@@ -105,7 +105,7 @@ impl EpochCopy {
                 has_met_peers: flag(4),
                 has_lost_data: flag(6),
                 files: KnownFiles {
-                    since: known(48).map_or(Zxid::ZERO, Zxid),
+                    deployment: known(48).and_then(|id| ProcessId::from_wire(id as i64)),
                     fingerprints: std::array::from_fn(file),
                     is_disputed: flag(7),
                 },
@@ -278,7 +278,7 @@ mod tests {
                 server: Some(ServerId(300)),
                 is_claimed: true,
                 files: KnownFiles {
-                    since: Zxid(5),
+                    deployment: Some(ProcessId::new(5)),
                     fingerprints: std::array::from_fn(|index| {
                         (index != 3).then_some(Fingerprint(index as u64 + 1))
                     }),

@@ -470,7 +470,7 @@ fn no_server_can_exhaust_the_epochs() {
                 members: Vec::new(),
                 voters: Vec::new(),
                 file: file.clone(),
-                trusts_addresses: false,
+                deployment: None,
                 recognised: Vec::new(),
                 configuration: Zxid::ZERO,
                 excluded: Vec::new(),

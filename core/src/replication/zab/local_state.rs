@@ -12,14 +12,14 @@ use super::recent_log::{HistoryLimits, RecentLog};
 use super::reconfiguration::waits_for_listed_voters;
 use super::status::{Origin, PeerState, Position, Status};
 use super::{Boot, ZabConfig, ZabOutput};
-use crate::base::event::{Event, Notice, Role};
+use crate::base::event::{Event, Notice};
 use crate::base::limits::{EPOCH_MAX, EPOCHS_AHEAD_MAX};
 use crate::base::{
     Addresses, EnsembleId, Epoch, FeatureLevel, LinkId, Mono, Now, Output, ProcessId, ReplicaId,
     ServerId, Zxid,
 };
 use crate::committed_log::{Entry, Lineage, Update};
-use crate::members::{Configuration, KnownFiles, Members};
+use crate::members::{Configuration, Members};
 use crate::replication::log::{EpochRecord, LogCommand, StoreCommand};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -104,14 +104,10 @@ pub struct LocalState {
 impl LocalState {
     pub(super) fn new(
         mut config: ZabConfig,
-        mut boot: Boot,
+        boot: Boot,
         now: Now,
         out: &mut Vec<ZabOutput>,
     ) -> LocalState {
-        // `gamekeeper recover` may have been interrupted before it reset the record.
-        if boot.epochs.ensemble != boot.ensemble() {
-            boot.epochs.files = KnownFiles::default();
-        }
         config.file.bind_to(config.process);
         config.file.look_up(&boot.epochs.files);
         let limits = HistoryLimits {
@@ -317,12 +313,7 @@ impl LocalState {
     }
 
     pub(super) fn configure_links(&mut self, out: &mut Vec<ZabOutput>) {
-        out.push(
-            Update::OwnAddresses {
-                since: self.config.file.known_since(),
-            }
-            .into(),
-        );
+        out.push(Update::Deployment(self.config.file.deployment()).into());
         let addresses = self.config.file.addresses(self.configuration());
         self.links.configure(self.ensemble(), addresses);
         self.relayed_addresses = self.config.file.relayed_addresses(self.configuration());
@@ -367,24 +358,24 @@ impl LocalState {
         self.is_changed = true;
     }
 
+    /// True if the configuration has this deployment's addresses: this process took them from the
+    /// files, or this server or a peer knows that its file belongs to them.
+    pub(super) fn has_own_addresses(&self, configuration: &Configuration) -> bool {
+        let own = [Some(self.config.process), self.config.file.deployment()];
+        let mut known = self.links.peers().map(|peer| peer.deployment).chain(own);
+        configuration.deployment.is_some() && known.any(|id| id == configuration.deployment)
+    }
+
     /// Makes `zoo.cfg` a known file once the committed configuration has this deployment's
-    /// addresses: because this process has drafted it, or because a peer knows so. Called only while
-    /// this server serves in `role`.
-    pub(super) fn record_file(&mut self, role: Role, out: &mut Vec<ZabOutput>) {
+    /// addresses. Called only while this server serves.
+    pub(super) fn record_file(&mut self, out: &mut Vec<ZabOutput>) {
         let (file, mut known) = (&self.config.file, self.newest_record().files);
         let Some(last) = self.delivered_configuration() else {
             return;
         };
-        let vouches = |peer: &Status| peer.trusts_addresses && peer.configuration == last.zxid;
         if file.trusts(last) || known != self.epochs.files {
-            known.is_disputed &= !file.conflicts(last).is_empty();
-        } else if role
-            == (Role::Leading {
-                epoch: last.zxid.epoch(),
-            })
-            || last.ensemble == self.config.new_ensemble
-            || self.links.peers().any(vouches)
-        {
+            known.is_disputed = known.is_disputed && !file.conflicts(last).is_empty();
+        } else if self.has_own_addresses(last) {
             file.record(&mut known, last);
         }
         self.save(|record| record.files = known, out);
@@ -402,8 +393,7 @@ impl LocalState {
         let file = &self.config.file;
         let (lines, version) = (file.view(last), last.version);
         let mut known = self.newest_record().files;
-        let may_rewrite = file.reconfig_enabled && file.trusts(last) && !known.is_disputed;
-        if may_rewrite && lines != self.wanted_lines {
+        if file.reconfig_enabled && file.trusts(last) && lines != self.wanted_lines {
             let own = lines.0.get(&self.me());
             if own != self.wanted_lines.0.get(&self.me()) {
                 out.extend(own.map(|own| Output::Listen(own.clone()).into()));
@@ -412,7 +402,7 @@ impl LocalState {
             known.add_rewrite(file.fingerprint_of(&lines));
             (self.wanted_lines, self.is_rewrite_pending) = (lines, true);
         }
-        if self.is_rewrite_pending && known == self.epochs.files {
+        if self.is_rewrite_pending && !known.is_disputed && known == self.epochs.files {
             self.is_rewrite_pending = false;
             let members = self.wanted_lines.clone();
             out.push(Event::RewriteFile { members, version }.into());
@@ -489,7 +479,7 @@ impl LocalState {
                 .filter_map(|(id, member)| member.incarnation.and(Some(*id)))
                 .collect(),
             file: file.members().clone(),
-            trusts_addresses: self.trusts_addresses(),
+            deployment: file.deployment(),
             addresses: self.relayed_addresses.clone(),
             recognised: self.links.recognised(),
             configuration: self.links.removals.configuration,

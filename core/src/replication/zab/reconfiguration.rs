@@ -8,7 +8,7 @@
 
 use super::local_state::LocalState;
 use crate::base::{Incarnation, ReplicaId, ServerId};
-use crate::members::{Configuration, KnownFiles, Member, Members, Roles};
+use crate::members::{Configuration, Member, Members, Roles};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The lines in each server's file.
@@ -37,8 +37,8 @@ pub(super) fn waits_for_listed_voters(local: &LocalState, current: &Configuratio
 /// address may belong to another ensemble.
 fn is_line_outdated(local: &LocalState, current: &Configuration, voter: ServerId) -> bool {
     let file = &local.config.file;
-    // `gamekeeper recover` forgets the known files, and takes the membership from the file.
-    let is_recovered = !current.retired.is_empty() && local.epochs.files == KnownFiles::default();
+    // `gamekeeper recover` discards all addresses, and takes the membership from the file.
+    let is_recovered = !current.retired.is_empty() && current.deployment.is_none();
     let removed = current.removed.iter().find(|former| former.server == voter);
     let stored = removed.and_then(|former| former.line.as_ref());
     let lines = stored.zip(file.members().0.get(&voter));
@@ -59,13 +59,11 @@ pub(super) fn next_configuration(
         ..current.clone()
     };
     let trusts = |server: ServerId| match local.links.peer(server) {
-        Some(peer) => peer.trusts_addresses,
+        Some(peer) => peer.deployment == current.deployment,
         None => server == local.me() && local.trusts_addresses(),
     };
-    let has_own_addresses = local.trusts_addresses()
-        || local.peers().any(|peer| peer.trusts_addresses)
-        || current.zxid.epoch() == local.epochs.current
-        || current.ensemble == local.config.new_ensemble;
+    let has_own_addresses =
+        local.has_own_addresses(current) || current.zxid.epoch() == local.epochs.current;
     // A joint configuration is normally followed by its final configuration. The exception is a
     // sole voter that waits for the voters in its file: it must not propose anything except the
     // joint configuration that adds them, so it skips the final one. This is safe because
@@ -75,7 +73,7 @@ pub(super) fn next_configuration(
         let roles = desired_roles(local, current, synced).unwrap_or_else(|| current.roles());
         let joint = next.joint(&roles, admissible);
         if roles != current.roles() && !roles.has_majority(|id| admissible.contains_key(&id)) {
-            next = next.with_newcomers_of(&joint);
+            next = next.with_former_members_of(&joint);
         } else if joint.members != current.members {
             next = joint;
         }
@@ -88,7 +86,7 @@ pub(super) fn next_configuration(
         }
     }
     refresh_addresses(&mut next, has_own_addresses, local, synced);
-    (next != *current || !has_own_addresses).then_some(next)
+    (next != *current).then_some(next)
 }
 
 /// The desired membership according to the servers' files. It must be listed by both a majority of
@@ -121,6 +119,9 @@ pub(super) fn refresh_addresses(
     synced: &[ReplicaId],
 ) {
     let files = files(local, synced);
+    if !has_own_addresses {
+        draft.deployment = Some(local.config.process);
+    }
     let sides = std::iter::once(&mut draft.members).chain(&mut draft.outgoing);
     for (&server, member) in sides.flatten() {
         let stored = member.line.as_ref().filter(|_| has_own_addresses);

@@ -36,7 +36,7 @@ fn reconfigure(cluster: &mut TestCluster, ids: &[u16]) {
     // As the service does, add removed servers as observers first.
     let last = zab(cluster, leader).configuration().expect("it leads");
     if ids.iter().any(|id| cluster.is_removed(ServerId(*id))) {
-        let draft = last.with_newcomers_of(&last.joint(&roles(ids), &Default::default()));
+        let draft = last.with_former_members_of(&last.joint(&roles(ids), &Default::default()));
         assert!(cluster.reconfigure(leader, &draft.roles()));
         cluster.wait(2_000);
     }
@@ -158,10 +158,12 @@ fn with_certificates_a_re_added_server_votes_once_all_voters_know_of_the_additio
     let mut cluster = four_voters(true);
     reconfigure(&mut cluster, &[1, 2, 3]);
     cluster.crash(ONE, 0, 0);
-    reconfigure(&mut cluster, &[1, 2, 3, 4]);
-    assert!(cluster.is_serving() && !zab(&cluster, FOUR).may_vote());
+    assert!(cluster.reconfigure(THREE, &Members::numbered(3, 1).roles()));
+    cluster.wait(2_000);
+    assert!(cluster.is_serving() && cluster.draft(THREE, &roles(&[2, 4])).is_none());
     cluster.start(ONE);
     cluster.wait(2_000);
+    reconfigure(&mut cluster, &[1, 2, 3, 4]);
     assert!(cluster.is_serving() && zab(&cluster, FOUR).may_vote());
 }
 
@@ -473,7 +475,7 @@ fn the_original_file_and_its_rewrite_stay_known_across_restarts() {
         cluster.crash(ONE, 0, 0);
         cluster.files.insert(ONE, Members::numbered(listed, 0));
         cluster.start(ONE);
-        assert_eq!(zab(&cluster, ONE).status().trusts_addresses, is_known);
+        assert_eq!(zab(&cluster, ONE).status().deployment.is_some(), is_known);
         cluster.wait(2_000);
     }
 }
@@ -498,6 +500,7 @@ fn an_empty_server_ignores_the_exclusions_of_a_peer_without_a_leader() {
     let mut cluster = four_voters(true);
     reconfigure(&mut cluster, &[1, 2, 3]);
     cluster.crash(THREE, 0, 0);
+    cluster.wait(2_000);
     reconfigure(&mut cluster, &[1, 2]);
     reconfigure(&mut cluster, &[4]);
     cluster.crash(ONE, 0, 0);
@@ -511,4 +514,17 @@ fn an_empty_server_ignores_the_exclusions_of_a_peer_without_a_leader() {
         "{}",
         cluster.roles()
     );
+}
+
+/// The disks of a copy may have been taken at different times, so a server's log can have a later
+/// configuration of the original than the one for which its peers vouch.
+#[test]
+fn a_known_file_does_not_vouch_for_a_later_configuration_of_another_deployment() {
+    let cluster = four_voters(false);
+    let one = zab(&cluster, ONE);
+    let mut later = one.configuration().expect("it serves").clone();
+    later.zxid = Zxid::new(Epoch(9), 1);
+    assert!(one.file().trusts(&later));
+    later.deployment = Some(crate::base::ProcessId::new(u64::MAX));
+    assert!(!one.file().trusts(&later));
 }

@@ -117,7 +117,7 @@ impl Zab {
         self.report_prospect(now, out);
         let state = self.peer_state();
         if was_changed && self.role.serves() {
-            self.local.record_file(self.role, out);
+            self.local.record_file(out);
             self.local.follow_configuration(out);
         }
         let sequence = self.status.sequence;

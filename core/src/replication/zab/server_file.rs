@@ -4,7 +4,7 @@
 //! of its [`KnownFiles`]. A restored copy with another `zoo.cfg` therefore never contacts the
 //! original ensemble.
 
-use crate::base::{Addresses, ProcessId, ServerId, Zxid};
+use crate::base::{Addresses, ProcessId, ServerId};
 use crate::members::{Configuration, Fingerprint, KnownFiles, Member, Members, Roles};
 
 /// What `zoo.cfg` says about the membership.
@@ -12,8 +12,8 @@ use crate::members::{Configuration, Fingerprint, KnownFiles, Member, Members, Ro
 pub struct ServerFile {
     me: ServerId,
     members: Members,
-    /// [`KnownFiles::since`], if this file is known.
-    known_since: Option<Zxid>,
+    /// [`KnownFiles::deployment`], if this file is known.
+    deployment: Option<ProcessId>,
     /// See [`ServerFile::bind_to`].
     salt: u64,
     /// `reconfigEnabled`: if true, clients change the membership with `reconfig`. If false, the
@@ -34,7 +34,7 @@ impl ServerFile {
     pub fn new(me: ServerId, members: Members) -> ServerFile {
         ServerFile {
             me,
-            known_since: None,
+            deployment: None,
             salt: 0,
             members,
             reconfig_enabled: false,
@@ -48,8 +48,8 @@ impl ServerFile {
         &self.members
     }
 
-    pub(super) fn known_since(&self) -> Option<Zxid> {
-        self.known_since
+    pub(super) fn deployment(&self) -> Option<ProcessId> {
+        self.deployment
     }
 
     pub fn is_standalone(&self) -> bool {
@@ -86,20 +86,24 @@ impl ServerFile {
     /// Looks this file up in the server's durable record.
     pub fn look_up(&mut self, known: &KnownFiles) {
         if known.contains(self.fingerprint_of(&self.members)) {
-            self.known_since = Some(known.since);
+            self.deployment = known.deployment;
         }
     }
 
-    /// Records this file in place of the `known` ones. `current` must have this deployment's
-    /// addresses.
+    /// Records that this file belongs to the deployment of `current`. An edited file replaces the
+    /// `known` ones.
     pub(super) fn record(&self, known: &mut KnownFiles, current: &Configuration) {
+        if self.deployment.is_some() {
+            known.deployment = current.deployment;
+            return;
+        }
         // The first file of a new server may name its peers differently, as it may behind NAT.
         let is_edited = *known != KnownFiles::default();
         let own = |lines: &Members| lines.0.get(&self.me).map(Member::name);
         let would_move =
             own(&self.lines_of(current, true)).is_some_and(|name| Some(name) != own(&self.members));
         *known = KnownFiles {
-            since: current.zxid,
+            deployment: current.deployment,
             is_disputed: (is_edited || would_move) && !self.conflicts(current).is_empty(),
             ..KnownFiles::default()
         };
@@ -128,8 +132,7 @@ impl ServerFile {
 
     /// True if this server may use the addresses in the configuration.
     pub fn trusts(&self, configuration: &Configuration) -> bool {
-        self.known_since
-            .is_some_and(|since| since <= configuration.zxid)
+        self.deployment.is_some() && self.deployment == configuration.deployment
     }
 
     /// True if this server's own line has a wildcard address.

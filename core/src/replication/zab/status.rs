@@ -102,8 +102,8 @@ pub struct Status {
     pub voters: Vec<ServerId>,
     /// The `server.N` lines of the sender's `zoo.cfg`.
     pub file: Members,
-    /// True if the sender knows that its last configuration has this deployment's addresses.
-    pub trusts_addresses: bool,
+    /// The deployment to which the sender's `zoo.cfg` is known to belong.
+    pub deployment: Option<ProcessId>,
     /// The addresses that the sender may relay, its own included.
     pub addresses: Addresses,
     /// The processes whose links the sender has accepted although they have no address in common
@@ -159,7 +159,7 @@ impl Status {
         out.vector(&self.members, |out, id| out.int(id.0.into()));
         out.vector(&self.voters, |out, id| out.int(id.0.into()));
         self.file.write(out);
-        out.bool(self.trusts_addresses);
+        out.long(self.deployment.map_or(0, ProcessId::to_wire));
         out.count(self.addresses.len());
         for (id, addresses) in &self.addresses {
             out.int(id.0.into());
@@ -185,7 +185,7 @@ impl Status {
             members: read_list(from, ServerId::read)?,
             voters: read_list(from, ServerId::read)?,
             file: Members::read(from)?,
-            trusts_addresses: from.bool()?,
+            deployment: ProcessId::from_wire(from.long()?),
             addresses: read_list(from, |from| {
                 Ok((ServerId::read(from)?, from.strings()?.unwrap_or_default()))
             })?,

@@ -685,7 +685,7 @@ impl TestCluster {
             Update::Synced { synced, .. } => server.synced = synced,
             Update::HeartbeatAcked { .. }
             | Update::Message { .. }
-            | Update::OwnAddresses { .. }
+            | Update::Deployment(_)
             | Update::Pinged
             | Update::Pause(_)
             | Update::RejectGrowth(_)

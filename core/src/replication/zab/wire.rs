@@ -334,7 +334,7 @@ mod tests {
                 level_max: FeatureLevel(1 + b as u32 % 3),
                 members: vec![server],
                 voters: vec![ServerId(2)],
-                trusts_addresses: true,
+                deployment: Some(ProcessId::new(3)),
                 file,
                 addresses: [(server, vec!["a:1".into()])].into(),
                 recognised: vec![ProcessId::new(d)],

@@ -464,7 +464,7 @@ impl ClientConnections {
                 // Data copied from another ensemble holds that ensemble's addresses until the first
                 // entry of a leader's epoch replaces them.
                 let is_copy = self.serving == Serving::Reads
-                    && self.own_since.is_none_or(|since| last.zxid < since);
+                    && (self.deployment.is_none() || self.deployment != last.deployment);
                 is_copy || self.may_be_standalone && last.members.len() == 1
             }),
         };

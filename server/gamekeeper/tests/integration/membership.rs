@@ -23,8 +23,8 @@ fn wait_agreed(hosts: &[Host]) {
         wait_until("the membership of the files", || {
             host.metric("quorum_size") == Some(hosts.len() as u64)
                 && host.metric("membership_problems") == Some(0)
+                && host.published_lines() == lines(hosts)
         });
-        assert_eq!(host.published_lines(), lines(hosts));
     }
     hosts[0].wait_healthy();
 }

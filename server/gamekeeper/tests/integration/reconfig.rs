@@ -478,3 +478,15 @@ fn a_request_that_replaces_every_member_keeps_its_addresses() {
     start_all(new);
     assert_nodes(new, &["data"]);
 }
+
+#[test]
+fn a_server_with_a_conflicting_file_still_opens_its_reconfigured_ports() {
+    let mut all = hosts::<3>();
+    bootstrap(&all, RECONFIG);
+    all[1].configure(&lines(&all).replace("1=127.0.0.1", "1=localhost"), RECONFIG);
+    all[1].restart();
+    all[1].wait_ready();
+    all[1].clients = free_addr();
+    all[0].reconfig(&all[1].line(), "");
+    wait_until("the new client port", || all[1].serves());
+}

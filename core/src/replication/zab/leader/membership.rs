@@ -106,11 +106,15 @@ impl Leader {
                 && members
                     .all(|(server, member)| member.incarnation.is_none() || is_informed(*server))
         };
-        !local.config.file.identifies_peers
-            || current.is_voter(replica)
-            || current.is_sole_voter(local.replica()) && current.member(replica.server).is_none()
-            || is_informed(replica.server)
-                && (!current.was_removed(replica.server) || is_return_known())
+        let was_removed = current.was_removed(replica.server);
+        if current.is_voter(replica) {
+            true
+        } else if local.config.file.identifies_peers && !current.is_sole_voter(local.replica()) {
+            is_informed(replica.server) && (!was_removed || is_return_known())
+        } else {
+            // The acknowledgement of its return shows that the server's disk works.
+            !was_removed || is_informed(replica.server)
+        }
     }
 
     /// Stops serving the learners that this leader excludes, and closes their links once their
