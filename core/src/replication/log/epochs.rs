@@ -138,6 +138,9 @@ pub(super) struct EpochSaver {
     seq: u64,
     /// True once both files exist, so that they can be overwritten.
     in_place: bool,
+    /// True once the first file durably holds the record being saved. A retry must not overwrite it
+    /// again, because the failed write may have torn the second file.
+    is_first_durable: bool,
     waiting: VecDeque<EpochRecord>,
     job: Option<JobId>,
     retry_at: Option<Mono>,
@@ -195,7 +198,13 @@ impl EpochSaver {
         }
         self.job = None;
         match result {
+            Ok(_) if self.in_place && !self.is_first_durable => {
+                self.is_first_durable = true;
+                self.start_next(jobs, out);
+            }
             Ok(_) => {
+                self.seq += 1;
+                self.is_first_durable = false;
                 self.in_place = true;
                 self.full = false;
                 let record = self.waiting.pop_front().expect("the record just saved");
@@ -221,13 +230,14 @@ impl EpochSaver {
         if self.job.is_some() || self.retry_at.is_some() {
             return;
         }
-        self.seq += 1;
         let copy = EpochCopy {
-            seq: self.seq,
+            seq: self.seq + 1,
             record: *record,
         };
-        let steps = if self.in_place {
-            overwrite(&copy)
+        let steps = if self.is_first_durable {
+            overwrite(EPOCH_B, &copy)
+        } else if self.in_place {
+            overwrite(EPOCH_A, &copy)
         } else {
             self.create(&copy)
         };
@@ -246,21 +256,14 @@ impl EpochSaver {
     }
 }
 
-fn overwrite(copy: &EpochCopy) -> Vec<JobStep> {
-    [EPOCH_A, EPOCH_B]
-        .map(|file| {
-            JobStep::all(vec![
-                DiskOp::Write {
-                    file: file.to_owned(),
-                    offset: 0,
-                    data: copy.encode(),
-                },
-                DiskOp::Sync {
-                    file: file.to_owned(),
-                },
-            ])
-        })
-        .into()
+fn overwrite(file: &str, copy: &EpochCopy) -> Vec<JobStep> {
+    let write = DiskOp::Write {
+        file: file.into(),
+        offset: 0,
+        data: copy.encode(),
+    };
+    let sync = DiskOp::Sync { file: file.into() };
+    vec![JobStep::all(vec![write, sync])]
 }
 
 #[cfg(test)]

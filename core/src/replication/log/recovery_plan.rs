@@ -258,8 +258,8 @@ impl DiskContents {
 
     /// Computes the plan. All segments of [`DiskContents::to_scan`] must have been read. If the
     /// last segment holds at most `moved_bytes_max` bytes of records, they move to the new segment,
-    /// so that restarts do not accumulate small files. A directory that has lost data gets the new
-    /// `incarnation`.
+    /// so that restarts do not accumulate small files. Zero means that the disk is full. A
+    /// directory that has lost data gets the new `incarnation`.
     pub fn plan_recovery(&self, moved_bytes_max: u64, incarnation: Incarnation) -> RecoveryPlan {
         let segments = self.needed();
         let lost_segment = match self.active_segment() {
@@ -357,7 +357,8 @@ impl DiskContents {
         }
         let proven = match stopped.limit {
             // The repair sets this segment aside, because intact records may follow the corrupt one.
-            _ if walk.corrupt => None,
+            // Without space for a copy, the segment stays in the log and is not truncated.
+            _ if walk.corrupt && moved_bytes_max > 0 => None,
             Some(_) => Some(u64::MAX),
             None if walk.end.offset <= HEADER_BYTES + moved_bytes_max => None,
             None => self.proven(&stopped.header),

@@ -125,9 +125,12 @@ fn remove_obsolete(
     plan: &RecoveryPlan,
 ) -> Vec<JobStep> {
     let mut steps = Vec::new();
+    // The epoch record decides, because after an interrupted repair the log is intact again.
+    let record = plan.epochs.unwrap_or_default().record;
+    let awaits_leader = record.has_lost_data && record.current == Epoch::ZERO;
     let follows = plan.follows;
     let longer = |len: &u64| *len > follows.offset;
-    if listing.segments.get(&follows.segment).is_some_and(longer) {
+    if !awaits_leader && listing.segments.get(&follows.segment).is_some_and(longer) {
         steps.push(truncate_file(follows));
     }
     let kept = |id: &u64| plan.closed.iter().any(|c| c.id == *id);
@@ -137,9 +140,6 @@ fn remove_obsolete(
     let obsolete = obsolete.filter(|key| !snapshots.contains(key));
     let segments = segments.map(|id| names::segment(*id));
     let obsolete = obsolete.map(|(generation, zxid)| names::snapshot(*generation, *zxid));
-    // The epoch record decides, because after an interrupted repair the log is intact again.
-    let record = plan.epochs.unwrap_or_default().record;
-    let awaits_leader = record.has_lost_data && record.current == Epoch::ZERO;
     // The new segment supersedes an intact active segment, and those of failed attempts.
     let active = contents.active_segment().map_or(0, |(id, _)| id);
     let superseded = active + u64::from(plan.condition.lacks_data());

@@ -71,7 +71,8 @@ pub struct LocalState {
     pub(super) backoff_until: Option<Mono>,
     /// The record on disk; the default before the first one.
     pub(super) epochs: EpochRecord,
-    /// The record being written. The next one waits in `next_record`.
+    /// The record being written. The next one waits in `next_record`, as does that of an unrepaired
+    /// server.
     saving: Option<EpochRecord>,
     next_record: Option<EpochRecord>,
     /// The greatest epoch that a learner has reported. The next epoch of this server must exceed it.
@@ -284,6 +285,10 @@ impl LocalState {
                 );
         }
         self.has_claimant = has_claimant;
+        // Only a repaired store can record the retirement, and a retired vote is not worth keeping.
+        if is_retired && self.is_unrepaired {
+            out.push(StoreCommand::Repair.into());
+        }
         // A rejected leader is considered again once it restarts, disconnects or follows another
         // leader, because it may then have caught up.
         self.contradicting.retain(|server, process| {
@@ -682,7 +687,7 @@ impl LocalState {
         self.save(change, out);
     }
 
-    fn newest_record(&self) -> EpochRecord {
+    pub(super) fn newest_record(&self) -> EpochRecord {
         self.next_record.or(self.saving).unwrap_or(self.epochs)
     }
 
@@ -693,10 +698,10 @@ impl LocalState {
         change(&mut record);
         record.accepted = record.accepted.max(newest.accepted);
         record.current = record.current.max(newest.current);
-        if record == newest || self.is_unrepaired {
+        if record == newest {
             return;
         }
-        if self.saving.is_none() {
+        if self.saving.is_none() && !self.is_unrepaired {
             self.saving = Some(record);
             out.push(StoreCommand::SaveEpochs(record).into());
         } else {

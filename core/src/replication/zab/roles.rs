@@ -73,12 +73,15 @@ impl Zab {
         zab
     }
 
-    /// Continues from the result of a later recovery. Only the links are kept, because an unrepaired
-    /// server has had no role and has promised nothing.
+    /// Continues from the result of a later recovery. Only the links and a retirement are kept,
+    /// because an unrepaired server has had no role and has promised nothing.
     pub fn reboot(&mut self, config: ZabConfig, boot: Boot, now: Now, out: &mut Vec<ZabOutput>) {
         assert!(self.local.is_unrepaired, "the store has recovered twice");
         if !self.halted {
             let old = replace(&mut self.local, LocalState::new(config, boot, now, out));
+            if old.newest_record().is_retired && old.ensemble() == self.local.ensemble() {
+                self.local.save(|record| record.is_retired = true, out);
+            }
             self.local.links = old.links;
             self.local.configure_links(out);
             self.settle(Transition::None, now, out);

@@ -487,7 +487,7 @@ fn intact_file_of_a_later_version_stops_recovery_and_nothing_changes() {
                 28
             }
             _ if file == MARK => 52,
-            _ if file == EPOCH_A || file == EPOCH_B => 48,
+            _ if file == EPOCH_A || file == EPOCH_B => bytes.len() - 4,
             _ => continue,
         };
         bytes[8] = 9;
@@ -572,4 +572,27 @@ fn interrupted_repairs_keep_every_intact_record_until_the_server_has_caught_up()
         }
     }
     assert!(repairs > 4, "{repairs} repairs");
+}
+
+#[test]
+fn a_repair_without_space_for_a_copy_keeps_the_corrupt_segment_in_place() {
+    let mut fixture = StoreFixture::new(1);
+    fixture.config.segment_bytes = 1 << 16;
+    fixture.restart(None);
+    fixture.recover();
+    fixture.complete(&[Epochs, Append(200), Tick]);
+    let (file, len) = newest_segment(&fixture);
+    flip(&mut fixture, &file, len * 3 / 4, 1);
+    let expected = records(&fixture);
+    let used: usize = files(&fixture).iter().map(|(_, len)| len).sum();
+    fixture.disk.bytes_max = (used + len / 2) as u64;
+    // Without a limit, a failing test would retry forever.
+    fixture.limit = Some(fixture.disk.executed + 2_000);
+    for _ in 0..3 {
+        fixture.restart(Some(PowerLoss::Drop));
+        assert!(fixture.recover_corrupt().tail.len() > 100);
+        assert_eq!(records(&fixture), expected);
+    }
+    fixture.disk.bytes_max = u64::MAX;
+    fixture.check_still_works();
 }

@@ -154,6 +154,21 @@ fn a_power_loss_on_a_full_disk_loses_no_acknowledged_data() {
 }
 
 #[test]
+fn retries_on_a_full_disk_never_tear_both_epoch_files() {
+    for seed in 0..20 {
+        let mut fixture = StoreFixture::new(seed);
+        fixture.complete(&[Action::Epochs]);
+        // The disk fills up after the write and the sync of the first file.
+        fixture.full_between = Some((fixture.disk.executed + 2, u64::MAX));
+        fixture.run_script(&[Action::Epochs, Action::Run(6)]);
+        assert!(!fixture.all_durable());
+        fixture.full_between = None;
+        fixture.restart(None);
+        fixture.recover_intact();
+    }
+}
+
+#[test]
 fn a_recovery_on_a_full_disk_waits_for_space() {
     let mut fixture = StoreFixture::new(1);
     fixture.run_script(SCRIPT);
