@@ -1,6 +1,6 @@
 //! `gamekeeper recover`: creates a new ensemble from one survivor after a majority is lost.
 
-use crate::data::{self, ServerData};
+use crate::data::{self, ServerData, StoreDirs};
 use crate::zoo_cfg::ZooCfg;
 use crate::{host_config, print_line};
 use gamekeeper_core::base::{EnsembleId, Epoch, ReplicaId, ServerId, Zxid};
@@ -66,6 +66,9 @@ pub async fn recover(
     let id = EnsembleId::new(rand::random());
     let record = force_new_ensemble(&mut data.database, me, accepted, id, now_ms);
     let record = record.map_err(|error| error.to_string())?;
+    if data.is_partial {
+        preserve_files(cfg, id)?;
+    }
     drop(lock);
     data::replace(cfg, store, data.database, record).await?;
     print_line(&format!(
@@ -76,6 +79,24 @@ pub async fn recover(
         "Start this server. If zoo.cfg lists other voters, it serves once a majority of that list has joined: \
          start them with the same server.N lines and nothing but myid in their data directories.",
     );
+    Ok(())
+}
+
+/// Keeps the original files where no server deletes them.
+fn preserve_files(cfg: &ZooCfg, new: EnsembleId) -> Result<(), String> {
+    let dirs = StoreDirs::of(cfg).preserve(&format!("before-recover.{new}"));
+    let dirs = dirs.map_err(|error| {
+        format!(
+            "cannot create hard links to keep the corrupt or unreadable files: {error}. Use `gamekeeper export \
+             --accept-loss` and `gamekeeper import` instead. The data was not changed"
+        )
+    })?;
+    for dir in dirs {
+        print_line(&format!(
+            "Some data is corrupt or unreadable. The original files stay in {} until you remove them.",
+            dir.display()
+        ));
+    }
     Ok(())
 }
 

@@ -30,6 +30,12 @@ const OLD_LOCATION_FILE: &str = ".log-dir";
 /// The unit that a disk writes atomically.
 const SECTOR_BYTES: usize = 512;
 
+/// Number of failed reads after which a file counts as unreadable.
+const READS_MAX: usize = 3;
+
+const EXPORT_REMEDY: &str =
+    "Otherwise, save what is left with `gamekeeper export ZOO.CFG --to DIR --accept-loss`";
+
 /// The stage of a data directory's life, which determines what missing epoch files mean.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Stage {
@@ -159,7 +165,7 @@ pub(super) fn check_owner(dir: &Path, log: &Path) -> io::Result<()> {
     } else if has_file(dir, is_state)? {
         format!(
             "the log in {shown_log} does not belong to {shown_dir}: one of them is another server's or an \
-             outdated copy, or {ID_FILE} or {EXPECTED_FILE} is missing; are the right disks mounted?"
+             outdated copy (are the right disks mounted?), or {ID_FILE} or {EXPECTED_FILE} is missing or corrupt."
         )
     } else {
         format!(
@@ -389,9 +395,8 @@ pub(super) fn with_remedy(problem: &str, dir: &Path, log: &Path) -> io::Result<S
     Ok(format!(
         "{problem}{moved} The server needs the files with which it last ran: epoch.*, snap.* and {EXPECTED_FILE} \
          in {shown_dir}, and log.*, mark and {ID_FILE} in {shown_log}. Correct zoo.cfg or the mounts, or move \
-         the files back without overwriting any. If they are lost and the other servers have a leader, move \
-         {both} away and start this server, so that it rejoins. Otherwise, save what is left with `gamekeeper \
-         export ZOO.CFG --to DIR --accept-loss`"
+         the files back without overwriting any. If they are lost or corrupt and the other servers have a \
+         leader, move {both} away and start this server, so that it rejoins. {EXPORT_REMEDY}"
     ))
 }
 
@@ -421,12 +426,23 @@ fn has_file(dir: &Path, is_wanted: fn(&str) -> bool) -> io::Result<bool> {
     Ok(names.any(|name| is_wanted(&name) && !name.ends_with(".tmp")))
 }
 
-/// Reads a small file, or returns `None` if it does not exist.
+/// Reads a small file, or returns `None` if it does not exist. A persistent read error has the
+/// kind `InvalidData`, like a mismatch.
 fn read(dir: &Path, name: &str) -> io::Result<Option<String>> {
-    match fs::read(dir.join(name)) {
+    let path = dir.join(name);
+    match (1..READS_MAX).fold(fs::read(&path), |read, _| read.or_else(|_| fs::read(&path))) {
         Ok(bytes) => Ok(Some(String::from_utf8_lossy(&bytes).into_owned())),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-        Err(error) => Err(error),
+        Err(error) if error.kind() == io::ErrorKind::PermissionDenied => Err(error),
+        Err(error) => Err(io::Error::new(
+            io::ErrorKind::InvalidData,
+            format!(
+                "cannot read {}: {error}. Fix the disk and try again. If the file stays unreadable and the other \
+             servers have a leader, move the directory `gamekeeper` out of dataDir and dataLogDir and start \
+             this server, so that it rejoins. {EXPORT_REMEDY}",
+                path.display()
+            ),
+        )),
     }
 }
 
@@ -685,6 +701,22 @@ mod tests {
                 write(if is_log(name) { &log } else { &dir }, name, "other");
             }
             assert_rejected(&dir, &log, "last stopped");
+        }
+    }
+
+    #[test]
+    fn a_corrupt_or_unreadable_id_file_is_reported_with_a_remedy() {
+        for name in [ID_FILE, EXPECTED_FILE] {
+            let [dir] = dirs();
+            create(&dir, &dir);
+            write(&dir, name, "garbage");
+            assert_rejected(&dir, &dir, "is missing or corrupt");
+            // Every read of a directory fails.
+            fs::remove_file(dir.path().join(name)).expect("removes");
+            fs::create_dir(dir.path().join(name)).expect("creates");
+            assert_rejected(&dir, &dir, "so that it rejoins");
+            let error = check_owner(dir.path(), dir.path()).expect_err("is rejected");
+            assert_eq!(error.kind(), io::ErrorKind::InvalidData);
         }
     }
 

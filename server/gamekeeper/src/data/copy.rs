@@ -15,7 +15,7 @@ use gamekeeper_core::txn::{self, TxnHeader};
 use gamekeeper_tokio::disk::{TokioDisk, volume_of};
 use std::collections::BTreeMap;
 use std::fs::{self, DirBuilder, File};
-use std::io::{self, Read};
+use std::io::{self, Read, Seek, SeekFrom, Write};
 use std::iter;
 use std::os::unix::fs::{DirBuilderExt, MetadataExt};
 use std::path::{Path, PathBuf};
@@ -23,6 +23,12 @@ use tracing::warn;
 
 /// Maximum number of copy attempts. A running server may delete files while they are copied.
 const COPIES_MAX: usize = 10;
+
+/// The unit in which a disk loses data.
+const SECTOR_BYTES: u64 = 512;
+
+/// Number of failed reads after which a sector counts as unreadable.
+const READS_MAX: usize = 3;
 
 /// A private directory that is deleted when it is dropped. Unlike `tempfile::TempDir`, it keeps a
 /// relative path relative, so it works even if the user lacks search permission on an ancestor of
@@ -133,7 +139,8 @@ impl StoreDirs {
             }
             checked => checked.map_err(|error| at(dir, error))?,
         }
-        let copy = self.copy(within, prefix).map_err(|error| {
+        let copy = self.copy(within, prefix, options);
+        let (copy, unreadable) = copy.map_err(|error| {
             let to = within.display();
             at(dir, format!("cannot copy the files to {to}: {error}"))
         })?;
@@ -146,7 +153,8 @@ impl StoreDirs {
             copied.remove_snapshots_after(bound).map(|()| bound)
         });
         let bound = bound.transpose().map_err(|error| at(dir, error))?;
-        let data = store::read(copy.path(), config, bound, options).await?;
+        let mut data = store::read(copy.path(), config, bound, options).await?;
+        data.is_partial |= unreadable > 0;
         if data.database.last_zxid() == Zxid::ZERO {
             let hint = match bound {
                 Some(_) => "choose a later point",
@@ -173,14 +181,45 @@ impl StoreDirs {
         Ok(data)
     }
 
-    /// Copies the files. The copy is crash-consistent.
-    fn copy(&self, within: &Path, prefix: &str) -> io::Result<TempDir> {
+    /// Durably hard-links the store's files into a new subdirectory `name` of each directory, and
+    /// returns the subdirectories. The links keep their content, because the store ignores
+    /// subdirectories, and overwrites only files that the same process has created.
+    pub fn preserve(&self, name: &str) -> io::Result<Vec<PathBuf>> {
+        let prefixes = ["log.", "snap.", "epoch.", "mark", CORRUPT_PREFIX];
+        let link_files = |dir: &PathBuf| {
+            let to = dir.join(name);
+            fs::create_dir_all(&to)?;
+            for entry in dir.read_dir()? {
+                let file = entry?.file_name();
+                let is_wanted = prefixes
+                    .iter()
+                    .any(|it| file.to_string_lossy().starts_with(it));
+                let (original, link) = (dir.join(&file), to.join(&file));
+                // The link exists if dataLogDir is another name for dataDir.
+                if is_wanted && !original.is_dir() && !link.exists() {
+                    fs::hard_link(original, link)?;
+                }
+            }
+            File::open(&to)?.sync_all()?;
+            File::open(dir)?.sync_all()?;
+            Ok(to)
+        };
+        self.dirs().map(link_files).collect()
+    }
+
+    /// Copies the files, and counts their unreadable bytes. The copy is crash-consistent.
+    fn copy(
+        &self,
+        within: &Path,
+        prefix: &str,
+        options: ReadOptions,
+    ) -> io::Result<(TempDir, u64)> {
         self.check_space(within)?;
         for tries in 1.. {
             let to = TempDir::create(within, prefix)?;
-            match self.copy_once(to.path()) {
+            match self.copy_once(to.path(), options) {
                 Err(error) if error.kind() == io::ErrorKind::NotFound && tries < COPIES_MAX => {}
-                done => return done.map(|()| to),
+                done => return done.map(|unreadable| (to, unreadable)),
             }
         }
         unreachable!("the loop returns")
@@ -214,23 +253,36 @@ impl StoreDirs {
         )))
     }
 
-    fn copy_once(&self, to: &Path) -> io::Result<()> {
+    fn copy_once(&self, to: &Path, options: ReadOptions) -> io::Result<u64> {
         self.dirs().try_for_each(|dir| dir.read_dir().map(drop))?;
         let mut files: Vec<_> = self.files().into_iter().collect();
         // Copy the high-water mark first: it states how long the log must be, and the log only
         // grows.
         files.sort_by_key(|(name, _)| name != "mark");
+        let mut unreadable = 0;
         for (name, path) in files.iter().filter(|(_, path)| !path.is_dir()) {
             // The copy must be writable even if the original is not, so `fs::copy` is unsuitable.
             let mut file = File::open(path)?;
-            io::copy(&mut file, &mut File::create_new(to.join(name))?)?;
+            let mut copy = File::create_new(to.join(name))?;
+            if let Err(error) = io::copy(&mut file, &mut copy) {
+                let bytes = copy_sectors(&mut file, &mut copy)?;
+                if bytes > 0 && !options.accept_loss {
+                    return Err(io::Error::other(format!(
+                        "{bytes} bytes of {name} are unreadable: {error}. Fix the disk, use another server's data, \
+                         or accept the loss with --accept-loss"
+                    )));
+                } else if bytes > 0 {
+                    warn!(file = %path.display(), bytes, %error, "skipped unreadable bytes; transactions may be lost");
+                }
+                unreadable += bytes;
+            }
             // The server truncates a file after deleting it, so the copy may be incomplete.
             if file.metadata()?.nlink() == 0 {
                 let what = format!("the server deleted {name} during the copy: retry");
                 return Err(io::Error::new(io::ErrorKind::NotFound, what));
             }
         }
-        Ok(())
+        Ok(unreadable)
     }
 
     /// The headers of all transactions in the log segments, including truncated transactions.
@@ -271,9 +323,68 @@ impl StoreDirs {
     }
 }
 
+/// Copies a file from its start, with zeroes in place of unreadable sectors. Returns the number of
+/// unreadable bytes.
+fn copy_sectors(from: &mut (impl Read + Seek), to: &mut (impl Write + Seek)) -> io::Result<u64> {
+    let (length, mut unreadable) = (from.seek(SeekFrom::End(0))?, 0);
+    let mut buffer = [0; SECTOR_BYTES as usize];
+    to.rewind()?;
+    for start in (0..length).step_by(buffer.len()) {
+        let sector = &mut buffer[..SECTOR_BYTES.min(length - start) as usize];
+        let mut read = || {
+            from.seek(SeekFrom::Start(start))
+                .and_then(|_| from.read_exact(sector))
+        };
+        if (0..READS_MAX).all(|_| read().is_err()) {
+            sector.fill(0);
+            unreadable += sector.len() as u64;
+        }
+        to.write_all(sector)?;
+    }
+    Ok(unreadable)
+}
+
 /// Reads up to `length` bytes from the start of a file. Returns nothing if they are unreadable.
 fn read_start(path: &Path, length: usize) -> Vec<u8> {
     let mut bytes = Vec::new();
     let read = File::open(path).and_then(|file| file.take(length as u64).read_to_end(&mut bytes));
     read.map_or_else(|_| Vec::new(), |_| bytes)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::io::Cursor;
+
+    /// A file whose second sector fails a number of reads.
+    struct BadSector(Cursor<Vec<u8>>, usize);
+
+    impl Read for BadSector {
+        fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+            if self.0.position() == 512 && self.1 > 0 {
+                self.1 -= 1;
+                return Err(io::Error::other("bad sector"));
+            }
+            self.0.read(buffer)
+        }
+    }
+
+    impl Seek for BadSector {
+        fn seek(&mut self, to: SeekFrom) -> io::Result<u64> {
+            self.0.seek(to)
+        }
+    }
+
+    #[test]
+    fn only_a_sector_that_stays_unreadable_is_replaced_with_zeroes() {
+        for (failures, lost) in [(2, 0), (usize::MAX, 512)] {
+            let mut expected = vec![7; 1100];
+            let mut from = BadSector(Cursor::new(expected.clone()), failures);
+            let mut to = Cursor::new(Vec::new());
+            to.write_all(b"the failed attempt").unwrap();
+            assert_eq!(copy_sectors(&mut from, &mut to).unwrap(), lost as u64);
+            expected[512..512 + lost].fill(0);
+            assert_eq!(to.into_inner(), expected);
+        }
+    }
 }

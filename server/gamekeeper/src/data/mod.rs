@@ -12,6 +12,7 @@ mod store;
 mod until;
 mod zookeeper;
 
+pub use copy::StoreDirs;
 pub use dump::dump;
 pub use export::{describe_staleness, export, snapshot};
 pub use store::ServerData;
@@ -37,7 +38,6 @@ use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 use tracing::{info, warn};
 
-use copy::StoreDirs;
 use history::{History, Replayed, snapshot_end};
 use replay::State;
 use zookeeper::{Snapshot, StoredNode};

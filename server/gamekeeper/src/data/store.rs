@@ -38,6 +38,8 @@ pub struct ServerData {
     pub log_end: Zxid,
     /// True if the server has never synchronized with a leader. Any data that it has was imported.
     pub is_unjoined: bool,
+    /// True if the files may hold transactions that the database lacks.
+    pub is_partial: bool,
 }
 
 /// Reads a copy of a data directory. Recovery may repair its files.
@@ -96,6 +98,7 @@ pub async fn read(
         time_ms,
         log_end,
         is_unjoined: epochs.current == Epoch::ZERO && !recovered.condition.lacks_data(),
+        is_partial: last < log_end || epochs.has_lost_data && epochs.current == Epoch::ZERO,
         database,
     })
 }

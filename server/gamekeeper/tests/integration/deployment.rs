@@ -170,7 +170,7 @@ impl Host {
             name.as_encoded_bytes().starts_with(b".") || name == "log-id" || name == "expected-log"
         };
         paths
-            .filter(|path| !path.file_name().is_some_and(is_ignored))
+            .filter(|path| !path.is_dir() && !path.file_name().is_some_and(is_ignored))
             .map(|path| (path.clone(), fs::read(path).expect("reads")))
             .collect()
     }

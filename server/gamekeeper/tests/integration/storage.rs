@@ -2,6 +2,7 @@
 
 use crate::deployment::{Host, assert_nodes, bootstrap, hosts, kill_all, start_all, wait_until};
 use std::fs;
+use std::path::Path;
 
 const NODES: [&str; 5] = ["data", "node-1", "node-2", "node-3", "node-4"];
 
@@ -59,6 +60,8 @@ fn corrupt_servers_change_nothing_until_there_is_a_leader() {
 fn a_recovered_server_keeps_the_records_after_a_corrupt_one() {
     let all = stopped_ensemble();
     flip(&all[1]);
+    let mut originals = all[1].files();
+    originals.retain(|path, _| !path.ends_with(".own-address"));
     let (code, text) = all[1].run("recover", &["--accept-loss"]);
     assert_eq!(code, Some(0), "{text}");
     all[0].wipe();
@@ -66,7 +69,29 @@ fn a_recovered_server_keeps_the_records_after_a_corrupt_one() {
     start_all(&all);
     assert_nodes(&all, &NODES[..2]);
     kill_all(&all);
-    assert!(all[1].stores("/node-4"));
+    let kept = text
+        .split(' ')
+        .find(|word| word.contains("before-recover."));
+    let kept = Path::new(kept.expect("names the directory"));
+    for (path, bytes) in originals {
+        let link = kept.join(path.file_name().expect("is a file"));
+        assert!(fs::read(link).is_ok_and(|it| it == bytes), "{path:?}");
+    }
+}
+
+#[test]
+fn a_corrupt_server_remembers_that_its_ensemble_is_retired() {
+    let [old, survivor, _] = &stopped_ensemble();
+    flip(old);
+    let (code, text) = survivor.run("recover", &["--accept-loss"]);
+    assert_eq!(code, Some(0), "{text}");
+    survivor.start();
+    old.start();
+    assert_eq!(old.wait_exit(), Some(1));
+    survivor.kill();
+    old.start();
+    old.wait_log("has replaced this server's ensemble");
+    assert!(old.stores("/node-4"));
 }
 
 #[test]
