@@ -285,10 +285,6 @@ impl LocalState {
                 );
         }
         self.has_claimant = has_claimant;
-        // Only a repaired store can record the retirement, and a retired vote is not worth keeping.
-        if is_retired && self.is_unrepaired {
-            out.push(StoreCommand::Repair.into());
-        }
         // A rejected leader is considered again once it restarts, disconnects or follows another
         // leader, because it may then have caught up.
         self.contradicting.retain(|server, process| {
@@ -372,7 +368,8 @@ impl LocalState {
     }
 
     /// Makes `zoo.cfg` a known file once the committed configuration has this deployment's
-    /// addresses. Called only while this server serves.
+    /// addresses. A sole voter must first commit the voters in that file, or a restart would end its
+    /// wait for them. Called only while this server serves.
     pub(super) fn record_file(&mut self, out: &mut Vec<ZabOutput>) {
         let (file, mut known) = (&self.config.file, self.newest_record().files);
         let Some(last) = self.delivered_configuration() else {
@@ -380,7 +377,7 @@ impl LocalState {
         };
         if file.trusts(last) || known != self.epochs.files {
             known.is_disputed = known.is_disputed && !file.conflicts(last).is_empty();
-        } else if self.has_own_addresses(last) {
+        } else if self.has_own_addresses(last) && !waits_for_listed_voters(self, last) {
             file.record(&mut known, last);
         }
         self.save(|record| record.files = known, out);

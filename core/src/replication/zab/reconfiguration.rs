@@ -148,7 +148,8 @@ fn listed_line<'a>(
     files: &Files<'a>,
 ) -> Option<&'a Member> {
     let line_in = |file: &ServerId| {
-        (*files.get(file)?)
+        files
+            .get(file)?
             .0
             .get(&server)
             .filter(|line| !line.is_wildcard())

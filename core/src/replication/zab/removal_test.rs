@@ -528,3 +528,38 @@ fn a_known_file_does_not_vouch_for_a_later_configuration_of_another_deployment()
     later.deployment = Some(crate::base::ProcessId::new(u64::MAX));
     assert!(!one.file().trusts(&later));
 }
+
+#[test]
+fn a_growing_sole_voter_does_not_know_its_file_before_it_has_committed_the_new_voters() {
+    let mut cluster = TestCluster::new(1, 1);
+    cluster.reconfig_enabled = true;
+    cluster.start_all();
+    cluster.run_until(60_000, "both serve", TestCluster::is_serving);
+    cluster.wait(1_000);
+    cluster.add_server(THREE);
+    cluster.add_server(FOUR);
+    restart_with(&mut cluster, &[1], &[1, 3, 4]);
+    cluster.files.insert(THREE, cluster.files[&ONE].clone());
+    cluster.start(THREE);
+    // Run everything until server 1 proposes the joint configuration, which server 3 then never logs.
+    let is_joint = |cluster: &TestCluster| {
+        zab(cluster, ONE)
+            .configuration()
+            .is_some_and(|last| last.is_joint())
+    };
+    for id in [ONE, TWO, THREE].repeat(1_000) {
+        if let Some(&link) = cluster.ready(id).first() {
+            cluster.receive_next(id, link);
+        } else if let Some(input) = cluster.server(id).local.pop_front() {
+            cluster.step(id, input);
+        }
+        if is_joint(&cluster) {
+            break;
+        }
+        cluster.finish_save(id);
+        cluster.finish_ops(id, 3);
+    }
+    cluster.paused_disks.insert(THREE);
+    cluster.wait(100);
+    assert!(is_joint(&cluster) && zab(&cluster, ONE).status().deployment.is_none());
+}

@@ -2,8 +2,7 @@
 //!
 //! A repair ends the server's incarnation, so a majority that repaired could never elect a leader
 //! again, even if the errors were transient. The server therefore writes nothing, and is
-//! unavailable, until the others have shown that they do not need it, or that its ensemble is
-//! retired (see [`LocalState::check_peers`]).
+//! unavailable, until the others have shown that they do not need it.
 
 use super::election::may_follow;
 use super::local_state::LocalState;
@@ -86,7 +85,7 @@ mod tests {
         );
         zab.step(now, ZabInput::Message { link, message }, &mut out);
         zab.step(now, ZabInput::LinkDown { link }, &mut out);
-        assert!(out.contains(&StoreCommand::Repair.into()));
+        assert!(!out.contains(&StoreCommand::Repair.into()));
 
         let mut record = intact.epochs;
         record.is_retired = true;

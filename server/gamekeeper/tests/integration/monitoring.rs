@@ -69,7 +69,7 @@ fn only_member_is_a_leader_unless_standalone_mode_is_enabled() {
     }
 }
 
-#[cfg(target_os = "linux")]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs /dev/full")]
 #[test]
 fn failed_write_of_the_output_is_an_error() {
     let site = Site::new("");

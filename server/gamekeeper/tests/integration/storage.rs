@@ -80,21 +80,6 @@ fn a_recovered_server_keeps_the_records_after_a_corrupt_one() {
 }
 
 #[test]
-fn a_corrupt_server_remembers_that_its_ensemble_is_retired() {
-    let [old, survivor, _] = &stopped_ensemble();
-    flip(old);
-    let (code, text) = survivor.run("recover", &["--accept-loss"]);
-    assert_eq!(code, Some(0), "{text}");
-    survivor.start();
-    old.start();
-    assert_eq!(old.wait_exit(), Some(1));
-    survivor.kill();
-    old.start();
-    old.wait_log("has replaced this server's ensemble");
-    assert!(old.stores("/node-4"));
-}
-
-#[test]
 fn a_backup_of_hard_links_stays_unchanged_and_can_be_imported() {
     let (live, [backup], restored) = (hosts::<1>(), hosts(), hosts::<1>());
     bootstrap(&live, "");
