@@ -168,7 +168,7 @@ impl Proposer {
             rejects_growth: false,
             enforces_quotas: config.enforces_quotas,
             is_audited: config.audit.is_some(),
-            reconfigs: Reconfigs::new(config.members.clone(), tick_ms),
+            reconfigs: Reconfigs::new(config.members.clone()),
             configuration: database.lineage().configuration.clone(),
             node_budget: (now.mono, COUNTABLE_NODES_MAX),
             proposal_bytes: None,
@@ -182,6 +182,7 @@ impl Proposer {
         self.expired.clear();
         let me = self.me;
         self.backlog.retain(|(origin, _)| *origin == me);
+        self.reconfigs.cancel_wait(|origin| origin != me);
     }
 
     /// True while a proposed transaction is not applied, or a request of this server's clients
@@ -189,6 +190,7 @@ impl Proposer {
     pub fn is_busy(&self, applied: Zxid) -> bool {
         self.last_proposed > applied
             || !self.backlog.is_empty()
+            || self.reconfigs.deadline().is_some()
             || self.has_task(Queue::Closes)
             || !self.unconfirmed.is_empty()
     }
@@ -263,7 +265,7 @@ impl Proposer {
         match queue {
             Queue::Closes => !self.closes.iter().all(VecDeque::is_empty),
             Queue::ExpiredNodes => !self.expired.is_empty(),
-            Queue::Requests => !self.backlog.is_empty() && self.reconfigs.deadline().is_none(),
+            Queue::Requests => !self.backlog.is_empty(),
         }
     }
 
@@ -367,7 +369,8 @@ impl Proposer {
     pub fn process_backlog(&mut self, context: &mut StepContext<'_>) {
         let meter = context.database.tree().meter();
         self.is_deferred = false;
-        self.reconfigs.review_wait(context.now.mono);
+        self.reconfigs
+            .review_wait(context.now.mono, &mut self.backlog);
         while self.may_propose(context.database)
             && let Some(queue) = self.scheduler.next(|queue| self.has_task(queue))
         {
@@ -404,6 +407,7 @@ impl Proposer {
         match request {
             ForwardedRequest::Begin { at } => {
                 self.backlog.retain(|(other, _)| *other != origin);
+                self.reconfigs.cancel_wait(|other| other == origin);
                 self.touches.retain(|touch| touch.origin != origin);
                 for waiting in &mut self.unconfirmed {
                     waiting.take_if(|(other, _)| *other == origin);
@@ -418,7 +422,11 @@ impl Proposer {
                 context.replies.push((origin, begun));
             }
             ForwardedRequest::Mark => context.replies.push((origin, LeaderReply::Marked)),
-            ForwardedRequest::Write(write) => self.write(origin, &write, context),
+            ForwardedRequest::Write(write) => {
+                if !self.reconfigs.hold(origin, &write) {
+                    self.write(origin, &write, context);
+                }
+            }
             ForwardedRequest::OpenSession {
                 id,
                 session,
@@ -568,9 +576,7 @@ impl Proposer {
                 .number(joint)
                 .expect("the draft is based on the last configuration"),
             Ok(Draft::Observers(draft)) => {
-                self.reconfigs.begin_wait(&draft, context.now.mono);
-                self.configure(draft, context);
-                // The version has been checked, and no other request can come between.
+                // The version has been checked, and no other `reconfig` can come between.
                 let request = WriteRequest::Reconfig(ReconfigRequest {
                     version: -1,
                     ..request.clone()
@@ -579,9 +585,9 @@ impl Proposer {
                     request,
                     ..write.clone()
                 };
-                return self
-                    .backlog
-                    .push_front((origin, ForwardedRequest::Write(again.into())));
+                self.reconfigs
+                    .begin_wait(origin, again, &draft, context.now.mono);
+                return self.configure(draft, context);
             }
             Err(code) => Txn::Error {
                 code: code.to_wire(),

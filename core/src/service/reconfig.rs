@@ -2,11 +2,15 @@
 //!
 //! In ZooKeeper: `PrepRequestProcessor` (case `OpCode.reconfig`) and `ReconfigCommand`.
 
+use super::forwarding::{ForwardedRequest, ForwardedWrite};
 use crate::base::limits::{MEMBERS_MAX, RECONFIG_BYTES_MAX};
 use crate::base::{Incarnation, Mono, ServerId, Zxid};
 use crate::members::{Configuration, Member, Members, Roles};
 use crate::proto::{ErrorCode, ReconfigRequest};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+
+/// How long a request waits for removed servers to catch up, in ms.
+const WAIT_MS: u64 = 2_000;
 
 /// The membership settings from the server's configuration.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -29,11 +33,15 @@ pub enum Draft {
     Observers(Configuration),
 }
 
-/// The wait of the first request in the leader's backlog, after a [`Draft::Observers`].
+/// A request that waits after its [`Draft::Observers`]. Other connections are not delayed.
 #[derive(Debug)]
 struct Wait {
     returning: Vec<ServerId>,
     until: Mono,
+    /// The server that forwarded the request.
+    origin: ServerId,
+    /// The request, and the later writes of its connection. Their server limits their number.
+    writes: Vec<ForwardedWrite>,
 }
 
 /// What a leader needs in order to decide on `reconfig` requests.
@@ -43,18 +51,15 @@ pub struct Reconfigs {
     /// See [`Update::Synced`](crate::committed_log::Update::Synced).
     pub synced: BTreeMap<ServerId, Incarnation>,
     pub excluded: BTreeSet<ServerId>,
-    /// The limit of a wait, in ms. It is short, because all other requests wait too.
-    wait_ms: u64,
     wait: Option<Wait>,
 }
 
 impl Reconfigs {
-    pub fn new(config: MemberConfig, wait_ms: u64) -> Reconfigs {
+    pub fn new(config: MemberConfig) -> Reconfigs {
         Reconfigs {
             config,
             synced: BTreeMap::new(),
             excluded: BTreeSet::new(),
-            wait_ms,
             wait: None,
         }
     }
@@ -75,7 +80,8 @@ impl Reconfigs {
         }
         let current = current.filter(|_| !self.config.is_standalone);
         let current = current.ok_or(ErrorCode::Unimplemented)?;
-        if current.is_joint() || applied.is_some_and(Configuration::is_joint) {
+        if current.is_joint() || applied.is_some_and(Configuration::is_joint) || self.wait.is_some()
+        {
             return Err(ErrorCode::ReconfigInProgress);
         }
         let joint = joint(&self.config, request, current, &self.synced)?;
@@ -92,20 +98,46 @@ impl Reconfigs {
         }
     }
 
-    /// Begins to wait for the removed servers that `draft` adds.
-    pub fn begin_wait(&mut self, draft: &Configuration, now: Mono) {
+    /// Holds a request while the removed servers that `draft` adds catch up.
+    pub fn begin_wait(
+        &mut self,
+        origin: ServerId,
+        request: ForwardedWrite,
+        draft: &Configuration,
+        now: Mono,
+    ) {
         let returning = self.excluded.iter().copied();
         self.wait = Some(Wait {
             returning: returning.filter(|id| draft.member(*id).is_some()).collect(),
-            until: now.plus_ms(self.wait_ms),
+            until: now.plus_ms(WAIT_MS),
+            origin,
+            writes: vec![request],
         });
     }
 
-    /// Ends the wait if the servers have caught up or the time is over.
-    pub fn review_wait(&mut self, now: Mono) {
+    /// Holds a write if it follows the waiting request on its connection. Returns true if it does.
+    pub fn hold(&mut self, origin: ServerId, write: &ForwardedWrite) -> bool {
+        let precedes =
+            |wait: &&mut Wait| wait.origin == origin && wait.writes[0].id.conn == write.id.conn;
+        let wait = self.wait.as_mut().filter(precedes);
+        wait.map(|wait| wait.writes.push(write.clone())).is_some()
+    }
+
+    /// Drops the held requests if their server is one that will resend them.
+    pub fn cancel_wait(&mut self, resends: impl Fn(ServerId) -> bool) {
+        self.wait.take_if(|wait| resends(wait.origin));
+    }
+
+    /// Returns the held requests to the front of the `backlog` once the servers have caught up or
+    /// the time is over.
+    pub fn review_wait(&mut self, now: Mono, backlog: &mut VecDeque<(ServerId, ForwardedRequest)>) {
         let is_synced = |id: &ServerId| self.synced.contains_key(id);
-        self.wait
-            .take_if(|wait| wait.until <= now || wait.returning.iter().all(is_synced));
+        let is_over = |wait: &mut Wait| wait.until <= now || wait.returning.iter().all(is_synced);
+        if let Some(wait) = self.wait.take_if(is_over) {
+            for write in wait.writes.into_iter().rev() {
+                backlog.push_front((wait.origin, ForwardedRequest::Write(write.into())));
+            }
+        }
     }
 
     /// The time at which the wait ends at the latest; `None` if no request waits.

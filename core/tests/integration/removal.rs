@@ -163,7 +163,9 @@ fn swap_back(fault: impl Fn(&mut Cluster, ServerId)) -> (i32, Option<&'static st
         &replace_members(&c, leader, &[leader, returning]),
     );
     c.send(leader, conn, 3, &create_node("/after", 0));
-    c.run(c.server(leader).config().zab.tick_ms + 100);
+    let (other, ..) = c.connect(leader);
+    c.expect_ok(leader, other, 1, &create_node("/not-delayed", 0));
+    c.run(2100);
     let (reply, _) = c.reply(conn).expect("the wait is bounded");
     assert_eq!((reply.xid, take_xids(&mut c, conn)), (2, vec![3]));
     let text = c
