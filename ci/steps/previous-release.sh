@@ -6,7 +6,8 @@
 #   ci/steps/previous-release.sh --commit   only print its commit
 #
 # The previous release is the latest tag v* before HEAD. While there is none, it is the first commit
-# that negotiated the protocol version. PREVIOUS=REVISION selects another commit.
+# that speaks the oldest supported peer protocol, limited to the first feature level.
+# PREVIOUS=REVISION selects another commit.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 
@@ -14,10 +15,8 @@ if [ -z "${PREVIOUS:-}" ] && [ "$(git rev-parse --is-shallow-repository)" = true
     echo "previous-release.sh: this clone has no history: run git fetch --unshallow --tags" >&2
     exit 2
 fi
-first_with_negotiation() {
-    git log --diff-filter=A --format=%H -- core/src/base/feature_level.rs | tail -n 1
-}
-revision=${PREVIOUS:-$(git describe --tags --abbrev=0 --match 'v*' HEAD^ 2>/dev/null || first_with_negotiation)}
+release=${PREVIOUS:-$(git describe --tags --abbrev=0 --match 'v*' HEAD^ 2>/dev/null || true)}
+revision=${release:-$(git log -1 --format=%H -G'^ {8}oldest: [0-9]' -- server/src/hello.rs)}
 commit=$(git rev-parse --verify --short=12 "$revision^{commit}")
 if [ "${1:-}" = --commit ]; then
     echo "$commit"
@@ -29,6 +28,8 @@ source=$target/previous/$commit
 if [ ! -e "$source/.extracted" ]; then
     mkdir -p "$source"
     git archive "$commit" | tar -xC "$source"
+    [ -n "$release" ] ||
+        sed -i 's/\(const LATEST: FeatureLevel = FeatureLevel::\).*/\1FIRST;/' "$source/core/src/base/feature_level.rs"
     touch "$source/.extracted"
 fi
 (cd "$source" && GAMEKEEPER_REVISION=$commit SOURCE_DATE_EPOCH=$(git -C "$OLDPWD" log -1 --format=%ct "$commit") \
