@@ -627,8 +627,10 @@ impl Links {
         let mut all = self.configured.clone();
         let peers = self.peers.iter();
         let stated = peers.filter_map(|(id, status)| status.addresses.get_key_value(id));
-        let known = self.peers.iter().filter(|(id, _)| self.is_known(**id));
-        let relayed = known.flat_map(|(_, status)| &status.addresses);
+        // A removed server must find the leader too, which adds it again only if it is connected.
+        let known = self.peers.values().chain(&self.excluded_by);
+        let known = known.filter(|status| self.is_known(status.replica.server));
+        let relayed = known.flat_map(|status| &status.addresses);
         let sources = self.source_addresses();
         for (server, addresses) in stated.chain(relayed).chain(&sources) {
             for address in addresses {

@@ -563,3 +563,13 @@ fn a_growing_sole_voter_does_not_know_its_file_before_it_has_committed_the_new_v
     cluster.wait(100);
     assert!(is_joint(&cluster) && zab(&cluster, ONE).status().deployment.is_none());
 }
+
+#[test]
+fn a_removed_server_finds_a_leader_that_its_file_does_not_list() {
+    let mut cluster = four_voters(false);
+    reconfigure(&mut cluster, &[2, 3, 4]);
+    restart_with(&mut cluster, &[1], &[1, 2]);
+    let mut ends = cluster.servers[&ONE].ends.iter();
+    assert!(ends.any(|(link, end)| link.is_dialled() && end.peer == FOUR));
+    assert_excluded(&mut cluster, ONE);
+}
