@@ -14,6 +14,7 @@
 #   # Nightly seeds: N            sweep at most N seeds
 #   # Scenario: FILE              sweep with this scenario file; the path is relative to the system file
 #   # Debian packages: NAME…      installed if they are missing, which needs root and apt-get
+#   # Systems: NAME…              unpacked into target/systems by ci/steps/install-systems.sh
 #
 # Exit code: 0 if all checks passed, 1 if one failed, and 2 for a usage error.
 set -euo pipefail
@@ -44,6 +45,7 @@ for file in "${files[@]}"; do
         reject "$file needs one line \`# Expected: valid\` or \`# Expected: invalid: TEXT\`"
     [[ $(field "$file" "Nightly seeds") =~ ^([1-9][0-9]*)?$ ]] ||
         reject "$file: \`# Nightly seeds:\` must be followed by a positive number"
+    field "$file" Systems | xargs -r ci/steps/install-systems.sh
     for package in $(field "$file" "Debian packages"); do
         [ "$(dpkg-query -Wf '${db:Status-Status}' "$package" 2>/dev/null)" = installed ] || missing+=("$package")
     done

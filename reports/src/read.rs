@@ -30,7 +30,9 @@ pub struct Run {
 /// Fails on the first file that is missing, truncated, malformed or of an unsupported version.
 pub fn read(dir: &Path, interpreter: &dyn Interpreter) -> Result<Run, Error> {
     let dir = RunDir::open(dir)?;
-    let scenario: Scenario = dir.scenario()?;
+    let mut scenario: Scenario = dir.scenario()?;
+    // The times of the plan count from the end of the warm-up, which a set-up delays.
+    scenario.phases.warmup_ms += dir.outcome()?.setup_ns / 1_000_000;
     if scenario.cluster.voters == 0 {
         return Err(dir
             .file(SCENARIO)?

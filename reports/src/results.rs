@@ -101,6 +101,19 @@ impl Sweep {
         seeds.div_ceil(self.shard.1).saturating_mul(self.files)
     }
 
+    /// Returns whether this sweep has all runs of `other`, each in the same shard.
+    fn includes(&self, other: &Sweep) -> bool {
+        let ((first, end), (other_first, other_end)) = (self.seeds, other.seeds);
+        let options = |it: &Sweep| {
+            it.command
+                .replace(&format!("--seeds {}..{}", it.seeds.0, it.seeds.1), "")
+        };
+        (&self.revision, options(self)) == (&other.revision, options(other))
+            && first <= other_first
+            && other_end <= end
+            && (other_first - first).is_multiple_of(self.shard.1)
+    }
+
     fn check(&self) -> Result<(), String> {
         let (shard, shards) = self.shard;
         if self.version != VERSION {
@@ -232,17 +245,70 @@ impl ResultsWriter {
             let reason = "is not the results file of a sweep; choose another directory with --out";
             return Err(Error::file(&path, reason));
         }
-        let bytes = if resume {
-            read_existing(&path, &file, sweep, known)?
-        } else {
-            0
+        let mut writer = ResultsWriter {
+            path,
+            file,
+            bytes: 0,
         };
-        file.set_len(bytes).map_err(file_error)?;
-        let mut writer = ResultsWriter { path, file, bytes };
-        if bytes == 0 {
+        if resume {
+            writer.resume(sweep, known)?;
+        }
+        writer
+            .file
+            .set_len(writer.bytes)
+            .map_err(|error| Error::file(&writer.path, error))?;
+        if writer.bytes == 0 {
             writer.write(sweep)?;
         }
         Ok(writer)
+    }
+
+    /// Checks that the runs in the file belong to `sweep`, and passes them to `known`.
+    fn resume(&mut self, sweep: &Sweep, mut known: impl FnMut(SweepRun)) -> Result<(), Error> {
+        let path = self.path.clone();
+        let file_error = |error| Error::file(&path, error);
+        let Some(mut results) = Results::read(&path, self.file.try_clone().map_err(file_error)?)?
+        else {
+            return Ok(());
+        };
+        if !sweep.includes(&results.sweep) {
+            let [found, wanted] = [&results.sweep, sweep].map(|it| {
+                format!(
+                    "`{}` (binary and scenario files: {})",
+                    it.command, it.revision
+                )
+            });
+            let reason = format!(
+                "contains the runs of {found}, but this sweep is {wanted}: change only the end of --seeds \
+             to extend them, choose another --out, or omit --resume to overwrite them"
+            );
+            return Err(Error::file(&path, reason));
+        }
+        let header_bytes = results.lines.bytes;
+        for run in results.by_ref() {
+            known(run?);
+        }
+        self.bytes = results.lines.bytes;
+        if results.sweep.seeds != sweep.seeds {
+            self.replace_header(header_bytes, sweep)
+                .map_err(file_error)?;
+        }
+        Ok(())
+    }
+
+    /// Replaces the first line, through a new file so that a failure loses no run.
+    fn replace_header(&mut self, old_bytes: u64, sweep: &Sweep) -> std::io::Result<()> {
+        let temporary = self.path.with_extension("new");
+        let mut file = File::create(&temporary)?;
+        // As in `open`, the file system may not support locks.
+        let _ = file.try_lock();
+        writeln!(file, "{}", serde_json::to_string(sweep)?)?;
+        self.file.seek(SeekFrom::Start(old_bytes))?;
+        std::io::copy(&mut (&self.file).take(self.bytes - old_bytes), &mut file)?;
+        file.sync_data()?;
+        fs::rename(temporary, &self.path)?;
+        (self.bytes, self.file) = (file.stream_position()?, file);
+        Ok(())
     }
 
     pub fn add(&mut self, run: &SweepRun) -> Result<(), Error> {
@@ -275,36 +341,6 @@ fn is_results_file(mut file: &File) -> std::io::Result<bool> {
     Ok(START.starts_with(&start))
 }
 
-/// Checks that the file belongs to `sweep`, passes its runs to `known`, and returns the length of
-/// its complete lines.
-fn read_existing(
-    path: &Path,
-    file: &File,
-    sweep: &Sweep,
-    mut known: impl FnMut(SweepRun),
-) -> Result<u64, Error> {
-    let file = file.try_clone().map_err(|error| Error::file(path, error))?;
-    let Some(mut results) = Results::read(path, file)? else {
-        return Ok(0);
-    };
-    let [found, wanted] = [&results.sweep, sweep].map(
-        |Sweep {
-             command, revision, ..
-         }| format!("`{command}` (binary and scenario files: {revision})"),
-    );
-    if found != wanted {
-        let reason = format!(
-            "contains the runs of {found}, but this sweep is {wanted}: choose another --out, or omit --resume to \
-             overwrite them"
-        );
-        return Err(Error::file(path, reason));
-    }
-    for run in results.by_ref() {
-        known(run?);
-    }
-    Ok(results.lines.bytes)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -325,6 +361,25 @@ mod tests {
         let mut writer = ResultsWriter::open(dir, sweep, true, |run| found.push(run.outcome.seed))?;
         writer.add(&run(seed))?;
         Ok(found)
+    }
+
+    #[test]
+    fn resumed_sweep_can_extend_its_seeds() {
+        let dir = Directory::new();
+        let resume = |first: u64, end: u64, seed| {
+            let command = format!("sim sweep --seeds {first}..{end}");
+            resume(
+                dir.path(),
+                &Sweep::new(command, "abc", (first, end), (1, 2)),
+                seed,
+            )
+            .ok()
+        };
+        assert_eq!(resume(2, 4, 3), Some(vec![]));
+        assert_eq!(resume(2, 100, 5), Some(vec![3]));
+        assert_eq!(resume(2, 4, 7), None);
+        assert_eq!(resume(1, 100, 7), None, "the seeds would change shards");
+        assert_eq!(resume(0, 100, 7), Some(vec![3, 5]));
     }
 
     #[test]

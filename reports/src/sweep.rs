@@ -5,7 +5,7 @@
 
 use crate::nightly::{NightlyRun, Streak};
 use crate::results::{Results, Sweep, SweepRun};
-use crate::rundir::{Error, Verdict, counts};
+use crate::rundir::{Error, ExcusedStop, Verdict, counted, counts, ratio};
 use serde::{Deserialize, Serialize};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -38,6 +38,16 @@ pub struct Failure {
     pub seen: Option<Streak>,
     /// Whether this is a listed known failure, which does not fail the sweep.
     pub known: bool,
+}
+
+/// All excused stops with the same signature.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Excused {
+    pub runs: u64,
+    /// The smallest seed, and its stop.
+    pub seed: u64,
+    #[serde(flatten)]
+    pub stop: ExcusedStop,
 }
 
 /// A failure that did not occur, although the previous nightly run had it or it is listed as known.
@@ -98,6 +108,9 @@ pub struct SweepSummary {
     /// Sorted by frequency, with known failures last.
     pub failures: Vec<Failure>,
     pub absent: Vec<Absent>,
+    /// Sorted by frequency.
+    #[serde(default)]
+    pub excused: Vec<Excused>,
     /// The last error from writing a run directory.
     #[serde(rename = "not_kept")]
     pub save_error: Option<String>,
@@ -155,7 +168,7 @@ impl SweepSummary {
         self.compared = true;
         for failure in &mut self.failures {
             failure.seen = Streak::of(&failure.signature, earlier);
-            failure.known = known.contains(&failure.signature);
+            failure.known |= known.contains(&failure.signature);
         }
         self.failures.sort_by_key(|failure| failure.known);
         let of_earlier = earlier.iter().flat_map(|run| &run.failures);
@@ -195,6 +208,7 @@ pub struct Tally {
     coverage: BTreeMap<String, u64>,
     /// By signature.
     failures: BTreeMap<String, Vec<SweepRun>>,
+    excused: BTreeMap<String, Excused>,
 }
 
 impl Tally {
@@ -234,7 +248,7 @@ impl Tally {
     /// Returns whether a run directory should be written for this run: the run failed, and is among
     /// the first few with its signature.
     pub fn wants_directory(&self, run: &SweepRun) -> bool {
-        let runs = self.failures.get(&run.outcome.verdict.signature());
+        let runs = self.failures.get(&run.signature());
         let before = runs
             .into_iter()
             .flatten()
@@ -267,8 +281,20 @@ impl Tally {
         s.save_error = run.save_error.clone().or(s.save_error.take());
         self.chaos_ns.push(outcome.chaos_ns);
         self.commits.push(outcome.commits);
+        for stop in &outcome.excused {
+            let first = || Excused {
+                runs: 0,
+                seed: outcome.seed,
+                stop: stop.clone(),
+            };
+            let excused = self.excused.entry(stop.signature()).or_insert_with(first);
+            excused.runs += 1;
+            if outcome.seed < excused.seed {
+                (excused.seed, excused.stop) = (outcome.seed, stop.clone());
+            }
+        }
         if outcome.verdict != Verdict::Valid {
-            let runs = self.failures.entry(outcome.verdict.signature());
+            let runs = self.failures.entry(run.signature());
             runs.or_default().push(run);
         }
     }
@@ -290,12 +316,22 @@ impl Tally {
         s.messages_not_delivered = missing(|sweep| &sweep.messages, &s.messages);
         s.not_run = self.parts.iter().flat_map(Part::not_run).collect();
         s.failures = self.failures.into_iter().map(failure).collect();
-        s.failures.sort_by_key(|f| Reverse(f.count));
+        s.failures.sort_by_key(|f| (f.known, Reverse(f.count)));
+        s.excused = self.excused.into_values().collect();
+        s.excused.sort_by_key(|excused| Reverse(excused.runs));
         s
     }
 }
 
 impl SweepRun {
+    /// The name of the known finding, or else the signature of the verdict.
+    fn signature(&self) -> String {
+        self.outcome
+            .known
+            .clone()
+            .unwrap_or_else(|| self.outcome.verdict.signature())
+    }
+
     /// Returns the sort key of the run, which is independent of the order of completion.
     fn sort_key(&self) -> (u64, &str) {
         (self.outcome.seed, &self.replay)
@@ -343,13 +379,13 @@ fn failure((signature, mut runs): (String, Vec<SweepRun>)) -> Failure {
         count: runs.len() as u64,
         seeds,
         replay: first.replay.clone(),
+        known: first.outcome.known.is_some(),
         kept: runs
             .into_iter()
             .filter_map(|run| run.dir)
             .take(KEPT_PER_SIGNATURE)
             .collect(),
         seen: None,
-        known: false,
     }
 }
 
@@ -446,9 +482,16 @@ impl fmt::Display for SweepSummary {
         for gap in self.other_gaps() {
             writeln!(f, "not run    {gap}")?;
         }
-        // Coverage is printed only if no run failed. `--json` always includes it.
-        if self.failures.is_empty() {
+        // Coverage is printed only if there is no new failure. `--json` always includes it.
+        if self.failures.iter().all(|failure| failure.known) {
             self.print_coverage(f)?;
+        }
+        for Excused { runs, seed, stop } in &self.excused {
+            writeln!(
+                f,
+                "excused    {}, first seed {seed}: {stop}",
+                counted(*runs, "run")
+            )?;
         }
         for failure in &self.failures {
             let name = match &failure.seen {
@@ -556,7 +599,7 @@ impl SweepSummary {
             "{} seeds and {} events per CPU minute, {} times real time{checker}",
             self.runs * 60_000 / cpu_ms,
             self.events * 60_000 / cpu_ms,
-            self.virtual_ns / 1_000_000 / cpu_ms
+            ratio(self.virtual_ns, self.cpu_ns)
         )
     }
 }

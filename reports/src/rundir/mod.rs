@@ -27,8 +27,8 @@ mod trace;
 
 pub use event::{DiskCondition, Event, Role, ServerEvent, Zxid};
 pub use outcome::{
-    HALTED, OPERATOR_STOP, Ops, Outcome, SystemFile, Verdict, counted, counts, mask_numbers,
-    parse_stall_record, seconds, stall_record,
+    ExcusedStop, HALTED, OPERATOR_STOP, Ops, Outcome, SystemFile, Verdict, counted, counts,
+    mask_numbers, parse_stall_record, ratio, seconds, stall_record,
 };
 pub use scenario::{Cluster, Phases, Timing};
 pub use trace::{TraceDetail, TraceEvent, TraceKind, millionths};

@@ -164,6 +164,37 @@ impl fmt::Display for Ops {
     }
 }
 
+/// A panic or an error exit of a server that did not fail the run.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct ExcusedStop {
+    /// How the process ended, and why that is accepted.
+    pub what: String,
+    /// The line of output that most likely explains the stop. Empty if there was no output.
+    pub output: String,
+}
+
+impl ExcusedStop {
+    /// Returns a key that groups the stops which probably have the same cause.
+    pub fn signature(&self) -> String {
+        let text = if self.output.is_empty() {
+            &self.what
+        } else {
+            &self.output
+        };
+        let words = text.split(|c: char| !c.is_alphanumeric());
+        words
+            .filter(|word| !word.contains(char::is_numeric))
+            .collect()
+    }
+}
+
+impl fmt::Display for ExcusedStop {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let separator = if self.output.is_empty() { "" } else { ": " };
+        write!(f, "{}{separator}{}", self.what, self.output)
+    }
+}
+
 /// The file that describes a system of executables.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct SystemFile {
@@ -220,6 +251,15 @@ pub struct Outcome {
     /// that held are in `probes`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub unmet_assertions: Vec<String>,
+    /// One stop for each signature.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub excused: Vec<ExcusedStop>,
+    /// The name of the known finding that the failure matches.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub known: Option<String>,
+    /// Duration of the set-up, which precedes the phases of the scenario, in virtual time.
+    #[serde(default)]
+    pub setup_ns: u64,
     /// Set for a run of executables.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub system: Option<SystemFile>,
@@ -301,6 +341,12 @@ impl Outcome {
         for record in self.records() {
             line("", &format!("- {record}"));
         }
+        if let Some(name) = &self.known {
+            line("known", name);
+        }
+        for stop in &self.excused {
+            line("excused", &stop.to_string());
+        }
         if let Some(system) = &self.system {
             line("system", &system.to_string());
         }
@@ -336,11 +382,20 @@ impl Outcome {
         let (duration, events) = (seconds(self.virtual_ns), self.events);
         let noun = self.system.as_ref().map_or("events", |_| "system calls");
         let mut text = format!("{duration} of virtual time, {events} {noun}");
-        if let Some(speed) = self.virtual_ns.checked_div(self.cpu_ns) {
+        if self.cpu_ns > 0 {
+            let speed = ratio(self.virtual_ns, self.cpu_ns);
             let cpu = seconds(self.cpu_ns);
             text += &format!(", {cpu} of CPU time, {speed} times real time");
         }
         text
+    }
+}
+
+/// Formats a quotient, with two decimals if it is below ten.
+pub fn ratio(dividend: u64, divisor: u64) -> String {
+    match u128::from(dividend) * 100 / u128::from(divisor) {
+        hundredths @ ..1000 => format!("{}.{:02}", hundredths / 100, hundredths % 100),
+        hundredths => (hundredths / 100).to_string(),
     }
 }
 

@@ -2,11 +2,14 @@
 
 use crate::fs::DiskModel;
 use gamekeeper_linearizability::formats::ModelName;
+use gamekeeper_reports::rundir::{Outcome, Verdict};
 use gamekeeper_runner::scenario::ScenarioFile;
 use regex_lite::Regex;
-use serde::Deserialize;
+use serde::de::Error;
+use serde::{Deserialize, Deserializer};
 use std::collections::BTreeMap;
 use std::fs;
+use std::num::NonZeroU64;
 use std::path::{Component, Path, PathBuf};
 
 const SERVERS_MAX: usize = 9;
@@ -55,6 +58,10 @@ pub struct Config {
     #[serde(default, rename = "client")]
     clients: Vec<Node>,
     pub check: Option<Node>,
+    /// A machine whose command runs after the servers have started, and before clients and faults.
+    pub setup: Option<Node>,
+    #[serde(default)]
+    known: Vec<KnownFinding>,
     /// Real files and directories that appear read-only in the working directory of every machine.
     #[serde(default)]
     pub copy: Vec<PathBuf>,
@@ -79,6 +86,38 @@ pub struct Config {
     /// its files.
     #[serde(default = "default_memory_limit_mb")]
     pub memory_limit_mb: u32,
+    /// The budget of a run, in system calls of all machines.
+    #[serde(default = "default_limit::<5_000_000>")]
+    pub syscall_limit: NonZeroU64,
+    /// The budget of a run, in real CPU time.
+    #[serde(default = "default_limit::<300>")]
+    pub cpu_limit_s: NonZeroU64,
+}
+
+fn default_limit<const LIMIT: u64>() -> NonZeroU64 {
+    const { NonZeroU64::new(LIMIT).unwrap() }
+}
+
+/// A failure that a sweep counts without failing.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct KnownFinding {
+    name: String,
+    /// Searched for in the verdict and its records, joined by spaces.
+    #[serde(deserialize_with = "selective_pattern")]
+    pattern: Regex,
+}
+
+fn selective_pattern<'de, D: Deserializer<'de>>(from: D) -> Result<Regex, D::Error> {
+    match Regex::new(&String::deserialize(from)?) {
+        Ok(pattern) if !pattern.is_match("") => Ok(pattern),
+        Ok(_) => Err(D::Error::custom(
+            "`pattern` matches every failure; quote a part of the verdict",
+        )),
+        Err(error) => Err(D::Error::custom(format!(
+            "`pattern` is not a regular expression: {error}"
+        ))),
+    }
 }
 
 fn default_memory_limit_mb() -> u32 {
@@ -97,6 +136,10 @@ pub struct Phases {
     pub faults_ms: u64,
     /// How long every server must keep running after the faults.
     pub recovery_ms: u64,
+    /// The time after the faults within which an operation must succeed. 0 disables the check.
+    pub recovery_limit_ms: u64,
+    /// The time within which all set-up commands must succeed.
+    pub setup_ms: u64,
     /// The time within which the clients that have `wait` set must exit. The same timeout then
     /// applies to the final check.
     pub finish_ms: u64,
@@ -108,6 +151,8 @@ impl Default for Phases {
             warmup_ms: 2_000,
             faults_ms: 20_000,
             recovery_ms: 5_000,
+            recovery_limit_ms: 60_000,
+            setup_ms: 60_000,
             finish_ms: 60_000,
         }
     }
@@ -120,6 +165,8 @@ pub struct Node {
     #[serde(default = "one")]
     count: usize,
     pub command: String,
+    /// For a server: a command that prepares its empty disk.
+    pub setup: Option<String>,
     #[serde(default)]
     pub env: BTreeMap<String, String>,
     /// The contents of files, by path.
@@ -171,6 +218,7 @@ impl Node {
         };
         Node {
             command: expand(&self.command),
+            setup: self.setup.as_ref().map(expand),
             env: expand_all(&self.env),
             files: expand_all(&self.files),
             data: self.data.iter().map(expand).collect(),
@@ -224,8 +272,10 @@ impl Node {
             "`allow_panics` applies only to servers".into()
         } else if self.wait && section != "[[client]]" {
             "`wait` applies only to clients".into()
-        } else if self.count > 1 && section == "[check]" {
-            "the check runs on one machine; remove `count`".into()
+        } else if self.setup.is_some() && section != "[[server]]" {
+            "`setup` applies only to servers; to create a schema, add a [setup] section".into()
+        } else if self.count > 1 && !section.starts_with("[[") {
+            "the command runs on one machine; remove `count`".into()
         } else {
             return Ok(());
         };
@@ -272,6 +322,17 @@ impl Config {
         machines(&self.clients)
     }
 
+    /// Returns the name of the first known finding that matches the failure of a run.
+    pub fn known_finding(&self, outcome: &Outcome) -> Option<String> {
+        let records = outcome.records().iter().map(|record| format!(" {record}"));
+        let text = format!("{}{}", outcome.verdict, records.collect::<String>());
+        let found = self
+            .known
+            .iter()
+            .find(|known| known.pattern.is_match(&text))?;
+        (outcome.verdict != Verdict::Valid).then(|| found.name.clone())
+    }
+
     /// True if faults of this kind are generated.
     pub fn generates(&self, kind: &str) -> bool {
         let is_in = |list: &[String]| list.iter().any(|listed| listed == kind);
@@ -296,6 +357,7 @@ impl Config {
             ("[[server]]", &self.servers[..]),
             ("[[client]]", &self.clients),
             ("[check]", self.check.as_slice()),
+            ("[setup]", self.setup.as_slice()),
         ] {
             nodes
                 .iter()
@@ -338,10 +400,19 @@ impl Config {
             faults_ms,
             recovery_ms,
             finish_ms,
+            recovery_limit_ms,
+            setup_ms,
         } = self.phases;
-        if [warmup_ms, faults_ms, recovery_ms, finish_ms]
-            .iter()
-            .any(|ms| !(1..=PHASE_MS_MAX).contains(ms))
+        if [
+            warmup_ms,
+            faults_ms,
+            recovery_ms,
+            finish_ms,
+            setup_ms,
+            recovery_limit_ms.max(1),
+        ]
+        .iter()
+        .any(|ms| !(1..=PHASE_MS_MAX).contains(ms))
         {
             return Err(format!(
                 "[phases]: each duration must be 1 to {PHASE_MS_MAX} ms"
@@ -359,7 +430,7 @@ fn describe(text: &str, error: &toml::de::Error) -> String {
         + 1;
     let hint = match error.message() {
         message if message.contains("map, expected a sequence") => {
-            "; write [[server]] and [[client]] with double brackets"
+            "; write [[server]], [[client]] and [[known]] with double brackets"
         }
         message if message.starts_with("unknown field") && message.contains("`command`") => {
             "; keys of the whole system must come before the first section"

@@ -104,8 +104,23 @@ pub struct History {
     /// The number of each history process, keyed by its machine, that machine's start count, and
     /// the `process` value that it prints.
     processes: BTreeMap<(String, u64, String), usize>,
-    /// The processes with an operation in flight.
-    pending: BTreeSet<usize>,
+    /// The processes with an operation in flight, and the time of its invocation.
+    pending: BTreeMap<usize, u64>,
+    /// By the name of the machine.
+    activity: BTreeMap<String, Activity>,
+    last_success_ns: Option<u64>,
+}
+
+/// The last line of the history that a machine has printed.
+pub struct Activity {
+    /// The index of the line.
+    pub last: usize,
+    pub printed_ns: u64,
+    /// Whether the line is an `ok`.
+    pub has_succeeded: bool,
+    /// The start count of the machine, and the operations that were in flight in that start.
+    pub start: u64,
+    pub in_flight: u64,
 }
 
 impl History {
@@ -161,12 +176,12 @@ impl History {
                 let process = *self.processes.entry(name).or_insert(next);
                 if event.r#type == Type::Invoke {
                     invoked.insert(process);
-                    if !self.pending.insert(process) {
+                    if self.pending.insert(process, time_ns).is_some() {
                         let what = "invoked an operation while another was in flight; give each thread its own `process`, \
                                     and print `info` after a timeout";
                         return Err(malformed(what, &line));
                     }
-                } else if !self.pending.remove(&process) {
+                } else if !self.pending.contains_key(&process) {
                     return Err(malformed(
                         "completed an operation that it had not invoked",
                         &line,
@@ -178,10 +193,56 @@ impl History {
                 }
                 (event.process, event.time, event.host) =
                     (process.into(), time_ns.into(), host.into());
+                self.track(host, start, time_ns, process, event.r#type);
                 self.events.push(event);
             }
         }
         Ok(others)
+    }
+
+    fn track(&mut self, host: &str, start: u64, time_ns: u64, process: usize, r#type: Type) {
+        let before = self.activity(host).filter(|it| it.start == start);
+        let mut in_flight = before.map_or(0, |it| it.in_flight);
+        let has_succeeded = r#type == Type::Ok;
+        if r#type == Type::Invoke {
+            in_flight += 1;
+        } else {
+            in_flight -= 1;
+            let invoked_ns = self.pending.remove(&process).filter(|_| has_succeeded);
+            self.last_success_ns = self.last_success_ns.max(invoked_ns);
+        }
+        let activity = Activity {
+            last: self.events.len(),
+            printed_ns: time_ns,
+            has_succeeded,
+            start,
+            in_flight,
+        };
+        self.activity.insert(host.into(), activity);
+    }
+
+    pub fn activity(&self, host: &str) -> Option<&Activity> {
+        self.activity.get(host)
+    }
+
+    /// The latest invocation time of a successful operation.
+    pub fn last_success_ns(&self) -> Option<u64> {
+        self.last_success_ns
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.events.is_empty()
+    }
+
+    /// Cites a line of the history in a verdict.
+    pub fn cite(&self, index: usize) -> String {
+        let record = self.events[index].record();
+        format!(
+            "process {} at {} s: {}",
+            record.process,
+            seconds(record.time),
+            record.text
+        )
     }
 
     pub fn to_json_lines(&self) -> Vec<u8> {
@@ -316,6 +377,10 @@ impl Interpreter for JsonHistory {
             "server crashed" => (
                 "no server dies from a signal, panics, or fails before the first fault",
                 "a failed assertion or a memory error",
+            ),
+            crate::conductor::RECOVERY => (
+                "if the workload keeps trying after the faults, an operation succeeds within `recovery_limit_ms`",
+                "a deadlock, an election that cannot end, or a client that never times out or reconnects",
             ),
             "out of memory" => (
                 "the processes and the files of a run fit into `memory_limit_mb`",

@@ -205,6 +205,7 @@ fn install_real(fs: &FileSystem, real: &Path, at: &Path) -> Result<()> {
 fn hidden_inputs(config: &Config, node: &Node) -> BTreeSet<PathBuf> {
     let texts = [&node.command]
         .into_iter()
+        .chain(&node.setup)
         .chain(node.env.values())
         .chain(node.files.values());
     let words =

@@ -11,7 +11,7 @@
 //! | `conductor` | runs the phases of one run, restarts servers, and decides the verdict |
 //! | `restarts` | generates faults that hit a server while it starts or stops |
 //! | `faults` | applies the faults of the nemesis to the machines |
-//! | `history`, `assertions`, `inputs` | interpret what the processes print and read |
+//! | `history`, `assertions`, `sanitizer`, `inputs` | interpret what the processes print and read |
 //! | `machine`, `image` | one machine and its initial files |
 //! | `kernel` | the system calls |
 //! | `fs` | the file system, the disk and its power cuts |
@@ -31,6 +31,7 @@ mod inputs;
 mod kernel;
 mod machine;
 mod restarts;
+mod sanitizer;
 mod system;
 
 pub use history::JsonHistory;

@@ -3,6 +3,7 @@
 
 use crate::fs::{Disk, DiskModel, FileSystem, Inode, InodeId, Time};
 use crate::image::Image;
+use crate::inputs::Inputs;
 use crate::kernel::{Event, Kernel, Segments, SyscallFilter, TimeWait};
 use gamekeeper_io::simulated::mix;
 use gamekeeper_runner::plan::CrashPoint;
@@ -13,10 +14,10 @@ use gamekeeper_world::random::{RandomStream, fork};
 use gamekeeper_world::{HostId, SimRuntime, World};
 use nix::errno::Errno;
 use std::cell::{Cell, RefCell, RefMut};
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
 use std::net::Ipv4Addr;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::rc::{Rc, Weak};
 use std::task::Waker;
 
@@ -48,7 +49,7 @@ pub struct Shared {
     pub digest: Cell<u64>,
     pub calls: Cell<u64>,
     /// The real files and directories that were read.
-    pub inputs: RefCell<BTreeSet<PathBuf>>,
+    pub inputs: RefCell<Inputs>,
     pub written: RefCell<Written>,
 }
 
@@ -108,6 +109,12 @@ pub struct Machine {
     pub is_terminating: Cell<bool>,
     /// Whether a process has seen a fault of the disk since the machine's command was started.
     pub has_seen_disk_fault: Cell<bool>,
+    /// Whether the `setup` command has completed on this disk.
+    pub is_set_up: Cell<bool>,
+    /// When a process last called `connect`.
+    pub connected_ns: Cell<Option<u64>>,
+    /// The number of system calls.
+    pub calls: Cell<u64>,
     pub segments: RefCell<Segments>,
     pub time_wait: RefCell<TimeWait>,
     shared: Rc<Shared>,
@@ -141,6 +148,9 @@ impl Machine {
             host,
             is_terminating: Cell::new(false),
             has_seen_disk_fault: Cell::new(false),
+            is_set_up: Cell::new(false),
+            connected_ns: Cell::new(None),
+            calls: Cell::new(0),
             segments: RefCell::default(),
             time_wait: RefCell::default(),
             shared: shared.clone(),
@@ -233,6 +243,7 @@ impl Machine {
 
     /// Gives a stopped machine an empty disk.
     pub fn replace_disk(&self) {
+        self.is_set_up.set(false);
         self.file_system.take();
         self.segments.take();
         self.time_wait.take();
@@ -394,6 +405,7 @@ impl Machine {
             .digest
             .update(|digest| mix(mix(digest ^ place) ^ result as u64));
         self.shared.calls.update(|calls| calls + 1);
+        self.calls.update(|calls| calls + 1);
     }
 
     pub fn record_data(&self, data: &[u8]) {
@@ -403,6 +415,6 @@ impl Machine {
     }
 
     pub fn record_input(&self, path: &Path) {
-        self.shared.inputs.borrow_mut().insert(path.into());
+        self.shared.inputs.borrow_mut().record(path);
     }
 }

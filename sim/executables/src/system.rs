@@ -1,10 +1,10 @@
 //! The executables of a system file as a system under test for the runner.
 
-use crate::conductor::{Conductor, Export, Observation};
+use crate::conductor::{Conductor, Export, Observation, RECOVERY};
 use crate::config::Config;
 use crate::fs::DiskModel;
 use crate::history::JsonHistory;
-use crate::{inputs, restarts};
+use crate::restarts;
 use gamekeeper_reports::rundir::{Cluster, SystemFile, Verdict};
 use gamekeeper_reports::system::Interpreter;
 use gamekeeper_runner::plan::{CrashPoint, Fault, KillMode, PlannedFault, Target, generate};
@@ -84,19 +84,26 @@ impl Executables {
             Ok(finished) => {
                 let mut finished = finished?;
                 run = finished.run;
-                if run.outcome.verdict == Verdict::Valid {
-                    run.outcome.verdict = finished.history.check(&self.config);
+                let verdict = &mut run.outcome.verdict;
+                if *verdict == Verdict::Valid {
+                    *verdict = finished.history.check(&self.config);
+                } else if matches!(verdict, Verdict::Invalid { property, .. } if property == RECOVERY)
+                    && let violation @ Verdict::Invalid { .. } =
+                        finished.history.check(&self.config)
+                {
+                    // A lost write matters more than the outage that follows it.
+                    *verdict = violation;
                 }
                 if keep == Keep::Everything {
                     run.history = finished.history.to_json_lines();
-                    finished
-                        .inputs
-                        .extend([self.config.path.clone(), DYNAMIC_LOADER.into()]);
-                    run.inputs = inputs::hashes(finished.inputs);
                 }
+                finished.inputs.record(&self.config.path);
+                finished.inputs.record(Path::new(DYNAMIC_LOADER));
+                run.inputs = finished.inputs.finish();
             }
             Err(panic) => run.outcome.verdict = panicked(panic),
         }
+        run.outcome.known = self.config.known_finding(&run.outcome);
         run.outcome.cpu_ns = tracer.cpu_time().as_nanos() as u64;
         run.outcome.system = Some(SystemFile {
             path: self.config.path.display().to_string(),
@@ -119,7 +126,12 @@ impl Executables {
     /// Checks that a machine with this name exists.
     fn check_host(&self, name: &str) -> Result<(), String> {
         let servers = (1..=self.config.servers().count()).map(|id| format!("s{id}"));
-        let clients = self.config.clients().chain(&self.config.check).count();
+        let clients = self
+            .config
+            .clients()
+            .chain(&self.config.check)
+            .chain(&self.config.setup)
+            .count();
         let names: Vec<String> = servers
             .chain((1..=clients).map(|id| format!("c{id}")))
             .collect();

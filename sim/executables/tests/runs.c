@@ -3,6 +3,8 @@
 #include <arpa/inet.h>
 #include <cpuid.h>
 #include <fcntl.h>
+#include <setjmp.h>
+#include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -49,10 +51,23 @@ static void listen_without_reuse(void) {
     pause();
 }
 
+static sigjmp_buf after_fault;
+static void abort_on_signal(int signal) { abort(); }
+static void jump_on_signal(int signal) { siglongjmp(after_fault, 1); }
+
+// Makes an invalid memory access, and aborts if the handler recovers from it.
+static void handle_fault(void (*handler)(int)) {
+    signal(SIGSEGV, handler);
+    if (!sigsetjmp(after_fault, 1)) *(volatile int *)8 = 1;
+    abort();
+}
+
 int main(int argc, char **argv) {
     if (argc == 4) escape(argv[2], atoi(argv[3]));
     if (strcmp(argv[1], "random") == 0) print_random();
     if (strcmp(argv[1], "fault") == 0) *(volatile int *)8 = 1;
+    if (strcmp(argv[1], "abort-in-handler") == 0) handle_fault(abort_on_signal);
+    if (strcmp(argv[1], "abort-after-handler") == 0) handle_fault(jump_on_signal);
     if (strcmp(argv[1], "unsupported") == 0) syscall(SYS_swapoff, "/");
     if (strcmp(argv[1], "listen") == 0) listen_without_reuse();
     if (strcmp(argv[1], "clone") == 0) syscall(SYS_clone, 0, 0, 0, 0, 0);

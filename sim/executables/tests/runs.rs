@@ -11,7 +11,7 @@ mod common;
 use gamekeeper_executables::{Executables, Settings};
 use gamekeeper_reports::rundir::Verdict;
 use gamekeeper_runner::scenario::{INTENSITY_NORMAL, Scenario, ScenarioFile};
-use gamekeeper_runner::{Inspection, Keep, Run, System, rundir, shrink};
+use gamekeeper_runner::{Inspection, Keep, Run, System, rundir, shrink, sweep};
 use std::fs;
 use std::net::TcpListener;
 use std::path::{Path, PathBuf};
@@ -77,6 +77,26 @@ fn each_kind_of_failure_has_its_verdict() {
     for (text, verdict, record) in [
         (client("true"), "valid", ""),
         (server("sleep 1000 &"), "valid", ""),
+        (
+            format!("{IDLE}setup = 'echo why; false'"),
+            "invalid: setup failed",
+            "output: why",
+        ),
+        (
+            format!("{IDLE}[setup]\ncommand = 'echo why; false'"),
+            "invalid: setup failed",
+            "output: why",
+        ),
+        (
+            format!("syscall_limit = 999\n{}", server("yes > /dev/null")),
+            "unknown: the run exceeded",
+            "999 of them on s1",
+        ),
+        (
+            format!("cpu_limit_s = 1\n{}", server("md5sum /dev/zero")),
+            "unknown: the run exceeded",
+            "cpu_limit_s",
+        ),
         (
             client("echo why; exit 3"),
             "invalid: client failed",
@@ -207,6 +227,19 @@ fn panic_during_the_faults_is_a_crash_unless_it_is_allowed_or_follows_a_disk_err
         ("exit 2", "", "break-connections", "valid"),
         (GO, "allow_panics = true", "break-connections", "valid"),
         (GO, "", "write-error", "valid"),
+        ("kill -ABRT $$", "", "break-connections", crashed),
+        (
+            "kill -ABRT $$",
+            "allow_panics = true",
+            "break-connections",
+            "valid",
+        ),
+        (
+            "{dir}/misbehave abort-after-handler; exit",
+            "",
+            "write-error",
+            "valid",
+        ),
         // A disk error excuses a panic only until the server restarts.
         ("rm once; exit 101", "", "write-error", crashed),
     ] {
@@ -226,7 +259,140 @@ fn panic_during_the_faults_is_a_crash_unless_it_is_allowed_or_follows_a_disk_err
             failure == GO && expected == crashed
         );
         assert_eq!(records.contains("after a panic"), expected == crashed);
+        assert!(
+            expected == crashed || outcome.excused.len() == 1,
+            "{outcome:?}"
+        );
     }
+}
+
+#[test]
+fn nothing_excuses_a_memory_error() {
+    for failure in [
+        "{dir}/misbehave fault",
+        "{dir}/misbehave abort-in-handler",
+        "echo 'panic: runtime error: invalid memory address or nil pointer dereference'; exit 2",
+        "echo 'a.c:1:2: runtime error: division by zero'; sleep 1000",
+        "echo '==1==ERROR: AddressSanitizer: SEGV' > /tmp/log; exit 1",
+    ] {
+        let text = format!(
+            "[[server]]\nallow_panics = true\ncommand = '''[ -e file ] && exec sleep 1000; sleep 3; echo > file; {failure}'''"
+        );
+        let Some((system, _)) = system("memory", &text) else {
+            return;
+        };
+        let run = run(
+            &system,
+            "{ at_ms = 1, fault = { kind = 'write-error', target = 'server 1' } }",
+        );
+        assert_eq!(
+            run.outcome.verdict.to_string(),
+            "invalid: server crashed",
+            "{failure}"
+        );
+    }
+}
+
+const POWER_CUT: &str = "{ at_ms = 1, for_ms = 1, fault = { kind = 'kill', target = 'server 1', death = 'power-cut' } }";
+
+#[test]
+fn workload_that_keeps_trying_must_succeed_within_the_limit() {
+    const RETRY: &str = "while sleep 5; do op invoke; op info; done";
+    const SLOW: &str = "op invoke; sleep 70; op ok";
+    for (later, key, expected) in [
+        (RETRY, "", "invalid: recovery"),
+        (RETRY, "recovery_limit_ms = 0", "valid"),
+        ("op invoke", "", "invalid: recovery"),
+        (
+            "while sleep 5; do bash -c ': > /dev/tcp/s1/1'; done",
+            "",
+            "invalid: recovery",
+        ),
+        ("sleep 20; op invoke; op info", "", "valid"),
+        (&format!("sleep 20; {SLOW}"), "", "invalid: recovery"),
+        (
+            &format!("sleep 20; {SLOW}"),
+            "recovery_limit_ms = 80000",
+            "valid",
+        ),
+    ] {
+        let op = r#"op() { echo "{\"type\":\"$1\",\"f\":\"read\"}"; }"#;
+        let text = format!(
+            "[phases]\n{key}\n{IDLE}[[client]]\ncommand = '''{op}; op invoke; op ok; sleep 3; {later}; sleep 1000'''"
+        );
+        let Some((system, _)) = system("recovery", &text) else {
+            return;
+        };
+        assert_eq!(
+            run(&system, POWER_CUT).outcome.verdict.to_string(),
+            expected,
+            "{text}"
+        );
+    }
+}
+
+#[test]
+fn set_up_precedes_clients_and_faults_and_is_durable() {
+    let text = "disk_model = 'posix'
+        [[server]]
+        setup = 'sleep 10; echo {host} > made'
+        command = 'cat made && sleep 1000'
+        [setup]
+        command = '[ -e tried ] && echo schema || { : > tried; false; }'
+        [[client]]
+        command = 'echo client'";
+    let Some((system, _)) = system("setup", text) else {
+        return;
+    };
+    let run = run(&system, POWER_CUT);
+    let output = run
+        .trace
+        .lines()
+        .filter_map(|line| Some(line.split_once("| ")?.1));
+    assert_eq!(Vec::from_iter(output), ["s1", "schema", "client", "s1"]);
+    assert_eq!(run.outcome.verdict, Verdict::Valid);
+}
+
+#[test]
+fn sweep_counts_known_findings_and_fails_for_others() {
+    for (pattern, code, line) in [
+        ("client failed.*boom", 0, "known      2 x bug 7"),
+        ("bang", 1, "failure    1 x"),
+    ] {
+        let text = format!(
+            "{IDLE}[[client]]\ncommand = 'echo boom; false'\n[[known]]\nname = 'bug 7'\npattern = '{pattern}'"
+        );
+        let Some((_, dir)) = system("known", &text) else {
+            return;
+        };
+        let args = "--system system.toml sweep --seeds 0..2 --jobs 1 --stop-at-first".split(' ');
+        let output = Command::new(env!("CARGO_BIN_EXE_sim-exec"))
+            .current_dir(dir)
+            .args(args)
+            .output()
+            .unwrap();
+        assert_eq!(output.status.code(), Some(code));
+        assert!(
+            String::from_utf8_lossy(&output.stdout).contains(line),
+            "{output:?}"
+        );
+    }
+}
+
+#[test]
+fn determinism_verdict_names_the_file_that_changed() {
+    let Some((system, dir)) = system("changed", &format!("{IDLE}setup = 'cat {{dir}}/input'"))
+    else {
+        return;
+    };
+    fs::write(dir.join("input"), "old").unwrap();
+    let first = run(&system, "");
+    fs::write(dir.join("input"), "newer").unwrap();
+    let outcome = sweep::run_again(&system, &planned(&system, ""), first).outcome;
+    assert!(
+        outcome.records()[0].contains("/input changed"),
+        "{outcome:?}"
+    );
 }
 
 #[test]

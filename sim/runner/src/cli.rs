@@ -16,14 +16,16 @@ use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand};
 use gamekeeper_reports::cli::{RunArguments, check_output, print, print_error};
 use gamekeeper_reports::lanes::Lanes;
 use gamekeeper_reports::results::SHARDS_MAX;
-use gamekeeper_reports::rundir::{RunDir, counted, seconds};
+use gamekeeper_reports::rundir::{RunDir, Verdict, counted, seconds};
 use gamekeeper_reports::summary::Summary;
 use gamekeeper_reports::system::Interpreter;
 use indicatif::{ProgressBar, ProgressStyle};
+use signal_hook::consts::{SIGINT, SIGTERM};
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
-use std::sync::OnceLock;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, LazyLock, OnceLock};
 use std::thread;
 
 macro_rules! out {
@@ -42,6 +44,14 @@ fn put(text: std::fmt::Arguments<'_>) {
     if let Err(error) = print(&text.to_string()) {
         OUTPUT_ERROR.get_or_init(|| error);
     }
+}
+
+static INTERRUPTED: LazyLock<Arc<AtomicBool>> = LazyLock::new(Arc::default);
+
+/// True once a single run of executables has received SIGINT or SIGTERM. The run must then end, so
+/// that its run directory is written.
+pub fn is_interrupted() -> bool {
+    INTERRUPTED.load(Ordering::Relaxed)
 }
 
 const SCENARIO_BYTES_MAX: u64 = 4 << 20;
@@ -145,7 +155,7 @@ struct SweepArgs {
     /// Execute this many runs in parallel (default: the number of CPUs).
     #[arg(long, value_parser = clap::value_parser!(u64).range(1..=1024))]
     jobs: Option<u64>,
-    /// Skip the runs that are already in the results file, if it exists.
+    /// Skip the runs that are already in the results file. --seeds may extend its range.
     #[arg(long)]
     resume: bool,
     /// Start no new run after this many minutes.
@@ -314,12 +324,18 @@ fn run(system: &impl System, args: &RunArgs) -> Result<u8, String> {
     } else if !args.json {
         outln!("{}", scenario.headline());
     }
-    let keep = match args.out {
-        Some(_) => Keep::Everything,
-        None => Keep::Outcome,
-    };
+    if system.file().is_some() {
+        for signal in [SIGINT, SIGTERM] {
+            signal_hook::flag::register(signal, INTERRUPTED.clone())
+                .map_err(|error| format!("cannot install signal handlers: {error}"))?;
+        }
+    }
+    let keep = args
+        .out
+        .as_ref()
+        .map_or(sweep::first_keep(system), |_| Keep::Everything);
     let mut run = system.run(&scenario, keep);
-    if run.outcome.verdict.exit_code() != 0 && keep == Keep::Outcome {
+    if run.outcome.verdict.exit_code() != 0 && args.out.is_none() {
         run = sweep::run_again(system, &scenario, run);
     }
     let code = run.outcome.verdict.exit_code();
@@ -393,6 +409,11 @@ fn print_failure(system: &impl System, dir: &Path) -> Result<(), String> {
 /// Prints the events before the violation of a saved run, if it has one.
 fn print_timeline(system: &impl System, dir: &Path) -> Result<(), String> {
     let run = gamekeeper_reports::read::read(dir, system.interpreter())?;
+    // The events of one run do not explain why another run differed.
+    if matches!(&run.outcome.verdict, Verdict::Invalid { property, .. } if property == sweep::DETERMINISM)
+    {
+        return Ok(());
+    }
     out!("{}", Summary::of(&run, &Lanes::of(&run)).timeline_text());
     Ok(())
 }
@@ -436,7 +457,11 @@ fn run_sweep(system: &impl System, args: &SweepArgs) -> Result<u8, String> {
     }
     let code = summary.exit_code();
     // Show the run with the fewest faults among those saved for the first failure.
-    let kept = summary.failures.first().map(|failure| failure.kept.iter());
+    let kept = summary
+        .failures
+        .iter()
+        .find(|failure| !failure.known)
+        .map(|failure| failure.kept.iter());
     let faults = |dir: &&String| {
         let outcome = RunDir::open(Path::new(dir)).and_then(|dir| dir.outcome());
         outcome.map_or(u64::MAX, |outcome| outcome.faults.values().sum())

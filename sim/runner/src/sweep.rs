@@ -28,6 +28,12 @@ use std::time::{Duration, Instant};
 /// a multiple of it.
 const REPEATED_ONE_IN: u64 = 11;
 
+pub(crate) const DETERMINISM: &str = "determinism";
+const CHANGED_FILES_LISTED: usize = 5;
+
+/// How often a sweep prints its progress if it has no progress bar.
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(30);
+
 /// How often a sweep checks whether it has been interrupted.
 const INTERRUPTION_POLL: Duration = Duration::from_millis(50);
 
@@ -126,7 +132,16 @@ pub fn sweep(system: &impl System, options: &SweepOptions) -> Result<SweepSummar
                 })
             })
             .collect();
+        let mut shown = Instant::now();
         while ended.recv_timeout(INTERRUPTION_POLL) == Err(RecvTimeoutError::Timeout) {
+            if bar.is_hidden() && !options.quiet && shown.elapsed() >= PROGRESS_INTERVAL {
+                shown = Instant::now();
+                print_error(&format!(
+                    "{} of {left} runs, {}",
+                    bar.position(),
+                    bar.message()
+                ));
+            }
             if interrupted.load(Ordering::Relaxed) {
                 bar.suspend(|| report_running(&running()));
                 break;
@@ -211,12 +226,13 @@ fn run_one(
         return Ok(false);
     }
     let scenario = scenario_of(system, options, named, seed)?;
-    let mut run = system.run(&scenario, Keep::Outcome);
+    let mut run = system.run(&scenario, first_keep(system));
     let is_sampled = (seed - options.seeds.0).is_multiple_of(REPEATED_ONE_IN);
     if run.outcome.verdict != Verdict::Valid || is_sampled && system.file().is_some() {
         run = run_again(system, &scenario, run);
     }
-    let is_violation = matches!(run.outcome.verdict, Verdict::Invalid { .. });
+    let is_violation =
+        matches!(run.outcome.verdict, Verdict::Invalid { .. }) && run.outcome.known.is_none();
     let mut result = SweepRun {
         outcome: run.outcome.clone(),
         scenario: name.map(str::to_string),
@@ -263,21 +279,59 @@ fn coverage<S>(scenario: &Scenario<S>, outcome: &Outcome) -> Vec<String> {
     happened.map(|(name, _)| name.to_string()).collect()
 }
 
+/// What the first execution of a scenario records. A run of executables that exceeds its budget is
+/// not repeated, and recording is a small part of its cost.
+pub(crate) fn first_keep(system: &impl System) -> Keep {
+    system.file().map_or(Keep::Outcome, |_| Keep::Everything)
+}
+
 /// Repeats a run and records everything. If the fingerprint differs, that is reported instead of
 /// the original verdict, because the simulator must be deterministic.
 pub fn run_again<S: System>(system: &S, scenario: &Scenario<S::Settings>, first: Run) -> Run {
+    let is_unfinished = |run: &Run| {
+        system.file().is_some() && matches!(run.outcome.verdict, Verdict::Unknown { .. })
+    };
+    if is_unfinished(&first) {
+        return first;
+    }
     let mut again = system.run(scenario, Keep::Everything);
+    if is_unfinished(&again) {
+        return first;
+    }
     let (was, is) = (&first.outcome.fingerprint, &again.outcome.fingerprint);
     if was != is {
         let [before, now] = [&first, &again].map(|run| run.outcome.verdict.signature());
-        let records = vec![
+        let mut records = changed_files(&first, &again);
+        records.extend([
             format!("the first run had fingerprint {was}, the replay {is}"),
             format!("the verdict of the first run was {before}"),
             format!("the verdict of the replay was {now}"),
-        ];
-        again.outcome.verdict = Verdict::invalid("determinism", records);
+        ]);
+        again.outcome.verdict = Verdict::invalid(DETERMINISM, records);
+        again.outcome.known = None;
     }
     again
+}
+
+/// Describes the real files that differ between two runs, or else those that only one has read.
+fn changed_files(first: &Run, again: &Run) -> Vec<String> {
+    let (mut changed, mut unshared) = (Vec::new(), Vec::new());
+    for path in BTreeSet::from_iter(first.inputs.keys().chain(again.inputs.keys())) {
+        match first.inputs.get(path).zip(again.inputs.get(path)) {
+            Some((was, is)) if was == is => {}
+            Some(_) => changed.push(format!(
+                "the file {path} changed between the two runs; run the seed again"
+            )),
+            None => unshared.push(format!("only one of the two runs read the file {path}")),
+        }
+    }
+    let mut records = if changed.is_empty() {
+        unshared
+    } else {
+        changed
+    };
+    records.truncate(CHANGED_FILES_LISTED);
+    records
 }
 
 fn scenario_of<S: System>(
@@ -295,7 +349,7 @@ fn scenario_of<S: System>(
 }
 
 fn progress_bar(runs: u64, quiet: bool) -> ProgressBar {
-    let bar = ProgressBar::new(runs);
+    let bar = ProgressBar::new(runs).with_message("0 failures");
     if quiet {
         bar.set_draw_target(ProgressDrawTarget::hidden());
     }

@@ -31,7 +31,7 @@ const READS_PER_STOP: u64 = 128;
 const MEMORY_TICKS: u64 = 5;
 
 thread_local! {
-    /// The number of timer ticks since this thread's tracer last measured the memory in use.
+    /// The number of timer ticks that this thread has received.
     static TICKS: AtomicU64 = const { AtomicU64::new(0) };
 }
 
@@ -66,6 +66,8 @@ pub struct Tracer {
     pub(crate) ended_cpu: Cell<Duration>,
     /// The state of the emulated `rdrand`. `None` if the instruction is hidden instead.
     pub(crate) rdrand: Cell<Option<u64>>,
+    /// The value of `TICKS` when the memory in use was last measured.
+    measured_ticks: Cell<u64>,
     cpu: usize,
     _tick: Timer,
 }
@@ -100,6 +102,7 @@ impl Tracer {
             processes: RefCell::default(),
             ended_cpu: Cell::default(),
             rdrand: Cell::default(),
+            measured_ticks: Cell::default(),
             cpu,
             _tick: tick,
         }))
@@ -131,7 +134,7 @@ impl Tracer {
 
     /// Measures the memory of all processes if that is due. Returns true if it exceeds the limit.
     pub(crate) fn measure_memory(&self) -> bool {
-        if TICKS.with(|ticks| ticks.load(Relaxed)) < MEMORY_TICKS {
+        if ticks() - self.measured_ticks.get() < MEMORY_TICKS {
             return false;
         }
         let mut known = self.processes.borrow_mut();
@@ -143,16 +146,26 @@ impl Tracer {
         // Check the resident size first because it is cheap to read, although it counts a shared
         // page once for each process.
         let is_exceeded = exceeds(Process::resident_bytes) && exceeds(Process::proportional_bytes);
-        TICKS.with(|ticks| ticks.store(0, Relaxed));
+        self.measured_ticks.set(ticks());
         is_exceeded
     }
 
-    /// Returns the real CPU time of the tracer's thread and of the processes that have ended.
+    /// Returns roughly how long the tracer has existed. Within a simulation, `Instant` is virtual.
+    pub fn real_time(&self) -> Duration {
+        TICK * ticks() as u32
+    }
+
+    /// Returns the real CPU time of the tracer's thread and of all its processes.
     pub fn cpu_time(&self) -> Duration {
         let own_us = getrusage(UsageWho::RUSAGE_THREAD).map_or(0, |usage| {
             (usage.user_time() + usage.system_time()).num_microseconds()
         });
-        self.ended_cpu.get() + Duration::from_micros(own_us as u64)
+        let processes = self.processes.borrow();
+        let running = processes
+            .iter()
+            .filter_map(Weak::upgrade)
+            .map(|it| it.cpu_time());
+        running.sum::<Duration>() + self.ended_cpu.get() + Duration::from_micros(own_us as u64)
     }
 }
 
@@ -165,6 +178,10 @@ impl Drop for Tracer {
             in_use.swap_remove(index);
         }
     }
+}
+
+fn ticks() -> u64 {
+    TICKS.with(|ticks| ticks.load(Relaxed))
 }
 
 fn pin_to_least_used_cpu() -> Result<usize> {

@@ -1,9 +1,11 @@
 //! Reacts to what the kernels report: output, assertions and exits.
 
 use super::members::{Member, Part};
-use super::{Action, Checked, Conductor, NS_PER_MS, OUT_OF_MEMORY};
+use super::output::{Ending, Output};
+use super::{Action, Checked, Conductor, NS_PER_MS, OUT_OF_MEMORY, SETUP_FAILED};
 use crate::kernel::{Event, Status};
-use gamekeeper_reports::rundir::{self, Role, ServerEvent, Verdict};
+use crate::sanitizer;
+use gamekeeper_reports::rundir::{self, ExcusedStop, Role, ServerEvent, Verdict};
 
 /// The delay before a server that has exited is restarted. It doubles with each consecutive exit.
 const RESTART_NS: u64 = 50 * NS_PER_MS;
@@ -15,6 +17,7 @@ const STARTED_NS: u64 = 1_000 * NS_PER_MS;
 const STABLE_NS: u64 = 5_000 * NS_PER_MS;
 /// A server that exits this many times in the absence of faults fails the run.
 const EXITS_MAX: u32 = 3;
+const SERVER_CRASHED: &str = "server crashed";
 
 impl Conductor<'_> {
     pub(super) fn handle(&mut self, index: usize, event: Event) -> Checked {
@@ -42,6 +45,33 @@ impl Conductor<'_> {
                 self.schedule(server, delay_ns, Action::KillAtCrashPoint);
                 Ok(())
             }
+            (Event::FatalAccess(process), Part::Server(_)) => {
+                let what = format!("{process} ended in its handler for an invalid memory access");
+                Err(self.failure(member, SERVER_CRASHED, &what))
+            }
+            (
+                Event::Exited {
+                    status: Status::Code(0),
+                    is_main: true,
+                    ..
+                },
+                _,
+            ) if member.pending_setup().is_some() && !member.machine.is_terminating.get() => {
+                self.finish_setup(index)
+            }
+            (
+                Event::Exited {
+                    status,
+                    is_main: true,
+                    ..
+                },
+                _,
+            ) if member.pending_setup().is_some() && self.nemesis.counts().is_empty() => Err(self
+                .failure(
+                    member,
+                    SETUP_FAILED,
+                    &format!("the set-up command {status}"),
+                )),
             (
                 Event::Exited {
                     process,
@@ -67,18 +97,62 @@ impl Conductor<'_> {
             ) => {
                 let what = describe_exit(&process, status, true);
                 member.machine.log(format_args!("{what}"));
-                if status != Status::Code(0) {
-                    let property = if part == Part::Check {
-                        "check failed"
-                    } else {
-                        "client failed"
-                    };
-                    return Err(self.failure(member, property, &what));
+                if part == Part::Setup {
+                    member.machine.is_set_up.set(status == Status::Code(0));
+                } else if status != Status::Code(0) {
+                    return Err(self.failure(member, failed_property(part), &what));
                 }
                 self.members[index].has_ended = true;
                 Ok(())
             }
-            (Event::Exited { .. } | Event::CrashPoint(_), Part::Client | Part::Check) => Ok(()),
+            (Event::Exited { .. } | Event::CrashPoint(_) | Event::FatalAccess(_), _) => Ok(()),
+        }
+    }
+
+    /// Makes the result of a server's set-up durable, and starts the server's command.
+    fn finish_setup(&mut self, index: usize) -> Checked {
+        let now_ns = self.now_ns();
+        let member = &mut self.members[index];
+        let Some(kernel) = member.machine.kernel() else {
+            return Ok(());
+        };
+        let disk = member.machine.disk();
+        disk.finish_sync(None, disk.begin_sync(None, now_ns));
+        member.machine.is_set_up.set(true);
+        (member.started_ns, member.output) = (now_ns, Output::default());
+        let started = kernel.start(&member.node.command, &member.env, &member.node.data[0]);
+        started.map_err(|why| Verdict::Unknown { why })
+    }
+
+    pub(super) fn sanitizer_verdict(&self) -> Option<Verdict> {
+        let report = self.sanitizer.as_ref()?;
+        let member = &self.members[report.machine];
+        let first = format!(
+            "{}: a sanitizer reported {}",
+            member.origin(report.began_ns),
+            report.finding
+        );
+        let records = [first].into_iter().chain(report.lines.clone());
+        Some(Verdict::invalid(
+            failed_property(member.part),
+            records.collect(),
+        ))
+    }
+
+    /// Records a stop that does not fail the run, unless an earlier one had the same reason.
+    fn excuse(&mut self, index: usize, what: String) {
+        let output = self.members[index]
+            .output
+            .reason(self.now_ns())
+            .cloned()
+            .unwrap_or_default();
+        let stop = ExcusedStop { what, output };
+        if !self
+            .excused
+            .iter()
+            .any(|known| known.signature() == stop.signature())
+        {
+            self.excused.push(stop);
         }
     }
 
@@ -110,8 +184,16 @@ impl Conductor<'_> {
                 continue;
             }
             machine.log(format_args!("| {line}"));
+            let now_ns = self.now_ns();
+            self.sanitizer = self
+                .sanitizer
+                .take()
+                .or_else(|| sanitizer::Report::begin(index, line, now_ns));
+            if let Some(report) = &mut self.sanitizer {
+                report.push(index, line);
+            }
             let member = &mut self.members[index];
-            member.last_lines.push(line);
+            member.output.push(line, now_ns);
             let found = member
                 .leader_pattern
                 .as_ref()
@@ -171,24 +253,38 @@ impl Conductor<'_> {
         let member = &mut self.members[index];
         let is_expected = member.machine.is_terminating.get();
         let has_failed = is_main && !is_expected && status != Status::Code(0);
-        if let Status::Signal(signal) = status {
+        let has_ended = !member.has_ended && (is_last || has_failed);
+        let ending = member.output.ending(status, has_ended);
+        if let (Status::Signal(signal), Ending::Exit) = (status, ending) {
             member.signalled = Some((what.into(), signal));
         }
-        let has_ended = !member.has_ended && (is_last || has_failed);
         // A shell exits with 128 plus the signal that has killed its command.
         let is_cause = |(_, signal): &(String, i32)| {
             let is_passed_on =
                 matches!(status, Status::Code(code) if i32::from(code) == 128 + signal);
-            status.is_crash()
-                || has_ended && !is_expected && (status == Status::Signal(*signal) || is_passed_on)
+            has_ended && !is_expected && (status == Status::Signal(*signal) || is_passed_on)
         };
-        if let Some((cause, _)) = member.signalled.clone().filter(is_cause) {
-            return Err(self.failure(&self.members[index], "server crashed", &cause));
+        let crash = match (ending, member.excuse()) {
+            (Ending::Exit, _) => member
+                .signalled
+                .clone()
+                .filter(is_cause)
+                .map(|(cause, _)| cause),
+            (Ending::Defect, _) if matches!(status, Status::Signal(_)) => Some(what.into()),
+            (Ending::Defect, _) => Some(format!("{what} after a runtime error")),
+            (Ending::Panic, None) => Some(format!(
+                "{what} after a panic or abort (see `allow_panics`)"
+            )),
+            (Ending::Panic, Some(excuse)) => {
+                member.has_panicked = true;
+                self.excuse(index, format!("{what} {excuse}"));
+                None
+            }
+        };
+        if let Some(what) = crash {
+            return Err(self.failure(&self.members[index], SERVER_CRASHED, &what));
         }
-        if member.has_unexcused_panic(status, has_ended) {
-            let what = format!("{what} after a panic (see `allow_panics`)");
-            return Err(self.failure(&self.members[index], "server crashed", &what));
-        }
+        let member = &mut self.members[index];
         if !has_ended {
             return Ok(());
         }
@@ -199,7 +295,7 @@ impl Conductor<'_> {
         }
         if has_failed && uptime_ns >= STARTED_NS && self.nemesis.counts().is_empty() {
             let what = format!("{what} before the first fault");
-            return Err(self.failure(&self.members[index], "server crashed", &what));
+            return Err(self.failure(&self.members[index], SERVER_CRASHED, &what));
         }
         let is_isolated = is_expected || has_faults && uptime_ns >= STABLE_NS;
         member.exits = if is_isolated { 0 } else { member.exits + 1 };
@@ -209,6 +305,10 @@ impl Conductor<'_> {
             let what =
                 format!("{what}; the server has exited {exits} times without a fault in effect");
             return Err(self.failure(&self.members[index], "server cannot start", &what));
+        }
+        // After a panic, this is the same stop, or a shell that passes it on.
+        if has_failed && !member.has_panicked {
+            self.excuse(index, format!("{what} and was restarted"));
         }
         self.schedule(
             server,
@@ -221,8 +321,18 @@ impl Conductor<'_> {
     /// Builds a verdict that quotes the last output of the machine.
     pub(super) fn failure(&self, member: &Member, property: &str, what: &str) -> Verdict {
         let first = format!("{}: {what}", member.origin(self.now_ns()));
-        let output = member.last_lines.quote();
+        let output = member.output.quote();
         Verdict::invalid(property, [first].into_iter().chain(output).collect())
+    }
+}
+
+/// The property that a failing process on such a machine violates.
+fn failed_property(part: Part) -> &'static str {
+    match part {
+        Part::Server(_) => SERVER_CRASHED,
+        Part::Client => "client failed",
+        Part::Check => "check failed",
+        Part::Setup => SETUP_FAILED,
     }
 }
 

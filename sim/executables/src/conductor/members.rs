@@ -1,9 +1,8 @@
 //! The machines of a run: their creation, and what the conductor knows about their commands.
 
+use super::output::Output;
 use crate::config::{Config, Node};
-use crate::history::shortened;
 use crate::image::{ASSERTIONS, Image};
-use crate::kernel::Status;
 use crate::machine::{Machine, Shared};
 use crate::system::Settings;
 use gamekeeper_reports::timeline::seconds;
@@ -21,10 +20,6 @@ use std::task::Waker;
 /// The delay between the start of a machine and the start of its command, so that a fault at time
 /// zero precedes the command.
 const BOOT_MS: u64 = 2;
-/// The number of lines of a process's output that a verdict quotes.
-const QUOTED_LINES: usize = 6;
-const GO_PANIC: Status = Status::Code(2);
-const RUST_PANIC: Status = Status::Code(101);
 /// Where the final check finds the history.
 pub(super) const HISTORY: &str = "/run/history.jsonl";
 
@@ -33,6 +28,7 @@ pub(super) enum Part {
     Server(u16),
     Client,
     Check,
+    Setup,
 }
 
 /// A machine, with what the conductor knows about its command.
@@ -51,16 +47,27 @@ pub(super) struct Member {
     pub(super) failed_after_ns: u64,
     /// The latest process that was killed by a signal since the start, with that signal.
     pub(super) signalled: Option<(String, i32)>,
-    pub(super) last_lines: LastLines,
+    /// Whether a panic has been excused since the start.
+    pub(super) has_panicked: bool,
+    pub(super) output: Output,
 }
 
 impl Member {
-    /// True if a process that exited with `status` has panicked, and neither `allow_panics` nor a
-    /// disk fault excuses the panic. Rust's exit code 101 is rare enough to count even without a
-    /// panic message, which may have gone to a file.
-    pub(super) fn has_unexcused_panic(&self, status: Status, ends_server: bool) -> bool {
-        let is_panic = self.last_lines.panic == Some(status) || ends_server && status == RUST_PANIC;
-        is_panic && !self.node.allow_panics && !self.machine.has_seen_disk_fault.get()
+    /// The set-up command, until it has completed on the machine's disk.
+    pub(super) fn pending_setup(&self) -> Option<&str> {
+        self.node
+            .setup
+            .as_deref()
+            .filter(|_| !self.machine.is_set_up.get())
+    }
+
+    /// Why the server may panic now, if it may.
+    pub(super) fn excuse(&self) -> Option<&'static str> {
+        if self.machine.has_seen_disk_fault.get() {
+            Some("after a disk fault")
+        } else {
+            self.node.allow_panics.then_some("with `allow_panics`")
+        }
     }
 
     /// Formats the time and the machine of an event, in the form that reports recognise.
@@ -69,57 +76,10 @@ impl Member {
         match self.part {
             Part::Server(server) => format!("at {time} s server {server}"),
             Part::Client => format!("at {time} s client {name}"),
+            Part::Setup => format!("at {time} s the set-up on {name}"),
             Part::Check => format!("at {time} s the check on {name}"),
         }
     }
-}
-
-/// The output of a command that a verdict quotes.
-#[derive(Default)]
-pub(super) struct LastLines {
-    lines: VecDeque<String>,
-    /// The latest error message that precedes `lines`. It is kept separately, because a stack trace
-    /// would otherwise push it out of the quoted output.
-    error: Option<String>,
-    /// The exit status that is expected to follow the latest panic message.
-    panic: Option<Status>,
-}
-
-impl LastLines {
-    pub(super) fn push(&mut self, line: &str) {
-        self.panic = announced_exit(line).or(self.panic);
-        self.lines.push_back(shortened(line));
-        if self.lines.len() > QUOTED_LINES {
-            // An error line must not replace a panic message. Go does not indent the function names
-            // in a stack trace, so `is_error` may mistake them for errors.
-            let is_panic = |line: &str| announced_exit(line).is_some();
-            let has_panic = self.error.as_deref().is_some_and(is_panic);
-            let is_kept = |line: &String| is_panic(line) || !has_panic && is_error(line);
-            let displaced = self.lines.pop_front().filter(is_kept);
-            self.error = displaced.or(self.error.take());
-        }
-    }
-
-    pub(super) fn quote(&self) -> impl Iterator<Item = String> {
-        let error = (self.error.iter()).map(|line| format!("earlier output: {line}"));
-        error.chain(self.lines.iter().map(|line| format!("output: {line}")))
-    }
-}
-
-/// If the line is a Go or Rust panic message, returns the status with which the process is expected
-/// to exit.
-fn announced_exit(line: &str) -> Option<Status> {
-    if line.starts_with("panic: ") || line.starts_with("fatal error: ") {
-        return Some(GO_PANIC);
-    }
-    (line.starts_with("thread '") && line.contains(" panicked at ")).then_some(RUST_PANIC)
-}
-
-/// True if a line looks like an error message. The frames of a stack trace are indented.
-fn is_error(line: &str) -> bool {
-    let lower = line.to_lowercase();
-    let words = ["error", "exception", "fatal", "panic"];
-    !line.starts_with(char::is_whitespace) && words.iter().any(|word| lower.contains(word))
 }
 
 /// The machines that have been powered on and wait for a kernel.
@@ -130,7 +90,7 @@ pub(super) struct Booted {
 }
 
 /// Creates the machines: `s1` at 10.0.0.1 and so on, then `c1` at 10.0.1.1 and so on. The last
-/// client machine runs the final check.
+/// client machines run the final check and the set-up.
 pub(super) fn create_members(
     config: &Config,
     scenario: &Scenario<Settings>,
@@ -143,7 +103,8 @@ pub(super) fn create_members(
     let others = config
         .clients()
         .map(|node| (Part::Client, node))
-        .chain(config.check.iter().map(|node| (Part::Check, node)));
+        .chain(config.check.iter().map(|node| (Part::Check, node)))
+        .chain(config.setup.iter().map(|node| (Part::Setup, node)));
     let others = (1..)
         .zip(others)
         .map(|(id, (part, node))| (part, format!("c{id}"), [1, id], node));
@@ -186,7 +147,8 @@ pub(super) fn create_members(
             exits: 0,
             failed_after_ns: 0,
             signalled: None,
-            last_lines: LastLines::default(),
+            has_panicked: false,
+            output: Output::default(),
         }
     };
     all.into_iter().map(create).collect()

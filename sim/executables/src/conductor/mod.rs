@@ -1,26 +1,34 @@
 //! The *conductor*: the main task of a run. It starts the machines, injects the faults, restarts
 //! servers as a service manager would, and watches for failures.
 
+mod budget;
 mod events;
 mod members;
+mod output;
+mod recovery;
+
+pub use recovery::RECOVERY;
 
 use crate::assertions::Assertions;
 use crate::config::Config;
 use crate::faults::Injector;
 use crate::history::History;
 use crate::image::install_text;
+use crate::inputs::Inputs;
 use crate::kernel::SyscallFilter;
 use crate::machine::{Machine, Shared};
+use crate::sanitizer;
 use crate::system::{Settings, params};
+use budget::{Budget, Overrun};
 use gamekeeper_io::simulated::mix;
-use gamekeeper_reports::rundir::{self, Role, ServerEvent, Verdict};
+use gamekeeper_reports::rundir::{self, ExcusedStop, Role, ServerEvent, Verdict};
 use gamekeeper_runner::Run;
 use gamekeeper_runner::nemesis::Nemesis;
 use gamekeeper_runner::scenario::Scenario;
 use gamekeeper_tracee::Tracer;
 use gamekeeper_world::{EPOCH_WALL_MS, HostId, SimRuntime, World, lock};
-use members::{Booted, HISTORY, LastLines, Member, Part, create_members};
-use std::collections::BTreeSet;
+use members::{Booted, HISTORY, Member, Part, create_members};
+use output::Output;
 use std::future::poll_fn;
 use std::path::{Path, PathBuf};
 use std::pin::pin;
@@ -30,6 +38,9 @@ use std::task::{Poll, Waker};
 
 const NS_PER_MS: u64 = 1_000_000;
 const OUT_OF_MEMORY: &str = "out of memory";
+const SETUP_FAILED: &str = "setup failed";
+/// The delay before the command of `[setup]` is retried, because the servers may still be starting.
+const SETUP_RETRY_NS: u64 = 1_000 * NS_PER_MS;
 
 /// Options for inspecting a run during a replay. They have no effect on the run.
 #[derive(Default)]
@@ -50,7 +61,7 @@ pub struct Finished {
     /// The result of the run. Its verdict does not include the check of the history yet.
     pub run: Run,
     pub history: History,
-    pub inputs: BTreeSet<PathBuf>,
+    pub inputs: Inputs,
 }
 
 /// A scheduled action on a server. It is dropped if the server has been restarted by then.
@@ -66,7 +77,7 @@ pub struct Conductor<'a> {
     config: &'a Config,
     scenario: &'a Scenario<Settings>,
     shared: Rc<Shared>,
-    /// The servers, the clients and the machine that runs the final check, ordered by host id.
+    /// The servers, the clients and the machines for the check and the set-up, ordered by host id.
     members: Vec<Member>,
     booted: Arc<Mutex<Booted>>,
     nemesis: Nemesis,
@@ -80,6 +91,12 @@ pub struct Conductor<'a> {
     roles: Vec<ServerEvent>,
     history: History,
     assertions: Assertions,
+    /// The first report of a sanitizer. It becomes the verdict, whatever ends the run.
+    sanitizer: Option<sanitizer::Report>,
+    excused: Vec<ExcusedStop>,
+    /// When the set-up ended and the warm-up began.
+    setup_ns: u64,
+    budget: Budget,
     export: Option<Export>,
     exported: Result<(), String>,
 }
@@ -123,11 +140,10 @@ impl<'a> Conductor<'a> {
             &Vec::from_iter(others.iter().map(|host| (*host, None))),
         );
         let clients = others[..config.clients().count()].to_vec();
-        let faults_ns = scenario.phases.warmup_ms * NS_PER_MS;
         Conductor {
             config,
             scenario,
-            nemesis: Nemesis::new(scenario, &params(scenario), clients.len() as u32, faults_ns),
+            nemesis: Nemesis::idle(scenario, &params(scenario), clients.len() as u32),
             injector: Injector::new(
                 &world,
                 &machines[..servers.len()],
@@ -143,6 +159,10 @@ impl<'a> Conductor<'a> {
             roles: Vec::new(),
             history: History::default(),
             assertions: Assertions::default(),
+            sanitizer: None,
+            excused: Vec::new(),
+            setup_ns: 0,
+            budget: Budget::default(),
             export: observation.export,
             exported: Ok(()),
         }
@@ -159,17 +179,23 @@ impl<'a> Conductor<'a> {
         self.exported.clone()?;
         let (world, mut run) = (&self.shared.world, Run::new(self.scenario.seed));
         let outcome = &mut run.outcome;
-        outcome.verdict = checked.err().unwrap_or(Verdict::Valid);
-        // A run that exceeds the memory limit does not always end at the same system call, because
-        // memory use is sampled on a wall-clock timer. To keep the fingerprint of such a run
+        outcome.verdict = self
+            .sanitizer_verdict()
+            .or(checked.err())
+            .unwrap_or(Verdict::Valid);
+        // A run that exceeds the memory or CPU limit does not always end at the same system call,
+        // because both are sampled in real time. To keep the fingerprint of such a run
         // reproducible, it is computed from the seed alone.
         let hash = match &outcome.verdict {
             Verdict::Invalid { property, .. } if property == OUT_OF_MEMORY => self.scenario.seed,
+            _ if self.budget.overrun == Some(Overrun::CpuTime) => self.scenario.seed,
             _ => world.fingerprint() ^ self.shared.digest.get(),
         };
         outcome.fingerprint = format!("{:016x}", mix(hash));
         (outcome.events, outcome.virtual_ns) = (self.shared.calls.get(), world.now_ns());
-        outcome.chaos_ns = self.scenario.chaos_ns(outcome.virtual_ns);
+        outcome.chaos_ns = self.scenario.chaos_ns(outcome.virtual_ns - self.setup_ns);
+        outcome.setup_ns = self.setup_ns;
+        outcome.excused = std::mem::take(&mut self.excused);
         outcome.ops = self.history.ops();
         let is_election =
             |it: &&ServerEvent| matches!(it.event, rundir::Event::Role(Role::Leading { .. }));
@@ -202,40 +228,77 @@ impl<'a> Conductor<'a> {
 
     async fn run_phases(&mut self) -> Checked {
         let (phases, world) = (self.scenario.phases, self.shared.world.clone());
-        for member in self
-            .members
-            .iter()
-            .filter(|member| member.part != Part::Check)
-        {
-            world.start(member.machine.host);
-        }
-        self.run_until(phases.warmup_ms * NS_PER_MS, |_| false)
-            .await?;
+        self.servers()
+            .for_each(|server| world.start(server.machine.host));
+        let set_up = self.set_up().await;
+        self.setup_ns = self.now_ns();
+        set_up?;
+        self.machines(Part::Client)
+            .for_each(|client| world.start(client.host));
+        let faults_ns = self.setup_ns + phases.warmup_ms * NS_PER_MS;
+        self.nemesis.schedule_plan(&self.scenario.plan, faults_ns);
+        self.run_until(faults_ns, |_| false).await?;
         self.has_faults = !self.scenario.plan.is_empty();
-        self.run_until((phases.warmup_ms + phases.chaos_ms) * NS_PER_MS, |_| false)
+        self.run_until(faults_ns + phases.chaos_ms * NS_PER_MS, |_| false)
             .await?;
         self.recover().await?;
         self.wait_for(|member| member.node.wait).await?;
-        for member in self
-            .members
-            .iter()
-            .filter(|member| member.part == Part::Client)
-        {
-            world.exit(member.machine.host);
-            member.machine.stop();
+        for client in self.machines(Part::Client) {
+            world.exit(client.host);
+            client.stop();
         }
-        if let Some(check) = self
-            .members
-            .last()
-            .filter(|member| member.part == Part::Check)
-        {
-            check.machine.log(format_args!("starts the final check"));
-            world.start(check.machine.host);
+        for check in self.machines(Part::Check) {
+            check.log(format_args!("starts the final check"));
+            world.start(check.host);
         }
         self.wait_for(|member| member.part == Part::Check).await
     }
 
-    /// Ends the faults, and runs until every server has been up for the recovery time.
+    fn machines(&self, part: Part) -> impl Iterator<Item = &Machine> {
+        let members = self
+            .members
+            .iter()
+            .filter(move |member| member.part == part);
+        members.map(|member| &*member.machine)
+    }
+
+    /// Runs until the set-up commands of the servers, and then that of `[setup]`, have succeeded.
+    async fn set_up(&mut self) -> Checked {
+        let (limit_ms, world) = (self.config.phases.setup_ms, self.shared.world.clone());
+        let end_ns = limit_ms * NS_PER_MS;
+        let late = format!("the set-up has not succeeded within {limit_ms} ms (`setup_ms`)");
+        let is_pending = |server: &Member| server.pending_setup().is_some();
+        self.run_until(end_ns, |it| !it.servers().any(is_pending))
+            .await?;
+        if let Some(server) = self.servers().find(|server| is_pending(server)) {
+            return Err(self.failure(server, SETUP_FAILED, &late));
+        }
+        let Some(index) = self
+            .members
+            .iter()
+            .position(|member| member.part == Part::Setup)
+        else {
+            return Ok(());
+        };
+        let machine = self.members[index].machine.clone();
+        while self.now_ns() < end_ns {
+            self.members[index].has_ended = false;
+            world.start(machine.host);
+            self.run_until(end_ns, |it| it.members[index].has_ended)
+                .await?;
+            world.exit(machine.host);
+            machine.stop();
+            if machine.is_set_up.get() {
+                return Ok(());
+            }
+            self.run_until(self.now_ns() + SETUP_RETRY_NS, |_| false)
+                .await?;
+        }
+        Err(self.failure(&self.members[index], SETUP_FAILED, &late))
+    }
+
+    /// Ends the faults, and runs until the system works again and every server has been up for the
+    /// recovery time.
     async fn recover(&mut self) -> Checked {
         self.nemesis.heal(&mut self.injector);
         self.injector.heal();
@@ -248,6 +311,7 @@ impl<'a> Conductor<'a> {
         self.members[0]
             .machine
             .log(format_args!("fault: all faults end on all servers"));
+        self.await_success().await?;
         loop {
             let recovery_ns = self.scenario.phases.converge_ms_max * NS_PER_MS;
             let end_of = |server: &Member| {
@@ -272,8 +336,8 @@ impl<'a> Conductor<'a> {
     async fn wait_for(&mut self, selects: fn(&Member) -> bool) -> Checked {
         let is_late = |member: &Member| selects(member) && !member.has_ended;
         let limit_ms = self.config.phases.finish_ms;
-        self.run_until(self.now_ns() + limit_ms * NS_PER_MS, |members| {
-            !members.iter().any(is_late)
+        self.run_until(self.now_ns() + limit_ms * NS_PER_MS, |it| {
+            !it.members.iter().any(is_late)
         })
         .await?;
         let late = self.members.iter().find(|member| is_late(member));
@@ -286,10 +350,10 @@ impl<'a> Conductor<'a> {
         })
     }
 
-    async fn run_until(&mut self, end_ns: u64, is_done: impl Fn(&[Member]) -> bool) -> Checked {
+    async fn run_until(&mut self, end_ns: u64, is_done: impl Fn(&Self) -> bool) -> Checked {
         loop {
             let now_ns = self.now_ns();
-            if now_ns >= end_ns || is_done(&self.members) {
+            if now_ns >= end_ns || is_done(self) {
                 return Ok(());
             }
             self.perform_actions(now_ns);
@@ -298,11 +362,23 @@ impl<'a> Conductor<'a> {
                 .actions
                 .iter()
                 .map(|(at_ns, ..)| *at_ns)
-                .chain(self.nemesis.next_ns());
+                .chain(self.nemesis.next_ns())
+                .chain(self.sanitizer.as_ref().map(sanitizer::Report::due_ns));
             self.run_machines(times.fold(end_ns, u64::min)).await;
             self.boot_machines()?;
             for (host, event) in self.shared.events.take() {
                 self.handle(host.index() - 1, event)?;
+            }
+            if self
+                .sanitizer
+                .as_ref()
+                .is_some_and(|report| self.now_ns() >= report.due_ns())
+            {
+                return self.sanitizer_verdict().map_or(Ok(()), Err);
+            }
+            if let Some(overrun) = self.budget.overrun {
+                let why = overrun.describe(self.config, &self.shared);
+                return Err(Verdict::Unknown { why });
             }
         }
     }
@@ -323,7 +399,7 @@ impl<'a> Conductor<'a> {
             if has_booted || sleep.as_mut().poll(cx).is_ready() {
                 return Poll::Ready(());
             }
-            while self.shared.events.borrow().is_empty() {
+            while self.shared.events.borrow().is_empty() && self.budget.overrun.is_none() {
                 if !self
                     .members
                     .iter()
@@ -332,6 +408,7 @@ impl<'a> Conductor<'a> {
                 {
                     return Poll::Pending;
                 }
+                self.budget.account(self.config, &self.shared);
             }
             Poll::Ready(())
         })
@@ -366,8 +443,8 @@ impl<'a> Conductor<'a> {
                 .map_err(|why| Verdict::Unknown { why })?;
             let member = &mut self.members[index];
             (member.started_ns, member.has_ended) = (now_ns, false);
-            member.signalled = None;
-            member.last_lines = LastLines::default();
+            (member.signalled, member.has_panicked) = (None, false);
+            member.output = Output::default();
             if let Part::Server(server) = member.part {
                 self.nemesis.observe_recovery(server);
                 self.set_role(server, None);
@@ -382,11 +459,16 @@ impl<'a> Conductor<'a> {
         runtime: SimRuntime,
         waker: Waker,
     ) -> Result<(), String> {
+        // A fault can interrupt the set-up of a replaced disk, which then begins again.
+        if member.pending_setup().is_some() {
+            member.machine.replace_disk();
+        }
         let (kernel, fs) = member.machine.boot(runtime, waker)?;
         if member.part == Part::Check {
             install_text(&fs, Path::new(HISTORY), &self.history.to_json_lines())?;
         }
-        kernel.start(&member.node.command, &member.env, &member.node.data[0])?;
+        let command = member.pending_setup().unwrap_or(&member.node.command);
+        kernel.start(command, &member.env, &member.node.data[0])?;
         if member.machine.is_terminating.get() {
             kernel.terminate();
         }

@@ -41,7 +41,6 @@ impl Kernel {
         env: &[String],
         directory: &str,
     ) -> std::result::Result<(), String> {
-        self.executor.spawn_background(self.clone().write_back());
         self.start_shell(command, env, directory)
             .map_err(|failure| match failure {
                 Failure::Errno(errno) => format!("/bin/sh cannot be started: {errno}"),

@@ -134,9 +134,11 @@ impl Task {
             }
             Volume::Host | Volume::Memory => from.len(),
         };
-        self.kernel
-            .fs()
-            .write(inode, at, self.gather(from, 0, len)?);
+        let data = self.gather(from, 0, len)?;
+        if let Some(lines) = crate::sanitizer::lines_in_write(&data) {
+            machine.report(super::Event::Output(lines));
+        }
+        self.kernel.fs().write(inode, at, data);
         machine.count_write(inode, len);
         if offset.is_none() {
             node.position.set(at + len);

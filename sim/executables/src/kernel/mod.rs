@@ -107,6 +107,9 @@ pub enum Event {
         is_main: bool,
         is_last: bool,
     },
+    /// A process has exited or aborted from its handler for an invalid memory access. The text
+    /// names the process.
+    FatalAccess(String),
     /// The machine has reached its crash point, and is to be killed after this many nanoseconds.
     CrashPoint(u64),
     /// A process has done something that cannot be simulated. The text names the process.
@@ -155,7 +158,7 @@ impl Kernel {
     ) -> Rc<Kernel> {
         // Process ids and ports differ between starts, as they do on a real machine.
         let starts = machine.starts();
-        Rc::new(Kernel {
+        let kernel = Rc::new(Kernel {
             fs,
             machine,
             runtime,
@@ -172,7 +175,11 @@ impl Kernel {
             bindings: RefCell::default(),
             last_port: Cell::new(40_000 + (starts % 40 * 500) as u16),
             fifos: RefCell::default(),
-        })
+        });
+        kernel
+            .executor
+            .spawn_background(kernel.clone().write_back());
+        kernel
     }
 
     /// Runs one task. Returns false if none is ready.

@@ -32,16 +32,6 @@ pub enum Status {
     Signal(i32),
 }
 
-impl Status {
-    /// True for the signals that indicate a bug in the process.
-    pub fn is_crash(self) -> bool {
-        matches!(
-            self,
-            Status::Signal(SIGSEGV | SIGABRT | SIGBUS | SIGILL | SIGFPE | SIGTRAP | SIGSYS)
-        )
-    }
-}
-
 impl fmt::Display for Status {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -110,6 +100,8 @@ pub(super) struct ThreadState {
     /// The mask to restore after a call with a temporary mask, such as `ppoll`.
     pub(super) saved_mask: Cell<Option<u64>>,
     pub(super) pending: RefCell<Vec<SignalInfo>>,
+    /// The bit in `mask` of the `SIGSEGV` or `SIGBUS` whose handler the thread is running, or 0.
+    pub(super) handled_fault: Cell<u64>,
     /// The futex to clear and wake when the thread exits.
     pub(super) clear_on_exit: Cell<u64>,
     pub(super) robust_list: Cell<u64>,

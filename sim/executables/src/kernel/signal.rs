@@ -321,7 +321,11 @@ impl Task {
                 .log(format_args!("{process} faults {position}"));
             return self.exit_process(Status::Signal(info.signal));
         }
+        let fault = bit(info.signal) & (bit(SIGSEGV) | bit(SIGBUS));
         self.deliver(info);
+        self.thread
+            .handled_fault
+            .set(fault & self.thread.mask.get());
     }
 
     /// Sends a signal to this thread.
@@ -334,6 +338,8 @@ impl Task {
 
     fn set_mask(&self, mask: u64) {
         self.thread.mask.set(mask & !UNBLOCKABLE);
+        // Both `rt_sigreturn` and `siglongjmp` leave a handler by unblocking its signal.
+        self.thread.handled_fault.update(|fault| fault & mask);
         self.kernel.wake_for_signals(&self.process);
     }
 

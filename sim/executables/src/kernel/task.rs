@@ -265,6 +265,11 @@ impl Task {
 
     /// Ends the process of this thread.
     pub(super) fn exit_process(&self, status: Status) {
+        if self.thread.handled_fault.get() != 0 && status != Status::Code(0) {
+            self.kernel
+                .machine
+                .report(Event::FatalAccess(self.describe()));
+        }
         self.kernel.end_process(&self.process, status);
     }
 

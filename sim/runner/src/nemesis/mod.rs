@@ -172,6 +172,13 @@ impl Nemesis {
         clients: u32,
         chaos_ns: u64,
     ) -> Nemesis {
+        let mut nemesis = Nemesis::idle(scenario, params, clients);
+        nemesis.schedule_plan(&scenario.plan, chaos_ns);
+        nemesis
+    }
+
+    /// Creates a nemesis that only restarts servers, until [`Nemesis::schedule_plan`] is called.
+    pub fn idle<S>(scenario: &Scenario<S>, params: &SystemParams, clients: u32) -> Nemesis {
         let servers = scenario.cluster.servers();
         let mut faults = scenario.plan.iter().map(|planned| &planned.fault);
         let negative = faults.any(|fault| fault.is_outside_fault_model());
@@ -201,11 +208,15 @@ impl Nemesis {
             let tracked = nemesis.server_mut(spare);
             (tracked.down, tracked.stopped) = (true, true);
         }
-        for planned in &scenario.plan {
-            let at_ns = chaos_ns + planned.at_ms * NS_PER_MS;
-            nemesis.schedule_action(at_ns, Action::Inject(planned.clone()));
-        }
         nemesis
+    }
+
+    /// Schedules faults whose times are relative to `chaos_ns`.
+    pub fn schedule_plan(&mut self, plan: &[PlannedFault], chaos_ns: u64) {
+        for planned in plan {
+            let at_ns = chaos_ns + planned.at_ms * NS_PER_MS;
+            self.schedule_action(at_ns, Action::Inject(planned.clone()));
+        }
     }
 
     /// Virtual time of the next action.
