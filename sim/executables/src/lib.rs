@@ -8,6 +8,7 @@
 //! |---|---|
 //! | `config` | parses the system file |
 //! | `system` | implements the runner's `System`, so that sweeps, replay and shrinking work |
+//! | `attempts` | repeats a run in which a polling loop has to yield |
 //! | `conductor` | runs the phases of one run, restarts servers, and decides the verdict |
 //! | `restarts` | generates faults that hit a server while it starts or stops |
 //! | `faults` | applies the faults of the nemesis to the machines |
@@ -21,6 +22,7 @@
 #![cfg(all(target_os = "linux", target_arch = "x86_64"))]
 
 mod assertions;
+mod attempts;
 mod conductor;
 mod config;
 mod faults;

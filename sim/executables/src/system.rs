@@ -1,5 +1,6 @@
 //! The executables of a system file as a system under test for the runner.
 
+use crate::attempts::{self, Attempt};
 use crate::conductor::{Conductor, Export, Observation, RECOVERY};
 use crate::config::Config;
 use crate::fs::DiskModel;
@@ -10,7 +11,7 @@ use gamekeeper_reports::system::Interpreter;
 use gamekeeper_runner::plan::{CrashPoint, Fault, KillMode, PlannedFault, Target, generate};
 use gamekeeper_runner::scenario::{Problems, Scenario};
 use gamekeeper_runner::{Inspection, Keep, Run, System, SystemParams, panicked};
-use gamekeeper_tracee::{Limits, Program, Tracer};
+use gamekeeper_tracee::{CountingLoop, Limits, Program, Tracer};
 use gamekeeper_world::random::fork;
 use gamekeeper_world::{self as world, World};
 use serde::{Deserialize, Serialize};
@@ -68,12 +69,14 @@ impl Executables {
         scenario: &Scenario<Settings>,
         keep: Keep,
         observation: Observation,
-    ) -> Result<Run, String> {
+        loops: &[CountingLoop],
+    ) -> Result<Attempt, String> {
         let tracer = Tracer::new(Limits {
             compute: Duration::from_secs(self.config.compute_limit_s.into()),
             memory_bytes: u64::from(self.config.memory_limit_mb) << 20,
         });
         let tracer = tracer.map_err(|errno| format!("cannot create a tracer: {errno}"))?;
+        tracer.yield_in(loops);
         let ran = world::run_here(scenario.world((1, u16::MAX), keep), async |world: World| {
             Conductor::new(&self.config, scenario, world, tracer.clone(), observation)
                 .run()
@@ -109,7 +112,7 @@ impl Executables {
             path: self.config.path.display().to_string(),
             disk_model: scenario.settings.disk_model.to_string(),
         });
-        Ok(run)
+        Ok(Attempt::new(run, &tracer, loops))
     }
 
     fn simulate_on_new_thread(
@@ -118,9 +121,12 @@ impl Executables {
         keep: Keep,
         observation: Observation,
     ) -> Result<Run, String> {
-        let run =
-            world::on_new_thread(scenario.seed, || self.simulate(scenario, keep, observation));
-        run.unwrap_or_else(|| Err("the simulator has panicked".into()))
+        attempts::run(observation, |observation, loops| {
+            let run = world::on_new_thread(scenario.seed, || {
+                self.simulate(scenario, keep, observation, loops)
+            });
+            run.unwrap_or_else(|| Err("the simulator has panicked".into()))
+        })
     }
 
     /// Checks that a machine with this name exists.

@@ -3,6 +3,7 @@
 #include <arpa/inet.h>
 #include <cpuid.h>
 #include <fcntl.h>
+#include <pthread.h>
 #include <setjmp.h>
 #include <signal.h>
 #include <stdio.h>
@@ -62,8 +63,28 @@ static void handle_fault(void (*handler)(int)) {
     abort();
 }
 
+static volatile int flag;
+
+static void *set_flag(void *unused) {
+    usleep(1000);
+    flag = 1;
+    return NULL;
+}
+
+// Waits for other threads, and prints the number of polls masked with `mask`.
+static void poll_flag(unsigned long mask) {
+    for (int round = 0; round < 12; round++, flag = 0) {
+        unsigned long count = 0;
+        pthread_create(&(pthread_t){0}, NULL, set_flag, NULL);
+        while (!flag) count = (count + 1) & mask;
+        printf("%lu polls\n", count);
+    }
+}
+
 int main(int argc, char **argv) {
     if (argc == 4) escape(argv[2], atoi(argv[3]));
+    if (strcmp(argv[1], "cycle") == 0) poll_flag(63);
+    if (strcmp(argv[1], "count") == 0) poll_flag(-1);
     if (strcmp(argv[1], "random") == 0) print_random();
     if (strcmp(argv[1], "fault") == 0) *(volatile int *)8 = 1;
     if (strcmp(argv[1], "abort-in-handler") == 0) handle_fault(abort_on_signal);

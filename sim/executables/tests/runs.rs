@@ -46,7 +46,7 @@ fn system(name: &str, text: &str) -> Option<(Executables, PathBuf)> {
     if text.contains("{dir}/misbehave") {
         let source = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/runs.c");
         let built = Command::new("cc")
-            .args([source, "-o"])
+            .args([source, "-pthread", "-o"])
             .arg(dir.join("misbehave"))
             .status();
         assert!(built.unwrap().success());
@@ -202,6 +202,21 @@ fn each_kind_of_failure_has_its_verdict() {
             found.starts_with(verdict) && found.contains(record),
             "{text}\n{found}"
         );
+    }
+}
+
+#[test]
+fn polling_loops_yield_after_the_same_iterations_in_every_run() {
+    for kind in ["cycle", "count"] {
+        let text =
+            format!("compute_limit_s = 1\n{IDLE}[check]\ncommand = '{{dir}}/misbehave {kind}'");
+        let Some((system, _)) = system("polling", &text) else {
+            return;
+        };
+        let [first, second] = [(); 2].map(|()| run(&system, ""));
+        assert_eq!(first.outcome.verdict, Verdict::Valid);
+        assert!(first.trace.contains(" polls"));
+        assert_eq!(first.trace, second.trace);
     }
 }
 

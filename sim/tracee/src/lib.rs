@@ -32,16 +32,19 @@ mod process;
 mod rdrand;
 mod spawn;
 mod spin;
+mod steps;
 mod stub;
 mod thread;
 mod tracer;
 
 pub use process::Process;
 pub use spawn::Program;
+pub use spin::CountingLoop;
 pub use thread::{CloneRequest, Handler, MapRequest, Stop, Thread};
 pub use tracer::{Limits, Tracer};
 
 use nix::errno::Errno;
+use std::hash::{DefaultHasher, Hash, Hasher};
 
 pub type Result<T> = std::result::Result<T, Errno>;
 
@@ -50,4 +53,10 @@ pub type SignalInfo = [u8; 128];
 
 fn errno_of(error: std::io::Error) -> Errno {
     error.raw_os_error().map_or(Errno::EIO, Errno::from_raw)
+}
+
+fn hash(value: impl Hash) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    value.hash(&mut hasher);
+    hasher.finish()
 }

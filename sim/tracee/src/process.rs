@@ -6,7 +6,7 @@ use nix::errno::Errno;
 use nix::sys::signal::{Signal, kill};
 use nix::sys::uio::{RemoteIoVec, process_vm_readv, process_vm_writev};
 use nix::unistd::Pid;
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::fs;
 use std::io::{IoSlice, IoSliceMut};
 use std::rc::Rc;
@@ -18,12 +18,18 @@ pub struct Process {
     /// The threads that have not been reaped, starting with the thread group leader. Empty after
     /// `kill`.
     pub(crate) threads: RefCell<Vec<Pid>>,
+    /// The number of counting loops for which the code of this process has been searched.
+    pub(crate) watches_applied: Cell<usize>,
 }
 
 impl Process {
     pub(crate) fn new(tracer: Rc<Tracer>, pid: Pid) -> Rc<Process> {
         let threads = RefCell::new(vec![pid]);
-        let process = Rc::new(Process { tracer, threads });
+        let process = Rc::new(Process {
+            tracer,
+            threads,
+            watches_applied: Cell::new(0),
+        });
         (process.tracer.processes.borrow_mut()).push(Rc::downgrade(&process));
         process
     }

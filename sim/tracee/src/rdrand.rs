@@ -5,12 +5,10 @@
 //! same length and faults. The tracer then emulates it. Code that is generated at run time is not
 //! changed.
 
-use crate::{Result, Thread, errno_of};
+use crate::{Result, Thread, errno_of, hash};
 use iced_x86::{Decoder, DecoderOptions, Instruction, Mnemonic::*};
-use nix::sys::ptrace;
 use std::collections::btree_map::{BTreeMap, Entry};
 use std::fs::File;
-use std::hash::{DefaultHasher, Hash, Hasher};
 use std::ops::Range;
 use std::os::unix::fs::{FileExt, MetadataExt};
 use std::sync::{Mutex, PoisonError};
@@ -102,11 +100,7 @@ impl Thread {
             }
         };
         for at in opcodes {
-            let address = mapped.start + *at as u64 + 1;
-            let aligned = (address & !7) as ptrace::AddressType;
-            let mut word = ptrace::read(self.tid, aligned)?.to_le_bytes();
-            word[address as usize % 8] = UD1[1];
-            ptrace::write(self.tid, aligned, i64::from_le_bytes(word))?;
+            self.replace_code(mapped.start + *at as u64 + 1, UD1[1])?;
         }
         Ok(())
     }
@@ -145,10 +139,4 @@ impl Thread {
         state.set(Some(value));
         Some(())
     }
-}
-
-fn hash(value: impl Hash) -> u64 {
-    let mut hasher = DefaultHasher::new();
-    value.hash(&mut hasher);
-    hasher.finish()
 }

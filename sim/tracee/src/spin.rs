@@ -1,141 +1,315 @@
-//! Detects spin loops, such as `while (!flag) pause();`, which would otherwise run forever because
-//! no other thread runs.
+//! Makes polling loops yield. A loop such as `while (!flag) pause();` would otherwise run forever,
+//! because no other thread runs.
 //!
-//! A real timer decides when a thread is inspected, but that leaves no trace in the run: a loop
-//! counts as spinning only if an iteration changes neither registers nor memory, and the thread is
-//! then advanced to a canonical point of the loop.
+//! A real timer decides when a thread is inspected, and must leave no trace in the run:
+//!
+//! * If registers and memory recur, the number of past iterations is unobservable. The thread is
+//!   advanced to the least state of the cycle, and yields there.
+//! * Otherwise the thread reaches the limit on CPU time, and its loop is a [`CountingLoop`]. The
+//!   caller can repeat the run with a breakpoint in that loop, which yields after a fixed number of
+//!   hits.
+//!
+//! From then on the thread runs to a different instruction of the loop each time, because it might
+//! hold a lock at any fixed one.
 
-use crate::thread::{Status, Stop};
-use crate::{Result, Thread, errno_of};
-use nix::sys::ptrace::{getregset, regset::NT_PRFPREG};
-use std::fs::File;
-use std::hash::{DefaultHasher, Hasher};
-use std::ops::ControlFlow;
-use std::os::unix::fs::FileExt;
+use crate::steps::{Recording, State};
+use crate::thread::Stop;
+use crate::{Result, Thread, Tracer, hash};
+use nix::sys::ptrace;
+use std::cell::{Cell, OnceCell, RefCell};
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
 
-/// The maximum number of instructions in one iteration.
-const INSTRUCTIONS_MAX: usize = 200;
-const PAGE_BYTES: u64 = 4096;
-/// Larger mappings are reservations of address space, and are not compared.
-const MAPPING_BYTES_MAX: u64 = 64 << 30;
+const INT3: u8 = 0xcc;
+/// The length of the longest cycle that is recognised, in instructions.
+const STEPS_MAX: usize = 1 << 16;
+/// The number of steps from which the instructions of a counting loop are collected.
+const SURVEY_STEPS: usize = 1 << 14;
+/// An instruction belongs to a counting loop if a recording has it this many times.
+const REPEATS_MIN: usize = 4;
+/// A thread polls if it reaches the breakpoint of a counting loop this often without a stop.
+const POLLING_HITS: u64 = 64;
+/// The breakpoint of a counting loop is removed if it only slows down a computation: after this
+/// many hits without a yield, or this many yields without a system call.
+const IDLE_HITS_MAX: u64 = 200_000;
+const YIELDS_MAX: u64 = 2_500;
 
-/// The instruction pointer, followed by the other general-purpose registers.
-type State = [u64; 18];
-
-/// A loop in which a thread spins.
-pub(crate) struct Cycle {
-    first: State,
-    instructions: usize,
+/// A loop in which a thread has exceeded the limit on CPU time, although its state did not recur.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct CountingLoop {
+    /// The number of the call of [`Thread::resume`] that did not end.
+    turn: u64,
+    address: u64,
+    /// The code at `address`, which identifies the loop in other processes.
+    code: [u8; 8],
 }
 
-/// Single-steps a thread. If the thread stops for any reason other than the end of the step,
-/// returns that stop from the enclosing function.
-macro_rules! step {
-    ($thread:expr) => {
-        match $thread.step()? {
-            ControlFlow::Continue(state) => state,
-            ControlFlow::Break(stop) => return Ok(stop),
-        }
-    };
+/// The breakpoint in a counting loop.
+struct Watch {
+    place: CountingLoop,
+    /// The addresses of the loop's instructions.
+    sites: OnceCell<Rc<[u64]>>,
+    hits_left: Cell<u64>,
+    /// Whether the thread that exceeded the limit in the earlier run has left the loop.
+    has_ended: Cell<bool>,
+}
+
+/// What a tracer knows about loops.
+#[derive(Default)]
+pub(crate) struct Loops {
+    turn: Cell<u64>,
+    /// Ordered by turn.
+    watches: RefCell<Vec<Rc<Watch>>>,
+    endless: Cell<Option<CountingLoop>>,
+    /// The lengths of earlier cycles, by instruction. They only speed up the detection.
+    cycle_steps: RefCell<BTreeMap<u64, usize>>,
+}
+
+/// The loop in which a thread has yielded.
+enum Wait {
+    /// `registers` has the hash of each state of the cycle.
+    Cycle {
+        registers: BTreeSet<u64>,
+    },
+    Counting(Rc<Watch>),
+}
+
+/// What a thread has done since its last system call outside a signal handler.
+#[derive(Default)]
+pub(crate) struct Polling {
+    /// The loop and the addresses of its instructions.
+    wait: Option<(Wait, Rc<[u64]>)>,
+    /// The loop that the thread did not leave in the earlier run.
+    suspect: Option<Rc<Watch>>,
+    yields: u64,
+    /// The number of signal handlers that have interrupted the loop and not returned.
+    pub(crate) handlers: u32,
+    /// The number of breakpoints that the thread has hit in this turn.
+    pub(crate) hits: u64,
+    /// The address of this turn's temporary breakpoint, and the byte that it replaces.
+    breakpoint: Option<(u64, u8)>,
+}
+
+impl Tracer {
+    /// Returns the loop that has caused [`Stop::Computing`].
+    pub fn endless_loop(&self) -> Option<CountingLoop> {
+        self.loops.endless.get()
+    }
+
+    /// Makes threads yield in the loops that earlier attempts at the same run have found.
+    pub fn yield_in(&self, loops: &[CountingLoop]) {
+        let watch = |place: &CountingLoop| Watch {
+            place: *place,
+            sites: OnceCell::new(),
+            hits_left: Cell::new(IDLE_HITS_MAX),
+            has_ended: Cell::new(false),
+        };
+        (self.loops.watches).replace(loops.iter().map(watch).map(Rc::new).collect());
+    }
+
+    /// True if yielding has let a thread leave the loop, which therefore polls.
+    pub fn has_ended(&self, place: CountingLoop) -> bool {
+        let watches = self.loops.watches.borrow();
+        watches
+            .iter()
+            .any(|it| it.place == place && it.has_ended.get())
+    }
+}
+
+impl Loops {
+    /// The watches whose turn has come. Until then, the run must equal the earlier one.
+    fn active(&self) -> Vec<Rc<Watch>> {
+        let watches = self.watches.borrow();
+        let active = watches.iter().filter(|it| it.place.turn <= self.turn.get());
+        active.cloned().collect()
+    }
 }
 
 impl Thread {
-    /// Executes one instruction. Returns `Break(None)` if the instruction had to be emulated.
-    fn step(&mut self) -> Result<ControlFlow<Option<Stop>, State>> {
-        let status = loop {
-            match self.run(libc::PTRACE_SINGLESTEP, 0)? {
-                // This signal was sent earlier, and no instruction has been executed.
-                Status::Signal(libc::SIGSTOP) => {}
-                status => break status,
-            }
-        };
-        let stop = self.classify(status)?;
-        if stop.is_some() || status != Status::Signal(libc::SIGTRAP) {
-            return Ok(ControlFlow::Break(stop));
-        }
-        let r = &self.registers;
-        Ok(ControlFlow::Continue([
-            r.rip, r.rsp, r.rbp, r.rax, r.rbx, r.rcx, r.rdx, r.rsi, r.rdi, r.r8, r.r9, r.r10,
-            r.r11, r.r12, r.r13, r.r14, r.r15, r.eflags,
-        ]))
+    /// Changes a byte of code, and returns the old one. Fails in a shared mapping.
+    pub(crate) fn replace_code(&self, address: u64, byte: u8) -> Result<u8> {
+        let aligned = (address & !7) as ptrace::AddressType;
+        let mut word = ptrace::read(self.tid, aligned)?.to_le_bytes();
+        let old = std::mem::replace(&mut word[address as usize % 8], byte);
+        ptrace::write(self.tid, aligned, i64::from_le_bytes(word)).map(|()| old)
     }
 
-    /// Single-steps the thread to find out whether it spins. Returns `None` if it makes progress.
-    pub(crate) fn find_cycle(&mut self) -> Result<Option<Stop>> {
-        let mut states = vec![step!(self)];
-        loop {
-            let state = step!(self);
-            if state == states[0] {
-                break;
+    /// Sets the breakpoints before the thread runs. Where that fails, the timer finds the loop.
+    pub(crate) fn begin_turn(&mut self) {
+        let loops = &self.process.tracer.loops;
+        loops.turn.update(|turn| turn + 1);
+        let active = loops.active();
+        for watch in &active[self.process.watches_applied.replace(active.len())..] {
+            let CountingLoop {
+                turn,
+                address,
+                code,
+            } = watch.place;
+            if self
+                .process
+                .read(address, code.len())
+                .is_ok_and(|it| it == code)
+            {
+                let _ = self.replace_code(address, INT3);
             }
-            if states.len() == INSTRUCTIONS_MAX {
-                return Ok(None);
+            if turn == loops.turn.get() {
+                (self.polling.suspect, self.polling.handlers) = (Some(watch.clone()), 0);
+                self.polling.yields = 0;
             }
-            states.push(state);
         }
-        let before = self.digest()?;
-        for index in 1..=states.len() {
-            if step!(self) != states[index % states.len()] {
-                return Ok(None);
-            }
+        self.polling.hits = 0;
+        if let Some((_, sites)) = &self.polling.wait {
+            let site = sites[hash(loops.turn.get()) as usize % sites.len()];
+            self.polling.breakpoint = self.replace_code(site, INT3).ok().map(|old| (site, old));
         }
-        if self.digest()? != before {
+    }
+
+    pub(crate) fn end_turn(&mut self, stop: Stop) -> Result<()> {
+        self.remove_breakpoint()?;
+        let polling = &mut self.polling;
+        if stop == Stop::Spinning {
+            (polling.yields, polling.handlers) = (polling.yields + 1, 0);
+            if let Some((Wait::Counting(watch), _)) = &polling.wait {
+                watch.hits_left.set(IDLE_HITS_MAX);
+                if polling.yields >= YIELDS_MAX {
+                    watch.hits_left.set(0);
+                    polling.wait = None;
+                }
+            }
+        } else if matches!(stop, Stop::Syscall { .. })
+            && polling.handlers == 0
+            && let Some(watch) = std::mem::take(polling).suspect
+        {
+            watch.has_ended.set(true);
+        }
+        Ok(())
+    }
+
+    fn remove_breakpoint(&mut self) -> Result<()> {
+        let breakpoint = self.polling.breakpoint.take();
+        breakpoint.map_or(Ok(()), |(at, old)| self.replace_code(at, old).map(drop))
+    }
+
+    /// Handles the `int3` that the thread has executed. Returns `fault` if it is the program's own.
+    pub(crate) fn handle_breakpoint(&mut self, fault: Stop) -> Result<Option<Stop>> {
+        let address = self.registers.rip - 1;
+        let is_temporary = self.polling.breakpoint.is_some_and(|(at, _)| at == address);
+        let mut active = self.process.tracer.loops.active().into_iter();
+        let watch = active.rfind(|it| !is_temporary && it.place.address == address);
+        if !is_temporary && watch.is_none() {
+            return Ok(Some(fault));
+        }
+        (self.registers.rip, self.is_modified) = (address, true);
+        self.polling.hits += 1;
+        if let Some(watch) = watch {
+            return self.pass_watch(watch);
+        }
+        self.remove_breakpoint()?;
+        if let Some((Wait::Cycle { registers }, _)) = &self.polling.wait
+            && !registers.contains(&self.hash_registers()?)
+        {
+            self.polling.wait = None;
             return Ok(None);
         }
-        let lowest = (0..states.len()).min_by_key(|index| states[*index]);
-        let lowest = lowest.expect("a cycle has a state");
-        for _ in 0..lowest {
-            step!(self);
-        }
-        let (first, instructions) = (states[lowest], states.len());
-        self.cycle = Some(Cycle {
-            first,
-            instructions,
-        });
         Ok(Some(Stop::Spinning))
     }
 
-    /// If the thread was spinning at its last stop, runs one more iteration. This is much cheaper
-    /// than detecting the loop again. Returns `None` if the thread has left the loop.
-    pub(crate) fn repeat_cycle(&mut self) -> Result<Option<Stop>> {
-        let Some(cycle) = self.cycle.take() else {
+    /// Executes the instruction that the breakpoint of a counting loop replaces.
+    fn pass_watch(&mut self, watch: Rc<Watch>) -> Result<Option<Stop>> {
+        let CountingLoop { address, code, .. } = watch.place;
+        self.replace_code(address, code[0])?;
+        let Some(hits_left) = watch.hits_left.get().checked_sub(1) else {
             return Ok(None);
         };
-        for _ in 1..cycle.instructions {
-            step!(self);
-        }
-        self.cycle = (step!(self) == cycle.first).then_some(cycle);
-        Ok(self.cycle.as_ref().map(|_| Stop::Spinning))
+        watch.hits_left.set(hits_left);
+        let stop = if self.polling.hits < POLLING_HITS {
+            self.step()?.break_value().flatten()
+        } else {
+            Some(self.wait_in(watch)?)
+        };
+        self.replace_code(address, INT3).map(|_| stop)
     }
 
-    /// Hashes the floating-point registers and all writable pages that have been touched.
-    fn digest(&self) -> Result<u64> {
-        const PRESENT_OR_SWAPPED: u8 = 0b1100_0000;
-        let mut hasher = DefaultHasher::new();
-        let floats = getregset::<NT_PRFPREG>(self.tid)?;
-        (floats.st_space.iter().chain(&floats.xmm_space)).for_each(|word| hasher.write_u32(*word));
-        let pagemap = File::open(format!("/proc/{}/pagemap", self.tid)).map_err(errno_of)?;
-        let mut page = [0; PAGE_BYTES as usize];
-        for line in self.process.maps()?.lines() {
-            let mut fields = line.split(['-', ' ']);
-            let mut address = || u64::from_str_radix(fields.next()?, 16).ok();
-            let (Some(start), Some(end)) = (address(), address()) else {
-                continue;
-            };
-            let is_writable = fields.next().is_some_and(|access| access.starts_with("rw"));
-            if !is_writable || end - start > MAPPING_BYTES_MAX {
-                continue;
-            }
-            let mut entries = vec![0; ((end - start) / PAGE_BYTES * 8) as usize];
-            (pagemap.read_exact_at(&mut entries, start / PAGE_BYTES * 8)).map_err(errno_of)?;
-            let addresses = (start..end).step_by(page.len());
-            for (entry, address) in entries.chunks(8).zip(addresses) {
-                let is_touched = entry[7] & PRESENT_OR_SWAPPED != 0;
-                if is_touched && self.process.read_into(address, &mut page).is_ok() {
-                    hasher.write(&page);
-                }
+    fn wait_in(&mut self, watch: Rc<Watch>) -> Result<Stop> {
+        let mut sites = vec![watch.place.address];
+        if watch.sites.get().is_none() {
+            sites.extend(match self.record(SURVEY_STEPS)? {
+                Recording::Stopped(stop) => return Ok(stop),
+                Recording::Cycle(states) => addresses(&states, 1),
+                Recording::Progress(states) => addresses(&states, REPEATS_MIN),
+            });
+        }
+        let sites = watch.sites.get_or_init(|| sites.into()).clone();
+        self.polling.wait = Some((Wait::Counting(watch), sites));
+        Ok(Stop::Spinning)
+    }
+
+    /// Looks for a cycle of up to `steps` instructions. Returns `None` if the thread progresses.
+    pub(crate) fn find_cycle(&mut self, steps: usize) -> Result<Option<Stop>> {
+        let known = &self.process.tracer.loops.cycle_steps;
+        let known = known.borrow().get(&self.registers.rip).copied();
+        match self.record(steps.max(known.unwrap_or(0)))? {
+            Recording::Stopped(stop) => Ok(Some(stop)),
+            Recording::Cycle(states) => self.wait_in_cycle(&states).map(Some),
+            Recording::Progress(_) => Ok(None),
+        }
+    }
+
+    fn wait_in_cycle(&mut self, states: &[State]) -> Result<Stop> {
+        let least = (0..states.len()).min_by_key(|index| states[*index]);
+        for _ in 0..least.expect("a cycle has a state") {
+            if let Some(stop) = self.step()?.break_value().flatten() {
+                return Ok(stop);
             }
         }
-        Ok(hasher.finish())
+        let sites = addresses(states, 1);
+        let lengths = sites.iter().map(|site| (*site, states.len()));
+        (self.process.tracer.loops.cycle_steps.borrow_mut()).extend(lengths);
+        let registers = states.iter().map(|state| state.registers).collect();
+        self.polling.wait = Some((Wait::Cycle { registers }, sites.into()));
+        Ok(Stop::Spinning)
     }
+
+    /// Identifies the loop of a thread that has exceeded the limit on CPU time.
+    pub(crate) fn find_endless_loop(&mut self) -> Result<Stop> {
+        let states = match self.record(STEPS_MAX)? {
+            Recording::Stopped(stop) => return Ok(stop),
+            Recording::Cycle(states) => return self.wait_in_cycle(&states),
+            Recording::Progress(states) => states,
+        };
+        self.remove_breakpoint()?;
+        // The first instruction of the outermost function does not depend on where the recording
+        // began, and other code is unlikely to share it.
+        let sites = addresses(&states, REPEATS_MIN);
+        let repeated = states
+            .iter()
+            .filter(|it| sites.binary_search(&it.address).is_ok());
+        let first = repeated.min_by_key(|it| (Reverse(it.stack), it.address));
+        let loops = &self.process.tracer.loops;
+        loops.endless.set(first.and_then(|&State { address, .. }| {
+            let code = self.process.read(address, 8).ok()?.try_into().ok()?;
+            let turn = loops.turn.get();
+            Some(CountingLoop {
+                turn,
+                address,
+                code,
+            })
+        }));
+        // Stop at that instruction, so that every run reports the same position.
+        for _ in 0..STEPS_MAX {
+            if first.is_none_or(|it| it.address == self.registers.rip) || self.step()?.is_break() {
+                break;
+            }
+        }
+        Ok(Stop::Computing)
+    }
+}
+
+/// Returns the sorted addresses of the instructions that were executed at least `count_min` times.
+fn addresses(states: &[State], count_min: usize) -> Vec<u64> {
+    let mut all: Vec<u64> = states.iter().map(|state| state.address).collect();
+    all.sort_unstable();
+    let runs = all.chunk_by(u64::eq).filter(|run| run.len() >= count_min);
+    runs.map(|run| run[0]).collect()
 }

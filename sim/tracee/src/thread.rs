@@ -5,7 +5,7 @@
 //! only to build the stack frame of a handler.
 
 use crate::spawn::path_of;
-use crate::spin::Cycle;
+use crate::spin::Polling;
 use crate::{Process, Result, SignalInfo, stub};
 use libc::user_regs_struct as Registers;
 use nix::errno::Errno;
@@ -23,7 +23,9 @@ const NO_CALL: u64 = u64::MAX;
 const TRAP_FLAG: u64 = 1 << 8;
 /// The number of ticks of the tracer's timer before a running thread is first inspected, and the
 /// maximum number between inspections. The interval doubles after each inspection.
-const INSPECT_TICKS: (u32, u32) = (2, 64);
+const INSPECT_TICKS: (u32, u32) = (2, 256);
+/// The number of single steps of an inspection, for each tick before it.
+const STEPS_PER_TICK: usize = 128;
 
 /// Why a thread has stopped.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -35,7 +37,7 @@ pub enum Stop {
     /// The thread is in a loop that only another thread can end.
     Spinning,
     /// The thread has exceeded the tracer's limit on CPU time between system calls. Its state is
-    /// not deterministic.
+    /// not deterministic. See [`crate::Tracer::endless_loop`].
     Computing,
     /// An instruction has raised a signal, such as `SIGSEGV`.
     Fault(SignalInfo),
@@ -108,9 +110,8 @@ pub struct Thread {
     /// The registers with which the thread continues.
     pub(crate) registers: Registers,
     /// Whether `registers` differ from the real registers.
-    is_modified: bool,
-    /// The loop in which the thread was at its last stop.
-    pub(crate) cycle: Option<Cycle>,
+    pub(crate) is_modified: bool,
+    pub(crate) polling: Polling,
 }
 
 impl Thread {
@@ -120,7 +121,7 @@ impl Thread {
             tid,
             registers: ptrace::getregs(tid)?,
             is_modified: false,
-            cycle: None,
+            polling: Polling::default(),
         })
     }
 
@@ -150,9 +151,12 @@ impl Thread {
             self.is_modified = true;
         }
         self.flush()?;
-        if let Some(stop) = self.repeat_cycle()? {
-            return Ok(stop);
-        }
+        self.begin_turn();
+        let stop = self.run_to_stop()?;
+        self.end_turn(stop).map(|()| stop)
+    }
+
+    fn run_to_stop(&mut self) -> Result<Stop> {
         let (mut timeout_ticks, mut cpu_at_first) = (INSPECT_TICKS.0, None);
         loop {
             self.flush()?;
@@ -162,13 +166,13 @@ impl Thread {
                 return Ok(stop);
             }
             if was_interrupted && status == Status::Signal(libc::SIGSTOP) {
-                if let Some(stop) = self.find_cycle()? {
+                if let Some(stop) = self.find_cycle(timeout_ticks as usize * STEPS_PER_TICK)? {
                     return Ok(stop);
                 }
                 // The other threads are stopped, so all CPU time of the process is this thread's.
                 let cpu = self.process.cpu_time();
                 if cpu - *cpu_at_first.get_or_insert(cpu) >= self.process.tracer.limits.compute {
-                    return Ok(Stop::Computing);
+                    return self.find_endless_loop();
                 }
                 timeout_ticks = (timeout_ticks * 2).min(INSPECT_TICKS.1);
             }
@@ -221,6 +225,9 @@ impl Thread {
                 }
                 // SAFETY: the kernel has written all 128 bytes of the structure.
                 let info = unsafe { std::mem::transmute::<libc::siginfo_t, SignalInfo>(info) };
+                if signal == libc::SIGTRAP {
+                    return self.handle_breakpoint(Stop::Fault(info));
+                }
                 Ok(self.emulate_instruction(Stop::Fault(info)))
             }
             Status::Gone => Err(Errno::ESRCH),
@@ -312,6 +319,7 @@ impl Thread {
         self.inject(libc::SYS_close, [fd, 0, 0, 0, 0, 0])?;
         let (address, kind) = (mapped?, request.flags & libc::MAP_TYPE);
         if request.protection & libc::PROT_EXEC != 0 && kind == libc::MAP_PRIVATE {
+            self.process.watches_applied.set(0);
             self.trap_rdrand(file, request.offset, address..address + request.len)?;
         }
         Ok(address)
@@ -390,7 +398,7 @@ impl Thread {
             return Err(Errno::EFAULT);
         }
         self.registers = ptrace::getregs(self.tid)?;
-        self.cycle = None;
+        self.polling.handlers += 1;
         let context = self.registers.rdx;
         (self.process).write(context + SIGNAL_MASK_OFFSET, &saved_mask.to_le_bytes())
     }
@@ -402,6 +410,7 @@ impl Thread {
         self.process.read_into(at, &mut mask)?;
         self.process.write(at, &[0; 8])?;
         self.finish_call()?;
+        self.polling.handlers = self.polling.handlers.saturating_sub(1);
         Ok(u64::from_le_bytes(mask))
     }
 
@@ -426,7 +435,7 @@ impl Thread {
         result_of(ptrace::getregs(self.tid)?.rax)
     }
 
-    fn flush(&mut self) -> Result<()> {
+    pub(crate) fn flush(&mut self) -> Result<()> {
         self.process.pid()?;
         if std::mem::take(&mut self.is_modified) {
             ptrace::setregs(self.tid, self.registers)?;

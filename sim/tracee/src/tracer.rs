@@ -1,5 +1,6 @@
 //! The resources that the traced processes of one simulation share.
 
+use crate::spin::Loops;
 use crate::{Process, Result, errno_of};
 use nix::sched::{CpuSet, sched_getaffinity, sched_getcpu, sched_setaffinity};
 use nix::sys::memfd::{MFdFlags, memfd_create};
@@ -68,6 +69,7 @@ pub struct Tracer {
     pub(crate) rdrand: Cell<Option<u64>>,
     /// The value of `TICKS` when the memory in use was last measured.
     measured_ticks: Cell<u64>,
+    pub(crate) loops: Loops,
     cpu: usize,
     _tick: Timer,
 }
@@ -103,6 +105,7 @@ impl Tracer {
             ended_cpu: Cell::default(),
             rdrand: Cell::default(),
             measured_ticks: Cell::default(),
+            loops: Loops::default(),
             cpu,
             _tick: tick,
         }))

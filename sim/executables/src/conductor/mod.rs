@@ -43,13 +43,14 @@ const SETUP_FAILED: &str = "setup failed";
 const SETUP_RETRY_NS: u64 = 1_000 * NS_PER_MS;
 
 /// Options for inspecting a run during a replay. They have no effect on the run.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub struct Observation {
     pub printed_calls: Option<SyscallFilter>,
     pub export: Option<Export>,
 }
 
 /// A request to copy a machine's disk to a real directory.
+#[derive(Clone)]
 pub struct Export {
     pub host: String,
     /// `None` for the end of the run.

@@ -105,8 +105,7 @@ impl Task {
         match stop {
             Ok(Stop::Syscall { number, args }) => return self.handle_call(number, args).await,
             Ok(Stop::ReadTimestampCounter) => {}
-            // Single-stepping a spin loop is slow, so raise the count to make `pass_time` advance
-            // virtual time in larger steps.
+            // The thread is known to poll, so make `pass_time` advance in larger steps.
             Ok(Stop::Spinning) => self.polling_stops.update(|stops| stops.max(120)),
             Ok(Stop::Fault(info)) => self.raise_fault(info),
             Ok(Stop::Computing) => {

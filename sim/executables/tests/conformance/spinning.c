@@ -51,3 +51,42 @@ CASE(timestamp_counter) {
     while (__rdtsc() < start + 3000000) {}
     SHOW(__rdtscp(&processor) > start);
 }
+
+static pthread_mutex_t mutex = PTHREAD_MUTEX_INITIALIZER;
+static pthread_spinlock_t spinlock;
+static int guarded;
+
+static int add_under_mutex(int amount) {
+    pthread_mutex_lock(&mutex);
+    int sum = guarded += amount;
+    pthread_mutex_unlock(&mutex);
+    return sum;
+}
+
+static int add_under_spinlock(int amount) {
+    pthread_spin_lock(&spinlock);
+    int sum = guarded += amount;
+    pthread_spin_unlock(&spinlock);
+    return sum;
+}
+
+static void *add_later(void *add) {
+    usleep(1000);
+    ((int (*)(int))add)(1);
+    return NULL;
+}
+
+CASE(long_loop_under_a_mutex) {
+    start_thread(add_later, add_under_mutex);
+    for (int seen = 0; !seen;)
+        for (int i = 0; i < 9; i++) seen = add_under_mutex(0);
+    SHOW(guarded);
+}
+
+// The other thread proceeds only if the loop also yields while it does not hold the lock.
+CASE(loop_under_a_spinlock) {
+    pthread_spin_init(&spinlock, 0);
+    start_thread(add_later, add_under_spinlock);
+    while (!add_under_spinlock(0)) {}
+    SHOW(guarded);
+}
