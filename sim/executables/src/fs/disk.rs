@@ -8,6 +8,7 @@ use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
 use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt;
+use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::{fmt, fs, io};
@@ -277,10 +278,16 @@ impl Disk {
     }
 
     /// Copies the directories, files and symbolic links to the real directory `to`, under their
-    /// absolute paths.
+    /// absolute paths and with their modes.
     pub fn export(&self, to: &Path) -> io::Result<()> {
+        let mut modes = Vec::new();
         for (path, inode) in self.walk() {
             let path = to.join(path.strip_prefix("/").unwrap_or(&path));
+            if matches!(inode.kind, Kind::Directory(_) | Kind::File(_)) {
+                // The copy has another owner, whose privileges an executable must not gain.
+                let kept = if inode.is_directory() { 0o7777 } else { 0o1777 };
+                modes.push((path.clone(), inode.permissions.get() & kept));
+            }
             match &inode.kind {
                 Kind::Directory(_) => fs::create_dir_all(path)?,
                 Kind::File(contents) => contents.borrow().copy_to(&fs::File::create_new(path)?)?,
@@ -289,6 +296,10 @@ impl Disk {
                 }
                 Kind::HostFile { .. } | Kind::Device(_) | Kind::Socket | Kind::Fifo => {}
             }
+        }
+        // A directory comes after its contents, because its mode may deny access to them.
+        for (path, mode) in modes.into_iter().rev() {
+            fs::set_permissions(path, fs::Permissions::from_mode(mode))?;
         }
         Ok(())
     }
