@@ -65,6 +65,9 @@ fn verdict(out: &mut String, run: &Run, summary: &Summary) {
         }
         out.push_str("</ul>\n");
     }
+    for caveat in outcome.caveats() {
+        *out += &format!("<p>note: {}</p>\n", escape(&caveat));
+    }
 }
 
 /// Appends the diagram, which the script draws, and the timeline table below it.

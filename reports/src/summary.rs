@@ -135,6 +135,9 @@ impl Summary {
         for record in outcome.records() {
             line("", format!("- {}", printable(record)));
         }
+        for caveat in outcome.caveats() {
+            line("note", printable(&caveat));
+        }
         line("seed", outcome.seed.to_string());
         line("fingerprint", printable(&outcome.fingerprint));
         if let Some(system) = &outcome.system {

@@ -260,6 +260,9 @@ pub struct Outcome {
     /// Duration of the set-up, which precedes the phases of the scenario, in virtual time.
     #[serde(default)]
     pub setup_ns: u64,
+    /// For each executable, the requests that failed because the simulator does not implement them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub unimplemented: Vec<String>,
     /// Set for a run of executables.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub system: Option<SystemFile>,
@@ -275,6 +278,17 @@ pub struct Outcome {
 }
 
 impl Outcome {
+    /// Returns the limits of the simulator that may have caused a failing verdict, one per line.
+    pub fn caveats(&self) -> Vec<String> {
+        let lines = self
+            .unimplemented
+            .iter()
+            .filter(|_| self.verdict != Verdict::Valid);
+        lines
+            .map(|line| format!("not simulated, and rejected for {line}"))
+            .collect()
+    }
+
     pub fn new(seed: u64) -> Outcome {
         Outcome {
             seed,
@@ -346,6 +360,9 @@ impl Outcome {
         }
         for stop in &self.excused {
             line("excused", &stop.to_string());
+        }
+        for caveat in self.caveats() {
+            line("note", &caveat);
         }
         if let Some(system) = &self.system {
             line("system", &system.to_string());

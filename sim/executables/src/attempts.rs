@@ -2,6 +2,7 @@
 //! polling. The tracer can make a loop that counts yield only if it knows the loop in advance.
 
 use crate::conductor::Observation;
+use gamekeeper_reports::rundir::Verdict;
 use gamekeeper_runner::Run;
 use gamekeeper_tracee::{CountingLoop, Tracer};
 use std::fs;
@@ -41,7 +42,8 @@ pub fn run(
         let more = [&loops[..], &[endless]].concat();
         let next = attempt(Observation::default(), &more)?;
         cpu_ns += next.run.outcome.cpu_ns;
-        if !next.were_polling {
+        // An attempt that was cut short does not show that the loop is endless.
+        if !next.were_polling && !matches!(next.run.outcome.verdict, Verdict::Unknown { .. }) {
             break;
         }
         (accepted, loops) = (next, more);

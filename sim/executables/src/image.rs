@@ -4,7 +4,7 @@ use crate::config::{Config, Node};
 use crate::fs::{Device, Disk, FileSystem, Inode, Kind, Time, Volume};
 use crate::kernel::{CPUS, MEMORY_BYTES, USER};
 use nix::errno::Errno;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
@@ -114,8 +114,38 @@ impl Image {
         }
         let (name, kilobytes, last_cpu) = (&self.name, MEMORY_BYTES / 1024, CPUS - 1);
         let free = kilobytes / 4 * 3;
+        let unused = [
+            "Buffers",
+            "Cached",
+            "Active",
+            "Inactive",
+            "SwapTotal",
+            "SwapFree",
+            "Shmem",
+            "SReclaimable",
+        ];
         let each_cpu = |line: fn(u32) -> String| (0..CPUS).map(line).collect::<String>();
-        let cpu_times = each_cpu(|cpu| format!("cpu{cpu} 0 0 0 0 0 0 0 0 0 0\n"));
+        let mut constants = BTreeMap::<&str, String>::new();
+        for line in include_str!("system_files.txt").lines().skip(1) {
+            let mut parts = line.splitn(2, ' ');
+            let text = constants
+                .entry(parts.next().unwrap_or_default())
+                .or_default();
+            text.extend(parts.flat_map(|rest| [rest, "\n"]));
+        }
+        for (path, text) in constants {
+            install_text(fs, Path::new(path), text.as_bytes())?;
+        }
+        for cpu in 0..CPUS {
+            for (name, value) in [
+                ("core_id", cpu),
+                ("physical_package_id", 0),
+                ("thread_siblings_list", cpu),
+            ] {
+                let path = format!("/sys/devices/system/cpu/cpu{cpu}/topology/{name}");
+                install_text(fs, Path::new(&path), format!("{value}\n").as_bytes())?;
+            }
+        }
         for (path, text) in [
             ("/etc/hosts", self.hosts.clone()),
             ("/etc/hostname", format!("{name}\n")),
@@ -140,18 +170,12 @@ impl Image {
             ),
             (
                 "/proc/meminfo",
-                format!("MemTotal: {kilobytes} kB\nMemFree: {free} kB\nMemAvailable: {free} kB\n"),
+                format!("MemTotal: {kilobytes} kB\nMemFree: {free} kB\nMemAvailable: {free} kB\n")
+                    + &unused.map(|name| format!("{name}: 0 kB\n")).concat()
+                    + "Hugepagesize: 2048 kB\n",
             ),
-            (
-                "/proc/stat",
-                format!("cpu  0 0 0 0 0 0 0 0 0 0\n{cpu_times}btime 0\n"),
-            ),
-            ("/proc/loadavg", "0.00 0.00 0.00 1/1 1\n".into()),
-            ("/proc/mounts", "/dev/sda1 / ext4 rw 0 0\n".into()),
             ("/proc/sys/kernel/hostname", format!("{name}\n")),
-            ("/proc/sys/net/core/somaxconn", "4096\n".into()),
-            ("/proc/sys/vm/max_map_count", "262144\n".into()),
-            ("/proc/sys/vm/overcommit_memory", "1\n".into()),
+            ("/sys/devices/system/cpu/present", format!("0-{last_cpu}\n")),
             ("/sys/devices/system/cpu/online", format!("0-{last_cpu}\n")),
             (
                 "/sys/devices/system/cpu/possible",

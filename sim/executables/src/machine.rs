@@ -4,7 +4,7 @@
 use crate::fs::{Disk, DiskModel, FileSystem, Inode, InodeId, Time};
 use crate::image::Image;
 use crate::inputs::Inputs;
-use crate::kernel::{Event, Kernel, Segments, SyscallFilter, TimeWait};
+use crate::kernel::{Event, Kernel, Segments, SyscallFilter, TimeWait, Unimplemented};
 use gamekeeper_io::simulated::mix;
 use gamekeeper_runner::plan::CrashPoint;
 use gamekeeper_runner::scenario::Latency;
@@ -51,6 +51,7 @@ pub struct Shared {
     /// The real files and directories that were read.
     pub inputs: RefCell<Inputs>,
     pub written: RefCell<Written>,
+    pub unimplemented: RefCell<Unimplemented>,
 }
 
 /// The files that processes have written. Their data is in the simulator's memory.
@@ -115,6 +116,9 @@ pub struct Machine {
     pub connected_ns: Cell<Option<u64>>,
     /// The number of system calls.
     pub calls: Cell<u64>,
+    /// Describes the stack of the latest thread that has crashed or computed endlessly since the
+    /// machine's command was started.
+    pub backtrace: RefCell<Vec<String>>,
     pub segments: RefCell<Segments>,
     pub time_wait: RefCell<TimeWait>,
     shared: Rc<Shared>,
@@ -151,6 +155,7 @@ impl Machine {
             is_set_up: Cell::new(false),
             connected_ns: Cell::new(None),
             calls: Cell::new(0),
+            backtrace: RefCell::default(),
             segments: RefCell::default(),
             time_wait: RefCell::default(),
             shared: shared.clone(),
@@ -192,6 +197,7 @@ impl Machine {
         let fs = self.file_system.take().map_or_else(mount, Ok)?;
         self.file_system.replace(Some(fs.clone()));
         self.has_seen_disk_fault.set(false);
+        self.backtrace.take();
         let kernel = Kernel::new(self.clone(), fs.clone(), runtime, conductor);
         self.kernel.replace(Some(kernel.clone()));
         Ok((kernel, fs))
@@ -412,6 +418,10 @@ impl Machine {
         self.shared
             .digest
             .update(|digest| mix(digest ^ u64::from(crc32fast::hash(data))));
+    }
+
+    pub fn unimplemented(&self) -> RefMut<'_, Unimplemented> {
+        self.shared.unimplemented.borrow_mut()
     }
 
     pub fn record_input(&self, path: &Path) {

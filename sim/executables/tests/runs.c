@@ -9,6 +9,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/inotify.h>
 #include <sys/mman.h>
 #include <sys/stat.h>
 #include <sys/syscall.h>
@@ -81,10 +82,31 @@ static void poll_flag(unsigned long mask) {
     }
 }
 
+// The C library calls this function, so its frames are between this one and that of `main`.
+static int compare(const void *a, const void *b) __asm__("_ZN5store7compareEv");
+static int compare(const void *a, const void *b) { return *(volatile int *)8; }
+
+static void use_missing_features(void) {
+    inotify_init();
+    setsockopt(socket(AF_INET, SOCK_DGRAM, 0), IPPROTO_IP, IP_MINTTL, &(int){1}, 4);
+    fcntl(0, F_NOTIFY, 0);
+    open("/proc/self/smaps", O_RDONLY);
+    // Linux rejects these too.
+    open("/proc/999999/stat", O_RDONLY);
+    isatty(0);
+    exit(1);
+}
+
 int main(int argc, char **argv) {
     if (argc == 4) escape(argv[2], atoi(argv[3]));
     if (strcmp(argv[1], "cycle") == 0) poll_flag(63);
     if (strcmp(argv[1], "count") == 0) poll_flag(-1);
+    if (strcmp(argv[1], "missing") == 0) use_missing_features();
+    if (strcmp(argv[1], "overflow") == 0) ((volatile char *)malloc(1))[argc] = 0;
+    if (strcmp(argv[1], "handled") == 0) {
+        signal(SIGSEGV, abort_on_signal);
+        qsort(argv, 2, sizeof *argv, compare);
+    }
     if (strcmp(argv[1], "random") == 0) print_random();
     if (strcmp(argv[1], "fault") == 0) *(volatile int *)8 = 1;
     if (strcmp(argv[1], "abort-in-handler") == 0) handle_fault(abort_on_signal);

@@ -14,6 +14,7 @@ use gamekeeper_runner::scenario::{INTENSITY_NORMAL, Scenario, ScenarioFile};
 use gamekeeper_runner::{Inspection, Keep, Run, System, rundir, shrink, sweep};
 use std::fs;
 use std::net::TcpListener;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -46,7 +47,12 @@ fn system(name: &str, text: &str) -> Option<(Executables, PathBuf)> {
     if text.contains("{dir}/misbehave") {
         let source = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/runs.c");
         let built = Command::new("cc")
-            .args([source, "-pthread", "-o"])
+            .args([source, "-pthread"])
+            .args(
+                text.contains("ASAN_OPTIONS")
+                    .then_some("-fsanitize=address,undefined"),
+            )
+            .arg("-o")
             .arg(dir.join("misbehave"))
             .status();
         assert!(built.unwrap().success());
@@ -168,7 +174,7 @@ fn each_kind_of_failure_has_its_verdict() {
         (
             server("{dir}/misbehave compute"),
             "invalid: endless computation",
-            "with the stack at 0x",
+            "in main (0x",
         ),
         (
             client(&format!("echo '{invoke}'; echo '{ok}'")),
@@ -217,6 +223,48 @@ fn polling_loops_yield_after_the_same_iterations_in_every_run() {
         assert_eq!(first.outcome.verdict, Verdict::Valid);
         assert!(first.trace.contains(" polls"));
         assert_eq!(first.trace, second.trace);
+    }
+}
+
+#[test]
+fn crash_has_a_stack_that_crosses_libraries_and_signal_handlers() {
+    let text = "[[server]]\ncommand = 'cp {dir}/misbehave .; ./misbehave handled'";
+    let Some((system, _)) = system("stack", text) else {
+        return;
+    };
+    let records = format!("{:?}", run(&system, "").outcome.records());
+    let mut rest = records.as_str();
+    for function in ["abort", "abort_on_signal", "store::compare", "main"] {
+        rest = rest
+            .split_once(&format!(" in {function} ("))
+            .expect(&records)
+            .1;
+    }
+}
+
+#[test]
+fn failing_verdict_lists_what_is_not_simulated() {
+    let text = "[[server]]\ncommand = '{dir}/misbehave missing'";
+    let Some((system, _)) = system("missing", text) else {
+        return;
+    };
+    let expected = "not simulated, and rejected for misbehave: /proc/self/smaps, fcntl(F_NOTIFY), \
+                    setsockopt(IPPROTO_IP, IP_MINTTL), inotify_init";
+    assert_eq!(run(&system, "").outcome.caveats(), [expected]);
+}
+
+#[test]
+fn sanitized_program_runs_with_its_own_options() {
+    let text = format!(
+        "{IDLE}[check]\nenv.ASAN_OPTIONS = 'detect_leaks=1:verbosity=1'\n\
+         command = '{{dir}}/misbehave nothing && echo passed && {{dir}}/misbehave overflow'"
+    );
+    let Some((system, _)) = system("sanitizer", &text) else {
+        return;
+    };
+    let trace = run(&system, "").trace;
+    for line in ["Init done", "| passed", "heap-buffer-overflow"] {
+        assert!(trace.contains(line), "{line}\n{trace}");
     }
 }
 
@@ -567,7 +615,7 @@ fn faults_reach_the_server_that_has_announced_itself_as_leader() {
 
 #[test]
 fn replay_exports_a_disk_and_names_changed_files() {
-    let text = "copy = ['../../input']\n[[server]]\ncommand = 'cat input > log; sleep 1; echo later >> log; sleep 1000'";
+    let text = "copy = ['../../input']\n[[server]]\ncommand = 'cat input > log; chmod 604 log; sleep 1; echo later >> log; sleep 1000'";
     let dir = Path::new(env!("CARGO_TARGET_TMPDIR"));
     fs::write(dir.join("input"), "first\n").unwrap();
     let Some((system, dir)) = system("export", text) else {
@@ -585,6 +633,8 @@ fn replay_exports_a_disk_and_names_changed_files() {
         let replayed = system.inspect(&scenario, &inspection).unwrap();
         assert_eq!(replayed.outcome.fingerprint, recorded.outcome.fingerprint);
         assert_eq!(fs::read_to_string(to.join("data/log")).unwrap(), expected);
+        let mode = |path| fs::metadata(to.join(path)).unwrap().mode() & 0o777;
+        assert_eq!(["data", "data/log"].map(mode), [0o700, 0o604]);
     }
     rundir::write(&system, &dir.join("run"), &scenario, &recorded).unwrap();
     let mut replayed = recorded.clone();

@@ -403,6 +403,9 @@ fn print_failure(system: &impl System, dir: &Path) -> Result<(), String> {
     for record in outcome.records() {
         outln!("           - {record}");
     }
+    for caveat in outcome.caveats() {
+        outln!("note       {caveat}");
+    }
     print_timeline(system, dir)
 }
 

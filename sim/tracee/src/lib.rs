@@ -32,14 +32,18 @@ mod process;
 mod rdrand;
 mod spawn;
 mod spin;
+mod stack;
 mod steps;
 mod stub;
+mod symbols;
 mod thread;
 mod tracer;
 
-pub use process::Process;
+pub use process::{Process, Region};
 pub use spawn::Program;
 pub use spin::CountingLoop;
+pub use stack::Location;
+pub use symbols::{Function, Symbols};
 pub use thread::{CloneRequest, Handler, MapRequest, Stop, Thread};
 pub use tracer::{Limits, Tracer};
 

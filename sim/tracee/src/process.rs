@@ -9,6 +9,7 @@ use nix::unistd::Pid;
 use std::cell::{Cell, RefCell};
 use std::fs;
 use std::io::{IoSlice, IoSliceMut};
+use std::ops::Range;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -20,6 +21,34 @@ pub struct Process {
     pub(crate) threads: RefCell<Vec<Pid>>,
     /// The number of counting loops for which the code of this process has been searched.
     pub(crate) watches_applied: Cell<usize>,
+}
+
+/// A memory mapping.
+pub struct Region {
+    pub addresses: Range<u64>,
+    /// Such as `r-xp`.
+    pub access: String,
+    pub offset: u64,
+    /// 0 for anonymous memory. Other values are not deterministic.
+    pub inode: u64,
+    pub path: String,
+}
+
+impl Region {
+    /// Parses a line of `/proc/PID/maps`.
+    fn parse(line: &str) -> Option<Region> {
+        let (mut fields, hex) = (line.splitn(6, ' '), |text| {
+            u64::from_str_radix(text, 16).ok()
+        });
+        let (start, end) = fields.next()?.split_once('-')?;
+        Some(Region {
+            addresses: hex(start)?..hex(end)?,
+            access: fields.next()?.into(),
+            offset: hex(fields.next()?)?,
+            inode: fields.nth(1)?.parse().ok()?,
+            path: fields.next().unwrap_or_default().trim().into(),
+        })
+    }
 }
 
 impl Process {
@@ -65,10 +94,18 @@ impl Process {
         whole(process_vm_writev(self.pid()?, &[local], &[remote]), len)
     }
 
-    /// Returns the real `/proc/PID/maps`. Its device and inode numbers are not deterministic.
-    pub fn maps(&self) -> Result<String> {
+    /// Returns the initial environment, in which each entry ends with a zero byte.
+    pub fn environment(&self) -> Result<Vec<u8>> {
+        fs::read(format!("/proc/{}/environ", self.pid()?)).map_err(errno_of)
+    }
+
+    /// Returns the memory mappings, ordered by address.
+    pub fn regions(&self) -> Result<Vec<Region>> {
         let maps = fs::read(format!("/proc/{}/maps", self.pid()?)).map_err(errno_of)?;
-        Ok(String::from_utf8_lossy(&maps).into_owned())
+        Ok(String::from_utf8_lossy(&maps)
+            .lines()
+            .filter_map(Region::parse)
+            .collect())
     }
 
     /// Returns fields of the real `/proc/PID/stat` by their numbers in proc(5). Returns zeros if

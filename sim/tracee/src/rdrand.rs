@@ -67,15 +67,9 @@ impl Thread {
         let tracer = &self.process.tracer;
         tracer.rdrand.set(Some(hash((tracer.rdrand.get(), random))));
         let inode = file.metadata().map_err(errno_of)?.ino();
-        for line in self.process.maps()?.lines() {
-            let hex = |text| u64::from_str_radix(text, 16).ok();
-            let fields: Vec<&str> = line.split_whitespace().collect();
-            if let [addresses, "r-xp", offset, _, mapped, ..] = fields[..]
-                && mapped.parse() == Ok(inode)
-                && let Some((start, end)) = addresses.split_once('-')
-                && let [Some(start), Some(end), Some(offset)] = [start, end, offset].map(hex)
-            {
-                self.trap_rdrand(file, offset, start..end)?;
+        for region in self.process.regions()? {
+            if region.access == "r-xp" && region.inode == inode {
+                self.trap_rdrand(file, region.offset, region.addresses)?;
             }
         }
         Ok(())

@@ -129,14 +129,6 @@ impl Thread {
         &self.process
     }
 
-    pub fn instruction_pointer(&self) -> u64 {
-        self.registers.rip
-    }
-
-    pub fn stack_pointer(&self) -> u64 {
-        self.registers.rsp
-    }
-
     /// Runs the thread until it stops. A system call whose result has not been set fails with
     /// `ENOSYS`.
     ///

@@ -1,7 +1,7 @@
 //! The resources that the traced processes of one simulation share.
 
 use crate::spin::Loops;
-use crate::{Process, Result, errno_of};
+use crate::{Process, Result, Symbols, errno_of};
 use nix::sched::{CpuSet, sched_getaffinity, sched_getcpu, sched_setaffinity};
 use nix::sys::memfd::{MFdFlags, memfd_create};
 use nix::sys::mman::{MapFlags, ProtFlags, mmap, munmap};
@@ -14,13 +14,14 @@ use nix::sys::timer::{Expiration, Timer, TimerSetTimeFlags};
 use nix::time::ClockId;
 use nix::unistd::{Pid, gettid};
 use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
 use std::fs::File;
 use std::num::NonZeroUsize;
 use std::ptr::NonNull;
 use std::rc::{Rc, Weak};
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Mutex, PoisonError};
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 const PAGE_BYTES: NonZeroUsize = NonZeroUsize::new(4096).unwrap();
 /// The period of the real timer that interrupts the wait for a thread that does not stop.
@@ -38,6 +39,9 @@ thread_local! {
 
 /// The CPU of each live tracer in this process.
 static CPUS_IN_USE: Mutex<Vec<usize>> = Mutex::new(Vec::new());
+
+/// The device, inode and modification time of a file.
+type FileVersion = (u64, u64, SystemTime);
 
 /// The page from which traced processes read the time. The code in `stub` depends on this layout.
 #[repr(C)]
@@ -70,6 +74,7 @@ pub struct Tracer {
     /// The value of `TICKS` when the memory in use was last measured.
     measured_ticks: Cell<u64>,
     pub(crate) loops: Loops,
+    pub(crate) symbols: RefCell<BTreeMap<FileVersion, Option<Rc<Symbols>>>>,
     cpu: usize,
     _tick: Timer,
 }
@@ -106,6 +111,7 @@ impl Tracer {
             rdrand: Cell::default(),
             measured_ticks: Cell::default(),
             loops: Loops::default(),
+            symbols: RefCell::default(),
             cpu,
             _tick: tick,
         }))

@@ -321,7 +321,8 @@ impl Conductor<'_> {
     /// Builds a verdict that quotes the last output of the machine.
     pub(super) fn failure(&self, member: &Member, property: &str, what: &str) -> Verdict {
         let first = format!("{}: {what}", member.origin(self.now_ns()));
-        let output = member.output.quote();
+        let backtrace = member.machine.backtrace.borrow().clone();
+        let output = member.output.quote().chain(backtrace);
         Verdict::invalid(property, [first].into_iter().chain(output).collect())
     }
 }

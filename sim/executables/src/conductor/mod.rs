@@ -126,6 +126,7 @@ impl<'a> Conductor<'a> {
             calls: Default::default(),
             inputs: Default::default(),
             written: Default::default(),
+            unimplemented: Default::default(),
         });
         let booted = Arc::default();
         let members = create_members(config, scenario, &shared, &booted);
@@ -207,6 +208,7 @@ impl<'a> Conductor<'a> {
             .sum();
         self.nemesis.counts().add_to(outcome);
         self.assertions.add_to(outcome);
+        outcome.unimplemented = self.shared.unimplemented.take().describe();
         let line = |event| serde_json::to_string(event).expect("an event always serializes") + "\n";
         run.events = self.roles.iter().map(line).collect::<String>().into_bytes();
         run.trace = world.log();

@@ -9,7 +9,7 @@ use super::sigio::Owner;
 use super::socket::Socket;
 use super::task::{TRANSFER_BYTES_MAX, Task, Wait, integer, pair};
 use super::time::{Alarm, Deadline};
-use super::{Event, Failure, Kernel, Result, check_flags, fail, unsupported};
+use super::{Event, Failure, Kernel, Result, check_flags, fail, unimplemented, unsupported};
 use libc::*;
 use nix::errno::Errno;
 use std::cell::{Cell, RefCell};
@@ -17,6 +17,8 @@ use std::rc::Rc;
 
 /// The flags that `F_SETFL` can change.
 const CHANGEABLE: i32 = O_APPEND | O_NONBLOCK | O_DIRECT | O_NOATIME;
+const F_GETSIG: i32 = 11;
+const F_SETOWN_EX: i32 = 15;
 const F_GETOWN_EX: i32 = 16;
 const F_OWNER_PID: u32 = 1;
 const F_OWNER_PGRP: u32 = 2;
@@ -362,8 +364,18 @@ impl Task {
                 end.pipe.set_capacity(capacity);
                 Ok(end.pipe.capacity())
             }
-            // Linux returns this for commands that it does not know.
-            _ => fail(Errno::EINVAL),
+            (F_GETPIPE_SZ | F_SETPIPE_SZ, _) => fail(Errno::EBADF),
+            (F_SETOWN_EX, _) => match (
+                self.read_u32(argument)?,
+                self.read_u32(argument + 4)? as i32,
+            ) {
+                (F_OWNER_PID, id) => self.set_owner(&file, id),
+                (F_OWNER_PGRP, id) => self.set_owner(&file, id.wrapping_neg()),
+                _ => self.reject("fcntl(F_SETOWN_EX) for a thread", Errno::EINVAL),
+            },
+            (F_GETSIG, _) => Ok(0),
+            (F_GETLEASE, _) => Ok(F_UNLCK as u64),
+            _ => self.reject(unimplemented::fcntl(command), Errno::EINVAL),
         }
     }
 
@@ -388,9 +400,16 @@ impl Task {
                 node.inode.size().saturating_sub(node.position.get()) as u32,
             ),
             (request, Object::Socket(socket)) => self.socket_ioctl(socket, request, argument),
-            // No descriptor is a terminal, and the file system has no special operations.
-            _ => fail(Errno::ENOTTY),
+            (request, _) => self.reject_ioctl(request),
         }
+    }
+
+    pub(super) fn reject_ioctl(&self, request: u64) -> Result {
+        // Linux rejects the requests for terminals too, because no descriptor is a terminal.
+        if (request >> 8) as u8 == b'T' {
+            return fail(Errno::ENOTTY);
+        }
+        self.reject(unimplemented::ioctl(request), Errno::ENOTTY)
     }
 
     /// Reads at `offset`, or at the file's position for `None`.

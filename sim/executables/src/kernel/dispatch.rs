@@ -14,16 +14,17 @@ use libc::{
 use nix::errno::Errno;
 use syscalls::Sysno::{self, *};
 
-/// Handles a call that is not in the table.
-pub(super) fn dispatch_unknown(number: u64) -> Result {
-    match number {
-        // The simulated kernel is Linux 6.1, whose last call has the number 450.
-        451..1024 => fail(Errno::ENOSYS),
-        _ => unsupported("it is not simulated"),
-    }
-}
-
 impl Task {
+    /// Handles a call that is not in the table.
+    pub(super) fn dispatch_unknown(&self, number: u64) -> Result {
+        match (number, Sysno::new(number as usize)) {
+            // The simulated kernel is Linux 6.1, whose last call has the number 450.
+            (451..1024, Some(call)) => self.reject(call, Errno::ENOSYS),
+            (451..1024, None) => self.reject(format!("system call {number}"), Errno::ENOSYS),
+            _ => unsupported("it is not simulated"),
+        }
+    }
+
     /// Handles a system call. In the table, `a` to `f` are its arguments, and `ia` to `ie` the same
     /// arguments as C `int`.
     #[rustfmt::skip]
@@ -39,7 +40,7 @@ impl Task {
             write => self.sys_write(ia, &Buffers::one(b, c), None).await,
             pwrite64 => self.sys_write(ia, &Buffers::one(b, c), Some(d)).await,
             writev => self.sys_write(ia, &self.buffers(b, c)?, None).await,
-            preadv2 | pwritev2 if f as u32 != 0 => fail(Errno::EOPNOTSUPP),
+            preadv2 | pwritev2 if f as u32 != 0 => self.reject(format!("{call} with flags"), Errno::EOPNOTSUPP),
             preadv => self.sys_read(ia, &self.buffers(b, c)?, Some(d)).await,
             pwritev => self.sys_write(ia, &self.buffers(b, c)?, Some(d)).await,
             preadv2 => self.sys_read(ia, &self.buffers(b, c)?, (d != u64::MAX).then_some(d)).await,
@@ -208,6 +209,8 @@ impl Task {
                 thread.robust_list.set(a);
                 Ok(0)
             }
+            // Sanitizers check that address space randomisation is disabled.
+            personality if matches!(ia, -1 | libc::ADDR_NO_RANDOMIZE) => Ok(libc::ADDR_NO_RANDOMIZE as u64),
             prctl => self.sys_prctl(ia, b),
 
             // Signals.
@@ -283,20 +286,24 @@ impl Task {
             getcpu => self.sys_getcpu(a, b),
 
             // The user is unprivileged.
-            setgroups | capset | chroot | mount | umount2 | unshare | setns | sethostname | settimeofday
-            | clock_settime | reboot | ptrace | bpf | perf_event_open => fail(Errno::EPERM),
+            setgroups | capset | chroot | mount | umount2 | setns | sethostname | settimeofday
+            | clock_settime | reboot | bpf => fail(Errno::EPERM),
+            ptrace | perf_event_open | unshare => self.reject(call, Errno::EPERM),
             // The file system has no extended attributes.
             getxattr | lgetxattr | fgetxattr | setxattr | lsetxattr | fsetxattr | listxattr | llistxattr
-            | flistxattr | removexattr | lremovexattr | fremovexattr => fail(Errno::EOPNOTSUPP),
+            | flistxattr | removexattr | lremovexattr | fremovexattr => self.reject(call, Errno::EOPNOTSUPP),
             // Linux does not require a file type to support splicing, so report it as unsupported.
-            splice | tee | vmsplice | arch_prctl => fail(Errno::EINVAL),
+            splice | tee | vmsplice => self.reject(call, Errno::EINVAL),
+            // The C library probes for these in every process, so reporting them would be noise.
+            arch_prctl => fail(Errno::EINVAL),
+            clone3 | rseq => fail(Errno::ENOSYS),
             // Features that are optional, or that older kernels lack. Programs fall back to other
             // calls, or report that they need them.
             io_uring_setup | io_uring_enter | io_uring_register | io_setup | inotify_init | inotify_init1
-            | clone3 | statx | openat2 | copy_file_range | pidfd_open | pidfd_send_signal | rseq
+            | statx | openat2 | copy_file_range | pidfd_open | pidfd_send_signal
             | membarrier | get_mempolicy | set_mempolicy | mbind | userfaultfd | seccomp | pkey_alloc
-            | landlock_create_ruleset | futex_waitv | sched_getattr | sched_setattr => fail(Errno::ENOSYS),
-            _ => dispatch_unknown(call.id() as u64),
+            | landlock_create_ruleset | futex_waitv | sched_getattr | sched_setattr => self.reject(call, Errno::ENOSYS),
+            _ => self.dispatch_unknown(call.id() as u64),
         }
     }
 }

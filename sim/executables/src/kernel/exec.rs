@@ -70,6 +70,8 @@ impl Kernel {
             args: started.args,
             is_dumpable: true,
             is_thp_disabled: false,
+            keeps_capabilities: false,
+            timer_slack_ns: None,
             limits: BTreeMap::new(),
             actions: BTreeMap::new(),
             mappings: Vec::new(),
@@ -217,6 +219,7 @@ impl Task {
             let mut state = process.state.borrow_mut();
             (state.executable, state.args) = (started.executable, started.args);
             (state.program, state.is_dumpable) = (started.program, true);
+            state.keeps_capabilities = false;
             state.mappings.clear();
             state.actions.retain(|_, action| action.is_ignore());
         }

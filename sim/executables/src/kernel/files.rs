@@ -276,7 +276,7 @@ impl Task {
                 }
             }
             // Behave like a file system that cannot punch holes.
-            _ => fail(Errno::EOPNOTSUPP),
+            _ => self.reject(format!("fallocate({mode:#x})"), Errno::EOPNOTSUPP),
         }
     }
 

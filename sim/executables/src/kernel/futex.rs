@@ -163,7 +163,9 @@ impl Task {
                 Ok(woken + kernel.wake_futex(key_at(other), ANY, count))
             }
             // Behave like a kernel that was built without priority inheritance.
-            FUTEX_LOCK_PI | FUTEX_UNLOCK_PI | FUTEX_TRYLOCK_PI => fail(Errno::ENOSYS),
+            FUTEX_LOCK_PI | FUTEX_UNLOCK_PI | FUTEX_TRYLOCK_PI => {
+                self.reject("futex with priority inheritance", Errno::ENOSYS)
+            }
             other => unsupported(format!("operation {other} is not simulated")),
         }
     }

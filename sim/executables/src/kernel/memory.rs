@@ -178,7 +178,7 @@ impl Task {
             MADV_NORMAL | MADV_RANDOM | MADV_SEQUENTIAL | MADV_WILLNEED | MADV_FREE
             | MADV_HUGEPAGE | MADV_NOHUGEPAGE | MADV_DONTDUMP | MADV_DODUMP | MADV_COLD
             | MADV_PAGEOUT => Ok(0),
-            _ => fail(Errno::EINVAL),
+            _ => self.reject(format!("madvise({advice})"), Errno::EINVAL),
         }
     }
 
@@ -219,14 +219,9 @@ impl Task {
         if state.mappings.iter().any(covers) {
             return Ok(());
         }
-        for line in self.process.tracee.borrow().maps()?.lines() {
-            let mut ends = line
-                .split(['-', ' '])
-                .map_while(|text| u64::from_str_radix(text, 16).ok());
-            if let (Some(low), Some(high)) = (ends.next(), ends.next())
-                && (low..high).contains(&start)
-            {
-                start = high;
+        for region in self.process.tracee.borrow().regions()? {
+            if region.addresses.contains(&start) {
+                start = region.addresses.end;
             }
         }
         if start < end {

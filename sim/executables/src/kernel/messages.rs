@@ -1,10 +1,11 @@
 //! Sending and receiving on sockets, and UDP between machines.
 
+use super::control::{Overrides, Packet};
 use super::descriptors::{Buffers, OpenFile};
 use super::ipv6::AddressUse;
 use super::ports::choose_receiver;
 use super::socket::{Address, Endpoint, Socket, State};
-use super::task::{Task, Wait, bytes_of, integer, pair, without_restart};
+use super::task::{Task, Wait, without_restart};
 use super::time::Deadline;
 use super::{Failure, Kernel, Result, fail, unsupported};
 use libc::*;
@@ -13,7 +14,6 @@ use std::net::{Ipv4Addr, SocketAddrV4};
 use std::rc::{Rc, Weak};
 
 const UDP_BYTES_MAX: u64 = 65_507;
-const CONTROL_HEADER_BYTES: usize = 16;
 /// The sizes of a `msghdr` and of an `mmsghdr`.
 const HEADER_BYTES: u64 = 56;
 const MULTI_HEADER_BYTES: u64 = 64;
@@ -25,6 +25,9 @@ pub(super) struct Envelope {
     address: Option<Address>,
     /// The descriptors of `SCM_RIGHTS`.
     pub(super) files: Vec<Rc<OpenFile>>,
+    pub(super) overrides: Overrides,
+    /// The headers of a UDP datagram that has arrived, and the wall-clock time of its arrival.
+    pub(super) arrival: Option<(Packet, u64)>,
 }
 
 impl Envelope {
@@ -50,8 +53,9 @@ pub(super) struct Received {
 }
 
 impl Kernel {
-    /// Hands a datagram to the socket that is bound to `to`. Returns false if there is none.
-    fn deliver_datagram(&self, from: SocketAddrV4, to: SocketAddrV4, data: Vec<u8>) -> bool {
+    /// Hands a datagram to the socket that is bound to its port. Returns false if there is none.
+    fn deliver_datagram(&self, packet: Packet, data: Vec<u8>) -> bool {
+        let Packet { from, to, .. } = packet;
         let address = Some(Address::Inet(from));
         let mut bound = self.bound_to(&Endpoint::Inet(SOCK_DGRAM, to));
         bound.retain(|it| it.peer.borrow().is_none() || *it.peer.borrow() == address);
@@ -63,7 +67,8 @@ impl Kernel {
                 data,
                 Envelope {
                     address,
-                    files: Vec::new(),
+                    arrival: Some((packet, self.wall_ns())),
+                    ..Envelope::default()
                 },
             );
         }
@@ -71,13 +76,7 @@ impl Kernel {
     }
 
     /// Sends a datagram. It is lost if the route is blocked or the receiver's buffer is full.
-    fn send_datagram(
-        &self,
-        sender: &Rc<Socket>,
-        from: SocketAddrV4,
-        to: SocketAddrV4,
-        data: Vec<u8>,
-    ) {
+    fn send_datagram(&self, sender: &Rc<Socket>, packet: Packet, data: Vec<u8>) {
         // By default, only a connected socket learns that the port is closed.
         let connected = if sender.peer.borrow().is_some() || sender.queues_errors() {
             Rc::downgrade(sender)
@@ -85,17 +84,17 @@ impl Kernel {
             Weak::new()
         };
         let deliver = move |kernel: &Kernel| {
-            if !kernel.deliver_datagram(from, to, data)
+            if !kernel.deliver_datagram(packet, data)
                 && let Some(sender) = connected.upgrade()
             {
                 sender.incoming.set_error(Errno::ECONNREFUSED);
             }
         };
-        if self.is_local(*to.ip()) {
+        if self.is_local(*packet.to.ip()) {
             return deliver(self);
         }
         self.machine.note_message_sent();
-        if let Some((there, latency_ns)) = self.machine.datagram_route(*to.ip()) {
+        if let Some((there, latency_ns)) = self.machine.datagram_route(*packet.to.ip()) {
             let kernel = there.clone();
             there.executor.spawn_background(async move {
                 kernel.sleep_ns(latency_ns).await;
@@ -188,8 +187,8 @@ impl Task {
         pipe.push(
             data,
             Envelope {
-                address: None,
                 files,
+                ..Envelope::default()
             },
         );
         Ok(count)
@@ -205,9 +204,18 @@ impl Task {
                     return fail(Errno::EMSGSIZE);
                 }
                 self.check_route(*to.ip())?;
-                let source = self.kernel.source_address(socket, *to.ip())?;
+                let (local, set) = (
+                    self.kernel.source_address(socket, *to.ip())?,
+                    envelope.overrides,
+                );
+                let packet = Packet {
+                    from: SocketAddrV4::new(set.source.unwrap_or(*local.ip()), local.port()),
+                    to: *to,
+                    ttl: set.ttl.unwrap_or(socket.option(IPPROTO_IP, IP_TTL) as u8),
+                    tos: set.tos.unwrap_or(socket.option(IPPROTO_IP, IP_TOS) as u8),
+                };
                 self.kernel
-                    .send_datagram(socket, source, *to, self.gather(from, 0, u64::MAX)?);
+                    .send_datagram(socket, packet, self.gather(from, 0, u64::MAX)?);
                 return Ok(from.len());
             }
             _ if socket.family == AF_NETLINK => {
@@ -232,7 +240,14 @@ impl Task {
                 let local = Some(socket.local.borrow().clone());
                 let address = local.filter(|name| *name != Address::Unix(Vec::new()));
                 let files = envelope.files.clone();
-                pipe.push(self.gather(from, 0, len)?, Envelope { address, files });
+                pipe.push(
+                    self.gather(from, 0, len)?,
+                    Envelope {
+                        address,
+                        files,
+                        ..Envelope::default()
+                    },
+                );
                 Ok(len)
             }
         }
@@ -353,7 +368,7 @@ impl Task {
         let file = self.file(fd)?;
         let envelope = Envelope {
             address: self.destination(&file, at, len)?,
-            files: Vec::new(),
+            ..Envelope::default()
         };
         self.send(&file, from, envelope, flags).await
     }
@@ -376,33 +391,17 @@ impl Task {
         let file = self.file(fd)?;
         let [name, name_len, parts, count, control, control_len] = self.read_words(header)?;
         let address = self.destination(&file, name, name_len as u32)?;
-        let files = self.read_rights(&self.read_bytes(control, control_len)?)?;
+        let envelope = self.parse_control(&self.read_bytes(control, control_len)?)?;
         self.send(
             &file,
             &self.buffers(parts, count)?,
-            Envelope { address, files },
+            Envelope {
+                address,
+                ..envelope
+            },
             flags,
         )
         .await
-    }
-
-    /// Parses control messages, and returns the files that they pass.
-    fn read_rights(&self, mut control: &[u8]) -> Result<Vec<Rc<OpenFile>>> {
-        let mut files = Vec::new();
-        while control.len() >= CONTROL_HEADER_BYTES {
-            let (len, kind) = (integer(control) as usize, integer(&control[8..]));
-            let data = control
-                .get(CONTROL_HEADER_BYTES..len)
-                .ok_or(Errno::EINVAL)?;
-            if kind != pair(SOL_SOCKET as u32, SCM_RIGHTS as u32) {
-                return unsupported("the only control message that is simulated is SCM_RIGHTS");
-            }
-            for fd in data.chunks_exact(4) {
-                files.push(self.file(integer(fd) as i32)?);
-            }
-            control = control.get(len.next_multiple_of(8)..).unwrap_or_default();
-        }
-        Ok(files)
     }
 
     pub(super) async fn sys_recvmsg(&self, fd: i32, header: u64, flags: i32) -> Result {
@@ -413,32 +412,13 @@ impl Task {
             .await?;
         let source = received.envelope.source_for(file.socket()?);
         self.write_sized(name, header + 8, &source)?;
-        let files = received.envelope.files;
-        let fitting = (capacity as usize).saturating_sub(CONTROL_HEADER_BYTES) / 4;
+        let capacity = if control == 0 { 0 } else { capacity as usize };
+        let built = self.build_control(file.socket()?, received.envelope, capacity, flags)?;
         let mut result_flags = if received.is_truncated { MSG_TRUNC } else { 0 };
         result_flags |= flags & MSG_CMSG_CLOEXEC;
-        result_flags |= if files.len() > fitting { MSG_CTRUNC } else { 0 };
-        let (mut fds, on_exec) = (
-            Vec::new(),
-            if flags & MSG_CMSG_CLOEXEC != 0 {
-                O_CLOEXEC
-            } else {
-                0
-            },
-        );
-        for file in files.into_iter().take(fitting) {
-            fds.extend((self.add_file(file, 0, on_exec)? as u32).to_le_bytes());
-        }
-        let len = if fds.is_empty() {
-            0
-        } else {
-            (CONTROL_HEADER_BYTES + fds.len()) as u64
-        };
-        if len > 0 {
-            let kind = pair(SOL_SOCKET as u32, SCM_RIGHTS as u32);
-            self.write_bytes(control, &[bytes_of(&[len, kind]), fds].concat())?;
-        }
-        self.write_words(header + 40, &[len.next_multiple_of(8).min(capacity)])?;
+        result_flags |= if built.is_truncated { MSG_CTRUNC } else { 0 };
+        self.write_bytes(control, &built.bytes)?;
+        self.write_words(header + 40, &[built.bytes.len() as u64])?;
         self.write_u32(header + 48, result_flags as u32)?;
         Ok(received.count)
     }

@@ -7,9 +7,11 @@
 //!
 //! `dispatch` lists every system call. The other modules implement one family of calls each.
 
+mod control;
 mod descriptors;
 mod dispatch;
 mod edges;
+mod environment;
 mod exec;
 mod executor;
 mod files;
@@ -37,12 +39,14 @@ mod task;
 mod tcp;
 mod time;
 mod time_wait;
+mod unimplemented;
 
 pub use process::Status;
 pub use segments::Segments;
 pub use strace::SyscallFilter;
 pub use system::{CPUS, MEMORY_BYTES, USER};
 pub use time_wait::TimeWait;
+pub use unimplemented::Unimplemented;
 
 use crate::fs::{FileSystem, InodeId, Time};
 use crate::machine::Machine;

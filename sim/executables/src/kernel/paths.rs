@@ -5,7 +5,7 @@ use super::pipe::PipeEnd;
 use super::process::Process;
 use super::task::Task;
 use super::time::{TIMESPEC, nanoseconds};
-use super::{Result, USER, check_flags, fail, unsupported};
+use super::{Result, USER, check_flags, fail, unimplemented, unsupported};
 use crate::fs::{Device, Entry, Inode, Kind, Volume, without_trailing_slash};
 use libc::*;
 use nix::errno::Errno;
@@ -72,7 +72,13 @@ impl Task {
         if let Some(absolute) = path_in_proc(&start, path) {
             return self.resolve_path(AT_FDCWD, &absolute, follows);
         }
-        let mut entry = self.kernel.fs.resolve(&start, path, follows)?;
+        let entry = self.kernel.fs.resolve(&start, path, follows);
+        if matches!(entry, Err(Errno::ENOENT) | Ok(Entry { inode: None, .. }))
+            && let Some(file) = unimplemented::system_file(path, |id| self.find_thread(id).is_ok())
+        {
+            self.note_unimplemented(file);
+        }
+        let mut entry = entry?;
         if let Some(Kind::Device(Device::Descriptor(fd))) = entry.inode.as_ref().map(|it| &it.kind)
             && follows
             && let Object::Node(node) = &self.file(*fd)?.object
@@ -171,7 +177,7 @@ impl Task {
         self.free_descriptor(0)?;
         let has = |flag: i32| flags & flag == flag;
         if has(O_TMPFILE) {
-            return fail(Errno::EOPNOTSUPP);
+            return self.reject("open(O_TMPFILE)", Errno::EOPNOTSUPP);
         }
         let follows = !has(O_NOFOLLOW) && !has(O_CREAT | O_EXCL);
         let mut entry = self.resolve(at, follows)?;
@@ -384,6 +390,7 @@ impl Task {
             RENAME_NOREPLACE if to.inode.is_some() => return fail(Errno::EEXIST),
             0 | RENAME_NOREPLACE => self.kernel.fs().rename(&from, &to)?,
             // Behave like a file system that cannot exchange two files.
+            RENAME_EXCHANGE => return self.reject("renameat2(RENAME_EXCHANGE)", Errno::EINVAL),
             _ => return fail(Errno::EINVAL),
         }
         Ok(0)
@@ -460,14 +467,15 @@ impl Task {
     }
 }
 
-/// Makes a relative path absolute if `start` is in `/proc`. Files in `/proc` are generated on
-/// demand, based on their absolute path.
+/// Makes a relative path absolute if `start` is in `/proc` or `/sys`. Their files are generated or
+/// reported as unimplemented based on their absolute path.
 fn path_in_proc(start: &Inode, path: &[u8]) -> Option<Vec<u8>> {
     if start.volume() == Volume::Disk || !path.first()?.is_ascii_alphanumeric() {
         return None;
     }
     let directory = start.directory_path();
-    (directory.starts_with(b"/proc/")).then(|| [&directory, path].concat())
+    (directory.starts_with(b"/proc/") || directory.starts_with(b"/sys/"))
+        .then(|| [&directory, path].concat())
 }
 
 /// Splits a path such as `/proc/self/fd/3/name` into the descriptor and `/name`.

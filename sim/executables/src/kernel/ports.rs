@@ -67,7 +67,8 @@ impl Kernel {
         is_explicit: bool,
     ) -> Result {
         let is_waiting = |address| is_explicit && socket.conflicts_with_time_wait(address);
-        if !self.is_local(*address.ip()) {
+        if !self.is_local(*address.ip()) && socket.option(libc::IPPROTO_IP, libc::IP_FREEBIND) == 0
+        {
             return fail(Errno::EADDRNOTAVAIL);
         }
         if address.port() == 0 {

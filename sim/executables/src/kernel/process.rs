@@ -58,6 +58,8 @@ pub(super) struct Inherited {
     /// Settings of `prctl` that have no effect except that they can be read back.
     pub(super) is_dumpable: bool,
     pub(super) is_thp_disabled: bool,
+    pub(super) keeps_capabilities: bool,
+    pub(super) timer_slack_ns: Option<u64>,
     /// The resource limits that the process has set, as soft and hard limit.
     pub(super) limits: BTreeMap<u32, [u64; 2]>,
     /// The signal actions that the process has set.
@@ -79,6 +81,8 @@ pub(super) struct Process {
     pub(super) pending: RefCell<Vec<SignalInfo>>,
     pub(super) timers: RefCell<ProcessTimers>,
     pub(super) parent_death_signal: Cell<i32>,
+    /// Whether the process adopts its orphaned descendants.
+    pub(super) is_subreaper: Cell<bool>,
     /// Virtual CPU time.
     pub(super) cpu_ns: Cell<u64>,
     /// The virtual CPU time of the children that have been reaped, and of their children.
@@ -160,6 +164,7 @@ impl Kernel {
             pending: RefCell::default(),
             timers: RefCell::default(),
             parent_death_signal: Cell::new(0),
+            is_subreaper: Cell::new(false),
             cpu_ns: Cell::new(0),
             children_cpu_ns: Cell::new(0),
             holds_parent: Cell::new(false),
@@ -207,17 +212,8 @@ impl Kernel {
         process.holds_parent.set(false);
     }
 
-    pub(super) fn end_process(&self, process: &Rc<Process>, status: Status) {
-        for thread in process.threads.take() {
-            self.end_thread(process, &thread);
-        }
-        self.release(process);
-        process.status.set(Some(status));
-        for child in self.processes_where(|other| other.parent.get() == process.id) {
-            child.parent.set(INIT);
-            let signal = child.parent_death_signal.get();
-            self.signal_process(&child, SignalInfo::new(signal, SI_USER, process.id, 0));
-        }
+    /// Sends `SIGCHLD` if the process has ended.
+    fn notify_parent(&self, process: &Process) {
         if let (Ok(parent), Some(signal)) =
             (self.process(process.parent.get()), process.child_signal())
         {
@@ -228,6 +224,24 @@ impl Kernel {
                 process.parent.set(INIT);
             }
         }
+    }
+
+    pub(super) fn end_process(&self, process: &Rc<Process>, status: Status) {
+        for thread in process.threads.take() {
+            self.end_thread(process, &thread);
+        }
+        self.release(process);
+        process.status.set(Some(status));
+        let parent_of = |child: &Rc<Process>| self.process(child.parent.get()).ok();
+        let reaper =
+            std::iter::successors(parent_of(process), parent_of).find(|it| it.is_subreaper.get());
+        for child in self.processes_where(|other| other.parent.get() == process.id) {
+            child.parent.set(reaper.as_ref().map_or(INIT, |it| it.id));
+            self.notify_parent(&child);
+            let signal = child.parent_death_signal.get();
+            self.signal_process(&child, SignalInfo::new(signal, SI_USER, process.id, 0));
+        }
+        self.notify_parent(process);
         let mut all = self.processes.borrow_mut();
         let is_reaped = |it: &Process| it.status.get().is_some() && it.parent.get() == INIT;
         for (id, _) in all.extract_if(.., |_, other| is_reaped(other)) {

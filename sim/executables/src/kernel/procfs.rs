@@ -3,13 +3,23 @@
 
 use super::process::Process;
 use super::task::Task;
-use super::{Kernel, USER};
+use super::{CPUS, Kernel, USER};
 use crate::fs::{Device, Inode, Kind, Volume, without_trailing_slash};
+use gamekeeper_tracee::Region;
 use std::path::Path;
 use std::rc::Rc;
 
 /// The memory use that every process reports, in pages.
 const RESIDENT_PAGES: u64 = 8_192;
+const IO_COUNTERS: [&str; 7] = [
+    "rchar",
+    "wchar",
+    "syscr",
+    "syscw",
+    "read_bytes",
+    "write_bytes",
+    "cancelled_write_bytes",
+];
 
 impl Kernel {
     fn proc_root(&self) -> Option<Rc<Inode>> {
@@ -22,6 +32,16 @@ impl Kernel {
         let (fs, path) = (self.fs(), format!("/proc/{name}"));
         let find = || fs.resolve(&fs.root, path.as_bytes(), true).ok()?.inode;
         let text = match name {
+            "stat" => {
+                let (times, boot_s) = (
+                    " 0".repeat(10),
+                    self.wall_ns().saturating_sub(self.monotonic_ns()) / 1_000_000_000,
+                );
+                let cpus = String::from_iter((0..CPUS).map(|cpu| format!("cpu{cpu}{times}\n")));
+                format!(
+                    "cpu {times}\n{cpus}intr 0\nctxt 0\nbtime {boot_s}\nprocesses 1\nprocs_running 1\nprocs_blocked 0\n"
+                )
+            }
             "uptime" => {
                 let ticks = self.monotonic_ns() / 10_000_000;
                 format!("{}.{:02} 0.00\n", ticks / 100, ticks % 100)
@@ -90,6 +110,7 @@ impl Task {
             "cwd",
             Kind::Symlink(without_trailing_slash(state.directory.directory_path())),
         );
+        add(&directory, "net", Kind::Symlink(b"../net".to_vec()));
         add(&directory, "root", Kind::Symlink(b"/".to_vec()));
         let (descriptors, tasks) = (
             add(&directory, "fd", Kind::directory()),
@@ -153,7 +174,20 @@ impl Task {
                 );
             }
             "comm" => format!("{comm}\n"),
-            "maps" => without_file_identities(&process.tracee.borrow().maps().ok()?),
+            "maps" => process
+                .tracee
+                .borrow()
+                .regions()
+                .ok()?
+                .iter()
+                .map(format_region)
+                .collect(),
+            "environ" => return Some(self.read_environment(process)),
+            "cgroup" => "0::/\n".into(),
+            "oom_score" | "oom_score_adj" => "0\n".into(),
+            "coredump_filter" => "00000033\n".into(),
+            "wchan" => "0".into(),
+            "io" => IO_COUNTERS.map(|name| format!("{name}: 0\n")).concat(),
             "mountinfo" => "1 0 8:1 / / rw - ext4 /dev/sda1 rw\n".into(),
             "mounts" => "/dev/sda1 / ext4 rw 0 0\n".into(),
             "statm" => format!("{pages} {pages} 0 0 0 {pages} 0\n"),
@@ -190,16 +224,16 @@ impl Task {
     }
 }
 
-/// Replaces the real device and inode numbers in `/proc/PID/maps`, which differ between runs.
-fn without_file_identities(maps: &str) -> String {
-    let line = |line: &str| {
-        let fields: Vec<&str> = line.split_whitespace().collect();
-        let inode = u8::from(fields[4] != "0");
-        format!(
-            "{} 00:00 {inode} {}\n",
-            fields[..3].join(" "),
-            fields[5..].join(" ")
-        )
-    };
-    maps.lines().map(line).collect()
+/// Formats a line of `/proc/PID/maps` without the real device and inode numbers, which differ
+/// between runs.
+fn format_region(region: &Region) -> String {
+    let Region {
+        addresses,
+        access,
+        offset,
+        inode,
+        path,
+    } = region;
+    let (start, end, inode) = (addresses.start, addresses.end, inode.min(&1));
+    format!("{start:08x}-{end:08x} {access} {offset:08x} 00:00 {inode} {path}\n")
 }

@@ -15,6 +15,8 @@ const SIGNAL_MAX: i32 = 64;
 /// Signals from this number on are queued. A lower signal is pending at most once.
 const FIRST_REAL_TIME: i32 = 32;
 const UNBLOCKABLE: u64 = bit(SIGKILL) | bit(SIGSTOP);
+/// The signals for which the stack of the thread is reported.
+const CRASHES: [i32; 7] = [SIGSEGV, SIGABRT, SIGBUS, SIGILL, SIGFPE, SIGTRAP, SIGSYS];
 const SIGNALFD_INFO_BYTES: u64 = 128;
 
 const fn bit(signal: i32) -> u64 {
@@ -284,6 +286,11 @@ impl Task {
                 (self.kernel.machine)
                     .report(Event::Unsupported(format!("{} {what}", self.describe())));
             }
+            // `sys_kill` has recorded the sender's stack, which explains more.
+            let is_own_kill = (info.code, info.origin as i32) == (SI_USER, self.process.id);
+            if CRASHES.contains(&signal) && !is_own_kill {
+                self.record_backtrace();
+            }
             return self.exit_process(Status::Signal(signal));
         }
         let mask = self.thread.mask.get();
@@ -296,6 +303,7 @@ impl Task {
             .borrow_mut()
             .enter_handler(action.handler, &bytes, saved);
         if entered.is_err() {
+            self.record_backtrace();
             return self.exit_process(Status::Signal(SIGSEGV));
         }
         let own = if action.has_flag(SA_NODEFER) {
@@ -315,10 +323,11 @@ impl Task {
         let action = self.process.action(info.signal);
         let is_blocked = self.thread.mask.get() & bit(info.signal) != 0;
         if is_blocked || action.is_ignore() || action.is_default() {
-            let (process, position) = (self.describe(), self.describe_position());
+            let (process, position) = (self.describe(), self.tracee.borrow().location());
+            self.record_backtrace();
             self.kernel
                 .machine
-                .log(format_args!("{process} faults {position}"));
+                .log(format_args!("{process} faults in {position}"));
             return self.exit_process(Status::Signal(info.signal));
         }
         let fault = bit(info.signal) & (bit(SIGSEGV) | bit(SIGBUS));
@@ -455,6 +464,9 @@ impl Task {
         let targets = self
             .kernel
             .processes_where(|other| self.selects(selector, other));
+        if CRASHES.contains(&signal) && targets.iter().any(|it| it.id == self.process.id) {
+            self.record_backtrace();
+        }
         targets
             .iter()
             .for_each(|target| self.kernel.signal_process(target, info));

@@ -10,7 +10,7 @@ use super::poll::Readiness;
 use super::ports::choose_receiver;
 use super::task::{Task, Wait, integer, without_restart};
 use super::time::Deadline;
-use super::{Failure, Kernel, Result, check_flags, fail};
+use super::{Failure, Kernel, Result, check_flags, fail, unimplemented};
 use crate::fs::{InodeId, Kind};
 use crate::machine::Machine;
 use gamekeeper_world::SimListener;
@@ -423,9 +423,19 @@ impl Task {
             (AF_UNIX, SOCK_STREAM | SOCK_DGRAM | SOCK_SEQPACKET, _) => {}
             (AF_NETLINK, SOCK_DGRAM, NETLINK_ROUTE) => {}
             (AF_INET, SOCK_RAW, _) => return fail(Errno::EPERM),
-            (AF_INET | AF_UNIX | AF_NETLINK, ..) => return fail(Errno::EPROTONOSUPPORT),
+            (AF_INET | AF_UNIX | AF_NETLINK, ..) => {
+                return self.reject(
+                    unimplemented::socket(family, kind, protocol),
+                    Errno::EPROTONOSUPPORT,
+                );
+            }
             // Behave like a kernel that was built without the other address families.
-            _ => return fail(Errno::EAFNOSUPPORT),
+            _ => {
+                return self.reject(
+                    unimplemented::socket(family, kind, protocol),
+                    Errno::EAFNOSUPPORT,
+                );
+            }
         }
         let socket = Socket::new(&self.kernel, family, kind);
         socket.owner.set(self.process.id);

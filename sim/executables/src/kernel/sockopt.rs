@@ -2,15 +2,36 @@
 
 use super::descriptors::OpenFile;
 use super::netlink::{Interface, MTU, NETMASK};
-use super::socket::{Address, BUFFER_BYTES, Socket};
+use super::socket::{Address, BUFFER_BYTES, Socket, State};
 use super::task::{Task, bytes_of, integer};
 use super::time::{Deadline, TIMEVAL, nanoseconds};
+use super::unimplemented::socket_option;
 use super::{Result, USER, fail};
 use libc::*;
 use nix::errno::Errno;
 use std::net::{Ipv4Addr, SocketAddrV4};
 
 const INTERFACE_REQUEST_BYTES: usize = 40;
+const TCP_INFO_BYTES: usize = 232;
+const SIOCATMARK: u64 = 0x8905;
+/// The size of the name of a congestion control algorithm.
+const ALGORITHM_BYTES: usize = 16;
+
+/// True for the options that are either on or off, and initially off.
+fn is_flag(level: i32, name: i32) -> bool {
+    match (level, name) {
+        (SOL_SOCKET, SO_REUSEADDR | SO_REUSEPORT | SO_KEEPALIVE) => true,
+        (SOL_SOCKET, SO_TIMESTAMP | SO_TIMESTAMPNS) => true,
+        (IPPROTO_IP, IP_PKTINFO | IP_RECVTTL | IP_RECVTOS | IP_RECVORIGDSTADDR) => true,
+        (IPPROTO_IP, IP_RECVERR | IP_FREEBIND) => true,
+        (IPPROTO_IPV6, IPV6_V6ONLY | IPV6_RECVPKTINFO) => true,
+        // The remaining options affect only timing, or features that the network does not have.
+        (SOL_SOCKET, SO_BROADCAST | SO_OOBINLINE) | (IPPROTO_UDP, UDP_GRO) => true,
+        (IPPROTO_TCP, TCP_NODELAY | TCP_CORK | TCP_FASTOPEN_CONNECT) => true,
+        (IPPROTO_IPV6, IPV6_RECVHOPLIMIT | IPV6_RECVTCLASS | IPV6_DONTFRAG) => true,
+        _ => false,
+    }
+}
 
 /// Returns the default value and the size of an option that can be set. Any other option fails
 /// with `ENOPROTOOPT`.
@@ -19,22 +40,25 @@ fn default_of(level: i32, name: i32) -> Option<(u64, usize)> {
         (SOL_SOCKET, SO_RCVTIMEO | SO_SNDTIMEO) => return Some((0, 16)),
         (SOL_SOCKET, SO_LINGER) => return Some((0, 8)),
         (SOL_SOCKET, SO_RCVBUF | SO_SNDBUF) => BUFFER_BYTES,
-        (SOL_SOCKET, SO_REUSEADDR | SO_REUSEPORT | SO_KEEPALIVE) => 0,
+        _ if is_flag(level, name) => 0,
+        (SOL_SOCKET, SO_RCVLOWAT) => 1,
         (IPPROTO_TCP, TCP_KEEPIDLE) => 7_200,
         (IPPROTO_TCP, TCP_KEEPINTVL) => 75,
         (IPPROTO_TCP, TCP_KEEPCNT) => 9,
-        (IPPROTO_TCP, TCP_USER_TIMEOUT) | (IPPROTO_IPV6, IPV6_V6ONLY) => 0,
-        (IPPROTO_IP, IP_RECVERR) => 0,
+        (IPPROTO_TCP, TCP_USER_TIMEOUT) => 0,
         // The remaining options affect only timing, or features that the network does not have.
-        (SOL_SOCKET, SO_BROADCAST | SO_OOBINLINE | SO_PRIORITY) => 0,
-        (IPPROTO_TCP, TCP_NODELAY | TCP_CORK | TCP_QUICKACK | TCP_DEFER_ACCEPT) => 0,
+        (SOL_SOCKET, SO_PRIORITY | SO_BUSY_POLL | SO_MARK) => 0,
+        (SOL_SOCKET, SO_INCOMING_CPU | SO_MAX_PACING_RATE) => u32::MAX.into(),
+        (IPPROTO_TCP, TCP_CONGESTION) => return Some((integer(b"cubic"), ALGORITHM_BYTES)),
+        (IPPROTO_IP, IP_MULTICAST_TTL | IP_MULTICAST_LOOP) => 1,
+        (IPPROTO_TCP, TCP_QUICKACK | TCP_DEFER_ACCEPT) => 0,
         (IPPROTO_TCP, TCP_FASTOPEN | TCP_NOTSENT_LOWAT) => 0,
         (IPPROTO_TCP, TCP_MAXSEG) => 1_460,
         (IPPROTO_IP, IP_TOS | IP_MTU_DISCOVER | IP_MULTICAST_ALL) => 0,
         (IPPROTO_IP, IP_BIND_ADDRESS_NO_PORT) => 0,
         (IPPROTO_IP, IP_TTL) | (IPPROTO_IPV6, IPV6_UNICAST_HOPS) => 64,
         (IPPROTO_IPV6, IPV6_TCLASS | IPV6_MTU_DISCOVER | IPV6_RECVERR) => 0,
-        (IPPROTO_IPV6, IPV6_MULTICAST_HOPS | IPV6_MULTICAST_ALL) => 1,
+        (IPPROTO_IPV6, IPV6_MULTICAST_HOPS | IPV6_MULTICAST_LOOP | IPV6_MULTICAST_ALL) => 1,
         _ => return None,
     };
     Some((value, 4))
@@ -45,6 +69,35 @@ impl Socket {
         let (default, size) = default_of(level, name)?;
         let set = self.options.borrow().get(&(level, name)).cloned();
         set.or_else(|| Some(bytes_of(&[default, 0])[..size].to_vec()))
+    }
+
+    /// Returns a `tcp_info` with the state, the segment sizes and the queue of a listener. The
+    /// statistics are zero.
+    fn tcp_info(&self) -> Vec<u8> {
+        const ESTABLISHED: u32 = 1;
+        const SYN_SENT: u32 = 2;
+        const FIN_WAIT2: u32 = 5;
+        const CLOSE: u32 = 7;
+        const CLOSE_WAIT: u32 = 8;
+        const LISTEN: u32 = 10;
+        let ends = [&self.incoming, &self.outgoing()].map(|pipe| pipe.is_write_closed.get());
+        let (state, backlog) = match (self.state.get(), ends) {
+            (State::Listening { backlog }, _) => (LISTEN, backlog as u32 - 1),
+            (State::Connecting, _) => (SYN_SENT, 0),
+            (State::Connected, [false, false]) => (ESTABLISHED, 0),
+            (State::Connected, [false, true]) => (FIN_WAIT2, 0),
+            (State::Connected, [true, false]) => (CLOSE_WAIT, 0),
+            (State::Connected | State::Idle | State::Broken, _) => (CLOSE, 0),
+        };
+        let (mss, queued) = (
+            self.option(IPPROTO_TCP, TCP_MAXSEG) as u32,
+            self.pending.borrow().len() as u32,
+        );
+        let mut info = [state, 0, 0, 0, mss, mss, queued, backlog]
+            .map(u32::to_le_bytes)
+            .concat();
+        info.resize(TCP_INFO_BYTES, 0);
+        info
     }
 
     /// True for a UDP socket with `IP_RECVERR`.
@@ -106,11 +159,26 @@ impl Task {
         if level == IPPROTO_TCP && socket.kind != SOCK_STREAM {
             return fail(Errno::ENOPROTOOPT);
         }
-        let (_, size) = default_of(level, name).ok_or(Errno::ENOPROTOOPT)?;
-        if (len as usize) < size {
-            return fail(Errno::EINVAL);
+        if let (SOL_SOCKET, SO_MARK | SO_RCVBUFFORCE | SO_SNDBUFFORCE) = (level, name) {
+            return fail(Errno::EPERM);
         }
-        let mut value = self.read_bytes(at, size as u64)?;
+        let reject = || {
+            self.reject(
+                format!("setsockopt({})", socket_option(level, name)),
+                Errno::ENOPROTOOPT,
+            )
+        };
+        let Some((_, size)) = default_of(level, name) else {
+            return reject();
+        };
+        let len = match (level, name, len as usize) {
+            (.., len) if len >= size => size,
+            (IPPROTO_IP, _, 1..) => 1,
+            (IPPROTO_TCP, TCP_CONGESTION, len @ 1..) => len,
+            _ => return fail(Errno::EINVAL),
+        };
+        let mut value = self.read_bytes(at, len as u64)?;
+        value.resize(size, 0);
         match (level, name, integer(&value) as i32) {
             (SOL_SOCKET, SO_RCVTIMEO | SO_SNDTIMEO, _) if integer(&value[8..]) >= 1_000_000 => {
                 return fail(Errno::EDOM);
@@ -118,12 +186,13 @@ impl Task {
             (IPPROTO_TCP, TCP_KEEPIDLE | TCP_KEEPINTVL, ..1 | 32_768..)
             | (IPPROTO_TCP, TCP_KEEPCNT, ..1 | 128..)
             | (IPPROTO_TCP, TCP_USER_TIMEOUT, ..0) => return fail(Errno::EINVAL),
-            (
-                SOL_SOCKET,
-                SO_REUSEADDR | SO_REUSEPORT | SO_KEEPALIVE | SO_BROADCAST | SO_OOBINLINE,
-                flag,
-            )
-            | (IPPROTO_TCP, TCP_NODELAY | TCP_CORK, flag) => {
+            (IPPROTO_TCP, TCP_CONGESTION, _)
+                if !value.starts_with(b"cubic\0") && !value.starts_with(b"reno\0") =>
+            {
+                return fail(Errno::ENOENT);
+            }
+            (SOL_SOCKET, SO_RCVLOWAT, ..0 | 2..) => return reject(),
+            (.., flag) if is_flag(level, name) => {
                 value = u32::from(flag != 0).to_le_bytes().to_vec()
             }
             _ => {}
@@ -171,7 +240,23 @@ impl Task {
             (SOL_SOCKET, SO_PEERCRED) => [socket.peer_owner.get() as u32, USER, USER]
                 .map(u32::to_le_bytes)
                 .concat(),
-            _ => socket.option_bytes(level, name).ok_or(Errno::ENOPROTOOPT)?,
+            (SOL_SOCKET, SO_SNDLOWAT) => number(1),
+            (SOL_SOCKET, SO_INCOMING_NAPI_ID) => number(0),
+            (IPPROTO_IP | IPPROTO_TCP, _) if socket.family == AF_UNIX => {
+                return fail(Errno::EOPNOTSUPP);
+            }
+            (SOL_SOCKET, SO_BINDTODEVICE) | (IPPROTO_IP, IP_OPTIONS) => Vec::new(),
+            (IPPROTO_IP, IP_MTU) if socket.peer.borrow().is_none() => return fail(Errno::ENOTCONN),
+            (IPPROTO_IP, IP_MTU) => number(MTU as i32),
+            (IPPROTO_TCP, _) if socket.kind != SOCK_STREAM => return fail(Errno::EOPNOTSUPP),
+            (IPPROTO_TCP, TCP_INFO) => socket.tcp_info(),
+            _ => match socket.option_bytes(level, name) {
+                Some(value) => value,
+                None => {
+                    let request = format!("getsockopt({})", socket_option(level, name));
+                    return self.reject(request, Errno::ENOPROTOOPT);
+                }
+            },
         };
         value.truncate(self.read_u32(len_at)? as usize);
         self.write_sized(at, len_at, &value)
@@ -191,7 +276,8 @@ impl Task {
                 );
             }
             FIONREAD => return self.write_u32(at, socket.incoming.len() as u32),
-            TIOCOUTQ => return self.write_u32(at, socket.outgoing().len() as u32),
+            SIOCATMARK => return self.write_u32(at, 0),
+            TIOCOUTQ | SIOCOUTQNSD => return self.write_u32(at, socket.outgoing().len() as u32),
             SIOCGIFCONF => {
                 let mut list = Vec::new();
                 for Interface { name, ip, .. } in interfaces {
@@ -214,8 +300,8 @@ impl Task {
                 return self.write_bytes(at, &name).map(|()| 0);
             }
             SIOCGIFINDEX | SIOCGIFFLAGS | SIOCGIFMTU | SIOCGIFADDR | SIOCGIFNETMASK
-            | SIOCGIFBRDADDR | SIOCGIFHWADDR => {}
-            _ => return fail(Errno::ENOTTY),
+            | SIOCGIFBRDADDR | SIOCGIFHWADDR | SIOCGIFTXQLEN | SIOCGIFMETRIC => {}
+            _ => return self.reject_ioctl(request),
         }
         let name = self.read_string(at, IFNAMSIZ)?;
         let found = interfaces.iter().find(|it| it.name == name);
@@ -224,6 +310,8 @@ impl Task {
         let value = match request {
             SIOCGIFINDEX => bytes_of(&[interface.index.into()]),
             SIOCGIFFLAGS => bytes_of(&[interface.flags().into()]),
+            SIOCGIFTXQLEN => bytes_of(&[1_000]),
+            SIOCGIFMETRIC => bytes_of(&[0]),
             SIOCGIFMTU => bytes_of(&[MTU.into()]),
             SIOCGIFADDR => inet(interface.ip),
             SIOCGIFNETMASK => inet(NETMASK),

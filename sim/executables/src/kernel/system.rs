@@ -3,7 +3,7 @@
 use super::process::{THREADS_MAX, ThreadState};
 use super::task::{Task, pair};
 use super::time::{TIMEVAL, fields};
-use super::{Result, fail, unsupported};
+use super::{Result, fail, unimplemented, unsupported};
 use libc::*;
 use nix::errno::Errno;
 
@@ -13,6 +13,8 @@ pub const USER: u32 = 1000;
 pub const CPUS: u32 = 2;
 pub const MEMORY_BYTES: u64 = 4 << 30;
 
+const TIMER_SLACK_NS: u64 = 50_000;
+const LAST_CAPABILITY: u64 = 40;
 const NAME_BYTES: usize = 16;
 
 /// True if a process may lower a resource limit to this value: either the simulator enforces the
@@ -186,11 +188,24 @@ impl Task {
             PR_GET_DUMPABLE => return Ok(state().is_dumpable.into()),
             PR_SET_THP_DISABLE => state().is_thp_disabled = argument != 0,
             PR_GET_THP_DISABLE => return Ok(state().is_thp_disabled.into()),
+            PR_SET_KEEPCAPS if argument <= 1 => state().keeps_capabilities = argument == 1,
+            PR_GET_KEEPCAPS => return Ok(state().keeps_capabilities.into()),
+            PR_SET_TIMERSLACK => state().timer_slack_ns = (argument > 0).then_some(argument),
+            PR_GET_TIMERSLACK => return Ok(state().timer_slack_ns.unwrap_or(TIMER_SLACK_NS)),
+            PR_SET_CHILD_SUBREAPER => self.process.is_subreaper.set(argument != 0),
+            PR_GET_CHILD_SUBREAPER => {
+                return self.write_u32(argument, self.process.is_subreaper.get().into());
+            }
+            PR_CAPBSET_READ if argument <= LAST_CAPABILITY => {}
+            PR_CAPBSET_DROP | PR_SET_SECUREBITS => return fail(Errno::EPERM),
+            PR_SET_PDEATHSIG | PR_SET_DUMPABLE | PR_SET_KEEPCAPS | PR_CAPBSET_READ => {
+                return fail(Errno::EINVAL);
+            }
             PR_GET_NO_NEW_PRIVS => return Ok(1),
             // These settings have no effect that a simulated process could observe.
-            PR_SET_NO_NEW_PRIVS | PR_SET_TIMERSLACK | PR_SET_PTRACER | PR_CAPBSET_READ => {}
+            PR_SET_NO_NEW_PRIVS | PR_SET_PTRACER => {}
             // Linux returns this for options that it does not know.
-            _ => return fail(Errno::EINVAL),
+            _ => return self.reject(unimplemented::prctl(option), Errno::EINVAL),
         }
         Ok(0)
     }

@@ -1,6 +1,5 @@
 //! The task that serves one thread: its main loop, its waits, and access to its memory.
 
-use super::dispatch::dispatch_unknown;
 use super::executor::TaskKind;
 use super::process::{Process, Status, ThreadState};
 use super::time::Deadline;
@@ -109,7 +108,8 @@ impl Task {
             Ok(Stop::Spinning) => self.polling_stops.update(|stops| stops.max(120)),
             Ok(Stop::Fault(info)) => self.raise_fault(info),
             Ok(Stop::Computing) => {
-                let text = format!("{} {}", self.describe(), self.describe_position());
+                self.record_backtrace();
+                let text = format!("{} in {}", self.describe(), self.tracee.borrow().location());
                 return self.end_run(Event::Computing(text)).await;
             }
             Err(Errno::ENOMEM) => {
@@ -134,7 +134,7 @@ impl Task {
         let (call, began_ns) = (Sysno::new(number as usize), self.kernel.runtime.true_ns());
         let result = match call {
             Some(call) => self.dispatch(call, args).await,
-            None => dispatch_unknown(number),
+            None => self.dispatch_unknown(number),
         };
         self.print_call(number, args, &result, began_ns);
         let value = match &result {
@@ -241,30 +241,26 @@ impl Task {
         self.process.describe()
     }
 
-    /// Describes where the thread is: its addresses, and the file that holds the code.
-    pub(super) fn describe_position(&self) -> String {
-        let tracee = self.tracee.borrow();
-        let (code, stack) = (tracee.instruction_pointer(), tracee.stack_pointer());
-        let locate = |line: &str| {
-            let mut fields = line.split_whitespace();
-            let (start, end) = fields.next()?.split_once('-')?;
-            let numbers =
-                [start, end, fields.nth(1)?].map(|text| u64::from_str_radix(text, 16).ok());
-            let (start, end, offset) = (numbers[0]?, numbers[1]?, numbers[2]?);
-            let file = fields.nth(2).filter(|_| (start..end).contains(&code))?;
-            Some(format!(" (offset {:#x} of {file})", code - start + offset))
-        };
-        let maps = tracee.process().maps().unwrap_or_default();
-        let (thread, file) = (
+    /// Saves the stack of this thread for the verdict.
+    pub(super) fn record_backtrace(&self) {
+        let title = format!(
+            "the stack of thread {} of {}:",
             self.thread.id.get(),
-            maps.lines().find_map(locate).unwrap_or_default(),
+            self.describe()
         );
-        format!("in thread {thread} at address {code:#x}{file}, with the stack at {stack:#x}")
+        let frames = self
+            .tracee
+            .borrow()
+            .backtrace()
+            .into_iter()
+            .map(|it| format!("  in {it}"));
+        (self.kernel.machine.backtrace).replace([title].into_iter().chain(frames).collect());
     }
 
     /// Ends the process of this thread.
     pub(super) fn exit_process(&self, status: Status) {
         if self.thread.handled_fault.get() != 0 && status != Status::Code(0) {
+            self.record_backtrace();
             self.kernel
                 .machine
                 .report(Event::FatalAccess(self.describe()));

@@ -98,6 +98,9 @@ CASE(settings_are_read_back) {
     SHOW(CPU_COUNT(&cpus) == 1 && CPU_ISSET(sched_getcpu(), &cpus));
     for (int value = 0; value < 2; value++) {
         prctl(PR_SET_DUMPABLE, value, 0, 0, 0), prctl(PR_SET_THP_DISABLE, value, 0, 0, 0);
+        prctl(PR_SET_KEEPCAPS, value, 0, 0, 0), prctl(PR_SET_TIMERSLACK, value + 7L, 0, 0, 0);
+        SHOW(prctl(PR_GET_KEEPCAPS, 0, 0, 0, 0));
+        SHOW(prctl(PR_GET_TIMERSLACK, 0, 0, 0, 0));
         SHOW(prctl(PR_GET_DUMPABLE, 0, 0, 0, 0));
         SHOW(prctl(PR_GET_THP_DISABLE, 0, 0, 0, 0));
     }
@@ -127,4 +130,18 @@ CASE(busy_executable) {
     SHOW(execl("copy", "sh", "-c", "", NULL));
     close(fd);
     SHOW(reap(CHILD(execl("copy", "sh", "-c", "exec 2>&-; true >>copy || exit 7", NULL))));
+}
+
+CASE(subreaper) {
+    pid_t self = getpid(), *orphan = shared_memory();
+    SHOW(prctl(PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0));
+    reap(CHILD(*orphan = CHILD(while (getppid() != self) nap(); _exit(7))));
+    SHOW(reap(*orphan));
+}
+
+CASE(files_that_tools_read) {
+    SHOW(system("env -i A=1 B=2 /bin/cat /proc/self/environ | tr '\\0' '\\n'"));
+    SHOW(system("cd /proc; cat sys/kernel/ostype; head -n 2 net/dev; cut -c -13 version"));
+    SHOW(system("grep -c '^btime [1-9]' /proc/stat; grep -c '^SwapTotal:' /proc/meminfo"));
+    SHOW(system("test $(uname -r) = $(cat /proc/sys/kernel/osrelease)"));
 }

@@ -1,0 +1,153 @@
+//! The control messages of `sendmsg` and `recvmsg`.
+
+use super::messages::Envelope;
+use super::socket::{Address, Socket};
+use super::task::{Task, bytes_of, integer, pair};
+use super::time::{TIMESPEC, TIMEVAL, fields};
+use super::{Result, fail, unsupported};
+use libc::*;
+use nix::errno::Errno;
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddrV4};
+
+const HEADER_BYTES: usize = 16;
+
+/// The fields of a datagram's IP header that the sender sets with control messages.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Overrides {
+    pub(super) source: Option<Ipv4Addr>,
+    pub(super) ttl: Option<u8>,
+    pub(super) tos: Option<u8>,
+}
+
+/// The IP and UDP headers of a datagram.
+#[derive(Clone, Copy)]
+pub(super) struct Packet {
+    pub(super) from: SocketAddrV4,
+    pub(super) to: SocketAddrV4,
+    pub(super) ttl: u8,
+    pub(super) tos: u8,
+}
+
+/// The control buffer of `recvmsg`.
+pub(super) struct Control {
+    capacity: usize,
+    pub(super) bytes: Vec<u8>,
+    pub(super) is_truncated: bool,
+}
+
+impl Control {
+    fn push(&mut self, level: i32, kind: i32, data: &[u8]) {
+        let len = (HEADER_BYTES + data.len()).min(self.capacity - self.bytes.len());
+        self.is_truncated |= len < HEADER_BYTES + data.len();
+        if len >= HEADER_BYTES {
+            self.bytes
+                .extend(bytes_of(&[len as u64, pair(level as u32, kind as u32)]));
+            self.bytes.extend(&data[..len - HEADER_BYTES]);
+            let padded = self.bytes.len().next_multiple_of(8);
+            self.bytes.resize(padded.min(self.capacity), 0);
+        }
+    }
+}
+
+impl Task {
+    pub(super) fn parse_control(&self, mut control: &[u8]) -> Result<Envelope> {
+        let mut envelope = Envelope::default();
+        while control.len() >= HEADER_BYTES {
+            let len = integer(control) as usize;
+            let [level, kind] = [8, 12].map(|at| integer(&control[at..]) as i32);
+            let data = control.get(HEADER_BYTES..len).ok_or(Errno::EINVAL)?;
+            let byte = u8::try_from(integer(data)).or(fail(Errno::EINVAL));
+            let overrides = &mut envelope.overrides;
+            match (level, kind, data) {
+                (SOL_SOCKET, SCM_RIGHTS, _) => {
+                    for fd in data.chunks_exact(4) {
+                        envelope.files.push(self.file(integer(fd) as i32)?);
+                    }
+                }
+                (IPPROTO_IP, IP_PKTINFO, &[_, _, _, _, a, b, c, d, _, _, _, _]) => {
+                    overrides.source = self.check_source([a, b, c, d].into(), &data[..4])?;
+                }
+                (IPPROTO_IPV6, IPV6_PKTINFO, _) => {
+                    let (ip, interface) = data.split_first_chunk::<16>().ok_or(Errno::EINVAL)?;
+                    let ip = Ipv6Addr::from(*ip).to_ipv4_mapped().ok_or(Errno::EINVAL)?;
+                    overrides.source = self.check_source(ip, interface)?;
+                }
+                (IPPROTO_IP, IP_TTL, [1..=255, _, _, _]) => overrides.ttl = Some(byte?),
+                (IPPROTO_IP, IP_TOS, [_] | [_, _, _, _]) => overrides.tos = Some(byte?),
+                (IPPROTO_IP, IP_PKTINFO | IP_TTL | IP_TOS, _) => return fail(Errno::EINVAL),
+                // Linux ignores these for IPv4 traffic.
+                (IPPROTO_IPV6, ..) => {}
+                _ => {
+                    return unsupported(format!(
+                        "control message {kind} of level {level} is not simulated"
+                    ));
+                }
+            }
+            control = control.get(len.next_multiple_of(8)..).unwrap_or_default();
+        }
+        Ok(envelope)
+    }
+
+    fn check_source(&self, ip: Ipv4Addr, interface: &[u8]) -> Result<Option<Ipv4Addr>> {
+        let index = integer(interface) as u32;
+        if !self.kernel.is_local(ip) {
+            return fail(Errno::ENETUNREACH);
+        }
+        if index != 0 && self.kernel.interfaces().iter().all(|it| it.index != index) {
+            return fail(Errno::ENODEV);
+        }
+        Ok(Some(ip).filter(|ip| !ip.is_unspecified()))
+    }
+
+    /// Builds the control messages of a received message, and installs the files that it passes.
+    pub(super) fn build_control(
+        &self,
+        socket: &Socket,
+        envelope: Envelope,
+        capacity: usize,
+        flags: i32,
+    ) -> Result<Control> {
+        let fitting = capacity.saturating_sub(HEADER_BYTES) / 4;
+        let mut control = Control {
+            capacity,
+            bytes: Vec::new(),
+            is_truncated: envelope.files.len() > fitting,
+        };
+        let on_exec = if flags & MSG_CMSG_CLOEXEC != 0 {
+            O_CLOEXEC
+        } else {
+            0
+        };
+        let mut fds = Vec::new();
+        for file in envelope.files.into_iter().take(fitting) {
+            fds.extend((self.add_file(file, 0, on_exec)? as u32).to_le_bytes());
+        }
+        if !fds.is_empty() {
+            control.push(SOL_SOCKET, SCM_RIGHTS, &fds);
+        }
+        let Some((Packet { to, ttl, tos, .. }, wall_ns)) = envelope.arrival else {
+            return Ok(control);
+        };
+        let ([loopback, ethernet], ip) = (self.kernel.interfaces(), to.ip());
+        let interface = if ip.is_loopback() { loopback } else { ethernet };
+        let index = interface.index.to_le_bytes();
+        let time = |unit| bytes_of(&fields(wall_ns, unit));
+        let ipv4_info = [index, ip.octets(), ip.octets()].concat();
+        let ipv6_info = [&ip.to_ipv6_mapped().octets()[..], &index].concat();
+        let (ttl, to) = (vec![ttl, 0, 0, 0], Address::Inet(to).encode());
+        for (level, option, kind, data) in [
+            (SOL_SOCKET, SO_TIMESTAMP, SCM_TIMESTAMP, time(TIMEVAL)),
+            (SOL_SOCKET, SO_TIMESTAMPNS, SCM_TIMESTAMPNS, time(TIMESPEC)),
+            (IPPROTO_IPV6, IPV6_RECVPKTINFO, IPV6_PKTINFO, ipv6_info),
+            (IPPROTO_IP, IP_PKTINFO, IP_PKTINFO, ipv4_info),
+            (IPPROTO_IP, IP_RECVTTL, IP_TTL, ttl),
+            (IPPROTO_IP, IP_RECVTOS, IP_TOS, vec![tos]),
+            (IPPROTO_IP, IP_RECVORIGDSTADDR, IP_ORIGDSTADDR, to),
+        ] {
+            if socket.option(level, option) != 0 {
+                control.push(level, kind, &data);
+            }
+        }
+        Ok(control)
+    }
+}

@@ -1,0 +1,171 @@
+//! Unwinds the stack of a thread, and names the functions on it.
+
+use crate::{Function, Process, Symbols, Thread};
+use gimli::{
+    BaseAddresses, CfaRule, EhFrame, LittleEndian, RegisterRule, UnwindContext, UnwindSection,
+    X86_64,
+};
+use std::fmt;
+use std::fs::File;
+use std::os::unix::fs::MetadataExt;
+use std::rc::Rc;
+
+const FRAMES_MAX: usize = 16;
+/// `mov rax, SYS_rt_sigreturn; syscall`, to which a signal handler returns.
+const RESTORER: [u8; 9] = [0x48, 0xc7, 0xc0, 0x0f, 0, 0, 0, 0x0f, 0x05];
+/// The offset of the registers in a `ucontext_t`.
+const CONTEXT_REGISTERS: u64 = 40;
+
+/// A place in the code of a process.
+pub struct Location {
+    /// The address as `addr2line` expects it, or the real address if the code is not from a file.
+    pub address: u64,
+    /// The name of the file and its symbols.
+    pub file: Option<(String, Rc<Symbols>)>,
+}
+
+impl Location {
+    pub fn function(&self) -> Option<&Function> {
+        self.file.as_ref()?.1.function_at(self.address)
+    }
+}
+
+impl fmt::Display for Location {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let name = self.function().map_or("??".into(), Function::name);
+        match &self.file {
+            Some((file, _)) => write!(f, "{name} ({:#x} in {file})", self.address),
+            None => write!(f, "{name} ({:#x})", self.address),
+        }
+    }
+}
+
+/// The registers that are needed to find a function's caller.
+#[derive(Clone, Copy)]
+struct Frame {
+    /// An address within the current instruction.
+    code: u64,
+    stack: u64,
+    base: u64,
+}
+
+impl Process {
+    pub fn locate(&self, address: u64) -> Location {
+        (self.locate_in_file(address)).unwrap_or(Location {
+            address,
+            file: None,
+        })
+    }
+
+    fn locate_in_file(&self, address: u64) -> Option<Location> {
+        let mut regions = self.regions().ok()?.into_iter();
+        let region = regions.find(|it| it.addresses.contains(&address))?;
+        // An executable on a simulated disk has no real path.
+        let name = region.path.rsplit('/').next()?;
+        let executable = format!("/proc/{}/exe", self.pid().ok()?);
+        let (file, name) = match File::open(&region.path) {
+            Ok(file) => (file, name),
+            Err(_) => {
+                let is_mapped = |it: &File| it.metadata().is_ok_and(|it| it.ino() == region.inode);
+                (
+                    File::open(executable).ok().filter(is_mapped)?,
+                    "the executable",
+                )
+            }
+        };
+        let status = file.metadata().ok()?;
+        let mut known = self.tracer.symbols.borrow_mut();
+        let symbols = known.entry((status.dev(), status.ino(), status.modified().ok()?));
+        let symbols = symbols
+            .or_insert_with(|| Symbols::read(&file).map(Rc::new))
+            .clone()?;
+        Some(Location {
+            address: symbols.address_of(address - region.addresses.start + region.offset)?,
+            file: Some((name.into(), symbols)),
+        })
+    }
+
+    fn read_word(&self, base: u64, offset: i64) -> Option<u64> {
+        let bytes = self.read(base.checked_add_signed(offset)?, 8).ok()?;
+        Some(u64::from_le_bytes(bytes.try_into().ok()?))
+    }
+
+    fn find_caller(&self, frame: Frame, location: &Location) -> Option<Frame> {
+        // Go and most JIT compilers have no call frame information, but keep a frame pointer.
+        let by_pointer = (frame.base.wrapping_add(16), Some(-8), Some(-16));
+        let (stack, code_at, base_at) = find_layout(frame, location).unwrap_or(by_pointer);
+        let code = self.read_word(stack, code_at?)?;
+        if self.read(code, RESTORER.len()).ok()? == RESTORER {
+            let saved =
+                |index: i32| self.read_word(stack + CONTEXT_REGISTERS, 8 * i64::from(index));
+            return Some(Frame {
+                code: saved(libc::REG_RIP)?,
+                stack: saved(libc::REG_RSP)?,
+                base: saved(libc::REG_RBP)?,
+            });
+        }
+        let base = base_at.map_or(Some(frame.base), |at| self.read_word(stack, at))?;
+        Some(Frame {
+            code: code - 1,
+            stack,
+            base,
+        })
+    }
+}
+
+/// Returns the caller's stack pointer, and the offsets from it at which the return address and the
+/// frame pointer are saved.
+fn find_layout(frame: Frame, location: &Location) -> Option<(u64, Option<i64>, Option<i64>)> {
+    let (address, data) = location.file.as_ref()?.1.call_frames.as_ref()?;
+    let (bases, mut context) = (
+        BaseAddresses::default().set_eh_frame(*address),
+        UnwindContext::new(),
+    );
+    let row = EhFrame::new(data, LittleEndian)
+        .unwind_info_for_address(
+            &bases,
+            &mut context,
+            location.address,
+            EhFrame::cie_from_offset,
+        )
+        .ok()?;
+    let CfaRule::RegisterAndOffset { register, offset } = *row.cfa() else {
+        return None;
+    };
+    let start = match register {
+        X86_64::RSP => frame.stack,
+        X86_64::RBP => frame.base,
+        _ => return None,
+    };
+    let saved = |register| match row.register(register) {
+        RegisterRule::Offset(offset) => Some(offset),
+        _ => None,
+    };
+    Some((
+        start.checked_add_signed(offset)?,
+        saved(X86_64::RA),
+        saved(X86_64::RBP),
+    ))
+}
+
+impl Thread {
+    pub fn location(&self) -> Location {
+        self.process.locate(self.registers.rip)
+    }
+
+    /// Returns the current location and those of the innermost callers.
+    pub fn backtrace(&self) -> Vec<Location> {
+        let (r, mut locations) = (&self.registers, Vec::new());
+        let mut next = Some(Frame {
+            code: r.rip,
+            stack: r.rsp,
+            base: r.rbp,
+        });
+        while let Some(frame) = next.filter(|_| locations.len() < FRAMES_MAX) {
+            let location = self.process.locate(frame.code);
+            next = self.process.find_caller(frame, &location);
+            locations.push(location);
+        }
+        locations
+    }
+}
