@@ -73,11 +73,12 @@ static void *set_flag(void *unused) {
 }
 
 // Waits for other threads, and prints the number of polls masked with `mask`.
-static void poll_flag(unsigned long mask) {
+static void poll_flag(unsigned long mask, int delay) {
     for (int round = 0; round < 12; round++, flag = 0) {
         unsigned long count = 0;
         pthread_create(&(pthread_t){0}, NULL, set_flag, NULL);
-        while (!flag) count = (count + 1) & mask;
+        for (; !flag; count = (count + 1) & mask)
+            for (volatile int i = 0; i < delay; i++) {}
         printf("%lu polls\n", count);
     }
 }
@@ -99,8 +100,9 @@ static void use_missing_features(void) {
 
 int main(int argc, char **argv) {
     if (argc == 4) escape(argv[2], atoi(argv[3]));
-    if (strcmp(argv[1], "cycle") == 0) poll_flag(63);
-    if (strcmp(argv[1], "count") == 0) poll_flag(-1);
+    if (strcmp(argv[1], "cycle") == 0) poll_flag(31, 0);
+    if (strcmp(argv[1], "count") == 0) poll_flag(-1, 0);
+    if (strcmp(argv[1], "delay") == 0) poll_flag(0, 100000);
     if (strcmp(argv[1], "missing") == 0) use_missing_features();
     if (strcmp(argv[1], "overflow") == 0) ((volatile char *)malloc(1))[argc] = 0;
     if (strcmp(argv[1], "handled") == 0) {

@@ -213,7 +213,7 @@ fn each_kind_of_failure_has_its_verdict() {
 
 #[test]
 fn polling_loops_yield_after_the_same_iterations_in_every_run() {
-    for kind in ["cycle", "count"] {
+    for kind in ["cycle", "count", "delay"] {
         let text =
             format!("compute_limit_s = 1\n{IDLE}[check]\ncommand = '{{dir}}/misbehave {kind}'");
         let Some((system, _)) = system("polling", &text) else {

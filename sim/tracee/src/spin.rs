@@ -13,12 +13,12 @@
 //! hold a lock at any fixed one.
 
 use crate::steps::{Recording, State};
-use crate::thread::Stop;
+use crate::thread::{Status, Stop};
 use crate::{Result, Thread, Tracer, hash};
 use nix::sys::ptrace;
 use std::cell::{Cell, OnceCell, RefCell};
-use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::ControlFlow;
 use std::rc::Rc;
 
 const INT3: u8 = 0xcc;
@@ -28,6 +28,9 @@ const STEPS_MAX: usize = 1 << 16;
 const SURVEY_STEPS: usize = 1 << 14;
 /// An instruction belongs to a counting loop if a recording has it this many times.
 const REPEATS_MIN: usize = 4;
+/// An inner loop is one that ends within this many ticks of the timer.
+const EXIT_TICKS: u32 = 25;
+const INNER_LOOPS_MAX: usize = 8;
 /// A thread polls if it reaches the breakpoint of a counting loop this often without a stop.
 const POLLING_HITS: u64 = 64;
 /// The breakpoint of a counting loop is removed if it only slows down a computation: after this
@@ -273,36 +276,85 @@ impl Thread {
 
     /// Identifies the loop of a thread that has exceeded the limit on CPU time.
     pub(crate) fn find_endless_loop(&mut self) -> Result<Stop> {
-        let states = match self.record(STEPS_MAX)? {
-            Recording::Stopped(stop) => return Ok(stop),
-            Recording::Cycle(states) => return self.wait_in_cycle(&states),
-            Recording::Progress(states) => states,
+        // The exits of inner loops that are too long to step through, such as delays.
+        let mut exits = Vec::new();
+        let address = loop {
+            let states = match self.record(STEPS_MAX)? {
+                Recording::Stopped(stop) => return Ok(stop),
+                Recording::Cycle(states) => return self.wait_in_cycle(&states),
+                Recording::Progress(states) => states,
+            };
+            let (first, untaken) = self.outline(&states);
+            match self.run_to_any(untaken)? {
+                ControlFlow::Break(Some(stop)) => return Ok(stop),
+                ControlFlow::Continue(exit) if exits.contains(&exit) => {
+                    break exits.into_iter().skip_while(|it| *it != exit).min();
+                }
+                ControlFlow::Continue(exit) if exits.len() < INNER_LOOPS_MAX => exits.push(exit),
+                ControlFlow::Continue(_) | ControlFlow::Break(None) => break first,
+            }
         };
+        // Stop at that instruction, so that every run reports the same position.
+        if let ControlFlow::Break(Some(stop)) = self.run_to_any(address)? {
+            return Ok(stop);
+        }
         self.remove_breakpoint()?;
-        // The first instruction of the outermost function does not depend on where the recording
-        // began, and other code is unlikely to share it.
-        let sites = addresses(&states, REPEATS_MIN);
-        let repeated = states
-            .iter()
-            .filter(|it| sites.binary_search(&it.address).is_ok());
-        let first = repeated.min_by_key(|it| (Reverse(it.stack), it.address));
         let loops = &self.process.tracer.loops;
-        loops.endless.set(first.and_then(|&State { address, .. }| {
+        loops.endless.set(address.and_then(|address| {
             let code = self.process.read(address, 8).ok()?.try_into().ok()?;
-            let turn = loops.turn.get();
             Some(CountingLoop {
-                turn,
+                turn: loops.turn.get(),
                 address,
                 code,
             })
         }));
-        // Stop at that instruction, so that every run reports the same position.
-        for _ in 0..STEPS_MAX {
-            if first.is_none_or(|it| it.address == self.registers.rip) || self.step()?.is_break() {
-                break;
-            }
-        }
         Ok(Stop::Computing)
+    }
+
+    /// Returns the first instruction of a loop, and the targets of the branches that leave it. Only
+    /// the outermost function counts, because other code may share the functions that it calls.
+    fn outline(&self, states: &[State]) -> (Option<u64>, BTreeSet<u64>) {
+        let sites = addresses(states, REPEATS_MIN);
+        let is_in_loop = |address: &u64| sites.binary_search(address).is_ok();
+        let repeated = || states.iter().filter(|it| is_in_loop(&it.address));
+        let stack = repeated().map(|it| it.stack).max();
+        let outermost = repeated().filter(|it| Some(it.stack) == stack);
+        let outermost = BTreeSet::from_iter(outermost.map(|it| it.address));
+        let exits = outermost
+            .iter()
+            .filter_map(|address| self.decode(*address))
+            .filter(|it| it.is_jcc_short_or_near())
+            .flat_map(|it| [it.next_ip(), it.near_branch_target()])
+            .filter(|target| !is_in_loop(target));
+        (outermost.first().copied(), exits.collect())
+    }
+
+    /// Runs the thread to one of these distinct addresses, and returns it. Returns `Break(None)` if
+    /// that takes too long.
+    fn run_to_any(
+        &mut self,
+        addresses: impl IntoIterator<Item = u64>,
+    ) -> Result<ControlFlow<Option<Stop>, u64>> {
+        let set = |at| Some((at, self.replace_code(at, INT3).ok()?));
+        let replaced = BTreeMap::from_iter(addresses.into_iter().filter_map(set));
+        self.flush()?;
+        let status = loop {
+            self.request(libc::PTRACE_CONT, 0)?;
+            match self.wait_or_interrupt(EXIT_TICKS)? {
+                (Status::Signal(libc::SIGSTOP), false) => {}
+                (status, _) => break status,
+            }
+        };
+        for (at, old) in &replaced {
+            self.replace_code(*at, *old)?;
+        }
+        self.registers = ptrace::getregs(self.tid)?;
+        let address = self.registers.rip.wrapping_sub(1);
+        if status != Status::Signal(libc::SIGTRAP) || !replaced.contains_key(&address) {
+            return self.classify(status).map(ControlFlow::Break);
+        }
+        (self.registers.rip, self.is_modified) = (address, true);
+        Ok(ControlFlow::Continue(address))
     }
 }
 

@@ -2,7 +2,7 @@
 
 use crate::thread::{Status, Stop};
 use crate::{Result, Thread, hash};
-use iced_x86::{Decoder, DecoderOptions, InstructionInfoFactory, OpAccess, Register};
+use iced_x86::{Decoder, DecoderOptions, Instruction, InstructionInfoFactory, OpAccess, Register};
 use nix::sys::ptrace::{getregset, regset::NT_PRFPREG};
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
@@ -82,17 +82,19 @@ impl Thread {
         Ok(Recording::Progress(states))
     }
 
+    pub(crate) fn decode(&self, address: u64) -> Option<Instruction> {
+        let mut lengths = (1..=INSTRUCTION_BYTES_MAX).rev();
+        let code = lengths.find_map(|len| self.process.read(address, len).ok())?;
+        let instruction = Decoder::with_ip(64, &code, address, DecoderOptions::NONE).decode();
+        (!instruction.is_invalid()).then_some(instruction)
+    }
+
     /// Returns the addresses and contents of the memory that the next instruction may change, or
     /// `None` if they are unknown.
     fn read_targets(&self, factory: &mut InstructionInfoFactory) -> Option<Vec<(u64, Vec<u8>)>> {
         use OpAccess::{CondWrite, ReadCondWrite, ReadWrite, Write};
         let r = &self.registers;
-        let mut lengths = (1..=INSTRUCTION_BYTES_MAX).rev();
-        let code = lengths.find_map(|len| self.process.read(r.rip, len).ok())?;
-        let instruction = Decoder::with_ip(64, &code, r.rip, DecoderOptions::NONE).decode();
-        if instruction.is_invalid() {
-            return None;
-        }
+        let instruction = self.decode(r.rip)?;
         let value = |register: Register, _, _| match register {
             Register::FS => Some(r.fs_base),
             Register::GS => Some(r.gs_base),

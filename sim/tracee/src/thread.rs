@@ -173,7 +173,7 @@ impl Thread {
 
     /// Waits for the running thread, and sends it `SIGSTOP` after `timeout_ticks` ticks. Returns
     /// the status and whether the signal was sent.
-    fn wait_or_interrupt(&self, timeout_ticks: u32) -> Result<(Status, bool)> {
+    pub(crate) fn wait_or_interrupt(&self, timeout_ticks: u32) -> Result<(Status, bool)> {
         let mut ticks = 0;
         loop {
             if self.process.tracer.measure_memory() {
@@ -460,7 +460,7 @@ impl Thread {
     }
 
     /// Continues the thread. `signal` is delivered if it is not 0.
-    fn request(&self, request: u32, signal: i32) -> Result<()> {
+    pub(crate) fn request(&self, request: u32, signal: i32) -> Result<()> {
         let resuming = [
             libc::PTRACE_CONT,
             libc::PTRACE_SYSCALL,
