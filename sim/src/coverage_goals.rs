@@ -3,14 +3,11 @@
 
 use crate::invariants::all::PROTOCOL_ERRORS;
 use crate::run::message_counts::MESSAGES;
+use gamekeeper_core::base::Probe;
 use gamekeeper_runner::CoverageGoals;
 
-/// The names of all probes in the sources of `core`. A probe marks a rare code path.
-const PROBES: &[&str] = include!(concat!(env!("OUT_DIR"), "/probes.rs"));
-
 /// Probes that no generated run can reach, with the reason. A sweep does not list them as missing.
-const PROBES_UNREACHABLE: &[(&str, &str)] =
-    &[("learner fell behind the in-memory log", TOO_MUCH_TRAFFIC)];
+const PROBES_UNREACHABLE: &[(Probe, &str)] = &[(Probe::LearnerFellBehind, TOO_MUCH_TRAFFIC)];
 
 const TOO_MUCH_TRAFFIC: &str = "a minute of generated traffic stays far below the bound";
 
@@ -54,9 +51,11 @@ pub(crate) fn coverage_goals() -> CoverageGoals {
 }
 
 fn probes_reachable() -> Vec<String> {
-    let unreachable = PROBES_UNREACHABLE.iter().map(|(name, _)| name);
-    let unreachable: Vec<&&str> = unreachable.chain(PROTOCOL_ERRORS).collect();
-    let probes = PROBES.iter().filter(|probe| !unreachable.contains(probe));
+    let unreachable = PROBES_UNREACHABLE.iter().map(|(probe, _)| probe);
+    let unreachable: Vec<&Probe> = unreachable.chain(PROTOCOL_ERRORS).collect();
+    let probes = Probe::ALL
+        .iter()
+        .filter(|probe| !unreachable.contains(probe));
     let rejections = REJECTIONS.iter().flat_map(|(request, errors)| {
         errors
             .iter()
@@ -71,22 +70,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn probes_are_found_in_the_sources() {
-        for name in [
-            "log truncated by the leader",
-            "log blocked by a full disk",
-            "log: a hole is covered by the snapshot",
-            "lost the leader",
-            "learner fell behind the in-memory log",
-        ] {
-            assert!(PROBES.contains(&name), "{name} is missing in {PROBES:?}");
-        }
-        let unreachable = PROBES_UNREACHABLE.iter().map(|(name, _)| name);
-        for name in unreachable.chain(PROTOCOL_ERRORS) {
-            assert!(PROBES.contains(name), "{name} is no longer a probe");
-        }
-        let beyond = PROBES_UNREACHABLE.len() + PROTOCOL_ERRORS.len();
-        let rejections: usize = REJECTIONS.iter().map(|(_, errors)| errors.len()).sum();
-        assert_eq!(probes_reachable().len(), PROBES.len() - beyond + rejections);
+    fn reasons_to_step_down_are_goals_and_protocol_errors_are_not() {
+        let is_goal = |probe: Probe| probes_reachable().contains(&probe.to_string());
+        assert!(is_goal(Probe::LeaderLostQuorum) && is_goal(Probe::SnapshotNotWritten));
+        assert!(!is_goal(Probe::GapInProposals) && !is_goal(Probe::LearnerFellBehind));
     }
 }

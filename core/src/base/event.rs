@@ -3,8 +3,8 @@
 //! Events have no side effects and may be ignored. The simulator checks its invariants against
 //! them, so each event is emitted at the moment it becomes true and no earlier.
 
-use super::Problem;
 use super::ids::{EnsembleId, Epoch, Incarnation, ServerId, SessionId, Zxid};
+use super::{Probe, Problem};
 use crate::members::{Configuration, Members};
 use crate::proto::OpCode;
 use std::net::SocketAddr;
@@ -233,7 +233,7 @@ pub enum Event {
     /// The leader began to expire a session.
     SessionExpiring(SessionId),
     /// A rarely executed branch was reached. Tests and the simulator count these.
-    Probe(&'static str),
+    Probe(Probe),
     /// The server stopped itself after an error and has to be restarted.
     Halted {
         reason: String,
@@ -242,10 +242,10 @@ pub enum Event {
 
 impl Event {
     /// The events for a failure that the simulator counts and that the operator should know about.
-    pub fn warning(message: &'static str) -> [Event; 2] {
+    pub fn warning(probe: Probe) -> [Event; 2] {
         [
-            Event::Probe(message),
-            Event::Notice(Notice::Warning(message)),
+            Event::Probe(probe),
+            Event::Notice(Notice::Warning(probe.text())),
         ]
     }
 }

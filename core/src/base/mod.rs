@@ -7,6 +7,7 @@ pub mod feature_level;
 pub mod ids;
 pub mod io;
 pub mod limits;
+pub mod probe;
 pub mod problem;
 pub mod text;
 pub mod work;
@@ -23,4 +24,5 @@ pub use ids::{
     SessionOwner, Xid, Zxid,
 };
 pub use io::{Addresses, Input, LinkKind, Outbox, Output};
+pub use probe::Probe;
 pub use problem::Problem;

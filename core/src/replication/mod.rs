@@ -11,7 +11,7 @@ pub mod zab;
 use crate::base::disk::SnapshotSize;
 use crate::base::event::{DiskCondition, Notice, Role};
 use crate::base::{
-    DiskDone, Event, FeatureLevel, Incarnation, LinkId, LinkKind, Mono, Now, Outbox, Output,
+    DiskDone, Event, FeatureLevel, Incarnation, LinkId, LinkKind, Mono, Now, Outbox, Output, Probe,
     ServerId, Zxid, earlier,
 };
 use crate::committed_log::{Command, Lineage, LoadFailure, Loaded, SnapshotReader, Update};
@@ -164,7 +164,7 @@ impl Replication {
             Err(_) => {
                 // The checksum was valid, so the sender has violated the negotiated protocol
                 // version.
-                let probe = "closed a link after a message that cannot be decoded";
+                let probe = Probe::UndecodableMessage;
                 out.extend(Event::warning(probe).map(Output::Event));
                 out.push(Output::LinkClose { link });
                 self.link_down(now, link);
@@ -401,7 +401,7 @@ impl Replication {
             }
             (None, Err(_)) => {
                 self.store_command(StoreCommand::InstallAbort);
-                let reason = "the leader's snapshot does not load";
+                let reason = Probe::SnapshotNotLoaded;
                 self.step(now, ZabInput::Log(LogEvent::InstallFailed { reason }));
             }
         }
@@ -430,7 +430,7 @@ impl Replication {
         if !is_unrepaired && boot.is_unused(&self.config) {
             self.emptied = Some(emptied);
             self.outputs
-                .extend(Event::warning("unused first configuration discarded").map(Into::into));
+                .extend(Event::warning(Probe::FirstConfigurationDiscarded).map(Into::into));
             return self.store_command(StoreCommand::SaveEpochs(EpochRecord::default()));
         }
         let recovered = Event::Recovered {
@@ -505,7 +505,7 @@ impl Replication {
                     let reader = SnapshotReader::Disk;
                     self.outputs.push(Update::SnapshotCancel { reader }.into());
                 }
-                out.extend(Event::warning("local snapshot failed").map(Output::Event));
+                out.extend(Event::warning(Probe::SnapshotFailed).map(Output::Event));
             }
             StoreEvent::Failed { reason } => return Err(reason),
             StoreEvent::Probe(probe) => out.extend(Event::warning(probe).map(Output::Event)),
@@ -534,9 +534,9 @@ impl Replication {
             LogEvent::Full(full) => {
                 self.schedule.log_full = *full;
                 let probe = if *full {
-                    "log blocked by a full disk"
+                    Probe::LogBlocked
                 } else {
-                    "log resumed after a full disk"
+                    Probe::LogResumed
                 };
                 out.push(Output::Event(Event::Probe(probe)));
                 out.push(Output::Event(Event::Notice(Notice::DiskFull(*full))));

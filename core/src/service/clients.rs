@@ -37,7 +37,7 @@ use crate::base::event::Notice;
 use crate::base::fair_queue::{FairQueue, client_key};
 use crate::base::limits::{DISCONNECTED_CONNS_MAX, Limits, leader_wait_ms, unread_bytes};
 use crate::base::work::{self, Meter};
-use crate::base::{ConnId, Event, Mono, Now, ServerId, SessionId, Zxid, earlier};
+use crate::base::{ConnId, Event, Mono, Now, Probe, ServerId, SessionId, Zxid, earlier};
 use crate::base::{Outbox, Output, ProcessId};
 use crate::committed_log::LeaderProspect;
 use crate::proto::Id;
@@ -367,7 +367,7 @@ impl ClientConnections {
             let later = now.mono.plus_ms(leader_wait_ms(self.tick_ms));
             self.reads_from = Some(self.release_at.unwrap_or(later));
         } else if is_due {
-            outbox.extend(Event::warning("read-only mode").map(Output::Event));
+            outbox.extend(Event::warning(Probe::ReadOnlyMode).map(Output::Event));
             self.close_all(outbox);
             self.serving = Serving::Reads;
             (self.release_at, self.leaderless_since, self.established_at) = (None, None, None);

@@ -49,7 +49,7 @@ pub mod watch;
 
 use crate::base::limits::{CLIENTS_BACKLOG_BYTES_MAX, FRAME_BYTES_MAX, Limits};
 use crate::base::work::Meter;
-use crate::base::{ConnId, Event, Mono, Now, Outbox, Output, ServerId, Zxid, earlier};
+use crate::base::{ConnId, Event, Mono, Now, Outbox, Output, Probe, ServerId, Zxid, earlier};
 use crate::committed_log::{Command, Entry, LoadFailure, Loaded, SnapshotReader, Update};
 use crate::service::auth::Accounts;
 use crate::txn;
@@ -552,7 +552,7 @@ impl Service {
         };
         if result.is_err() {
             self.commands.push(Command::Disconnect(from));
-            let probe = "closed a link after a forwarded message that cannot be decoded";
+            let probe = Probe::UndecodableForwarded;
             out.extend(Event::warning(probe).map(Output::Event));
         }
     }

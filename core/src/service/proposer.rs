@@ -25,7 +25,7 @@ use crate::base::limits::{
     txn_bytes_max,
 };
 use crate::base::{
-    Epoch, Event, Mono, Now, Output, ServerId, SessionId, SessionOwner, Zxid, earlier, work,
+    Epoch, Event, Mono, Now, Output, Probe, ServerId, SessionId, SessionOwner, Zxid, earlier, work,
 };
 use crate::committed_log::{Command, Entry};
 use crate::members::{CONFIG, Configuration};
@@ -322,7 +322,7 @@ impl Proposer {
             return; // The next leader gets it.
         }
         if let Some(id) = request.invalid_id() {
-            let warning = Event::warning("rejected an invalid forwarded request");
+            let warning = Event::warning(Probe::InvalidForwarded);
             context.outbox.extend(warning.map(Output::Event));
             return context.replies.push((origin, LeaderReply::Rejected { id }));
         }

@@ -2,7 +2,7 @@
 
 use crate::server::{ONE, create, create_node};
 use crate::testbed::Cluster;
-use gamekeeper_core::base::{ConnId, Event, ServerId};
+use gamekeeper_core::base::{ConnId, Event, Probe, ServerId};
 use gamekeeper_core::proto::{Acl, CreateRequest, ErrorCode, Id, Request, WriteRequest};
 
 const CAPACITY: u64 = 4 << 20;
@@ -44,7 +44,7 @@ fn fill(c: &mut Cluster, at: ServerId, conn: ConnId) -> usize {
 }
 
 fn has_blocked_log(c: &Cluster) -> bool {
-    let blocked = Event::Probe("log blocked by a full disk");
+    let blocked = Event::Probe(Probe::LogBlocked);
     c.events.iter().any(|(_, event)| *event == blocked)
 }
 

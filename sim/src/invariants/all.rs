@@ -14,20 +14,20 @@ use super::total_order::TotalOrder;
 use super::tree_digest::TreeDigest;
 use super::{EventSource, Invariant, Violation};
 use gamekeeper_core::base::event::DiskCondition;
-use gamekeeper_core::base::{Event, Incarnation, ServerId};
+use gamekeeper_core::base::{Event, Incarnation, Probe, ServerId};
 use std::collections::BTreeMap;
 
 /// Probes that a server reports when it receives a message that no correct server sends. They
 /// cannot occur legitimately, because all servers speak the same protocol and a frame corrupted in
 /// transit closes the link.
-pub const PROTOCOL_ERRORS: &[&str] = &[
-    "a gap in the leader's proposals",
-    "unexpected message from the leader",
-    "unexpected message from a learner",
-    "closed a link after a forwarded message that cannot be decoded",
-    "closed a link after a message that cannot be decoded",
-    "the leader proposed a configuration that this release cannot read",
-    "the leader's snapshot was corrupted in transit",
+pub const PROTOCOL_ERRORS: &[Probe] = &[
+    Probe::GapInProposals,
+    Probe::UnexpectedFromLeader,
+    Probe::UnexpectedFromLearner,
+    Probe::UndecodableForwarded,
+    Probe::UndecodableMessage,
+    Probe::UnreadableConfiguration,
+    Probe::SnapshotCorruptedInTransit,
 ];
 
 #[derive(Debug, Default)]
@@ -103,10 +103,10 @@ impl Invariant for Invariants {
             let _elections = self.leadership.observe(by, event);
             return Ok(());
         }
-        if let Event::Probe(name) = event
-            && PROTOCOL_ERRORS.contains(name)
+        if let Event::Probe(probe) = event
+            && PROTOCOL_ERRORS.contains(probe)
         {
-            return Err(violation!("Protocol", "{by}: {name}"));
+            return Err(violation!("Protocol", "{by}: {probe}"));
         }
         self.quorums.observe(by, event)?;
         // Only the first violation is reported, so the order matters. `Agreement` comes early,
@@ -138,7 +138,7 @@ mod tests {
 
     #[test]
     fn unexpected_message_is_a_violation() {
-        let events = [(1, 1, Event::Probe("unexpected message from the leader"))];
+        let events = [(1, 1, Event::Probe(Probe::UnexpectedFromLeader))];
         assert_eq!(violated::<Invariants>(&events), Some("Protocol"));
     }
 

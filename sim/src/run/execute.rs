@@ -85,6 +85,10 @@ fn recorded_run(
     outcome.ops = ops_of(history);
     let probes = state.probes.iter();
     outcome.probes = probes.map(|(name, n)| (name.to_string(), *n)).collect();
+    if state.later_releases_rejected > 0 {
+        let name = "rejected the data of a later release".into();
+        outcome.probes.insert(name, state.later_releases_rejected);
+    }
     outcome.probes.extend(rejections(history));
     if keep == Keep::Everything {
         write(&mut run.history, history).expect("writing to a vector cannot fail");

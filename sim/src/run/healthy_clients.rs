@@ -19,7 +19,7 @@ use super::healthy_quorum::{ClusterHealth, HealthyQuorum};
 use super::run_state::RunState;
 use crate::scenario::{Delays, Scenario, election_ms_max, meets_conditions};
 use gamekeeper_core::base::event::Role;
-use gamekeeper_core::base::{ServerId, SessionId};
+use gamekeeper_core::base::{Probe, ServerId, SessionId};
 use gamekeeper_reports::rundir::{seconds, stall_record};
 use gamekeeper_reports::timeline;
 use gamekeeper_workload::{LostConnection, Outstanding};
@@ -223,15 +223,15 @@ impl HealthyClients {
             is_stable &= is_down || is_reachable && health.links.is_empty();
         }
         self.before.clone_from(observed.cluster_health);
-        let probe = |name| state.probes.get(name).copied().unwrap_or_default();
-        let transfers = probe("leadership transfer began");
+        let probe = |probe| state.probes.get(&probe).copied().unwrap_or_default();
+        let transfers = probe(Probe::TransferBegan);
         if std::mem::replace(&mut self.transfers, transfers) != transfers {
             let pause_ms = self.delays.leader_timeout_ms + self.delays.ping_ms;
             self.transfer_deadline_ns = now_ns + pause_ms * NS_PER_MS;
         }
         let causes = state.invariants.configuration_count() as u64
-            + probe("zxid counter exhausted")
-            + probe("leadership transferred");
+            + probe(Probe::CounterExhausted)
+            + probe(Probe::Transferred);
         if std::mem::replace(&mut self.causes, causes) != causes || !is_stable {
             self.stable_since_ns = now_ns;
         }

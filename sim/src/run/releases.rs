@@ -184,12 +184,7 @@ impl ReleaseChecks {
     }
 
     fn check_rejection(&self, reason: &str) {
-        let mut state = self.state.lock();
-        *state
-            .probes
-            .entry("rejected the data of a later release")
-            .or_default() += 1;
-        drop(state);
+        self.state.lock().later_releases_rejected += 1;
         if self.has_written {
             let what = format!(
                 "server {} wrote to its disk, and then halted: {reason}",

@@ -12,7 +12,7 @@ use crate::invariants::ensembles::Ensembles;
 use crate::invariants::{EventSource, Invariant, Violation};
 use bytes::Bytes;
 use gamekeeper_core::base::event::{DiskCondition, Notice, Role};
-use gamekeeper_core::base::{Epoch, Event, FeatureLevel, Input, ServerId, SessionId, Zxid};
+use gamekeeper_core::base::{Epoch, Event, FeatureLevel, Input, Probe, ServerId, SessionId, Zxid};
 use gamekeeper_reports::rundir;
 use gamekeeper_server::Flow;
 use gamekeeper_world::lock;
@@ -144,7 +144,9 @@ pub struct RunState {
     pub(super) skipped_actions: BTreeMap<String, u64>,
     pub(super) violation: Option<Violation>,
     pub(super) statuses: BTreeMap<ServerId, ServerStatus>,
-    pub(super) probes: BTreeMap<&'static str, u64>,
+    pub(super) probes: BTreeMap<Probe, u64>,
+    /// How often a server has halted because its data is of a later release.
+    pub(super) later_releases_rejected: u64,
     pub(super) ledger: Ledger,
     /// The number of times that a running server has stopped serving, and the id of the last server
     /// to do so.
@@ -510,9 +512,9 @@ impl RunState {
                 status.snapshots_installed +=
                     u64::from(matches!(event, Event::SnapshotInstalled { .. }));
             }
-            Event::Probe(name) => {
-                *self.probes.entry(name).or_default() += 1;
-                if *name == "log: restarted after the snapshot" {
+            Event::Probe(probe) => {
+                *self.probes.entry(*probe).or_default() += 1;
+                if *probe == Probe::LogRestarted {
                     self.status(by.server).has_restarted_log = true;
                 }
             }
@@ -643,8 +645,8 @@ fn recorded(event: &Event) -> Option<rundir::Event> {
         Event::SessionExpiring(session) => rundir::Event::SessionExpiring {
             session: session.0 as u64,
         },
-        Event::Probe(name) => rundir::Event::Probe {
-            name: name.to_string(),
+        Event::Probe(probe) => rundir::Event::Probe {
+            name: probe.to_string(),
         },
         Event::Halted { reason } => rundir::Event::Halted {
             reason: reason.clone(),

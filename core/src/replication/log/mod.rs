@@ -63,10 +63,10 @@ pub use space::import_bytes;
 pub use store::Store;
 pub use version::{HEADERS_BYTES_MAX, check_format};
 
-use crate::base::FeatureLevel;
 use crate::base::disk::{DiskError, DiskRequest};
 use crate::base::event::DiskCondition;
 use crate::base::ids::{EnsembleId, Epoch, Incarnation, ServerId, Zxid};
+use crate::base::{FeatureLevel, Probe};
 use crate::committed_log::Entry;
 use crate::members::KnownFiles;
 use bytes::Bytes;
@@ -183,7 +183,7 @@ pub enum LogEvent {
     Installed { zxid: Zxid },
     /// A snapshot from the leader could not be installed. The log and the snapshots are unchanged,
     /// and entries appended after the install command are dropped.
-    InstallFailed { reason: &'static str },
+    InstallFailed { reason: Probe },
     /// This record is durable in both files.
     EpochsDurable(EpochRecord),
     /// The disk is full (true) or has space again (false). Appends that are not durable yet are
@@ -209,7 +209,7 @@ pub enum StoreEvent {
         reason: StoreError,
     },
     /// See [`crate::base::Event::Probe`].
-    Probe(&'static str),
+    Probe(Probe),
 }
 
 impl From<LogEvent> for StoreEvent {

@@ -318,7 +318,7 @@ impl Recovery {
         out: &mut StoreOut,
     ) -> Box<RecoveredStore> {
         for probe in &plan.probes {
-            out.events.push(StoreEvent::Probe(probe));
+            out.events.push(StoreEvent::Probe(*probe));
         }
         Box::new(RecoveredStore {
             next_generation: self.contents.next_generation.max(plan.generation + 1),

@@ -25,6 +25,7 @@ use super::record::LogPosition;
 use super::segment::{FoundRecord, HEADER_BYTES, Scan, SegmentHeader};
 use super::writer::{Closed, Indexed};
 use super::{Entry, EpochRecord};
+use crate::base::Probe;
 use crate::base::event::DiskCondition;
 use crate::base::ids::{Epoch, Incarnation, Zxid};
 use bytes::Bytes;
@@ -86,7 +87,7 @@ pub(super) struct RecoveryPlan {
     pub tail: Vec<Entry>,
     pub epochs: Option<EpochCopy>,
     pub condition: DiskCondition,
-    pub probes: Vec<&'static str>,
+    pub probes: Vec<Probe>,
 }
 
 impl RecoveryPlan {
@@ -274,7 +275,7 @@ impl DiskContents {
             (self.continue_log(&segments, walk, moved_bytes_max), corrupt)
         };
         if self.snapshots.values().any(|good| !good) {
-            plan.probes.push("log: corrupt snapshot skipped");
+            plan.probes.push(Probe::CorruptSnapshotSkipped);
         }
         // A snapshot gets its name only once the log is durable up to its zxid.
         let lost_tail = self
@@ -283,7 +284,7 @@ impl DiskContents {
             .any(|(_, zxid)| *zxid > plan.last());
         plan.condition = self.condition(&plan, corrupt || lost_segment || lost_tail);
         if plan.condition.lacks_data() {
-            plan.probes.push("log: corruption detected");
+            plan.probes.push(Probe::CorruptionDetected);
             let last = plan.last().epoch();
             let copy = plan.epochs.get_or_insert_default();
             copy.seq += 1;
@@ -353,7 +354,7 @@ impl DiskContents {
         plan.generation = stopped.header.generation;
         plan.tail = walk.tail;
         if walk.covered_hole {
-            plan.probes.push("log: a hole is covered by the snapshot");
+            plan.probes.push(Probe::HoleCoveredBySnapshot);
         }
         let proven = match stopped.limit {
             // The repair sets this segment aside, because intact records may follow the corrupt one.
@@ -391,7 +392,7 @@ impl DiskContents {
         if !joined || walk.last < self.floor() {
             // The log ends before the snapshot, or there is a gap: start a new log after the
             // snapshot.
-            plan.probes.push("log: restarted after the snapshot");
+            plan.probes.push(Probe::LogRestarted);
             plan.carried = plan.tail.clone();
             return plan;
         }

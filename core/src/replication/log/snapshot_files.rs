@@ -15,6 +15,7 @@ use super::jobs::{Failure, JobId, JobResult, JobStep, Jobs, delete_files};
 use super::names;
 use super::version::version_of;
 use super::{LogEvent, StoreError, StoreEvent, StoreOut};
+use crate::base::Probe;
 use crate::base::disk::{DiskError, DiskLane, DiskOp};
 use crate::base::ids::Zxid;
 use bytes::{BufMut, Bytes, BytesMut};
@@ -513,7 +514,7 @@ impl Snapshots {
             return SnapshotProgress::None;
         };
         writer.remove_temp(jobs, out);
-        let reason = "the leader's snapshot could not be written";
+        let reason = Probe::SnapshotNotWritten;
         out.events.push(LogEvent::InstallFailed { reason }.into());
         SnapshotProgress::InstallFailed
     }

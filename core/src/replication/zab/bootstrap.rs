@@ -10,7 +10,7 @@ use super::ZabOutput;
 use super::local_state::LocalState;
 use super::reconfiguration::refresh_addresses;
 use super::status::{Checksums, Origin, PeerState, Position, Status};
-use crate::base::{EnsembleId, Epoch, Event, Mono, Now, Problem, ReplicaId, ServerId, Zxid};
+use crate::base::{EnsembleId, Epoch, Event, Mono, Now, Probe, Problem, ReplicaId, ServerId, Zxid};
 use crate::committed_log::Entry;
 use crate::members::{Configuration, MemberEntry, Roles};
 use std::collections::BTreeSet;
@@ -336,7 +336,7 @@ pub(super) fn try_bootstrap(local: &mut LocalState, now: Now, out: &mut Vec<ZabO
     refresh_addresses(&mut first, false, local, &voters);
     let entry = Entry::of_configuration(first, now.wall_ms);
     let hash = crc32fast::hash(&entry.payload);
-    out.push(Event::Probe("bootstrapped an ensemble").into());
+    out.push(Event::Probe(Probe::Bootstrapped).into());
     out.push(Event::Proposed { zxid, hash }.into());
     local.append(entry, out);
 }

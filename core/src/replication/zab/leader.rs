@@ -41,7 +41,7 @@ use super::local_state::{LocalState, Transition};
 use super::message::{LearnerInfo, Message};
 use super::status::{PeerState, Status};
 use crate::base::event::Notice;
-use crate::base::{Epoch, Event, LinkId, Mono, Now, ReplicaId, ServerId, Zxid};
+use crate::base::{Epoch, Event, LinkId, Mono, Now, Probe, ReplicaId, ServerId, Zxid};
 use crate::committed_log::{SnapshotReader, Update};
 use handover::Handover;
 use learner_progress::{LearnerProgress, SyncStage};
@@ -179,9 +179,9 @@ impl Leader {
                 .is_quorum(|voter| self.may_count_on(local, voter))
             {
                 return if self.phase == LeaderPhase::Synchronisation {
-                    local.step_down_with_penalty("learners abandoned synchronisation", now.mono)
+                    local.step_down_with_penalty(Probe::SyncAbandoned, now.mono)
                 } else {
-                    Transition::Elect("candidate lost its quorum of votes")
+                    Transition::Elect(Probe::VotesLost)
                 };
             }
             return Transition::None;
@@ -195,7 +195,7 @@ impl Leader {
             .voters()
             .is_quorum(|voter| local.peer(voter).is_some_and(is_elsewhere))
         {
-            return local.step_down_with_penalty("a quorum follows another leader", now.mono);
+            return local.step_down_with_penalty(Probe::QuorumFollowsAnother, now.mono);
         }
         self.review_disks(local, now, out);
         match self.reconfigure(local, now, out) {
@@ -227,7 +227,7 @@ impl Leader {
         }
         let rejects = !voters.is_quorum(|voter| is_low(voter) == Some(false));
         if std::mem::replace(&mut self.rejects_growth, rejects) != rejects {
-            out.extend(rejects.then(|| Event::Probe("growth rejected on low disks").into()));
+            out.extend(rejects.then(|| Event::Probe(Probe::GrowthRejected).into()));
             out.push(Event::Notice(Notice::GrowthRejected(rejects)).into());
             out.push(Update::RejectGrowth(rejects).into());
         }
@@ -443,7 +443,7 @@ impl Leader {
                 Transition::None
             }
             (_, _) => {
-                out.extend(Event::warning("unexpected message from a learner").map(Into::into));
+                out.extend(Event::warning(Probe::UnexpectedFromLearner).map(Into::into));
                 self.drop_learner(local, link, now, out);
                 Transition::None
             }

@@ -22,7 +22,7 @@ use super::{ZabConfig, ZabOutput};
 use crate::base::limits::EPOCH_ENDS_MAX;
 use crate::base::limits::delivery_bytes;
 use crate::base::{
-    EnsembleId, Epoch, Event, LinkId, Mono, Now, ProcessId, ReplicaId, ServerId, Zxid,
+    EnsembleId, Epoch, Event, LinkId, Mono, Now, Probe, ProcessId, ReplicaId, ServerId, Zxid,
 };
 use crate::committed_log::{Lineage, Update};
 use crate::replication::log::{LogCommand, StoreCommand};
@@ -166,14 +166,14 @@ impl Learner {
     pub(super) fn review(&mut self, local: &mut LocalState, now: Now) -> Transition {
         let is_eligible = |peer: &Status| peer.process == self.process && may_follow(local, peer);
         if self.is_connecting() && !local.peer(self.leader).is_some_and(is_eligible) {
-            return Transition::Elect("the chosen leader has withdrawn");
+            return Transition::Elect(Probe::LeaderWithdrew);
         }
         // The end of the link may be queued behind data that never arrives. A candidate's status
         // proves nothing, because the leader's first message can overtake its new status.
         let has_stepped_down =
             |peer: &Status| !peer.state.is_leader() && peer.vote() != Some(self.leader);
         if !self.delivers() && local.peer(self.leader).is_some_and(has_stepped_down) {
-            return Transition::Elect("the leader has stepped down");
+            return Transition::Elect(Probe::LeaderSteppedDown);
         }
         // Synchronisation is expensive to repeat, so it normally tolerates a pause of `initLimit`
         // ticks. An election may need this server's vote sooner. The shorter timeout starts now
@@ -199,12 +199,12 @@ impl Learner {
             for peer in followers.into_iter().chain([self.leader()]) {
                 local.avoid(peer, now.mono);
             }
-            return Transition::Elect("the leader is stalled, and another quorum is available");
+            return Transition::Elect(Probe::LeaderStalled);
         }
         // Checked only while serving. During synchronisation, the log may hold the entry that
         // removed the leader, but not yet the one that added it again.
         if self.is_serving() && local.links.excluded.contains(&self.leader()) {
-            return Transition::Elect("the leader was removed");
+            return Transition::Elect(Probe::LeaderRemoved);
         }
         let is_established = |peer: &Status| matches!(peer.state, PeerState::Leading { .. });
         if self.is_ahead && local.peer(self.leader).is_some_and(is_established) {
@@ -272,7 +272,7 @@ impl Learner {
             } else if !self.is_serving() && has_quorum_without(local, self.leader) {
                 local.avoid(self.leader(), now.mono);
             }
-            return Transition::Elect("leader timed out");
+            return Transition::Elect(Probe::LeaderTimedOut);
         }
         Transition::None
     }
@@ -300,7 +300,7 @@ impl Learner {
         if self.stage == LearnerStage::Dialling {
             local.links.disconnect(self.leader(), now.mono, out);
         }
-        Transition::Elect("lost the leader")
+        Transition::Elect(Probe::LeaderLost)
     }
 
     pub(super) fn end(&mut self, out: &mut Vec<ZabOutput>) {
@@ -373,7 +373,7 @@ impl Learner {
             }
             (Message::SnapEnd { crc }, LearnerStage::ReceivingSnapshot { .. }) => {
                 if crc != self.snapshot_crc.clone().finalize() {
-                    return Transition::Elect("the leader's snapshot was corrupted in transit");
+                    return Transition::Elect(Probe::SnapshotCorruptedInTransit);
                 }
                 out.push(
                     LogCommand::Install {
@@ -389,13 +389,11 @@ impl Learner {
                 local.successor = None;
                 for entry in entries {
                     if !local.log.accepts(entry.zxid) {
-                        return Transition::Elect("a gap in the leader's proposals");
+                        return Transition::Elect(Probe::GapInProposals);
                     }
                     if !local.can_read(&entry) {
                         local.back_off(now.mono);
-                        return Transition::Elect(
-                            "the leader proposed a configuration that this release cannot read",
-                        );
+                        return Transition::Elect(Probe::UnreadableConfiguration);
                     }
                     local.append(entry, out);
                 }
@@ -403,7 +401,7 @@ impl Learner {
             }
             (Message::NewLeader { epoch, last }, LearnerStage::Syncing) if epoch == self.epoch => {
                 if last != local.log.last() {
-                    return Transition::Elect("the leader's history arrived with a gap");
+                    return Transition::Elect(Probe::GapInHistory);
                 }
                 self.stage = LearnerStage::SyncingLog {
                     upto: local.log.last(),
@@ -445,7 +443,7 @@ impl Learner {
                 local.prefer(replica, now.mono);
                 Transition::None
             }
-            (_, _) => Transition::Elect("unexpected message from the leader"),
+            (_, _) => Transition::Elect(Probe::UnexpectedFromLeader),
         }
     }
 
@@ -458,10 +456,10 @@ impl Learner {
     ) -> Transition {
         let epoch = info.epoch;
         if !local.is_epoch_plausible(self.leader(), epoch, now, out) {
-            return Transition::Elect("the leader's epoch is implausibly high");
+            return Transition::Elect(Probe::EpochImplausible);
         }
         if Some(info.ensemble) != self.ensemble {
-            return Transition::Elect("another ensemble responds at the leader's address");
+            return Transition::Elect(Probe::OtherEnsembleResponds);
         }
         if local.configuration().is_some() && !contains(&info.epoch_ends, local.committed()) {
             // The leader lacks an entry that is committed here. A leader that is merely out of date
@@ -475,7 +473,7 @@ impl Learner {
         }
         self.epoch = epoch;
         if epoch < local.epochs.accepted {
-            return Transition::Elect("the leader's epoch is older than the accepted epoch");
+            return Transition::Elect(Probe::EpochOutdated);
         }
         self.stage = LearnerStage::SavingAcceptedEpoch;
         if epoch == local.epochs.accepted {
@@ -490,7 +488,7 @@ impl Learner {
     /// keeps its data.
     fn reject_leader(&self, local: &mut LocalState) -> Transition {
         local.contradicting.insert(self.leader(), self.process);
-        Transition::Elect("the leader contradicts the committed history")
+        Transition::Elect(Probe::HistoryContradicted)
     }
 
     fn ack_epoch(&mut self, local: &LocalState, promised: bool, out: &mut Vec<ZabOutput>) {
@@ -523,7 +521,7 @@ impl Learner {
         if after < local.committed() {
             return self.reject_leader(local);
         }
-        out.push(Event::Probe("log truncated by the leader").into());
+        out.push(Event::Probe(Probe::LogTruncated).into());
         local.truncate(after, out);
         out.push(LogCommand::Truncate { after }.into());
         self.stage = LearnerStage::Truncating;
@@ -541,7 +539,7 @@ impl Learner {
         if zxid < local.committed() && local.configuration().is_some() {
             return self.reject_leader(local);
         }
-        out.push(Event::Probe("snapshot from the leader").into());
+        out.push(Event::Probe(Probe::SnapshotReceived).into());
         out.push(StoreCommand::InstallBegin { zxid }.into());
         self.snapshot = zxid;
         self.snapshot_crc = crc32fast::Hasher::new();

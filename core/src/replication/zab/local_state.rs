@@ -15,8 +15,8 @@ use super::{Boot, ZabConfig, ZabOutput};
 use crate::base::event::{Event, Notice};
 use crate::base::limits::{EPOCH_MAX, EPOCHS_AHEAD_MAX};
 use crate::base::{
-    Addresses, EnsembleId, Epoch, FeatureLevel, LinkId, Mono, Now, Output, ProcessId, ReplicaId,
-    ServerId, Zxid,
+    Addresses, EnsembleId, Epoch, FeatureLevel, LinkId, Mono, Now, Output, Probe, ProcessId,
+    ReplicaId, ServerId, Zxid,
 };
 use crate::committed_log::{Entry, Lineage, Update};
 use crate::members::{Configuration, Members};
@@ -32,7 +32,7 @@ pub(super) const RETIRED: &str = "`gamekeeper recover` has replaced this server'
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Transition {
     None,
-    Elect(&'static str),
+    Elect(Probe),
     Lead,
     Follow(ReplicaId),
 }
@@ -588,7 +588,7 @@ impl LocalState {
     }
 
     /// Steps down after a failure that this leader's own network may have caused.
-    pub(super) fn step_down_with_penalty(&mut self, reason: &'static str, now: Mono) -> Transition {
+    pub(super) fn step_down_with_penalty(&mut self, reason: Probe, now: Mono) -> Transition {
         self.penalty = self.penalty.after_failure(self, now);
         Transition::Elect(reason)
     }

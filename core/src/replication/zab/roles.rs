@@ -10,7 +10,7 @@ use super::repair::may_repair;
 use super::status::{PeerState, Status};
 use super::{Boot, LinkKind, ServerFile, ZabConfig, ZabInput, ZabOutput};
 use crate::base::event::{Event, Notice, Role};
-use crate::base::{FeatureLevel, LinkId, Mono, Now, Problem, ServerId, Zxid, earlier};
+use crate::base::{FeatureLevel, LinkId, Mono, Now, Probe, Problem, ServerId, Zxid, earlier};
 use crate::committed_log::{Entry, LeaderProspect, Lineage, Update};
 use crate::members::Configuration;
 use crate::replication::log::{LogEvent, StoreCommand};
@@ -38,7 +38,7 @@ pub struct Zab {
     state: RoleState,
     /// The reason why the role has ended. It is set while the server waits for a truncation or a
     /// snapshot to be written before it leaves the role.
-    stepping_down: Option<&'static str>,
+    stepping_down: Option<Probe>,
     /// The lineage of a snapshot that is being installed.
     loaded: Lineage,
     role: Role,
@@ -158,13 +158,11 @@ impl Zab {
         };
         match &mut self.state {
             // Leave the role while the disk is full, so that the clients move to other servers.
-            _ if local.disk_full && committed > local.durable => {
-                Transition::Elect("the disk is full, and a quorum has space")
-            }
-            _ if is_disk_stalled => Transition::Elect("local disk stalled"),
+            _ if local.disk_full && committed > local.durable => Transition::Elect(Probe::DiskFull),
+            _ if is_disk_stalled => Transition::Elect(Probe::DiskStalled),
             RoleState::Leading(leader) if !is_changed => leader.advance_handover(local, now, out),
             _ if !is_changed => Transition::None,
-            _ if local.is_displaced() => Transition::Elect("displaced by another ensemble"),
+            _ if local.is_displaced() => Transition::Elect(Probe::Displaced),
             RoleState::Looking(_) => Transition::None,
             RoleState::Learning(learner) => learner.review(local, now),
             RoleState::Leading(leader) => leader.review(local, now, out),
@@ -509,7 +507,7 @@ impl Zab {
             out.push(StoreCommand::RetryReads.into());
         }
         for link in local.links.idle_links(now.mono, IDLE_TICKS_MAX * tick_ms) {
-            out.push(Event::Probe("election link timed out").into());
+            out.push(Event::Probe(Probe::ElectionLinkTimedOut).into());
             local.links.close(link, now.mono, out);
         }
         let init_ns = local.after_ticks(Mono(0), local.config.init_limit).0;
@@ -767,7 +765,7 @@ impl Zab {
     }
 }
 
-fn report_role_end(reason: &'static str, out: &mut Vec<ZabOutput>) {
-    out.push(Event::Notice(Notice::RoleEnded(reason)).into());
+fn report_role_end(reason: Probe, out: &mut Vec<ZabOutput>) {
+    out.push(Event::Notice(Notice::RoleEnded(reason.text())).into());
     out.extend([Event::Probe(reason).into(), Update::Stop.into()]);
 }

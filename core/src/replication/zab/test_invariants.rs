@@ -24,7 +24,7 @@ use super::status::PeerState;
 use super::test_cluster::Server;
 use super::test_disk::{Disk, LogOp, configuration_of, last_of};
 use crate::base::event::Event;
-use crate::base::{Epoch, Incarnation, Output, ServerId, Zxid};
+use crate::base::{Epoch, Incarnation, Output, Probe, ServerId, Zxid};
 use crate::committed_log::{Entry, Update};
 use crate::members::Configuration;
 use crate::replication::log::{LogCommand, StoreCommand};
@@ -51,7 +51,7 @@ pub struct InvariantChecker {
     configurations: BTreeMap<Zxid, Arc<Configuration>>,
     /// Where the history of each epoch ends.
     histories: BTreeMap<Epoch, Zxid>,
-    pub probes: BTreeMap<&'static str, u32>,
+    pub probes: BTreeMap<Probe, u32>,
 }
 
 type Servers = BTreeMap<ServerId, Server>;
@@ -276,7 +276,7 @@ impl InvariantChecker {
                 let first = self.established.insert(*epoch, (id, history));
                 assert!(first.is_none(), "{epoch:?} was established twice");
             }
-            Event::Probe(probe) => *self.probes.entry(probe).or_default() += 1,
+            Event::Probe(probe) => *self.probes.entry(*probe).or_default() += 1,
             _ => {}
         }
     }

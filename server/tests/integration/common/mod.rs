@@ -6,7 +6,7 @@
 use bytes::Bytes;
 use gamekeeper_core::base::{
     Addresses, ConnId, DiskDone, DiskLane, DiskOp, DiskRequest, DiskToken, DiskValue, Event,
-    LinkId, Mono, Now, ServerId,
+    LinkId, Mono, Now, Probe, ServerId,
 };
 use gamekeeper_core::replication::zab::LinkKind;
 use gamekeeper_core::server::{Input, Machine, Outbox, Output};
@@ -174,7 +174,7 @@ impl ScriptedMachine {
 impl Machine for ScriptedMachine {
     fn start(&mut self, _now: Now, out: &mut Outbox) {
         out.push(Output::PeerAddresses(self.peers.clone()));
-        out.push(Output::Event(Event::Probe("started")));
+        out.push(Output::Event(Event::Probe(Probe::Bootstrapped)));
     }
 
     fn step(&mut self, now: Now, input: Input, out: &mut Outbox) {
@@ -375,7 +375,7 @@ impl Server {
             notes,
             _dir: None,
         };
-        server.expect_note(r#"Probe("started")"#).await;
+        server.expect_note("Probe(Bootstrapped)").await;
         server
     }
 

@@ -7,7 +7,7 @@
 use crate::run::healthy_quorum::ClusterHealth;
 use crate::run::run_state::{RunState, RunStateHandle};
 use gamekeeper_core::base::event::Role;
-use gamekeeper_core::base::{Epoch, Input, ServerId};
+use gamekeeper_core::base::{Epoch, Input, Probe, ServerId};
 use gamekeeper_runner::nemesis::Nemesis;
 
 #[derive(Clone, Debug)]
@@ -23,8 +23,8 @@ pub(super) struct Transfer {
 
 /// How many transfers have ended with the leader stepping down, and how many were abandoned.
 fn counts(state: &RunState) -> [u64; 2] {
-    ["leadership transferred", "leadership transfer abandoned"]
-        .map(|name| state.probes.get(name).copied().unwrap_or_default())
+    [Probe::Transferred, Probe::TransferAbandoned]
+        .map(|probe| state.probes.get(&probe).copied().unwrap_or_default())
 }
 
 fn leader(state: &RunState) -> Option<(ServerId, Epoch)> {

@@ -3,6 +3,7 @@
 
 use super::fixture::Action::*;
 use super::fixture::{RunEnd, SCRIPT, StoreFixture};
+use crate::base::Probe;
 use crate::base::event::DiskCondition;
 use crate::base::ids::Zxid;
 use crate::replication::log::names::{self, EPOCH_A, EPOCH_B, FileKind, MARK};
@@ -472,7 +473,7 @@ fn corruption_before_the_snapshot_is_harmless() {
     );
     fixture.restart(None);
     fixture.recover();
-    let probe = StoreEvent::Probe("log: a hole is covered by the snapshot");
+    let probe = StoreEvent::Probe(Probe::HoleCoveredBySnapshot);
     assert!(fixture.events.contains(&probe));
 }
 

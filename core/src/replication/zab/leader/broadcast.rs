@@ -5,7 +5,7 @@
 use super::learner_progress::{LearnerProgress, SyncStage};
 use super::{Leader, LeaderPhase};
 use crate::base::limits::PROPOSE_BYTES;
-use crate::base::{Event, Now, ReplicaId, Zxid};
+use crate::base::{Event, Now, Probe, ReplicaId, Zxid};
 use crate::committed_log::Entry;
 use crate::replication::zab::ZabOutput;
 use crate::replication::zab::local_state::{LocalState, Transition};
@@ -58,7 +58,7 @@ impl Leader {
             let last = self.last_for(local, &self.learners[&link]);
             let learner = self.learners.get_mut(&link).expect("just seen");
             if learner.sent < local.log.floor() {
-                out.extend(Event::warning("learner fell behind the in-memory log").map(Into::into));
+                out.extend(Event::warning(Probe::LearnerFellBehind).map(Into::into));
                 self.drop_learner(local, link, now, out);
                 continue;
             }

@@ -9,7 +9,7 @@
 
 use super::Leader;
 use super::learner_progress::{LearnerProgress, SyncStage};
-use crate::base::{Event, Mono, Now, ReplicaId, ServerId};
+use crate::base::{Event, Mono, Now, Probe, ReplicaId, ServerId};
 use crate::committed_log::Update;
 use crate::replication::zab::ZabOutput;
 use crate::replication::zab::local_state::{LocalState, Transition};
@@ -107,7 +107,7 @@ impl Leader {
                 began_at: now.mono,
                 announced_in: None,
             });
-            out.push(Event::Probe("leadership transfer began").into());
+            out.push(Event::Probe(Probe::TransferBegan).into());
             out.push(Update::Pause(true).into());
         }
     }
@@ -130,7 +130,7 @@ impl Leader {
             successor.filter(|it| elapsed_ms < timeout_ms && voters.is_settled_voter(it.replica))
         else {
             self.handover = None;
-            out.extend(Event::warning("leadership transfer abandoned").map(Into::into));
+            out.extend(Event::warning(Probe::TransferAbandoned).map(Into::into));
             out.push(Update::Pause(false).into());
             return Transition::None;
         };
@@ -150,7 +150,7 @@ impl Leader {
         }
         if handover.announced_in.is_some() {
             local.prefer(handover.successor, now.mono);
-            return Transition::Elect("leadership transferred");
+            return Transition::Elect(Probe::Transferred);
         }
         for link in self.links_at(SyncStage::UpToDate) {
             local.send(link, Message::Successor(handover.successor), out);

@@ -4,7 +4,7 @@
 
 use super::learner_progress::SyncStage;
 use super::{Leader, LeaderPhase};
-use crate::base::{Event, LinkId, Mono, Now, ReplicaId};
+use crate::base::{Event, LinkId, Mono, Now, Probe, ReplicaId};
 use crate::committed_log::Update;
 use crate::replication::zab::ZabOutput;
 use crate::replication::zab::election::has_rival;
@@ -79,7 +79,7 @@ impl Leader {
             .map(|(link, _)| *link)
             .collect();
         for link in dropped {
-            out.extend(Event::warning("learner timed out").map(Into::into));
+            out.extend(Event::warning(Probe::LearnerTimedOut).map(Into::into));
             self.drop_learner(local, link, now, out);
         }
     }
@@ -89,27 +89,23 @@ impl Leader {
     pub fn check_quorum(&mut self, local: &mut LocalState, now: Now) -> Transition {
         if self.phase != LeaderPhase::Broadcast {
             if local.after_ticks(self.progress_at, local.config.init_limit) <= now.mono {
-                return local
-                    .step_down_with_penalty("epoch not established within initLimit", now.mono);
+                return local.step_down_with_penalty(Probe::InitLimitExceeded, now.mono);
             }
             if local.after_ticks(self.progress_at, local.config.sync_limit) <= now.mono
                 && has_rival(local, local.config.process)
             {
-                return local.step_down_with_penalty(
-                    "epoch not established, and another server can lead",
-                    now.mono,
-                );
+                return local.step_down_with_penalty(Probe::AnotherCanLead, now.mono);
             }
             if self.needs_new_epoch(local, now) {
-                return Transition::Elect("a voter had already accepted the proposed epoch");
+                return Transition::Elect(Probe::EpochAlreadyAccepted);
             }
             return self.check_own_disk(local, now);
         }
         if !self.has_quorum_contact(local, local.config.quorum_timeout_ms(), now) {
-            return local.step_down_with_penalty("leader lost its quorum", now.mono);
+            return local.step_down_with_penalty(Probe::LeaderLostQuorum, now.mono);
         }
         if self.next_counter > local.config.limits.epoch_txns {
-            return Transition::Elect("zxid counter exhausted");
+            return Transition::Elect(Probe::CounterExhausted);
         }
         Transition::None
     }
@@ -144,7 +140,7 @@ impl Leader {
             return Transition::None;
         }
         local.back_off(now.mono);
-        Transition::Elect("local disk slower than a quorum")
+        Transition::Elect(Probe::DiskSlowerThanQuorum)
     }
 
     /// True if a quorum has responded within the last `within_ms`.

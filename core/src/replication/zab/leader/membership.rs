@@ -5,7 +5,7 @@
 
 use super::Leader;
 use super::learner_progress::{Dismissal, SyncStage};
-use crate::base::{Incarnation, Now, ReplicaId, ServerId, Zxid};
+use crate::base::{Incarnation, Now, Probe, ReplicaId, ServerId, Zxid};
 use crate::committed_log::Update;
 use crate::members::Configuration;
 use crate::replication::zab::ZabOutput;
@@ -48,7 +48,7 @@ impl Leader {
         }
         if let Some(current) = local.delivered_configuration() {
             if !current.is_voter(local.replica()) {
-                return Transition::Elect("leader is no longer a voter");
+                return Transition::Elect(Probe::LeaderIsNoVoter);
             }
             let next = next_configuration(local, current, &synced, &admissible);
             if self.serves {

@@ -7,7 +7,7 @@ use super::learner_progress::{SnapshotTransfer, SyncStage};
 use super::{Leader, LeaderPhase};
 use crate::base::event::Notice;
 use crate::base::limits::{EPOCH_MAX, SNAPSHOT_CHUNKS_MAX};
-use crate::base::{Epoch, Event, LinkId, Now};
+use crate::base::{Epoch, Event, LinkId, Now, Probe};
 use crate::committed_log::{SnapshotReader, Update};
 use crate::replication::zab::ZabOutput;
 use crate::replication::zab::local_state::{LocalState, Transition};
@@ -30,7 +30,7 @@ impl Leader {
             _ if accepted > self.epoch => {
                 // The learner has accepted a later epoch and will not follow this one. Only a new
                 // election can choose an epoch that both accept.
-                Transition::Elect("a learner has promised a later epoch")
+                Transition::Elect(Probe::LearnerHasLaterEpoch)
             }
             LeaderPhase::ProposingEpoch | LeaderPhase::Synchronisation | LeaderPhase::Broadcast => {
                 self.send_leader_info(local, link, out);
@@ -92,7 +92,7 @@ impl Leader {
         let established = self.phase == LeaderPhase::Broadcast;
         let is_ahead = Position { current, last } > local.position();
         if is_ahead && !established && local.voters().is_voter(learner.replica) {
-            return Transition::Elect("a learner has a more recent log");
+            return Transition::Elect(Probe::LearnerHasLaterLog);
         }
         learner.stage = SyncStage::EpochAcked;
         if promised {

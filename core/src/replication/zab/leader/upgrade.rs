@@ -6,7 +6,7 @@
 
 use super::Leader;
 use super::learner_progress::SyncStage;
-use crate::base::{Event, FeatureLevel, Now, ServerId};
+use crate::base::{Event, FeatureLevel, Now, Probe, ServerId};
 use crate::committed_log::Update;
 use crate::members::{Configuration, id_list};
 use crate::replication::zab::ZabOutput;
@@ -83,7 +83,7 @@ impl Leader {
             level,
             ..local.voters().clone()
         };
-        out.push(Event::Probe("proposed a higher feature level").into());
+        out.push(Event::Probe(Probe::FeatureLevelProposed).into());
         out.push(Update::Configure(draft).into());
     }
 
