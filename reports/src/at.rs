@@ -2,9 +2,9 @@
 
 use crate::lanes::{Lanes, State};
 use crate::read::Run;
-use crate::rundir::{Event, Role, ServerEvent, Zxid};
+use crate::rundir::{Event, Role};
 use crate::system::RecordKind;
-use crate::timeline::{Actor, OF_ELECTIONS, describe_event, seconds};
+use crate::timeline::{Actor, seconds};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// How long a lost message is listed after it was sent.
@@ -12,84 +12,10 @@ const LOST_NS: u64 = 1_000_000_000;
 /// Maximum number of messages listed per pair of servers.
 const LISTED_MAX: usize = 3;
 
-#[derive(Clone, Debug, Default)]
-pub struct ServerState {
-    role: Option<(Role, u64)>,
-    accepted: u32,
-    current: u32,
-    /// The last zxid of the log in memory.
-    memory: Zxid,
-    /// The last zxid written to disk.
-    pub written: Zxid,
-    acknowledged: Zxid,
-    delivered: Zxid,
-    /// The time since which `memory` and `written` have differed.
-    differ: Option<u64>,
-    /// The last discovery or synchronisation message received, and its sender.
-    stage: Option<(String, u16)>,
-}
-
-impl ServerState {
-    /// Updates the state with the server's next event.
-    pub fn apply(&mut self, event: &ServerEvent) {
-        match &event.event {
-            Event::Recovered {
-                snapshot,
-                last,
-                accepted,
-                current,
-                ..
-            } => {
-                *self = ServerState {
-                    accepted: *accepted,
-                    current: *current,
-                    memory: *last,
-                    written: *last,
-                    acknowledged: *last,
-                    delivered: *snapshot,
-                    ..ServerState::default()
-                }
-            }
-            Event::Role(role) => self.role = Some((*role, event.time)),
-            Event::EpochAccepted { epoch } => self.accepted = *epoch,
-            Event::EpochCurrent { epoch } => self.current = *epoch,
-            Event::Proposed { zxid, .. } => self.memory = *zxid,
-            Event::Logged { zxid } => self.written = *zxid,
-            Event::Acked { zxid } => self.acknowledged = *zxid,
-            Event::Delivered { zxid, .. } => self.delivered = *zxid,
-            Event::Truncated { zxid } => (self.memory, self.written) = (*zxid, *zxid),
-            Event::SnapshotInstalled { zxid, .. } => {
-                (self.memory, self.written, self.delivered) = (*zxid, *zxid, *zxid);
-            }
-            Event::Received { message, from, .. } => {
-                let entries = message.strip_prefix("Propose ");
-                if let Some(zxid) = entries.and_then(first_zxid) {
-                    self.memory = zxid;
-                }
-                let kind = message.split([' ', ':']).next().unwrap_or_default();
-                if OF_ELECTIONS.contains(&kind) || kind == "UpToDate" {
-                    self.stage = Some((kind.into(), *from));
-                }
-            }
-            _ => {}
-        }
-        self.differ = if self.memory == self.written {
-            None
-        } else {
-            self.differ.or(Some(event.time))
-        };
-    }
-}
-
-/// Parses the zxid at the start of `text`.
-pub fn first_zxid(text: &str) -> Option<Zxid> {
-    let digits = text.split([' ', ',']).next()?.strip_prefix("0x")?;
-    u64::from_str_radix(digits, 16).ok().map(Zxid)
-}
-
 /// Describes every server, and the messages between them, at `time` (in nanoseconds).
-pub fn text(run: &Run, lanes: &Lanes, time: u64) -> String {
-    let mut servers: BTreeMap<u16, ServerState> = BTreeMap::new();
+/// `states` is the result of [`Interpreter::states`](crate::system::Interpreter::states).
+pub fn text(run: &Run, lanes: &Lanes, states: &BTreeMap<u16, Vec<String>>, time: u64) -> String {
+    let mut roles: BTreeMap<u16, (Role, u64)> = BTreeMap::new();
     // Keyed by sender and receiver.
     let mut in_flight: BTreeMap<(u16, u16), Vec<&str>> = BTreeMap::new();
     for event in &run.events {
@@ -105,15 +31,17 @@ pub fn text(run: &Run, lanes: &Lanes, time: u64) -> String {
             _ => None,
         };
         if let Some((route, message)) = message {
-            in_flight.entry(route).or_default().push(message);
+            in_flight.entry(route).or_default().push(&message.text);
         }
-        if event.time <= time {
-            servers.entry(event.server).or_default().apply(event);
+        if event.time <= time
+            && let Event::Role(role) = event.event
+        {
+            roles.insert(event.server, (role, event.time));
         }
     }
     let mut out = format!("at {} s\n", seconds(time));
     let mut line = |text: std::fmt::Arguments<'_>| out += &format!("{text}\n");
-    for (id, state) in &servers {
+    for (id, state) in states {
         let own = lanes.servers.iter().filter(|lane| lane.id == *id);
         let span = own
             .flat_map(|lane| &lane.spans)
@@ -122,28 +50,13 @@ pub fn text(run: &Run, lanes: &Lanes, time: u64) -> String {
             line(format_args!("s{id}  down since {} s", seconds(down.from)));
             continue;
         }
-        let role = state.role.map(|(role, since)| {
-            let role = describe_event(&Event::Role(role)).unwrap_or_default();
+        let role = roles.get(id).map(|&(role, since)| {
+            let role = role.describe(run.vocabulary.epoch);
             format!("{role} since {} s", seconds(since))
         });
         line(format_args!("s{id}  {}", role.unwrap_or_default()));
-        line(format_args!(
-            "    accepted epoch {}, current epoch {}; delivered up to {}, acknowledged up to {}",
-            state.accepted, state.current, state.delivered, state.acknowledged
-        ));
-        let since = state
-            .differ
-            .map(|since| format!("; memory and disk have differed since {} s", seconds(since)));
-        line(format_args!(
-            "    log up to {} in memory, up to {} written{}",
-            state.memory,
-            state.written,
-            since.unwrap_or_default()
-        ));
-        if let Some((kind, from)) = &state.stage {
-            line(format_args!(
-                "    synchronisation: last message was {kind} from server {from}"
-            ));
+        for text in state {
+            line(format_args!("    {text}"));
         }
         line(format_args!("    sessions: {}", sessions(run, *id, time)));
     }
@@ -189,20 +102,24 @@ mod tests {
     use super::*;
     use crate::testing::Directory;
 
+    fn states() -> BTreeMap<u16, Vec<String>> {
+        BTreeMap::from([(1, vec!["log up to 7".into()])])
+    }
+
     #[test]
-    fn crashed_leader_is_shown_as_down() {
+    fn killed_leader_is_shown_as_down() {
         let run = Directory::new().read().unwrap();
-        let text = text(&run, &Lanes::of(&run), 2_000_000_001);
+        let text = text(&run, &Lanes::of(&run), &states(), 2_000_000_001);
         assert!(text.contains("s1  down since 2.000000 s"), "{text}");
     }
 
     #[test]
-    fn state_shows_entries_that_are_not_yet_on_disk() {
+    fn state_shows_roles_sessions_and_messages() {
         let run = Directory::new().read().unwrap();
-        let text = text(&run, &Lanes::of(&run), 1_060_000_000);
+        let text = text(&run, &Lanes::of(&run), &states(), 1_060_000_000);
         for part in [
             "s1  leads epoch 1 since 0.500000 s",
-            "up to 0x100000001 in memory, up to 0x0 written; memory and disk have differed since 1.055000 s",
+            "    log up to 7",
             "sessions: 0x1 (process 1)",
             "s1 -> s3  in flight or lost: Propose 0x100000001",
         ] {

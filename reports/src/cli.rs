@@ -2,7 +2,7 @@
 
 use crate::lanes::Lanes;
 use crate::read::read;
-use crate::rundir::seconds;
+use crate::rundir::{RunDir, seconds};
 use crate::summary::Summary;
 use crate::system::Interpreter;
 use crate::{at, html, perfetto, timeline};
@@ -90,7 +90,10 @@ impl RunArguments {
             fs::write(file, trace).map_err(|error| format!("{}: {error}", file.display()))?;
         }
         let text = match (self.at, self.window()) {
-            (Some(time), _) => at::text(&run, &lanes, time),
+            (Some(time), _) => {
+                let states = interpreter.states(&RunDir::open(&self.dir)?, time)?;
+                at::text(&run, &lanes, &states, time)
+            }
             (None, Some((from, to))) => {
                 let mut entries = lanes.entries;
                 entries.retain(|entry| {

@@ -1,7 +1,7 @@
 //! The established leaders of a run, as reported by the servers.
 
 use crate::lanes::{ServerLane, State};
-use crate::rundir::{Event, Role, ServerEvent, Zxid};
+use crate::rundir::{Event, Role, ServerEvent};
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,21 +18,21 @@ pub struct Election {
     pub until: u64,
     /// Time since the previous leader stopped leading, in nanoseconds.
     pub gap: u64,
-    /// The last zxid in the leader's history when it was established.
-    pub last: Zxid,
+    /// The last position in the leader's history when it was established.
+    pub last: String,
     /// All followers and observers.
     pub learners: BTreeSet<u16>,
-    /// The number of transactions of this epoch that any server delivered. If several ensembles
+    /// The number of transactions of this epoch that any server delivered. If several clusters
     /// have used this epoch, only the leader's deliveries count.
     pub commits: usize,
 }
 
 pub(crate) fn elections(events: &[ServerEvent], servers: &[ServerLane]) -> Vec<Election> {
     let mut found: Vec<Election> = Vec::new();
-    let mut commits: BTreeMap<u32, BTreeSet<(Zxid, u16, u32)>> = BTreeMap::new();
+    let mut commits: BTreeMap<u32, BTreeSet<(&str, u16, u32)>> = BTreeMap::new();
     for event in events {
         match event.event {
-            Event::Established { epoch, last } => {
+            Event::Established { epoch, ref last } => {
                 let until = led_until(servers, event);
                 let before = found.iter().map(|election| election.until).max();
                 found.push(Election {
@@ -42,22 +42,25 @@ pub(crate) fn elections(events: &[ServerEvent], servers: &[ServerLane]) -> Vec<E
                     from: event.time,
                     until,
                     gap: event.time.saturating_sub(before.unwrap_or(0)),
-                    last,
+                    last: last.clone(),
                     learners: BTreeSet::new(),
                     commits: 0,
                 });
             }
             Event::Role(Role::Following { epoch, leader } | Role::Observing { epoch, leader }) => {
-                // A server can lead the same epoch in two ensembles, but not concurrently, so the
+                // A server can lead the same epoch in two clusters, but not concurrently, so the
                 // learner belongs to the most recent matching election.
                 let is_followed = |it: &&mut Election| (it.epoch, it.leader) == (epoch, leader);
                 if let Some(election) = found.iter_mut().rfind(is_followed) {
                     election.learners.insert(event.server);
                 }
             }
-            Event::Delivered { zxid, .. } => {
-                let delivery = (zxid, event.server, event.process);
-                commits.entry(zxid.epoch()).or_default().insert(delivery);
+            Event::Delivered {
+                epoch,
+                ref position,
+            } => {
+                let delivery = (position.as_str(), event.server, event.process);
+                commits.entry(epoch).or_default().insert(delivery);
             }
             _ => {}
         }
@@ -69,12 +72,12 @@ pub(crate) fn elections(events: &[ServerEvent], servers: &[ServerLane]) -> Vec<E
         let own = deliveries.filter(|(_, server, process)| {
             !repeated.contains(&epoch) || (*server, *process) == (leader, election.process)
         });
-        election.commits = own.map(|(zxid, ..)| zxid).collect::<BTreeSet<_>>().len();
+        election.commits = own.map(|(at, ..)| at).collect::<BTreeSet<_>>().len();
     }
     found
 }
 
-/// The epochs that have had more than one leader, as happens if a run has several ensembles.
+/// The epochs that have had more than one leader, as happens if a run has several clusters.
 pub(crate) fn repeated_epochs(elections: &[Election]) -> BTreeSet<u32> {
     let mut seen = BTreeSet::new();
     let epochs = elections.iter().map(|election| election.epoch);

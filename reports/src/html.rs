@@ -60,7 +60,7 @@ fn verdict(out: &mut String, run: &Run, summary: &Summary) {
     }
     if !outcome.records().is_empty() {
         out.push_str("<ul class=\"records\">\n");
-        for record in outcome.records() {
+        for record in &outcome.records() {
             *out += &format!("<li>{}</li>\n", escape(record));
         }
         out.push_str("</ul>\n");

@@ -5,7 +5,6 @@
 //! the whole run without gaps or overlaps.
 
 use crate::elections::{Election, elections};
-use crate::evidence::Evidence;
 use crate::read::Run;
 use crate::rundir::{Event, Role, ServerEvent, TraceDetail, TraceEvent, TraceKind};
 use crate::system::{ClientRecord, Completion, RecordKind};
@@ -131,13 +130,12 @@ impl Lanes {
         let servers: Vec<ServerLane> = (1..=cluster.servers())
             .map(|id| server_lane(run, id, id > cluster.voters && id <= cluster.members(), end))
             .collect();
-        let evidence = Evidence::of(run.outcome.records(), &run.history);
-        let entries = timeline::entries(run, &evidence);
+        let entries = timeline::entries(run);
         Lanes {
-            timeline: timeline::choose(run, &evidence, &entries),
+            timeline: timeline::choose(run, &entries),
             entries,
             end,
-            epoch_noun: run.outcome.epoch_noun(),
+            epoch_noun: run.vocabulary.epoch,
             elections: elections(&run.events, &servers),
             clients: client_lanes(&run.history, end),
             servers,
@@ -189,11 +187,9 @@ fn server_lane(run: &Run, id: u16, observer: bool, end: u64) -> ServerLane {
     // A spare server is started and stopped at time 0, before its process runs.
     let mut unused_starts = 0;
     let about_process = |event: &&TraceEvent| {
-        use TraceKind::{Crash, Exit, Pause, PowerLoss, Resume, Start};
-        matches!(
-            event.kind,
-            Start | Exit | Crash | PowerLoss | Pause | Resume
-        ) && event.server() == Some(id)
+        use TraceKind::{Exit, Kill, Pause, PowerLoss, Resume, Start};
+        matches!(event.kind, Start | Exit | Kill | PowerLoss | Pause | Resume)
+            && event.server() == Some(id)
     };
     let mut process_events = run.trace.iter().filter(about_process).peekable();
     let mine = |event: &&ServerEvent| event.server == id;

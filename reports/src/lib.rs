@@ -13,7 +13,6 @@ pub mod ci;
 pub mod cli;
 pub mod diff;
 pub mod elections;
-pub mod evidence;
 pub mod html;
 pub mod lanes;
 pub mod nightly;

@@ -1,10 +1,11 @@
 //! Reads the parts of a run directory that reports need. [`crate::rundir`] describes the files.
 
 use crate::rundir::{
-    EVENTS, Error, HISTORY, Outcome, RunDir, SCENARIO, ServerEvent, TraceEvent, Verdict,
+    EVENTS, EXPLANATION, Error, HISTORY, Outcome, REDUCED_TEXT, RunDir, SCENARIO, ServerEvent,
+    TraceEvent, Verdict,
 };
 use crate::scenario::Scenario;
-use crate::system::{ClientRecord, Interpreter, Meaning};
+use crate::system::{ClientRecord, Interpreter, Meaning, Vocabulary};
 use std::path::Path;
 
 /// The content of a run directory.
@@ -21,6 +22,10 @@ pub struct Run {
     pub trace: Vec<TraceEvent>,
     /// The checker's explanation of an invalid history.
     pub explanation: Option<String>,
+    /// The smallest part of the client history that has the same violation.
+    pub reduced: Option<String>,
+    pub timing: Option<String>,
+    pub vocabulary: Vocabulary,
 }
 
 /// Reads the run directory `dir`.
@@ -50,7 +55,7 @@ pub fn read(dir: &Path, interpreter: &dyn Interpreter) -> Result<Run, Error> {
         Verdict::Invalid { property, .. } => interpreter.meaning(property),
         Verdict::Valid | Verdict::Unknown { .. } | Verdict::Vacuous { .. } => None,
     };
-    let (mut events, mut trace) = (dir.events()?, dir.trace()?);
+    let (mut events, mut trace) = (interpreter.events(&dir)?, dir.trace()?);
     let servers = 1..=scenario.cluster.servers();
     if let Some(index) = events
         .iter()
@@ -68,7 +73,10 @@ pub fn read(dir: &Path, interpreter: &dyn Interpreter) -> Result<Run, Error> {
         history,
         events,
         trace,
-        explanation: dir.explanation(),
+        explanation: dir.optional_text(EXPLANATION),
+        reduced: dir.optional_text(REDUCED_TEXT),
+        timing: interpreter.timing(&dir)?,
+        vocabulary: interpreter.vocabulary(),
     })
 }
 

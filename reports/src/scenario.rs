@@ -1,14 +1,14 @@
 //! The part of `scenario.toml` that reports show. Other keys are ignored, and faults are untyped
 //! because older directories may contain kinds that the simulator no longer supports.
 
-use crate::rundir::{Cluster, Phases, Timing};
+use crate::rundir::{Cluster, Phases};
 use serde::Deserialize;
 
 #[derive(Clone, PartialEq, Debug, Deserialize)]
 pub struct Scenario {
     pub cluster: Cluster,
-    /// Present only in Gamekeeper's own scenarios.
-    pub timing: Option<Timing>,
+    /// Present only if the servers report their state and their messages.
+    pub timing: Option<toml::Table>,
     pub phases: Phases,
     #[serde(default)]
     pub workloads: Vec<Workload>,

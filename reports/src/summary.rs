@@ -3,7 +3,7 @@
 use crate::elections::Election;
 use crate::lanes::{ClientLane, Lanes, ServerLane, Span, State};
 use crate::read::Run;
-use crate::rundir::{Outcome, counts, parse_stall_record, seconds};
+use crate::rundir::{Evidence, Outcome, counts, seconds};
 use crate::system::{ClientRecord, Completion, Meaning, RecordKind};
 use crate::timeline::{self, TimelineEntry, printable};
 use serde::Serialize;
@@ -24,6 +24,8 @@ pub struct Summary {
     pub observers: u16,
     #[serde(skip)]
     cluster: String,
+    #[serde(skip)]
+    epoch_noun: &'static str,
     pub traffic: String,
     pub timing: String,
     pub servers: Vec<ServerSummary>,
@@ -80,27 +82,20 @@ pub struct RequestSummary {
 
 impl Summary {
     pub fn of(run: &Run, lanes: &Lanes) -> Summary {
-        let timing = run.scenario.timing.map(|timing| {
-            format!(
-                "tickTime {} ms, initLimit {}, syncLimit {}, session timeout {} ms",
-                timing.tick_ms, timing.init_limit, timing.sync_limit, timing.session_timeout_ms
-            )
-        });
         let workloads = run.scenario.workloads.iter();
         let traffic =
             workloads.map(|workload| format!("{} (clients: {})", workload.kind, workload.clients));
         let servers = lanes.servers.iter();
-        let explanation = run.explanation.as_deref().unwrap_or_default();
-        let reduced = explanation.split_once("\n  reduced ");
         Summary {
-            reduced: reduced.map(|(_, reduced)| reduced.trim().into()),
+            reduced: run.reduced.clone(),
+            epoch_noun: lanes.epoch_noun,
             outcome: run.outcome.clone(),
             meaning: run.meaning,
             voters: run.scenario.cluster.voters,
             observers: run.scenario.cluster.observers,
             cluster: run.scenario.cluster.describe(),
             traffic: traffic.collect::<Vec<_>>().join(", "),
-            timing: timing.unwrap_or_default(),
+            timing: run.timing.clone().unwrap_or_default(),
             servers: servers
                 .map(|lane| server_summary(lane, lanes.end))
                 .collect(),
@@ -132,7 +127,7 @@ impl Summary {
         for (name, text) in self.meaning() {
             line(name, text.into());
         }
-        for record in outcome.records() {
+        for record in &outcome.records() {
             line("", format!("- {}", printable(record)));
         }
         for caveat in outcome.caveats() {
@@ -183,11 +178,9 @@ impl Summary {
         text += TIMELINE_HEADING;
         let events = timeline::lines(&self.timeline);
         let mut lines: Vec<String> = events.lines().map(String::from).collect();
-        for record in self.outcome.records() {
-            if let Some(stall_ns) = parse_stall_record(record) {
-                let at = self.timeline.partition_point(|m| m.time < stall_ns);
-                lines.insert(at, format!("  ---------- {record}"));
-            }
+        if let Some(stall_ns) = self.outcome.stall_ns() {
+            let at = self.timeline.partition_point(|m| m.time < stall_ns);
+            lines.insert(at, format!("  ---------- {}", Evidence::stall(stall_ns)));
         }
         text + &lines.join("\n") + "\n"
     }
@@ -223,9 +216,10 @@ impl Summary {
     }
 
     fn print_elections(&self, out: &mut String) {
-        out.push_str(
+        let noun = self.epoch_noun;
+        *out += &format!(
             "\nelections   (s2 #3 means server 2 after its third start)\n  \
-             epoch  leader  established       led for   leaderless  commits  history up to  learners\n",
+             {noun:>5}  leader  established       led for   leaderless  commits  history up to  learners\n",
         );
         for election in &self.elections {
             *out += &format!(
@@ -237,13 +231,13 @@ impl Summary {
                 seconds(election.until - election.from),
                 seconds(election.gap),
                 election.commits,
-                election.last.to_string(),
+                printable(&election.last),
                 learners(election),
             );
         }
         if !crate::elections::repeated_epochs(&self.elections).is_empty() {
-            out.push_str(
-                "  An epoch can appear twice if a server ran a separate ensemble, for example after \
+            *out += &format!(
+                "  One {noun} can appear twice if a server ran a separate cluster, for example after \
                  a standalone start.\n",
             );
         }
@@ -253,7 +247,7 @@ impl Summary {
         let has_sessions = self.outcome.system.is_none();
         out.push_str("\nclients\n  process      ok  failed  unknown");
         if has_sessions {
-            out.push_str("  connections  expired sessions  watch events");
+            out.push_str("  connections  expired sessions  notifications");
         }
         for client in &self.clients {
             *out += &format!(
@@ -262,7 +256,7 @@ impl Summary {
             );
             if has_sessions {
                 *out += &format!(
-                    " {:>12} {:>17} {:>13}",
+                    " {:>12} {:>17} {:>14}",
                     client.connections, client.expired, client.notified
                 );
             }
@@ -470,19 +464,21 @@ mod tests {
     }
 
     #[test]
-    fn text_for_executables_has_no_zookeeper_terms() {
+    fn text_has_only_the_terms_of_the_system() {
         let dir = Directory::new();
         let terms = [
             "? looking",
             "o observing",
-            "expired sessions  watch events",
+            "expired sessions  notifications",
             "leads epoch",
         ];
         let text = summary(&dir).text();
         assert!(terms.iter().all(|term| text.contains(term)), "{text}");
         let system = r#""system":{"path":"/s.toml","disk_model":"ext4"},"fingerprint""#;
         dir.replace("outcome.json", r#""fingerprint""#, system);
-        let text = summary(&dir).text();
+        let mut run = dir.read().unwrap();
+        run.vocabulary.epoch = "term";
+        let text = Summary::of(&run, &Lanes::of(&run)).text();
         assert!(text.contains("leads term 2"), "{text}");
         assert!(!terms.iter().any(|term| text.contains(term)), "{text}");
     }
@@ -490,10 +486,9 @@ mod tests {
     #[test]
     fn timeline_marks_the_start_of_a_stall() {
         let dir = Directory::new();
-        let record = crate::rundir::stall_record(2_200_000_000);
-        dir.replace("outcome.json", "went back", &record);
+        dir.set_evidence(vec![Evidence::stall(2_200_000_000)]);
         let text = summary(&dir).timeline_text();
-        let (before, after) = text.split_once(&record).unwrap();
+        let (before, after) = text.split_once("the stall began at 2.200000 s").unwrap();
         assert!(before.contains("in epoch 1") && after.contains("leads epoch 2"));
     }
 

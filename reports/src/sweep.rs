@@ -612,7 +612,7 @@ mod tests {
     use crate::testing::{Directory, sweep_run as run};
 
     fn stale(seed: u64) -> Verdict {
-        Verdict::invalid("P5", vec![format!("session {seed} read old data")])
+        Verdict::invalid("P5", vec![format!("session {seed} read old data").into()])
     }
 
     /// Summarises `runs` as a sweep of seeds 1 to 9.

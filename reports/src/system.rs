@@ -1,7 +1,8 @@
-//! What reports need to know about the system under test: how to read its client history, and what
-//! its properties mean.
+//! What reports need to know about the system under test: how to read its client history and its
+//! events, and what its properties mean.
 
-use crate::rundir::{Error, File};
+use crate::rundir::{Error, File, RunDir, ServerEvent};
+use std::collections::BTreeMap;
 
 /// Interprets the parts of a run directory whose format the system under test defines.
 pub trait Interpreter {
@@ -11,6 +12,41 @@ pub trait Interpreter {
     /// Describes a property that a verdict names. Returns `None` for an unknown name, such as one
     /// from another version.
     fn meaning(&self, property: &str) -> Option<Meaning>;
+
+    /// Reads `events.jsonl`, with one event for each line.
+    fn events(&self, dir: &RunDir) -> Result<Vec<ServerEvent>, Error> {
+        dir.events()
+    }
+
+    /// Describes the state of each server at a time in nanoseconds, as lines of text.
+    fn states(&self, _: &RunDir, _time: u64) -> Result<BTreeMap<u16, Vec<String>>, Error> {
+        Ok(BTreeMap::new())
+    }
+
+    /// Describes the timeouts of the scenario in one line.
+    fn timing(&self, _: &RunDir) -> Result<Option<String>, Error> {
+        Ok(None)
+    }
+
+    fn vocabulary(&self) -> Vocabulary {
+        Vocabulary {
+            epoch: "term",
+            identifiers: |_| Vec::new(),
+            client_properties: &[],
+        }
+    }
+}
+
+/// The terms of the system under test.
+#[derive(Clone, Copy, Debug)]
+pub struct Vocabulary {
+    /// The word for the period of one leader.
+    pub epoch: &'static str,
+    /// Finds the identifiers in a text, such as keys and log positions. A timeline includes the
+    /// events that share an identifier with the verdict.
+    pub identifiers: fn(&str) -> Vec<&str>,
+    /// The properties to whose violations the election of the current leader is irrelevant.
+    pub client_properties: &'static [&'static str],
 }
 
 /// The interpreter for a system that records no history and has no properties of its own.
@@ -55,7 +91,7 @@ pub struct ClientRecord {
     /// The server of the client's connection, if known.
     pub server: Option<u32>,
     pub kind: RecordKind,
-    /// A one-line description. A verdict cites the record as `process P at T s: TEXT`.
+    /// A one-line description.
     pub text: String,
 }
 

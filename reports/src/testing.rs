@@ -4,8 +4,8 @@
 use crate::lanes::Lanes;
 use crate::read::{Run, read};
 use crate::results::SweepRun;
-use crate::rundir::{Error, File, Outcome, Verdict};
-use crate::system::{ClientRecord, Generic, Interpreter, Meaning};
+use crate::rundir::{Error, Evidence, File, Outcome, Verdict};
+use crate::system::{ClientRecord, Generic, Interpreter, Meaning, Vocabulary};
 use std::fs;
 use std::path::Path;
 use tempfile::TempDir;
@@ -19,13 +19,6 @@ voters = 3
 observers = 0
 [timing]
 tick_ms = 200
-init_limit = 8
-sync_limit = 4
-session_timeout_ms = 1000
-finalize_wait_ms = 20
-notify_wait_ms_min = 50
-notify_wait_ms_max = 500
-restart_ms = 500
 [phases]
 warmup_ms = 1000
 chaos_ms = 2000
@@ -42,35 +35,35 @@ kind = "isolate"
 target = "leader"
 "#;
 
-const OUTCOME: &str = r#"{"seed":5,"verdict":"invalid","property":"P5 monotonic-reads","records":["went back","process 1 at 2.500000 s: notified of NodeDeleted /HOSTILE at zxid 0x200000001"],"fingerprint":"abc","commits":2,"events":9,"virtual_ns":4000000000,"chaos_ns":1,"elections":2,"crashes":1,"recoveries":1,"faults":{"kill":1},"skipped":{},"ops":{"ok":1,"failed":1,"unknown":1},"probes":{}}
+const OUTCOME: &str = r#"{"seed":5,"verdict":"invalid","property":"P5 monotonic-reads","evidence":[{"text":"went back"},{"cites":{"time":2500000999,"source":"client","process":1,"record":7},"text":"notified of /HOSTILE at 0x200000001"}],"fingerprint":"abc","commits":2,"events":9,"virtual_ns":4000000000,"chaos_ns":1,"elections":2,"crashes":1,"recoveries":1,"faults":{"kill":1},"skipped":{},"ops":{"ok":1,"failed":1,"unknown":1},"probes":{}}
 "#;
 
 const HISTORY: &str = r#"{"process":1,"time":100000000,"server":1,"kind":{"Connected":{"session":1}},"text":"connected"}
 {"process":1,"time":1000000000,"server":1,"kind":{"Invoke":{"id":1,"name":"create","class":"writes"}},"text":"sends create /HOSTILE"}
 {"process":1,"time":1100000000,"server":1,"kind":{"Complete":{"id":1,"completion":"Ok"}},"text":"created /HOSTILE"}
 {"process":2,"time":1200000000,"server":1,"kind":{"Invoke":{"id":1,"name":"exists","class":"reads"}},"text":"sends exists /b"}
-{"process":2,"time":1300000000,"server":1,"kind":{"Complete":{"id":1,"completion":"Failed"}},"text":"NoNode"}
+{"process":2,"time":1300000000,"server":1,"kind":{"Complete":{"id":1,"completion":"Failed"}},"text":"not found"}
 {"process":2,"time":1900000000,"server":1,"kind":{"Invoke":{"id":2,"name":"delete","class":"writes"}},"text":"sends delete /HOSTILE"}
 {"process":2,"time":2100000000,"server":1,"kind":{"Complete":{"id":2,"completion":"Unknown"}},"text":"abandoned"}
-{"process":1,"time":2500000999,"server":2,"kind":"Notified","text":"notified of NodeDeleted /HOSTILE at zxid 0x200000001"}
+{"process":1,"time":2500000999,"server":2,"kind":"Notified","text":"notified of /HOSTILE at 0x200000001"}
 "#;
 
-const EVENTS: &str = r#"{"time":10000000,"server":1,"process":1,"event":"recovered","snapshot":"0x0","last":"0x0","accepted":0,"current":0,"condition":"empty"}
+const EVENTS: &str = r#"{"time":10000000,"server":1,"process":1,"event":"note","text":"recovered"}
 {"time":10000000,"server":1,"process":1,"event":"role","role":"looking"}
 {"time":10000000,"server":2,"process":1,"event":"role","role":"looking"}
 {"time":10000000,"server":3,"process":1,"event":"role","role":"looking"}
 {"time":500000000,"server":1,"process":1,"event":"established","epoch":1,"last":"0x0"}
 {"time":500000000,"server":1,"process":1,"event":"role","role":"leading","epoch":1}
 {"time":600000000,"server":2,"process":1,"event":"role","role":"following","leader":1,"epoch":1}
-{"time":1050000000,"server":1,"process":1,"event":"delivered","zxid":"0x100000001","hash":"00000001"}
-{"time":1055000000,"server":2,"process":1,"event":"received","from":1,"sent":1050000000,"message":"Propose 0x100000001 create /HOSTILE"}
-{"time":1050000000,"server":1,"process":1,"event":"lost","to":3,"message":"Propose 0x100000001 create /HOSTILE"}
-{"time":1060000000,"server":2,"process":1,"event":"delivered","zxid":"0x100000001","hash":"00000001"}
+{"time":1050000000,"server":1,"process":1,"event":"delivered","epoch":1,"position":"0x100000001"}
+{"time":1055000000,"server":2,"process":1,"event":"received","from":1,"sent":1050000000,"message":{"kind":"routine","text":"Propose 0x100000001 create /HOSTILE"}}
+{"time":1050000000,"server":1,"process":1,"event":"lost","to":3,"message":{"kind":"routine","text":"Propose 0x100000001 create /HOSTILE"}}
+{"time":1060000000,"server":2,"process":1,"event":"delivered","epoch":1,"position":"0x100000001"}
 {"time":2100000000,"server":2,"process":1,"event":"role","role":"electing","leader":2}
 {"time":2300000000,"server":2,"process":1,"event":"established","epoch":2,"last":"0x100000001"}
 {"time":2300000000,"server":2,"process":1,"event":"role","role":"leading","epoch":2}
 {"time":2400000000,"server":3,"process":1,"event":"role","role":"following","leader":2,"epoch":2}
-{"time":2450000000,"server":2,"process":1,"event":"delivered","zxid":"0x200000001","hash":"00000002"}
+{"time":2450000000,"server":2,"process":1,"event":"delivered","epoch":2,"position":"0x200000001"}
 {"time":3000000000,"server":3,"process":1,"event":"halted","reason":"HOSTILE"}
 {"time":3000000000,"server":3,"process":1,"event":"a-name-of-next-year"}
 "#;
@@ -80,7 +73,7 @@ const TRACE: &str = "# 2 older lines were dropped
         0.000000  s2          start       1 0 0
         0.000000  s3          start       1 0 0
         0.000001  c0          dial        2 2181 0
-     2000.000000  s1          crash       1 0 0
+     2000.000000  s1          kill        1 0 0
      3000.000000  s1          start       2 0 0
 ";
 
@@ -108,6 +101,18 @@ impl Interpreter for Records {
 
     fn meaning(&self, property: &str) -> Option<Meaning> {
         Generic.meaning(property)
+    }
+
+    fn vocabulary(&self) -> Vocabulary {
+        Vocabulary {
+            epoch: "epoch",
+            identifiers: |text| {
+                text.split(' ')
+                    .filter(|word| word.starts_with(['/', '0']))
+                    .collect()
+            },
+            client_properties: &[],
+        }
     }
 }
 
@@ -148,6 +153,12 @@ impl Directory {
         let text = fs::read_to_string(self.path().join(name)).unwrap();
         assert!(text.contains(from), "{from} is not in {name}");
         self.put(name, &text.replace(from, to));
+    }
+
+    pub fn set_evidence(&self, evidence: Vec<Evidence>) {
+        let mut outcome = self.read().unwrap().outcome;
+        outcome.verdict = Verdict::invalid("Protocol", evidence);
+        self.put("outcome.json", &outcome.to_json());
     }
 
     pub fn put(&self, name: &str, text: &str) {

@@ -1,25 +1,22 @@
 //! The timeline of a violation: the last events of the servers and clients involved, in time order.
 //!
-//! The timeline also includes events that mention a zxid, session or path from the verdict. Routine
+//! The timeline also includes events that mention an identifier from the verdict. Routine
 //! events such as acknowledgements and commits are omitted unless they mention one of those.
 
-use crate::at::{ServerState, first_zxid};
-use crate::evidence::Evidence;
 use crate::read::Run;
+pub use crate::rundir::EntryKind;
 use crate::rundir::{
-    self, Event, OPERATOR_STOP, Role, ServerEvent, TraceDetail, TraceEvent, TraceKind, Verdict,
-    Zxid,
+    self, Citation, Event, Evidence, Role, ServerEvent, Source, Statement, Topic, TraceDetail,
+    TraceEvent, TraceKind, Verdict,
 };
 use crate::system::{ClientRecord, RecordKind};
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-/// Maximum number of events in a timeline. A third is reserved for events that mention a zxid,
-/// session or path from the verdict.
+/// Maximum number of events in a timeline. A third is reserved for events that mention an
+/// identifier from the verdict.
 const ENTRIES_MAX: usize = 32;
-/// The description of a disk rollback.
-const ROLLED_BACK: &str = "the disk is rolled back to an earlier state";
 /// The number of final events that are shown even if they are routine.
 const LAST: usize = 5;
 /// Maximum number of lines of each machine's output that are shown. Without this limit, a server's
@@ -30,23 +27,6 @@ const OUTPUT_LINES: usize = 3;
 const AROUND_STALL: usize = 8;
 /// A message with a higher latency than this is shown with its delay.
 const LATENCY_NS: u64 = 20_000_000;
-
-/// Invariants whose violations concern client requests and sessions.
-const ABOUT_CLIENTS: [&str; 3] = ["Liveness", "RequestOrder", "Expiry"];
-/// Messages that establish a candidate as the leader.
-pub(crate) const OF_ELECTIONS: [&str; 9] = [
-    "LearnerInfo",
-    "LeaderInfo",
-    "AckEpoch",
-    "Diff",
-    "Trunc",
-    "SnapBegin",
-    "SnapEnd",
-    "NewLeader",
-    "AckNewLeader",
-];
-/// Messages that allow a server to start serving clients.
-const AFTER_ELECTIONS: [&str; 3] = ["UpToDate", "Begin", "Begun"];
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize)]
 #[serde(rename_all = "kebab-case")]
@@ -85,25 +65,13 @@ pub struct TimelineEntry {
     pub evidence: bool,
     #[serde(skip)]
     pub kind: EntryKind,
-}
-
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum EntryKind {
-    /// An infrequent event, such as a fault or a role change. Preferred in the timeline.
-    Rare,
-    /// A log line. Included in the timeline if space remains.
-    Logged,
-    /// Occurs for every transaction. Included in the timeline only if the verdict mentions its
-    /// zxid, session or path, or if it is one of the last events.
-    Routine,
-    /// Raw network traffic. Never included in the timeline.
-    Traffic,
-    /// Redundant with another event. Shown only in an explicitly requested time window.
-    Repetition,
+    #[serde(skip)]
+    pub topic: Topic,
 }
 
 impl TimelineEntry {
-    fn new(time: u64, who: Actor, text: String, kind: EntryKind) -> TimelineEntry {
+    fn new(time: u64, who: Actor, statement: Statement) -> TimelineEntry {
+        let Statement { text, kind, topic } = statement;
         TimelineEntry {
             time,
             who,
@@ -112,6 +80,7 @@ impl TimelineEntry {
             text,
             evidence: false,
             kind,
+            topic,
         }
     }
 
@@ -159,16 +128,15 @@ impl TimelineEntry {
         own.into_iter().chain(self.to.iter().map(|(to, _)| *to))
     }
 
-    fn is_server_crash(&self) -> bool {
-        matches!(self.who, Actor::Server(_))
-            && matches!(self.text.as_str(), "crashes" | "loses power")
+    fn is_server_kill(&self) -> bool {
+        matches!(self.who, Actor::Server(_)) && self.topic == Topic::Kill
     }
 
     fn concerns(&self, servers: &BTreeSet<u16>, clients: &BTreeSet<u32>) -> bool {
         match self.who {
             // A fault on one server affects the other servers too.
             Actor::Server(_) => {
-                let is_fault = self.text.starts_with("fault: ") || self.is_server_crash();
+                let is_fault = matches!(self.topic, Topic::Fault | Topic::Kill | Topic::Rollback);
                 is_fault || self.servers().any(|id| servers.contains(&id))
             }
             Actor::Client(process) => clients.contains(&process),
@@ -178,59 +146,27 @@ impl TimelineEntry {
 }
 
 /// Returns all server and client events, in time order.
-pub fn entries(run: &Run, evidence: &Evidence) -> Vec<TimelineEntry> {
-    let mut servers: BTreeMap<u16, ServerState> = BTreeMap::new();
-    let mut all = Vec::new();
-    for event in &run.events {
-        servers.entry(event.server).or_default().apply(event);
-        if let Some(mut entry) = of_server(event) {
-            if let Event::Received { from, message, .. } = &event.event {
-                let written = servers.get(from).map(|state| state.written);
-                entry.text.push_str(&false_claim(message, written));
-            }
-            if let Event::Role(Role::Leading { epoch }) = event.event {
-                entry.text = format!("leads {} {epoch}", run.outcome.epoch_noun());
-            }
-            all.push(entry);
-        }
-    }
+pub fn entries(run: &Run) -> Vec<TimelineEntry> {
+    let of_server = |event| of_server(event, run.vocabulary.epoch);
+    let mut all: Vec<TimelineEntry> = run.events.iter().filter_map(of_server).collect();
     let servers = run.scenario.cluster.servers();
-    // The trace shows a stop by the operator as `OPERATOR_STOP` and then a crash. Omit the crash.
     let mut last_stop = None;
     for event in &run.trace {
         let place = Some((event.time, &event.host));
-        if matches!(&event.detail, TraceDetail::Text(text) if text == OPERATOR_STOP) {
+        if event.kind == TraceKind::Stop {
             last_stop = place;
         }
-        if event.kind != TraceKind::Crash || last_stop != place {
+        if event.kind != TraceKind::Kill || last_stop != place {
             all.extend(of_world(event, servers));
         }
     }
-    for (index, record) in run.history.iter().enumerate() {
-        let mut entry = of_client(record);
-        entry.evidence = evidence.records.contains(&index);
-        all.push(entry);
-    }
-    let names = names_of(run);
-    for entry in &mut all {
-        if let Actor::Server(id) = entry.who {
-            // Verdict times have microsecond resolution, so several events can match.
-            let is_evident = |id, time| evidence.server_times.contains(&(id, time / 1000 * 1000));
-            // A message that arrives at the cited time is what caused the cited event.
-            let causes = |(to, arrived): &(u16, Option<u64>)| {
-                arrived.is_some_and(|arrived| is_evident(*to, arrived))
-            };
-            let is_cited = if !names.is_empty() {
-                is_evident(id, entry.time) && names_in(&entry.text).any(|n| names.contains(n))
-            } else if entry.to.is_empty() {
-                is_evident(id, entry.time)
-            } else {
-                entry.to.iter().any(causes)
-            };
-            entry.evidence = is_cited && entry.kind != EntryKind::Repetition;
-        }
-    }
-    all.extend(panic(run));
+    let history_start = all.len();
+    all.extend(run.history.iter().map(of_client));
+    let evidence = run.outcome.evidence().iter();
+    let unrecorded: Vec<_> = evidence
+        .filter_map(|it| mark(run, it, &mut all, history_start))
+        .collect();
+    all.extend(unrecorded);
     all.extend(traffic(run));
     // On a tie, sort lost messages last: a link loses a suffix of its messages, not a prefix.
     let is_lost = |entry: &TimelineEntry| entry.to.iter().any(|(_, arrived)| arrived.is_none());
@@ -260,10 +196,10 @@ fn traffic(run: &Run) -> Vec<TimelineEntry> {
         let mut others = ends[conn].iter().filter(|host| **host != event.host);
         let to = others.next()?.strip_prefix('s')?.parse().ok()?;
         let arrival = Some(*arrival).filter(|arrival| *arrival <= run.outcome.virtual_ns);
-        let text = format!("sends {bytes} bytes");
+        let sends = Statement::new(EntryKind::Traffic, format!("sends {bytes} bytes"));
         Some(TimelineEntry {
             to: vec![(to, arrival)],
-            ..TimelineEntry::new(event.time, who(event)?, text, EntryKind::Traffic)
+            ..TimelineEntry::new(event.time, who(event)?, sends)
         })
     });
     sent.collect()
@@ -274,28 +210,52 @@ fn who(event: &TraceEvent) -> Option<Actor> {
     server.or(event.client().map(Actor::Machine))
 }
 
-/// Returns the panic that ended the run, if it occurred on a server or client machine.
-fn panic(run: &Run) -> Option<TimelineEntry> {
-    let Verdict::Invalid {
-        records,
-        place: Some(place),
-        ..
-    } = &run.outcome.verdict
-    else {
+fn cited_actor(source: Source) -> Option<Actor> {
+    match source {
+        Source::Server { id, .. } => Some(Actor::Server(id)),
+        Source::Machine { number } => Some(Actor::Machine(number)),
+        Source::Client { process, .. } => Some(Actor::Client(process)),
+        Source::Stall => None,
+    }
+}
+
+/// Marks the events that `evidence` cites. Not everything that a check observes is recorded, so
+/// unless an event is identified, returns an entry that states the evidence itself.
+fn mark(
+    run: &Run,
+    evidence: &Evidence,
+    all: &mut [TimelineEntry],
+    history_start: usize,
+) -> Option<TimelineEntry> {
+    let Citation { time, source } = evidence.cites?;
+    let who = cited_actor(source)?;
+    if let Source::Client { record, .. } = source
+        && let Some(entry) = record.and_then(|index| all[history_start..].get_mut(index))
+    {
+        entry.evidence = true;
         return None;
-    };
-    let (location, task) = place.split_once(" (")?;
-    let host = task.trim_end_matches(')').rsplit(" of ").next()?;
-    let (kind, number) = host.split_at_checked(1)?;
-    let who = match kind {
-        "s" => Actor::Server(number.parse().ok()?),
-        "c" => Actor::Machine(number.parse().ok()?),
-        _ => return None,
-    };
-    let text = format!("panics at {location}: {}", records.first()?);
-    Some(TimelineEntry {
+    }
+    // A message that arrives at the cited time is what caused the cited event.
+    let arrives = |(to, at): &(u16, Option<u64>)| (Actor::Server(*to), *at) == (who, Some(time));
+    let is_own = |entry: &TimelineEntry| (entry.who, entry.time) == (who, time);
+    let step = all.iter_mut().filter(|entry| {
+        let is_noise = entry.kind == EntryKind::Repetition || entry.topic == Topic::Output;
+        !is_noise && (is_own(entry) || entry.to.iter().any(arrives))
+    });
+    // One step can have many events. Prefer those that the evidence names.
+    let identifiers = run.vocabulary.identifiers;
+    let names = identifiers(&evidence.text);
+    let (named, others): (Vec<_>, Vec<_>) = step.partition(|entry| {
+        let is_named = identifiers(&entry.text).iter().any(|it| names.contains(it));
+        is_own(entry) && (is_named || entry.text == evidence.text)
+    });
+    let is_identified = !named.is_empty();
+    for entry in if is_identified { named } else { others } {
+        entry.evidence = true;
+    }
+    (!is_identified).then(|| TimelineEntry {
         evidence: true,
-        ..TimelineEntry::new(run.outcome.virtual_ns, who, text, EntryKind::Rare)
+        ..TimelineEntry::new(time, who, Statement::new(EntryKind::Rare, &evidence.text))
     })
 }
 
@@ -315,6 +275,7 @@ fn merged(all: Vec<TimelineEntry>) -> Vec<TimelineEntry> {
             Some(last) => {
                 last.to.append(&mut entry.to);
                 last.to.sort_unstable();
+                last.evidence |= entry.evidence;
             }
             None => merged.push(entry),
         }
@@ -322,44 +283,23 @@ fn merged(all: Vec<TimelineEntry>) -> Vec<TimelineEntry> {
     merged
 }
 
-/// Returns a note if an `AckEpoch` reports a longer history than the server has written to disk.
-fn false_claim(message: &str, written: Option<Zxid>) -> String {
-    let claim = message
-        .strip_prefix("AckEpoch")
-        .and_then(|text| text.split("history up to ").nth(1));
-    match (claim.and_then(first_zxid), written) {
-        (Some(claimed), Some(written)) if claimed > written => {
-            format!("  (its log on disk ends at {written})")
-        }
-        (_, _) => String::new(),
-    }
-}
-
 /// Returns the indices of the events that explain the violation, or none if there is no violation.
-pub fn choose(run: &Run, evidence: &Evidence, all: &[TimelineEntry]) -> Vec<usize> {
-    let records = run.outcome.records();
-    if records.is_empty() {
+pub fn choose(run: &Run, all: &[TimelineEntry]) -> Vec<usize> {
+    if run.outcome.evidence().is_empty() {
         return Vec::new();
     }
     let last = all.iter().rposition(|entry| entry.evidence);
-    // If no recorded event matches the verdict, the verdict's time may still be known.
-    let cited_ns = evidence
-        .times
-        .map_or(u64::MAX, |(_, ns)| ns.saturating_add(999));
-    let end = last.map_or_else(|| all.partition_point(|m| m.time <= cited_ns), |i| i + 1);
-    let all = &all[..end];
-    let mut servers: BTreeSet<u16> = evidence
-        .server_times
-        .iter()
-        .map(|(server, _)| *server)
-        .collect();
-    let mut clients = BTreeSet::new();
-    for index in &evidence.records {
-        let record = &run.history[*index];
-        clients.insert(record.process);
-        servers.extend(record.server.and_then(|server| u16::try_from(server).ok()));
+    let all = &all[..last.map_or(all.len(), |index| index + 1)];
+    let (mut servers, mut clients) = (BTreeSet::new(), BTreeSet::new());
+    for citation in run.outcome.citations() {
+        match citation.source {
+            Source::Server { id, .. } => _ = servers.insert(id),
+            Source::Client { process, .. } => _ = clients.insert(process),
+            Source::Machine { .. } | Source::Stall => {}
+        }
     }
-    servers.extend(panic(run).iter().flat_map(TimelineEntry::servers));
+    let cited = all.iter().filter(|entry| entry.evidence);
+    servers.extend(cited.filter_map(|entry| entry.server));
     if servers.is_empty() {
         servers.extend(1..=run.scenario.cluster.servers());
     }
@@ -367,10 +307,12 @@ pub fn choose(run: &Run, evidence: &Evidence, all: &[TimelineEntry]) -> Vec<usiz
     let mut chosen = BTreeSet::new();
     let evident = (0..all.len()).filter(|index| all[*index].evidence);
     take_ends(&mut chosen, evident.collect(), ENTRIES_MAX / 3);
-    let names = names_of(run);
+    let identifiers = run.vocabulary.identifiers;
+    let evidence = run.outcome.evidence().iter();
+    let names: BTreeSet<&str> = evidence.flat_map(|it| identifiers(&it.text)).collect();
     for name in &names {
         let about = |entry: &TimelineEntry| {
-            entry.kind != EntryKind::Repetition && names_in(&entry.text).any(|n| n == *name)
+            entry.kind != EntryKind::Repetition && identifiers(&entry.text).contains(name)
         };
         let named = (0..all.len()).filter(|index| about(&all[*index]));
         let share = (ENTRIES_MAX / 3 / names.len()).max(2);
@@ -379,17 +321,15 @@ pub fn choose(run: &Run, evidence: &Evidence, all: &[TimelineEntry]) -> Vec<usiz
     // Keep only the last occurrence of a repeated log line, and only the last lines of an
     // executable's output.
     let mut logged = BTreeSet::new();
-    let is_log =
-        |entry: &TimelineEntry| entry.kind == EntryKind::Logged || entry.text.starts_with("ERROR");
     let mut printed: BTreeMap<Actor, usize> = BTreeMap::new();
     let logged_again = |index: &usize| {
         let entry = &all[*index];
-        if entry.text.starts_with("| ") {
+        if entry.topic == Topic::Output {
             let lines = printed.entry(entry.who).or_default();
             *lines += 1;
             return *lines > OUTPUT_LINES;
         }
-        is_log(entry) && !logged.insert((entry.who, &entry.text))
+        entry.kind == EntryKind::Logged && !logged.insert((entry.who, &entry.text))
     };
     let logged_again: BTreeSet<usize> = (0..all.len()).rev().filter(logged_again).collect();
     let last = (0..all.len()).rev().filter(|index| {
@@ -399,25 +339,25 @@ pub fn choose(run: &Run, evidence: &Evidence, all: &[TimelineEntry]) -> Vec<usiz
             && entry.concerns(&servers, &clients)
     });
     chosen.extend(last.take(LAST));
-    // Always include each server's last crash. Otherwise the messages of the next election would
-    // push the crash out of the timeline.
-    let crashes = (0..all.len()).filter(|index| all[*index].is_server_crash());
-    let crashes: BTreeMap<Actor, usize> = crashes.map(|index| (all[index].who, index)).collect();
-    chosen.extend(crashes.into_values());
+    // Always include each server's last kill. Otherwise the messages of the next election would
+    // push the kill out of the timeline.
+    let kills = (0..all.len()).filter(|index| all[*index].is_server_kill());
+    let kills: BTreeMap<Actor, usize> = kills.map(|index| (all[index].who, index)).collect();
+    chosen.extend(kills.into_values());
     // A disk rollback is outside the fault model, so it is the likely cause of any violation.
-    let rollbacks = (0..all.len()).filter(|index| all[*index].text.ends_with(ROLLED_BACK));
+    let rollbacks = (0..all.len()).filter(|index| all[*index].topic == Topic::Rollback);
     take_ends(&mut chosen, rollbacks.collect(), ENTRIES_MAX / 3);
     // The election of the current leader is irrelevant to violations that concern clients.
-    let established = if ABOUT_CLIENTS.contains(&property_of(run)) {
+    let established = if run.vocabulary.client_properties.contains(&property_of(run)) {
         all.iter()
-            .rposition(|entry| entry.text.starts_with("leads epoch"))
+            .rposition(|entry| entry.topic == Topic::Leadership)
     } else {
         None
     };
     let is_over = |index: usize| {
-        let message = message_type(&all[index].text);
+        let topic = all[index].topic;
         established.is_some_and(|end| {
-            index < end && OF_ELECTIONS.contains(&message) || AFTER_ELECTIONS.contains(&message)
+            index < end && topic == Topic::Election || topic == Topic::Activation
         })
     };
     // A client that cannot reach a server retries repeatedly, so show each of its events once.
@@ -441,7 +381,7 @@ pub fn choose(run: &Run, evidence: &Evidence, all: &[TimelineEntry]) -> Vec<usiz
         }
     }
     // A stall is reported long after it began, so its cause is rarely among the last events.
-    if let Some(stall_ns) = evidence.stall_ns {
+    if let Some(stall_ns) = run.outcome.stall_ns() {
         let start = all.partition_point(|entry| entry.time < stall_ns);
         let is_shown =
             |i: &usize| all[*i].kind == EntryKind::Rare && all[*i].concerns(&servers, &clients);
@@ -463,30 +403,6 @@ fn take_ends(chosen: &mut BTreeSet<usize>, from: Vec<usize>, most: usize) {
     let half = most / 2;
     let last = from.len().saturating_sub(most - half);
     chosen.extend(from.iter().take(half).chain(&from[last..]));
-}
-
-/// Returns the zxids, sessions and paths that the verdict mentions.
-fn names_of(run: &Run) -> BTreeSet<&str> {
-    (run.outcome.records().iter())
-        .flat_map(|record| names_in(record))
-        .collect()
-}
-
-/// Returns the zxids, sessions and paths in `text`. Zxids in a Stat are skipped because they belong
-/// to earlier transactions.
-fn names_in(text: &str) -> impl Iterator<Item = &str> {
-    let is_name = |word: &str| match word.strip_prefix("0x") {
-        Some(digits) => digits.len() > 1,
-        None => word.starts_with('/') && word.len() > 1,
-    };
-    let words = text.split(|c: char| c.is_whitespace() || ",;()[]\"'".contains(c));
-    let mut before = "";
-    words.filter_map(move |word| {
-        let is_in_stat =
-            ["czxid", "mzxid", "pzxid"].contains(&std::mem::replace(&mut before, word));
-        let word = word.trim_end_matches([':', '.']);
-        (is_name(word) && !is_in_stat).then_some(word)
-    })
 }
 
 /// Formats one line per event.
@@ -513,53 +429,48 @@ pub(crate) fn us(ns: u64) -> f64 {
     ns as f64 / 1000.0
 }
 
-fn of_server(event: &ServerEvent) -> Option<TimelineEntry> {
-    let (who, text) = (Actor::Server(event.server), describe_event(&event.event)?);
-    let mut entry = TimelineEntry::new(event.time, who, text, EntryKind::Rare);
-    entry.kind = match &event.event {
+fn of_server(event: &ServerEvent, epoch_noun: &str) -> Option<TimelineEntry> {
+    use EntryKind::{Rare, Repetition, Routine};
+    let (mut time, mut server, mut receivers) = (event.time, event.server, Vec::new());
+    let statement = match &event.event {
         Event::Received {
             from,
             sent,
             message,
         } => {
-            entry.who = Actor::Server(*from);
-            entry.time = *sent;
-            entry.to = vec![(event.server, Some(event.time))];
-            kind_of(message)
+            receivers.push((server, Some(time)));
+            (time, server) = (*sent, *from);
+            message.clone()
         }
         Event::Lost { to, message } => {
-            entry.to = vec![(*to, None)];
-            kind_of(message)
+            receivers.push((*to, None));
+            message.clone()
         }
-        Event::Role(Role::Electing { .. } | Role::Recovering | Role::Running)
-        | Event::EpochAccepted { .. }
-        | Event::Proposed { .. }
-        | Event::Logged { .. }
-        | Event::Applied { .. } => EntryKind::Repetition,
-        Event::EpochCurrent { .. }
-        | Event::Members { .. }
-        | Event::Acked { .. }
-        | Event::Delivered { .. }
-        | Event::SnapshotTaken { .. }
-        | Event::SessionExpiring { .. } => EntryKind::Routine,
-        _ => EntryKind::Rare,
+        Event::Role(role) => {
+            let text = role.describe(epoch_noun);
+            match role {
+                Role::Electing { .. } | Role::Recovering | Role::Running => {
+                    Statement::new(Repetition, text)
+                }
+                Role::Leading { .. } => Statement::new(Rare, text).about(Topic::Leadership),
+                _ => Statement::new(Rare, text),
+            }
+        }
+        Event::Established { epoch, last } => {
+            let text = format!("established {epoch_noun} {epoch}, its history ends at {last}");
+            Statement::new(Rare, text)
+        }
+        Event::Delivered { position, .. } => {
+            Statement::new(Routine, format!("delivers {position}"))
+        }
+        Event::Halted { reason } => Statement::new(Rare, format!("halted: {reason}")),
+        Event::Note(statement) => statement.clone(),
+        Event::Other => return None,
     };
-    Some(entry)
-}
-
-/// Returns the first word of a message's description, without a colon.
-fn message_type(message: &str) -> &str {
-    message.split([' ', ':']).next().unwrap_or_default()
-}
-
-fn kind_of(message: &str) -> EntryKind {
-    match message_type(message) {
-        // A server without a leader resends its `Status` every tick.
-        "Propose" | "Commit" | "Request" | "Reply" | "Status" => EntryKind::Routine,
-        // Redundant with the server's own `Acked` event.
-        "Ack" => EntryKind::Repetition,
-        _ => EntryKind::Rare,
-    }
+    Some(TimelineEntry {
+        to: receivers,
+        ..TimelineEntry::new(time, Actor::Server(server), statement)
+    })
 }
 
 /// Replaces control characters, which a terminal could interpret.
@@ -567,135 +478,41 @@ pub fn printable(text: &str) -> String {
     text.replace(char::is_control, " ")
 }
 
-/// Describes an event. Returns `None` for an unknown kind of event.
-pub fn describe_event(event: &Event) -> Option<String> {
-    Some(match event {
-        Event::Recovered {
-            snapshot,
-            last,
-            accepted,
-            current,
-            condition,
-        } => format!(
-            "recovered: disk {condition}, log up to {last}, snapshot at {snapshot}, accepted epoch {accepted}, current epoch {current}"
-        ),
-        Event::Role(role) => match role {
-            Role::Running => "runs".into(),
-            Role::Recovering => "recovers from disk".into(),
-            Role::Looking => "looks for a leader".into(),
-            Role::Electing { leader } => format!("elects server {leader}"),
-            Role::Leading { epoch } => format!("leads epoch {epoch}"),
-            Role::Following { leader, epoch } => {
-                format!("follows server {leader} in epoch {epoch}")
-            }
-            Role::Observing { leader, epoch } => {
-                format!("observes server {leader} in epoch {epoch}")
-            }
-            Role::Halted => "halted".into(),
-        },
-        Event::EpochAccepted { epoch } => format!("persists accepted epoch {epoch}"),
-        Event::Members { since, majorities } => {
-            let sets: Vec<String> = majorities.iter().map(|ids| format!("{ids:?}")).collect();
-            format!(
-                "uses the configuration from zxid {since}, voters {}",
-                sets.join(" and ")
-            )
-        }
-        Event::EpochCurrent { epoch } => format!("persists current epoch {epoch}"),
-        Event::Established { epoch, last } => {
-            format!("established epoch {epoch}, its history ends at {last}")
-        }
-        Event::Proposed { zxid, .. } => format!("proposes {zxid}"),
-        Event::Logged { zxid } => format!("writes its log up to {zxid}"),
-        Event::Acked { zxid } => format!("acknowledges {zxid} as durable"),
-        Event::Delivered { zxid, .. } => format!("delivers {zxid}"),
-        Event::Applied { zxid, .. } => format!("has applied {zxid}"),
-        Event::Truncated { zxid } => format!("truncates its log to {zxid}"),
-        Event::SnapshotInstalled { zxid, .. } => {
-            format!("installed the leader's snapshot at {zxid}")
-        }
-        Event::SnapshotTaken { zxid } => format!("snapshot taken at {zxid}"),
-        Event::SessionExpiring { session } => format!("expires session {session:#x}"),
-        Event::Probe { name } => match name.strip_prefix("problem: ") {
-            Some(problem) => format!("warns: {problem}"),
-            None => format!("event: {name}"),
-        },
-        Event::Halted { reason } => format!("halted: {reason}"),
-        Event::Received { message, .. } | Event::Lost { message, .. } => message.clone(),
-        Event::DiskFailed { operation, error } => format!("disk: {operation}: {error}"),
-        Event::Other => return None,
-    })
-}
-
-/// Describes a disk fault, given its text in the simulator's trace.
-fn describe_disk_fault(text: &str) -> String {
-    let on = |what: &str, file: &str| match file {
-        "*" => format!("the next {what}"),
-        file => format!("the next {what} of {file}"),
-    };
-    if let Some(bytes) = text.strip_prefix("space Some(") {
-        return format!("the disk is full at {} bytes", bytes.trim_end_matches(')'));
-    }
-    match text.split(' ').collect::<Vec<_>>()[..] {
-        ["SyncError", "on", file] => format!("{} fails", on("fsync", file)),
-        ["WriteError", "on", file] => format!("{} fails", on("write", file)),
-        ["ShortWrite", "on", file] => format!("{} fails after a partial write", on("write", file)),
-        [pattern, "in", file, bytes] => {
-            format!("bytes {bytes} of {file} are corrupted ({pattern})")
-        }
-        ["space", "None"] => "the disk has free space again".into(),
-        ["slow", "by", "0", "ns"] => "disk latency is back to normal".into(),
-        ["slow", "by", ns, "ns"] => {
-            let delay = rundir::seconds(ns.parse().unwrap_or(0));
-            format!("every disk operation is delayed by up to {delay}")
-        }
-        ["restored", ..] => ROLLED_BACK.into(),
-        ["wiped"] => "the disk is wiped".into(),
-        ["stuck", "true"] => "the disk hangs".into(),
-        ["stuck", "false"] => "the disk responds again".into(),
-        _ => text.into(),
-    }
-}
-
 /// Converts a trace event: a log line, or a fault on a server, its disk or its peer connections.
 fn of_world(event: &TraceEvent, servers: u16) -> Option<TimelineEntry> {
-    /// Trace texts that end a fault or have no effect.
-    const ENDS: [&str; 3] = ["space None", "slow by 0 ns", "stuck false"];
-    let (mut to, mut kind) = (Vec::new(), EntryKind::Rare);
-    let text = match (event.kind, &event.detail) {
-        (TraceKind::Crash, _) if event.time == 0 => "is down from the start".into(),
-        (TraceKind::Crash, _) => "crashes".into(),
-        (TraceKind::PowerLoss, _) => "loses power".into(),
-        (TraceKind::Pause, _) => "is paused".into(),
-        (TraceKind::Resume, _) => "resumes".into(),
-        (TraceKind::Note, TraceDetail::Text(text)) => {
-            let rare = ["fault: ", "loses ", "exit: ", "ERROR", OPERATOR_STOP];
-            if !rare.iter().any(|start| text.starts_with(start)) {
-                kind = EntryKind::Logged;
-            }
-            text.clone()
+    use EntryKind::{Logged, Rare, Repetition};
+    let fault =
+        |kind, text: &str| Statement::new(kind, format!("fault: {text}")).about(Topic::Fault);
+    let mut receivers = Vec::new();
+    let statement = match (event.kind, &event.detail) {
+        (TraceKind::Kill, _) if event.time == 0 => Statement::new(Rare, "is down from the start"),
+        // The simulator removes a client that it no longer needs.
+        (TraceKind::Kill, _) if event.server().is_none() => {
+            Statement::new(Rare, "is stopped by the simulator")
         }
-        (TraceKind::DiskFault | TraceKind::Clock, TraceDetail::Text(text)) => {
-            if ENDS.contains(&text.as_str()) || text.starts_with("drift") {
-                kind = EntryKind::Repetition;
-            }
-            format!("fault: {}", describe_disk_fault(text))
-        }
-        // The text has the form `cut 1 to 2`, with host numbers. Servers have the lowest host
-        // numbers, so a number up to `servers` is a server id. The event is redundant because the
-        // nemesis logs its own description of the fault.
-        (TraceKind::Network, TraceDetail::Text(text)) => {
-            let (what, host) = text.rsplit_once(" to ")?;
-            let host = host.parse().ok().filter(|host| *host <= servers)?;
-            to.push((host, Some(event.time)));
-            kind = EntryKind::Repetition;
-            format!("fault: {}", what.rsplit_once(' ')?.0)
+        (TraceKind::Kill, _) => fault(Rare, "is killed").about(Topic::Kill),
+        (TraceKind::PowerLoss, _) => fault(Rare, "loses power").about(Topic::Kill),
+        (TraceKind::Pause, _) => Statement::new(Rare, "is paused"),
+        (TraceKind::Resume, _) => Statement::new(Rare, "resumes"),
+        (kind, TraceDetail::Text(text)) => match kind {
+            TraceKind::Note => Statement::new(Logged, text),
+            TraceKind::Output => Statement::new(Logged, text).about(Topic::Output),
+            TraceKind::Loss | TraceKind::Stop => Statement::new(Rare, text),
+            TraceKind::Fault | TraceKind::DiskFault | TraceKind::Clock => fault(Rare, text),
+            TraceKind::Rollback => fault(Rare, text).about(Topic::Rollback),
+            TraceKind::Adjust => fault(Repetition, text),
+            _ => return None,
+        },
+        // The event is redundant because the nemesis logs its own description of the fault.
+        (_, TraceDetail::Link { to, change }) if *to <= servers => {
+            receivers.push((*to, Some(event.time)));
+            fault(Repetition, change)
         }
         _ => return None,
     };
     Some(TimelineEntry {
-        to,
-        ..TimelineEntry::new(event.time, who(event)?, text, kind)
+        to: receivers,
+        ..TimelineEntry::new(event.time, who(event)?, statement)
     })
 }
 
@@ -709,7 +526,7 @@ fn of_client(record: &ClientRecord) -> TimelineEntry {
     let who = Actor::Client(record.process);
     TimelineEntry {
         server: record.server.and_then(|server| u16::try_from(server).ok()),
-        ..TimelineEntry::new(record.time, who, record.text.clone(), kind)
+        ..TimelineEntry::new(record.time, who, Statement::new(kind, &record.text))
     }
 }
 
@@ -741,37 +558,41 @@ mod tests {
     #[test]
     fn message_received_at_the_violation_is_marked() {
         let dir = Directory::new();
-        let outcome = r#"{"seed":5,"verdict":"invalid","property":"Protocol","records":["at 0.003000 s server 2 (start 1) steps down"],"fingerprint":"abc","commits":0,"events":4,"virtual_ns":4000000,"chaos_ns":1,"elections":0,"crashes":0,"recoveries":0,"faults":{},"skipped":{},"ops":{"ok":0,"failed":0,"unknown":0},"probes":{}}"#;
-        dir.put("outcome.json", outcome);
+        let source = Source::of_host("s2").unwrap();
+        dir.set_evidence(vec![Evidence::at(
+            3_000_000,
+            source,
+            "looks for a leader too soon",
+        )]);
         let event = |rest| format!(r#"{{"time":3000000,"server":2,"process":1,"event":{rest}}}"#);
         let events = [
-            r#"{"time":2000000,"server":1,"process":1,"event":"lost","to":2,"message":"SnapEnd"}"#
+            r#"{"time":2000000,"server":1,"process":1,"event":"lost","to":2,"message":{"text":"Bye"}}"#
                 .to_string(),
-            event(r#""received","from":1,"sent":2000000,"message":"NewLeader""#),
+            event(r#""received","from":1,"sent":2000000,"message":{"text":"Hello"}"#),
             event(r#""role","role":"looking""#),
         ];
         dir.put("events.jsonl", &(events.join("\n") + "\n"));
         let text = timeline(&dir);
         let lines: Vec<&str> = text.lines().collect();
-        let [message, lost, role] = lines[..] else {
+        let [message, lost, role, _evidence] = lines[..] else {
             panic!("{text}");
         };
         assert!(
-            message.starts_with('!') && message.ends_with("NewLeader"),
+            message.starts_with('!') && message.ends_with("Hello"),
             "{text}"
         );
-        assert!(lost.contains("SnapEnd  (not received by s2)"), "{text}");
+        assert!(lost.contains("Bye  (not received by s2)"), "{text}");
         assert!(role.starts_with('!'), "{text}");
     }
 
     #[test]
-    fn later_events_do_not_displace_a_crash() {
+    fn later_events_do_not_displace_a_kill() {
         let dir = Directory::new();
-        let fault = |n| format!("     2400.0000{n}  s2          note        fault: number {n}\n");
+        let fault = |n| format!("     2400.0000{n}  s2          fault       number {n}\n");
         let faults: String = (10..10 + ENTRIES_MAX).map(fault).collect();
         dir.put(
             "trace.log",
-            &format!("     2300.000000  s3          crash       1 0 0\n{faults}"),
+            &format!("     2300.000000  s3          kill        1 0 0\n{faults}"),
         );
         let text = timeline(&dir);
         assert!(text.contains("2.300000  s3"), "{text}");
@@ -780,7 +601,7 @@ mod tests {
     #[test]
     fn only_the_end_of_the_output_is_shown() {
         let dir = Directory::new();
-        let line = |n| format!("     2400.00000{n}  s2          note        | output {n}\n");
+        let line = |n| format!("     2400.00000{n}  s2          output      | output {n}\n");
         dir.put("trace.log", &(1..=9).map(line).collect::<String>());
         let text = timeline(&dir);
         let shown = text.lines().filter_map(|line| line.split_once("| output "));
@@ -797,18 +618,38 @@ mod tests {
     }
 
     #[test]
-    fn zxids_session_ids_and_paths_are_extracted_from_text() {
-        let text =
-            "at 1.2 s: session 0x11 asks create /a (xid 7), zxid 0x100000005: /b/c, mzxid 0x22.";
-        let names: Vec<&str> = names_in(text).collect();
-        assert_eq!(names, ["0x11", "/a", "0x100000005", "/b/c"]);
+    fn every_citation_is_marked_whatever_its_wording() {
+        for (time, host, text, marked) in [
+            (
+                1_060_000_000,
+                "s2",
+                "lacks 0x100000001",
+                "delivers 0x100000001",
+            ),
+            (1_060_000_001, "s2", "serves /a", "serves /a"),
+            (7, "c1", "panics", "panics"),
+        ] {
+            let dir = Directory::new();
+            dir.set_evidence(vec![Evidence::at(
+                time,
+                Source::of_host(host).unwrap(),
+                text,
+            )]);
+            let cited = dir.lanes().entries.into_iter().filter(|it| it.evidence);
+            let cited: Vec<_> = cited.map(|it| (it.time, it.place(), it.text)).collect();
+            assert_eq!(cited, [(time, host.into(), marked.into())]);
+        }
     }
 
     #[test]
-    fn message_that_claims_a_zxid_beyond_the_log_on_disk_is_marked() {
-        let message = "AckEpoch: accepts the epoch, current epoch 1, history up to 0x20";
-        assert_eq!(false_claim(message, Some(Zxid(0x20))), "");
-        let marked = false_claim(message, Some(Zxid(0x1f)));
-        assert!(marked.contains("ends at 0x1f"), "{marked}");
+    fn only_an_injected_kill_is_shown_as_a_fault() {
+        let dir = Directory::new();
+        assert!(timeline(&dir).contains("fault: is killed"));
+        dir.put(
+            "trace.log",
+            "2000.000000 s2 stop exits\n2000.000000 s2 kill 1 0 0\n",
+        );
+        let text = timeline(&dir);
+        assert!(text.contains("exits") && !text.contains("killed"), "{text}");
     }
 }

@@ -213,8 +213,14 @@ impl fmt::Display for Explanation {
         let Some(reduced) = &self.reduced else {
             return Ok(());
         };
-        write!(f, "\n\n  reduced   {}", reduced.summary)?;
-        if let Some((zxid, nodes)) = &reduced.start {
+        write!(f, "\n\n  reduced   {reduced}")
+    }
+}
+
+impl fmt::Display for Reduced {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.summary)?;
+        if let Some((zxid, nodes)) = &self.start {
             write!(
                 f,
                 "\n    initial state at zxid {zxid:#x} (unrelated znodes are omitted)"
@@ -226,10 +232,10 @@ impl fmt::Display for Explanation {
                 write!(f, "\n      and {} more", nodes.len() - NODES_MAX)?;
             }
         }
-        for effect in reduced.effects.iter().take(EFFECTS_MAX) {
+        for effect in self.effects.iter().take(EFFECTS_MAX) {
             write!(f, "\n    {}", effect.line())?;
         }
-        match reduced.effects.len().saturating_sub(EFFECTS_MAX) {
+        match self.effects.len().saturating_sub(EFFECTS_MAX) {
             0 => Ok(()),
             more => write!(f, "\n    and {more} more"),
         }

@@ -1,127 +1,111 @@
-//! `events.jsonl`: the events that servers reported.
+//! `events.jsonl`: the events that servers reported. A system may store its own type of event,
+//! which its [`Interpreter`](crate::system::Interpreter) translates to [`Event`].
 
 use serde::{Deserialize, Serialize};
-use std::fmt;
 
 /// An event with its time and origin.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct ServerEvent {
+pub struct ServerEvent<E = Event> {
     /// Nanoseconds since the start of the run.
     pub time: u64,
     pub server: u16,
     /// The number of the process on this server, starting at 1.
     pub process: u32,
     #[serde(flatten)]
-    pub event: Event,
+    pub event: E,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(tag = "event", rename_all = "kebab-case")]
 pub enum Event {
-    /// The process has recovered its state from disk.
-    Recovered {
-        /// The snapshot that recovery started from.
-        snapshot: Zxid,
-        /// The last zxid in the log.
-        last: Zxid,
-        accepted: u32,
-        current: u32,
-        #[serde(alias = "fitness")]
-        condition: DiskCondition,
-    },
     Role(Role),
-    /// The accepted epoch is durable.
-    EpochAccepted {
-        epoch: u32,
-    },
-    /// The current epoch is durable.
-    EpochCurrent {
-        epoch: u32,
-    },
-    /// The latest configuration in the log has changed. A quorum needs a majority of each of these
-    /// voter lists.
-    Members {
-        since: Zxid,
-        majorities: Vec<Vec<u16>>,
-    },
-    /// A quorum follows this leader.
+    /// A quorum follows this leader, whose log ends at the position `last`.
     Established {
         epoch: u32,
-        /// The last zxid in the leader's history.
-        last: Zxid,
+        last: String,
     },
-    Proposed {
-        zxid: Zxid,
-        #[serde(with = "digits")]
-        hash: u32,
-    },
-    /// A log write up to this zxid was submitted to the disk.
-    Logged {
-        zxid: Zxid,
-    },
-    /// The log is durable up to this zxid, and the server acknowledged it to the leader.
-    Acked {
-        zxid: Zxid,
-    },
-    /// A committed transaction was handed to the state machine.
+    /// The committed entry at this position of the log was handed to the state machine.
     Delivered {
-        zxid: Zxid,
-        /// CRC-32 of the transaction's payload.
-        #[serde(with = "digits")]
-        hash: u32,
-    },
-    Applied {
-        zxid: Zxid,
-        /// The digest of the tree and sessions after the transaction.
-        #[serde(with = "digits")]
-        digest: u64,
-    },
-    /// The log was truncated and now ends at this zxid.
-    Truncated {
-        zxid: Zxid,
-    },
-    /// The server installed a snapshot from the leader.
-    SnapshotInstalled {
-        zxid: Zxid,
-        #[serde(with = "digits")]
-        digest: u64,
-    },
-    SnapshotTaken {
-        zxid: Zxid,
-    },
-    SessionExpiring {
-        #[serde(with = "prefixed")]
-        session: u64,
-    },
-    /// A rare code path was executed.
-    Probe {
-        name: String,
+        epoch: u32,
+        position: String,
     },
     /// The process stopped itself.
     Halted {
         reason: String,
     },
-    /// A message from another server. Heartbeats and snapshot chunks are not recorded.
+    /// A message from another server, sent at `sent` nanoseconds.
     Received {
         from: u16,
-        /// Nanoseconds since the start of the run.
         sent: u64,
-        /// The message type, followed by its content.
-        message: String,
+        message: Statement,
     },
     /// A message to another server that had not arrived at the end of the run.
     Lost {
         to: u16,
-        message: String,
+        message: Statement,
     },
-    /// A disk operation failed.
-    DiskFailed {
-        operation: String,
-        error: String,
-    },
-    /// An event of an unknown kind. Servers may add new kinds without a change of the layout
-    /// version.
+    /// An event whose meaning only the system knows.
+    Note(Statement),
+    /// An event of an unknown kind.
     #[serde(other)]
+    Other,
+}
+
+/// The text of an event, with the data by which a timeline selects it.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Statement {
+    pub text: String,
+    pub kind: EntryKind,
+    pub topic: Topic,
+}
+
+impl Statement {
+    pub fn new(kind: EntryKind, text: impl Into<String>) -> Statement {
+        let (text, topic) = (text.into(), Topic::Other);
+        Statement { text, kind, topic }
+    }
+
+    pub fn about(self, topic: Topic) -> Statement {
+        Statement { topic, ..self }
+    }
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum EntryKind {
+    /// An infrequent event, such as a fault or a role change. Preferred in the timeline.
+    #[default]
+    Rare,
+    /// A log line. Included in the timeline if space remains.
+    Logged,
+    /// Occurs for every transaction. Included in the timeline only if the verdict mentions one of
+    /// its identifiers, or if it is one of the last events.
+    Routine,
+    /// Raw network traffic. Never included in the timeline.
+    Traffic,
+    /// Redundant with another event. Shown only in an explicitly requested time window.
+    Repetition,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Topic {
+    /// An injected kill or power loss.
+    Kill,
+    /// A disk rollback.
+    Rollback,
+    /// Any other injected fault.
+    Fault,
+    /// The output of an executable.
+    Output,
+    /// A message that establishes a candidate as the leader.
+    Election,
+    /// A server begins to lead.
+    Leadership,
+    /// A message that allows a server to start serving clients.
+    Activation,
+    #[default]
     Other,
 }
 
@@ -151,175 +135,22 @@ pub enum Role {
     Halted,
 }
 
-/// What recovery found on the disk.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-pub enum DiskCondition {
-    #[serde(rename = "whole")]
-    Intact,
-    Empty,
-    /// Transactions that were durable are missing.
-    #[serde(rename = "damaged")]
-    Corrupt,
-    /// Both epoch records are lost.
-    #[serde(rename = "without_promises", alias = "amnesiac")]
-    EpochsLost,
-}
-
-impl fmt::Display for DiskCondition {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            DiskCondition::Intact => "intact",
-            DiskCondition::Empty => "empty",
-            DiskCondition::Corrupt => "corrupt",
-            DiskCondition::EpochsLost => "has lost its epoch records",
-        })
-    }
-}
-
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default, Serialize, Deserialize)]
-pub struct Zxid(#[serde(with = "prefixed")] pub u64);
-
-impl Zxid {
-    pub fn epoch(self) -> u32 {
-        (self.0 >> 32) as u32
-    }
-}
-
-impl fmt::Display for Zxid {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:#x}", self.0)
-    }
-}
-
-/// Serializes numbers as `0x1f`.
-mod prefixed {
-    use serde::{Deserialize, Deserializer, Serializer, de::Error};
-
-    pub fn serialize<S: Serializer>(number: &u64, to: S) -> Result<S::Ok, S::Error> {
-        to.collect_str(&format_args!("{number:#x}"))
-    }
-
-    pub fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<u64, D::Error> {
-        let text = String::deserialize(from)?;
-        let digits = text.strip_prefix("0x");
-        let number = digits.and_then(|digits| u64::from_str_radix(digits, 16).ok());
-        number.ok_or_else(|| D::Error::custom(format!("expected a number like 0x1f: {text:?}")))
-    }
-}
-
-/// Serializes numbers as fixed-width hexadecimal.
-mod digits {
-    use serde::{Deserialize, Deserializer, Serializer, de::Error};
-    use std::fmt::LowerHex;
-
-    pub fn serialize<T: LowerHex, S: Serializer>(number: &T, to: S) -> Result<S::Ok, S::Error> {
-        let width = 2 * size_of::<T>();
-        to.collect_str(&format_args!("{number:0width$x}"))
-    }
-
-    pub fn deserialize<'de, T, D>(from: D) -> Result<T, D::Error>
-    where
-        T: TryFrom<u64>,
-        D: Deserializer<'de>,
-    {
-        let text = String::deserialize(from)?;
-        let number = u64::from_str_radix(&text, 16).ok();
-        let number = number.and_then(|number| T::try_from(number).ok());
-        number.ok_or_else(|| D::Error::custom(format!("not hexadecimal: {text:?}")))
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// The serialized form must not change: run directories have used it since version 1.
-    #[test]
-    fn event_round_trips_as_one_json_object() {
-        let zxid = Zxid(0x1_0000_0002);
-        let (epoch, leader, digest, hash) = (1, 2, 3, 4);
-        let recovered = Event::Recovered {
-            snapshot: Zxid(0),
-            last: zxid,
-            accepted: 1,
-            current: 1,
-            condition: DiskCondition::EpochsLost,
-        };
-        for (event, text) in [
-            (
-                recovered,
-                r#""recovered","snapshot":"0x0","last":"0x100000002","accepted":1,"current":1,"condition":"without_promises""#,
-            ),
-            (
-                Event::Role(Role::Following { leader, epoch }),
-                r#""role","role":"following","leader":2,"epoch":1"#,
-            ),
-            (Event::Role(Role::Looking), r#""role","role":"looking""#),
-            (
-                Event::EpochAccepted { epoch },
-                r#""epoch-accepted","epoch":1"#,
-            ),
-            (
-                Event::Established { epoch, last: zxid },
-                r#""established","epoch":1,"last":"0x100000002""#,
-            ),
-            (
-                Event::Delivered { zxid, hash },
-                r#""delivered","zxid":"0x100000002","hash":"00000004""#,
-            ),
-            (
-                Event::Applied { zxid, digest },
-                r#""applied","zxid":"0x100000002","digest":"0000000000000003""#,
-            ),
-            (
-                Event::SessionExpiring { session: 31 },
-                r#""session-expiring","session":"0x1f""#,
-            ),
-            (
-                Event::Halted {
-                    reason: "the disk\nis \"gone\"".into(),
-                },
-                r#""halted","reason":"the disk\nis \"gone\"""#,
-            ),
-        ] {
-            let event = ServerEvent {
-                time: 5,
-                server: 1,
-                process: 3,
-                event,
-            };
-            let line = format!(r#"{{"time":5,"server":1,"process":3,"event":{text}}}"#);
-            assert_eq!(serde_json::to_string(&event).unwrap(), line);
-            assert_eq!(serde_json::from_str::<ServerEvent>(&line).unwrap(), event);
-        }
-    }
-
-    #[test]
-    fn old_lines_are_read_and_malformed_lines_are_errors() {
-        let read = |rest: &str| {
-            let line = format!(r#"{{"time":1,"server":1,"process":1,"event":{rest}}}"#);
-            serde_json::from_str::<ServerEvent>(&line).map(|line| line.event)
-        };
-        let old = r#""recovered","snapshot":"0x0","last":"0x0","accepted":0,"current":0,"fitness":"amnesiac""#;
-        assert!(matches!(
-            read(old).unwrap(),
-            Event::Recovered {
-                condition: DiskCondition::EpochsLost,
-                ..
+impl Role {
+    /// Describes the role. `noun` is the system's word for an epoch.
+    pub fn describe(self, noun: &str) -> String {
+        match self {
+            Role::Running => "runs".into(),
+            Role::Recovering => "recovers from disk".into(),
+            Role::Looking => "looks for a leader".into(),
+            Role::Electing { leader } => format!("elects server {leader}"),
+            Role::Leading { epoch } => format!("leads {noun} {epoch}"),
+            Role::Following { leader, epoch } => {
+                format!("follows server {leader} in {noun} {epoch}")
             }
-        ));
-        assert_eq!(read(r#""new","x":1"#).unwrap(), Event::Other);
-        for (rest, reason) in [
-            (r#""role","role":"king""#, "unknown variant `king`"),
-            (r#""role","role":"leading""#, "missing field `epoch`"),
-            (
-                r#""acked","zxid":"7""#,
-                "expected a number like 0x1f: \"7\"",
-            ),
-        ] {
-            let error = read(rest).unwrap_err().to_string();
-            assert!(error.contains(reason), "{error}");
+            Role::Observing { leader, epoch } => {
+                format!("observes server {leader} in {noun} {epoch}")
+            }
+            Role::Halted => "halted".into(),
         }
     }
 }

@@ -3,7 +3,7 @@
 //! | file | content | type |
 //! |---|---|---|
 //! | `version` | the version of this layout | |
-//! | `scenario.toml` | the complete scenario with its plan | [`Cluster`], [`Timing`], [`Phases`]; the rest is known to the simulator only |
+//! | `scenario.toml` | the complete scenario with its plan | [`Cluster`], [`Phases`]; the rest is known to the simulator only |
 //! | `outcome.json` | the outcome, one JSON object | [`Outcome`] |
 //! | `revision` | the commit and a hash of the binary that wrote the directory | |
 //! | `history.jsonl` | what clients observed, in a format that the system under test defines | |
@@ -11,6 +11,7 @@
 //! | `trace.log` | the event log of the simulator, in fixed columns | [`TraceEvent`] |
 //! | `explanation.txt` | only for an invalid history: the violation in detail | |
 //! | `reduced.jsonl` | only for an invalid history: a smaller history with the same violation | |
+//! | `reduced.txt` | that history as text | |
 //! | `inputs.sha256` | only for executables: the hash and the path of each real file that was read | |
 //!
 //! Directories written by older versions remain readable: a new field has a default, a renamed
@@ -21,17 +22,18 @@
 //! an error.
 
 mod event;
+mod evidence;
 mod outcome;
 mod scenario;
 mod trace;
 
-pub use event::{DiskCondition, Event, Role, ServerEvent, Zxid};
+pub use event::{EntryKind, Event, Role, ServerEvent, Statement, Topic};
+pub use evidence::{Citation, Evidence, Source};
 pub use outcome::{
-    ExcusedStop, HALTED, OPERATOR_STOP, Ops, Outcome, SystemFile, Verdict, counted, counts,
-    mask_numbers, parse_stall_record, ratio, seconds, stall_record,
+    ExcusedStop, Ops, Outcome, SystemFile, Verdict, counted, counts, mask_numbers, ratio, seconds,
 };
-pub use scenario::{Cluster, Phases, Timing};
-pub use trace::{TraceDetail, TraceEvent, TraceKind, millionths};
+pub use scenario::{Cluster, Phases};
+pub use trace::{TraceDetail, TraceEvent, TraceKind};
 
 use serde::de::DeserializeOwned;
 use std::fs;
@@ -48,8 +50,9 @@ pub const EVENTS: &str = "events.jsonl";
 pub const TRACE: &str = "trace.log";
 pub const EXPLANATION: &str = "explanation.txt";
 pub const REDUCED: &str = "reduced.jsonl";
+pub const REDUCED_TEXT: &str = "reduced.txt";
 pub const INPUTS: &str = "inputs.sha256";
-pub const FILES: [&str; 10] = [
+pub const FILES: [&str; 11] = [
     VERSION_FILE,
     SCENARIO,
     OUTCOME,
@@ -59,6 +62,7 @@ pub const FILES: [&str; 10] = [
     TRACE,
     EXPLANATION,
     REDUCED,
+    REDUCED_TEXT,
     INPUTS,
 ];
 
@@ -147,7 +151,7 @@ impl RunDir {
     }
 
     /// Reads the events that servers reported, one per line.
-    pub fn events(&self) -> Result<Vec<ServerEvent>, Error> {
+    pub fn events<E: DeserializeOwned>(&self) -> Result<Vec<ServerEvent<E>>, Error> {
         self.file(EVENTS)?.parse_lines(|line| {
             serde_json::from_str(line).map_err(|error| without_position(&error))
         })
@@ -162,9 +166,9 @@ impl RunDir {
         Ok(lines.into_iter().flatten().collect())
     }
 
-    /// Returns the checker's explanation if the history is invalid.
-    pub fn explanation(&self) -> Option<String> {
-        let file = self.file(EXPLANATION).ok()?;
+    /// Returns the text of a file that not every directory has.
+    pub fn optional_text(&self, name: &str) -> Option<String> {
+        let file = self.file(name).ok()?;
         Some(String::from_utf8_lossy(&file.bytes).into_owned())
     }
 }

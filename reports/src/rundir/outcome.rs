@@ -2,7 +2,7 @@
 //!
 //! Every field except `cpu_ns` and `checker_ns` is a function of the scenario.
 
-use super::millionths;
+use super::{Citation, Evidence, Source};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::fmt;
@@ -13,11 +13,11 @@ pub enum Verdict {
     /// Every property and invariant held.
     Valid,
     Invalid {
-        /// The property (`P1` to `P20`), the invariant by its TLA+ name, `panic`, or `liveness`.
+        /// The name of the property or invariant, or `panic`.
         property: String,
         /// The records or events that show the violation; for a panic its message.
-        #[serde(default)]
-        records: Vec<String>,
+        #[serde(flatten, with = "super::evidence")]
+        records: Vec<Evidence>,
         /// Source location of a panic.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         place: Option<String>,
@@ -29,7 +29,7 @@ pub enum Verdict {
 }
 
 impl Verdict {
-    pub fn invalid(property: impl Into<String>, records: Vec<String>) -> Verdict {
+    pub fn invalid(property: impl Into<String>, records: Vec<Evidence>) -> Verdict {
         Verdict::Invalid {
             property: property.into(),
             records,
@@ -55,8 +55,7 @@ impl Verdict {
     }
 
     /// Returns a signature that groups failures which are probably the same bug. For a violation,
-    /// it consists of the property and either the panic location or the first record. Numbers in
-    /// the record are masked.
+    /// it consists of the property and either the panic location or the cause in the first record.
     pub fn signature(&self) -> String {
         match self {
             Verdict::Valid => "valid".into(),
@@ -65,14 +64,10 @@ impl Verdict {
                 records,
                 place,
             } => match place {
-                // Ignore which host's task panicked.
-                Some(place) => {
-                    let location = place.split(" (").next().unwrap_or_default();
-                    format!("{property} at {location}")
-                }
+                Some(place) => format!("{property} at {place}"),
                 None => {
-                    let first = records.first().map_or("", String::as_str);
-                    format!("{property}: {}", mask_numbers(first))
+                    let first = records.first().map(Evidence::signature);
+                    format!("{property}: {}", first.unwrap_or_default())
                 }
             },
             Verdict::Unknown { why } => format!("unknown: {}", mask_numbers(why)),
@@ -103,25 +98,6 @@ impl fmt::Display for Verdict {
             Verdict::Unknown { why } | Verdict::Vacuous { why } => write!(f, "{name}: {why}"),
         }
     }
-}
-
-/// Separates a server's status from the reason for which its previous process halted.
-pub const HALTED: &str = "; halted before: ";
-
-/// The text in `trace.log` that marks a stop by the operator. A crash that is logged for the same
-/// host and time is that deliberate stop.
-pub const OPERATOR_STOP: &str = "is stopped by the operator";
-
-const STALL: &str = "the stall began at ";
-
-/// Formats the record of a liveness failure that says when progress stopped.
-pub fn stall_record(ns: u64) -> String {
-    format!("{STALL}{} s", crate::timeline::seconds(ns))
-}
-
-/// Returns the time in a [`stall_record`], in nanoseconds.
-pub fn parse_stall_record(record: &str) -> Option<u64> {
-    millionths(record.strip_prefix(STALL)?.strip_suffix(" s")?)?.checked_mul(1000)
 }
 
 /// Formats a time or a duration as `1.250 s`.
@@ -229,6 +205,9 @@ pub struct Outcome {
     /// The part of `crashes` that was deliberate: stops by the operator, and exits after SIGTERM.
     #[serde(default)]
     pub stops: u64,
+    /// The part of `crashes` in which a server stopped itself after an error.
+    #[serde(default)]
+    pub halts: u64,
     /// Restarts after which the server recovered its state from disk.
     pub recoveries: u64,
     /// Injected faults, by kind.
@@ -300,32 +279,43 @@ impl Outcome {
         serde_json::to_string(self).expect("an outcome always serializes")
     }
 
-    /// The records that show a violation.
-    pub fn records(&self) -> &[String] {
+    /// The evidence as sentences.
+    pub fn records(&self) -> Vec<String> {
+        self.evidence().iter().map(Evidence::to_string).collect()
+    }
+
+    /// The evidence for a violation.
+    pub fn evidence(&self) -> &[Evidence] {
         match &self.verdict {
             Verdict::Invalid { records, .. } => records,
             Verdict::Valid | Verdict::Unknown { .. } | Verdict::Vacuous { .. } => &[],
         }
     }
 
-    /// Returns what the system under test calls a leader's term: "epoch" or "term".
-    pub fn epoch_noun(&self) -> &'static str {
-        if self.system.is_some() {
-            "term"
-        } else {
-            "epoch"
-        }
+    pub fn citations(&self) -> impl Iterator<Item = Citation> {
+        self.evidence().iter().filter_map(|it| it.cites)
     }
 
-    /// Formats the numbers of commits, elections, crashes, stops and restarts.
+    /// For a liveness failure, when the stall began, in nanoseconds.
+    pub fn stall_ns(&self) -> Option<u64> {
+        Some(self.citations().find(|it| it.source == Source::Stall)?.time)
+    }
+
+    /// Formats the numbers of commits, elections, kills, halts, stops and restarts.
     pub fn totals(&self) -> String {
         let (elections, stops) = (self.elections, self.stops);
-        let crashes = self.crashes.saturating_sub(stops);
+        let kills = self
+            .crashes
+            .saturating_sub(stops)
+            .saturating_sub(self.halts);
         // An executable reports elections only if its system file has a pattern for them.
         let mut text = match (&self.system, elections) {
-            (Some(_), 0) => format!("crashes {crashes}"),
-            _ => format!("elections {elections}, crashes {crashes}"),
+            (Some(_), 0) => format!("injected kills {kills}"),
+            _ => format!("elections {elections}, injected kills {kills}"),
         };
+        if self.halts > 0 {
+            text += &format!(", halts {}", self.halts);
+        }
         match (&self.system, stops) {
             (_, 0) => {}
             (Some(_), _) => text += &format!(", stops by SIGTERM {stops}"),
@@ -342,10 +332,11 @@ impl Outcome {
     pub fn print(&self, replay: &str) -> String {
         let mut out = String::new();
         let mut line = |name: &str, text: &str| out += &format!("{name:<10} {text}\n");
-        if self.records().iter().any(|it| it.starts_with("process ")) {
+        let sources = || self.citations().map(|it| it.source);
+        if sources().any(|it| matches!(it, Source::Client { .. })) {
             line("legend", "process N is a client, as in Jepsen");
         }
-        if self.records().iter().any(|it| it.contains(" (start ")) {
+        if sources().any(|it| matches!(it, Source::Server { process, .. } if process.is_some())) {
             line(
                 "legend",
                 "(start N) after a server id is a counter that increases when that server restarts",
@@ -382,7 +373,7 @@ impl Outcome {
         if self.ops != Ops::default() && self.system.is_none() {
             line(
                 "",
-                "Failed operations are expected: clients provoke errors such as NoNode and BadVersion.",
+                "Failed operations are expected: clients provoke errors deliberately.",
             );
             line(
                 "",

@@ -10,7 +10,7 @@ pub struct Cluster {
     pub voters: u16,
     /// The number of observers, from 0 to 9.
     pub observers: u16,
-    /// Machines that are initially stopped and belong to no ensemble; 0 to 9.
+    /// Machines that are initially stopped and belong to no cluster; 0 to 9.
     #[serde(default)]
     pub spares: u16,
 }
@@ -47,30 +47,6 @@ impl Cluster {
     pub fn tolerated(&self) -> u16 {
         self.voters.saturating_sub(1) / 2
     }
-}
-
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct Timing {
-    /// `tickTime`.
-    pub tick_ms: u64,
-    /// `initLimit`, in ticks.
-    pub init_limit: u64,
-    /// `syncLimit`, in ticks.
-    pub sync_limit: u64,
-    /// The session timeout that clients request.
-    pub session_timeout_ms: u64,
-    /// How long a candidate with a quorum of votes waits for a better vote.
-    pub finalize_wait_ms: u64,
-    /// Initial interval between election notifications.
-    pub notify_wait_ms_min: u64,
-    /// Maximum interval between election notifications.
-    pub notify_wait_ms_max: u64,
-    /// Delay before a server that halted itself is restarted.
-    pub restart_ms: u64,
-    /// Maximum CPU time that a server spends loading its data at startup. It is unresponsive
-    /// meanwhile.
-    #[serde(default)]
-    pub recovery_ms_max: u64,
 }
 
 /// The phases of a run, in virtual time.

@@ -22,6 +22,11 @@ pub enum TraceDetail {
     /// The meaning of the numbers depends on the [`TraceKind`].
     Numbers([u64; 3]),
     Text(String),
+    /// A change of the link to the host with this number. Server N is host N.
+    Link {
+        to: u16,
+        change: String,
+    },
 }
 
 impl TraceEvent {
@@ -46,8 +51,9 @@ pub enum TraceKind {
     Start,
     /// The process exited. Number of the process.
     Exit,
-    /// The process was killed. Number of the process.
-    Crash,
+    /// The simulator killed the process. Number of the process.
+    #[serde(alias = "crash")]
+    Kill,
     /// The machine lost power. Number of the process.
     #[serde(rename = "power-cut")]
     PowerLoss,
@@ -77,12 +83,24 @@ pub enum TraceKind {
     /// A disk operation completed. Token, sequence number of the operation on this disk, 0 or the
     /// error.
     Disk,
-    /// A disk fault began or ended.
+    /// A disk fault began.
     DiskFault,
     Clock,
     /// An event that an invariant, the nemesis or a client has logged, as opposed to an event of
     /// the simulated hosts, network or disks.
     Note,
+    /// The description of an injected fault.
+    Fault,
+    /// A fault ended, or a setting changed that is not a fault in itself.
+    Adjust,
+    /// A disk was rolled back to an earlier state.
+    Rollback,
+    /// Unsynced changes were lost.
+    Loss,
+    /// A line that an executable printed.
+    Output,
+    /// Why a process ends, if no fault kills it. A `Kill` at the same time only cleans up.
+    Stop,
 }
 
 impl fmt::Display for TraceKind {
@@ -97,6 +115,7 @@ impl fmt::Display for TraceEvent {
         write!(f, "{ms:>9}.{ns:06}  {:<10}  {:<10}  ", self.host, self.kind)?;
         match &self.detail {
             TraceDetail::Numbers([a, b, c]) => write!(f, "{a} {b} {c}"),
+            TraceDetail::Link { to, change } => write!(f, "{to} {change}"),
             // An event must fit on one line.
             TraceDetail::Text(text) => write!(f, "{}", text.replace(char::is_control, " ")),
         }
@@ -118,22 +137,32 @@ impl FromStr for TraceEvent {
         };
         let numbers: Option<Vec<u64>> = rest.split_whitespace().map(|n| n.parse().ok()).collect();
         let numbers = numbers.and_then(|numbers| numbers.try_into().ok());
+        let time = millionths(time).ok_or_else(|| format!("invalid time: {time:?}"))?;
+        let kind = TraceKind::deserialize(kind.into_deserializer())
+            .map_err(|error: Error| error.to_string())?;
+        let detail = if let Some(numbers) = numbers {
+            TraceDetail::Numbers(numbers)
+        } else if kind == TraceKind::Network
+            && let Some((to, change)) = rest.trim_start().split_once(' ')
+            && let Ok(to) = to.parse()
+        {
+            let change = change.into();
+            TraceDetail::Link { to, change }
+        } else {
+            TraceDetail::Text(rest.trim_start().into())
+        };
         Ok(TraceEvent {
-            time: millionths(time).ok_or_else(|| format!("invalid time: {time:?}"))?,
+            time,
             host: host.into(),
-            kind: TraceKind::deserialize(kind.into_deserializer())
-                .map_err(|error: Error| error.to_string())?,
-            detail: numbers.map_or_else(
-                || TraceDetail::Text(rest.trim_start().into()),
-                TraceDetail::Numbers,
-            ),
+            kind,
+            detail,
         })
     }
 }
 
 /// Parses a decimal such as `12.000345` into millionths: nanoseconds if the text is in
 /// milliseconds, and microseconds if it is in seconds.
-pub fn millionths(text: &str) -> Option<u64> {
+fn millionths(text: &str) -> Option<u64> {
     let (whole, part) = text.split_once('.')?;
     let digits = part.len() == 6 && part.bytes().all(|byte| byte.is_ascii_digit());
     let part: u64 = digits.then(|| part.parse().ok())??;
@@ -169,6 +198,12 @@ mod tests {
             assert_eq!(event(detail.clone()).to_string(), line);
             assert_eq!(line.parse(), Ok(event(detail)));
         }
+        let (to, change) = (3, "delay 5 ns".into());
+        let link = TraceEvent {
+            kind: TraceKind::Network,
+            ..event(TraceDetail::Link { to, change })
+        };
+        assert_eq!(link.to_string().parse(), Ok(link));
         let logged = event(TraceDetail::Text("first\nsecond".into()));
         assert!(logged.to_string().ends_with("first second"));
         for line in [

@@ -2,7 +2,7 @@
 //! (`ANTITHESIS_SDK_LOCAL_OUTPUT`): one JSON object per line.
 
 use crate::history::shortened;
-use gamekeeper_reports::rundir::{Outcome, Verdict};
+use gamekeeper_reports::rundir::{Evidence, Outcome, Verdict};
 use serde::Deserialize;
 use serde_json::Value;
 use std::collections::BTreeMap;
@@ -50,7 +50,11 @@ pub struct Assertions(BTreeMap<String, u64>);
 impl Assertions {
     /// Records a line. Returns `Ok(false)` if the line is not an assertion. If the assertion fails,
     /// returns the verdict as an error. `origin` is the first record of that verdict.
-    pub fn record(&mut self, line: &str, origin: impl FnOnce() -> String) -> Result<bool, Verdict> {
+    pub fn record(
+        &mut self,
+        line: &str,
+        origin: impl FnOnce() -> Evidence,
+    ) -> Result<bool, Verdict> {
         if !line.contains("\"antithesis_assert\"") {
             return Ok(false);
         }
@@ -59,7 +63,7 @@ impl Assertions {
             Err(error) => {
                 return Err(Verdict::invalid(
                     "malformed assertion",
-                    vec![error.to_string(), shortened(line)],
+                    vec![error.to_string().into(), shortened(line).into()],
                 ));
             }
         };
@@ -82,10 +86,14 @@ impl Assertions {
                 .as_str()
                 .map(|file| format!("at {file}:{}", location["begin_line"]));
             let details = (!details.is_null()).then(|| shortened(&format!("details: {details}")));
-            let records = [Some(origin()), place, details]
-                .into_iter()
-                .flatten()
-                .collect();
+            let records = [
+                Some(origin()),
+                place.map(Evidence::from),
+                details.map(Evidence::from),
+            ]
+            .into_iter()
+            .flatten()
+            .collect();
             return Err(Verdict::invalid(format!("assertion `{message}`"), records));
         }
         if must_hit {

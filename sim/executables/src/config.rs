@@ -324,7 +324,7 @@ impl Config {
 
     /// Returns the name of the first known finding that matches the failure of a run.
     pub fn known_finding(&self, outcome: &Outcome) -> Option<String> {
-        let records = outcome.records().iter().map(|record| format!(" {record}"));
+        let records = outcome.evidence().iter().map(|record| format!(" {record}"));
         let text = format!("{}{}", outcome.verdict, records.collect::<String>());
         let found = self
             .known

@@ -3,11 +3,10 @@
 use crate::config::Config;
 use gamekeeper_linearizability::formats::{self, Format, ModelName};
 use gamekeeper_linearizability::{Budget, Verdict as Checked};
-use gamekeeper_reports::rundir::{Error, File, Ops, Verdict};
+use gamekeeper_reports::rundir::{Error, Evidence, File, Ops, Verdict};
 use gamekeeper_reports::system::{
     ClientRecord, Completion, Generic, Interpreter, Meaning, RecordKind,
 };
-use gamekeeper_reports::timeline::seconds;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
@@ -142,7 +141,7 @@ impl History {
         let malformed = |what: &str, line: &str| {
             Verdict::invalid(
                 "malformed history",
-                vec![format!("{host} {what}"), shortened(line)],
+                vec![format!("{host} {what}").into(), shortened(line).into()],
             )
         };
         let (mut others, mut invoked) = (Vec::new(), BTreeSet::new());
@@ -235,14 +234,8 @@ impl History {
     }
 
     /// Cites a line of the history in a verdict.
-    pub fn cite(&self, index: usize) -> String {
-        let record = self.events[index].record();
-        format!(
-            "process {} at {} s: {}",
-            record.process,
-            seconds(record.time),
-            record.text
-        )
+    pub fn cite(&self, index: usize) -> Evidence {
+        Evidence::record(index, &self.events[index].record())
     }
 
     pub fn to_json_lines(&self) -> Vec<u8> {
@@ -299,7 +292,7 @@ impl History {
             Err(error) => {
                 return Verdict::invalid(
                     "malformed history",
-                    vec![format!("history.jsonl: {error}")],
+                    vec![format!("history.jsonl: {error}").into()],
                 );
             }
         };
@@ -321,17 +314,9 @@ impl History {
                     .filter_map(|((line, _), _)| self.completion_of(*line))
                     .collect();
                 cited.sort_unstable();
-                let cite = |index: usize| {
-                    let record = self.events[index].record();
-                    format!(
-                        "process {} at {} s: {}",
-                        record.process,
-                        seconds(record.time),
-                        record.text
-                    )
-                };
+                let cite = |index: usize| self.cite(index);
                 let first = format!("no order of the operations is valid for a {}", report.model);
-                let records = [first, shortened(&violation.reason)]
+                let records = [first.into(), shortened(&violation.reason).into()]
                     .into_iter()
                     .chain(cited.into_iter().map(cite));
                 Verdict::invalid("linearizability", records.collect())

@@ -6,6 +6,7 @@ use crate::image::Image;
 use crate::inputs::Inputs;
 use crate::kernel::{Event, Kernel, Segments, SyscallFilter, TimeWait, Unimplemented};
 use gamekeeper_io::simulated::mix;
+use gamekeeper_reports::rundir::TraceKind;
 use gamekeeper_runner::plan::CrashPoint;
 use gamekeeper_runner::scenario::Latency;
 use gamekeeper_runtime::Runtime;
@@ -238,12 +239,18 @@ impl Machine {
         let distinct = losses.iter().filter_map(|loss| counts.remove_entry(loss));
         for (loss, count) in distinct.skip(omitted) {
             match count {
-                1 => self.log(format_args!("loses {loss}")),
-                _ => self.log(format_args!("loses {loss} ({count} times)")),
+                1 => self.log_as(TraceKind::Loss, format_args!("loses {loss}")),
+                _ => self.log_as(
+                    TraceKind::Loss,
+                    format_args!("loses {loss} ({count} times)"),
+                ),
             }
         }
         if omitted > 0 {
-            self.log(format_args!("loses {omitted} more unsynced changes"));
+            self.log_as(
+                TraceKind::Loss,
+                format_args!("loses {omitted} more unsynced changes"),
+            );
         }
     }
 
@@ -336,7 +343,7 @@ impl Machine {
         );
         if is_armed && self.disk().has_unsynced_changes() {
             self.crash_point.set(None);
-            self.log(format_args!("fault: a power cut follows, because the server sent data while its disk had unsynced changes"));
+            self.log_as(TraceKind::Fault, format_args!("a power cut follows, because the server sent data while its disk had unsynced changes"));
             self.report(Event::CrashPoint(
                 self.chance
                     .borrow_mut()
@@ -402,7 +409,11 @@ impl Machine {
 
     /// Adds a line to the timeline.
     pub fn log(&self, text: fmt::Arguments<'_>) {
-        self.shared.world.log_line(self.host, text);
+        self.log_as(TraceKind::Note, text);
+    }
+
+    pub fn log_as(&self, kind: TraceKind, text: fmt::Arguments<'_>) {
+        self.shared.world.log_line(self.host, kind, text);
     }
 
     pub fn record_call(&self, thread: i32, number: u64, result: i64) {

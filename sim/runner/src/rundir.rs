@@ -5,7 +5,7 @@ use crate::scenario::Scenario;
 use crate::{Run, System};
 use gamekeeper_reports::rundir::{
     self as files, EVENTS, EXPLANATION, Error, FILES, HISTORY, INPUTS, OUTCOME, Outcome, REDUCED,
-    RunDir, SCENARIO, TRACE, VERSION, VERSION_FILE, Verdict,
+    REDUCED_TEXT, RunDir, SCENARIO, TRACE, VERSION, VERSION_FILE, Verdict,
 };
 use std::fs;
 use std::io;
@@ -43,7 +43,7 @@ pub fn read<S: System>(system: &S, dir: &Path) -> Result<Recorded<S::Settings>, 
         revision: dir.revision(),
     };
     system.interpreter().history(&dir.file(HISTORY)?)?;
-    dir.events()?;
+    system.interpreter().events(&dir)?;
     dir.trace()?;
     Ok(recorded)
 }
@@ -180,9 +180,19 @@ fn explain(system: &impl System, dir: &Path, run: &Run) -> Result<Vec<PathBuf>, 
         Verdict::Invalid { .. } => system.explain(run),
         Verdict::Valid | Verdict::Unknown { .. } | Verdict::Vacuous { .. } => None,
     };
-    let (text, reduced) = why.map_or((None, None), |why| (Some(why.text.into()), why.reduced));
+    let [text, reduced, reduced_text] = why.map_or_else(Default::default, |why| {
+        [
+            Some(why.text.into_bytes()),
+            why.reduced,
+            why.reduced_text.map(String::into_bytes),
+        ]
+    });
     let mut written = Vec::new();
-    for (name, bytes) in [(EXPLANATION, text), (REDUCED, reduced)] {
+    for (name, bytes) in [
+        (EXPLANATION, text),
+        (REDUCED, reduced),
+        (REDUCED_TEXT, reduced_text),
+    ] {
         let path = dir.join(name);
         match &bytes {
             Some(bytes) => fs::write(&path, bytes).map_err(|error| Error::file(&path, error)),

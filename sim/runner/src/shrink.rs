@@ -11,7 +11,7 @@
 use crate::System;
 use crate::plan::Fault;
 use crate::scenario::{Scenario, ScenarioFile};
-use gamekeeper_reports::rundir::{HALTED, Verdict, mask_numbers};
+use gamekeeper_reports::rundir::Verdict;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::collections::BTreeSet;
@@ -92,19 +92,13 @@ impl FailureMode {
                 // servers halted.
                 property: match property.as_str() {
                     "liveness" => {
-                        let halts = records
-                            .iter()
-                            .filter_map(|record| record.split_once(HALTED));
                         let reasons: BTreeSet<_> =
-                            halts.map(|(_, why)| mask_numbers(why)).collect();
+                            records.iter().flat_map(|it| &it.cause).collect();
                         format!("{} {reasons:?}", verdict.signature())
                     }
                     _ => property.clone(),
                 },
-                // Strip the task name, which follows the location in parentheses, because the same
-                // panic may occur on another server.
-                place: (place.as_deref())
-                    .map(|place| place.split(" (").next().unwrap_or_default().to_string()),
+                place: place.clone(),
             }),
             Verdict::Unknown { .. } => Some(FailureMode {
                 property: verdict.name().into(),
@@ -267,6 +261,7 @@ pub fn to_file<S: Serialize + DeserializeOwned>(shrunk: &Shrunk<S>, origin: &str
 mod tests {
     use super::*;
     use crate::testing::TestSystem;
+    use gamekeeper_reports::rundir::Evidence;
 
     fn invalid(property: &str, record: &str) -> Verdict {
         Verdict::invalid(property, vec![record.into()])
@@ -274,14 +269,16 @@ mod tests {
 
     #[test]
     fn panics_at_the_same_source_location_are_the_same_failure() {
-        let at = |place: &str| Verdict::Invalid {
-            property: "panic".into(),
-            records: vec![],
-            place: Some(place.into()),
+        let failure = |location: &str, task: &str| {
+            FailureMode::of(&crate::panicked(gamekeeper_world::Panic {
+                message: String::new(),
+                location: location.into(),
+                task: task.into(),
+                origin: None,
+            }))
         };
-        let failure = |place| FailureMode::of(&at(place));
-        assert_eq!(failure("zab.rs:3:9 (s1)"), failure("zab.rs:3:9 (s2)"));
-        assert_ne!(failure("zab.rs:3:9 (s1)"), failure("zab.rs:4:9 (s1)"));
+        assert_eq!(failure("zab.rs:3:9", "s1"), failure("zab.rs:3:9", "s2"));
+        assert_ne!(failure("zab.rs:3:9", "s1"), failure("zab.rs:4:9", "s1"));
     }
 
     #[test]
@@ -295,7 +292,7 @@ mod tests {
             "liveness",
             vec![
                 "no write was committed within 60000 ms".into(),
-                format!("server 1 (start 9): not running{HALTED}no space"),
+                Evidence::from("server 1 (start 9): not running").with_cause("no space"),
             ],
         );
         assert_ne!(FailureMode::of(&no_write), FailureMode::of(&halted));

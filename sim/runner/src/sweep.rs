@@ -271,7 +271,7 @@ fn coverage<S>(scenario: &Scenario<S>, outcome: &Outcome) -> Vec<String> {
     let recovered = outcome.crashes > 0 && outcome.recoveries > 0;
     let all = [
         ("leader change", outcome.elections > 1),
-        ("crash and recovery", recovered),
+        ("restart and recovery", recovered),
         ("partition", injected(Family::Partition)),
         ("disk fault", injected(Family::Disk)),
     ];
@@ -307,6 +307,7 @@ pub fn run_again<S: System>(system: &S, scenario: &Scenario<S::Settings>, first:
             format!("the verdict of the first run was {before}"),
             format!("the verdict of the replay was {now}"),
         ]);
+        let records = records.into_iter().map(Into::into).collect();
         again.outcome.verdict = Verdict::invalid(DETERMINISM, records);
         again.outcome.known = None;
     }

@@ -3,7 +3,7 @@
 use crate::plan::{CrashPoint, PlannedFault, generate};
 use crate::scenario::{Problems, Scenario, binary_name};
 use crate::shrink::Shrinker;
-use gamekeeper_reports::rundir::{Cluster, Outcome, Verdict};
+use gamekeeper_reports::rundir::{Cluster, Evidence, Outcome, Verdict};
 use gamekeeper_reports::system::{Generic, Interpreter};
 use gamekeeper_world::Panic;
 use serde::Serialize;
@@ -180,18 +180,23 @@ pub struct Explanation {
     pub text: String,
     /// A smaller history with the same violation, in the checker's format, if one was found.
     pub reduced: Option<Vec<u8>>,
+    /// That history as text.
+    pub reduced_text: Option<String>,
 }
 
 /// The verdict of a run that ended with a panic.
 pub fn panicked(panic: Panic) -> Verdict {
-    let place = if panic.task.is_empty() {
-        panic.location
-    } else {
-        format!("{} ({})", panic.location, panic.task)
+    let message = Evidence {
+        cites: panic.origin,
+        ..format!("panics: {}", panic.message).into()
     };
+    let mut records = vec![message];
+    if !panic.task.is_empty() {
+        records.push(format!("task: {}", panic.task).into());
+    }
     Verdict::Invalid {
         property: "panic".into(),
-        records: vec![panic.message],
-        place: Some(place),
+        records,
+        place: Some(panic.location),
     }
 }

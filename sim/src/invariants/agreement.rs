@@ -24,8 +24,8 @@ impl Invariant for Agreement {
         }
         Err(violation!(
             "Agreement",
-            "{by} delivered zxid {zxid} with content {hash:08x}",
-            "{first} had delivered it with content {first_hash:08x}",
+            by => "delivered zxid {zxid} with content {hash:08x}",
+            first => "had delivered it with content {first_hash:08x}",
         ))
     }
 }

@@ -106,7 +106,7 @@ impl Invariant for Invariants {
         if let Event::Probe(probe) = event
             && PROTOCOL_ERRORS.contains(probe)
         {
-            return Err(violation!("Protocol", "{by}: {probe}"));
+            return Err(violation!("Protocol", by => "reports: {probe}"));
         }
         self.quorums.observe(by, event)?;
         // Only the first violation is reported, so the order matters. `Agreement` comes early,

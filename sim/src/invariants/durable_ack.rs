@@ -63,8 +63,8 @@ impl Invariant for DurableAck {
             DiskCondition::Empty => {
                 return Err(violation!(
                     "DurableAck",
-                    "{when} acknowledged zxid {acked} as durable",
-                    "{by} found an empty disk",
+                    when => "acknowledged zxid {acked} as durable",
+                    by => "found an empty disk",
                 ));
             }
             // The server knows that it has lost data.
@@ -76,8 +76,8 @@ impl Invariant for DurableAck {
         match self.delivered.last_of(Zxid(last.0 + 1)..=acked) {
             Some(lost) => Err(violation!(
                 "DurableAck",
-                "{when} acknowledged everything up to zxid {acked} as durable",
-                "{by} recovered a log that ends at zxid {last} and reports no corruption",
+                when => "acknowledged everything up to zxid {acked} as durable",
+                by => "recovered a log that ends at zxid {last} and reports no corruption",
                 "zxid {lost} was delivered and is missing",
             )),
             None => Ok(()),

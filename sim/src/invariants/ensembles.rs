@@ -161,7 +161,7 @@ impl Ensembles {
             {
                 return Err(violation!(
                     "SingleEnsemble",
-                    "{by} leads ensemble {id}, which is not the ensemble that clients use"
+                    by => "leads ensemble {id}, which is not the ensemble that clients use"
                 ));
             }
             Event::Configuration(configuration) => Some(configuration.ensemble),
@@ -176,7 +176,7 @@ impl Ensembles {
         };
         Err(violation!(
             "EnsembleIsolation",
-            "{by} of ensemble {id} accepted data from ensemble {other}",
+            by => "of ensemble {id} accepted data from ensemble {other}",
             "{event:?}"
         ))
     }

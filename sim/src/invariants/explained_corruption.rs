@@ -41,7 +41,7 @@ impl Invariant for ExplainedCorruption {
         }
         Err(violation!(
             "ExplainedCorruption",
-            "{by} recovered a log up to zxid {last} and reports corruption: \
+            by => "recovered a log up to zxid {last} and reports corruption: \
              {what}",
             "no fault has corrupted the disk of server {server}",
         ))

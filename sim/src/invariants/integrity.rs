@@ -29,7 +29,7 @@ impl Invariant for Integrity {
         }
         Err(violation!(
             "Integrity",
-            "{by} delivered zxid {zxid} with content {hash:08x}, which was never proposed",
+            by => "delivered zxid {zxid} with content {hash:08x}, which was never proposed",
         ))
     }
 }

@@ -27,8 +27,8 @@ impl Invariant for Leadership {
         }
         Err(violation!(
             "Leadership1",
-            "{first} was established as leader of epoch {epoch}",
-            "{by} was established as leader of epoch {epoch} too",
+            first => "was established as leader of epoch {epoch}",
+            by => "was established as leader of epoch {epoch} too",
         ))
     }
 }

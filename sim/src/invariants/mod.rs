@@ -11,10 +11,13 @@
 //! restarted server delivers its log again.
 
 /// Builds a [`Violation`] from the name of the invariant and one format string per record.
+/// `by => "text"` cites the event of an [`EventSource`].
 macro_rules! violation {
-    ($invariant:literal, $($record:literal),+ $(,)?) => {
-        Violation::new($invariant, vec![$(format!($record)),+])
+    ($invariant:literal, $($($by:ident =>)? $text:literal),+ $(,)?) => {
+        Violation::new($invariant, vec![$(violation!(@record $($by)? $text)),+])
     };
+    (@record $by:ident $text:literal) => { $by.cite(format!($text)) };
+    (@record $text:literal) => { format!($text).into() };
 }
 
 pub mod agreement;
@@ -37,8 +40,7 @@ pub mod zxid_map;
 use configuration::Configuration;
 use gamekeeper_core::base::event::DiskCondition;
 use gamekeeper_core::base::{Epoch, Event, ServerId, Zxid};
-use gamekeeper_reports::timeline::seconds;
-use std::fmt;
+use gamekeeper_reports::rundir::{Evidence, Source};
 
 /// The process that reports an event, and when.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -50,10 +52,11 @@ pub struct EventSource {
     pub process: u32,
 }
 
-impl fmt::Display for EventSource {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (time, server, process) = (seconds(self.at_ns), self.server, self.process);
-        write!(f, "at {time} s server {server} (start {process})")
+impl EventSource {
+    /// Cites the event. `what` is a sentence without its subject, the server.
+    pub fn cite(self, what: impl Into<Evidence>) -> Evidence {
+        let (id, process) = (self.server.0, Some(self.process));
+        Evidence::at(self.at_ns, Source::Server { id, process }, what)
     }
 }
 
@@ -62,13 +65,13 @@ impl fmt::Display for EventSource {
 pub struct Violation {
     pub invariant: &'static str,
     /// The events that show the violation.
-    pub records: Vec<String>,
+    pub records: Vec<Evidence>,
     /// The transaction concerned, which reports describe.
     pub transaction: Option<Zxid>,
 }
 
 impl Violation {
-    pub fn new(invariant: &'static str, records: Vec<String>) -> Violation {
+    pub fn new(invariant: &'static str, records: Vec<Evidence>) -> Violation {
         Violation {
             invariant,
             records,

@@ -46,15 +46,15 @@ impl Monotonic {
                 let earlier = before.by;
                 return Err(violation!(
                     "MonotonicEpochs",
-                    "{earlier} had {what} epoch {was} on its disk",
-                    "{by} has {what} epoch {is}",
+                    earlier => "had {what} epoch {was} on its disk",
+                    by => "has {what} epoch {is}",
                 ));
             }
         }
         if current > accepted {
             return Err(violation!(
                 "MonotonicEpochs",
-                "{by} has current epoch {current}, greater than its accepted epoch {accepted}",
+                by => "has current epoch {current}, greater than its accepted epoch {accepted}",
             ));
         }
         Ok(())

@@ -58,8 +58,8 @@ fn skipped(from: Zxid, one: (Zxid, EventSource), other: (Zxid, EventSource)) -> 
     };
     violation!(
         "PrefixConsistency",
-        "{wrong} skipped zxid {missing}: it delivered {to} directly after {from}",
-        "{right} delivered zxid {missing}",
+        wrong => "skipped zxid {missing}: it delivered {to} directly after {from}",
+        right => "delivered zxid {missing}",
     )
 }
 

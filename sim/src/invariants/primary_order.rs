@@ -28,14 +28,14 @@ impl Invariant for PrimaryOrder {
         if (proposer.server, proposer.process) != (by.server, by.process) {
             return Err(violation!(
                 "LocalPrimaryOrder",
-                "{proposer} proposed in epoch {epoch}",
-                "{by} proposed zxid {zxid} in the same epoch",
+                proposer => "proposed in epoch {epoch}",
+                by => "proposed zxid {zxid} in the same epoch",
             ));
         }
         if zxid.counter() != *counter + 1 {
             return Err(violation!(
                 "LocalPrimaryOrder",
-                "{by} proposed zxid {zxid} directly after counter {counter} of its epoch",
+                by => "proposed zxid {zxid} directly after counter {counter} of its epoch",
             ));
         }
         *counter += 1;
@@ -48,9 +48,9 @@ impl Invariant for PrimaryOrder {
         match earlier {
             Some((_, (zxid, first))) if *zxid > last => Err(violation!(
                 "PrimaryIntegrity",
-                "{by} was established as leader of epoch {epoch} with a history that ends at \
+                by => "was established as leader of epoch {epoch} with a history that ends at \
                  zxid {last}",
-                "{first} had delivered zxid {zxid}",
+                first => "had delivered zxid {zxid}",
             )),
             Some(_) | None => Ok(()),
         }
@@ -69,8 +69,8 @@ impl Invariant for PrimaryOrder {
         {
             Some((epoch, (last, leader))) if zxid > *last => Err(violation!(
                 "GlobalPrimaryOrder",
-                "{by} delivered zxid {zxid}, which the leader of epoch {epoch} does not have",
-                "{leader} was established with a history that ends at zxid {last}",
+                by => "delivered zxid {zxid}, which the leader of epoch {epoch} does not have",
+                leader => "was established with a history that ends at zxid {last}",
             )),
             Some(_) | None => Ok(()),
         }

@@ -77,7 +77,7 @@ impl Quorums {
         match self.logs.configuration_at(zxid.max(*since)) {
             Some((at, logged)) if logged != used => Err(violation!(
                 "ConfigurationInLog",
-                "{by} uses the configuration {used}",
+                by => "uses the configuration {used}",
                 "the last configuration in its log is {logged}, at zxid {at}",
             )),
             _ => Ok(()),
@@ -95,8 +95,8 @@ impl Quorums {
             return Ok(());
         }
         let what =
-            format!("{by} {how} zxid {zxid}, but it held committed entries up to zxid {committed}");
-        Err(Violation::new("CommittedIsKept", vec![what]))
+            format!("{how} zxid {zxid}, but it held committed entries up to zxid {committed}");
+        Err(Violation::new("CommittedIsKept", vec![by.cite(what)]))
     }
 }
 
@@ -169,7 +169,7 @@ impl Invariant for Quorums {
                 let holders = list(self.current.keys().filter(|replica| holds(replica)));
                 Err(violation!(
                     "EstablishedQuorum",
-                    "{by} was established as leader of epoch {epoch} without a quorum",
+                    by => "was established as leader of epoch {epoch} without a quorum",
                     "the voters are {configuration}",
                     "the epoch is stored by {holders}",
                 ))
@@ -195,11 +195,11 @@ impl Invariant for Quorums {
         if candidates().any(|configuration| configuration.is_quorum(holds)) {
             return Ok(());
         }
-        let what = format!("{by} delivered zxid {zxid}, which no quorum has on disk");
-        let mut records = vec![what];
-        records.extend(candidates().map(|voters| format!("the voters are {voters}")));
+        let what = format!("delivered zxid {zxid}, which no quorum has on disk");
+        let mut records = vec![by.cite(what)];
+        records.extend(candidates().map(|voters| format!("the voters are {voters}").into()));
         let holders = self.durable.keys().filter(|replica| holds(replica));
-        records.push(format!("it was acknowledged by {}", list(holders)));
+        records.push(format!("it was acknowledged by {}", list(holders)).into());
         Err(Violation::new("CommittedLogIsDurable", records))
     }
 }

@@ -27,8 +27,8 @@ impl Invariant for TotalOrder {
         if process == by.process && zxid <= last {
             return Err(violation!(
                 "TotalOrder",
-                "{by} had delivered everything up to zxid {last}",
-                "{by} delivered zxid {zxid} after that",
+                by => "had delivered everything up to zxid {last}",
+                by => "delivered zxid {zxid} after that",
             ));
         }
         Ok(())

@@ -17,8 +17,8 @@ impl Invariant for TreeDigest {
             return Ok(());
         }
         let records = vec![
-            format!("{by} has digest {digest:016x} after zxid {zxid}"),
-            format!("{first} had digest {first_digest:016x} after it"),
+            by.cite(format!("has digest {digest:016x} after zxid {zxid}")),
+            first.cite(format!("had digest {first_digest:016x} after it")),
         ];
         Err(Violation {
             transaction: Some(zxid),

@@ -103,11 +103,8 @@ impl Cpu {
     pub fn check_step(&self, machine: &Server, work_max: Option<usize>) {
         let work = machine.service().meter().spent();
         if let Some(work_max) = work_max.filter(|work_max| work > *work_max) {
-            let server = self.server;
-            let what = format!(
-                "server {server} did {work} units of work in one step; the bound is {work_max}"
-            );
-            self.state.violated("BoundedStep", vec![what]);
+            let what = format!("did {work} units of work in one step; the bound is {work_max}");
+            self.state.violated_by(self.server, "BoundedStep", what);
         }
     }
 
@@ -128,9 +125,8 @@ impl Cpu {
         let limit = IDLE_STATE_BYTES_MAX * (1 + leads);
         if size > limit {
             let what = format!(
-                "server {} may have leaked client state: the debug output of its idle state has \
-                 {size} characters, and the limit is {limit}",
-                self.server
+                "may have leaked client state: the debug output of its idle state has \
+                 {size} characters, and the limit is {limit}"
             );
             let conns = machine.clients().conns();
             let conns = conns.map(|c| {
@@ -142,7 +138,8 @@ impl Cpu {
                     c.queue.len()
                 )
             });
-            let records = once(what).chain(conns).chain(longest_fields(&left));
+            let records = once(self.state.source(self.server).cite(what))
+                .chain(conns.chain(longest_fields(&left)).map(Into::into));
             self.state.violated("NothingLeft", records.collect());
         }
     }
@@ -158,12 +155,11 @@ impl Cpu {
         client.ready_ns = work_ns + takes_ns;
         if client.sent_bytes <= SENT_BYTES_MAX && delay_ns > self.delay_ns_max() {
             let what = format!(
-                "server {} spent {} of CPU time on other clients while the next request of \
+                "spent {} of CPU time on other clients while the next request of \
                  {conn:?} waited",
-                self.server,
                 seconds(delay_ns)
             );
-            self.state.violated("BoundedDelay", vec![what]);
+            self.state.violated_by(self.server, "BoundedDelay", what);
         }
     }
 

@@ -4,9 +4,9 @@
 //! Checked once at the end of a run, when the servers have recovered from all faults.
 
 use super::disk_corruption::{LOG_PREFIX, SNAPSHOT_PREFIX, Segment, UNFINISHED_SUFFIX};
-use crate::invariants::Violation;
+use crate::invariants::{EventSource, Violation};
 use crate::scenario::Scenario;
-use gamekeeper_core::base::{ServerId, Zxid};
+use gamekeeper_core::base::Zxid;
 use gamekeeper_world::DiskControl;
 
 /// Unfinished files that may exist at any time: a snapshot, a snapshot from the leader, a segment,
@@ -24,7 +24,7 @@ const OBSOLETE_SEGMENTS_MAX: usize = 1;
 /// snapshot `repaired_from`, from which the server then recovered.
 pub fn check(
     scenario: &Scenario,
-    server: ServerId,
+    by: EventSource,
     disk: &DiskControl,
     was_limited: bool,
     repaired_from: Option<Zxid>,
@@ -35,16 +35,16 @@ pub fn check(
     let is_unfinished = |name: &&String| name.ends_with(UNFINISHED_SUFFIX);
     let unfinished = names.clone().filter(is_unfinished).count();
     if unfinished > UNFINISHED_MAX {
-        return Err(grew(server, format!("{unfinished} temporary files")));
+        return Err(grew(by, format!("{unfinished} temporary files")));
     }
     if let Some(name) = names.clone().find(|name| name.starts_with("corrupt.")) {
-        return Err(grew(server, format!("{name} although it has caught up")));
+        return Err(grew(by, format!("{name} although it has caught up")));
     }
     let is_snapshot = |name: &&String| name.starts_with(SNAPSHOT_PREFIX);
     let snapshots = names.clone().filter(is_snapshot).count() as u64;
     // Allow two extra snapshots: one that is about to be deleted, and an unfinished one.
     if snapshots > sizes.snapshots_kept + 2 {
-        return Err(grew(server, format!("{snapshots} snapshots")));
+        return Err(grew(by, format!("{snapshots} snapshots")));
     }
     // The log extends back to the oldest retained snapshot. `BoundedLog` limits the distance
     // between snapshots.
@@ -64,7 +64,7 @@ pub fn check(
         && Some(base) != repaired_from
     {
         return Err(grew(
-            server,
+            by,
             format!("snapshot {oldest}, but its log starts after {base}"),
         ));
     }
@@ -75,11 +75,11 @@ pub fn check(
         .count();
     if obsolete > OBSOLETE_SEGMENTS_MAX {
         let what = format!("{obsolete} log segments that end before its oldest snapshot, {oldest}");
-        return Err(grew(server, what));
+        return Err(grew(by, what));
     }
     Ok(())
 }
 
-fn grew(server: ServerId, what: String) -> Violation {
-    Violation::new("BoundedDisk", vec![format!("server {server} keeps {what}")])
+fn grew(by: EventSource, what: String) -> Violation {
+    Violation::new("BoundedDisk", vec![by.cite(format!("keeps {what}"))])
 }

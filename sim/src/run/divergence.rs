@@ -160,18 +160,18 @@ impl DivergencePhase {
         let (expected, state) = (&trees[&leader], &self.builder.state);
         let mut outcome = Err("no divergent tree is served");
         for (id, tree) in trees {
-            let both = format!("at zxid {}, server {id} and leader {leader}", tree.zxid);
+            let both = format!("and leader {leader}, at zxid {},", tree.zxid);
             if tree.nodes != expected.nodes || tree.sessions != expected.sessions {
                 outcome = Ok(());
                 if !(tree.reports_mismatch && has_logged_in_time(*id)) {
                     let what = format!(
                         "{both} have different data, but no mismatch is reported after {REPORT_MS} ms"
                     );
-                    state.violated("DivergenceIsReported", vec![what]);
+                    state.violated_by(*id, "DivergenceIsReported", what);
                 }
             } else if tree.reports_mismatch {
                 let what = format!("{both} have equal data, but a mismatch is reported");
-                state.violated("NoFalseMismatch", vec![what]);
+                state.violated_by(*id, "NoFalseMismatch", what);
             }
         }
         outcome

@@ -6,16 +6,15 @@
 //! recover. A run without a failure is valid if it tested something, and vacuous otherwise.
 
 use super::run_state::RunState;
+use crate::interpreter::cite;
 use gamekeeper_checker::certify::certify;
 use gamekeeper_checker::explain::{Budget, explain};
-use gamekeeper_checker::history::{
-    self, Body, History, Op, Record, Reply, ServerDeletion, TxnKind,
-};
+use gamekeeper_checker::history::{self, Body, History, Op, Reply, ServerDeletion, TxnKind};
 use gamekeeper_checker::{
     Options, Verdict as CheckerVerdict, check, check_with_certificate, describe,
 };
 use gamekeeper_core::base::Zxid;
-use gamekeeper_reports::rundir::{Outcome, Verdict};
+use gamekeeper_reports::rundir::{Evidence, Outcome, Verdict};
 use gamekeeper_runner::Explanation;
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem::take;
@@ -25,7 +24,7 @@ const CERTIFIED_SEED_INTERVAL: u64 = 4;
 
 /// What the cluster failed to do after the faults ended.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct LivenessFailure(pub Vec<String>);
+pub struct LivenessFailure(pub Vec<Evidence>);
 
 /// Computes the verdict of a run that ended without a panic.
 pub fn verdict_of(
@@ -38,7 +37,11 @@ pub fn verdict_of(
     if let Some(violation) = &state.violation {
         let mut records = violation.records.clone();
         let transaction = violation.transaction;
-        records.extend(transaction.and_then(|zxid| describe_transaction(history, zxid)));
+        records.extend(
+            transaction
+                .and_then(|zxid| describe_transaction(history, zxid))
+                .map(Evidence::from),
+        );
         return Verdict::invalid(violation.invariant, records);
     }
     if !history.has_complete_log() {
@@ -56,14 +59,19 @@ pub fn verdict_of(
         && let Some(Err(rejection)) = certificate.map(|order| certify(history, &order))
     {
         let what = "the checker found the history valid, but the verifier rejected its certificate";
-        return Verdict::invalid("certificate", vec![what.into(), rejection.to_string()]);
+        return Verdict::invalid(
+            "certificate",
+            vec![what.into(), rejection.to_string().into()],
+        );
     }
     match verdict {
         CheckerVerdict::Valid(_) => {}
         CheckerVerdict::Invalid(violation) => return violated(history, &violation),
         CheckerVerdict::Unknown(why) => return Verdict::Unknown { why },
         CheckerVerdict::Malformed { record, reason } => {
-            return Verdict::invalid("recorder", vec![reason, describe_at(history, record)]);
+            let mut records = vec![reason.into()];
+            records.extend((record < history.records.len()).then(|| cite(history, record)));
+            return Verdict::invalid("recorder", records);
         }
     }
     if let Some(LivenessFailure(records)) = liveness_failure {
@@ -78,22 +86,22 @@ pub fn verdict_of(
 /// Finds a write that overtook an earlier write on its connection. Servers forward the writes of a
 /// connection in order, and the leader also logs rejected writes. Among a connection's writes that
 /// received no response, those in the log must therefore form a prefix.
-fn find_reordered_write(history: &History) -> Option<Vec<String>> {
+fn find_reordered_write(history: &History) -> Option<Vec<Evidence>> {
     let txns = history.txns.iter().map(|txn| (txn.session, txn.xid));
     let logged: BTreeSet<(i64, i32)> = txns.collect();
-    let mut outstanding: BTreeMap<u32, Vec<&Record>> = BTreeMap::new();
-    for record in &history.records {
+    let mut outstanding: BTreeMap<u32, Vec<usize>> = BTreeMap::new();
+    for (index, record) in history.records.iter().enumerate() {
         let of_client = outstanding.entry(record.process).or_default();
         match &record.body {
-            Body::Invoke { op, .. } if op.is_transaction() => of_client.push(record),
+            Body::Invoke { op, .. } if op.is_transaction() => of_client.push(index),
             Body::Return { xid: completed, .. } => {
                 let is_it =
                     |body: &Body| matches!(body, Body::Invoke { xid, .. } if xid == completed);
-                of_client.retain(|sent| !is_it(&sent.body));
+                of_client.retain(|sent| !is_it(&history.records[*sent].body));
             }
             // The connection has ended.
             Body::Indeterminate { .. } => {
-                let is_logged = |sent: &&Record| match sent.body {
+                let is_logged = |sent: &usize| match history.records[*sent].body {
                     Body::Invoke { session, xid, .. } => logged.contains(&(session, xid)),
                     _ => false,
                 };
@@ -103,7 +111,7 @@ fn find_reordered_write(history: &History) -> Option<Vec<String>> {
                 {
                     let what = "an unacknowledged write took effect, but an earlier write on its connection \
                      never did";
-                    let records = [what.into(), describe(missing), describe(overtook)];
+                    let records = [what.into(), cite(history, missing), cite(history, overtook)];
                     return Some(records.into());
                 }
             }
@@ -116,12 +124,12 @@ fn find_reordered_write(history: &History) -> Option<Vec<String>> {
 /// Finds a node that should have been deleted before the final reads. By then every session without
 /// a client must have expired, and every empty container and every node whose TTL has elapsed must
 /// be deleted.
-fn find_overdue_node(history: &History) -> Option<Vec<String>> {
+fn find_overdue_node(history: &History) -> Option<Vec<Evidence>> {
     let mut requests: BTreeMap<(u32, i32), &Op> = BTreeMap::new();
     // Keyed by creation zxid.
     let mut deleted_by_servers = BTreeMap::new();
     let mut is_over = false;
-    for record in &history.records {
+    for (index, record) in history.records.iter().enumerate() {
         let (xid, reply) = match &record.body {
             Body::Final => {
                 is_over = true;
@@ -159,7 +167,7 @@ fn find_overdue_node(history: &History) -> Option<Vec<String>> {
                         format!("{path} still exists, but no client holds its session {session:#x}")
                     }
                 };
-                return Some(vec![what, describe(record)]);
+                return Some(vec![what.into(), cite(history, index)]);
             }
             _ => {}
         }
@@ -196,6 +204,10 @@ pub fn explain_history(history: &[u8]) -> Option<Explanation> {
     let explanation = explain(&history, &options, &violation, Budget::default());
     Some(Explanation {
         text: format!("{explanation}\n"),
+        reduced_text: explanation
+            .reduced
+            .as_ref()
+            .map(|reduced| reduced.to_string()),
         reduced: explanation.reduced.map(|reduced| reduced.file),
     })
 }
@@ -215,24 +227,13 @@ fn vacuous(planned: usize, outcome: &Outcome) -> Option<&'static str> {
     }
 }
 
-fn describe_at(history: &History, index: usize) -> String {
-    history.records.get(index).map(describe).unwrap_or_default()
-}
-
 fn violated(history: &History, violation: &gamekeeper_checker::Violation) -> Verdict {
-    let mut records = vec![violation.reason.clone()];
-    for (index, record_text) in &violation.records {
-        records.push(if record_text.is_empty() {
-            describe_at(history, *index)
-        } else {
-            record_text.clone()
-        });
-    }
+    let mut records = vec![Evidence::from(&violation.reason)];
+    let indices = violation.records.iter().map(|(index, _)| *index);
+    records.extend(indices.map(|index| cite(history, index)));
     if !violation.state_before.is_empty() {
-        records.push(format!(
-            "state before the violation: {}",
-            violation.state_before
-        ));
+        let state = &violation.state_before;
+        records.push(format!("state before the violation: {state}").into());
     }
     let property = violation.property;
     Verdict::invalid(format!("{} {}", property.code(), property.name()), records)

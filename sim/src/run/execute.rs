@@ -117,7 +117,7 @@ fn finished_run(world: &World, scenario: &Scenario, conductor: &Conductor, keep:
     if let Some(error) = conductor.recorder.protocol_error()
         && outcome.verdict.exit_code() != 1
     {
-        outcome.verdict = Verdict::invalid("Protocol", vec![error]);
+        outcome.verdict = Verdict::invalid("Protocol", vec![error.into()]);
     }
     outcome.checker_ns = cpu_ns().saturating_sub(before_ns);
     run

@@ -20,8 +20,7 @@ use super::run_state::RunState;
 use crate::scenario::{Delays, Scenario, election_ms_max, meets_conditions};
 use gamekeeper_core::base::event::Role;
 use gamekeeper_core::base::{Probe, ServerId, SessionId};
-use gamekeeper_reports::rundir::{seconds, stall_record};
-use gamekeeper_reports::timeline;
+use gamekeeper_reports::rundir::{Evidence, Source, seconds};
 use gamekeeper_workload::{LostConnection, Outstanding};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -129,7 +128,7 @@ impl HealthyClients {
         quorum: &HealthyQuorum,
         observed: &Observed<'_>,
         state: &RunState,
-    ) -> Option<Vec<String>> {
+    ) -> Option<Vec<Evidence>> {
         self.update_health(now_ns, observed, state);
         self.update_outages(now_ns, quorum, state);
         self.update_leader(now_ns, state.leader());
@@ -137,26 +136,25 @@ impl HealthyClients {
         let mut lost = observed.lost.iter();
         let mut outstanding = observed.outstanding.iter();
         let mut records = if self.is_stable(now_ns) && role_losses < state.role_losses.0 {
-            vec![format!(
-                "server {} stopped serving at {}, although there was no fault after {}",
-                state.role_losses.1,
-                seconds(now_ns),
-                seconds(self.stable_since_ns)
-            )]
+            let since = seconds(self.stable_since_ns);
+            let what = format!("stopped serving, although there was no fault after {since}");
+            vec![
+                state
+                    .source(ServerId(state.role_losses.1), now_ns)
+                    .cite(what),
+            ]
         } else if let Some(leader) = self.find_abandoned_leader(now_ns, state) {
-            vec![format!(
-                "at {} leader {leader} was healthy, but its removal took effect before it could \
-                 reply to the reconfig",
-                seconds(now_ns)
-            )]
+            let what = "was a healthy leader, but its removal took effect before it could reply \
+                        to the reconfig";
+            vec![state.source(leader, now_ns).cite(what)]
         } else if let Some(lost) = lost.find(|lost| self.is_unexplained(lost, state)) {
             describe_lost(lost)
         } else if let Some(request) = outstanding.find(|request| self.is_overdue(now_ns, request)) {
             let since = seconds(self.available_since(request.server, request.connected)?);
             let what = format!("that server has had a healthy leader and quorum since {since}");
             vec![
-                format!("{request}, although {what}"),
-                stall_record(request.since),
+                format!("{request}, although {what}").into(),
+                Evidence::stall(request.since),
             ]
         } else {
             vec![self.find_unexpired_session(now_ns, state)?]
@@ -403,7 +401,7 @@ impl HealthyClients {
 
     /// Finds a session that should have expired. Each new leader restarts all session timeouts, so
     /// only time in which the cluster is stable counts.
-    fn find_unexpired_session(&self, now_ns: u64, state: &RunState) -> Option<String> {
+    fn find_unexpired_session(&self, now_ns: u64, state: &RunState) -> Option<Evidence> {
         // Skip the check after a disk rollback, because servers may disagree on what is committed.
         let leader = state
             .leader()
@@ -415,18 +413,17 @@ impl HealthyClients {
             let end_ns = since_ns.max(open.active_ns) + open.timeout_ms * NS_PER_MS;
             self.meets_conditions && end_ns + slack_ns < now_ns
         })?;
-        Some(format!(
-            "session {:#x}, with a timeout of {}, has not expired at {}, although its client has \
+        Some(state.source(leader, now_ns).cite(format!(
+            "has not expired session {:#x}, with a timeout of {}, although its client has \
              been unresponsive since {}",
             session.0,
             seconds(open.timeout_ms * NS_PER_MS),
-            seconds(now_ns),
             seconds(open.active_ns)
-        ))
+        )))
     }
 }
 
-fn describe_lost(lost: &LostConnection) -> Vec<String> {
+fn describe_lost(lost: &LostConnection) -> Vec<Evidence> {
     let (client, server) = (lost.process, lost.server);
     let what = match lost.until - lost.since {
         0 => format!("server {server} closed the connection of client process {client}"),
@@ -436,13 +433,15 @@ fn describe_lost(lost: &LostConnection) -> Vec<String> {
         ),
     };
     let what = format!("{what}, although no fault explains it");
-    // The report parses this sentence to find the client's operations.
-    let (time, session) = (timeline::seconds(lost.until), lost.session);
-    let when = format!(
-        "process {client} at {time} s: lost its connection to server {server}, session {session:#x}"
-    );
-    let stall = (lost.since < lost.until).then(|| stall_record(lost.since));
-    [what, when].into_iter().chain(stall).collect()
+    let source = Source::Client {
+        process: client,
+        record: None,
+    };
+    let session = lost.session;
+    let when = format!("lost its connection to server {server}, session {session:#x}");
+    let when = Evidence::at(lost.until, source, when);
+    let stall = (lost.since < lost.until).then(|| Evidence::stall(lost.since));
+    [what.into(), when].into_iter().chain(stall).collect()
 }
 
 #[cfg(test)]

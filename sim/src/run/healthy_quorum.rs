@@ -13,7 +13,7 @@ use super::voter_sets::VoterSet;
 use crate::scenario::{Scenario, election_ms_max};
 use gamekeeper_core::base::ServerId;
 use gamekeeper_core::base::event::Role;
-use gamekeeper_reports::rundir::{seconds, stall_record};
+use gamekeeper_reports::rundir::{Evidence, seconds};
 use gamekeeper_runner::nemesis::{Health, LinkFault};
 use std::collections::BTreeMap;
 use std::mem::take;
@@ -53,7 +53,7 @@ impl HealthyQuorum {
         now_ns: u64,
         cluster_health: &ClusterHealth,
         state: &RunState,
-    ) -> Option<Vec<String>> {
+    ) -> Option<Vec<Evidence>> {
         self.sets = state.needed_for_progress();
         let members = self.connected_voters(cluster_health, state);
         let since_before = take(&mut self.members);
@@ -78,7 +78,13 @@ impl HealthyQuorum {
             "from {from} to {to} nothing was committed, although the voters [{members}] were a \
              healthy quorum"
         );
-        Some([vec![what, stall_record(stall_ns)], state.describe([])].concat())
+        Some(
+            [
+                vec![what.into(), Evidence::stall(stall_ns)],
+                state.describe([]),
+            ]
+            .concat(),
+        )
     }
 
     /// True if these servers are a quorum of every configuration that may be in force.

@@ -176,8 +176,10 @@ impl WorldBuilder {
             disk.inspect_visible(name, prefix).unwrap_or_default()
         };
         if let Err(missing) = check_complete(&files, read) {
-            let what = format!("server {server} cannot start: {missing}");
-            state.violated("FilesComplete", vec![what, files.join(", ")]);
+            let what = state
+                .source(server)
+                .cite(format!("cannot start: {missing}"));
+            state.violated("FilesComplete", vec![what, files.join(", ").into()]);
         }
         let served = serve(
             runtime.clone(),

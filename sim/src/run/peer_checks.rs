@@ -17,7 +17,6 @@ use gamekeeper_core::base::{Epoch, Event, LinkId, ServerId};
 use gamekeeper_core::replication::zab::{Zab, message::Message, status::PeerState, wire};
 use gamekeeper_core::server::{Input, Output, Server};
 use gamekeeper_core::service::forwarding::{ForwardedRequest, LeaderReply, RequestId};
-use gamekeeper_reports::rundir::seconds;
 use std::collections::BTreeMap;
 
 /// Longer messages carry client data, which no check needs and which is expensive to decode.
@@ -153,7 +152,7 @@ impl PeerChecks {
     }
 
     fn report(&self, now_ns: u64, invariant: &'static str, what: &str) {
-        let record = format!("server {} at {} {what}", self.server, seconds(now_ns));
+        let record = self.state.lock().source(self.server, now_ns).cite(what);
         self.state.violated(invariant, vec![record]);
     }
 

@@ -28,7 +28,7 @@ use gamekeeper_core::base::event::Role;
 use gamekeeper_core::base::limits::SESSIONLESS_CONN_MS_MAX;
 use gamekeeper_core::base::{ServerId, SessionId};
 use gamekeeper_core::proto::{Acl, CreateMode};
-use gamekeeper_reports::rundir::{seconds, stall_record};
+use gamekeeper_reports::rundir::{Evidence, seconds};
 use gamekeeper_runner::nemesis::{LinkFault, Nemesis, WorldFaultInjector};
 use gamekeeper_runner::{Keep, System};
 use gamekeeper_runtime::{Either, Runtime, race};
@@ -97,6 +97,7 @@ impl Conductor {
         let state = RunStateHandle::of(
             Deployment::new(*shape, scenario.settings.operator.clone()),
             keep_events,
+            Some(world.clone()),
         );
         let clock = world.clone();
         let recorder = Recorder::new(config::header_of(&scenario), move || clock.now_ns());
@@ -296,7 +297,8 @@ impl Conductor {
             let disk = self.world.disk(self.servers[usize::from(server.0) - 1]);
             let was_limited = self.state.lock().limited_disks.contains(server);
             let repaired_from = self.state.lock().repaired_from.get(server).copied();
-            disk_use::check(&self.scenario, *server, &disk, was_limited, repaired_from).err()
+            let by = self.state.source(*server);
+            disk_use::check(&self.scenario, by, &disk, was_limited, repaired_from).err()
         })
     }
 
@@ -344,7 +346,7 @@ impl Conductor {
         }
     }
 
-    fn check_liveness(&mut self, now_ns: u64) -> Option<Vec<String>> {
+    fn check_liveness(&mut self, now_ns: u64) -> Option<Vec<Evidence>> {
         let quorum = self.healthy_quorum.as_mut()?;
         let mut state = self.state.lock();
         let mut lost = self.recorder.take_lost_connections();
@@ -527,9 +529,9 @@ impl Conductor {
         if self.is_violated() {
             return;
         }
-        let mut records = vec![what, stall_record(self.stall_ns)];
+        let mut records = vec![what.into(), Evidence::stall(self.stall_ns)];
         let outstanding = self.recorder.outstanding();
-        records.extend(outstanding.iter().map(ToString::to_string));
+        records.extend(outstanding.iter().map(|it| it.to_string().into()));
         let sessions = outstanding.iter().map(|request| SessionId(request.session));
         records.extend(self.state.lock().describe(sessions));
         self.liveness_failure = Some(LivenessFailure(records));

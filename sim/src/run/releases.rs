@@ -119,10 +119,10 @@ impl ReleaseChecks {
 
     /// Call this with the outputs of each step.
     pub fn outputs(&mut self, machine: &Server, outputs: &[Output]) {
-        let (server, applied) = (self.server, machine.database().lineage().level());
+        let applied = machine.database().lineage().level();
         if applied < std::mem::replace(&mut self.applied, applied) {
-            let what = format!("server {server} went back to feature level {applied}");
-            self.state.violated("FeatureLevel", vec![what]);
+            let what = format!("went back to feature level {applied}");
+            self.state.violated_by(self.server, "FeatureLevel", what);
         }
         for output in outputs {
             match output {
@@ -156,11 +156,9 @@ impl ReleaseChecks {
         } else {
             return;
         };
-        let what = format!(
-            "server {} {action} of feature level {level}, {why}",
-            self.server
-        );
-        self.state.violated("ReadableByRelease", vec![what]);
+        let what = format!("{action} of feature level {level}, {why}");
+        self.state
+            .violated_by(self.server, "ReadableByRelease", what);
     }
 
     fn check_configuration(&self, last: &Configuration) {
@@ -176,21 +174,19 @@ impl ReleaseChecks {
         drop(state);
         if let Some(old) = old {
             let what = format!(
-                "server {} logged feature level {}, although member {old} was never upgraded",
-                self.server, last.level
+                "logged feature level {}, although member {old} was never upgraded",
+                last.level
             );
-            self.state.violated("FeatureLevel", vec![what]);
+            self.state.violated_by(self.server, "FeatureLevel", what);
         }
     }
 
     fn check_rejection(&self, reason: &str) {
         self.state.lock().later_releases_rejected += 1;
         if self.has_written {
-            let what = format!(
-                "server {} wrote to its disk, and then halted: {reason}",
-                self.server
-            );
-            self.state.violated("ReadableByRelease", vec![what]);
+            let what = format!("wrote to its disk, and then halted: {reason}");
+            self.state
+                .violated_by(self.server, "ReadableByRelease", what);
         }
     }
 }

@@ -7,15 +7,16 @@ use super::deployment::Deployment;
 use super::divergence::Inspection;
 use super::last_copies::LastCopies;
 use super::service_checks::Ledger;
+use crate::interpreter::event as stored;
 use crate::invariants::configuration::Configuration;
 use crate::invariants::ensembles::Ensembles;
 use crate::invariants::{EventSource, Invariant, Violation};
 use bytes::Bytes;
 use gamekeeper_core::base::event::{DiskCondition, Notice, Role};
 use gamekeeper_core::base::{Epoch, Event, FeatureLevel, Input, Probe, ServerId, SessionId, Zxid};
-use gamekeeper_reports::rundir;
+use gamekeeper_reports::rundir::{self, Evidence, mask_numbers};
 use gamekeeper_server::Flow;
-use gamekeeper_world::lock;
+use gamekeeper_world::{World, lock};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -93,8 +94,11 @@ pub struct ServerStatus {
 
 impl ServerStatus {
     /// Formats the status as a line of a report.
-    pub fn line((server, status): (&ServerId, &ServerStatus)) -> String {
-        format!("server {server} (start {}): {status}", status.process)
+    pub fn line((server, status): (&ServerId, &ServerStatus)) -> Evidence {
+        Evidence {
+            cause: status.halted.as_deref().map(mask_numbers),
+            ..format!("server {server} (start {}): {status}", status.process).into()
+        }
     }
 }
 
@@ -123,7 +127,7 @@ impl fmt::Display for ServerStatus {
             write!(f, ", last applied zxid {zxid}")?;
         }
         match &self.halted {
-            Some(reason) => write!(f, "{}{reason}", rundir::HALTED),
+            Some(reason) => write!(f, "; halted before: {reason}"),
             None => Ok(()),
         }
     }
@@ -181,6 +185,8 @@ pub struct RunStateHandle {
     wake: Arc<Notify>,
     /// All clients but one have disconnected, and their sessions have ended.
     clients_gone: Arc<AtomicBool>,
+    /// The clock for violations. Unit tests have none.
+    world: Option<World>,
 }
 
 impl RunStateHandle {
@@ -192,10 +198,14 @@ impl RunStateHandle {
             observers,
             spares,
         };
-        RunStateHandle::of(Deployment::new(cluster, Default::default()), keep_events)
+        RunStateHandle::of(
+            Deployment::new(cluster, Default::default()),
+            keep_events,
+            None,
+        )
     }
 
-    pub fn of(deployment: Deployment, keep_events: bool) -> RunStateHandle {
+    pub fn of(deployment: Deployment, keep_events: bool, world: Option<World>) -> RunStateHandle {
         let ids = deployment.hosts.keys();
         let state = RunState {
             statuses: ids.map(|id| (*id, ServerStatus::default())).collect(),
@@ -207,6 +217,7 @@ impl RunStateHandle {
             state: Arc::new(Mutex::new(state)),
             wake: Arc::new(Notify::new()),
             clients_gone: Arc::default(),
+            world,
         }
     }
 
@@ -286,10 +297,9 @@ impl RunStateHandle {
         let exceeded = steps.1 > STEPS_PER_SECOND_MAX;
         drop(state);
         if exceeded {
-            let what = format!(
-                "server {server} handled more than {STEPS_PER_SECOND_MAX} inputs in second {second}"
-            );
-            self.violated("BoundedWork", vec![what]);
+            let what =
+                format!("handled more than {STEPS_PER_SECOND_MAX} inputs in second {second}");
+            self.violated_by(server, "BoundedWork", what);
             // Stop the server, because the run cannot end while a task keeps waking itself.
             return Flow::Crash;
         }
@@ -298,9 +308,20 @@ impl RunStateHandle {
 
     /// Reports a violation that was not detected from a server event. Only the first violation of a
     /// run counts.
-    pub fn violated(&self, invariant: &'static str, records: Vec<String>) {
+    pub fn violated(&self, invariant: &'static str, records: Vec<Evidence>) {
         let violation = Violation::new(invariant, records);
         self.check(&mut self.lock(), |_| Err(violation));
+    }
+
+    /// Reports a violation by what `server` is doing now.
+    pub fn violated_by(&self, server: ServerId, invariant: &'static str, what: String) {
+        self.violated(invariant, vec![self.source(server).cite(what)]);
+    }
+
+    /// The current process of `server`, at the current time.
+    pub fn source(&self, server: ServerId) -> EventSource {
+        let now_ns = self.world.as_ref().map_or(0, World::now_ns);
+        self.lock().source(server, now_ns)
     }
 
     pub fn event(&self, by: EventSource, event: &Event) {
@@ -349,6 +370,16 @@ impl RunStateHandle {
 }
 
 impl RunState {
+    /// The current process of `server`, as the source of an event at `at_ns`.
+    pub(super) fn source(&self, server: ServerId, at_ns: u64) -> EventSource {
+        let process = self.statuses[&server].process;
+        EventSource {
+            at_ns,
+            server,
+            process,
+        }
+    }
+
     /// The running leader with the latest epoch.
     pub(super) fn leader(&self) -> Option<ServerId> {
         let leads = |(id, status): (&ServerId, &ServerStatus)| match status.role {
@@ -375,30 +406,34 @@ impl RunState {
 
     /// The lines that end a liveness report: where the requests of these sessions are stuck, what
     /// each server does, and which configuration is in force.
-    pub(super) fn describe(&self, sessions: impl IntoIterator<Item = SessionId>) -> Vec<String> {
+    pub(super) fn describe(&self, sessions: impl IntoIterator<Item = SessionId>) -> Vec<Evidence> {
         let mut lines = Vec::new();
         for session in sessions {
             for (id, status) in self.statuses.iter().filter(|(_, s)| s.role.is_some()) {
                 let stuck = status.waiting.get(&session);
-                lines.extend(
-                    stuck.map(|stuck| format!("at server {id}, session {:#x}: {stuck}", session.0)),
-                );
+                lines.extend(stuck.map(|stuck| {
+                    format!("at server {id}, session {:#x}: {stuck}", session.0).into()
+                }));
             }
         }
         for (id, status) in &self.statuses {
             lines.push(if self.invariants.is_in_other_ensemble(*id) {
-                format!("server {id}: holds the data of another ensemble")
+                format!("server {id}: holds the data of another ensemble").into()
             } else {
                 ServerStatus::line((id, status))
             });
         }
         if self.delivered < self.proposed {
             let (proposed, delivered) = (self.proposed, self.delivered);
-            lines.push(format!(
-                "last proposed zxid {proposed}, last committed zxid {delivered}"
-            ));
+            lines.push(
+                format!("last proposed zxid {proposed}, last committed zxid {delivered}").into(),
+            );
         }
-        lines.extend(self.describe_configurations());
+        lines.extend(
+            self.describe_configurations()
+                .into_iter()
+                .map(Evidence::from),
+        );
         lines
     }
 
@@ -408,7 +443,7 @@ impl RunState {
         time: u64,
         server: ServerId,
         process: u32,
-        event: rundir::Event,
+        event: stored::Event,
     ) {
         if let Some(lines) = &mut self.lines {
             let line = rundir::ServerEvent {
@@ -439,7 +474,7 @@ impl RunState {
         for ((from, to), way) in std::mem::take(&mut self.in_flight) {
             for (sent, message) in way {
                 let message = super::server_io::describe_message(&message).unwrap_or_default();
-                let event = rundir::Event::Lost { to: to.0, message };
+                let event = stored::Event::Lost { to: to.0, message };
                 self.record(sent, from, self.statuses[&from].process, event);
             }
         }
@@ -560,14 +595,14 @@ impl RunState {
 
 /// Converts an event to its run directory form. Returns `None` for most notices, which are
 /// redundant.
-fn recorded(event: &Event) -> Option<rundir::Event> {
-    let id = |zxid: &Zxid| rundir::Zxid(zxid.0);
+fn recorded(event: &Event) -> Option<stored::Event> {
+    let id = |zxid: &Zxid| stored::Zxid(zxid.0);
     Some(match event {
-        Event::Notice(Notice::Problem(problem)) => rundir::Event::Probe {
-            name: format!("problem: {problem}"),
+        Event::Notice(Notice::Problem(problem)) => stored::Event::Problem {
+            problem: problem.to_string(),
         },
-        Event::Notice(Notice::DigestMismatch(mismatch)) => rundir::Event::Probe {
-            name: format!("problem: {mismatch}"),
+        Event::Notice(Notice::DigestMismatch(mismatch)) => stored::Event::Problem {
+            problem: mismatch.to_string(),
         },
         Event::Notice(_) | Event::RewriteFile { .. } => return None,
         Event::Recovered {
@@ -578,19 +613,19 @@ fn recorded(event: &Event) -> Option<rundir::Event> {
             incarnation: _,
             ensemble: _,
             condition,
-        } => rundir::Event::Recovered {
+        } => stored::Event::Recovered {
             snapshot: id(snapshot),
             last: id(last),
             accepted: accepted.0,
             current: current.0,
             condition: match condition {
-                DiskCondition::Intact => rundir::DiskCondition::Intact,
-                DiskCondition::Empty => rundir::DiskCondition::Empty,
-                DiskCondition::Corrupt { .. } => rundir::DiskCondition::Corrupt,
-                DiskCondition::EpochsLost => rundir::DiskCondition::EpochsLost,
+                DiskCondition::Intact => stored::DiskCondition::Intact,
+                DiskCondition::Empty => stored::DiskCondition::Empty,
+                DiskCondition::Corrupt { .. } => stored::DiskCondition::Corrupt,
+                DiskCondition::EpochsLost => stored::DiskCondition::EpochsLost,
             },
         },
-        Event::Role(role) => rundir::Event::Role(match *role {
+        Event::Role(role) => stored::Event::Role(match *role {
             Role::Recovering => rundir::Role::Recovering,
             Role::Looking => rundir::Role::Looking,
             Role::Electing { leader } => rundir::Role::Electing { leader: leader.0 },
@@ -605,13 +640,13 @@ fn recorded(event: &Event) -> Option<rundir::Event> {
             },
             Role::Halted => rundir::Role::Halted,
         }),
-        Event::EpochAccepted(epoch) => rundir::Event::EpochAccepted { epoch: epoch.0 },
-        Event::EpochCurrent(epoch) => rundir::Event::EpochCurrent { epoch: epoch.0 },
+        Event::EpochAccepted(epoch) => stored::Event::EpochAccepted { epoch: epoch.0 },
+        Event::EpochCurrent(epoch) => stored::Event::EpochCurrent { epoch: epoch.0 },
         Event::Configuration(_) => {
             let (since, configuration) = Configuration::of(event)?;
             let sets = configuration.voter_sets.iter();
             let ids = sets.map(|voters| voters.iter().map(|replica| replica.server.0).collect());
-            rundir::Event::Members {
+            stored::Event::Members {
                 since: id(&since),
                 majorities: ids.collect(),
             }
@@ -619,36 +654,36 @@ fn recorded(event: &Event) -> Option<rundir::Event> {
         Event::Established {
             epoch,
             history_last,
-        } => rundir::Event::Established {
+        } => stored::Event::Established {
             epoch: epoch.0,
             last: id(history_last),
         },
-        Event::Proposed { zxid, hash } => rundir::Event::Proposed {
+        Event::Proposed { zxid, hash } => stored::Event::Proposed {
             zxid: id(zxid),
             hash: *hash,
         },
-        Event::Acked { zxid } => rundir::Event::Acked { zxid: id(zxid) },
-        Event::Delivered { zxid, hash } => rundir::Event::Delivered {
+        Event::Acked { zxid } => stored::Event::Acked { zxid: id(zxid) },
+        Event::Delivered { zxid, hash } => stored::Event::Delivered {
             zxid: id(zxid),
             hash: *hash,
         },
-        Event::Applied { zxid, digest } => rundir::Event::Applied {
+        Event::Applied { zxid, digest } => stored::Event::Applied {
             zxid: id(zxid),
             digest: *digest,
         },
-        Event::Truncated { zxid } => rundir::Event::Truncated { zxid: id(zxid) },
-        Event::SnapshotInstalled { zxid, digest } => rundir::Event::SnapshotInstalled {
+        Event::Truncated { zxid } => stored::Event::Truncated { zxid: id(zxid) },
+        Event::SnapshotInstalled { zxid, digest } => stored::Event::SnapshotInstalled {
             zxid: id(zxid),
             digest: *digest,
         },
-        Event::SnapshotTaken { zxid } => rundir::Event::SnapshotTaken { zxid: id(zxid) },
-        Event::SessionExpiring(session) => rundir::Event::SessionExpiring {
+        Event::SnapshotTaken { zxid } => stored::Event::SnapshotTaken { zxid: id(zxid) },
+        Event::SessionExpiring(session) => stored::Event::SessionExpiring {
             session: session.0 as u64,
         },
-        Event::Probe(probe) => rundir::Event::Probe {
+        Event::Probe(probe) => stored::Event::Probe {
             name: probe.to_string(),
         },
-        Event::Halted { reason } => rundir::Event::Halted {
+        Event::Halted { reason } => stored::Event::Halted {
             reason: reason.clone(),
         },
     })

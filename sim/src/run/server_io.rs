@@ -4,6 +4,7 @@
 //! successful disk operations are omitted. Nothing here affects the server or the fingerprint.
 
 use super::run_state::RunStateHandle;
+use crate::interpreter::event::{self as stored, Event, MessageClass, PeerMessage};
 use bytes::Bytes;
 use gamekeeper_core::base::{
     DiskDone, DiskError, DiskOp, DiskRequest, DiskToken, LinkId, ServerId, Zxid,
@@ -15,7 +16,6 @@ use gamekeeper_core::replication::zab::wire;
 use gamekeeper_core::server::{Input, Output};
 use gamekeeper_core::service::forwarding::{ForwardedRequest, LeaderReply};
 use gamekeeper_core::txn::{self, Txn};
-use gamekeeper_reports::rundir::Event;
 use gamekeeper_world::World;
 use std::collections::BTreeMap;
 
@@ -111,12 +111,43 @@ fn operation(op: &DiskOp) -> String {
     }
 }
 
-/// Describes a message as one line that begins with its type. The type is followed by a colon if an
-/// explanation comes next, and by only a space if a zxid comes next. Returns `None` for routine
-/// messages.
-pub fn describe_message(message: &Bytes) -> Option<String> {
+/// Converts a message to its run directory form. Returns `None` if it is not recorded.
+pub fn describe_message(message: &Bytes) -> Option<PeerMessage> {
+    let message = wire::decode(message).ok()?;
+    let class = match &message {
+        Message::AckEpoch { history, .. } => {
+            MessageClass::AckEpoch(stored::Zxid(history.last().map_or(0, |last| last.0)))
+        }
+        Message::LearnerInfo(_)
+        | Message::LeaderInfo(_)
+        | Message::Diff { .. }
+        | Message::Trunc { .. }
+        | Message::SnapBegin { .. }
+        | Message::SnapEnd { .. }
+        | Message::NewLeader { .. }
+        | Message::AckNewLeader { .. } => MessageClass::Handshake,
+        Message::UpToDate { .. } => MessageClass::UpToDate,
+        Message::Propose(entries) => MessageClass::Propose(stored::Zxid(entries.last()?.zxid.0)),
+        Message::Ack { .. } => MessageClass::Ack,
+        Message::App(bytes) => {
+            match (LeaderReply::decode(bytes), ForwardedRequest::decode(bytes)) {
+                (Ok(LeaderReply::Begun { .. }), _) | (_, Ok(ForwardedRequest::Begin { .. })) => {
+                    MessageClass::Begin
+                }
+                _ => MessageClass::Routine,
+            }
+        }
+        Message::Status(_) | Message::Commit { .. } => MessageClass::Routine,
+        _ => MessageClass::Other,
+    };
+    let text = text_of(message)?;
+    Some(PeerMessage { text, class })
+}
+
+/// Describes a message as one line that begins with its type.
+fn text_of(message: Message) -> Option<String> {
     let history = |zxids: &[Zxid]| zxids.last().copied().unwrap_or_default();
-    Some(match wire::decode(message).ok()? {
+    Some(match message {
         Message::Status(status) => match status.state {
             PeerState::Looking { position, vote } => {
                 let vote = vote.map_or("no vote".into(), |vote| {

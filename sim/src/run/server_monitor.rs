@@ -6,6 +6,7 @@ use super::divergence::Inspection;
 use super::log_writes::LogWrites;
 use super::run_state::{RunStateHandle, Signal};
 use super::server_log::ServerLog;
+use crate::interpreter::event as stored;
 use crate::invariants::EventSource;
 use bytes::Bytes;
 use gamekeeper_core::base::event::{Notice, Role};
@@ -15,7 +16,6 @@ use gamekeeper_core::members::Members;
 use gamekeeper_core::replication::zab::message::Message;
 use gamekeeper_core::replication::zab::wire;
 use gamekeeper_core::server::{Input, Output};
-use gamekeeper_reports::rundir;
 use gamekeeper_runner::plan::CrashPoint;
 use gamekeeper_server::{Flow, Monitor, Query};
 use gamekeeper_world::DiskControl;
@@ -156,11 +156,9 @@ impl ServerMonitor {
             && let hash = members.fingerprint().0.to_le_bytes()
             && !record.windows(hash.len()).any(|bytes| bytes == hash)
         {
-            let what = format!(
-                "{} rewrites its zoo.cfg before the hash is durable",
-                self.source()
-            );
-            self.state.violated("RewriteIsRecorded", vec![what]);
+            let what = "rewrites its zoo.cfg before the hash is durable".into();
+            self.state
+                .violated_by(self.server, "RewriteIsRecorded", what);
         }
     }
 
@@ -180,11 +178,8 @@ impl ServerMonitor {
             if let Some(disk) = self.context.disk()
                 && disk.durable_bytes(copy) != disk.visible_bytes(copy)
             {
-                let what = format!(
-                    "{} acts on epoch {epoch}, but {copy} is not durable",
-                    self.source()
-                );
-                self.state.violated("EpochIsDurable", vec![what]);
+                let what = format!("acts on epoch {epoch}, but {copy} is not durable");
+                self.state.violated_by(self.server, "EpochIsDurable", what);
             }
         }
         let mut state = self.state.lock();
@@ -204,11 +199,10 @@ impl ServerMonitor {
         if let (Some(zxid), Some(disk)) = (end, self.context.disk())
             && let Some(lack) = self.log_writes.why_not_durable(zxid, &disk)
         {
-            let by = self.source();
             let what = format!(
-                "{by} stored current epoch {epoch}, whose history ends at zxid {zxid}, but {lack}"
+                "stored current epoch {epoch}, whose history ends at zxid {zxid}, but {lack}"
             );
-            self.state.violated("EpochHasHistory", vec![what]);
+            self.state.violated_by(self.server, "EpochHasHistory", what);
         }
     }
 
@@ -228,7 +222,7 @@ impl ServerMonitor {
         if let Some(disk) = self.context.disk()
             && let Some(wrong) = self.log_writes.check(event, &disk)
         {
-            let records = vec![format!("{} {wrong}", self.source())];
+            let records = vec![self.source().cite(wrong)];
             self.state.violated("AckedLogIsDurable", records);
         }
     }
@@ -246,11 +240,8 @@ impl ServerMonitor {
             }
             Ok(Message::AckEpoch { promised: true, .. }) => {
                 if !std::mem::take(&mut self.may_promise) {
-                    let what = format!(
-                        "{} sent AckEpoch as a new promise without first persisting a new accepted epoch",
-                        self.source()
-                    );
-                    self.state.violated("PromisedOnce", vec![what]);
+                    let what = "sent AckEpoch as a new promise without first persisting a new accepted epoch".into();
+                    self.state.violated_by(self.server, "PromisedOnce", what);
                 }
             }
             Ok(Message::Propose(entries)) => {
@@ -360,14 +351,15 @@ impl Monitor for ServerMonitor {
         // Any report of a duplicate is false, because the operator never runs one server id twice
         // in a deployment.
         if let Event::Notice(Notice::Problem(problem @ Problem::Duplicate(_))) = event {
-            let what = format!("{by} is the only process with its id, but reports: {problem}");
-            self.state.violated("NoFalseDuplicate", vec![what]);
+            let what = format!("is the only process with its id, but reports: {problem}");
+            self.state
+                .violated_by(self.server, "NoFalseDuplicate", what);
         }
         if let Event::Notice(Notice::DigestMismatch(mismatch)) = event
             && !self.state.lock().invariants.is_suspended()
         {
-            let what = format!("no disk was rolled back, but {by} reports: {mismatch}");
-            self.state.violated("NoFalseMismatch", vec![what]);
+            let what = format!("reports, although no disk was rolled back: {mismatch}");
+            self.state.violated_by(self.server, "NoFalseMismatch", what);
         }
         if let Event::Delivered { zxid, hash } = event
             && !self.is_in_other_ensemble()
@@ -388,7 +380,7 @@ impl Monitor for ServerMonitor {
                 ("SerialReconfig", reconfig),
             ] {
                 if let Err(what) = checked {
-                    self.state.violated(invariant, vec![format!("{by} {what}")]);
+                    self.state.violated(invariant, vec![by.cite(what)]);
                 }
             }
         }
@@ -437,15 +429,15 @@ impl Monitor for ServerMonitor {
                 }
             }
             if let Some(zxid) = self.log_writes.wrote(file, *offset, data) {
-                let zxid = rundir::Zxid(zxid.0);
-                let (now_ns, event) = (self.context.now_ns(), rundir::Event::Logged { zxid });
+                let zxid = stored::Zxid(zxid.0);
+                let (now_ns, event) = (self.context.now_ns(), stored::Event::Logged { zxid });
                 (self.state.lock()).record(now_ns, self.server, self.process, event);
             }
         }
         if let Output::Disk(request) = output {
             let lost = (self.state.lock().last_copies).check(self.server, &request.op);
             if let Some(what) = lost {
-                let records = vec![format!("{} {what}", self.source())];
+                let records = vec![self.source().cite(what)];
                 self.state.violated("LastCopyIsKept", records);
             }
         }

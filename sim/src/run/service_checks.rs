@@ -393,8 +393,7 @@ impl ServiceChecks {
             });
         drop(state);
         if let Some((invariant, what)) = violation {
-            let (id, time) = (self.server, seconds(now_ns));
-            handle.violated(invariant, vec![format!("server {id} at {time} {what}")]);
+            handle.violated_by(self.server, invariant, what);
         }
     }
 
@@ -472,12 +471,12 @@ impl ServiceChecks {
         let given = Password::given(request.password.as_deref());
         let open = state.ledger.sessions.get(&request.session);
         if self.is_checked(&state) && open.is_some_and(|open| open.password == given) {
+            let (by, session) = (state.source(self.server, now_ns), request.session.0);
             drop(state);
-            let (id, time, session) = (self.server, seconds(now_ns), request.session.0);
             let what = format!(
-                "server {id} has reported session {session:#x} as expired, but at {time} the expiry is not committed"
+                "reported session {session:#x} as expired, but the expiry is not committed"
             );
-            self.state.violated("FinalExpiry", vec![what]);
+            self.state.violated("FinalExpiry", vec![by.cite(what)]);
         }
     }
 

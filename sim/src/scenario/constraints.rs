@@ -4,9 +4,10 @@
 //! file's own values conflict, the run would raise a false alarm or test nothing, so the file is
 //! rejected.
 
+use super::types::Timing;
 use super::{Scenario, Sizes};
 use gamekeeper_core::base::limits::{SMALL_RESPONSE_BYTES, SNAPSHOT_CHUNKS_MAX};
-use gamekeeper_reports::rundir::{Cluster, Timing};
+use gamekeeper_reports::rundir::Cluster;
 use gamekeeper_runner::scenario::Problems;
 
 /// Shortest session timeout that a server grants, in ticks.

@@ -17,7 +17,7 @@ pub use constraints::{TIMEOUT_TICKS_MAX, TIMEOUT_TICKS_MIN, election_ms_max};
 pub use gamekeeper_runner::scenario::{INTENSITY_NORMAL, ScenarioError, ScenarioFile};
 pub use operator::{Action, Aim, Divergence, Operator, PlannedAction};
 pub use profile::Feature;
-pub use types::{Settings, Sizes, Start, Workload};
+pub use types::{Settings, Sizes, Start, Timing, Workload};
 
 pub(crate) use constraints::{adjust, check_constraints};
 pub(crate) use limits::check;

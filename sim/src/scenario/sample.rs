@@ -2,9 +2,10 @@
 
 use super::constraints::{client_bytes_min, link_bytes_min};
 use super::profile::Feature;
+use super::types::Timing;
 use super::{Scenario, Settings, Sizes, Start, Workload, operator};
 use gamekeeper_core::base::limits::Limits;
-use gamekeeper_reports::rundir::{Cluster, Timing};
+use gamekeeper_reports::rundir::Cluster;
 use gamekeeper_workload::WorkloadKind;
 use gamekeeper_world::random::{RandomStream, fork};
 

@@ -1,7 +1,6 @@
 //! The settings of the service and of its clients.
 
 use super::{Feature, Operator};
-use gamekeeper_reports::rundir::Timing;
 use gamekeeper_workload::{WorkloadKind, WorkloadSpec};
 use serde::{Deserialize, Serialize};
 use std::fmt;
@@ -17,6 +16,30 @@ pub struct Settings {
     pub sizes: Sizes,
     pub workloads: Vec<Workload>,
     pub operator: Operator,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Timing {
+    /// `tickTime`.
+    pub tick_ms: u64,
+    /// `initLimit`, in ticks.
+    pub init_limit: u64,
+    /// `syncLimit`, in ticks.
+    pub sync_limit: u64,
+    /// The session timeout that clients request.
+    pub session_timeout_ms: u64,
+    /// How long a candidate with a quorum of votes waits for a better vote.
+    pub finalize_wait_ms: u64,
+    /// Initial interval between election notifications.
+    pub notify_wait_ms_min: u64,
+    /// Maximum interval between election notifications.
+    pub notify_wait_ms_max: u64,
+    /// Delay before a server that halted itself is restarted.
+    pub restart_ms: u64,
+    /// Maximum CPU time that a server spends loading its data at startup. It is unresponsive
+    /// meanwhile.
+    #[serde(default)]
+    pub recovery_ms_max: u64,
 }
 
 impl Settings {

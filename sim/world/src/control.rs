@@ -138,7 +138,8 @@ impl World {
             let clock = &mut state.host_mut(host).clock;
             clock.set_drift(env.now_ns, ppm);
             let text = format_args!("drift {ppm} ppm");
-            (env.trace).text(env.now_ns, host.0, TraceKind::Clock, text);
+            (env.trace).hash(env.now_ns, host.0, TraceKind::Clock, text);
+            (env.trace).log_line(env.now_ns, host.0, TraceKind::Adjust, text);
         });
     }
 

@@ -137,16 +137,16 @@ impl World {
     /// Kills a host's process (row D1). Written data stays visible. Peers are not notified, and
     /// receive a reset when they send data. Does nothing if no process is running.
     pub fn crash(&self, host: HostId) {
-        self.end(host, Termination::ResetOnWrite, TraceKind::Crash);
+        self.end(host, Termination::ResetOnWrite, TraceKind::Kill);
     }
 
     /// Kills a host's process like `kill -9`: the kernel closes its connections, so peers detect
     /// the crash immediately.
     pub fn crash_closing(&self, host: HostId) {
-        self.end(host, Termination::Close, TraceKind::Crash);
+        self.end(host, Termination::Close, TraceKind::Kill);
     }
 
-    /// Ends a host's process like [`World::crash_closing`], but records an exit and not a crash.
+    /// Ends a host's process like [`World::crash_closing`], but records an exit and not a kill.
     pub fn exit(&self, host: HostId) {
         self.end(host, Termination::Close, TraceKind::Exit);
     }
@@ -248,8 +248,8 @@ impl World {
     }
 
     /// Adds a line to the event log without affecting the fingerprint.
-    pub fn log_line(&self, host: HostId, text: fmt::Arguments<'_>) {
-        (self.inner).with(|_, env| env.trace.log_line(env.now_ns, host.0, text));
+    pub fn log_line(&self, host: HostId, kind: TraceKind, text: fmt::Arguments<'_>) {
+        (self.inner).with(|_, env| env.trace.log_line(env.now_ns, host.0, kind, text));
     }
 
     /// Adds a numeric event to the trace, and thus to the fingerprint.

@@ -7,7 +7,6 @@
 use super::conn::{Conn, Env, Net, SideState};
 use super::host_id::HostId;
 use super::route::purpose;
-use gamekeeper_reports::rundir::TraceKind;
 
 /// Each side fails to detect a broken connection with probability 1 / `UNNOTICED_IN`.
 const UNNOTICED_IN: u64 = 4;
@@ -270,8 +269,7 @@ impl Net {
     }
 
     fn trace(&self, env: &mut Env<'_>, from: HostId, to: HostId, what: std::fmt::Arguments<'_>) {
-        let text = format_args!("{what} {} to {}", from.0, to.0);
-        (env.trace).text(env.now_ns, from.0, TraceKind::Network, text);
+        env.trace.link(env.now_ns, from.0, to.0, what);
     }
 }
 

@@ -1,6 +1,7 @@
 //! Captures panics on simulation threads. The first panic is stored as a value, and nothing is
 //! printed.
 
+use gamekeeper_reports::rundir::Citation;
 use std::cell::{Cell, RefCell};
 use std::fmt;
 use std::panic;
@@ -13,6 +14,8 @@ pub struct Panic {
     pub location: String,
     /// Host and task; empty if unknown.
     pub task: String,
+    /// The time and the host, if a server or a client panicked.
+    pub origin: Option<Citation>,
 }
 
 impl fmt::Display for Panic {
@@ -40,6 +43,7 @@ pub(super) fn unknown_panic() -> Panic {
         message: "a panic without a message".into(),
         location: String::new(),
         task: String::new(),
+        origin: None,
     }
 }
 
@@ -69,6 +73,7 @@ pub(super) fn install_hook() {
                     message: message.to_string(),
                     location,
                     task: String::new(),
+                    origin: None,
                 });
             });
         }));

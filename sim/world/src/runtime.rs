@@ -9,6 +9,7 @@ use super::stream::{self, SimListener, SimRead, SimWrite};
 use super::timers::Waiter;
 use gamekeeper_io::simulated::Key;
 use gamekeeper_io::{Mono, Now};
+use gamekeeper_reports::rundir::{Citation, Source};
 use gamekeeper_runtime::{Runtime, Timer};
 use madsim::runtime::NodeHandle;
 use std::fmt;
@@ -30,9 +31,11 @@ pub(super) async fn guarded(process: Process, name: &'static str, task: impl Fut
         }
     });
     if ended.await.is_err() {
-        let conductor = process.inner.with(|state, _| {
+        let conductor = process.inner.with(|state, env| {
             let host = &state.host(process.host).name;
-            let panic = take_panic(&format!("{name} of {host}"));
+            let mut panic = take_panic(&format!("{name} of {host}"));
+            let time = env.now_ns;
+            panic.origin = Source::of_host(host).map(|source| Citation { time, source });
             state.panic.get_or_insert(panic);
             state.conductor.take()
         });

@@ -85,25 +85,36 @@ impl Trace {
     }
 
     pub fn text(&mut self, at_ns: u64, host: u16, kind: TraceKind, text: fmt::Arguments<'_>) {
+        self.hash(at_ns, host, kind, text);
+        self.log_line(at_ns, host, kind, text);
+    }
+
+    /// Records a change of the link between two hosts.
+    pub fn link(&mut self, at_ns: u64, from: u16, to: u16, change: fmt::Arguments<'_>) {
+        let kind = TraceKind::Network;
+        self.hash(at_ns, from, kind, format_args!("{change} {from} to {to}"));
+        if self.keeps(kind) {
+            let change = change.to_string();
+            self.push(at_ns, from, kind, TraceDetail::Link { to, change });
+        }
+    }
+
+    /// Adds an event to the fingerprint only, so that its line in the log can be reworded.
+    pub fn hash(&mut self, at_ns: u64, host: u16, kind: TraceKind, text: fmt::Arguments<'_>) {
         self.fold(at_ns, host, kind);
-        // Hash the text even if no log is kept, because the fingerprint must not depend on the
-        // log's level of detail.
         let text = text.to_string();
         for word in text.as_bytes().chunks(8) {
             let mut padded = [0; 8];
             padded[..word.len()].copy_from_slice(word);
             self.fingerprint = mix(self.fingerprint ^ u64::from_le_bytes(padded));
         }
-        if self.keeps(kind) {
-            self.push(at_ns, host, kind, TraceDetail::Text(text));
-        }
     }
 
     /// Adds a line to the log without affecting the fingerprint.
-    pub fn log_line(&mut self, at_ns: u64, host: u16, text: fmt::Arguments<'_>) {
-        if self.keeps(TraceKind::Note) {
+    pub fn log_line(&mut self, at_ns: u64, host: u16, kind: TraceKind, text: fmt::Arguments<'_>) {
+        if self.keeps(kind) {
             let detail = TraceDetail::Text(text.to_string());
-            self.push(at_ns, host, TraceKind::Note, detail);
+            self.push(at_ns, host, kind, detail);
         }
     }
 

@@ -3,9 +3,11 @@
 use super::members::{Member, Part};
 use super::output::{Ending, Output};
 use super::{Action, Checked, Conductor, NS_PER_MS, OUT_OF_MEMORY, SETUP_FAILED};
-use crate::kernel::{Event, Status};
+use crate::kernel::{Event, ProcessName, Status};
 use crate::sanitizer;
-use gamekeeper_reports::rundir::{self, ExcusedStop, Role, ServerEvent, Verdict};
+use gamekeeper_reports::rundir::{
+    self, Evidence, ExcusedStop, Role, ServerEvent, TraceKind, Verdict,
+};
 
 /// The delay before a server that has exited is restarted. It doubles with each consecutive exit.
 const RESTART_NS: u64 = 50 * NS_PER_MS;
@@ -27,27 +29,33 @@ impl Conductor<'_> {
             (Event::Assertions(lines), _) => lines
                 .iter()
                 .try_for_each(|line| self.handle_assertion(index, line).map(drop)),
-            (Event::Unsupported(what), _) => Err(self.failure(member, "unsupported", &what)),
+            (Event::Unsupported(what), _) => Err(self.failure(member, "unsupported", what)),
             (Event::Computing(what), _) => {
                 let limit_s = self.config.compute_limit_s;
                 Err(self.failure(
                     member,
                     "endless computation",
-                    &format!("{what} has computed for {limit_s} s without a system call"),
+                    what.followed_by(&format!(
+                        " has computed for {limit_s} s without a system call"
+                    )),
                 ))
             }
             (Event::OutOfMemory(what), _) => {
                 let limit_mb = self.config.memory_limit_mb;
                 let what = format!("{what} need more than {limit_mb} MiB (`memory_limit_mb`)");
-                Err(self.failure(member, OUT_OF_MEMORY, &what))
+                Err(self.failure(
+                    member,
+                    OUT_OF_MEMORY,
+                    Evidence::from(what).with_cause("`memory_limit_mb` is exceeded"),
+                ))
             }
             (Event::CrashPoint(delay_ns), Part::Server(server)) => {
                 self.schedule(server, delay_ns, Action::KillAtCrashPoint);
                 Ok(())
             }
             (Event::FatalAccess(process), Part::Server(_)) => {
-                let what = format!("{process} ended in its handler for an invalid memory access");
-                Err(self.failure(member, SERVER_CRASHED, &what))
+                let what = process.did("ended in its handler for an invalid memory access");
+                Err(self.failure(member, SERVER_CRASHED, what))
             }
             (
                 Event::Exited {
@@ -100,7 +108,7 @@ impl Conductor<'_> {
                 if part == Part::Setup {
                     member.machine.is_set_up.set(status == Status::Code(0));
                 } else if status != Status::Code(0) {
-                    return Err(self.failure(member, failed_property(part), &what));
+                    return Err(self.failure(member, failed_property(part), what));
                 }
                 self.members[index].has_ended = true;
                 Ok(())
@@ -127,12 +135,11 @@ impl Conductor<'_> {
     pub(super) fn sanitizer_verdict(&self) -> Option<Verdict> {
         let report = self.sanitizer.as_ref()?;
         let member = &self.members[report.machine];
-        let first = format!(
-            "{}: a sanitizer reported {}",
-            member.origin(report.began_ns),
-            report.finding
-        );
-        let records = [first].into_iter().chain(report.lines.clone());
+        let what = format!("a sanitizer reported {}", report.finding);
+        let first = member.cite(report.began_ns, what);
+        let records = [first]
+            .into_iter()
+            .chain(report.lines.iter().map(Evidence::from));
         Some(Verdict::invalid(
             failed_property(member.part),
             records.collect(),
@@ -157,9 +164,9 @@ impl Conductor<'_> {
     }
 
     fn handle_assertion(&mut self, index: usize, line: &str) -> Result<bool, Verdict> {
-        let origin = self.members[index].origin(self.shared.world.now_ns());
+        let (member, now_ns) = (&self.members[index], self.now_ns());
         let recorded =
-            (self.assertions).record(line, || format!("{origin}: the assertion does not hold"));
+            (self.assertions).record(line, || member.cite(now_ns, "the assertion does not hold"));
         if let Err(Verdict::Invalid { property, .. }) = &recorded {
             (self.members[index].machine).log(format_args!("fails: {property}"));
         }
@@ -183,7 +190,7 @@ impl Conductor<'_> {
             if self.handle_assertion(index, line)? {
                 continue;
             }
-            machine.log(format_args!("| {line}"));
+            machine.log_as(TraceKind::Output, format_args!("| {line}"));
             let now_ns = self.now_ns();
             self.sanitizer = self
                 .sanitizer
@@ -245,7 +252,7 @@ impl Conductor<'_> {
     fn handle_server_exit(
         &mut self,
         server: u16,
-        what: &str,
+        what: &Evidence,
         status: Status,
         [is_main, is_last]: [bool; 2],
     ) -> Checked {
@@ -256,10 +263,10 @@ impl Conductor<'_> {
         let has_ended = !member.has_ended && (is_last || has_failed);
         let ending = member.output.ending(status, has_ended);
         if let (Status::Signal(signal), Ending::Exit) = (status, ending) {
-            member.signalled = Some((what.into(), signal));
+            member.signalled = Some((what.clone(), signal));
         }
         // A shell exits with 128 plus the signal that has killed its command.
-        let is_cause = |(_, signal): &(String, i32)| {
+        let is_cause = |(_, signal): &(Evidence, i32)| {
             let is_passed_on =
                 matches!(status, Status::Code(code) if i32::from(code) == 128 + signal);
             has_ended && !is_expected && (status == Status::Signal(*signal) || is_passed_on)
@@ -270,11 +277,11 @@ impl Conductor<'_> {
                 .clone()
                 .filter(is_cause)
                 .map(|(cause, _)| cause),
-            (Ending::Defect, _) if matches!(status, Status::Signal(_)) => Some(what.into()),
-            (Ending::Defect, _) => Some(format!("{what} after a runtime error")),
-            (Ending::Panic, None) => Some(format!(
-                "{what} after a panic or abort (see `allow_panics`)"
-            )),
+            (Ending::Defect, _) if matches!(status, Status::Signal(_)) => Some(what.clone()),
+            (Ending::Defect, _) => Some(what.followed_by(" after a runtime error")),
+            (Ending::Panic, None) => {
+                Some(what.followed_by(" after a panic or abort (see `allow_panics`)"))
+            }
             (Ending::Panic, Some(excuse)) => {
                 member.has_panicked = true;
                 self.excuse(index, format!("{what} {excuse}"));
@@ -282,29 +289,32 @@ impl Conductor<'_> {
             }
         };
         if let Some(what) = crash {
-            return Err(self.failure(&self.members[index], SERVER_CRASHED, &what));
+            return Err(self.failure(&self.members[index], SERVER_CRASHED, what));
         }
         let member = &mut self.members[index];
         if !has_ended {
             return Ok(());
         }
-        member.machine.log(format_args!("exit: {what}"));
+        member
+            .machine
+            .log_as(TraceKind::Stop, format_args!("exit: {what}"));
         let uptime_ns = now_ns - member.started_ns;
         if !is_expected {
             member.failed_after_ns = uptime_ns;
         }
         if has_failed && uptime_ns >= STARTED_NS && self.nemesis.counts().is_empty() {
-            let what = format!("{what} before the first fault");
-            return Err(self.failure(&self.members[index], SERVER_CRASHED, &what));
+            let what = what.followed_by(" before the first fault");
+            return Err(self.failure(&self.members[index], SERVER_CRASHED, what));
         }
         let is_isolated = is_expected || has_faults && uptime_ns >= STABLE_NS;
         member.exits = if is_isolated { 0 } else { member.exits + 1 };
         member.has_ended = true;
         let exits = member.exits;
         if exits >= EXITS_MAX && !has_faults {
-            let what =
-                format!("{what}; the server has exited {exits} times without a fault in effect");
-            return Err(self.failure(&self.members[index], "server cannot start", &what));
+            let mut what = what.clone();
+            what.text +=
+                &format!("; the server has exited {exits} times without a fault in effect");
+            return Err(self.failure(&self.members[index], "server cannot start", what));
         }
         // After a panic, this is the same stop, or a shell that passes it on.
         if has_failed && !member.has_panicked {
@@ -319,10 +329,15 @@ impl Conductor<'_> {
     }
 
     /// Builds a verdict that quotes the last output of the machine.
-    pub(super) fn failure(&self, member: &Member, property: &str, what: &str) -> Verdict {
-        let first = format!("{}: {what}", member.origin(self.now_ns()));
+    pub(super) fn failure(
+        &self,
+        member: &Member,
+        property: &str,
+        what: impl Into<Evidence>,
+    ) -> Verdict {
+        let first = member.cite(self.now_ns(), what);
         let backtrace = member.machine.backtrace.borrow().clone();
-        let output = member.output.quote().chain(backtrace);
+        let output = member.output.quote().chain(backtrace).map(Evidence::from);
         Verdict::invalid(property, [first].into_iter().chain(output).collect())
     }
 }
@@ -338,9 +353,12 @@ fn failed_property(part: Part) -> &'static str {
 }
 
 /// Describes the end of a process. The main process is not named, because it is usually the shell.
-fn describe_exit(process: &str, status: Status, is_main: bool) -> String {
+fn describe_exit(process: &ProcessName, status: Status, is_main: bool) -> Evidence {
     match status {
-        Status::Code(_) if is_main => format!("the command {status}"),
-        _ => format!("{process} {status}"),
+        Status::Code(_) if is_main => {
+            let what = format!("the command {status}");
+            Evidence::from(&what).with_cause(what)
+        }
+        _ => process.did(status),
     }
 }

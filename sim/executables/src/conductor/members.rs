@@ -5,7 +5,7 @@ use crate::config::{Config, Node};
 use crate::image::{ASSERTIONS, Image};
 use crate::machine::{Machine, Shared};
 use crate::system::Settings;
-use gamekeeper_reports::timeline::seconds;
+use gamekeeper_reports::rundir::{Citation, Evidence, Source};
 use gamekeeper_runner::scenario::Scenario;
 use gamekeeper_runtime::Runtime;
 use gamekeeper_world::{SimRuntime, lock};
@@ -46,7 +46,7 @@ pub(super) struct Member {
     /// How long the command had been running at its latest unexpected exit.
     pub(super) failed_after_ns: u64,
     /// The latest process that was killed by a signal since the start, with that signal.
-    pub(super) signalled: Option<(String, i32)>,
+    pub(super) signalled: Option<(Evidence, i32)>,
     /// Whether a panic has been excused since the start.
     pub(super) has_panicked: bool,
     pub(super) output: Output,
@@ -70,14 +70,12 @@ impl Member {
         }
     }
 
-    /// Formats the time and the machine of an event, in the form that reports recognise.
-    pub(super) fn origin(&self, now_ns: u64) -> String {
-        let (time, name) = (seconds(now_ns), &self.machine.name);
-        match self.part {
-            Part::Server(server) => format!("at {time} s server {server}"),
-            Part::Client => format!("at {time} s client {name}"),
-            Part::Setup => format!("at {time} s the set-up on {name}"),
-            Part::Check => format!("at {time} s the check on {name}"),
+    /// Cites what happens on this machine at `time`.
+    pub(super) fn cite(&self, time: u64, what: impl Into<Evidence>) -> Evidence {
+        let source = Source::of_host(&self.machine.name);
+        Evidence {
+            cites: source.map(|source| Citation { time, source }),
+            ..what.into()
         }
     }
 }

@@ -21,7 +21,9 @@ use crate::sanitizer;
 use crate::system::{Settings, params};
 use budget::{Budget, Overrun};
 use gamekeeper_io::simulated::mix;
-use gamekeeper_reports::rundir::{self, ExcusedStop, Role, ServerEvent, Verdict};
+use gamekeeper_reports::rundir::{
+    self, Evidence, ExcusedStop, Role, ServerEvent, TraceKind, Verdict,
+};
 use gamekeeper_runner::Run;
 use gamekeeper_runner::nemesis::Nemesis;
 use gamekeeper_runner::scenario::Scenario;
@@ -311,9 +313,10 @@ impl<'a> Conductor<'a> {
             member.exits = 0;
             member.started_ns = healed_ns;
         }
-        self.members[0]
-            .machine
-            .log(format_args!("fault: all faults end on all servers"));
+        self.members[0].machine.log_as(
+            TraceKind::Fault,
+            format_args!("all faults end on all servers"),
+        );
         self.await_success().await?;
         loop {
             let recovery_ns = self.scenario.phases.converge_ms_max * NS_PER_MS;
@@ -348,7 +351,8 @@ impl<'a> Conductor<'a> {
             Err(self.failure(
                 member,
                 "timeout",
-                &format!("has not exited within {limit_ms} ms (`finish_ms`)"),
+                Evidence::from(format!("has not exited within {limit_ms} ms (`finish_ms`)"))
+                    .with_cause("a command has not exited"),
             ))
         })
     }

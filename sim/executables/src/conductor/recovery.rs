@@ -3,7 +3,7 @@
 
 use super::members::{Member, Part};
 use super::{Checked, Conductor, NS_PER_MS};
-use gamekeeper_reports::rundir::{Verdict, seconds};
+use gamekeeper_reports::rundir::{Evidence, Verdict, seconds};
 
 pub const RECOVERY: &str = "recovery";
 
@@ -68,18 +68,19 @@ impl Conductor<'_> {
             None => "no operation has ever succeeded; check the workload with --intensity 0".into(),
         };
         let mut records = vec![
-            format!(
-                "no operation succeeded within {limit_ms} ms of the last fault (`recovery_limit_ms`)"
-            ),
-            format!("the faults ended at {}, and {success}", seconds(healed_ns)),
+            Evidence::from(format!("no operation succeeded within {limit_ms} ms of the last fault (`recovery_limit_ms`)")).with_cause("no operation succeeded after the last fault"),
+            format!("the faults ended at {}, and {success}", seconds(healed_ns)).into(),
         ];
         let name = &waiting.machine.name;
         if let Some(activity) = self.history.activity(name) {
             records.push(self.history.cite(activity.last));
             if activity.in_flight > 0 && activity.printed_ns < healed_ns {
-                records.push(format!(
-                    "{name} has waited since then; a client needs a timeout on every request"
-                ));
+                records.push(
+                    format!(
+                        "{name} has waited since then; a client needs a timeout on every request"
+                    )
+                    .into(),
+                );
             }
         }
         for member in self
@@ -87,7 +88,9 @@ impl Conductor<'_> {
             .chain((waiting.part == Part::Client).then_some(waiting))
         {
             let line = member.output.reason(self.now_ns());
-            records.extend(line.map(|line| format!("output of {}: {line}", member.machine.name)));
+            records.extend(
+                line.map(|line| format!("output of {}: {line}", member.machine.name).into()),
+            );
         }
         Verdict::invalid(RECOVERY, records)
     }

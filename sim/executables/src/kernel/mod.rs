@@ -41,7 +41,7 @@ mod time;
 mod time_wait;
 mod unimplemented;
 
-pub use process::Status;
+pub use process::{ProcessName, Status};
 pub use segments::Segments;
 pub use strace::SyscallFilter;
 pub use system::{CPUS, MEMORY_BYTES, USER};
@@ -51,6 +51,7 @@ pub use unimplemented::Unimplemented;
 use crate::fs::{FileSystem, InodeId, Time};
 use crate::machine::Machine;
 use executor::{Executor, WaitQueue};
+use gamekeeper_reports::rundir::Evidence;
 use gamekeeper_runtime::Runtime;
 use gamekeeper_world::SimRuntime;
 use nix::errno::Errno;
@@ -104,8 +105,7 @@ pub enum Event {
     /// Complete lines on the device for assertions.
     Assertions(Vec<String>),
     Exited {
-        /// The name and the id of the process.
-        process: String,
+        process: ProcessName,
         status: Status,
         /// Whether this is the process that the machine's command started.
         is_main: bool,
@@ -113,13 +113,13 @@ pub enum Event {
     },
     /// A process has exited or aborted from its handler for an invalid memory access. The text
     /// names the process.
-    FatalAccess(String),
+    FatalAccess(ProcessName),
     /// The machine has reached its crash point, and is to be killed after this many nanoseconds.
     CrashPoint(u64),
     /// A process has done something that cannot be simulated. The text names the process.
-    Unsupported(String),
+    Unsupported(Evidence),
     /// A thread has run for too long without a system call. The text names the thread.
-    Computing(String),
+    Computing(Evidence),
     /// The run has exceeded its limit on real memory. The text says what uses the memory.
     OutOfMemory(String),
 }

@@ -9,6 +9,7 @@ use super::task::{Task, Wait};
 use super::time::{Deadline, ProcessTimers};
 use super::{Event, Failure, Kernel, Result, check_flags, fail, unsupported};
 use crate::fs::{Inode, InodeId};
+use gamekeeper_reports::rundir::Evidence;
 use gamekeeper_tracee::{self as tracee, CloneRequest};
 use libc::*;
 use nix::errno::Errno;
@@ -123,6 +124,31 @@ impl ThreadState {
     }
 }
 
+/// Names a process in reports.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct ProcessName {
+    binary: String,
+    id: i32,
+}
+
+impl ProcessName {
+    /// States what the process did. The cause omits the pid, which differs between runs.
+    pub fn did(&self, what: impl fmt::Display) -> Evidence {
+        Evidence::from(format!("{self} {what}")).with_cause(format!("{} {what}", self.binary))
+    }
+
+    /// Says where the process is. The cause is the binary alone.
+    pub fn at(&self, position: &str) -> Evidence {
+        Evidence::from(format!("{self} {position}")).with_cause(&self.binary)
+    }
+}
+
+impl fmt::Display for ProcessName {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} (pid {})", self.binary, self.id)
+    }
+}
+
 impl Process {
     /// The file name of the executable.
     pub(super) fn name(&self) -> String {
@@ -131,8 +157,11 @@ impl Process {
         String::from_utf8_lossy(name.unwrap_or_default()).into_owned()
     }
 
-    pub(super) fn describe(&self) -> String {
-        format!("{} (pid {})", self.name(), self.id)
+    pub(super) fn describe(&self) -> ProcessName {
+        ProcessName {
+            binary: self.name(),
+            id: self.id,
+        }
     }
 
     /// The signal that the parent receives after the process has ended.

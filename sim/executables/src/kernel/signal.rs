@@ -283,8 +283,7 @@ impl Task {
         if action.is_default() {
             if matches!(signal, SIGSTOP | SIGTSTP | SIGTTIN | SIGTTOU) {
                 let what = "was stopped by a signal, but job control is not simulated";
-                (self.kernel.machine)
-                    .report(Event::Unsupported(format!("{} {what}", self.describe())));
+                (self.kernel.machine).report(Event::Unsupported(self.describe().did(what)));
             }
             // `sys_kill` has recorded the sender's stack, which explains more.
             let is_own_kill = (info.code, info.origin as i32) == (SI_USER, self.process.id);

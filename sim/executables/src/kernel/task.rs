@@ -3,7 +3,7 @@
 use super::executor::TaskKind;
 use super::process::{Process, Status, ThreadState};
 use super::time::Deadline;
-use super::{Event, Failure, Kernel, Result, fail};
+use super::{Event, Failure, Kernel, ProcessName, Result, fail};
 use gamekeeper_io::Mono;
 use gamekeeper_runtime::{Runtime, Timer};
 use gamekeeper_tracee::{Stop, Thread};
@@ -109,7 +109,9 @@ impl Task {
             Ok(Stop::Fault(info)) => self.raise_fault(info),
             Ok(Stop::Computing) => {
                 self.record_backtrace();
-                let text = format!("{} in {}", self.describe(), self.tracee.borrow().location());
+                let text = self
+                    .describe()
+                    .at(&format!("in {}", self.tracee.borrow().location()));
                 return self.end_run(Event::Computing(text)).await;
             }
             Err(Errno::ENOMEM) => {
@@ -122,7 +124,7 @@ impl Task {
             Err(_) => {
                 let what = "was killed by the real kernel: the real machine is out of memory, or \
                             the process has made a 32-bit system call";
-                let text = format!("{} {what}", self.describe());
+                let text = self.describe().did(what);
                 return self.end_run(Event::Unsupported(text)).await;
             }
         }
@@ -144,8 +146,9 @@ impl Task {
             Err(Failure::NoReturn) => 0,
             Err(Failure::Unsupported(what)) => {
                 let name = call.map_or(format!("number {number}"), |call| format!("`{call}`"));
-                let text = format!("{} made the system call {name}: {what}", self.describe());
-                return self.end_run(Event::Unsupported(text)).await;
+                let mut evidence = self.describe().did(format!("made the system call {name}"));
+                evidence.text += &format!(": {what}");
+                return self.end_run(Event::Unsupported(evidence)).await;
             }
         };
         machine.record_call(self.thread.id.get(), number, value);
@@ -237,7 +240,7 @@ impl Task {
     }
 
     /// Names the process in reports: `redis-server (pid 1002)`.
-    pub(super) fn describe(&self) -> String {
+    pub(super) fn describe(&self) -> ProcessName {
         self.process.describe()
     }
 

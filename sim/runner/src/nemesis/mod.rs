@@ -98,6 +98,8 @@ struct Counts {
     killed: u64,
     /// How many of the processes in `killed` were stopped by the operator or by SIGTERM.
     stopped: u64,
+    /// The part of `killed` in which a server had stopped itself after an error.
+    halted: u64,
 }
 
 impl FaultCounts {
@@ -106,6 +108,7 @@ impl FaultCounts {
         outcome.faults = counts.injected.clone();
         outcome.skipped = counts.skipped.clone();
         (outcome.crashes, outcome.stops) = (counts.killed, counts.stopped);
+        outcome.halts = counts.halted;
     }
 
     /// True if no fault has been injected.
@@ -329,7 +332,11 @@ impl Nemesis {
         if self.server_mut(server).down {
             return;
         }
-        lock(&self.counts.0).stopped += u64::from(self.tracked[&server].is_terminating);
+        if self.tracked[&server].is_terminating {
+            lock(&self.counts.0).stopped += 1;
+        } else {
+            lock(&self.counts.0).halted += 1;
+        }
         // The process has exited, but its connections stay open until the injector kills it.
         let start_ns = now_ns + self.restart_ns;
         self.kill(server, KillMode::Crash, 0, start_ns, injector);

@@ -3,6 +3,7 @@
 use super::{Adjustment, Condition, Corruption, Endpoint, FaultInjector};
 use crate::plan::{CrashPoint, KillMode};
 use crate::scenario::DRIFT_PPM_MAX;
+use gamekeeper_reports::rundir::TraceKind;
 use gamekeeper_world::{DiskControl, DiskFault, DiskImage, HostId, World};
 use std::collections::BTreeMap;
 
@@ -137,7 +138,7 @@ impl<F: ServerFaults> WorldFaultInjector<F> {
 
 impl<F: ServerFaults> FaultInjector for WorldFaultInjector<F> {
     fn log_fault(&mut self, server: u16, what: &str) {
-        (self.world).log_line(self.host(server), format_args!("fault: {what}"));
+        (self.world).log_line(self.host(server), TraceKind::Fault, format_args!("{what}"));
     }
 
     fn set(&mut self, condition: Condition, on: bool) {

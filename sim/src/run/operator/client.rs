@@ -207,7 +207,7 @@ impl Reconfig {
     }
 
     fn violated(&self, what: String) {
-        self.state.violated("ReconfigReply", vec![what]);
+        self.state.violated("ReconfigReply", vec![what.into()]);
     }
 }
 
@@ -283,7 +283,7 @@ impl Operator {
                             let what = format!(
                                 "{path} existed on the surviving server, but is missing after recovery from quorum loss"
                             );
-                            return state.violated("CommittedIsKept", vec![what]);
+                            return state.violated("CommittedIsKept", vec![what.into()]);
                         }
                         _ => pause(&runtime).await,
                     }

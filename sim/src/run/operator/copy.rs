@@ -59,7 +59,7 @@ impl RestoredCopy {
         } = original.state.lock().deployment.clone();
         let machines = original.scenario.cluster.servers();
         let deployment = Deployment::named(&format!("copy{serial}-"), machines, desired, settings);
-        let state = RunStateHandle::of(deployment, false);
+        let state = RunStateHandle::of(deployment, false, Some(original.world.clone()));
         // The invariants cannot be checked for the copy, because they need to have seen an
         // ensemble's history from its start.
         state.lock().invariants.suspend();
@@ -95,7 +95,7 @@ impl RestoredCopy {
         let state = self.state.lock();
         let has_leader = state.leader().is_some();
         if has_timed_out && !has_leader {
-            let mut records = vec!["the restored copy elected no leader".to_string()];
+            let mut records = vec!["the restored copy elected no leader".into()];
             records.extend(state.statuses.iter().map(ServerStatus::line));
             self.original.state.violated("Liveness", records);
         }
@@ -109,7 +109,9 @@ impl RestoredCopy {
             let what = format!(
                 "a server of another deployment got a member's address, and chose server {leader} as its leader"
             );
-            self.original.state.violated("CopyIsolation", vec![what]);
+            self.original
+                .state
+                .violated("CopyIsolation", vec![what.into()]);
         }
         drop(state);
         let world = &self.original.world;
@@ -117,10 +119,8 @@ impl RestoredCopy {
             let dials =
                 |copy: &HostId| world.dials(*copy, *original) + world.dials(*original, *copy);
             if self.hosts.iter().any(|copy| dials(copy) > 0) {
-                let what = format!(
-                    "a server of the restored copy and server {server} of the original have dialled each other"
-                );
-                self.original.state.violated("CopyIsolation", vec![what]);
+                let what = "and a server of the restored copy have dialled each other";
+                (self.original.state).violated_by(ServerId(server), "CopyIsolation", what.into());
             }
         }
     }

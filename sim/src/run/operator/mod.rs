@@ -17,7 +17,7 @@ use super::run_state::RunState;
 use crate::scenario::{Aim, PlannedAction, election_ms_max};
 use copy::RestoredCopy;
 use gamekeeper_core::base::{FeatureLevel, Input, ServerId};
-use gamekeeper_reports::rundir::OPERATOR_STOP;
+use gamekeeper_reports::rundir::TraceKind;
 use gamekeeper_runner::nemesis::{FaultInjector, Nemesis};
 use gamekeeper_runner::plan::{Direction, Fault, KillMode, PlannedFault, Target};
 use gamekeeper_workload::Recorder;
@@ -300,7 +300,7 @@ impl Operator {
     fn log(&self, host: HostId, what: std::fmt::Arguments<'_>) {
         self.builder
             .world
-            .log_line(host, format_args!("operator: {what}"));
+            .log_line(host, TraceKind::Note, format_args!("operator: {what}"));
     }
 
     fn election_ms(&self) -> u64 {
@@ -326,7 +326,11 @@ impl Operator {
             Step::Stop(server) => {
                 let (world, host) = (&self.builder.world, self.host(*server));
                 if world.is_up(host) {
-                    world.log_line(host, format_args!("{OPERATOR_STOP}"));
+                    world.log_line(
+                        host,
+                        TraceKind::Stop,
+                        format_args!("is stopped by the operator"),
+                    );
                 }
                 nemesis.stop_server(server.0, *injector);
             }

@@ -66,9 +66,9 @@ impl Transfer {
         let is_next = transferred > self.counts[0] && epoch.0 == self.epoch.0 + 1;
         if stayed_healthy && is_next && leader != to {
             let what = format!(
-                "server {from} transferred the leadership to server {to}, but server {leader} leads epoch {epoch}"
+                "leads epoch {epoch}, but server {from} transferred the leadership to server {to}"
             );
-            handle.violated("Succession", vec![what]);
+            handle.violated_by(leader, "Succession", what);
         }
         true
     }

@@ -11,7 +11,7 @@ use crate::host_id::HostId;
 use crate::hosts::World;
 use crate::timers::NEVER;
 use gamekeeper_io::simulated::{Store, garbage};
-use gamekeeper_reports::rundir::TraceKind;
+use gamekeeper_reports::rundir::{TraceKind, seconds};
 use std::fmt;
 use std::ops::Range;
 
@@ -54,14 +54,32 @@ impl DiskControl {
         })
     }
 
+    /// Adds a fault to the fingerprint.
     fn trace(env: &mut Env<'_>, host: HostId, what: fmt::Arguments<'_>) {
-        (env.trace).text(env.now_ns, host.0, TraceKind::DiskFault, what);
+        (env.trace).hash(env.now_ns, host.0, TraceKind::DiskFault, what);
+    }
+
+    /// Describes a fault for the timeline.
+    fn log(&self, env: &mut Env<'_>, kind: TraceKind, text: &str) {
+        (env.trace).log_line(env.now_ns, self.host.0, kind, format_args!("{text}"));
     }
 
     /// Injects `fault` into the next matching operation on a file whose name starts with `prefix`.
     pub fn arm(&self, fault: DiskFault, prefix: &str) {
         self.with(|directory, env| {
             Self::trace(env, self.host, format_args!("{fault:?} on {prefix}*"));
+            let of = match prefix {
+                "" => String::new(),
+                _ => format!(" of {prefix}*"),
+            };
+            let text = match fault {
+                DiskFault::SyncError => format!("the next fsync{of} fails"),
+                DiskFault::SyncDirError => "the next fsync of the directory fails".into(),
+                DiskFault::WriteError => format!("the next write{of} fails"),
+                DiskFault::ShortWrite => format!("the next write{of} fails after a partial write"),
+                DiskFault::ReadError => format!("the next read{of} fails"),
+            };
+            self.log(env, TraceKind::DiskFault, &text);
             directory.armed.push(Armed {
                 fault,
                 prefix: prefix.to_string(),
@@ -75,6 +93,7 @@ impl DiskControl {
         self.with(|directory, env| {
             let event = format_args!("{permille} in 1000 reads of {prefix}* fail");
             Self::trace(env, self.host, event);
+            self.log(env, TraceKind::DiskFault, &event.to_string());
             directory.read_errors = Some((prefix.to_string(), permille));
         });
     }
@@ -93,6 +112,12 @@ impl DiskControl {
     pub fn set_space(&self, bytes: Option<u64>) {
         self.with(|directory, env| {
             Self::trace(env, self.host, format_args!("space {bytes:?}"));
+            if let Some(bytes) = bytes {
+                let text = format!("the disk is full at {bytes} bytes");
+                self.log(env, TraceKind::DiskFault, &text);
+            } else {
+                self.log(env, TraceKind::Adjust, "the disk has free space again");
+            }
             directory.space_bytes = bytes;
         });
     }
@@ -102,6 +127,12 @@ impl DiskControl {
     pub fn set_soft_limit(&self, bytes: Option<u64>) {
         self.with(|directory, env| {
             Self::trace(env, self.host, format_args!("soft limit {bytes:?}"));
+            if let Some(bytes) = bytes {
+                let text = format!("the disk reports a capacity of {bytes} bytes");
+                self.log(env, TraceKind::DiskFault, &text);
+            } else {
+                self.log(env, TraceKind::Adjust, "the disk reports its full capacity");
+            }
             directory.soft_limit_bytes = bytes;
         });
     }
@@ -122,7 +153,12 @@ impl DiskControl {
             Self::trace(env, self.host, format_args!("slow by {extra_ns} ns"));
             directory.extra_ns = extra_ns;
             if extra_ns == 0 {
+                self.log(env, TraceKind::Adjust, "disk latency is back to normal");
                 directory.catch_up(env);
+            } else {
+                let delay = seconds(extra_ns);
+                let text = format!("every disk operation is delayed by up to {delay}");
+                self.log(env, TraceKind::DiskFault, &text);
             }
         });
     }
@@ -131,6 +167,11 @@ impl DiskControl {
     pub fn set_stuck(&self, stuck: bool) {
         self.with(|directory, env| {
             Self::trace(env, self.host, format_args!("stuck {stuck}"));
+            if stuck {
+                self.log(env, TraceKind::DiskFault, "the disk hangs");
+            } else {
+                self.log(env, TraceKind::Adjust, "the disk responds again");
+            }
             match (directory.stuck_since_ns, stuck) {
                 (None, true) => directory.stuck_since_ns = Some(env.now_ns),
                 (Some(since_ns), false) => {
@@ -162,6 +203,8 @@ impl DiskControl {
             let key = directory.key.and(range.start).and(env.now_ns);
             let event = format_args!("{pattern:?} in {file} {range:?}");
             Self::trace(env, self.host, event);
+            let text = format!("bytes {range:?} of {file} are corrupted ({pattern:?})");
+            self.log(env, TraceKind::DiskFault, &text);
             let store = &mut directory.store;
             match pattern {
                 CorruptionPattern::Flip => store.corrupt(file, range, |bytes| {
@@ -191,6 +234,7 @@ impl DiskControl {
             }
             let event = format_args!("{file} {range:?} went to {to_file} {to_offset}");
             Self::trace(env, self.host, event);
+            self.log(env, TraceKind::DiskFault, &event.to_string());
             let data = store.durable(file).unwrap_or(&[]);
             let data = data[range.start as usize..range.end as usize].to_vec();
             store.corrupt(file, range, |bytes| bytes.fill(0))
@@ -209,6 +253,7 @@ impl DiskControl {
                 "cannot wipe a directory that is open"
             );
             Self::trace(env, self.host, format_args!("wiped"));
+            self.log(env, TraceKind::DiskFault, "the disk is wiped");
             directory.store = Store::default();
         });
     }
@@ -226,6 +271,8 @@ impl DiskControl {
                 "cannot restore a directory that is open"
             );
             Self::trace(env, self.host, format_args!("restored {image:?}"));
+            let text = "the disk is rolled back to an earlier state";
+            self.log(env, TraceKind::Rollback, text);
             directory.store = image.0.clone();
         });
     }

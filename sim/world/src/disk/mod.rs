@@ -453,7 +453,8 @@ impl Directory {
                 .map(String::as_str)
                 .collect();
             let text = format_args!("loses unsynced changes: {}{more}", logged.join(", "));
-            env.trace.log_line(env.now_ns, self.host.0, text);
+            env.trace
+                .log_line(env.now_ns, self.host.0, TraceKind::Loss, text);
         }
     }
 

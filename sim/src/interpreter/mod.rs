@@ -1,13 +1,18 @@
-//! Translates ZooKeeper histories and Gamekeeper's properties for the reports.
+//! Translates ZooKeeper histories and Gamekeeper's events and properties for the reports.
+
+pub mod event;
+mod state;
 
 use crate::Gamekeeper;
 use crate::meaning::meaning;
+use crate::scenario::Timing;
 use gamekeeper_checker::explain::describe;
-use gamekeeper_checker::history::{self, Body, Op, ReadError, Record, SessionEvent};
-use gamekeeper_reports::rundir::{Error, File};
+use gamekeeper_checker::history::{self, Body, History, Op, ReadError, Record, SessionEvent};
+use gamekeeper_reports::rundir::{Error, Evidence, File, RunDir, ServerEvent};
 use gamekeeper_reports::system::{
-    ClientRecord, Completion, Generic, Interpreter, Meaning, RecordKind,
+    ClientRecord, Completion, Generic, Interpreter, Meaning, RecordKind, Vocabulary,
 };
+use std::collections::BTreeMap;
 
 impl Interpreter for Gamekeeper {
     fn history(&self, file: &File) -> Result<Vec<ClientRecord>, Error> {
@@ -29,6 +34,57 @@ impl Interpreter for Gamekeeper {
     fn meaning(&self, property: &str) -> Option<Meaning> {
         meaning(property).or_else(|| Generic.meaning(property))
     }
+
+    fn events(&self, dir: &RunDir) -> Result<Vec<ServerEvent>, Error> {
+        dir.events().map(state::translate)
+    }
+
+    fn states(&self, dir: &RunDir, time: u64) -> Result<BTreeMap<u16, Vec<String>>, Error> {
+        Ok(state::describe(&dir.events()?, time))
+    }
+
+    fn timing(&self, dir: &RunDir) -> Result<Option<String>, Error> {
+        #[derive(serde::Deserialize)]
+        struct Scenario {
+            timing: Option<Timing>,
+        }
+        Ok(dir.scenario::<Scenario>()?.timing.map(|timing| {
+            format!(
+                "tickTime {} ms, initLimit {}, syncLimit {}, session timeout {} ms",
+                timing.tick_ms, timing.init_limit, timing.sync_limit, timing.session_timeout_ms
+            )
+        }))
+    }
+
+    fn vocabulary(&self) -> Vocabulary {
+        Vocabulary {
+            epoch: "epoch",
+            identifiers: |text| names_in(text).collect(),
+            client_properties: &["Liveness", "RequestOrder", "Expiry"],
+        }
+    }
+}
+
+/// Returns the zxids, sessions and paths in `text`. Zxids in a Stat are skipped because they belong
+/// to earlier transactions.
+fn names_in(text: &str) -> impl Iterator<Item = &str> {
+    let is_name = |word: &str| match word.strip_prefix("0x") {
+        Some(digits) => digits.len() > 1,
+        None => word.starts_with('/') && word.len() > 1,
+    };
+    let words = text.split(|c: char| c.is_whitespace() || ",;()[]\"'".contains(c));
+    let mut before = "";
+    words.filter_map(move |word| {
+        let is_in_stat =
+            ["czxid", "mzxid", "pzxid"].contains(&std::mem::replace(&mut before, word));
+        let word = word.trim_end_matches([':', '.']);
+        (is_name(word) && !is_in_stat).then_some(word)
+    })
+}
+
+/// Cites the record with this index.
+pub fn cite(history: &History, index: usize) -> Evidence {
+    Evidence::record(index, &client_record(&history.records[index]))
 }
 
 fn client_record(record: &Record) -> ClientRecord {
@@ -109,8 +165,16 @@ mod tests {
         let history = history::read(HISTORY.as_bytes()).unwrap();
         assert_eq!(
             gamekeeper_checker::describe(&history.records[0]),
-            format!("process 2 at 1.200000 s: {}", records[0].text)
+            cite(&history, 0).to_string()
         );
+    }
+
+    #[test]
+    fn zxids_session_ids_and_paths_are_extracted_from_text() {
+        let text =
+            "at 1.2 s: session 0x11 asks create /a (xid 7), zxid 0x100000005: /b/c, mzxid 0x22.";
+        let names: Vec<&str> = names_in(text).collect();
+        assert_eq!(names, ["0x11", "/a", "0x100000005", "/b/c"]);
     }
 
     #[test]
