@@ -4,9 +4,7 @@
 use gamekeeper_checker::explain::{
     Budget, Effect, Evidence, Explanation, Kind, Part, Reduced, Reducer, describe, summary,
 };
-use gamekeeper_linearizability::formats::{
-    File, FormatError, ModelHistory, Operations, Report, Settings, read,
-};
+use gamekeeper_linearizability::formats::{File, ModelHistory, Operations, Report, Settings};
 use gamekeeper_linearizability::models::{Keyed, Register, RegisterOp, RegisterOutcome};
 use gamekeeper_linearizability::{self as linear, Model, Verdict, Violation, check_within};
 
@@ -25,37 +23,29 @@ pub struct Checked {
 /// Finds the operation that wrote the value that another operation read.
 type Source<M> = fn(&ModelHistory<M>, usize) -> Option<usize>;
 
-/// Reads and checks a history. If a `budget` is given, also explains any violation.
-///
-/// # Errors
-/// The format is unknown, the bytes do not follow it, or the model does not fit the requests.
-pub fn check(
-    bytes: &[u8],
-    settings: &Settings,
-    budget: Option<Budget>,
-) -> Result<Checked, FormatError> {
-    let file = read(bytes, settings)?;
+/// Checks a history. If a `budget` is given, also explains any violation.
+pub fn check(file: &File, settings: &Settings, budget: Option<Budget>) -> Checked {
     let report = file.check(settings);
     let (Verdict::Invalid(found), Some(budget)) = (&report.verdict, budget) else {
         let explanation = None;
-        return Ok(Checked {
+        return Checked {
             report,
             explanation,
-        });
+        };
     };
     let explanation = Some(match &file.operations {
-        Operations::Register(input) => explain(&file, input, found, budget, writer),
-        Operations::KeyValue(input) => explain(&file, input, found, budget, |_, _| None),
-        Operations::Set(input) => explain(&file, input, found, budget, |_, _| None),
-        Operations::Queue(input) => explain(&file, input, found, budget, |_, _| None),
-        Operations::Mutex(input) => explain(&file, input, found, budget, |_, _| None),
-        Operations::Lock(input) => explain(&file, input, found, budget, |_, _| None),
-        Operations::Counter(input) => explain(&file, input, found, budget, |_, _| None),
+        Operations::Register(input) => explain(file, input, found, budget, writer),
+        Operations::KeyValue(input) => explain(file, input, found, budget, |_, _| None),
+        Operations::Set(input) => explain(file, input, found, budget, |_, _| None),
+        Operations::Queue(input) => explain(file, input, found, budget, |_, _| None),
+        Operations::Mutex(input) => explain(file, input, found, budget, |_, _| None),
+        Operations::Lock(input) => explain(file, input, found, budget, |_, _| None),
+        Operations::Counter(input) => explain(file, input, found, budget, |_, _| None),
     });
-    Ok(Checked {
+    Checked {
         report,
         explanation,
-    })
+    }
 }
 
 fn explain<M: Model>(

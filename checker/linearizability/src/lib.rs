@@ -20,6 +20,7 @@
 //! | `distinct` | histories whose values are all different, decided by sorting |
 //! | `search`, with `pareto`, `states`, `chain`, `slots`, `evidence` | the search for all other histories |
 //! | [`models`] | registers, strings, sets, queues, locks, counters |
+//! | [`transactions`] | a separate checker for the isolation of transactions over several objects |
 //! | [`formats`] | files: Jepsen's and Knossos' events, tab-separated lines |
 //!
 //! References: Herlihy and Wing, *Linearizability* (1990), whose locality theorem justifies
@@ -32,10 +33,12 @@ mod distinct;
 mod evidence;
 pub mod formats;
 pub mod models;
+mod named;
 mod pareto;
 mod search;
 mod slots;
 mod states;
+pub mod transactions;
 mod verdict;
 
 use distinct::Decision;

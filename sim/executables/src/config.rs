@@ -2,6 +2,7 @@
 
 use crate::fs::DiskModel;
 use gamekeeper_linearizability::formats::ModelName;
+use gamekeeper_linearizability::transactions::Isolation;
 use gamekeeper_reports::rundir::{Outcome, Verdict};
 use gamekeeper_runner::scenario::ScenarioFile;
 use regex_lite::Regex;
@@ -67,6 +68,8 @@ pub struct Config {
     pub copy: Vec<PathBuf>,
     /// The name of the model that the history is checked against.
     pub model: Option<String>,
+    /// The name of the isolation level of the model `list-append`.
+    pub isolation: Option<String>,
     /// The initial value of every object of the model.
     pub initial_value: Option<serde_json::Value>,
     #[serde(default)]
@@ -344,6 +347,23 @@ impl Config {
         DEFAULT_FAULTS.contains(&kind) || OPTIONAL_FAULTS.contains(&kind)
     }
 
+    fn validate_isolation(&self) -> Result<(), String> {
+        let has_transactions = self.model.as_deref() == Some(ModelName::ListAppend.name());
+        match &self.isolation {
+            Some(level) if Isolation::of_name(level).is_none() => {
+                let known = Isolation::ALL.map(Isolation::name).join(", ");
+                Err(format!("`isolation`: `{level}` is not one of {known}"))
+            }
+            Some(_) if !has_transactions => {
+                Err("`isolation` needs `model = \"list-append\"`".into())
+            }
+            _ if has_transactions && self.initial_value.is_some() => {
+                Err("the lists of `list-append` start empty; remove `initial_value`".into())
+            }
+            _ => Ok(()),
+        }
+    }
+
     fn validate(&self) -> Result<(), String> {
         if !(1..=SERVERS_MAX).contains(&self.servers().take(SERVERS_MAX + 1).count()) {
             return Err(format!(
@@ -395,6 +415,7 @@ impl Config {
                 ModelName::ALL.map(ModelName::name).join(", ")
             ));
         }
+        self.validate_isolation()?;
         let Phases {
             warmup_ms,
             faults_ms,

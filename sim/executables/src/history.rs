@@ -1,7 +1,8 @@
 //! The history: the operations that processes print as JSON lines, in Jepsen's terms.
 
 use crate::config::Config;
-use gamekeeper_linearizability::formats::{self, Format, ModelName};
+use gamekeeper_linearizability::formats::{self, Format, ModelName, Parsed};
+use gamekeeper_linearizability::transactions::{self, Isolation};
 use gamekeeper_linearizability::{Budget, Verdict as Checked};
 use gamekeeper_reports::rundir::{Error, Evidence, File, Ops, Verdict};
 use gamekeeper_reports::system::{
@@ -262,7 +263,7 @@ impl History {
         }
     }
 
-    /// Checks the history for linearizability. An empty history is valid unless a model is set.
+    /// Checks the history against its model. An empty history is valid unless a model is set.
     pub fn check(&self, config: &Config) -> Verdict {
         if self.events.is_empty() && config.model.is_none() {
             return Verdict::Valid;
@@ -287,8 +288,12 @@ impl History {
                 ..Budget::default()
             },
         };
-        let report = match formats::check(&self.to_json_lines(), &settings) {
-            Ok(report) => report,
+        let report = match formats::read(&self.to_json_lines(), &settings) {
+            Ok(Parsed::Objects(file)) => file.check(&settings),
+            Ok(Parsed::Transactions(history)) => {
+                let isolation = config.isolation.as_deref().and_then(Isolation::of_name);
+                return self.judge(&history.check(isolation.unwrap_or(Isolation::DEFAULT)));
+            }
             Err(error) => {
                 return Verdict::invalid(
                     "malformed history",
@@ -314,14 +319,32 @@ impl History {
                     .filter_map(|((line, _), _)| self.completion_of(*line))
                     .collect();
                 cited.sort_unstable();
-                let cite = |index: usize| self.cite(index);
                 let first = format!("no order of the operations is valid for a {}", report.model);
                 let records = [first.into(), shortened(&violation.reason).into()]
                     .into_iter()
-                    .chain(cited.into_iter().map(cite));
+                    .chain(cited.into_iter().map(|index| self.cite(index)));
                 Verdict::invalid("linearizability", records.collect())
             }
         }
+    }
+
+    /// Returns the verdict on transactions, which explains the most severe anomaly.
+    fn judge(&self, report: &transactions::Report) -> Verdict {
+        let Some(anomaly) = report.anomalies.first() else {
+            return Verdict::Valid;
+        };
+        let (history, involved) = (&report.history, &anomaly.transactions);
+        let definition = format!("{}: {}", anomaly.name(), anomaly.kind.definition());
+        let lines = [definition, report.reason()]
+            .into_iter()
+            .chain(involved.iter().map(|index| history.describe(*index)))
+            .chain(anomaly.explanation.iter().cloned())
+            .map(|line| shortened(&line).into());
+        let cited: BTreeSet<usize> = (involved.iter())
+            .filter_map(|index| self.completion_of(history.line(*index) as u32))
+            .collect();
+        let cited = cited.into_iter().map(|index| self.cite(index));
+        Verdict::invalid("isolation", lines.chain(cited).collect())
     }
 
     /// The index of the record that completes the invocation on `line`, or of the invocation itself
@@ -354,6 +377,10 @@ impl Interpreter for JsonHistory {
             "linearizability" => (
                 "every operation appears to take effect at one instant between its invocation and its completion",
                 "a response that was sent before the data was durable or replicated, or a client that prints `fail` for an operation whose outcome is unknown",
+            ),
+            "isolation" => (
+                "the transactions have no anomaly that the level `isolation` forbids",
+                "a bug in concurrency control or recovery, a database that runs at a weaker level, or a client that prints `fail` for a commit whose outcome is unknown",
             ),
             "server cannot start" => (
                 "every server keeps running while there are no faults",

@@ -269,6 +269,34 @@ fn sanitized_program_runs_with_its_own_options() {
 }
 
 #[test]
+fn transactions_are_checked_against_the_chosen_level() {
+    let stale_read = r#"[[client]]
+wait = true
+command = '''
+for op in '"append",1,2' '"r",1,[]'; do for type in invoke ok; do
+    printf '{"type":"%s","f":"txn","value":[[%s]]}\n' $type "$op"
+done; done'''"#;
+    let cycle = [
+        "invalid: isolation",
+        "G-single-process",
+        "T1 -rw-> T0",
+        "ok txn",
+    ];
+    for (level, expected) in [
+        ("serializable", &["valid []"][..]),
+        ("strict-serializable", &cycle),
+    ] {
+        let text = format!("model = 'list-append'\nisolation = '{level}'\n{IDLE}{stale_read}");
+        let Some((system, _)) = system("transactions", &text) else {
+            return;
+        };
+        let outcome = run(&system, "").outcome;
+        let found = format!("{} {:?}", outcome.verdict, outcome.records());
+        assert!(expected.iter().all(|part| found.contains(part)), "{found}");
+    }
+}
+
+#[test]
 fn memory_leak_ends_the_run_deterministically() {
     let text = "memory_limit_mb = 50\n[phases]\nwarmup_ms = 9000000\n\
                 [[server]]\ncommand = '{dir}/misbehave leak'";

@@ -36,6 +36,17 @@ impl Form {
         entry.map(|(_, value)| value)
     }
 
+    /// Like [`Form::get`], but consumes the map.
+    pub(super) fn into_value(self, key: &str) -> Option<Form> {
+        let Form::Map(entries) = self else {
+            return None;
+        };
+        let entry = entries
+            .into_iter()
+            .find(|(name, _)| name.name() == Some(key));
+        entry.map(|(_, value)| value)
+    }
+
     /// Returns the name of a keyword or the contents of a string.
     pub(super) fn name(&self) -> Option<&str> {
         match self {
@@ -77,6 +88,10 @@ impl Form {
 /// Normalises a token so that equal numbers are identical: `12N` becomes `12`, `1.50` becomes
 /// `1.5`.
 fn plain(token: &str) -> String {
+    // Most tokens are integers in their normal form.
+    if !token.starts_with('0') && token.bytes().all(|byte| byte.is_ascii_digit()) {
+        return token.to_owned();
+    }
     let whole = token.strip_suffix('N').unwrap_or(token);
     if let Ok(number) = whole.parse::<i64>() {
         return number.to_string();

@@ -8,7 +8,7 @@
 //! Spec: Jepsen's and Knossos' histories (`knossos.history`).
 
 use super::edn::{self, Form};
-use super::{FormatError, quoted};
+use super::{FormatError, list_append, quoted};
 use rustc_hash::FxHashMap;
 use std::collections::BTreeSet;
 
@@ -76,7 +76,7 @@ pub(super) fn effective(calls: &[Call]) -> impl Iterator<Item = &Call> {
 pub(super) fn of_edn(bytes: &[u8]) -> Result<Vec<Call>, FormatError> {
     let mut events = Vec::new();
     edn::read(bytes, 1, |line, form| {
-        events.push(of_map(&form, line)?);
+        events.push(of_map(form, line)?);
         Ok(())
     })?;
     let first = events.first().map(|event| event.line);
@@ -311,7 +311,7 @@ impl Calls {
 }
 
 /// Parses an event from a map with `:process`, `:type`, `:f`, `:value` and optionally `:key`.
-fn of_map(form: &Form, line: usize) -> Result<Event, FormatError> {
+fn of_map(form: Form, line: usize) -> Result<Event, FormatError> {
     let invalid = |field, reason: &str| Err(FormatError::new(line, field, reason));
     if !matches!(form, Form::Map(_)) {
         let reason = format!("expected a map, found {}", quoted(form.show()));
@@ -337,6 +337,8 @@ fn of_map(form: &Form, line: usize) -> Result<Event, FormatError> {
     let f = match form.get("f").and_then(Form::name) {
         Some(f) => f.to_owned(),
         None if name.is_some() => String::new(),
+        // Elle does not require `:f`.
+        None if form.get("value").is_some_and(list_append::is_transaction) => "txn".to_owned(),
         None => return invalid(":f", "is missing or is not a keyword"),
     };
     Ok(Event {
@@ -347,7 +349,7 @@ fn of_map(form: &Form, line: usize) -> Result<Event, FormatError> {
         time: form.get("time").filter(|time| **time != Form::Nil).cloned(),
         f,
         key: form.get("key").filter(|key| **key != Form::Nil).cloned(),
-        value: form.get("value").cloned().unwrap_or(Form::Nil),
+        value: form.into_value("value").unwrap_or(Form::Nil),
     })
 }
 
@@ -381,6 +383,6 @@ fn of_log_line(line: &[u8], number: usize) -> Result<Option<Event>, FormatError>
     })?;
     match names.next() {
         Some(name) => Err(FormatError::new(number, name, "is missing")),
-        None => of_map(&Form::Map(entries), number).map(Some),
+        None => of_map(Form::Map(entries), number).map(Some),
     }
 }

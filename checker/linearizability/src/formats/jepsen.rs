@@ -19,7 +19,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// The operations that each model supports.
-const REQUESTS: [(ModelName, &[&str]); 7] = [
+const REQUESTS: [(ModelName, &[&str]); 8] = [
     (ModelName::Register, &["read", "write", "cas"]),
     (ModelName::KeyValue, &["get", "put", "append"]),
     (ModelName::Set, &["add", "remove", "contains", "read"]),
@@ -27,6 +27,7 @@ const REQUESTS: [(ModelName, &[&str]); 7] = [
     (ModelName::Mutex, &["acquire", "release"]),
     (ModelName::Lock, &["acquire", "release", "expire"]),
     (ModelName::Counter, &["add", "increment", "read"]),
+    (ModelName::ListAppend, &["txn"]),
 ];
 
 /// Returns the operation that is used to set up the initial state of an object.
@@ -37,6 +38,7 @@ fn init_operation(model: ModelName) -> &'static str {
         ModelName::Set | ModelName::Counter => "add",
         ModelName::Queue => "enqueue",
         ModelName::Mutex | ModelName::Lock => "acquire",
+        ModelName::ListAppend => "txn",
     }
 }
 
@@ -71,6 +73,9 @@ const WITHOUT_ARGUMENT: [&str; 5] = ["read", "dequeue", "drain", "acquire", "rel
 
 /// Infers the model that supports all of the calls.
 pub(super) fn model_of(calls: &[Call]) -> Result<ModelName, FormatError> {
+    if calls.iter().any(|call| call.f == "txn") {
+        return Ok(ModelName::ListAppend);
+    }
     // Sets and counters both have `:add` and `:read`, but reading a set returns a list.
     let counts = calls.iter().any(Call::returns_sum);
     let mut models = REQUESTS.iter();
@@ -84,10 +89,6 @@ pub(super) fn model_of(calls: &[Call]) -> Result<ModelName, FormatError> {
     let Some(first) = calls.iter().find(|call| call.f != "read") else {
         return Ok(ModelName::Register);
     };
-    if first.f == "txn" {
-        let reason = "these are transactions of several reads and writes; check them with Elle (https://github.com/jepsen-io/elle)";
-        return Err(invalid(first, ":f", reason));
-    }
     let mut models = REQUESTS.iter();
     let Some((model, requests)) = models.find(|(_, fs)| fs.contains(&&*first.f)) else {
         let known = REQUESTS.map(|(model, fs)| format!("{} (:{})", model.name(), fs.join(", :")));
@@ -170,7 +171,7 @@ fn is_independent(calls: &[Call]) -> Result<bool, FormatError> {
 }
 
 /// Returns the elements of a list or vector, or an empty slice for any other form.
-fn elements_of(form: &Form) -> &[Form] {
+pub(super) fn elements_of(form: &Form) -> &[Form] {
     match form {
         Form::Seq(elements) => elements,
         _ => &[],
@@ -286,9 +287,10 @@ fn expand_drains(argument: Vec<Call>) -> Result<Vec<Call>, FormatError> {
     Ok(calls)
 }
 
-fn symbol(symbols: &mut Symbols, form: &Form) -> Symbol {
+pub(super) fn symbol(symbols: &mut Symbols, form: &Form) -> Symbol {
     match form {
         Form::Nil => NIL,
+        Form::Atom(token) => symbols.number(token),
         form => symbols.number(&form.show()),
     }
 }

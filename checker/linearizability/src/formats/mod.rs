@@ -3,7 +3,7 @@
 //! | format | module | models |
 //! |---|---|---|
 //! | tab-separated registers | `tsv` | registers |
-//! | Jepsen's events as EDN or JSON, Porcupine's key-value logs | `edn`, `events`, `jepsen` | all |
+//! | Jepsen's events as EDN or JSON, Porcupine's key-value logs | `edn`, `events`, `jepsen`, `list_append` | all |
 //! | Knossos' text log | `edn`, `events`, `jepsen` | registers |
 //!
 //! Input that is not a history gives one [`FormatError`] with the line and field. The formats are
@@ -13,12 +13,13 @@ mod edn;
 mod events;
 mod failed;
 mod jepsen;
+mod list_append;
 mod read;
 mod report;
 mod start;
 mod tsv;
 
-pub use read::{File, Format, ModelName, Operations, Settings, check, read};
+pub use read::{File, Format, ModelName, Operations, Parsed, Settings, check, read};
 pub use report::Report;
 
 use crate::{Model, OperationOf};

@@ -3,30 +3,10 @@
 use super::events::{self, Call, Kind};
 use super::report::Report;
 use super::start::Inferable;
-use super::{FormatError, ModelHistory, jepsen, quoted, start, tsv};
-use crate::Budget;
+use super::{FormatError, ModelHistory, jepsen, list_append, quoted, start, tsv};
 use crate::models::{Counter, Keyed, Lock, Mutex, Queue, Register, Set, Text};
-
-/// Declares an enum whose variants have names on the command line.
-macro_rules! named {
-    ($name:ident, $count:expr, $($variant:ident = $text:expr,)*) => {
-        #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-        pub enum $name { $($variant,)* }
-
-        impl $name {
-            pub const ALL: [$name; $count] = [$($name::$variant,)*];
-
-            /// Returns the variant's name on the command line.
-            pub fn name(self) -> &'static str {
-                match self { $($name::$variant => $text,)* }
-            }
-
-            pub fn of_name(name: &str) -> Option<Self> {
-                Self::ALL.into_iter().find(|one| one.name() == name)
-            }
-        }
-    };
-}
+use crate::named::named;
+use crate::{Budget, transactions};
 
 named! {
     Format, 4,
@@ -37,7 +17,7 @@ named! {
 }
 
 named! {
-    ModelName, 7,
+    ModelName, 8,
     Register = "register",
     KeyValue = "kv",
     Set = "set",
@@ -45,6 +25,7 @@ named! {
     Mutex = "mutex",
     Lock = "lock",
     Counter = "counter",
+    ListAppend = "list-append",
 }
 
 impl Format {
@@ -118,6 +99,15 @@ pub struct Settings {
     pub budget: Budget,
 }
 
+/// The contents of a history file.
+#[derive(Debug, Clone)]
+pub enum Parsed {
+    /// Operations on single objects, which are checked for linearizability.
+    Objects(File),
+    /// Transactions, which are checked against an isolation level.
+    Transactions(transactions::History),
+}
+
 /// A parsed history, as operations of the model that it is checked against.
 #[derive(Debug, Clone)]
 pub enum Operations {
@@ -137,12 +127,18 @@ pub struct File {
     calls: Vec<Call>,
 }
 
-/// Reads a history and checks it.
+/// Reads a history and checks it for linearizability.
 ///
 /// # Errors
-/// As [`read`].
+/// As [`read`], or the history consists of transactions.
 pub fn check(bytes: &[u8], settings: &Settings) -> Result<Report, FormatError> {
-    Ok(read(bytes, settings)?.check(settings))
+    match read(bytes, settings)? {
+        Parsed::Objects(file) => Ok(file.check(settings)),
+        Parsed::Transactions(_) => {
+            let reason = "transactions are checked against an isolation level; use `read`";
+            Err(FormatError::new(1, ":f", reason))
+        }
+    }
 }
 
 /// Parses a history and selects its model.
@@ -150,7 +146,7 @@ pub fn check(bytes: &[u8], settings: &Settings) -> Result<Report, FormatError> {
 /// # Errors
 /// The format is unknown, the bytes are not a valid history in that format, or the model does not
 /// support the operations.
-pub fn read(bytes: &[u8], settings: &Settings) -> Result<File, FormatError> {
+pub fn read(bytes: &[u8], settings: &Settings) -> Result<Parsed, FormatError> {
     let bytes = strip_bom(bytes);
     let format = settings.format.or_else(|| Format::recognise(bytes));
     let format = format.ok_or_else(|| {
@@ -161,7 +157,7 @@ pub fn read(bytes: &[u8], settings: &Settings) -> Result<File, FormatError> {
         FormatError::new(1, "beginning", reason)
     })?;
     match format {
-        Format::Tsv => of_registers(bytes, settings),
+        Format::Tsv => of_registers(bytes, settings).map(Parsed::Objects),
         Format::Edn | Format::Json => of_calls(events::of_edn(bytes)?, settings),
         Format::Log => of_calls(events::of_log(bytes)?, settings),
     }
@@ -181,8 +177,17 @@ fn of_registers(bytes: &[u8], settings: &Settings) -> Result<File, FormatError> 
     })
 }
 
-fn of_calls(calls: Vec<Call>, settings: &Settings) -> Result<File, FormatError> {
-    let mut calls = jepsen::normalise(calls)?;
+fn of_calls(calls: Vec<Call>, settings: &Settings) -> Result<Parsed, FormatError> {
+    // Some of Jepsen's tests call a read-only transaction `:read`, which `normalise` would misread.
+    let has_transactions = match settings.model {
+        Some(model) => model == ModelName::ListAppend,
+        None => calls.iter().any(|call| call.f == "txn"),
+    };
+    let mut calls = if has_transactions {
+        calls
+    } else {
+        jepsen::normalise(calls)?
+    };
     let model = (settings.model).map_or_else(|| jepsen::model_of(&calls), Ok)?;
     if let Some(start) = &settings.start {
         calls.extend(jepsen::at_start(model, start)?);
@@ -195,8 +200,18 @@ fn of_calls(calls: Vec<Call>, settings: &Settings) -> Result<File, FormatError> 
         ModelName::Mutex => Operations::Mutex(jepsen::mutexes(&calls)?),
         ModelName::Lock => Operations::Lock(jepsen::locks(&calls)?),
         ModelName::Counter => Operations::Counter(jepsen::counters(&calls)?),
+        ModelName::ListAppend if settings.any_start || calls.iter().any(|call| call.line == 0) => {
+            let reason = "does not apply to transactions, whose lists start empty; omit it";
+            let flag = if settings.any_start {
+                "--any-start"
+            } else {
+                "--start"
+            };
+            return Err(FormatError::new(1, flag, reason));
+        }
+        ModelName::ListAppend => return list_append::read(calls).map(Parsed::Transactions),
     };
-    Ok(File { operations, calls })
+    Ok(Parsed::Objects(File { operations, calls }))
 }
 
 impl File {

@@ -164,8 +164,8 @@ fn unknown_operation_is_rejected_with_a_list_of_models() {
         parse_error("INFO  jepsen.util - 0\t:ok\t:read\t1").1,
         ":type"
     );
-    let (_, _, reason) = parse_error("{:process 0 :type :invoke :f :txn :value [[:r 1 nil]]}");
-    assert!(reason.contains("Elle"), "{reason}");
+    let (_, _, reason) = parse_error("{:process 0 :type :invoke :f :txn :value [[:w 1 2]]}");
+    assert!(reason.contains("[:append key element]"), "{reason}");
 }
 
 /// The checker tells a counter from a set by its reads, which return a number instead of a list.

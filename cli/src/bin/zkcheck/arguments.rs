@@ -19,6 +19,8 @@ Examples:
                                             use the transaction logs of the ZooKeeper servers
   zkcheck --open history.jsonl              allow for writes by unrecorded clients
   zkcheck --ignore-zxid registers.tsv       check registers for linearizability, ignoring zxids
+  zkcheck --isolation snapshot-isolation history.edn
+                                            check Jepsen's list-append transactions
   zkcheck --explain history.jsonl           explain a violation with a reduced history
   zkcheck --reduce small.jsonl history.jsonl
                                             write the reduced history

@@ -61,6 +61,9 @@ fn check_history(
     arguments: &CheckArguments,
     orders: &[Order],
 ) -> Result<Outcome, String> {
+    if arguments.third_party.isolation.is_some() {
+        return Err(third_party::NO_TRANSACTIONS.into());
+    }
     if arguments.third_party.ignore_zxid {
         return Err(
             "--ignore-zxid applies only to registers; without zxids, the writes of a tree have no known order"

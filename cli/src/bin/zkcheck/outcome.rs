@@ -5,6 +5,7 @@ use gamekeeper_checker::explain::{Explanation, describe};
 use gamekeeper_checker::history::World;
 use gamekeeper_checker::{KnownBug, Verdict, Violation};
 use gamekeeper_cli::{console, third_party as operations};
+use gamekeeper_linearizability::transactions;
 use serde_json::{Value, json};
 use std::io::{self, Write};
 use std::path::Path;
@@ -27,6 +28,8 @@ pub enum Outcome {
     Checked(Verdict),
     /// A third-party history.
     ThirdParty(Box<operations::Checked>),
+    /// A history of list-append transactions.
+    Transactions(transactions::Report),
     /// An invalid ZooKeeper history, with an explanation.
     Explained(Box<Explanation>),
     /// The input is not a history. Holds a one-line reason that names the file.
@@ -42,6 +45,7 @@ impl Outcome {
             Outcome::Checked(Verdict::Malformed { .. }) | Outcome::Unreadable(_) => EXIT_UNREADABLE,
             Outcome::Checked(Verdict::Unknown(_)) | Outcome::Empty => 3,
             Outcome::ThirdParty(checked) => checked.report.code(),
+            Outcome::Transactions(report) => u8::from(!report.anomalies.is_empty()),
         }
     }
 
@@ -67,6 +71,7 @@ impl Outcome {
                 None => writeln!(output, "{file}: {}", checked.report),
                 Some(explanation) => writeln!(output, "{file}: {explanation}"),
             },
+            Outcome::Transactions(report) => writeln!(output, "{file}: {report}"),
             Outcome::Explained(explanation) => writeln!(output, "{file}: {explanation}"),
             Outcome::Unreadable(reason) => {
                 console::print_error(&format!("zkcheck: {}", describe::plain(reason)));
@@ -85,6 +90,7 @@ fn json_of(outcome: &Outcome) -> Value {
             None => checked.report.json(),
             Some(explanation) => json_of_explanation(explanation),
         },
+        Outcome::Transactions(report) => report.json(),
         Outcome::Explained(explanation) => json_of_explanation(explanation),
         Outcome::Empty => json!({ "verdict": "unknown", "reason": EMPTY, "fix": EMPTY_HINT }),
         Outcome::Checked(Verdict::Valid(summary)) => {

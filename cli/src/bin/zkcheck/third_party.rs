@@ -8,11 +8,15 @@ use clap::Args;
 use clap::builder::PossibleValuesParser;
 use gamekeeper_cli::third_party as operations;
 use gamekeeper_linearizability::Budget;
-use gamekeeper_linearizability::formats::{Format, ModelName, Settings};
+use gamekeeper_linearizability::formats::{self, Format, ModelName, Parsed, Settings};
+use gamekeeper_linearizability::transactions::Isolation;
 use std::io::{self, Read};
 
 /// Maximum size of a third-party history in bytes. The whole file is held in memory.
 const BYTES_MAX: u64 = 2 << 30;
+
+pub const NO_TRANSACTIONS: &str = "--isolation applies only to list-append transactions; omit it";
+const NO_REDUCTION: &str = "--reduce does not apply to transactions, because each anomaly lists only those involved; omit it";
 
 #[derive(Args, Debug)]
 pub struct ThirdPartyArguments {
@@ -23,6 +27,9 @@ pub struct ThirdPartyArguments {
     /// format and the operations.
     #[arg(long, value_parser = PossibleValuesParser::new(ModelName::ALL.map(ModelName::name)))]
     model: Option<String>,
+    /// Check list-append transactions against this isolation level. The default is serializable.
+    #[arg(long, value_name = "LEVEL", value_parser = PossibleValuesParser::new(Isolation::ALL.map(Isolation::name)))]
+    pub isolation: Option<String>,
     /// Set the initial state of every object in a third-party history, as EDN: 0, "text", [1 2],
     /// #{1 2}, or `nil` for empty. For a lock, give the holder.
     #[arg(long, value_name = "VALUE", allow_hyphen_values = true)]
@@ -86,11 +93,23 @@ pub fn check(
         Ok(bytes) => bytes,
         Err(error) => return named(error.to_string()),
     };
-    let budget = explain.wanted().then(|| explain.budget());
-    let checked = match operations::check(&bytes, &settings, budget) {
-        Ok(checked) => checked,
+    let isolation = arguments.isolation.as_deref().and_then(Isolation::of_name);
+    let file = match formats::read(&bytes, &settings) {
+        Ok(Parsed::Objects(_)) if isolation.is_some() => return named(NO_TRANSACTIONS.into()),
+        Ok(Parsed::Objects(file)) => file,
+        Ok(Parsed::Transactions(_)) if explain.reduce.is_some() => {
+            return named(NO_REDUCTION.into());
+        }
+        Ok(Parsed::Transactions(history)) => {
+            let report = history.check(isolation.unwrap_or(Isolation::DEFAULT));
+            return Ok(Some(match report.committed() {
+                0 => Outcome::Empty,
+                _ => Outcome::Transactions(report),
+            }));
+        }
         Err(error) => return named(error.to_string()),
     };
+    let checked = operations::check(&file, &settings, explain.wanted().then(|| explain.budget()));
     if checked.report.operations == checked.report.indeterminate {
         return Ok(Some(Outcome::Empty));
     }

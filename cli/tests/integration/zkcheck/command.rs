@@ -341,6 +341,16 @@ fn guide_matches_the_actual_output() {
     let (_, after) = guide.split_once("```tsv").unwrap();
     assert_eq!(printed("lost.jsonl"), block(&guide, "text"));
     assert_eq!(printed("stale.tsv"), block(after, "text"));
+    let skew = block(&guide, "edn");
+    directory.file("skew.edn", skew);
+    assert_eq!(
+        printed("skew.edn"),
+        block(guide.split_once(skew).unwrap().1, "text")
+    );
+    for (level, code) in [("snapshot-isolation", 0), ("serializable", 1)] {
+        let output = run_piped(&["--isolation", level], skew.as_bytes());
+        assert_eq!(output.status.code(), Some(code));
+    }
     for line in text(&run(&["properties"], &[]).stdout).lines() {
         let mut words = line.split_whitespace();
         let (code, name) = (words.next().unwrap(), words.next().unwrap());

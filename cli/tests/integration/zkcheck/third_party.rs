@@ -7,7 +7,7 @@ mod generate;
 use gamekeeper_checker::explain::{Budget, Reduced};
 use gamekeeper_cli::third_party::{self as operations, Checked};
 use gamekeeper_linearizability::Verdict;
-use gamekeeper_linearizability::formats::{Settings, check};
+use gamekeeper_linearizability::formats::{Parsed, Settings, check, read};
 use generate::rng::Rng;
 use generate::{Values, generate};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -25,8 +25,10 @@ fn explained(text: &str) -> Checked {
 }
 
 fn explained_within(text: &str, budget: Budget) -> Checked {
-    let checked = operations::check(text.as_bytes(), &empty(), Some(budget));
-    checked.unwrap_or_else(|error| panic!("{error}: {text}"))
+    match read(text.as_bytes(), &empty()) {
+        Ok(Parsed::Objects(file)) => operations::check(&file, &empty(), Some(budget)),
+        other => panic!("{other:?}: {text}"),
+    }
 }
 
 fn reduced(checked: &Checked) -> &Reduced {

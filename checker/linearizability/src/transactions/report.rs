@@ -1,0 +1,81 @@
+//! The verdict on a history of transactions.
+
+use super::{Anomaly, History, Isolation, Outcome};
+use serde_json::{Value, json};
+use std::fmt;
+
+#[derive(Debug, Clone)]
+pub struct Report {
+    pub history: History,
+    pub isolation: Isolation,
+    /// One example of each kind, the most severe first. Empty if the history is valid.
+    pub anomalies: Vec<Anomaly>,
+}
+
+impl Report {
+    /// Returns the number of acknowledged commits.
+    pub fn committed(&self) -> usize {
+        self.history.transactions.len()
+            - self.count(Outcome::Aborted)
+            - self.count(Outcome::Indeterminate)
+    }
+
+    fn count(&self, outcome: Outcome) -> usize {
+        let transactions = self.history.transactions.iter();
+        transactions.filter(|it| it.outcome == outcome).count()
+    }
+
+    /// Names the level and the anomalies of an invalid history.
+    pub fn reason(&self) -> String {
+        let names: Vec<String> = self.anomalies.iter().map(Anomaly::name).collect();
+        format!("{} forbids {}", self.isolation.name(), names.join(", "))
+    }
+
+    pub fn json(&self) -> Value {
+        let history = &self.history;
+        let record = |&index: &usize| json!({ "line": history.line(index), "description": history.describe(index) });
+        let anomaly = |anomaly: &Anomaly| {
+            json!({
+                "name": anomaly.name(),
+                "records": anomaly.transactions.iter().map(record).collect::<Value>(),
+                "cycle": anomaly.cycle.iter().map(|it| it.name()).collect::<Value>(),
+                "explanation": anomaly.explanation,
+            })
+        };
+        json!({
+            "verdict": if self.anomalies.is_empty() { "valid" } else { "invalid" },
+            "model": "list-append",
+            "isolation": self.isolation.name(),
+            "operations": history.transactions.len(),
+            "unanswered": self.count(Outcome::Indeterminate),
+            "anomalies": self.anomalies.iter().map(anomaly).collect::<Value>(),
+        })
+    }
+}
+
+impl fmt::Display for Report {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if self.anomalies.is_empty() {
+            return write!(
+                f,
+                "valid: {} transactions committed, {} aborted, {} indeterminate (model list-append, {})",
+                self.committed(),
+                self.count(Outcome::Aborted),
+                self.count(Outcome::Indeterminate),
+                self.isolation.name()
+            );
+        }
+        write!(f, "invalid: isolation: {}", self.reason())?;
+        for anomaly in &self.anomalies {
+            write!(f, "\n  {}: {}", anomaly.name(), anomaly.kind.definition())?;
+            for &index in &anomaly.transactions {
+                let line = self.history.line(index);
+                write!(f, "\n    line {line}: {}", self.history.describe(index))?;
+            }
+            for sentence in &anomaly.explanation {
+                write!(f, "\n    {sentence}")?;
+            }
+        }
+        Ok(())
+    }
+}
