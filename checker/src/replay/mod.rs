@@ -100,7 +100,7 @@ pub fn check_with_certificate(
 }
 
 /// Reason for an unknown verdict on a history with containers or TTL nodes.
-const UNOBSERVED_DELETION: &str = "servers remove containers and TTL nodes without a client request, which may explain the history; pass the transaction logs of all servers with `--log`";
+const UNOBSERVED_DELETION: &str = "servers remove containers and TTL nodes without a client request, which may explain the history";
 
 /// Reason for an unknown verdict on a history without zxids, such as one that was recorded through
 /// the API of a client library.
@@ -147,6 +147,13 @@ fn check_closed_world(
         // the more informative violation, so they take precedence.
         rejected?;
     }
+    // `--log` reads only Apache ZooKeeper's logs.
+    let advice = if replay.prepared.is_gamekeeper() {
+        ""
+    } else {
+        "; pass the transaction logs of all servers with `--log`"
+    };
+    let unknown = |reason: &str| Verdict::Unknown(format!("{reason}{advice}"));
     match found {
         Ok(notifications) => {
             known_bugs::collect(&replay, &mut known_bugs);
@@ -158,9 +165,8 @@ fn check_closed_world(
             };
             Ok((summary, replay.order()))
         }
-        Err(Verdict::Invalid(_)) if is_explained => {
-            Err(Verdict::Unknown(UNOBSERVED_DELETION.into()))
-        }
+        Err(Verdict::Invalid(_)) if is_explained => Err(unknown(UNOBSERVED_DELETION)),
+        Err(Verdict::Unknown(reason)) => Err(unknown(&reason)),
         Err(verdict) => Err(verdict),
     }
 }

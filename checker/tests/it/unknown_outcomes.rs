@@ -271,3 +271,34 @@ fn pipelined_sets_fill_the_gaps_between_other_writes() {
     lines.push(set(4, (4002, 4003), "/y", "2", stat(3, 61, 9, "2")));
     assert_valid_within(40, &lines);
 }
+
+/// Half of the sessions expire together. Only the listings show which, because no create completed.
+#[test]
+fn listings_of_unacked_ephemerals_show_which_sessions_ended() {
+    let names: Vec<String> = (10..26).map(|session| format!("e{session}")).collect();
+    let names: Vec<&str> = names.iter().map(String::as_str).collect();
+    let create =
+        |(session, name)| unacked(session, create_with(&format!("/q/{name}"), true, false));
+    let mut lines: Vec<Line> = (10..).zip(&names).map(create).collect();
+    let all = Reply::Names(names.iter().map(|&name| name.into()).collect());
+    let survivors: Vec<&str> = names.into_iter().step_by(2).collect();
+    lines.push(request(9, (100, 101), op::children("/q"), 20, Ok(all)));
+    lines.extend([parent(28, 19, 8, 28), listed(28, &survivors)]);
+    assert_valid_within(100, &lines);
+}
+
+#[test]
+fn logs_are_advised_only_for_apache_zookeeper() {
+    let lines = [
+        unacked(1, create_with("/q/e", true, false)),
+        parent(8, 4, 0, 6),
+    ];
+    for sync in [SyncGuarantee::Quorum, SyncGuarantee::Leader] {
+        let verdict = check_verified(&history(Header { sync, ..start() }, &lines), &with_tries(0));
+        assert_eq!(verdict.word(), "unknown");
+        assert_eq!(
+            verdict.to_string().contains("--log"),
+            sync == SyncGuarantee::Leader
+        );
+    }
+}

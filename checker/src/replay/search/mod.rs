@@ -306,9 +306,7 @@ impl Search<'_, '_, '_> {
             let record = violation.records.last().map_or(0, |(index, _)| index + 1);
             format!(" at record {record} ({})", violation.reason)
         });
-        Verdict::Unknown(format!(
-            "{what}, and the search reached its limit{stuck}; pass the transaction logs of all servers with `--log`"
-        ))
+        Verdict::Unknown(format!("{what}, and the search reached its limit{stuck}"))
     }
 
     /// Drops the last decision, which has no alternatives left. Also drops the preceding decisions

@@ -16,13 +16,13 @@ use crate::model::{PathId, Paths, SessionIndex};
 use crate::replay::candidates::Candidates;
 use crate::replay::changes::{Change, may_create_name};
 use crate::replay::observations::each_part;
-use crate::replay::prepared_history::{PreparedHistory, Role};
+use crate::replay::prepared_history::{PreparedHistory, Request, Role};
 use rustc_hash::{FxHashMap, FxHashSet};
 
 /// An ephemeral node that exactly one request can have created.
 struct Ephemeral {
     session: SessionIndex,
-    /// The node's czxid.
+    /// A zxid at which the node existed.
     from: i64,
     /// The first zxid at which a request may have deleted the node.
     until: i64,
@@ -115,23 +115,86 @@ fn ephemerals<'h>(
     }
     let unacked = |change| candidates.providing.get(&change).into_iter().flatten();
     let unacked = |change| unacked(change).map(|&number| &candidates.list[number as usize]);
-    found.retain(|&path, one| {
+    let acked: FxHashSet<PathId> = found.keys().copied().collect();
+    found.retain(|&path, _| {
+        !others.contains(&path) && unacked_creators(prepared, paths, candidates, path).is_empty()
+    });
+    let listed = listed_unacked(prepared, paths, candidates).into_iter();
+    found.extend(listed.filter(|(path, _)| !acked.contains(path)));
+    for (&path, one) in &mut found {
         let deletes = unacked(Change::Deleted(path)).map(|each| each.low + 1);
         one.until = deletes.min().unwrap_or(i64::MAX);
-        let name = paths.name(path);
-        let mut siblings = unacked(Change::ChildCreated(paths.parent(path)));
-        let may_create_name = siblings.any(|each| {
-            let op = each.request.map(|request| prepared.request(request).op);
-            op.is_some_and(|op| may_create_name(op, name))
-        });
-        !others.contains(&path)
-            && !may_create_name
-            && unacked(Change::Created(path)).next().is_none()
-    });
+    }
     for (path, zxid) in deletes {
         if let Some(one) = found.get_mut(&path) {
             one.until = zxid.min(one.until);
         }
     }
     found
+}
+
+/// Returns the ephemeral nodes that a client has listed, and that exactly one indeterminate request
+/// can have created.
+fn listed_unacked<'h>(
+    prepared: &PreparedHistory<'h>,
+    paths: &mut Paths<'h>,
+    candidates: &Candidates,
+) -> Vec<(PathId, Ephemeral)> {
+    let mut first_listed: FxHashMap<PathId, i64> = FxHashMap::default();
+    for request in prepared.with_role(Role::Read) {
+        if let Some(Ok(Reply::Names(names) | Reply::NamesStat { names, .. })) = request.reply
+            && candidates
+                .providing
+                .contains_key(&Change::ChildCreated(request.path))
+        {
+            for name in names.iter() {
+                let first = first_listed
+                    .entry(paths.child(request.path, name))
+                    .or_insert(i64::MAX);
+                *first = request.zxid.min(*first);
+            }
+        }
+    }
+    // The initial nodes and the servers' own nodes exist without a request.
+    for node in prepared.history.header.start.nodes() {
+        first_listed.remove(&paths.id(&node.path));
+    }
+    first_listed.retain(|&path, _| !paths.name(path).starts_with("/zookeeper"));
+    let ephemeral = |(path, from)| match unacked_creators(prepared, paths, candidates, path)[..] {
+        [
+            &Request {
+                op: Op::Create {
+                    ephemeral: true, ..
+                },
+                session,
+                ..
+            },
+        ] => Some((
+            path,
+            Ephemeral {
+                session,
+                from,
+                until: i64::MAX,
+            },
+        )),
+        _ => None,
+    };
+    first_listed.into_iter().filter_map(ephemeral).collect()
+}
+
+/// Returns the indeterminate requests that may have created a node.
+fn unacked_creators<'p, 'h>(
+    prepared: &'p PreparedHistory<'h>,
+    paths: &Paths<'h>,
+    candidates: &Candidates,
+    path: PathId,
+) -> Vec<&'p Request<'h>> {
+    let requests = |change| {
+        let numbers = candidates.providing.get(&change).into_iter().flatten();
+        numbers
+            .filter_map(|&number| Some(prepared.request(candidates.list[number as usize].request?)))
+    };
+    let siblings = requests(Change::ChildCreated(paths.parent(path)));
+    let sequential = siblings.filter(|request| may_create_name(request.op, paths.name(path)));
+    requests(Change::Created(path)).chain(sequential).collect()
 }

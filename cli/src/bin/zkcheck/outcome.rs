@@ -12,8 +12,7 @@ use std::path::Path;
 
 const UNKNOWN_HINT: &str = "The checker could not reach a verdict within its budget; this does not indicate a violation. \
 To get a verdict, record fewer indeterminate requests on the same nodes, end the history by reading \
-everything after the faults have healed, pass the servers' transaction logs (`zkcheck --log \
-DIR`, once per server), or check a prefix of the file (`head -n N FILE | zkcheck -`).";
+everything after the faults have healed, or check a prefix of the file (`head -n N FILE | zkcheck -`).";
 
 /// The reason given for a history without a completed request.
 const EMPTY: &str = "nothing was checked: every request failed or got no response";
