@@ -30,6 +30,7 @@ jobs:
           - parts: zab
           - parts: mutants
           - parts: examples
+            micromamba: true
             setup: rustup component add clippy
           - parts: fuzz
             setup: rustup toolchain install nightly --profile minimal && cargo install --locked cargo-fuzz@0.13.2
