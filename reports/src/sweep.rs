@@ -94,6 +94,9 @@ pub struct SweepSummary {
     /// runs.
     #[serde(default)]
     pub armed_ns: BTreeMap<String, u64>,
+    /// Exemptions from checks, with the number of runs that used them.
+    #[serde(default)]
+    pub exemptions: BTreeMap<String, u64>,
     /// Rare code paths, with the number of runs that executed them.
     pub probes: BTreeMap<String, u64>,
     /// Rare code paths that no run executed.
@@ -272,6 +275,7 @@ impl Tally {
         add_all(&mut s.faults, &outcome.faults);
         add_all(&mut s.skipped, &outcome.skipped);
         add_all(&mut s.armed_ns, &outcome.armed_ns);
+        count_each(&mut s.exemptions, outcome.exemptions.iter());
         add_all(&mut s.messages, &outcome.messages);
         s.operated_runs += u64::from(!outcome.actions.is_empty());
         count_each(&mut s.actions, outcome.actions.keys());
@@ -568,6 +572,9 @@ impl SweepSummary {
             let share = |(check, ns): (&String, &u64)| format!("{check} {} %", ns / percent_ns);
             let shares: Vec<String> = self.armed_ns.iter().map(share).collect();
             writeln!(f, "armed      {}", shares.join(", "))?;
+        }
+        if !self.exemptions.is_empty() {
+            writeln!(f, "exempted   {}", counts(&self.exemptions))?;
         }
         if !self.probes.is_empty() {
             writeln!(f, "probes     {}", counts(&self.probes))?;

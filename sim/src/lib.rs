@@ -5,6 +5,7 @@
 //! the run. `docs/SIMULATION.md` is the manual.
 
 mod coverage_goals;
+pub mod exemption;
 mod interpreter;
 pub mod invariants;
 mod meaning;

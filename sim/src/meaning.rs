@@ -36,7 +36,7 @@ const INVARIANTS: &[(&str, &str, &str)] = &[
     ("NoFalseMismatch", "a server reports a digest mismatch only if its data differs from its leader's", "digests of different zxids, or of a state that a snapshot has replaced"),
     ("MonotonicEpochs", "the epochs on a disk never decrease", "an epoch that was not written"),
     ("Protocol", "no server or client receives a message or response that the protocol does not allow in its current state", "a message sent twice, too early, or to the wrong role; a response sent without validation"),
-    ("Liveness", "a healthy quorum has a leader that commits, and its clients receive responses", "a message or a request that was dropped, or a timer that was not set"),
+    ("Liveness", "a healthy quorum has a leader that commits, its clients receive responses, and sessions expire neither late nor early", "a message or a request that was dropped, or a timer that was not set"),
     ("RequestOrder", "the writes of a connection take effect in order, and none is skipped", "a request that was dropped when its client disconnected or the leader changed"),
     ("Expiry", "state owned by a session ends with the session, and a TTL node is deleted after its TTL expires", "a session that is kept alive by something other than its client, or an expiry scan that stopped"),
     ("liveness", "once the faults have ended, a write commits and all trees become equal", "a server that waits for an event that never occurs"),

@@ -8,6 +8,7 @@
 //! The algorithm is self-clocked fair queueing.
 
 use super::ConnId;
+use crate::base::{Inventory, Owner};
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv6Addr};
 
@@ -48,6 +49,20 @@ impl FairQueue {
 
     pub fn is_empty(&self) -> bool {
         self.waiting.is_empty()
+    }
+
+    pub(crate) fn add_to(&self, inventory: &mut Inventory) {
+        let FairQueue {
+            waiting,
+            last,
+            now: _,
+        } = self;
+        inventory.add(
+            "fair_queue.waiting",
+            |(_, conn)| Owner::Conn(conn),
+            waiting.keys(),
+        );
+        inventory.add("fair_queue.last", Owner::Address, last.keys());
     }
 }
 

@@ -5,6 +5,7 @@ pub mod event;
 pub mod fair_queue;
 pub mod feature_level;
 pub mod ids;
+mod inventory;
 pub mod io;
 pub mod limits;
 pub mod probe;
@@ -23,6 +24,7 @@ pub use ids::{
     ConnId, EnsembleId, Epoch, Incarnation, LinkId, ProcessId, ReplicaId, ServerId, SessionId,
     SessionOwner, Xid, Zxid,
 };
+pub use inventory::{Inventory, Owner};
 pub use io::{Addresses, Input, LinkKind, Outbox, Output};
 pub use probe::Probe;
 pub use problem::Problem;

@@ -13,6 +13,7 @@ use super::request_queue::Waiting;
 use crate::base::event::Notice;
 use crate::base::text::is_unprintable;
 use crate::base::{Event, Outbox, Output, SessionId, work};
+use crate::base::{Inventory, Owner};
 use crate::proto::{
     Acl, CreateOp, CreateRequest, ErrorCode, EventType, Id, MultiOp, MultiResult, OpCode, Response,
     WriteRequest, perms,
@@ -134,6 +135,11 @@ impl Audit {
             tree.meter().charge(work::AUDIT_RECORD + line.len());
             outbox.push(Output::Event(Event::Notice(Notice::Audited(line))));
         }
+    }
+
+    pub(crate) fn add_to(&self, inventory: &mut Inventory) {
+        let Audit { orphans, server: _ } = self;
+        inventory.add("audit.orphans", Owner::Session, orphans.keys());
     }
 }
 

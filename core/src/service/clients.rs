@@ -17,6 +17,7 @@
 mod attempts;
 mod gssapi;
 mod handshake;
+mod inventory;
 mod leases;
 mod listing;
 mod notifications;
@@ -300,6 +301,20 @@ impl ClientConnections {
 
     pub fn conns(&self) -> impl ExactSizeIterator<Item = &Conn> {
         self.conns.values()
+    }
+
+    /// True while clients wait for a leader, or for this server to catch up with it.
+    pub fn is_holding(&self) -> bool {
+        matches!(self.serving, Serving::Nothing { .. })
+    }
+
+    pub fn is_stopping(&self) -> bool {
+        self.stopping
+    }
+
+    /// True if flow control lets this server forward another request.
+    pub fn has_credit(&self) -> bool {
+        self.credit.is_available()
     }
 
     pub fn watches(&self) -> &WatchTable {

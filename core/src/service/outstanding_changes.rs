@@ -183,6 +183,17 @@ impl OutstandingChanges {
     pub fn contains(&self, path: &str) -> bool {
         self.last_change(path).is_some()
     }
+
+    /// True if any table or counter holds something.
+    pub(super) fn has_entries(&self) -> bool {
+        #[rustfmt::skip]
+        let OutstandingChanges {
+            records, ephemerals, quotas, changed, used, quota_change, new_quotas, replaced,
+            hasher: _,
+        } = self;
+        let nodes = records.len() + ephemerals.len() + changed.len() + replaced.len();
+        nodes + quotas.len() + used.len() + new_quotas > 0 || quota_change.is_some()
+    }
 }
 
 fn from_tree(tree: &DataTree, path: &str) -> Option<ChangeRecord> {

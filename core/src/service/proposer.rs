@@ -27,6 +27,7 @@ use crate::base::limits::{
 use crate::base::{
     Epoch, Event, Mono, Now, Output, Probe, ServerId, SessionId, SessionOwner, Zxid, earlier, work,
 };
+use crate::base::{Inventory, Owner};
 use crate::committed_log::{Command, Entry};
 use crate::members::{CONFIG, Configuration};
 use crate::proto::{Password, ReconfigRequest, WriteRequest, perms};
@@ -209,6 +210,47 @@ impl Proposer {
 
     pub fn sessions(&self) -> &SessionTracker {
         &self.tracker
+    }
+
+    /// The state that the leader keeps for clients.
+    pub fn inventory(&self) -> Inventory {
+        #[rustfmt::skip]
+        let Proposer {
+            tracker, outstanding, backlog, closes, touches, proposed, proposed_work,
+            outstanding_work, outstanding_bytes, me: _, epoch: _, elected_at: _, limits: _,
+            txn_bytes_max: _, expired: _, scheduler: _, unconfirmed: _, last_proposed: _,
+            prepared_work: _, is_deferred: _, stopping: _, is_paused: _, rejects_growth: _,
+            enforces_quotas: _, is_audited: _, reconfigs: _, configuration: _, node_budget: _,
+            proposal_bytes: _,
+        } = self;
+        let mut inventory = Inventory::default();
+        tracker.add_to(&mut inventory);
+        let writers = backlog.iter().filter_map(|(_, request)| {
+            let ForwardedRequest::Write(write) = request else {
+                return None;
+            };
+            Some(&write.session)
+        });
+        inventory.add("backlog", Owner::Session, writers);
+        inventory.add(
+            "closes",
+            Owner::Session,
+            closes.iter().flatten().map(|it| &it.session),
+        );
+        inventory.add(
+            "touches",
+            Owner::Session,
+            touches.iter().flat_map(|it| &it.sessions),
+        );
+        inventory.add(
+            "proposed",
+            Owner::Session,
+            proposed.iter().map(|(it, _)| &it.session),
+        );
+        let is_left = outstanding.has_entries()
+            || proposed_work.len() + outstanding_work + outstanding_bytes > 0;
+        inventory.add_unowned_if("outstanding", proposed.is_empty() && is_left);
+        inventory
     }
 
     /// Must be called in each step; see [`SessionTracker::detect_pause`].
@@ -650,7 +692,7 @@ impl Proposer {
 
     /// True if the leader may propose another transaction. It may not while the outstanding
     /// proposals are at a limit, or once the epoch has no zxid left.
-    fn may_propose(&self, database: &Database) -> bool {
+    pub fn may_propose(&self, database: &Database) -> bool {
         let proposed = self.counter(self.last_proposed);
         let outstanding = proposed - self.counter(database.last_zxid());
         let limits = &self.limits;
@@ -663,7 +705,7 @@ impl Proposer {
     }
 
     /// True while a quota is changing, because writes are checked against the applied quotas.
-    fn waits_for_quota(&self) -> bool {
+    pub fn waits_for_quota(&self) -> bool {
         self.enforces_quotas && self.outstanding.changes_quota()
     }
 

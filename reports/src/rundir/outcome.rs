@@ -220,6 +220,9 @@ pub struct Outcome {
     /// For each liveness check, the virtual time during which its preconditions held.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub armed_ns: BTreeMap<String, u64>,
+    /// The exemptions from checks that the run has used.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub exemptions: Vec<String>,
     pub ops: Ops,
     /// Rare code paths that were executed, by name.
     pub probes: BTreeMap<String, u64>,

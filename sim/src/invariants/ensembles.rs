@@ -6,6 +6,7 @@
 
 use super::all::Invariants;
 use super::{EventSource, Invariant, Violation};
+use crate::exemption::{Exemption, Exemptions};
 use gamekeeper_core::base::event::Role;
 use gamekeeper_core::base::{EnsembleId, Event, ServerId, Zxid};
 use std::collections::{BTreeMap, BTreeSet};
@@ -22,6 +23,7 @@ pub struct Ensembles {
     /// Servers whose disks a fault has corrupted.
     corrupted: BTreeSet<ServerId>,
     suspended: bool,
+    pub exemptions: Exemptions,
 }
 
 #[derive(Debug, Default)]
@@ -91,6 +93,7 @@ impl Ensembles {
     /// Records that a fault within the fault model has corrupted this server's disk.
     pub fn disk_corrupted(&mut self, server: ServerId) {
         self.corrupted.insert(server);
+        self.exemptions.grant(Exemption::CorruptDisk);
         self.by_id
             .values_mut()
             .for_each(|invariants| invariants.disk_corrupted(server));
@@ -104,6 +107,7 @@ impl Ensembles {
     }
 
     pub fn disk_replaced(&mut self, server: ServerId) {
+        self.exemptions.grant(Exemption::ReplacedDisk);
         self.directories.remove(&server);
         self.by_id
             .values_mut()
@@ -123,6 +127,7 @@ impl Ensembles {
     /// Stops checking. Commits and elections are still counted.
     pub fn suspend(&mut self) {
         self.suspended = true;
+        self.exemptions.grant(Exemption::DiskRollback);
         self.by_id.values_mut().for_each(Invariants::suspend);
     }
 
@@ -133,6 +138,7 @@ impl Ensembles {
         let is_held = (self.directories.values()).any(|directory| directory.ensemble == Some(id));
         if self.lineage == [id] && !is_held && self.commits() <= 1 {
             self.lineage.clear();
+            self.exemptions.grant(Exemption::UnusedBootstrap);
         }
     }
 

@@ -12,11 +12,9 @@
 //! no CPU time.
 //!
 //! `BoundedStep`: the work of a step, as `core` counts it, is at most [`Server::step_work_max`].
-//!
-//! `NothingLeft`: once clients have disconnected and their sessions have ended, a server retains no
-//! state for them.
 
 use super::run_state::RunStateHandle;
+use crate::exemption::Exemption;
 use gamekeeper_core::base::{ConnId, Mono, ServerId};
 use gamekeeper_core::server::{Input, Output, Server};
 use gamekeeper_reports::rundir::seconds;
@@ -24,7 +22,6 @@ use gamekeeper_runtime::{Runtime, Timer};
 use gamekeeper_world::SimRuntime;
 use std::collections::{BTreeMap, VecDeque};
 use std::future::{Future, poll_fn};
-use std::iter::once;
 use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -46,10 +43,6 @@ const TIME_SLICE_NS_MAX: u64 = 20_000_000;
 /// A client is exempt from `BoundedDelay` once the server has sent it more than this many bytes,
 /// because it may have so many unread responses that backpressure delays its requests.
 const SENT_BYTES_MAX: usize = 512 << 10;
-
-/// The bound of `NothingLeft`: the maximum length of the `Debug` output of a server's client state.
-/// It allows for the one client that stays connected.
-const IDLE_STATE_BYTES_MAX: usize = 4_882;
 
 /// The total CPU time of all work submitted to a process, whether completed or not.
 pub type WorkNs = Arc<AtomicU64>;
@@ -102,45 +95,15 @@ impl Cpu {
     /// [`Server::step_work_max`] before that input.
     pub fn check_step(&self, machine: &Server, work_max: Option<usize>) {
         let work = machine.service().meter().spent();
+        if work_max.is_none() && work > machine.service().limits().step_work {
+            self.state
+                .lock()
+                .exemptions
+                .grant(Exemption::LeaderlessStep);
+        }
         if let Some(work_max) = work_max.filter(|work_max| work > *work_max) {
             let what = format!("did {work} units of work in one step; the bound is {work_max}");
             self.state.violated_by(self.server, "BoundedStep", what);
-        }
-    }
-
-    /// Checks `NothingLeft`; call this after each input. It inspects the `Debug` output, which
-    /// covers every table, including tables added in the future.
-    pub fn check_for_leaks(&self, machine: &Server) {
-        if !self.state.are_clients_gone() {
-            return;
-        }
-        let left = match machine.proposer() {
-            Some(proposer) => format!("{:?} {proposer:?}", machine.clients()),
-            None => format!("{:?}", machine.clients()),
-        };
-        let leads = usize::from(machine.proposer().is_some());
-        // Exclude the password throttle, whose state for each address must outlive the sessions.
-        let throttle = format!("{:?}", machine.clients().throttle());
-        let size = left.len().saturating_sub(throttle.len());
-        let limit = IDLE_STATE_BYTES_MAX * (1 + leads);
-        if size > limit {
-            let what = format!(
-                "may have leaked client state: the debug output of its idle state has \
-                 {size} characters, and the limit is {limit}"
-            );
-            let conns = machine.clients().conns();
-            let conns = conns.map(|c| {
-                format!(
-                    "a connection from {}, session {:#x}: {:?}, {} requests",
-                    c.addr,
-                    c.session.0,
-                    c.stage,
-                    c.queue.len()
-                )
-            });
-            let records = once(self.state.source(self.server).cite(what))
-                .chain(conns.chain(longest_fields(&left)).map(Into::into));
-            self.state.violated("NothingLeft", records.collect());
         }
     }
 
@@ -153,7 +116,14 @@ impl Cpu {
         let client = self.clients.entry(conn).or_default();
         let delay_ns = work_ns - client.ready_ns.max(received_ns);
         client.ready_ns = work_ns + takes_ns;
-        if client.sent_bytes <= SENT_BYTES_MAX && delay_ns > self.delay_ns_max() {
+        let may_be_paused = client.sent_bytes > SENT_BYTES_MAX;
+        if delay_ns > self.delay_ns_max()
+            && !self
+                .state
+                .lock()
+                .exemptions
+                .grant_if(may_be_paused, Exemption::UnreadResponses)
+        {
             let what = format!(
                 "spent {} of CPU time on other clients while the next request of \
                  {conn:?} waited",
@@ -217,29 +187,6 @@ impl Cpu {
             }
         }
     }
-}
-
-/// Finds the three longest fields in `text`, the `Debug` output of some structs. Returns the length
-/// and the first 120 characters of each.
-fn longest_fields(text: &str) -> Vec<String> {
-    let (mut fields, mut depth) = (vec![String::new()], 0);
-    for c in text.chars() {
-        depth += i32::from("{[(".contains(c)) - i32::from("}])".contains(c));
-        if depth == 0 || depth == 1 && ",{".contains(c) {
-            fields.push(String::new());
-        } else {
-            fields.last_mut().expect("the list is never empty").push(c);
-        }
-    }
-    fields.sort_by_key(|field| std::cmp::Reverse(field.len()));
-    let shorten = |field: &String| {
-        format!(
-            "large field ({} characters of debug output): {:.120}",
-            field.len(),
-            field.trim()
-        )
-    };
-    fields.iter().take(3).map(shorten).collect()
 }
 
 /// Runs a server, polling it only while it has no CPU time outstanding.

@@ -2,6 +2,7 @@
 //! membership.
 
 use super::releases::Releases;
+use crate::exemption::Exemption;
 use crate::scenario::Operator;
 use gamekeeper_core::base::ServerId;
 use gamekeeper_core::members::{Member, Members};
@@ -145,11 +146,13 @@ impl Deployment {
     /// Records that a server has an empty disk. If its file lists no other current voter, the file
     /// is updated too, because empty servers that know only each other may bootstrap an ensemble,
     /// which is a documented limitation.
-    pub fn disk_replaced(&mut self, server: ServerId) {
+    pub fn disk_replaced(&mut self, server: ServerId) -> Option<Exemption> {
         let file = &self.files[&server];
         let is_peer = |id| id != server && self.desired.voters.contains(&id);
         if !file.is_hidden && !file.voters().any(is_peer) {
             self.update_file(server);
+            return Some(Exemption::StaleFileUpdated);
         }
+        None
     }
 }

@@ -4,6 +4,7 @@
 //! Checked once at the end of a run, when the servers have recovered from all faults.
 
 use super::disk_corruption::{LOG_PREFIX, SNAPSHOT_PREFIX, Segment, UNFINISHED_SUFFIX};
+use crate::exemption::{Exemption, Exemptions};
 use crate::invariants::{EventSource, Violation};
 use crate::scenario::Scenario;
 use gamekeeper_core::base::Zxid;
@@ -28,6 +29,7 @@ pub fn check(
     disk: &DiskControl,
     was_limited: bool,
     repaired_from: Option<Zxid>,
+    exemptions: &Exemptions,
 ) -> Result<(), Violation> {
     let files = disk.files();
     let sizes = &scenario.settings.sizes;
@@ -59,9 +61,9 @@ pub fn check(
     let zxids_in = |name: &str| disk.inspect_visible(name, |bytes| Segment::read(bytes).zxids())?;
     let first_segment = names.clone().find(|name| name.starts_with(LOG_PREFIX));
     if let Some(base) = first_segment.and_then(|name| disk.inspect_visible(name, Segment::base)?)
-        && !was_limited
         && base > oldest
-        && Some(base) != repaired_from
+        && !exemptions.grant_if(was_limited, Exemption::DiskWasLow)
+        && !exemptions.grant_if(Some(base) == repaired_from, Exemption::RepairedLog)
     {
         return Err(grew(
             by,

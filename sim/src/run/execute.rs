@@ -82,6 +82,9 @@ fn recorded_run(
     outcome.skipped.extend(state.skipped_actions.clone());
     let armed = state.armed_ns.iter();
     outcome.armed_ns = armed.map(|(name, ns)| (name.to_string(), *ns)).collect();
+    state.exemptions.grant_implied(scenario, history);
+    outcome.exemptions =
+        Vec::from_iter(&state.exemptions.names() | &state.invariants.exemptions.names());
     outcome.ops = ops_of(history);
     let probes = state.probes.iter();
     outcome.probes = probes.map(|(name, n)| (name.to_string(), *n)).collect();

@@ -1,25 +1,25 @@
 //! `Liveness` of clients, checked during the whole run.
 //!
 //! A server is **available** while it, its leader and a quorum that follows that leader are healthy
-//! and connected. The cluster is **stable** once it has had no fault, operator action or
-//! reconfiguration for some time. The checks are:
+//! and connected. The cluster is **stable** once its servers and the links between them have had no
+//! fault, operator action or reconfiguration for some time. The checks are:
 //!
-//! * A healthy server closes no client connection. A server is exempt if it has been unavailable
-//!   for longer than the session's lease or `syncLimit` allows, if it could not reach a quorum, if
-//!   it has installed a snapshot, or if it needs a third of the session timeout to join a new
-//!   leader.
+//! * A healthy server closes no client connection. [`Exemption`] lists the exceptions.
 //! * An available server responds to pings and requests within a deadline. A leadership transfer
 //!   pauses writes for up to a leader timeout and a ping interval; the deadline restarts after that.
 //! * A healthy leader applies its own removal before any other server does, so that it can reply to
 //!   the `reconfig`. A leader is exempt if its disk lags by more than a leader timeout.
 //! * While the cluster is stable, no server stops serving.
-//! * While the cluster is stable, the session of an unresponsive client expires.
+//! * An available leader expires the session of an unresponsive client, and no leader expires a
+//!   live session; see [`super::session_timeouts`].
 
 use super::healthy_quorum::{ClusterHealth, HealthyQuorum};
 use super::run_state::RunState;
+use super::session_timeouts::{Deadline, SessionTimeouts};
+use crate::exemption::Exemption;
 use crate::scenario::{Delays, Scenario, election_ms_max, meets_conditions};
 use gamekeeper_core::base::event::Role;
-use gamekeeper_core::base::{Probe, ServerId, SessionId};
+use gamekeeper_core::base::{Epoch, Probe, ServerId, SessionId};
 use gamekeeper_reports::rundir::{Evidence, Source, seconds};
 use gamekeeper_workload::{LostConnection, Outstanding};
 use std::collections::{BTreeMap, BTreeSet};
@@ -33,14 +33,24 @@ const RESPONSE_MS_MIN: u64 = 300;
 const COMMITS_PER_REQUEST_MAX: u64 = 8;
 
 /// An interval in which a server was unavailable, in nanoseconds.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Copy, Debug)]
 struct Outage {
     start: u64,
     /// `None` while the outage lasts.
     end: Option<u64>,
-    /// The server must keep its clients, because it could reach a healthy quorum throughout the
-    /// outage and installed no snapshot.
-    must_keep_clients: bool,
+    /// The first reason for which the server need not keep its clients.
+    exemption: Option<Exemption>,
+}
+
+impl Default for Outage {
+    /// The outage with which a run begins.
+    fn default() -> Outage {
+        Outage {
+            start: 0,
+            end: None,
+            exemption: Some(Exemption::Unavailable),
+        }
+    }
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -62,6 +72,8 @@ pub(super) struct Observed<'a> {
     /// The operator is in the middle of an action.
     pub is_operator_busy: bool,
     pub lost: Vec<LostConnection>,
+    /// True if the server may have closed a connection because its session has moved.
+    pub has_moved: &'a dyn Fn(&LostConnection) -> bool,
     pub outstanding: Vec<Outstanding>,
 }
 
@@ -95,6 +107,8 @@ pub struct HealthyClients {
     /// election.
     led_after_ns: Option<u64>,
     stable_since_ns: u64,
+    /// What last made the cluster unstable.
+    disturbance: Exemption,
 }
 
 impl HealthyClients {
@@ -117,6 +131,7 @@ impl HealthyClients {
             last_leader: None,
             led_after_ns: None,
             stable_since_ns: 0,
+            disturbance: Exemption::RecentFault,
         }
     }
 
@@ -134,8 +149,13 @@ impl HealthyClients {
         self.update_leader(now_ns, state.leader());
         let role_losses = std::mem::replace(&mut self.role_losses, state.role_losses.0);
         let mut lost = observed.lost.iter();
-        let mut outstanding = observed.outstanding.iter();
-        let mut records = if self.is_stable(now_ns) && role_losses < state.role_losses.0 {
+        let mut overdue = observed
+            .outstanding
+            .iter()
+            .filter(|request| request.since + self.request_ns_max() <= now_ns);
+        let excuse = |exemption| state.exemptions.grant_any(exemption);
+        let mut records = if role_losses < state.role_losses.0 && !excuse(self.instability(now_ns))
+        {
             let since = seconds(self.stable_since_ns);
             let what = format!("stopped serving, although there was no fault after {since}");
             vec![
@@ -147,17 +167,25 @@ impl HealthyClients {
             let what = "was a healthy leader, but its removal took effect before it could reply \
                         to the reconfig";
             vec![state.source(leader, now_ns).cite(what)]
-        } else if let Some(lost) = lost.find(|lost| self.is_unexplained(lost, state)) {
+        } else if let Some(lost) = lost.find(|lost| {
+            !excuse(self.excuse_loss(lost, state))
+                && !excuse((observed.has_moved)(lost).then_some(Exemption::LateConnect))
+        }) {
             describe_lost(lost)
-        } else if let Some(request) = outstanding.find(|request| self.is_overdue(now_ns, request)) {
-            let since = seconds(self.available_since(request.server, request.connected)?);
+        } else if let Some(request) =
+            overdue.find(|request| !excuse(self.excuse_wait(now_ns, request)))
+        {
+            let since = seconds(
+                self.available_since(request.server, request.connected)
+                    .ok()?,
+            );
             let what = format!("that server has had a healthy leader and quorum since {since}");
             vec![
                 format!("{request}, although {what}").into(),
                 Evidence::stall(request.since),
             ]
         } else {
-            vec![self.find_unexpired_session(now_ns, state)?]
+            vec![self.check_expiry(now_ns, state)?]
         };
         let sessions = observed.outstanding.iter();
         records.extend(state.describe(sessions.map(|request| SessionId(request.session))));
@@ -165,7 +193,11 @@ impl HealthyClients {
     }
 
     /// The checks that are *armed*: those whose preconditions hold at the moment.
-    pub fn armed(&self, now_ns: u64) -> impl Iterator<Item = &'static str> {
+    pub fn armed(
+        &self,
+        now_ns: u64,
+        state: &RunState,
+    ) -> impl Iterator<Item = &'static str> + use<> {
         let mut servers = self.servers.values();
         let is_available = servers.any(|s| s.outage.end.is_some() && s.reachable_since.is_some());
         let checks = [
@@ -173,7 +205,12 @@ impl HealthyClients {
                 "clients kept and served",
                 is_available && self.meets_conditions,
             ),
-            ("stability and expiry", self.is_stable(now_ns)),
+            ("stability", self.is_stable(now_ns)),
+            ("expiry", self.expiring_leader(state).is_some()),
+            (
+                "live sessions kept",
+                self.prompt(now_ns).next().is_some() && !state.invariants.is_suspended(),
+            ),
         ];
         checks
             .into_iter()
@@ -192,11 +229,35 @@ impl HealthyClients {
     }
 
     pub fn is_stable(&self, now_ns: u64) -> bool {
-        self.meets_conditions && now_ns >= self.stable_since_ns + self.settle_ns
+        self.instability(now_ns).is_none()
+    }
+
+    fn instability(&self, now_ns: u64) -> Option<Exemption> {
+        first_of([
+            (!self.meets_conditions, Exemption::TimingConditions),
+            (
+                now_ns < self.stable_since_ns + self.settle_ns,
+                self.disturbance,
+            ),
+        ])
+    }
+
+    /// The servers that have been available for long enough to have no backlog from an outage.
+    fn prompt(&self, now_ns: u64) -> impl Iterator<Item = ServerId> {
+        self.servers.iter().filter_map(move |(id, history)| {
+            let is_prompt = history.outage.end? + self.request_ns_max() <= now_ns;
+            (is_prompt && self.meets_conditions).then_some(*id)
+        })
+    }
+
+    /// Call this after [`HealthyClients::check`].
+    pub fn publish_prompt(&self, now_ns: u64, timeouts: &mut SessionTimeouts) {
+        let report_ns = self.renewal_ns() + RESPONSE_MS_MIN * NS_PER_MS;
+        timeouts.set_prompt(now_ns, self.prompt(now_ns).collect(), report_ns);
     }
 
     fn update_health(&mut self, now_ns: u64, observed: &Observed<'_>, state: &RunState) {
-        let mut is_stable = !observed.is_operator_busy && self.before == *observed.cluster_health;
+        let mut is_stable = true;
         for (id, health) in observed.cluster_health {
             let (server, deployment) = (ServerId(*id), &state.deployment);
             let history = self.servers.entry(server).or_default();
@@ -218,7 +279,12 @@ impl HealthyClients {
                     .insert((server, ServerId(*other)), now_ns);
             }
             let is_down = state.statuses[&server].role.is_none();
-            is_stable &= is_down || is_reachable && health.links.is_empty();
+            let is_unchanged = self.before.get(id).is_some_and(|before| {
+                (before.works, before.is_stopping, &before.links)
+                    == (health.works, health.is_stopping, &health.links)
+            });
+            is_stable &=
+                is_unchanged && !is_broken && (is_down || is_healthy && health.links.is_empty());
         }
         self.before.clone_from(observed.cluster_health);
         let probe = |probe| state.probes.get(&probe).copied().unwrap_or_default();
@@ -230,8 +296,13 @@ impl HealthyClients {
         let causes = state.invariants.configuration_count() as u64
             + probe(Probe::CounterExhausted)
             + probe(Probe::Transferred);
-        if std::mem::replace(&mut self.causes, causes) != causes || !is_stable {
-            self.stable_since_ns = now_ns;
+        let is_planned = std::mem::replace(&mut self.causes, causes) != causes;
+        if let Some(disturbance) = first_of([
+            (is_planned, Exemption::PlannedRoleChange),
+            (observed.is_operator_busy, Exemption::OperatorAction),
+            (!is_stable, Exemption::RecentFault),
+        ]) {
+            (self.stable_since_ns, self.disturbance) = (now_ns, disturbance);
         }
     }
 
@@ -274,22 +345,32 @@ impl HealthyClients {
         let may_miss_crash = |voter| {
             (self.last_leader).is_some_and(|last| !is_linked_for(voter, last, self.settle_ns))
         };
-        let can_elect = |server: ServerId| {
+        let election_obstacle = |server: ServerId| {
             let is_near = |voter| {
                 is_healthy_for(voter, self.settle_ns)
                     && is_linked_for(server, voter, self.settle_ns)
-                    && !may_miss_crash(voter)
             };
-            is_near(server) && quorum.is_met(is_near) && !is_leader_faulty
+            let is_ready = |voter| is_near(voter) && !may_miss_crash(voter);
+            first_of([
+                (
+                    !is_near(server) || !quorum.is_met(is_near),
+                    Exemption::NoQuorumInReach,
+                ),
+                (is_leader_faulty, Exemption::FaultyLeader),
+                (
+                    !is_ready(server) || !quorum.is_met(is_ready),
+                    Exemption::MissedCrash,
+                ),
+            ])
         };
         let servers = self.servers.keys().copied();
         let available: BTreeSet<ServerId> = servers
             .clone()
             .filter(|server| leader.is_some_and(|leader| follows(*server, leader)))
             .collect();
-        let electing: BTreeSet<ServerId> = servers.filter(|server| can_elect(*server)).collect();
+        let obstacles: Vec<Option<Exemption>> = servers.map(election_obstacle).collect();
         let renewal_ns = self.renewal_ns();
-        for (server, history) in &mut self.servers {
+        for ((server, history), obstacle) in self.servers.iter_mut().zip(obstacles) {
             let outage = &mut history.outage;
             let snapshots = state.statuses[server].snapshots_installed;
             let has_installed = std::mem::replace(&mut history.snapshots, snapshots) != snapshots;
@@ -304,10 +385,14 @@ impl HealthyClients {
                 .take()
                 .is_some_and(|end| end + renewal_ns < now_ns)
             {
-                (outage.start, outage.must_keep_clients) = (now_ns, true);
+                (outage.start, outage.exemption) = (now_ns, None);
             }
             let is_member = state.deployment.desired.contains(*server);
-            outage.must_keep_clients &= electing.contains(server) && is_member && !has_installed;
+            let own = first_of([
+                (has_installed, Exemption::SnapshotInstalled),
+                (!is_member, Exemption::NotMember),
+            ]);
+            outage.exemption = outage.exemption.or(own).or(obstacle);
             if available.contains(server) {
                 outage.end = Some(now_ns);
             }
@@ -320,15 +405,26 @@ impl HealthyClients {
         (self.delays.renewal_ms() + self.delays.commit_ms()) * NS_PER_MS
     }
 
-    /// Returns the time at which a server became available. Returns `None` if the server is
-    /// unavailable, or if a fault may have broken a connection that began at `connected`.
-    fn available_since(&self, server: u32, connected: u64) -> Option<u64> {
-        let history = self.servers.get(&ServerId(server as u16))?;
-        let is_intact = history.reachable_since? <= connected;
-        history
-            .outage
+    /// The current or last outage of the server of a connection that began at `connected`.
+    fn outage_of(&self, server: u32, connected: u64) -> Result<Outage, Exemption> {
+        if !self.meets_conditions {
+            return Err(Exemption::TimingConditions);
+        }
+        let history = self.servers.get(&ServerId(server as u16));
+        let intact =
+            history.filter(|it| it.reachable_since.is_some_and(|since| since <= connected));
+        Ok(intact.ok_or(Exemption::FaultOnConnection)?.outage)
+    }
+
+    /// The time at which the server of a connection that began at `connected` became available.
+    fn available_since(&self, server: u32, connected: u64) -> Result<u64, Exemption> {
+        self.outage_of(server, connected)?
             .end
-            .filter(|_| self.meets_conditions && is_intact)
+            .ok_or(Exemption::Unavailable)
+    }
+
+    fn request_ns_max(&self) -> u64 {
+        COMMITS_PER_REQUEST_MAX * self.response_ns_max()
     }
 
     fn response_ns_max(&self) -> u64 {
@@ -336,40 +432,38 @@ impl HealthyClients {
         (RESPONSE_MS_MIN + 2 * (way_ms + self.delays.commit_ms())) * NS_PER_MS
     }
 
-    fn is_unexplained(&self, lost: &LostConnection, state: &RunState) -> bool {
-        if lost.since < lost.until {
-            // The client has timed out on an unresponsive server.
-            let since = self.available_since(lost.server, lost.connected);
-            return since.is_some_and(|since| {
-                let unresponsive_since = lost.since.max(since + self.settle_ns / 2);
-                unresponsive_since.max(self.transfer_deadline_ns) + self.response_ns_max()
-                    <= lost.until
-            });
-        }
-        let server = ServerId(lost.server as u16);
-        let Some(history) = self.servers.get(&server) else {
-            return false;
-        };
-        let was_reachable = history
-            .reachable_since
-            .is_some_and(|since| since <= lost.connected);
-        if !self.meets_conditions
-            || !was_reachable
-            || lost.timeout_ms < self.delays.session_ms_min()
-        {
-            return false;
-        }
+    /// Why the client was allowed to lose its connection, if it was.
+    fn excuse_loss(&self, lost: &LostConnection, state: &RunState) -> Option<Exemption> {
         let Outage {
             start,
             end,
-            must_keep_clients,
-        } = history.outage;
+            exemption,
+        } = match self.outage_of(lost.server, lost.connected) {
+            Ok(outage) => outage,
+            Err(exemption) => return Some(exemption),
+        };
+        if lost.since < lost.until {
+            // The client has timed out on an unresponsive server.
+            let is_recent = |ns: u64| ns + self.response_ns_max() > lost.until;
+            return first_of([
+                (
+                    end.is_none_or(|end| is_recent(end + self.settle_ns / 2)),
+                    Exemption::Unavailable,
+                ),
+                (is_recent(lost.since), Exemption::ImpatientClient),
+                (is_recent(self.transfer_deadline_ns), Exemption::Transfer),
+            ]);
+        }
+        if lost.timeout_ms < self.delays.session_ms_min() {
+            return Some(Exemption::ShortSession);
+        }
+        let server = ServerId(lost.server as u16);
         // A slow client sees the close only after it has read the responses that precede it.
         let closes = &state.statuses[&server].closed_ns;
         let closed_ns = closes.get(&SessionId(lost.session)).copied();
         let closed_ns = closed_ns.filter(|ns| (lost.connected..lost.until).contains(ns));
         if end.is_some_and(|end| end + self.renewal_ns() < closed_ns.unwrap_or(lost.until)) {
-            return true;
+            return None;
         }
         // The longest outage that a connection must survive. Up to a third of the session timeout
         // may have passed since the client's last ping, and up to an eighth of `syncLimit` since
@@ -378,16 +472,23 @@ impl HealthyClients {
         let is_behind_leader = self.led_after_ns.is_some_and(|led_ns| {
             lost.until + self.renewal_ns() >= led_ns.max(start) + lost.timeout_ms * NS_PER_MS / 3
         });
-        must_keep_clients
-            && !is_behind_leader
-            && lost.until - start + self.renewal_ns() < bridged_ms * NS_PER_MS
+        let is_long = lost.until + self.renewal_ns() >= start + bridged_ms * NS_PER_MS;
+        exemption.or(first_of([
+            (is_behind_leader, Exemption::BehindNewLeader),
+            (is_long, Exemption::LongOutage),
+        ]))
     }
 
-    fn is_overdue(&self, now_ns: u64, request: &Outstanding) -> bool {
-        let deadline_ns = COMMITS_PER_REQUEST_MAX * self.response_ns_max();
-        let since = self.available_since(request.server, request.connected);
-        let waiting_since = request.since.max(self.transfer_deadline_ns);
-        since.is_some_and(|since| since.max(waiting_since) + deadline_ns <= now_ns)
+    /// Why a request is allowed to wait beyond its deadline, if it is.
+    fn excuse_wait(&self, now_ns: u64, request: &Outstanding) -> Option<Exemption> {
+        let is_recent = |ns: u64| ns + self.request_ns_max() > now_ns;
+        match self.available_since(request.server, request.connected) {
+            Ok(since) => first_of([
+                (is_recent(since), Exemption::Unavailable),
+                (is_recent(self.transfer_deadline_ns), Exemption::Transfer),
+            ]),
+            Err(exemption) => Some(exemption),
+        }
     }
 
     fn find_abandoned_leader(&self, now_ns: u64, state: &RunState) -> Option<ServerId> {
@@ -395,32 +496,57 @@ impl HealthyClients {
         let logged_ns = state.statuses[&leader].configured_ns;
         // The margin allows for clock drift.
         let wait_ns = self.delays.leader_timeout_ms * NS_PER_MS * 98 / 100;
-        let is_healthy = self.servers[&leader].healthy_since? + wait_ns <= logged_ns;
-        (is_healthy && now_ns < logged_ns + wait_ns).then_some(leader)
+        let healthy_since = self.servers[&leader].healthy_since;
+        let is_slow = healthy_since.is_none_or(|since| since + wait_ns > logged_ns)
+            || now_ns >= logged_ns + wait_ns;
+        (!state
+            .exemptions
+            .grant_if(is_slow, Exemption::SlowRemovedLeader))
+        .then_some(leader)
     }
 
-    /// Finds a session that should have expired. Each new leader restarts all session timeouts, so
-    /// only time in which the cluster is stable counts.
-    fn find_unexpired_session(&self, now_ns: u64, state: &RunState) -> Option<Evidence> {
-        // Skip the check after a disk rollback, because servers may disagree on what is committed.
-        let leader = state
-            .leader()
-            .filter(|_| !state.invariants.is_suspended())?;
-        let available_ns = self.servers[&leader].outage.end?;
-        let since_ns = available_ns.max(self.stable_since_ns + self.settle_ns);
-        let slack_ns = 2 * self.tick_ms * NS_PER_MS + self.renewal_ns() + self.response_ns_max();
-        let (session, open) = state.ledger.sessions.iter().find(|(_, open)| {
-            let end_ns = since_ns.max(open.active_ns) + open.timeout_ms * NS_PER_MS;
-            self.meets_conditions && end_ns + slack_ns < now_ns
-        })?;
-        Some(state.source(leader, now_ns).cite(format!(
-            "has not expired session {:#x}, with a timeout of {}, although its client has \
-             been unresponsive since {}",
-            session.0,
-            seconds(open.timeout_ms * NS_PER_MS),
-            seconds(open.active_ns)
-        )))
+    /// The epoch of the leader that must expire sessions, and the time at which it became available.
+    fn expiring_leader(&self, state: &RunState) -> Option<(Epoch, u64)> {
+        let is_checked = self.meets_conditions && !state.invariants.is_suspended();
+        let leader = state.leader().filter(|_| is_checked)?;
+        let Role::Leading { epoch } = state.statuses[&leader].role? else {
+            return None;
+        };
+        Some((epoch, self.servers[&leader].outage.end?))
     }
+
+    /// Finds a session that has expired too early, or should have expired.
+    fn check_expiry(&self, now_ns: u64, state: &RunState) -> Option<Evidence> {
+        let timeouts = &state.ledger.timeouts;
+        if timeouts.premature.is_some() && !state.invariants.is_suspended() {
+            return timeouts.premature.clone();
+        }
+        let (epoch, available_ns) = self.expiring_leader(state)?;
+        let available = Deadline {
+            since_ns: available_ns.max(self.transfer_deadline_ns),
+            decide_ns: 2 * self.tick_ms * NS_PER_MS + self.renewal_ns() + self.response_ns_max(),
+            commit_ns: self.request_ns_max(),
+        };
+        // A stable cluster has no backlog, so it gets no extra time to commit.
+        let stable = Deadline {
+            since_ns: available
+                .since_ns
+                .max(self.stable_since_ns + self.settle_ns),
+            commit_ns: 0,
+            ..available
+        };
+        let what = [available, stable]
+            .into_iter()
+            .find_map(|deadline| timeouts.find_overdue(now_ns, epoch, deadline))?;
+        Some(state.source(state.leader()?, now_ns).cite(what))
+    }
+}
+
+/// The first exemption whose condition holds.
+fn first_of<const N: usize>(cases: [(bool, Exemption); N]) -> Option<Exemption> {
+    cases
+        .into_iter()
+        .find_map(|(applies, exemption)| applies.then_some(exemption))
 }
 
 fn describe_lost(lost: &LostConnection) -> Vec<Evidence> {
@@ -450,7 +576,7 @@ mod tests {
     use super::*;
     use crate::Gamekeeper;
     use crate::invariants::testing::source;
-    use gamekeeper_core::base::{Epoch, Event};
+    use gamekeeper_core::base::Event;
     use gamekeeper_runner::System;
 
     const MINUTE_NS: u64 = 60_000 * NS_PER_MS;
@@ -477,6 +603,7 @@ mod tests {
                 cluster_health: &cluster_health,
                 is_operator_busy: false,
                 lost: Vec::new(),
+                has_moved: &|_| false,
                 outstanding: Vec::new(),
             };
             if minute == 10 {

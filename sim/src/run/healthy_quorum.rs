@@ -10,6 +10,7 @@
 
 use super::run_state::RunState;
 use super::voter_sets::VoterSet;
+use crate::exemption::Exemption;
 use crate::scenario::{Scenario, election_ms_max};
 use gamekeeper_core::base::ServerId;
 use gamekeeper_core::base::event::Role;
@@ -68,6 +69,11 @@ impl HealthyQuorum {
         self.before.clone_from(cluster_health);
         let healthy_since_ns = self.healthy_since();
         let stall_ns = stalled_since_ns?;
+        if healthy_since_ns.is_none() {
+            state
+                .exemptions
+                .grant(state.excuse_stall(|id| cluster_health[&id.0].works));
+        }
         let since_ns = stall_ns.max(healthy_since_ns?);
         if now_ns - since_ns < self.bound_ns {
             return None;
@@ -122,8 +128,12 @@ impl HealthyQuorum {
                 .get(&server)
                 .is_some_and(|it| it.is_importing);
             d.works
-                && is_in_place
-                && !is_importing
+                && !state
+                    .exemptions
+                    .grant_if(!is_in_place, Exemption::Misconfigured)
+                && !state
+                    .exemptions
+                    .grant_if(is_importing, Exemption::Importing)
                 && self.sets.iter().any(|set| set.intact.contains(&server))
         };
         let all = cluster_health.iter().filter(works);
@@ -175,7 +185,7 @@ impl HealthyQuorum {
         let hit = self.members.keys().any(
             |member| matches!(role_of(member), Some(Role::Electing { leader }) if changed(leader)),
         );
-        if hit {
+        if state.exemptions.grant_if(hit, Exemption::CandidateHit) {
             self.leaderless_since_ns = None;
         }
         Some(*self.leaderless_since_ns.get_or_insert(now_ns))

@@ -1,6 +1,8 @@
 //! Creates the hosts of servers and clients. A server reads its configuration file at each start.
 
 use super::cpu::{Cpu, WorkNs, compute};
+use super::hindrances::HindranceMonitor;
+use super::leaks::LeakCheck;
 use super::message_counts::MessageCounts;
 use super::peer_checks::PeerChecks;
 use super::releases::ReleaseChecks;
@@ -9,6 +11,7 @@ use super::server_io::ServerIo;
 use super::server_log::ServerLog;
 use super::server_monitor::{MonitorContext, ServerMonitor, Trigger};
 use super::service_checks::ServiceChecks;
+use super::session_timeouts::LeaderMonitor;
 use super::sim_machine::SimMachine;
 use super::start_state::{self, first_zxid};
 use super::{config, offline};
@@ -148,6 +151,9 @@ impl WorldBuilder {
             server: Box::new(gamekeeper_core::server::Server::new(server_config)),
             message_counts,
             checks: ServiceChecks::new(server, state.clone()),
+            leaks: LeakCheck::new(server, state.clone()),
+            hindrances: HindranceMonitor::new(server, state.clone()),
+            leader: LeaderMonitor::new(state.clone()),
             peer_checks: PeerChecks::new(server, state.clone()),
             release_checks: ReleaseChecks::new(server, state.clone(), level_max),
             runtime: runtime.clone(),

@@ -18,6 +18,9 @@
 //! | `last_copies` | what servers must keep on their disks |
 //! | [`start_state`] | disks of servers that do not start empty |
 //! | `healthy_quorum`, `healthy_clients` | liveness: there is a leader; clients stay connected and get responses; the ensemble is stable |
+//! | `session_timeouts` | liveness: sessions expire neither late nor early |
+//! | `hindrances` | why a server holds back requests, for liveness reports |
+//! | `leaks` | what servers may keep in memory for clients |
 //! | `service_checks` | leases, staleness, stuck disks and the length of the log, checked at each step |
 //! | [`server_monitor`] | what one server reports and sends; crash points |
 //! | [`log_writes`] | whether acknowledged transactions are durable |
@@ -41,8 +44,10 @@ mod execute;
 mod file_faults;
 mod healthy_clients;
 mod healthy_quorum;
+mod hindrances;
 mod hosts;
 mod last_copies;
+mod leaks;
 pub mod log_writes;
 pub mod message_counts;
 mod offline;
@@ -55,6 +60,7 @@ pub mod server_io;
 pub mod server_log;
 pub mod server_monitor;
 mod service_checks;
+mod session_timeouts;
 pub mod sim_machine;
 pub mod start_state;
 mod voter_sets;

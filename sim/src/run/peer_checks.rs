@@ -82,6 +82,14 @@ impl PeerChecks {
         }
     }
 
+    /// The server at the other end of the link that an input concerns.
+    pub fn peer_of(&self, input: &Input) -> Option<ServerId> {
+        let (Input::LinkMessage { link, .. } | Input::LinkDown { link }) = input else {
+            return None;
+        };
+        Some(self.links.get(link)?.peer)
+    }
+
     fn record_closed(&mut self, link: LinkId) {
         self.links.remove(&link);
         self.delivery.record_closed(link);

@@ -20,6 +20,7 @@ use super::server_log::ServerLog;
 use super::server_monitor::Trigger;
 use super::{config, disk_use};
 use crate::Gamekeeper;
+use crate::exemption::Exemption;
 use crate::invariants::Violation;
 use crate::scenario::{Delays, Divergence, Feature, Scenario, TIMEOUT_TICKS_MAX, election_ms_max};
 use bytes::Bytes;
@@ -32,7 +33,9 @@ use gamekeeper_reports::rundir::{Evidence, seconds};
 use gamekeeper_runner::nemesis::{LinkFault, Nemesis, WorldFaultInjector};
 use gamekeeper_runner::{Keep, System};
 use gamekeeper_runtime::{Either, Runtime, race};
-use gamekeeper_workload::{FinalReads, Recorder, Server, Stats, Stop, TTL_MS_MAX, final_reads};
+use gamekeeper_workload::{
+    FinalReads, LostConnection, Recorder, Server, Stats, Stop, TTL_MS_MAX, final_reads,
+};
 use gamekeeper_world::{HostId, SimRuntime, World, lock};
 use std::collections::BTreeSet;
 use std::future::{Future, pending};
@@ -202,7 +205,7 @@ impl Conductor {
         if !self.operator.begin_recovery(survivors, path, &self.nemesis) {
             return;
         }
-        self.healthy_quorum = None;
+        self.end_liveness_checks(Exemption::MajorityLost);
         self.world.crash(writer);
         self.server_log.close();
         if self.await_operator("the majority was lost").await {
@@ -288,6 +291,9 @@ impl Conductor {
             self.run_until(self.world.now_ns() + purge_ns).await;
             let found = self.find_disk_overuse(survivors);
             let mut state = self.state.lock();
+            state
+                .exemptions
+                .grant_if(found.is_none(), Exemption::PurgeInFlight);
             state.violation = state.violation.take().or(found);
         }
     }
@@ -295,10 +301,19 @@ impl Conductor {
     fn find_disk_overuse(&self, survivors: &[ServerId]) -> Option<Violation> {
         survivors.iter().find_map(|server| {
             let disk = self.world.disk(self.servers[usize::from(server.0) - 1]);
-            let was_limited = self.state.lock().limited_disks.contains(server);
-            let repaired_from = self.state.lock().repaired_from.get(server).copied();
             let by = self.state.source(*server);
-            disk_use::check(&self.scenario, by, &disk, was_limited, repaired_from).err()
+            let state = self.state.lock();
+            let was_limited = state.limited_disks.contains(server);
+            let repaired_from = state.repaired_from.get(server).copied();
+            disk_use::check(
+                &self.scenario,
+                by,
+                &disk,
+                was_limited,
+                repaired_from,
+                &state.exemptions,
+            )
+            .err()
         })
     }
 
@@ -346,28 +361,41 @@ impl Conductor {
         }
     }
 
+    fn end_liveness_checks(&mut self, exemption: Exemption) {
+        self.healthy_quorum = None;
+        let mut state = self.state.lock();
+        state.is_stable = false;
+        state.exemptions.grant(exemption);
+    }
+
     fn check_liveness(&mut self, now_ns: u64) -> Option<Vec<Evidence>> {
         let quorum = self.healthy_quorum.as_mut()?;
         let mut state = self.state.lock();
-        let mut lost = self.recorder.take_lost_connections();
+        let lost = self.recorder.take_lost_connections();
         // A server may forward an old connect request late. That moves the session, so the client's
         // current server is right to close its connection. A close by the server is therefore
-        // ignored if the log has more connect requests for the session than the client completed.
-        lost.retain(|lost| {
-            lost.since < lost.until || self.server_log.opened(lost.session) <= lost.connects
-        });
+        // excused if the log has more connect requests for the session than the client completed.
+        let has_moved = |lost: &LostConnection| {
+            lost.since >= lost.until && self.server_log.opened(lost.session) > lost.connects
+        };
         let mut cluster_health = self.nemesis.cluster_health();
         if self.nemesis.has_name_outage() {
             add_unresolved(&mut cluster_health, &state);
         }
         for (id, health) in &mut cluster_health {
-            health.works &= !state.deployment.releases.is_too_old(ServerId(*id))
-                && !state.statuses[&ServerId(*id)].is_exiting;
+            let is_too_old = state.deployment.releases.is_too_old(ServerId(*id));
+            let is_exiting = state.statuses[&ServerId(*id)].is_exiting;
+            health.works = health.works
+                && !state
+                    .exemptions
+                    .grant_if(is_too_old, Exemption::ReleaseTooOld)
+                && !state.exemptions.grant_if(is_exiting, Exemption::Exiting);
         }
         let observed = Observed {
             cluster_health: &cluster_health,
             is_operator_busy: self.operator.is_busy(),
             lost,
+            has_moved: &has_moved,
             outstanding: self.recorder.outstanding(),
         };
         let violation = quorum.check(now_ns, &cluster_health, &state);
@@ -375,7 +403,9 @@ impl Conductor {
             .healthy_clients
             .check(now_ns, quorum, &observed, &state));
         state.is_stable = self.healthy_clients.is_stable(now_ns);
-        let armed = self.healthy_clients.armed(now_ns);
+        self.healthy_clients
+            .publish_prompt(now_ns, &mut state.ledger.timeouts);
+        let armed = self.healthy_clients.armed(now_ns, &state);
         let armed = armed.chain(quorum.is_armed().then_some("quorum commits"));
         let (checks, since_ns) = std::mem::replace(&mut self.armed, (armed.collect(), now_ns));
         for check in checks {
@@ -548,6 +578,11 @@ impl Conductor {
         let (result, recorder) = (read.clone(), self.recorder.clone());
         let mut servers = self.addresses_of(survivors);
         servers.retain(|server| self.accepts_clients(server.id));
+        let omits_leader = servers.len() < survivors.len();
+        self.state
+            .lock()
+            .exemptions
+            .grant_if(omits_leader, Exemption::LeaderDoesNotServe);
         let timeout_ms = self.timeout_ms();
         let read_ms_max = READ_MS_MAX + 10 * Delays::of(&self.scenario).commit_ms();
         let reads_ms_max = read_ms_max * (servers.len() as u64 + 1);
@@ -619,9 +654,10 @@ fn add_unresolved(cluster_health: &mut ClusterHealth, state: &RunState) {
     for (id, health) in cluster_health {
         let others = ids.iter().filter(|other| *other != id);
         let unresolved = others.filter(|other| !knows(*id, **other) || !knows(**other, *id));
-        health
-            .links
-            .extend(unresolved.map(|other| (*other, LinkFault::Unresolved)));
+        for other in unresolved {
+            state.exemptions.grant(Exemption::NameOutage);
+            health.links.insert((*other, LinkFault::Unresolved));
+        }
     }
 }
 

@@ -5,8 +5,10 @@
 
 use super::deployment::Deployment;
 use super::divergence::Inspection;
+use super::hindrances::Onset;
 use super::last_copies::LastCopies;
 use super::service_checks::Ledger;
+use crate::exemption::{Exemption, Exemptions};
 use crate::interpreter::event as stored;
 use crate::invariants::configuration::Configuration;
 use crate::invariants::ensembles::Ensembles;
@@ -71,6 +73,8 @@ pub struct ServerStatus {
     pub reached: BTreeSet<Arc<str>>,
     /// Where the oldest request of each session was waiting at the last sample.
     pub waiting: BTreeMap<SessionId, String>,
+    /// The states in which this process holds back requests, oldest first.
+    pub hindrances: Vec<(&'static str, Onset)>,
     /// When this process last decided to close a connection of each session, in ns.
     pub closed_ns: BTreeMap<SessionId, u64>,
     /// A command of the operator that this process has not received yet.
@@ -160,6 +164,7 @@ pub struct RunState {
     pub(super) is_stable: bool,
     /// For each liveness check, the time during which its preconditions held.
     pub(super) armed_ns: BTreeMap<&'static str, u64>,
+    pub(super) exemptions: Exemptions,
     pub(super) steps: u64,
     pub(super) recoveries: u64,
     /// The last zxid that the current leader proposed or found in its log, and the last one that
@@ -270,6 +275,7 @@ impl RunStateHandle {
         status.applied = None;
         status.rejects_growth = false;
         status.reached.clear();
+        status.hindrances.clear();
         state.last_copies.process_ended(server);
     }
 
@@ -277,11 +283,13 @@ impl RunStateHandle {
     pub fn disk_replaced(&self, server: ServerId) {
         let mut state = self.lock();
         state.invariants.disk_replaced(server);
-        state.deployment.disk_replaced(server);
+        let exemption = state.deployment.disk_replaced(server);
+        state.exemptions.grant_any(exemption);
         state.status(server).has_served = false;
         // Without `server.N` lines an empty server cannot know its ensemble, a documented limit.
         if state.deployment.files[&server].lines.is_empty() {
             state.invariants.allow_bootstrap(server, true);
+            state.exemptions.grant(Exemption::EmptyStandalone);
         }
     }
 
@@ -405,7 +413,7 @@ impl RunState {
     }
 
     /// The lines that end a liveness report: where the requests of these sessions are stuck, what
-    /// each server does, and which configuration is in force.
+    /// hinders each server, what it does, and which configuration is in force.
     pub(super) fn describe(&self, sessions: impl IntoIterator<Item = SessionId>) -> Vec<Evidence> {
         let mut lines = Vec::new();
         for session in sessions {
@@ -415,6 +423,13 @@ impl RunState {
                     format!("at server {id}, session {:#x}: {stuck}", session.0).into()
                 }));
             }
+        }
+        for (id, status) in &self.statuses {
+            let hindrances = status.hindrances.iter();
+            lines.extend(
+                hindrances
+                    .map(|(what, onset)| format!("server {id} has been {what} {onset}").into()),
+            );
         }
         for (id, status) in &self.statuses {
             lines.push(if self.invariants.is_in_other_ensemble(*id) {
@@ -511,6 +526,7 @@ impl RunState {
         if self.invariants.is_in_other_ensemble(by.server)
             && !matches!(event, Event::Probe(_) | Event::Halted { .. })
         {
+            self.exemptions.grant(Exemption::OtherEnsemble);
             return None;
         }
         match event {
@@ -556,7 +572,10 @@ impl RunState {
             Event::Established {
                 epoch,
                 history_last,
-            } => self.propose(by, *epoch, *history_last),
+            } => {
+                self.ledger.timeouts.establish(by.at_ns, *epoch);
+                self.propose(by, *epoch, *history_last);
+            }
             Event::Proposed { zxid, .. } => self.propose(by, zxid.epoch(), *zxid),
             Event::Delivered { zxid, .. } if *zxid > self.delivered => {
                 (self.delivered, self.progress_ns) = (*zxid, by.at_ns);
@@ -572,6 +591,9 @@ impl RunState {
             Event::SessionExpiring(session) => {
                 if let Some(Role::Leading { epoch }) = self.status(by.server).role {
                     self.ledger.expiring(epoch, *session);
+                    self.ledger
+                        .timeouts
+                        .decide(by.at_ns, *session, by.server, epoch);
                 }
             }
             Event::Configuration(last) => {

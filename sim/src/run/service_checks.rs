@@ -23,6 +23,8 @@
 
 use super::run_state::{RunState, RunStateHandle};
 use super::server_monitor::{ACK, PROPOSE, STATUS, file_of};
+use super::session_timeouts::SessionTimeouts;
+use crate::exemption::Exemption;
 use gamekeeper_core::base::{
     ConnId, DiskLane, DiskOp, DiskToken, DiskValue, EnsembleId, Epoch, Event, LinkId, Mono,
     ServerId, SessionId, Zxid,
@@ -30,7 +32,8 @@ use gamekeeper_core::base::{
 use gamekeeper_core::base::{event::Role, work::Meter};
 use gamekeeper_core::jute::Record;
 use gamekeeper_core::proto::{
-    ConnectRequest, ConnectResponse, CreateOp, EventType, OpCode, Password, WatcherEvent, perms,
+    ConnectRequest, ConnectResponse, CreateOp, EventType, OpCode, Password, ReplyHeader,
+    RequestHeader, WatcherEvent, perms,
 };
 use gamekeeper_core::replication::zab::{message::Message, status::PeerState, wire};
 use gamekeeper_core::server::{Input, Output, Server};
@@ -43,6 +46,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 const NS_PER_MS: u64 = 1_000_000;
+const NOTIFICATION_XID: i32 = -1;
 /// How often a server's waiting requests are described for liveness reports.
 const DESCRIBE_NS: u64 = 250 * NS_PER_MS;
 /// See `snapCount` in `docs/CONFIGURATION.md`.
@@ -50,20 +54,16 @@ const SNAPSHOT_DELAY_MAX: u64 = 10;
 /// More free space than any run needs.
 const FREE_BYTES_AMPLE: u64 = 1 << 32;
 
-#[derive(Clone, Copy, Debug)]
-pub struct OpenSession {
-    pub timeout_ms: u64,
-    /// When a server last received a message from the session's client.
-    pub active_ns: u64,
-    password: Password,
-}
-
 /// The commit times and sessions, derived from the committed log.
 #[derive(Debug, Default)]
 pub struct Ledger {
     /// When each transaction was first delivered.
     commits: Vec<(Zxid, u64)>,
-    pub sessions: BTreeMap<SessionId, OpenSession>,
+    /// The passwords of the open sessions.
+    sessions: BTreeMap<SessionId, Password>,
+    /// When the end of each former session was committed.
+    pub ended_ns: BTreeMap<SessionId, u64>,
+    pub timeouts: SessionTimeouts,
     /// Sessions that a leader has begun to expire, each with that leader's epoch. A deposed leader
     /// may begin to expire a session that its client then closes in a later epoch.
     expiring: BTreeSet<(Epoch, SessionId)>,
@@ -176,13 +176,9 @@ impl Ledger {
                 password,
                 ..
             } if *timeout_ms > 0 => {
-                let (timeout_ms, active_ns) = (*timeout_ms as u64, now_ns);
-                let open = OpenSession {
-                    timeout_ms,
-                    active_ns,
-                    password: password.unwrap_or(Password::computed(session)),
-                };
-                self.sessions.insert(session, open);
+                self.sessions
+                    .insert(session, password.unwrap_or(Password::computed(session)));
+                self.timeouts.open(now_ns, session, *timeout_ms as u64);
             }
             // If ending a session takes several transactions, the first is a `CreateSession` with a
             // timeout of 0.
@@ -191,20 +187,16 @@ impl Ledger {
                     self.expiring.remove(&(header.zxid.epoch(), session)) && header.cxid == 0;
                 let ended = self.sessions.remove(&session).filter(|_| was_expiring);
                 self.expired.extend(ended.map(|_| session));
+                self.ended_ns.insert(session, now_ns);
+                self.timeouts.end(session, header.zxid.epoch());
             }
-            _ => self.touch(session, now_ns),
+            _ => self.timeouts.touch(now_ns, session),
         }
     }
 
     /// When the last transaction was committed; 0 if none was.
     pub fn last_commit_ns(&self) -> u64 {
         self.commits.last().map_or(0, |(_, ns)| *ns)
-    }
-
-    fn touch(&mut self, session: SessionId, now_ns: u64) {
-        if let Some(open) = self.sessions.get_mut(&session) {
-            open.active_ns = now_ns;
-        }
     }
 
     /// The first transaction after `applied`, and when it was committed.
@@ -254,6 +246,8 @@ pub struct ServiceChecks {
     unacked: BTreeMap<LinkId, VecDeque<(Zxid, usize)>>,
     describe_ns: u64,
     is_timer: bool,
+    /// The connection and the xid of the request that this step handles.
+    request: Option<(ConnId, i32)>,
 }
 
 impl ServiceChecks {
@@ -276,12 +270,14 @@ impl ServiceChecks {
             unacked: BTreeMap::new(),
             describe_ns: 0,
             is_timer: false,
+            request: None,
         }
     }
 
     /// Call this with each input before the server receives it.
     pub fn input(&mut self, now_ns: u64, input: &Input) {
         self.is_timer = *input == Input::Timer;
+        self.request = None;
         // Check the previous step's expiry reports here, because the ledger receives a step's
         // commits only after that step's outputs have been executed.
         while let Some(request) = self.denied.pop() {
@@ -290,13 +286,29 @@ impl ServiceChecks {
         match input {
             Input::ClientFrame { conn, frame, .. } if self.connecting.get(conn) == Some(&None) => {
                 let request = ConnectRequest::from_slice(frame).ok();
+                if let Some(request) = &request {
+                    self.state
+                        .lock()
+                        .ledger
+                        .timeouts
+                        .touch(now_ns, request.session);
+                }
                 self.connecting.insert(*conn, request);
             }
             Input::ClientFrame { conn, .. }
             | Input::ClientReads { conn }
             | Input::ClientScheduled { conn, .. } => {
                 if let Some(granted) = self.conns.get(conn) {
-                    self.state.lock().ledger.touch(granted.session, now_ns);
+                    let timeouts = &mut self.state.lock().ledger.timeouts;
+                    timeouts.touch(now_ns, granted.session);
+                    if let Input::ClientFrame { frame, .. } = input
+                        && let Ok((header, _)) = RequestHeader::split(frame)
+                    {
+                        self.request = Some((*conn, header.xid));
+                        if header.op == OpCode::CloseSession.to_wire() {
+                            timeouts.request_close(granted.session);
+                        }
+                    }
                 }
             }
             Input::ClientOpened { conn, .. } => drop(self.connecting.insert(*conn, None)),
@@ -358,6 +370,7 @@ impl ServiceChecks {
                     must_close.retain(|(other, _)| other != conn);
                 }
             }
+            self.record_response(now_ns, output, &mut state);
             served = self.output(now_ns, output).or(served);
         }
         let since = self.leaderless_since.unwrap_or(now);
@@ -385,7 +398,7 @@ impl ServiceChecks {
             .or_else(|| self.check_candidacy(server, outputs))
             .or_else(|| self.check_restored_watches(server, outputs))
             .or_else(|| check_staleness(now_ns, &state, server, served?))
-            .or_else(|| self.check_disk(now_ns, server))
+            .or_else(|| self.check_disk(now_ns, &state, server))
             .or_else(|| {
                 outputs
                     .iter()
@@ -394,6 +407,25 @@ impl ServiceChecks {
         drop(state);
         if let Some((invariant, what)) = violation {
             handle.violated_by(self.server, invariant, what);
+        }
+    }
+
+    /// Records what a response proves about the activity of its session.
+    fn record_response(&self, now_ns: u64, output: &Output, state: &mut RunState) {
+        if let Output::ClientSend { conn, frame } = output
+            && let Some(granted) = self.conns.get(conn)
+            && !state
+                .exemptions
+                .grant_if(granted.is_read_only, Exemption::ReadOnlyMode)
+            && let Ok(header) = ReplyHeader::from_slice(frame)
+            && header.xid != NOTIFICATION_XID
+        {
+            // A request that was queued may restart the timeout until it is complete.
+            let timeouts = &mut state.ledger.timeouts;
+            timeouts.touch(now_ns, granted.session);
+            if header.err == 0 && self.request == Some((*conn, header.xid)) {
+                timeouts.heartbeat(now_ns, granted.session, self.server);
+            }
         }
     }
 
@@ -470,7 +502,7 @@ impl ServiceChecks {
         let state = self.state.lock();
         let given = Password::given(request.password.as_deref());
         let open = state.ledger.sessions.get(&request.session);
-        if self.is_checked(&state) && open.is_some_and(|open| open.password == given) {
+        if self.is_checked(&state) && open == Some(&given) {
             let (by, session) = (state.source(self.server, now_ns), request.session.0);
             drop(state);
             let what = format!(
@@ -575,7 +607,12 @@ impl ServiceChecks {
         Some(("BoundedHold", what))
     }
 
-    fn check_disk(&self, now_ns: u64, server: &Server) -> Option<(&'static str, String)> {
+    fn check_disk(
+        &self,
+        now_ns: u64,
+        state: &RunState,
+        server: &Server,
+    ) -> Option<(&'static str, String)> {
         let config = server.config();
         let txns = self.txns_since_snapshot;
         let (store, is_limited) = (
@@ -590,7 +627,11 @@ impl ServiceChecks {
             return Some(("DiskReserve", what));
         }
         let may_begin = self.snapshot_ops.is_empty() && (!is_limited || store.has_snapshot_space());
-        if txns > SNAPSHOT_DELAY_MAX * config.snapshot_txns && may_begin {
+        if txns > SNAPSHOT_DELAY_MAX * config.snapshot_txns
+            && !state
+                .exemptions
+                .grant_if(!may_begin, Exemption::SnapshotDelayed)
+        {
             let what = format!("has applied {txns} transactions without beginning a snapshot");
             return Some(("BoundedLog", what));
         }

@@ -1,11 +1,14 @@
 //! A server whose inputs and outputs are monitored.
 
 use super::cpu::Cpu;
+use super::hindrances::HindranceMonitor;
+use super::leaks::LeakCheck;
 use super::message_counts::MessageCounts;
 use super::peer_checks::PeerChecks;
 use super::releases::ReleaseChecks;
 use super::server_io::ServerIo;
 use super::service_checks::ServiceChecks;
+use super::session_timeouts::LeaderMonitor;
 use gamekeeper_core::base::{Mono, Now};
 use gamekeeper_core::replication::zab::{message::Message, wire};
 use gamekeeper_core::server::{Input, Machine, Outbox, Server};
@@ -21,6 +24,9 @@ pub struct SimMachine {
     /// Models the server's CPU time.
     pub cpu: Cpu,
     pub checks: ServiceChecks,
+    pub leaks: LeakCheck,
+    pub hindrances: HindranceMonitor,
+    pub leader: LeaderMonitor,
     pub peer_checks: PeerChecks,
     pub release_checks: ReleaseChecks,
     /// Provides the true time, which the server does not know.
@@ -57,6 +63,8 @@ fn forge_write(now: Now, input: &Input) -> Option<Input> {
 impl Machine for SimMachine {
     fn start(&mut self, now: Now, out: &mut Outbox) {
         self.server.start(now, out);
+        self.hindrances
+            .step(self.runtime.true_ns(), None, None, &self.server, out);
         self.checks
             .outputs(self.runtime.true_ns(), now.mono, &self.server, out);
         if let Some(io) = &mut self.server_io {
@@ -74,6 +82,9 @@ impl Machine for SimMachine {
         }
         let now_ns = self.runtime.true_ns();
         self.checks.input(now_ns, &input);
+        let peer = self.peer_checks.peer_of(&input);
+        self.leader
+            .input(now_ns, now.mono, &self.server, &input, peer);
         self.peer_checks.input(&input);
         self.release_checks.input(&input);
         if let Some(forged) = forge_write(now, &input) {
@@ -81,7 +92,7 @@ impl Machine for SimMachine {
         }
         let work_max = self.server.step_work_max();
         let rejected_growth = self.server.service().rejects_growth();
-        self.server.step(now, input, out);
+        self.server.step(now, input.clone(), out);
         if rejected_growth || self.server.service().rejects_growth() {
             self.recorder.report_low_disk();
         }
@@ -90,7 +101,9 @@ impl Machine for SimMachine {
         self.checks.outputs(now_ns, now.mono, &self.server, out);
         self.peer_checks.outputs(now_ns, &self.server, out);
         self.release_checks.outputs(&self.server, out);
-        self.cpu.check_for_leaks(&self.server);
+        self.leaks.step(now_ns, &input, &self.server);
+        self.hindrances
+            .step(now_ns, Some(&input), peer, &self.server, out);
         self.cpu.outputs(out);
         if let Some(io) = &mut self.server_io {
             io.outputs(out);

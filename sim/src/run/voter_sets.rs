@@ -3,6 +3,7 @@
 
 use super::deployment::Roster;
 use super::run_state::RunState;
+use crate::exemption::Exemption;
 use crate::invariants::configuration::{Configuration, Replica, majority};
 use gamekeeper_core::base::ServerId;
 use std::collections::BTreeSet;
@@ -104,6 +105,21 @@ impl RunState {
         let mut sets = self.voter_sets();
         sets.extend(self.growing_sole_voter_exemption(&sets));
         sets
+    }
+
+    /// Why the ensemble need not make progress with these servers, which do not meet
+    /// [`RunState::needed_for_progress`] or are not connected.
+    pub(super) fn excuse_stall(&self, works: impl Fn(ServerId) -> bool) -> Exemption {
+        let sets = self.voter_sets();
+        if self.invariants.elections() == 0 {
+            Exemption::Bootstrap
+        } else if sets.iter().all(|set| set.is_met(&works))
+            && self.growing_sole_voter_exemption(&sets).is_some()
+        {
+            Exemption::GrowingSoleVoter
+        } else {
+            Exemption::NoHealthyQuorum
+        }
     }
 
     /// The one case in which a majority of the published participants does not suffice. A sole voter

@@ -77,14 +77,18 @@ pub(super) fn client_bytes_min(sizes: &Sizes) -> u64 {
     (sizes.conn_requests_max).saturating_mul(2 * SMALL_RESPONSE_BYTES as u64)
 }
 
+/// True if the generated limits, which are small, would be the bottleneck: over long distances or
+/// with many clients.
+pub(crate) fn needs_large_limits(scenario: &Scenario) -> bool {
+    let workloads = &scenario.settings.workloads;
+    let clients = workloads.iter().fold(0, |n, w| w.clients.saturating_add(n));
+    follower_response_ms(scenario) > FOLLOWER_RESPONSE_MS_MIN || clients > CLIENTS_FEW
+}
+
 /// Adjusts the values that the file does not set to be consistent with those that it does.
 pub(crate) fn adjust(scenario: &mut Scenario, is_set: &dyn Fn(&str) -> bool) {
     let follower_timeout_ms_min = follower_response_ms(scenario).saturating_mul(2);
-    let workloads = &scenario.settings.workloads;
-    let clients = workloads.iter().fold(0, |n, w| w.clients.saturating_add(n));
-    // Generated limits are small, and would be the bottleneck over long distances or with many
-    // clients.
-    if follower_timeout_ms_min > 2 * FOLLOWER_RESPONSE_MS_MIN || clients > CLIENTS_FEW {
+    if needs_large_limits(scenario) {
         let (sizes, network) = (&mut scenario.settings.sizes, &mut scenario.network);
         let raise = |key: &str, size: &mut u64, size_min: u64| {
             if !is_set(key) {

@@ -13,6 +13,7 @@ mod tests;
 mod types;
 
 pub use conditions::{Delays, meets_conditions};
+pub(crate) use constraints::needs_large_limits;
 pub use constraints::{TIMEOUT_TICKS_MAX, TIMEOUT_TICKS_MIN, election_ms_max};
 pub use gamekeeper_runner::scenario::{INTENSITY_NORMAL, ScenarioError, ScenarioFile};
 pub use operator::{Action, Aim, Divergence, Operator, PlannedAction};

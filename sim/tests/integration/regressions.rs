@@ -36,6 +36,8 @@ fn regression_scenarios_are_valid() {
             let has_diverged = outcome.actions.contains_key("diverge-by-rollback");
             assert!(has_diverged, "{:?}", outcome.skipped);
         }
+        let is_paused = outcome.exemptions.iter().any(|it| it == "LeaderPaused");
+        assert!(is_paused || !path.ends_with("paused-sole-voter.toml"));
         ran += 1;
     }
     assert!(ran > 0, "no regression scenario was found");

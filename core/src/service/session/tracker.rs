@@ -11,6 +11,7 @@
 //! In ZooKeeper: `SessionTrackerImpl`, `ExpiryQueue`, `LeaderSessionTracker`.
 
 use crate::base::limits::EXPIRED_PER_STEP;
+use crate::base::{Inventory, Owner};
 use crate::base::{Mono, SessionId, SessionOwner};
 use crate::proto::Password;
 use std::collections::{BTreeMap, BTreeSet};
@@ -275,6 +276,22 @@ impl SessionTracker {
     /// The time at which [`SessionTracker::expire_due`] must next be called.
     pub fn deadline(&self) -> Option<Mono> {
         self.buckets.keys().next().copied()
+    }
+
+    pub(crate) fn add_to(&self, inventory: &mut Inventory) {
+        let SessionTracker {
+            sessions,
+            buckets,
+            tick_ns: _,
+            last_step_at: _,
+        } = self;
+        inventory.add("tracker.sessions", Owner::Session, sessions.keys());
+        inventory.add(
+            "tracker.buckets",
+            Owner::Session,
+            buckets.values().flatten(),
+        );
+        inventory.add_unowned_if("tracker.buckets", buckets.values().any(BTreeSet::is_empty));
     }
 }
 

@@ -21,6 +21,7 @@
 use super::{Modes, PathId, WatchTable};
 use crate::base::limits::EVENT_LOG_BYTES_MAX;
 use crate::base::{ConnId, Zxid, work};
+use crate::base::{Inventory, Owner};
 use crate::proto::{EventType, WatcherEvent};
 use crate::service::tree::{AclList, TreeEvent};
 use bytes::Bytes;
@@ -193,6 +194,18 @@ impl EventLog {
             let freed = passed.bytes() + self.release_acl(&passed.event.acl);
             bytes = bytes.saturating_sub(freed);
         }
+    }
+
+    pub(crate) fn add_to(&self, inventory: &mut Inventory) {
+        #[rustfmt::skip]
+        let EventLog {
+            events, index, acls, acl_bytes, behind, idle, first: _, published_bytes: _, cursor: _,
+            wasted_visits: _,
+        } = self;
+        inventory.add("watches.log.behind", Owner::Conn, behind.keys());
+        inventory.add("watches.log.idle", Owner::Conn, idle);
+        let size = events.len() + index.len() + acls.len() + acl_bytes;
+        inventory.add_unowned_if("watches.log", behind.is_empty() && size > 0);
     }
 }
 

@@ -26,6 +26,7 @@ pub use listing::ListedWatch;
 use crate::base::limits::{WATCH_BYTES, WATCHED_PATH_BYTES, WATCHES_PER_STEP, WatchLimits};
 use crate::base::work::{self, Meter};
 use crate::base::{ConnId, Zxid};
+use crate::base::{Inventory, Owner};
 use crate::proto::{AddWatchMode, EventType, SetWatches, WatcherEvent, WatcherType};
 use crate::service::tree::PathHasher;
 use delivery::EventLog;
@@ -454,6 +455,32 @@ impl WatchTable {
 
     pub fn is_empty(&self) -> bool {
         self.len == 0
+    }
+
+    pub(crate) fn add_to(&self, inventory: &mut Inventory) {
+        #[rustfmt::skip]
+        let WatchTable {
+            paths, recursive, clients, closed, addr_bytes, bytes, len, log, limits: _, hasher: _,
+            rejected: _, meter: _,
+        } = self;
+        for path in paths.values() {
+            inventory.add(
+                "watches.paths",
+                |it: Watcher| Owner::Conn(it.conn),
+                &path.watchers,
+            );
+            inventory.add_unowned_if("watches.paths", path.watchers.is_empty());
+        }
+        inventory.add(
+            "watches.recursive",
+            |(_, _, conn)| Owner::Conn(conn),
+            recursive,
+        );
+        inventory.add("watches.clients", Owner::Conn, clients.keys());
+        inventory.add("watches.closed", Owner::Conn, closed);
+        inventory.add("watches.addr_bytes", Owner::Address, addr_bytes.keys());
+        inventory.add_unowned_if("watches.bytes", paths.is_empty() && bytes + len > 0);
+        log.add_to(inventory);
     }
 }
 

@@ -3,6 +3,7 @@
 use super::client::Change;
 use super::transfer::Transfer;
 use super::{Operator, Step};
+use crate::exemption::Exemption;
 use crate::run::config::disk_reserve_bytes;
 use crate::run::deployment::{Roster, ServerFile};
 use crate::run::run_state::RunState;
@@ -395,12 +396,16 @@ impl Situation<'_> {
         // an empty member would join that ensemble if it could reach no other server with data.
         // This is a documented limitation.
         let has_data = |id: &ServerId| self.state.statuses[id].has_served;
-        let wipe =
-            wipe && self.can_lose(&[server]) && self.current.members().all(|id| has_data(&id));
+        let is_any_empty = !self.current.members().all(|id| has_data(&id));
+        let exemptions = &self.state.exemptions;
+        let wipe = wipe
+            && self.can_lose(&[server])
+            && !exemptions.grant_if(is_any_empty, Exemption::OtherMemberEmpty);
         // A server that is already empty would also bootstrap a new ensemble, which another empty
         // member could join.
         let is_other_empty = |id: ServerId| id != server && !has_data(&id);
         if !has_data(&server) && self.current.members().any(is_other_empty) {
+            exemptions.grant(Exemption::OtherMemberEmpty);
             return Err(Obstacle::Temporary("several members are empty"));
         }
         // If an empty server bootstraps its own ensemble, the original ensemble loses a voter, as

@@ -14,6 +14,7 @@ mod transfer;
 use super::deployment::ServerFile;
 use super::hosts::WorldBuilder;
 use super::run_state::RunState;
+use crate::exemption::Exemption;
 use crate::scenario::{Aim, PlannedAction, election_ms_max};
 use copy::RestoredCopy;
 use gamekeeper_core::base::{FeatureLevel, Input, ServerId};
@@ -338,11 +339,13 @@ impl Operator {
             Step::Wipe(server) => nemesis.wipe(server.0, *injector),
             Step::WipeIfInOtherEnsemble(server) => {
                 if self.state().invariants.is_in_other_ensemble(*server) {
+                    self.state().exemptions.grant(Exemption::OtherEnsembleWiped);
                     nemesis.wipe(server.0, *injector);
                 }
             }
             Step::ResetIfInOtherEnsemble(server) => {
                 if self.state().invariants.is_in_other_ensemble(*server) {
+                    self.state().exemptions.grant(Exemption::OtherEnsembleWiped);
                     nemesis.stop_server(server.0, *injector);
                     nemesis.wipe(server.0, *injector);
                     nemesis.start_server(server.0, *injector);
@@ -381,6 +384,7 @@ impl Operator {
                 let mut state = self.state();
                 // Until a server has served, its first configuration may not be durable.
                 if state.invariants.of(*server).is_none() || !state.statuses[server].has_served {
+                    state.exemptions.grant(Exemption::EmptyStandalone);
                     state.invariants.allow_bootstrap(*server, true);
                 }
             }
@@ -389,6 +393,7 @@ impl Operator {
             Step::AwaitClaim { server, witness } => {
                 let mut state = self.state();
                 if !nemesis.is_reachable(server.0) || !nemesis.is_reachable(witness.0) {
+                    state.exemptions.grant(Exemption::UnclaimedServer);
                     state.invariants.allow_bootstrap(*server, true);
                 }
                 return is_over || state.serves(*server);

@@ -3,6 +3,7 @@
 //! recover if the errors were transient, or if they spared a majority of the voters.
 
 use super::{Conductor, NS_PER_MS};
+use crate::exemption::Exemption;
 use crate::run::disk_corruption::{LOG_PREFIX, SNAPSHOT_PREFIX};
 use crate::scenario::{Feature, election_ms_max};
 use gamekeeper_core::base::ServerId;
@@ -27,8 +28,7 @@ impl Conductor {
         if !self.await_operator(since).await || !self.await_members(since).await {
             return false;
         }
-        self.healthy_quorum = None;
-        self.state.lock().is_stable = false;
+        self.end_liveness_checks(Exemption::StorageIncident);
         let desired = self.state.lock().deployment.desired.clone();
         let disks = desired.members().map(|id| (id, self.disk(id))).collect();
         self.state.lock().last_copies.disks = disks;
