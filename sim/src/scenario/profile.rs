@@ -70,7 +70,7 @@ pub enum Feature {
     LongFault,
     /// Faults from time zero.
     EarlyFaults,
-    /// Faults only at the beginning.
+    /// Faults on servers only at the beginning. The clients may be partitioned at the end.
     Calm,
     /// The name servers fail for a long time.
     NameOutage,
@@ -604,6 +604,14 @@ fn faults_of(feature: Feature, scenario: &Scenario, rng: &mut RandomStream) -> V
             let target = Target::Leader;
             let stop = |at_ms| planned(at_ms, 0, Fault::Terminate { target });
             times.map(stop).collect()
+        }
+        Feature::Calm if fork(scenario.seed, "lost clients").chance(500) => {
+            // A client that can reach any server moves its session there, so only a partition from
+            // all servers leaves a session to expire behind an open connection.
+            let way = Direction::Both;
+            let partition = |target| Fault::PartitionClients { target, way };
+            let at_the_end = |fault| planned(chaos_ms * 3 / 4, chaos_ms / 4, fault);
+            members.map(partition).map(at_the_end).collect()
         }
         Feature::Stalls if scenario.cluster.voters > 1 => {
             let (leader, limit_ms) = (Target::Leader, timing.tick_ms * timing.sync_limit);
