@@ -1,6 +1,7 @@
 //! The system file.
 
 use crate::fs::DiskModel;
+use crate::plan::Theme;
 use gamekeeper_linearizability::formats::ModelName;
 use gamekeeper_linearizability::transactions::Isolation;
 use gamekeeper_reports::rundir::{Outcome, Verdict};
@@ -17,6 +18,7 @@ const SERVERS_MAX: usize = 9;
 const CLIENTS_MAX: usize = 100;
 /// The maximum duration of a phase: one day.
 const PHASE_MS_MAX: u64 = 86_400_000;
+const TIMEOUT_MS_MAX: u64 = 1_200_000;
 
 /// The kinds of faults that are generated unless the file skips them.
 const DEFAULT_FAULTS: [&str; 24] = [
@@ -46,7 +48,25 @@ const DEFAULT_FAULTS: [&str; 24] = [
     "drift",
 ];
 /// The kinds that few systems are designed to survive. They are generated only on request.
-const OPTIONAL_FAULTS: [&str; 3] = ["fsync-error", "corrupt-bytes", "replace-disk"];
+const OPTIONAL_FAULTS: [&str; 5] = [
+    "fsync-error",
+    "read-error",
+    "bit-rot",
+    "corrupt-bytes",
+    "replace-disk",
+];
+/// The kinds that need two servers.
+const PEER_FAULTS: [&str; 9] = [
+    "partition-halves",
+    "partition-ring",
+    "partition-bridge",
+    "isolate",
+    "depose",
+    "cut-link",
+    "clog",
+    "half-open",
+    "corrupt-bytes",
+];
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -78,6 +98,12 @@ pub struct Config {
     skip_faults: Vec<String>,
     #[serde(default)]
     extra_faults: Vec<String>,
+    /// The themes that consecutive seeds take.
+    #[serde(default = "default_themes")]
+    pub themes: Vec<Theme>,
+    /// The timeouts and leases of the system, which some faults must outlast.
+    #[serde(default)]
+    pub timeouts_ms: Vec<u64>,
     #[serde(default)]
     pub phases: Phases,
     /// Unix time at the start of a run, in seconds.
@@ -121,6 +147,10 @@ fn selective_pattern<'de, D: Deserializer<'de>>(from: D) -> Result<Regex, D::Err
             "`pattern` is not a regular expression: {error}"
         ))),
     }
+}
+
+fn default_themes() -> Vec<Theme> {
+    Theme::ROTATION.into()
 }
 
 fn default_memory_limit_mb() -> u32 {
@@ -339,7 +369,10 @@ impl Config {
     /// True if faults of this kind are generated.
     pub fn generates(&self, kind: &str) -> bool {
         let is_in = |list: &[String]| list.iter().any(|listed| listed == kind);
-        (DEFAULT_FAULTS.contains(&kind) || is_in(&self.extra_faults)) && !is_in(&self.skip_faults)
+        (DEFAULT_FAULTS.contains(&kind) || is_in(&self.extra_faults))
+            && !is_in(&self.skip_faults)
+            && (self.servers().count() > 1 || !PEER_FAULTS.contains(&kind))
+            && (self.clients().count() > 0 || kind != "cut-clients")
     }
 
     /// True if faults of this kind can be injected.
@@ -416,6 +449,16 @@ impl Config {
             ));
         }
         self.validate_isolation()?;
+        if !self.themes.iter().any(|theme| theme.suits(self)) {
+            return Err("`themes`: none of them has faults for this system; add `mixed`".into());
+        }
+        if let Some(ms) = self
+            .timeouts_ms
+            .iter()
+            .find(|ms| !(1..=TIMEOUT_MS_MAX).contains(ms))
+        {
+            return Err(format!("`timeouts_ms`: {ms} is not 1 to {TIMEOUT_MS_MAX}"));
+        }
         let Phases {
             warmup_ms,
             faults_ms,

@@ -6,7 +6,8 @@ use gamekeeper_reports::rundir::seconds;
 use gamekeeper_runner::nemesis::{
     Adjustment, Condition, Corruption, Endpoint, FaultInjector, ServerFaults, WorldFaultInjector,
 };
-use gamekeeper_runner::plan::{CrashPoint, KillMode};
+use gamekeeper_runner::plan::{CrashPoint, Fault, KillMode, PlannedFault};
+use gamekeeper_world::random::fork;
 use gamekeeper_world::{HostId, World};
 use std::rc::Rc;
 
@@ -183,8 +184,30 @@ impl FaultInjector for Injector {
         corruption == Corruption::Replace
     }
 
-    fn can_lose(&self, _server: u16, _is_corrupt: &dyn Fn(u16) -> bool) -> bool {
-        true
+    fn inject_into_executables(
+        &mut self,
+        server: u16,
+        planned: &PlannedFault,
+        random: u64,
+    ) -> Result<(), &'static str> {
+        let machine = self.servers.get(server);
+        match &planned.fault {
+            Fault::ReadError { after, .. } => {
+                machine.disk_faults().reads_before_error = Some(*after)
+            }
+            Fault::BitRot { .. } => {
+                let flipped = machine.flip_bit(&mut fork(random, "bit rot"));
+                flipped.then_some(()).ok_or("nothing to corrupt")?;
+            }
+            other => unreachable!("the nemesis injects `{}`", other.kind()),
+        }
+        Ok(())
+    }
+
+    fn can_lose(&self, server: u16, _is_corrupt: &dyn Fn(u16) -> bool) -> bool {
+        (1..)
+            .zip(&self.servers.0)
+            .all(|(id, machine)| id == server || !machine.disk().has_bit_rot.get())
     }
 
     fn has_corruption(&self, _server: u16) -> bool {

@@ -44,6 +44,14 @@ impl Image {
         }
     }
 
+    /// True if the system file supplies the contents of this file.
+    pub fn has_file(&self, path: &Path) -> bool {
+        self.node
+            .files
+            .keys()
+            .any(|name| Path::new(&self.node.data[0]).join(name) == path)
+    }
+
     /// Builds the file system around `disk`. An empty disk receives its initial files.
     pub fn mount(&self, disk: &Rc<Disk>, now: Time) -> Result<FileSystem> {
         let fs = FileSystem::new(disk.clone(), now);

@@ -10,8 +10,8 @@
 //! | `system` | implements the runner's `System`, so that sweeps, replay and shrinking work |
 //! | `attempts` | repeats a run in which a polling loop has to yield |
 //! | `conductor` | runs the phases of one run, restarts servers, and decides the verdict |
-//! | `restarts` | generates faults that hit a server while it starts or stops |
-//! | `faults` | applies the faults of the nemesis to the machines |
+//! | `plan` | generates the faults of a seed |
+//! | `faults`, `crash_points` | apply the faults of the nemesis to the machines |
 //! | `history`, `assertions`, `sanitizer`, `inputs` | interpret what the processes print and read |
 //! | `machine`, `image` | one machine and its initial files |
 //! | `kernel` | the system calls |
@@ -25,6 +25,7 @@ mod assertions;
 mod attempts;
 mod conductor;
 mod config;
+mod crash_points;
 mod faults;
 mod fs;
 mod history;
@@ -32,7 +33,7 @@ mod image;
 mod inputs;
 mod kernel;
 mod machine;
-mod restarts;
+mod plan;
 mod sanitizer;
 mod system;
 

@@ -1,6 +1,7 @@
 //! A simulated machine: the state that outlives its processes, and the services that its kernel
 //! needs from the rest of the run.
 
+use crate::crash_points::{CrashPoints, Kill};
 use crate::fs::{Disk, DiskModel, FileSystem, Inode, InodeId, Time};
 use crate::image::Image;
 use crate::inputs::Inputs;
@@ -16,19 +17,14 @@ use gamekeeper_world::{HostId, SimRuntime, World};
 use nix::errno::Errno;
 use std::cell::{Cell, RefCell, RefMut};
 use std::collections::{BTreeMap, VecDeque};
+use std::ffi::OsStr;
 use std::fmt;
 use std::net::Ipv4Addr;
+use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 use std::rc::{Rc, Weak};
 use std::task::Waker;
 
-/// Upper bounds on the number of disk operations before [`CrashPoint::AmongDiskOperations`] is
-/// reached. Each bound is equally likely to be chosen. The small ones cover a start or a shutdown,
-/// which has a few dozen operations.
-const OPERATIONS_MAX: [u64; 4] = [16, 32, 64, 500];
-/// The range of delays from [`CrashPoint::AfterUnsyncedMessage`] to the kill. The delay gives the
-/// message time to arrive.
-const AFTER_MESSAGE_NS: (u64, u64) = (1_000_000, 60_000_000);
 /// The number of bytes written between two checks of the total file size. Each write counts as at
 /// least one page.
 const UNCHECKED_BYTES_MAX: u64 = 16 << 20;
@@ -73,6 +69,8 @@ pub struct DiskFaults {
     /// While the disk is full, how much files may still grow.
     pub spare_bytes: Option<u64>,
     pub fails_next_sync: bool,
+    /// A pending read error: the number of reads that still succeed.
+    pub reads_before_error: Option<u64>,
     /// A pending write error. The next write is a short write of this many thousandths of its data,
     /// and the write after it fails. If that fraction is less than one byte, the next write itself
     /// fails.
@@ -129,8 +127,7 @@ pub struct Machine {
     file_system: RefCell<Option<Rc<FileSystem>>>,
     kernel: RefCell<Option<Rc<Kernel>>>,
     disk_faults: RefCell<DiskFaults>,
-    /// The armed crash point, and the number of disk operations before it is reached.
-    crash_point: Cell<Option<(CrashPoint, u64)>>,
+    crash_points: RefCell<CrashPoints>,
     /// Separate random streams for the processes, the schedule and the faults.
     random: RefCell<RandomStream>,
     timing: RefCell<RandomStream>,
@@ -165,7 +162,7 @@ impl Machine {
             file_system: RefCell::default(),
             kernel: RefCell::default(),
             disk_faults: RefCell::default(),
-            crash_point: Cell::new(None),
+            crash_points: RefCell::new(CrashPoints::new(stream("crash points").into_inner())),
             random: stream("randomness"),
             timing: stream("timing"),
             chance: stream("faults"),
@@ -316,40 +313,68 @@ impl Machine {
     }
 
     pub fn arm(&self, point: Option<CrashPoint>) {
-        let mut rng = self.chance.borrow_mut();
-        let limit = rng.pick(&OPERATIONS_MAX);
-        let operations = rng.range(1, limit);
-        self.crash_point.set(point.map(|point| (point, operations)));
+        let was_holding = self.holds_syncs();
+        self.crash_points.borrow_mut().arm(point);
+        if was_holding {
+            self.kernel().inspect(|kernel| kernel.reconsider_waits());
+        }
     }
 
-    /// Counts a disk operation that is about to begin. Returns true at the crash point.
-    pub fn count_disk_operation(&self) -> bool {
-        let Some((point @ CrashPoint::AmongDiskOperations, left)) = self.crash_point.get() else {
+    /// True while no sync completes.
+    pub fn holds_syncs(&self) -> bool {
+        self.disk_faults().is_stuck || self.crash_points.borrow().holds_syncs()
+    }
+
+    /// Passes an event to the crash points. Returns true if the machine is to be killed because of it.
+    pub fn pass_crash_point(&self, event: impl FnOnce(&mut CrashPoints) -> Option<Kill>) -> bool {
+        let Some(Kill { delay_ns, place }) = event(&mut self.crash_points.borrow_mut()) else {
             return false;
         };
-        self.crash_point
-            .set((left > 1).then_some((point, left - 1)));
-        if left == 1 {
-            self.report(Event::CrashPoint(0));
-        }
-        left == 1
+        self.log_as(TraceKind::Fault, format_args!("a kill follows {place}"));
+        // A premature reply shows only if its data is lost. The other kills may tear the data.
+        self.disk()
+            .loses_all
+            .set(delay_ns > 0 && self.chance.borrow_mut().chance(650));
+        self.report(Event::CrashPoint(delay_ns));
+        true
     }
 
     /// Records that the machine has sent a message, which may depend on unsynced data.
     pub fn note_message_sent(&self) {
-        let is_armed = matches!(
-            self.crash_point.get(),
-            Some((CrashPoint::AfterUnsyncedMessage, _))
-        );
-        if is_armed && self.disk().has_unsynced_changes() {
-            self.crash_point.set(None);
-            self.log_as(TraceKind::Fault, format_args!("a power cut follows, because the server sent data while its disk had unsynced changes"));
-            self.report(Event::CrashPoint(
-                self.chance
-                    .borrow_mut()
-                    .log_range(AFTER_MESSAGE_NS.0, AFTER_MESSAGE_NS.1),
-            ));
+        if self.disk().has_unsynced_changes() {
+            self.pass_crash_point(CrashPoints::send_with_unsynced_changes);
         }
+    }
+
+    /// Counts a read of data on the disk, which fails if a read error is due.
+    pub fn admit_read(&self, path: &[u8], offset: u64) -> Result<(), Errno> {
+        let left = self.disk_faults().reads_before_error;
+        if left.is_none() || self.image.has_file(Path::new(OsStr::from_bytes(path))) {
+            return Ok(());
+        }
+        self.disk_faults().reads_before_error = left.and_then(|left| left.checked_sub(1));
+        if left != Some(0) {
+            return Ok(());
+        }
+        self.has_seen_disk_fault.set(true);
+        let path = path.escape_ascii();
+        self.log_as(
+            TraceKind::Fault,
+            format_args!("a read of `{path}` at byte {offset} fails with EIO"),
+        );
+        Err(Errno::EIO)
+    }
+
+    /// Flips a durable bit in a file that the machine has written. Returns false if there is none.
+    pub fn flip_bit(&self, rng: &mut RandomStream) -> bool {
+        let flipped = self.disk().flip_bit(rng, |path| !self.image.has_file(path));
+        if let Some((path, offset)) = &flipped {
+            self.log_as(
+                TraceKind::Fault,
+                format_args!("bit rot in byte {offset} of `{}`", path.display()),
+            );
+        }
+        flipped.is_some()
     }
 
     pub fn neighbour(&self, ip: Ipv4Addr) -> Option<Rc<Machine>> {

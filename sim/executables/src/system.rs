@@ -5,10 +5,10 @@ use crate::conductor::{Conductor, Export, Observation, RECOVERY};
 use crate::config::Config;
 use crate::fs::DiskModel;
 use crate::history::JsonHistory;
-use crate::restarts;
+use crate::plan::{self, Theme};
 use gamekeeper_reports::rundir::{Cluster, SystemFile, Verdict};
 use gamekeeper_reports::system::Interpreter;
-use gamekeeper_runner::plan::{CrashPoint, Fault, KillMode, PlannedFault, Target, generate};
+use gamekeeper_runner::plan::{CrashPoint, PlannedFault};
 use gamekeeper_runner::scenario::{Problems, Scenario};
 use gamekeeper_runner::{Inspection, Keep, Run, System, SystemParams, panicked};
 use gamekeeper_tracee::{CountingLoop, Limits, Program, Tracer};
@@ -23,10 +23,6 @@ use std::time::Duration;
 /// The timeouts that the generated faults assume. They are typical of replicated systems.
 const STEP_DOWN_MS: u64 = 2_000;
 const ELECTION_TIMEOUT_MS: u64 = 1_000;
-/// The probability that a run has no warm-up, in thousandths. In such a run, a crash point is armed
-/// on each server for the first `FIRST_START_MS`.
-const EARLY_FAULTS_PERMILLE: u64 = 200;
-const FIRST_START_MS: u64 = 3_000;
 /// The real kernel loads this file, so the simulator does not see it being opened.
 const DYNAMIC_LOADER: &str = "/lib64/ld-linux-x86-64.so.2";
 
@@ -34,10 +30,14 @@ const DYNAMIC_LOADER: &str = "/lib64/ld-linux-x86-64.so.2";
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Settings {
     pub disk_model: DiskModel,
+    /// Has no effect if the scenario has a plan.
+    #[serde(default)]
+    pub theme: Theme,
 }
 
 impl fmt::Display for Settings {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        writeln!(f, "theme      {}", self.theme)?;
         writeln!(f, "disk model {}", self.disk_model)
     }
 }
@@ -172,6 +172,7 @@ impl System for Executables {
     fn sample(&self, seed: u64) -> Scenario<Settings> {
         let settings = Settings {
             disk_model: self.config.disk_model,
+            theme: Theme::of(seed, &self.config),
         };
         let mut scenario = Scenario::sample(seed, self.smallest_cluster(), settings);
         let (phases, wanted) = (&mut scenario.phases, self.config.phases);
@@ -183,9 +184,8 @@ impl System for Executables {
     fn adjust(&self, scenario: &mut Scenario<Settings>, is_set: &dyn Fn(&str) -> bool) {
         let is_generated =
             !is_set("phases.warmup_ms") && !is_set("phases.chaos_ms") && !is_set("plan");
-        if is_generated && fork(scenario.seed, "early faults").chance(EARLY_FAULTS_PERMILLE) {
-            let phases = &mut scenario.phases;
-            (phases.warmup_ms, phases.chaos_ms) = (1, phases.chaos_ms + phases.warmup_ms - 1);
+        if is_generated {
+            plan::adjust_phases(scenario, &self.config);
         }
     }
 
@@ -203,6 +203,9 @@ impl System for Executables {
                 "cluster",
                 format!("the system file has {}", self.smallest_cluster().describe()),
             );
+        }
+        if !scenario.settings.theme.suits(&self.config) {
+            problems.add("theme", "the system file excludes the faults of this theme");
         }
         if scenario.phases.heal_core_only {
             problems.add(
@@ -226,39 +229,7 @@ impl System for Executables {
     }
 
     fn plan(&self, scenario: &Scenario<Settings>) -> Vec<PlannedFault> {
-        let mut plan = generate::generate(scenario, &params(scenario));
-        let mut rng = fork(scenario.seed, "executables");
-        for planned in &mut plan {
-            if let Fault::Kill {
-                target,
-                mode: KillMode::Crash,
-            } = planned.fault
-                && self.config.generates("terminate")
-                && rng.chance(400)
-            {
-                *planned = PlannedFault::new(planned.at_ms, 0, Fault::Terminate { target });
-            }
-        }
-        if scenario.phases.warmup_ms == 1 && scenario.intensity_permille > 0 {
-            let at_first_start = (1..=scenario.cluster.voters).map(|server| {
-                let (point, mode) = (
-                    CrashPoint::AmongDiskOperations,
-                    rng.pick(&[KillMode::Crash, KillMode::PowerLoss]),
-                );
-                let fault = Fault::KillAt {
-                    target: Target::Server(server),
-                    point,
-                    mode,
-                    times: rng.range(1, 3),
-                };
-                PlannedFault::new(0, FIRST_START_MS, fault)
-            });
-            plan.splice(..0, at_first_start);
-        }
-        plan.extend(restarts::generate(scenario));
-        plan.sort_by_key(|planned| planned.at_ms);
-        plan.retain(|planned| self.config.generates(planned.fault.kind()));
-        plan
+        plan::generate(scenario, &self.config)
     }
 
     fn name(&self) -> String {
@@ -323,6 +294,8 @@ pub fn params(scenario: &Scenario<Settings>) -> SystemParams {
         crash_points: &[
             CrashPoint::AfterUnsyncedMessage,
             CrashPoint::AmongDiskOperations,
+            CrashPoint::DuringSync,
+            CrashPoint::RareDiskOperations,
         ],
     }
 }

@@ -7,6 +7,7 @@
 )]
 
 mod common;
+mod twins;
 
 use gamekeeper_executables::{Executables, Settings};
 use gamekeeper_reports::rundir::Verdict;

@@ -289,7 +289,10 @@ impl ServerMonitor {
                 progress.snapshot_renamed |= matches!(request.op, DiskOp::Rename { .. });
                 progress.snapshot_renamed && matches!(request.op, DiskOp::SyncDir)
             }
-            CrashPoint::InSnapshot | CrashPoint::AfterSnapshotRename => false,
+            CrashPoint::InSnapshot
+            | CrashPoint::AfterSnapshotRename
+            | CrashPoint::DuringSync
+            | CrashPoint::RareDiskOperations => false,
             CrashPoint::AmongDiskOperations => {
                 // Derive an arbitrary number from the current time.
                 let any = self.context.now_ns() / 1000 % OPERATIONS_BEFORE_CRASH;

@@ -310,6 +310,10 @@ impl Conductor<'_> {
         member.exits = if is_isolated { 0 } else { member.exits + 1 };
         member.has_ended = true;
         let exits = member.exits;
+        if exits >= EXITS_MAX && !has_faults && member.has_bit_rot() {
+            self.excuse(index, format!("{what} and stays down after bit rot"));
+            return Ok(());
+        }
         if exits >= EXITS_MAX && !has_faults {
             let mut what = what.clone();
             what.text +=

@@ -61,10 +61,16 @@ impl Member {
             .filter(|_| !self.machine.is_set_up.get())
     }
 
+    pub(super) fn has_bit_rot(&self) -> bool {
+        self.machine.disk().has_bit_rot.get()
+    }
+
     /// Why the server may panic now, if it may.
     pub(super) fn excuse(&self) -> Option<&'static str> {
         if self.machine.has_seen_disk_fault.get() {
             Some("after a disk fault")
+        } else if self.has_bit_rot() {
+            Some("after bit rot")
         } else {
             self.node.allow_panics.then_some("with `allow_panics`")
         }

@@ -247,6 +247,9 @@ impl<'a> Conductor<'a> {
         self.run_until(faults_ns + phases.chaos_ms * NS_PER_MS, |_| false)
             .await?;
         self.recover().await?;
+        if self.may_be_unavailable() && self.servers().any(|server| server.has_ended) {
+            return Ok(());
+        }
         self.wait_for(|member| member.node.wait).await?;
         for client in self.machines(Part::Client) {
             world.exit(client.host);
@@ -257,6 +260,12 @@ impl<'a> Conductor<'a> {
             world.start(check.host);
         }
         self.wait_for(|member| member.part == Part::Check).await
+    }
+
+    /// True if bit rot has hit more servers than a majority can do without.
+    fn may_be_unavailable(&self) -> bool {
+        self.servers().filter(|server| server.has_bit_rot()).count()
+            > self.scenario.cluster.tolerated().into()
     }
 
     fn machines(&self, part: Part) -> impl Iterator<Item = &Machine> {
@@ -330,7 +339,10 @@ impl<'a> Conductor<'a> {
                 // recovery time, so that a repeat of that failure is still detected.
                 since_ns + (server.failed_after_ns * 5 / 4).clamp(recovery_ns, 3 * recovery_ns)
             };
-            let end_ns = self.servers().map(end_of).max().unwrap_or(0);
+            let required = self
+                .servers()
+                .filter(|server| !(server.has_ended && server.has_bit_rot()));
+            let end_ns = required.map(end_of).max().unwrap_or(0);
             if self.now_ns() >= end_ns {
                 return Ok(());
             }

@@ -15,7 +15,7 @@ impl Conductor<'_> {
         // A workload that has never worked, although there was no fault, is vacuous instead.
         let is_vacuous =
             self.nemesis.counts().is_empty() && self.history.last_success_ns().is_none();
-        if limit_ms == 0 || is_vacuous {
+        if limit_ms == 0 || is_vacuous || self.may_be_unavailable() {
             return Ok(());
         }
         // Give the workload time to notice the last faults.

@@ -220,6 +220,36 @@ impl Contents {
         );
     }
 
+    /// Flips a bit of a durable byte that is not zero, because zeros are mostly padding. Returns the
+    /// byte's offset. Reads see the change unless the byte has been overwritten in the page cache.
+    pub(super) fn flip_bit(&mut self, rng: &mut RandomStream) -> Option<u64> {
+        let used = || {
+            self.durable
+                .stored()
+                .filter(|(_, bytes)| bytes.iter().any(|byte| *byte != 0))
+        };
+        let (start, bytes) = used().nth(rng.below(used().count().max(1) as u64) as usize)?;
+        let candidates = Vec::from_iter(
+            (start..)
+                .zip(bytes.iter().copied())
+                .filter(|(_, byte)| *byte != 0),
+        );
+        let (offset, old) = rng.pick(&candidates);
+        let new = [old ^ 1 << rng.below(8)];
+        self.durable.write(offset, &new);
+        let is_dirty = self
+            .pending
+            .iter()
+            .any(|it| it.kind.range().contains(&offset));
+        if !is_dirty && self.read(offset, 1) == [old] {
+            self.live.write(offset, &new);
+            if let Some(mirror) = &self.mirror {
+                mirror.write_all_at(&new, offset).expect(MIRROR);
+            }
+        }
+        Some(offset)
+    }
+
     /// Simulates a failed sync as Linux handles it: the data remains readable, but is marked as
     /// clean and is never written.
     pub(super) fn drop_dirty_pages(&mut self) {
@@ -257,7 +287,8 @@ impl Contents {
     /// Chooses how many of the pending changes the file's length reflects.
     fn choose_metadata_prefix(&self, cut: &PowerCut, rng: &mut RandomStream) -> usize {
         let Some(committed) = cut.committed else {
-            return biased(rng, 0, self.pending.len() as u64) as usize;
+            let most = if cut.is_total { 0 } else { self.pending.len() };
+            return biased(rng, 0, most as u64) as usize;
         };
         // The journal has everything up to `committed`, except for increases of the file length
         // whose appended data has not been written yet.
@@ -310,7 +341,7 @@ impl Contents {
         }
         let beyond_end = (0..end).filter(|index| ranges[*index].end > len);
         let mut lost: BTreeSet<usize> = beyond_end.chain(end..self.pending.len()).collect();
-        let is_in_order = rng.chance(500);
+        let is_in_order = cut.is_total || rng.chance(500);
         for (number, writes) in by_sector {
             // ext4 writes appended data before the length that makes it visible (`data=ordered`).
             let is_required = |(index, part): &(usize, Range<u64>)| {

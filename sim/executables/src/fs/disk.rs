@@ -47,6 +47,8 @@ pub(super) struct PowerCut {
     pub(super) stamp: Stamp,
     /// The last change that the journal holds, or `None` if the model has no journal.
     pub(super) committed: Option<u64>,
+    /// Whether everything that may be lost is lost.
+    pub(super) is_total: bool,
 }
 
 /// Sets or removes one directory entry.
@@ -100,8 +102,10 @@ pub struct Disk {
     sequence: Cell<u64>,
     /// The latest change that the journal is known to hold.
     committed: Cell<u64>,
-    /// The value of `sequence` when the latest sync began.
-    sync_began: Cell<u64>,
+    /// Whether the next power cut loses everything that it may.
+    pub loses_all: Cell<bool>,
+    /// Whether a bit has ever been flipped.
+    pub has_bit_rot: Cell<bool>,
     /// The stamps of the changes since `committed`. Only the last stamp of each millisecond is
     /// kept.
     recent: RefCell<Vec<Stamp>>,
@@ -139,9 +143,30 @@ impl Disk {
         });
     }
 
-    /// True if something has changed since the latest sync began.
+    /// True if a sync is in progress, or something has changed since the latest one began.
     pub fn has_unsynced_changes(&self) -> bool {
-        self.sequence.get() > self.sync_began.get()
+        self.sequence.get() > self.committed.get()
+    }
+
+    /// Flips a durable bit in one of the eligible files, and returns its path and the offset of the
+    /// byte. Recently modified files are preferred, because they are the most likely to be read.
+    pub fn flip_bit(
+        &self,
+        rng: &mut RandomStream,
+        is_eligible: impl Fn(&Path) -> bool,
+    ) -> Option<(PathBuf, u64)> {
+        let mut files = self.walk();
+        files.retain(|(path, inode)| matches!(inode.kind, Kind::File(_)) && is_eligible(path));
+        files.sort_by_key(|(_, inode)| std::cmp::Reverse(inode.modified_ns.get()));
+        let first = rng.log_range(1, files.len().max(1) as u64) - 1;
+        files.rotate_left(first as usize);
+        let flipped = files
+            .into_iter()
+            .find_map(|(path, inode)| match &inode.kind {
+                Kind::File(contents) => Some((path, contents.borrow_mut().flip_bit(rng)?)),
+                _ => None,
+            });
+        flipped.inspect(|_| self.has_bit_rot.set(true))
     }
 
     /// Every inode on the disk with its path, parents first.
@@ -177,7 +202,6 @@ impl Disk {
                 contents.borrow_mut().absorb_mapped_writes(|| Some(stamp));
             }
         }
-        self.sync_began.set(stamp.sequence);
         stamp.sequence
     }
 
@@ -240,13 +264,23 @@ impl Disk {
             .rfind(is_old)
             .map(|stamp| stamp.sequence);
         let least = old.unwrap_or(0).max(self.committed.get());
-        let committed = biased(rng, least, self.sequence.get());
+        let is_total = self.loses_all.take();
+        let committed = if is_total {
+            least
+        } else {
+            biased(rng, least, self.sequence.get())
+        };
         let cut = PowerCut {
             stamp: self.stamp(true_ns),
             committed: (self.model == DiskModel::Ext4).then_some(committed),
+            is_total,
         };
         let (mut losses, mut blocked) = (Vec::new(), BTreeSet::new());
-        let keep_permille = rng.pick(&[0, 500, 900]);
+        let keep_permille = if is_total {
+            0
+        } else {
+            rng.pick(&[0, 500, 900])
+        };
         for change in self.name_changes.take() {
             let survives = match cut.committed {
                 Some(committed) => change.stamp.sequence <= committed,
@@ -273,7 +307,6 @@ impl Disk {
             }
         }
         self.committed.set(cut.stamp.sequence);
-        self.sync_began.set(cut.stamp.sequence);
         losses
     }
 

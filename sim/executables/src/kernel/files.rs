@@ -4,6 +4,7 @@ use super::descriptors::{Buffers, Object, OpenFile};
 use super::task::{Task, Wait, bytes_of, pair};
 use super::time::{Deadline, TIMESPEC, fields};
 use super::{Kernel, Result, USER, fail};
+use crate::crash_points::CrashPoints;
 use crate::fs::{Device, Inode, Kind, Name, Volume};
 use gamekeeper_runtime::Runtime;
 use libc::*;
@@ -84,7 +85,13 @@ impl Task {
                 host.read_exact_at(&mut data, at).map_err(|_| Errno::EIO)?;
                 data
             }
-            (Kind::File(contents), _) => contents.borrow().read(at, len),
+            (Kind::File(contents), _) => {
+                let data = contents.borrow().read(at, len);
+                if node.inode.volume() == Volume::Disk && !data.is_empty() {
+                    self.kernel.machine.admit_read(&node.path, at)?;
+                }
+                data
+            }
             (Kind::Directory(_), _) => return fail(Errno::EISDIR),
             (Kind::Device(Device::ThreadName(id)), _) => {
                 let line = self
@@ -153,7 +160,8 @@ impl Task {
     /// Lets the conductor kill the machine here if a crash point is due. This precedes every change
     /// to an inode and every sync.
     pub(super) async fn before_change(&self, inode: &Inode) {
-        if inode.volume() == Volume::Disk && self.kernel.machine.count_disk_operation() {
+        let count = |points: &mut CrashPoints| points.before_operation(self.call.get(), inode);
+        if inode.volume() == Volume::Disk && self.kernel.machine.pass_crash_point(count) {
             self.kernel.sleep_ns(1).await;
         }
     }
@@ -168,6 +176,7 @@ impl Task {
         }
         let disk = &kernel.fs.disk;
         let sequence = disk.begin_sync(inode, kernel.runtime.true_ns());
+        machine.pass_crash_point(CrashPoints::begin_sync);
         let done_ns = kernel.runtime.now().mono.0 + machine.sync_latency_ns();
         let _ = self
             .wait(Wait::Uninterruptible, Deadline::Monotonic(done_ns), || {
@@ -175,7 +184,7 @@ impl Task {
             })
             .await;
         let responds = || {
-            if machine.disk_faults().is_stuck {
+            if machine.holds_syncs() {
                 fail(Errno::EAGAIN)
             } else {
                 Ok(())

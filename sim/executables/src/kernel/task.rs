@@ -33,6 +33,8 @@ pub(super) struct Task {
     /// The strings and buffers of the current system call, by address. `None` unless the simulator
     /// prints this process's system calls.
     pub(super) decoded: Option<RefCell<Vec<(u64, String)>>>,
+    /// The number of the current system call.
+    pub(super) call: Cell<u64>,
     /// The number of ptrace stops since the thread last waited.
     busy_stops: Cell<u64>,
     /// The number of consecutive stops at which the thread only polled.
@@ -70,6 +72,7 @@ impl Task {
             process,
             thread: thread.clone(),
             tracee: RefCell::new(tracee),
+            call: Cell::new(0),
             busy_stops: Cell::new(0),
             polling_stops: Cell::new(0),
         };
@@ -134,6 +137,7 @@ impl Task {
     async fn handle_call(&self, number: u64, args: [u64; 6]) -> bool {
         let machine = &self.kernel.machine;
         let (call, began_ns) = (Sysno::new(number as usize), self.kernel.runtime.true_ns());
+        self.call.set(number);
         let result = match call {
             Some(call) => self.dispatch(call, args).await,
             None => self.dispatch_unknown(number),

@@ -2,7 +2,7 @@
 //!
 //! D5, D10 and so on are rows of the fault model in `docs/SIMULATION.md`.
 
-use crate::plan::{CrashPoint, KillMode};
+use crate::plan::{CrashPoint, KillMode, PlannedFault};
 
 /// One end of a link. Servers are numbered from 1, as in the plan.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -100,6 +100,17 @@ pub trait FaultInjector {
     fn fail_next_sync(&mut self, server: u16);
     /// Makes the next write to a server's log fail, possibly after a partial write (D6).
     fn fail_next_write(&mut self, server: u16, random: u64);
+    /// Injects a fault that [needs executables](crate::plan::Fault::needs_executables), or returns why
+    /// it is skipped.
+    fn inject_into_executables(
+        &mut self,
+        _server: u16,
+        _planned: &PlannedFault,
+        _random: u64,
+    ) -> Result<(), &'static str> {
+        Err("the system has no executables")
+    }
+
     /// Corrupts durable bytes. Returns false if there was nothing to corrupt.
     fn corrupt(&mut self, server: u16, corruption: Corruption, random: u64) -> bool;
     /// True if the ensemble keeps a quorum without this server and those for which `is_corrupt` is

@@ -168,6 +168,9 @@ impl Nemesis {
             Fault::WriteError { target } => {
                 injector.fail_next_write(self.running_server(*target)?, random);
             }
+            Fault::ReadError { target, .. } | Fault::BitRot { target } => {
+                injector.inject_into_executables(self.resolve(*target), planned, random)?;
+            }
             Fault::DiskFull { target } => {
                 let server = self.resolve(*target);
                 self.begin_until(end_ns, &[Condition::DiskFull(server)], injector);

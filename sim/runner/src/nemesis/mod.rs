@@ -35,7 +35,7 @@ use std::sync::{Arc, Mutex};
 const NS_PER_MS: u64 = 1_000_000;
 const NOT_REACHED: &str = "the server did not reach the crash point";
 /// For a fault that kills a server repeatedly at a crash point: how long the crash point stays
-/// armed after each restart.
+/// armed after each restart, at least.
 const ARMED_AGAIN_NS: u64 = 1_000 * NS_PER_MS;
 
 /// The current effect of faults on a server.
@@ -363,7 +363,7 @@ impl Nemesis {
         if armed.times > 1 {
             let again = Armed {
                 times: armed.times - 1,
-                until_ns: start_ns + ARMED_AGAIN_NS,
+                until_ns: armed.until_ns.max(start_ns + ARMED_AGAIN_NS),
                 ..armed
             };
             self.schedule_action(start_ns, Action::Arm(server, again));

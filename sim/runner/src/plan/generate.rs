@@ -291,6 +291,8 @@ impl PlanGenerator {
             | Fault::HalfOpen { .. }
             | Fault::FsyncError { .. }
             | Fault::WriteError { .. }
+            | Fault::ReadError { .. }
+            | Fault::BitRot { .. }
             | Fault::Terminate { .. }
             | Fault::WallJump { .. } => 0,
             // Without a duration the corruption stays latent until it is read. With one, the server
@@ -395,7 +397,9 @@ impl PlanGenerator {
                 let point = self.rng.pick(self.params.crash_points);
                 let mode = match (point, self.kill_mode()) {
                     // Only a power loss drops unsynced data.
-                    (CrashPoint::AfterUnsyncedMessage, _) => KillMode::PowerLoss,
+                    (CrashPoint::AfterUnsyncedMessage | CrashPoint::DuringSync, _) => {
+                        KillMode::PowerLoss
+                    }
                     (_, mode) => mode,
                 };
                 let times = if self.params.loses_power_often {

@@ -129,9 +129,13 @@ pub enum CrashPoint {
     AfterSnapshotRename,
     /// After a few more disk operations of any kind.
     AmongDiskOperations,
-    /// Soon after the server sends a message, if it has changed its disk and has not yet begun to
-    /// sync that change.
+    /// Soon after the server sends a message, if it has changed its disk and has not yet
+    /// synced that change.
     AfterUnsyncedMessage,
+    /// During a sync, which hangs for a moment so that premature replies can arrive.
+    DuringSync,
+    /// Within a sequence of disk operations that is rare in the run, such as a compaction.
+    RareDiskOperations,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -247,6 +251,15 @@ pub enum Fault {
     FsyncError { target: Target },
     /// The next write to the log fails, possibly after a partial write (row D6).
     WriteError { target: Target },
+    /// One read fails with `EIO`, even if the server restarts first. Only for executables.
+    ReadError {
+        target: Target,
+        /// The number of reads that succeed before.
+        #[serde(default)]
+        after: u64,
+    },
+    /// Flips a durable bit in one of the server's files. Only for executables.
+    BitRot { target: Target },
     /// The disk is full (row D7).
     DiskFull { target: Target },
     /// The disk is slow (row D8).
@@ -338,6 +351,8 @@ impl Fault {
             Fault::Pause { .. } => "pause",
             Fault::FsyncError { .. } => "fsync-error",
             Fault::WriteError { .. } => "write-error",
+            Fault::ReadError { .. } => "read-error",
+            Fault::BitRot { .. } => "bit-rot",
             Fault::DiskFull { .. } => "disk-full",
             Fault::SlowDisk { .. } => "slow-disk",
             Fault::StuckDisk { .. } => "stuck-disk",
@@ -376,6 +391,8 @@ impl Fault {
             | Fault::Pause { .. } => Family::Process,
             Fault::FsyncError { .. }
             | Fault::WriteError { .. }
+            | Fault::ReadError { .. }
+            | Fault::BitRot { .. }
             | Fault::DiskFull { .. }
             | Fault::SlowDisk { .. }
             | Fault::StuckDisk { .. }
@@ -409,6 +426,11 @@ impl Fault {
         matches!(self, Fault::Rollback { .. })
     }
 
+    /// True for the faults that only the simulator of executables injects.
+    pub fn needs_executables(&self) -> bool {
+        matches!(self, Fault::ReadError { .. } | Fault::BitRot { .. })
+    }
+
     pub fn targets(&self) -> Vec<Target> {
         match self {
             Fault::PartitionHalves { side, .. } => {
@@ -434,6 +456,8 @@ impl Fault {
             | Fault::Terminate { target }
             | Fault::FsyncError { target }
             | Fault::WriteError { target }
+            | Fault::ReadError { target, .. }
+            | Fault::BitRot { target }
             | Fault::DiskFull { target }
             | Fault::SlowDisk { target, .. }
             | Fault::StuckDisk { target }

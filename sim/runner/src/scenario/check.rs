@@ -277,6 +277,8 @@ fn needs_duration(fault: &Fault) -> bool {
             | Fault::CrashLoop { .. }
             | Fault::FsyncError { .. }
             | Fault::WriteError { .. }
+            | Fault::ReadError { .. }
+            | Fault::BitRot { .. }
             | Fault::CorruptLog { .. }
             | Fault::CorruptSnapshot { .. }
             | Fault::CorruptEpoch { .. }

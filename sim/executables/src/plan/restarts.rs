@@ -1,39 +1,26 @@
 //! Generates faults that hit a server while it starts or stops. Startup and shutdown take only
 //! milliseconds, so independently timed faults rarely coincide with them.
 
-use crate::system::Settings;
-use gamekeeper_runner::plan::{CrashPoint, Fault, KillMode, PlannedFault, Target};
-use gamekeeper_runner::scenario::Scenario;
-use gamekeeper_world::random::{RandomStream, fork};
+use super::{KILL_MODES, Planner};
+use gamekeeper_runner::plan::{CrashPoint, Fault, PlannedFault, Target};
+use gamekeeper_world::random::RandomStream;
 
-/// The share of runs that have these faults, in thousandths.
-const RUNS_PERMILLE: u64 = 500;
 /// The mean time between two series of restarts at the normal intensity.
-const SERIES_INTERVAL_MS: u64 = 5_000;
+const SERIES_INTERVAL_MS: u64 = 2_500;
 const RESTARTS_MAX: u64 = 4;
 const CRASH_POINT_KILLS_MAX: u64 = 10;
 /// The maximum downtime of a server within a series of restarts, and its maximum uptime.
 const STEP_MS_MAX: u64 = 200;
 const DISK_FAULT_MS: u64 = 500;
-const KILL_MODES: [KillMode; 2] = [KillMode::Crash, KillMode::PowerLoss];
 
-/// Returns the faults, in no particular order.
-pub fn generate(scenario: &Scenario<Settings>) -> Vec<PlannedFault> {
-    let mut rng = fork(scenario.seed, "restarts");
-    if !rng.chance(RUNS_PERMILLE) {
-        return Vec::new();
-    }
-    let chaos_ms = scenario.phases.chaos_ms;
-    let intensity_permille = u64::from(scenario.intensity_permille);
-    let count = (chaos_ms * intensity_permille).div_ceil(SERIES_INTERVAL_MS * 1000);
-    let mut plan = Vec::new();
-    for _ in 0..count {
-        let server = rng.range(1, scenario.cluster.voters.into()) as u16;
-        let at_ms = rng.below(chaos_ms);
-        plan.extend(series(&mut rng, Target::Server(server), at_ms));
-    }
-    plan.retain(|planned| planned.at_ms + planned.for_ms <= chaos_ms);
-    plan
+pub(super) fn generate(planner: &mut Planner) {
+    planner.repeat(SERIES_INTERVAL_MS, |planner, at_ms| {
+        let target = planner.any_server();
+        for planned in series(&mut planner.rng, target, at_ms) {
+            planner.add(planned.at_ms, planned.for_ms, planned.fault);
+        }
+        DISK_FAULT_MS
+    });
 }
 
 /// Generates kills in quick succession, followed by a fault that hits the server either during its

@@ -1,0 +1,137 @@
+//! Generates crash points and disk errors.
+
+use super::{KILL_MODES, Planner};
+use gamekeeper_runner::plan::{CrashPoint, Fault, KillMode, Target};
+
+/// How long a crash point waits for a server that writes regularly.
+const ARMED_MS: u64 = 1_200;
+const FIRST_START_MS: u64 = 3_000;
+const PAUSE_MS: u64 = 1_200;
+/// The kills of all servers in 10 s. With more, a server that starts slowly would never serve.
+const RARE_KILLS_MAX: u64 = 8;
+const LAST_POWER_CUT_PERMILLE: u64 = 900;
+/// A read error hits one of this many next reads.
+const READS_MAX: u64 = 64;
+
+fn kill_at(target: Target, point: CrashPoint, mode: KillMode, times: u64) -> Fault {
+    Fault::KillAt {
+        target,
+        point,
+        mode,
+        times,
+    }
+}
+
+/// Interrupts the creation of the first files.
+pub(super) fn first_start(planner: &mut Planner) {
+    for target in planner.all_servers() {
+        let rng = &mut planner.rng;
+        let (point, mode) = if rng.chance(500) {
+            (CrashPoint::DuringSync, KillMode::PowerLoss)
+        } else {
+            (CrashPoint::AmongDiskOperations, rng.pick(&KILL_MODES))
+        };
+        let fault = kill_at(target, point, mode, rng.range(1, 3));
+        planner.add(0, FIRST_START_MS, fault);
+    }
+}
+
+fn cut_power_with_unsynced_data(planner: &mut Planner, at_ms: u64, targets: Vec<Target>) {
+    let point = planner
+        .rng
+        .pick(&[CrashPoint::DuringSync, CrashPoint::AfterUnsyncedMessage]);
+    for target in targets {
+        planner.add(
+            at_ms,
+            ARMED_MS,
+            kill_at(target, point, KillMode::PowerLoss, 1),
+        );
+    }
+}
+
+pub(super) fn durability(planner: &mut Planner) {
+    planner.repeat(PAUSE_MS, |planner, at_ms| {
+        let targets = planner.one_or_all();
+        cut_power_with_unsynced_data(planner, at_ms, targets);
+        ARMED_MS
+    });
+}
+
+/// Ends most runs with a power cut on all servers, which shows whether the earlier faults have left
+/// the disks recoverable. It is omitted if it would cut a long fault short.
+pub(super) fn last_power_cut(planner: &mut Planner) {
+    let at_ms = planner.end_ms().saturating_sub(ARMED_MS);
+    let is_frozen = planner.plan.iter().any(|planned| {
+        matches!(
+            planned.fault,
+            Fault::StuckDisk { .. } | Fault::Pause { .. } | Fault::Isolate { .. }
+        ) && planned.at_ms + planned.for_ms > at_ms
+    });
+    if !is_frozen && planner.rng.chance(LAST_POWER_CUT_PERMILLE) {
+        cut_power_with_unsynced_data(planner, at_ms, planner.all_servers());
+    }
+}
+
+pub(super) fn rare_paths(planner: &mut Planner) {
+    let (targets, end_ms) = (planner.one_or_all(), planner.end_ms());
+    let kills = RARE_KILLS_MAX * end_ms / planner.pause_ms(10_000) / targets.len() as u64;
+    for target in targets {
+        let mode = planner
+            .rng
+            .pick(&[KillMode::Crash, KillMode::PowerLoss, KillMode::PowerLoss]);
+        let fault = kill_at(
+            target,
+            CrashPoint::RareDiskOperations,
+            mode,
+            kills.clamp(1, 1000),
+        );
+        planner.add(0, end_ms.saturating_sub(ARMED_MS + 1).max(1), fault);
+    }
+}
+
+pub(super) fn errors(planner: &mut Planner) {
+    // Bit rot stays on one server, which the others can then repair or outvote.
+    let rotting = planner.any_server();
+    let kinds = [
+        ("write-error", 1),
+        ("disk-full", 1),
+        ("fsync-error", 2),
+        ("read-error", 4),
+        ("bit-rot", 2),
+    ];
+    let weights = kinds.map(|(kind, weight)| weight * u64::from(planner.config.generates(kind)));
+    planner.repeat(PAUSE_MS, |planner, at_ms| {
+        let (kind, _) = kinds[planner.rng.weighted(&weights)];
+        let targets = if kind == "bit-rot" {
+            vec![rotting]
+        } else {
+            planner.one_or_all()
+        };
+        let (for_ms, after) = (
+            planner.rng.log_range(50, 2_000),
+            planner.rng.log_range(1, READS_MAX) - 1,
+        );
+        // Most servers read their files only when they start.
+        let restarts = matches!(kind, "read-error" | "bit-rot") && planner.rng.chance(800);
+        for target in targets {
+            match kind {
+                "write-error" => planner.add(at_ms, 0, Fault::WriteError { target }),
+                "disk-full" => planner.add(at_ms, for_ms, Fault::DiskFull { target }),
+                "fsync-error" => planner.add(at_ms, 0, Fault::FsyncError { target }),
+                "read-error" => planner.add(at_ms, 0, Fault::ReadError { target, after }),
+                _ => planner.add(at_ms, 0, Fault::BitRot { target }),
+            }
+            if restarts {
+                planner.add(
+                    at_ms,
+                    for_ms / 4,
+                    Fault::Kill {
+                        target,
+                        mode: KillMode::Crash,
+                    },
+                );
+            }
+        }
+        for_ms
+    });
+}

@@ -1,0 +1,61 @@
+//! Generates faults that outlast a timeout of the system, and that the server survives with its
+//! outdated view: a former leader, or the holder of an expired lease.
+
+use super::Planner;
+use crate::config::Config;
+use gamekeeper_runner::plan::{Direction, Fault};
+
+const PAUSE_MS: u64 = 1_200;
+/// The range of a fault's duration, as a percentage of a timeout.
+const DURATION_PERCENT: (u64, u64) = (90, 220);
+/// A typical election timeout.
+const TIMEOUT_MS_MIN: u64 = 1_000;
+
+/// The length of a fault phase that has time for the longest fault.
+pub(super) fn phase_ms(config: &Config) -> u64 {
+    3 * config.timeouts_ms.iter().max().unwrap_or(&0)
+}
+
+pub(super) fn generate(planner: &mut Planner) {
+    let mut timeouts = planner.config.timeouts_ms.clone();
+    if timeouts.is_empty() {
+        timeouts = vec![
+            TIMEOUT_MS_MIN,
+            planner.end_ms() / 5,
+            planner.end_ms() * 2 / 5,
+        ];
+    }
+    planner.repeat(PAUSE_MS, |planner, at_ms| {
+        let (target, config, rng) = (planner.target(), planner.config, &mut planner.rng);
+        let timeout_ms = rng.pick(&timeouts);
+        let for_ms = timeout_ms * rng.range(DURATION_PERCENT.0, DURATION_PERCENT.1) / 100 + 1;
+        let way = rng.pick(&[
+            Direction::Both,
+            Direction::Both,
+            Direction::In,
+            Direction::Out,
+        ]);
+        let extra_us = timeout_ms.clamp(1, TIMEOUT_MS_MIN) * 1000;
+        let by_ms = for_ms as i64 * rng.pick(&[-1, 1]);
+        let faults = [
+            (6, Fault::StuckDisk { target }),
+            (5, Fault::Pause { target }),
+            (3, Fault::Isolate { target, way }),
+            (1, Fault::PartitionClients { target, way }),
+            (1, Fault::SlowDisk { target, extra_us }),
+            (1, Fault::LatencySpike { target, extra_us }),
+            (3, Fault::WallJump { target, by_ms }),
+        ];
+        let weights = faults
+            .each_ref()
+            .map(|(weight, fault)| weight * u64::from(config.generates(fault.kind())));
+        let fault = faults[rng.weighted(&weights)].1.clone();
+        let for_ms = if matches!(fault, Fault::WallJump { .. }) {
+            0
+        } else {
+            for_ms
+        };
+        planner.add(at_ms, for_ms, fault);
+        for_ms
+    });
+}
