@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Tests the HTML report of a long run in Debian's Chromium: the page must load no other file, log no
-# error, and respond to every keyboard and mouse control. Prints the load time. Needs root and
-# apt-get if Chromium is missing.
+# error, label the violation legibly, and respond to every keyboard and mouse control. Prints the
+# load time. Needs root and apt-get if Chromium is missing.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 [ -x /usr/bin/chromium ] || { apt-get -q update; apt-get -qy --no-install-recommends install chromium; } >/dev/null

@@ -11,6 +11,7 @@ use crate::system::{ClientRecord, Completion, RecordKind};
 use crate::timeline::{self, TimelineEntry};
 use serde::Serialize;
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 #[derive(Debug)]
 pub struct Lanes {
@@ -110,6 +111,8 @@ pub struct Operation {
 #[derive(Debug, Default)]
 pub struct ClientLane {
     pub process: u32,
+    /// The part of the history from the first record of this process to its last.
+    pub records: Range<usize>,
     pub operations: Vec<Operation>,
     pub connections: u64,
     pub expired: u64,
@@ -261,8 +264,12 @@ fn apply_event(spans: &mut Vec<Span>, event: &ServerEvent) {
 fn client_lanes(records: &[ClientRecord], end: u64) -> Vec<ClientLane> {
     let mut lanes: BTreeMap<u32, ClientLane> = BTreeMap::new();
     for (index, record) in records.iter().enumerate() {
-        let lane = lanes.entry(record.process).or_default();
-        lane.process = record.process;
+        let lane = lanes.entry(record.process).or_insert_with(|| ClientLane {
+            process: record.process,
+            records: index..index,
+            ..ClientLane::default()
+        });
+        lane.records.end = index + 1;
         match record.kind {
             RecordKind::Invoke { id, .. } => lane.operations.push(Operation {
                 id,

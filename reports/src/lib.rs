@@ -11,6 +11,7 @@
 pub mod at;
 pub mod ci;
 pub mod cli;
+mod diagram;
 pub mod diff;
 pub mod elections;
 pub mod html;

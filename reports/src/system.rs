@@ -2,6 +2,7 @@
 //! events, and what its properties mean.
 
 use crate::rundir::{Error, File, RunDir, ServerEvent};
+use crate::timeline::Actor;
 use std::collections::BTreeMap;
 
 /// Interprets the parts of a run directory whose format the system under test defines.
@@ -86,6 +87,9 @@ pub struct Meaning {
 pub struct ClientRecord {
     /// The number of the client.
     pub process: u32,
+    /// What identifies the client when its process number changes: its machine, or its first process.
+    #[cfg_attr(test, serde(skip))]
+    pub owner: Option<Actor>,
     /// Nanoseconds since the start of the run.
     pub time: u64,
     /// The server of the client's connection, if known.

@@ -210,7 +210,7 @@ fn who(event: &TraceEvent) -> Option<Actor> {
     server.or(event.client().map(Actor::Machine))
 }
 
-fn cited_actor(source: Source) -> Option<Actor> {
+pub(crate) fn cited_actor(source: Source) -> Option<Actor> {
     match source {
         Source::Server { id, .. } => Some(Actor::Server(id)),
         Source::Machine { number } => Some(Actor::Machine(number)),
@@ -497,7 +497,8 @@ fn of_world(event: &TraceEvent, servers: u16) -> Option<TimelineEntry> {
         (kind, TraceDetail::Text(text)) => match kind {
             TraceKind::Note => Statement::new(Logged, text),
             TraceKind::Output => Statement::new(Logged, text).about(Topic::Output),
-            TraceKind::Loss | TraceKind::Stop => Statement::new(Rare, text),
+            TraceKind::Loss => Statement::new(Rare, text).about(Topic::Fault),
+            TraceKind::Stop => Statement::new(Rare, text),
             TraceKind::Fault | TraceKind::DiskFault | TraceKind::Clock => fault(Rare, text),
             TraceKind::Rollback => fault(Rare, text).about(Topic::Rollback),
             TraceKind::Adjust => fault(Repetition, text),

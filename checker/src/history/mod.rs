@@ -139,6 +139,9 @@ pub struct Header {
     /// [`History::txns`]. A file that contains fewer transactions has been truncated.
     #[serde(skip_serializing_if = "is_default")]
     pub txns: Option<u64>,
+    /// Pairs of a process and the first process of the same client. Only reports use them.
+    #[serde(skip_serializing_if = "is_default")]
+    pub same_client: Vec<(u32, u32)>,
 }
 
 impl Header {
@@ -168,6 +171,7 @@ impl Default for Header {
             low_disk_until_ns: 0,
             start: Start::Fresh,
             txns: None,
+            same_client: Vec::new(),
         }
     }
 }

@@ -18,6 +18,10 @@ pub struct Evidence {
     /// crash.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cause: Option<String>,
+    /// For a member of a cycle, the name of the dependency by which it precedes the next member.
+    /// The last member precedes the first.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub dependency: Option<String>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -92,7 +96,7 @@ impl Evidence {
         Evidence {
             text: format!("{}{more}", self.text),
             cause: self.cause.clone().map(|cause| cause + more),
-            cites: self.cites,
+            ..self.clone()
         }
     }
 
@@ -110,6 +114,7 @@ impl<T: Into<String>> From<T> for Evidence {
             cites: None,
             text: text.into(),
             cause: None,
+            dependency: None,
         }
     }
 }

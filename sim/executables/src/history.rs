@@ -8,6 +8,7 @@ use gamekeeper_reports::rundir::{Error, Evidence, File, Ops, Verdict};
 use gamekeeper_reports::system::{
     ClientRecord, Completion, Generic, Interpreter, Meaning, RecordKind,
 };
+use gamekeeper_reports::timeline::Actor;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
@@ -77,6 +78,9 @@ impl Event {
         ClientRecord {
             process: self.process.as_u64().unwrap_or_default() as u32,
             time: self.time.as_u64().unwrap_or_default(),
+            owner: (self.host.as_str())
+                .and_then(|host| host.strip_prefix('c')?.parse().ok())
+                .map(Actor::Machine),
             server: None,
             kind,
             text: shortened(&format!("{word} {}{key}{value}{error}", self.f)),
@@ -335,16 +339,20 @@ impl History {
         };
         let (history, involved) = (&report.history, &anomaly.transactions);
         let definition = format!("{}: {}", anomaly.name(), anomaly.kind.definition());
-        let lines = [definition, report.reason()]
+        let cited = involved.iter().enumerate().map(|(position, index)| {
+            let record = self.completion_of(history.line(*index) as u32);
+            Evidence {
+                cites: record.and_then(|record| self.cite(record).cites),
+                dependency: anomaly.cycle.get(position).map(|it| it.name().into()),
+                ..shortened(&history.describe(*index)).into()
+            }
+        });
+        let state = |line: &String| Evidence::from(shortened(line));
+        let evidence = [state(&definition), state(&report.reason())]
             .into_iter()
-            .chain(involved.iter().map(|index| history.describe(*index)))
-            .chain(anomaly.explanation.iter().cloned())
-            .map(|line| shortened(&line).into());
-        let cited: BTreeSet<usize> = (involved.iter())
-            .filter_map(|index| self.completion_of(history.line(*index) as u32))
-            .collect();
-        let cited = cited.into_iter().map(|index| self.cite(index));
-        Verdict::invalid("isolation", lines.chain(cited).collect())
+            .chain(cited)
+            .chain(anomaly.explanation.iter().map(state));
+        Verdict::invalid("isolation", evidence.collect())
     }
 
     /// The index of the record that completes the invocation on `line`, or of the invocation itself

@@ -281,7 +281,8 @@ done; done'''"#;
         "invalid: isolation",
         "G-single-process",
         "T1 -rw-> T0",
-        "ok txn",
+        "record: Some(3)",
+        r#"dependency: Some("rw")"#,
     ];
     for (level, expected) in [
         ("serializable", &["valid []"][..]),
@@ -292,7 +293,7 @@ done; done'''"#;
             return;
         };
         let outcome = run(&system, "").outcome;
-        let found = format!("{} {:?}", outcome.verdict, outcome.records());
+        let found = format!("{} {:?}", outcome.verdict, outcome.evidence());
         assert!(expected.iter().all(|part| found.contains(part)), "{found}");
     }
 }

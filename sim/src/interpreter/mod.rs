@@ -12,6 +12,7 @@ use gamekeeper_reports::rundir::{Error, Evidence, File, RunDir, ServerEvent};
 use gamekeeper_reports::system::{
     ClientRecord, Completion, Generic, Interpreter, Meaning, RecordKind, Vocabulary,
 };
+use gamekeeper_reports::timeline::Actor;
 use std::collections::BTreeMap;
 
 impl Interpreter for Gamekeeper {
@@ -28,7 +29,12 @@ impl Interpreter for Gamekeeper {
                 file.malformed(usize::try_from(line).unwrap_or(usize::MAX), reason)
             }
         })?;
-        Ok(history.records.iter().map(client_record).collect())
+        let first: BTreeMap<u32, u32> = history.header.same_client.iter().copied().collect();
+        let records = history.records.iter().map(|record| ClientRecord {
+            owner: first.get(&record.process).copied().map(Actor::Client),
+            ..client_record(record)
+        });
+        Ok(records.collect())
     }
 
     fn meaning(&self, property: &str) -> Option<Meaning> {
@@ -114,6 +120,7 @@ fn client_record(record: &Record) -> ClientRecord {
     ClientRecord {
         process: record.process,
         time: record.time,
+        owner: None,
         server: record.server,
         kind,
         text: describe::body(&record.body),

@@ -312,6 +312,7 @@ pub fn header_of(scenario: &Scenario) -> Header {
         txns: None,
         container_unused_ms: 0,
         low_disk_until_ns: 0,
+        same_client: Vec::new(),
     }
 }
 

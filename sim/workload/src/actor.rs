@@ -106,6 +106,8 @@ pub(crate) struct Actor<R: Runtime> {
     pub(crate) recorder: Recorder,
     stop: Stop,
     session: Option<(Client, Events)>,
+    /// The history process of the first session.
+    first_process: Option<u32>,
     /// The requests submitted to the current or most recent session.
     application: Application,
     time_limit: TimeLimit<R>,
@@ -127,6 +129,7 @@ impl<R: Runtime> Actor<R> {
             recorder: task.recorder,
             stop: task.stop,
             session: None,
+            first_process: None,
             application: Application::default(),
             serial: 0,
             ops: 0,
@@ -252,6 +255,7 @@ impl<R: Runtime> Actor<R> {
         self.application = Application::new(config.timeout_ms);
         let tap = self.recorder.session_recorder(servers);
         let tap = tap.for_application(self.application.clone());
+        tap.join_client(&mut self.first_process);
         self.stats.sessions += 1;
         self.session = Some(Client::open(&self.rt, config, tap));
     }

@@ -293,6 +293,15 @@ impl SessionRecorder {
         self
     }
 
+    /// Records that this process belongs to the same client as `first`, or makes it the first.
+    pub(crate) fn join_client(&self, first: &mut Option<u32>) {
+        let first = *first.get_or_insert(self.process);
+        if first != self.process {
+            let header = &mut self.recorder.lock().history.header;
+            header.same_client.push((self.process, first));
+        }
+    }
+
     fn write(&self, body: Body) {
         let server = self.servers[self.server];
         let mut recording = self.recorder.lock();

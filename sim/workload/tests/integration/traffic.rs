@@ -206,6 +206,9 @@ async fn sessions_are_closed_and_abandoned() {
         .iter()
         .filter(|r| matches!(&r.body, Body::Invoke { op: Op::Close, .. }));
     assert!(closes.count() > 3);
+    let processes = history.records.iter().map(|r| r.process).max().unwrap();
+    let clients = processes as usize - history.header.same_client.len();
+    assert!(clients <= spec(WorkloadKind::Sessions).clients as usize);
 }
 
 #[tokio::test]

@@ -1,0 +1,203 @@
+//! Assigns servers and clients to the rows of the diagram.
+//!
+//! A client appears in a run as a machine and as one or more history processes, because it gets a
+//! new process number when it restarts or opens a session. They share a row. A machine has several
+//! rows only if its processes are concurrent.
+
+use super::{Interval, is_drawn};
+use crate::lanes::{ClientLane, Lanes, ServerLane};
+use crate::read::Run;
+use crate::timeline::{Actor, us};
+use serde::Serialize;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The servers, then the clients that the verdict cites, then the other clients.
+#[derive(Serialize)]
+#[serde(transparent)]
+pub struct Rows {
+    rows: Vec<Row>,
+    #[serde(skip)]
+    indices: BTreeMap<Actor, usize>,
+}
+
+#[derive(Default, Serialize)]
+struct Row {
+    name: String,
+    /// The states of a server, with their colours.
+    spans: Vec<(&'static str, Interval)>,
+    pauses: Vec<(f64, f64)>,
+    /// The start, end and colour of each operation of a client.
+    operations: Vec<(f64, f64, &'static str)>,
+    #[serde(skip)]
+    actors: Vec<Actor>,
+}
+
+/// The successive processes of one client.
+struct Client<'a> {
+    owner: Actor,
+    processes: Vec<&'a ClientLane>,
+}
+
+impl Rows {
+    pub fn of(run: &Run, lanes: &Lanes) -> Rows {
+        let cited = lanes.entries.iter().filter(|entry| entry.evidence);
+        let cited: BTreeSet<Actor> = cited.map(|entry| entry.who).collect();
+        let mut clients: Vec<Row> = clients(run, lanes)
+            .iter()
+            .map(|client| Row::of_client(client, &cited))
+            .collect();
+        // A machine may have events but no operations.
+        let drawn = lanes.entries.iter().filter(|entry| is_drawn(entry));
+        let actors: BTreeSet<Actor> = drawn.map(|entry| entry.who).collect();
+        for actor in actors {
+            let has_row = clients.iter().any(|row| row.actors.contains(&actor));
+            if !has_row && !matches!(actor, Actor::Server(_)) {
+                clients.push(Row::new(actor));
+            }
+        }
+        clients.sort_by_key(|row| {
+            let is_cited = row.actors.iter().any(|actor| cited.contains(actor));
+            (!is_cited, row.actors[0])
+        });
+        let servers = (lanes.servers.iter()).map(|lane| Row::of_server(lane, lanes.epoch_noun));
+        let rows: Vec<Row> = servers.chain(clients).collect();
+        let mut indices = BTreeMap::new();
+        for (index, row) in rows.iter().enumerate() {
+            for actor in &row.actors {
+                indices.entry(*actor).or_insert(index);
+            }
+        }
+        Rows { rows, indices }
+    }
+
+    /// Returns the index of an actor's row. A server that is not in the scenario has none.
+    pub fn find(&self, actor: Actor) -> Option<usize> {
+        self.indices.get(&actor).copied()
+    }
+}
+
+fn clients<'a>(run: &Run, lanes: &'a Lanes) -> Vec<Client<'a>> {
+    let mut processes: Vec<&ClientLane> = lanes.clients.iter().collect();
+    processes.sort_by_key(|process| process.records.start);
+    let mut clients: Vec<Client<'a>> = Vec::new();
+    for process in processes {
+        let owner = run.history[process.records.start].owner;
+        let owner = owner.unwrap_or(Actor::Client(process.process));
+        let has_ended = |last: &&ClientLane| last.records.end <= process.records.start;
+        let predecessor = clients.iter_mut().find(|client| {
+            let may_have_threads = matches!(owner, Actor::Machine(_));
+            client.owner == owner
+                && (!may_have_threads || client.processes.last().is_some_and(has_ended))
+        });
+        match predecessor {
+            Some(client) => client.processes.push(process),
+            None => clients.push(Client {
+                owner,
+                processes: vec![process],
+            }),
+        }
+    }
+    clients
+}
+
+impl Row {
+    fn new(actor: Actor) -> Row {
+        Row {
+            name: actor.to_string(),
+            actors: vec![actor],
+            ..Row::default()
+        }
+    }
+
+    fn of_server(lane: &ServerLane, epoch_noun: &str) -> Row {
+        let spans = lane.spans.iter().map(|span| {
+            let state = span.state.name();
+            let text = match span.epoch {
+                Some(epoch) => format!("{state}, {epoch_noun} {epoch}"),
+                None => state.into(),
+            };
+            (state, Interval::new(span.from, span.until, text))
+        });
+        let pauses = (lane.pauses.iter()).map(|(from, until)| (us(*from), us(*until)));
+        Row {
+            spans: spans.collect(),
+            pauses: pauses.collect(),
+            ..Row::new(Actor::Server(lane.id))
+        }
+    }
+
+    fn of_client(client: &Client<'_>, cited: &BTreeSet<Actor>) -> Row {
+        const NAMED_MAX: usize = 2;
+        let numbers = client.processes.iter().map(|lane| lane.process);
+        let mut named: Vec<u32> = numbers.clone().collect();
+        named.sort_by_key(|process| !cited.contains(&Actor::Client(*process)));
+        let mut names: Vec<String> = named.iter().take(NAMED_MAX).map(u32::to_string).collect();
+        if named.len() > NAMED_MAX {
+            names.push("…".into());
+        }
+        let prefix = match client.owner {
+            Actor::Machine(_) => format!("{}: ", client.owner),
+            Actor::Client(_) | Actor::Server(_) => String::new(),
+        };
+        let operations = (client.processes.iter())
+            .flat_map(|lane| &lane.operations)
+            .map(|op| (us(op.from), us(op.until), op.completion.name()));
+        let actors = [client.owner].into_iter().chain(numbers.map(Actor::Client));
+        Row {
+            name: format!("{prefix}process {}", names.join(", ")),
+            operations: operations.collect(),
+            actors: actors.collect(),
+            ..Row::default()
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::system::{ClientRecord, RecordKind};
+    use crate::testing::Directory;
+
+    const C1: Option<Actor> = Some(Actor::Machine(1));
+    const C2: Option<Actor> = Some(Actor::Machine(2));
+
+    /// Returns the rows of a history, given the process and the owner of each record.
+    fn rows(records: &[(u32, Option<Actor>)]) -> Rows {
+        let mut run = Directory::new().read().unwrap();
+        let record = |&(process, owner)| ClientRecord {
+            process,
+            owner,
+            time: 1,
+            server: None,
+            kind: RecordKind::Other,
+            text: String::new(),
+        };
+        run.history = records.iter().map(record).collect();
+        Rows::of(&run, &Lanes::of(&run))
+    }
+
+    fn client_names(rows: &Rows) -> Vec<&str> {
+        rows.rows[3..].iter().map(|row| &*row.name).collect()
+    }
+
+    #[test]
+    fn client_keeps_its_row_when_its_process_number_changes() {
+        let first = Some(Actor::Client(3));
+        let sessions = rows(&[(3, None), (2, first), (3, None), (1, first)]);
+        assert_eq!(client_names(&sessions), ["process 1, 3, …"]);
+        let rows = rows(&[(0, C2), (1, C1), (2, C2)]);
+        assert_eq!(client_names(&rows), ["c1: process 1", "c2: process 0, 2"]);
+        for actor in [Actor::Machine(2), Actor::Client(0), Actor::Client(2)] {
+            assert_eq!(rows.find(actor), Some(4));
+        }
+    }
+
+    #[test]
+    fn concurrent_or_unrelated_processes_have_their_own_rows() {
+        let threads = rows(&[(1, C1), (2, C1), (1, C1)]);
+        assert_eq!(client_names(&threads), ["c1: process 1", "c1: process 2"]);
+        // The verdict cites process 1.
+        let unrelated = rows(&[(0, None), (1, None)]);
+        assert_eq!(client_names(&unrelated), ["process 1", "process 0"]);
+    }
+}

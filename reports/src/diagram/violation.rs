@@ -1,0 +1,268 @@
+//! What the diagram shows of a verdict: a mark for each cited operation or event, the links between
+//! the marks, and the time range in which the page opens.
+
+use super::rows::Rows;
+use super::{Interval, is_fault, truncate};
+use crate::lanes::{Lanes, Operation};
+use crate::read::Run;
+use crate::rundir::{Citation, Source, seconds};
+use crate::timeline::{cited_actor, us};
+use serde::{Serialize, Serializer};
+use std::collections::BTreeMap;
+
+#[derive(Default, Serialize)]
+pub struct Violation {
+    marks: Vec<Mark>,
+    links: Vec<Link>,
+    /// For a liveness failure, the time without progress.
+    stall: Option<Interval>,
+    window: (f64, f64),
+    /// Keyed by the index of the evidence.
+    #[serde(skip)]
+    pub badges: BTreeMap<usize, Badge>,
+}
+
+/// The number that identifies a citation both in the verdict and in the diagram.
+pub struct Badge {
+    pub number: usize,
+    /// The index of the citation's mark.
+    pub mark: usize,
+}
+
+#[derive(Serialize)]
+struct Mark {
+    #[serde(flatten)]
+    place: Place,
+    lines: Vec<Line>,
+}
+
+/// An operation, or an instant on a row.
+#[derive(Clone, Copy, PartialEq, Serialize)]
+struct Place {
+    lane: usize,
+    #[serde(serialize_with = "as_us")]
+    from: u64,
+    #[serde(serialize_with = "as_us")]
+    until: u64,
+    #[serde(skip)]
+    operation: Option<Operation>,
+}
+
+/// A line of a mark's label. A line without a number is context that the verdict does not cite.
+#[derive(Serialize)]
+struct Line {
+    number: Option<usize>,
+    text: String,
+}
+
+/// Joins two marks, given by their indices.
+#[derive(Serialize)]
+struct Link {
+    from: usize,
+    to: usize,
+    text: String,
+    is_directed: bool,
+}
+
+impl Violation {
+    pub(super) fn of(run: &Run, lanes: &Lanes, rows: &Rows) -> Violation {
+        let mut violation = Violation::default();
+        let mut cycle = Vec::new();
+        for (index, evidence) in run.outcome.evidence().iter().enumerate() {
+            if let Some(place) = evidence.cites.and_then(|it| Place::of(it, lanes, rows)) {
+                let badge = violation.cite(place, &evidence.text);
+                cycle.extend(evidence.dependency.as_deref().map(|it| (badge.mark, it)));
+                violation.badges.insert(index, badge);
+            }
+        }
+        if cycle.is_empty() {
+            violation.add_requests(run);
+            violation.links = link_by_time(&violation.marks);
+        } else {
+            violation.links = link_cycle(&cycle);
+        }
+        violation.stall = run
+            .outcome
+            .stall_ns()
+            .map(|from| Interval::new(from, lanes.end, format!("stalled since {}", seconds(from))));
+        violation.window = violation.choose_window(lanes);
+        violation
+    }
+
+    /// Adds a line to the mark at `place`.
+    fn cite(&mut self, place: Place, text: &str) -> Badge {
+        let existing = self.marks.iter().position(|mark| mark.place == place);
+        let mark = existing.unwrap_or_else(|| {
+            let lines = Vec::new();
+            self.marks.push(Mark { place, lines });
+            self.marks.len() - 1
+        });
+        let number = self.badges.len() + 1;
+        self.marks[mark].lines.push(Line {
+            number: Some(number),
+            text: truncate(text),
+        });
+        Badge { number, mark }
+    }
+
+    /// Shows the request above each cited response, which may not say what was requested.
+    fn add_requests(&mut self, run: &Run) {
+        for mark in &mut self.marks {
+            let Some(operation) = mark.place.operation else {
+                continue;
+            };
+            let text = truncate(&run.history[operation.invoke].text);
+            if mark.lines.iter().all(|line| line.text != text) {
+                mark.lines.insert(0, Line { number: None, text });
+            }
+        }
+    }
+
+    /// Returns a time range that contains all marks and the stall.
+    fn choose_window(&self, lanes: &Lanes) -> (f64, f64) {
+        let mut times: Vec<f64> = (self.marks.iter())
+            .flat_map(|mark| [us(mark.place.from), us(mark.place.until)])
+            .chain(self.stall.iter().flat_map(|it| [it.from, it.until]))
+            .collect();
+        // A single event, such as a crash, needs context: the events since the last fault.
+        if self.links.is_empty() && self.stall.is_none() {
+            let timeline = || lanes.timeline.iter().map(|index| &lanes.entries[*index]);
+            let context = [
+                timeline().rfind(|entry| is_fault(entry)),
+                timeline().nth(lanes.timeline.len() / 2),
+                timeline().next_back(),
+            ];
+            times.extend(context.into_iter().flatten().map(|entry| us(entry.time)));
+        }
+        times.sort_by(f64::total_cmp);
+        match times[..] {
+            [from, .., until] if from < until => {
+                let margin = (until - from) / 8.0 + 10.0;
+                (from - margin, until + margin)
+            }
+            _ => (0.0, us(lanes.end) * 1.05),
+        }
+    }
+}
+
+impl Place {
+    fn of(Citation { time, source }: Citation, lanes: &Lanes, rows: &Rows) -> Option<Place> {
+        let operation = match source {
+            Source::Client { record, .. } => record.and_then(|record| {
+                let mut all = lanes.clients.iter().flat_map(|lane| &lane.operations);
+                all.find(|op| op.invoke == record || op.end == Some(record))
+            }),
+            Source::Server { .. } | Source::Machine { .. } | Source::Stall => None,
+        };
+        let completed = operation.filter(|op| op.end.is_some());
+        let (from, until) = completed.map_or((time, time), |op| (op.from, op.until));
+        Some(Place {
+            lane: rows.find(cited_actor(source)?)?,
+            from,
+            until,
+            operation: operation.copied(),
+        })
+    }
+}
+
+/// Links each mark to the next, and the last to the first, with the name of its dependency.
+fn link_cycle(cycle: &[(usize, &str)]) -> Vec<Link> {
+    let pairs = cycle.iter().zip(cycle.iter().cycle().skip(1));
+    let links = pairs.map(|(&(from, dependency), &(to, _))| Link {
+        from,
+        to,
+        text: dependency.into(),
+        is_directed: true,
+    });
+    links.collect()
+}
+
+/// Links each mark to the next in time. Simultaneous events are already aligned and get no link.
+fn link_by_time(marks: &[Mark]) -> Vec<Link> {
+    let mut order: Vec<usize> = (0..marks.len()).collect();
+    order.sort_by_key(|index| marks[*index].place.from);
+    let links = order.windows(2).filter_map(|pair| {
+        let (first, second) = (marks[pair[0]].place, marks[pair[1]].place);
+        let gap = second.from.checked_sub(first.until);
+        let text = match gap {
+            None => "concurrent".into(),
+            Some(0) if first.from == second.until => return None,
+            Some(ns @ ..1_000_000_000) => format!("{:.3} ms later", us(ns) / 1000.0),
+            Some(ns) => format!("{} later", seconds(ns)),
+        };
+        Some(Link {
+            from: pair[0],
+            to: pair[1],
+            text,
+            is_directed: gap.is_some(),
+        })
+    });
+    links.collect()
+}
+
+fn as_us<S: Serializer>(ns: &u64, to: S) -> Result<S::Ok, S::Error> {
+    to.serialize_f64(us(*ns))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::rundir::{Evidence, Verdict};
+    use crate::testing::Directory;
+
+    fn violation(evidence: Vec<Evidence>) -> Violation {
+        let mut run = Directory::new().read().unwrap();
+        run.outcome.verdict = Verdict::invalid("property", evidence);
+        let lanes = Lanes::of(&run);
+        Violation::of(&run, &lanes, &Rows::of(&run, &lanes))
+    }
+
+    fn record(index: usize) -> Evidence {
+        Evidence::record(index, &Directory::new().read().unwrap().history[index])
+    }
+
+    fn links(violation: &Violation) -> Vec<(usize, usize, &str)> {
+        let links = violation.links.iter();
+        links.map(|it| (it.from, it.to, &*it.text)).collect()
+    }
+
+    #[test]
+    fn cited_operations_are_labelled_joined_and_in_view() {
+        let shown = violation(vec!["why".into(), record(4), record(1), record(2)]);
+        let numbers: Vec<Vec<_>> = (shown.marks.iter())
+            .map(|mark| mark.lines.iter().map(|line| line.number).collect())
+            .collect();
+        assert_eq!(numbers, [[None, Some(1)], [Some(2), Some(3)]]);
+        assert_eq!(shown.marks[0].lines[0].text, "sends exists /b");
+        assert_eq!(links(&shown), [(1, 0, "100.000 ms later")]);
+        assert!((0.9e6..1.0e6).contains(&shown.window.0));
+        assert!((1.3e6..1.4e6).contains(&shown.window.1));
+    }
+
+    #[test]
+    fn cycle_follows_the_dependencies_and_is_closed() {
+        let cycle = [(6, "rw"), (2, "ww"), (4, "wr")].map(|(index, name)| Evidence {
+            dependency: Some(name.into()),
+            ..record(index)
+        });
+        let expected = [(0, 1, "rw"), (1, 2, "ww"), (2, 0, "wr")];
+        assert_eq!(links(&violation(cycle.into())), expected);
+    }
+
+    #[test]
+    fn crash_is_shown_with_the_last_fault() {
+        let crash = |host| Evidence::at(3_500_000_000, Source::of_host(host).unwrap(), "aborts");
+        let shown = violation(vec![crash("s2"), crash("s9")]);
+        let rows: Vec<usize> = shown.marks.iter().map(|mark| mark.place.lane).collect();
+        assert_eq!(rows, [1]);
+        assert!(shown.window.0 < 2.0e6 && shown.window.1 > 3.5e6);
+    }
+
+    #[test]
+    fn stall_lasts_until_the_end_of_the_run() {
+        let shown = violation(vec![Evidence::stall(3_000_000_000)]);
+        let stall = shown.stall.unwrap();
+        assert_eq!((stall.from, stall.until), (3.0e6, 4.0e6));
+        assert!((2.5e6..3.0e6).contains(&shown.window.0));
+    }
+}
