@@ -169,7 +169,7 @@ impl FaultInjector for Injector {
         let written_permille = (random % 2000).saturating_sub(1000);
         self.servers.get(server).disk_faults().fails_next_write = Some(written_permille);
         let partly = if written_permille > 0 {
-            " after a partial write"
+            ", possibly after a partial write"
         } else {
             ""
         };

@@ -2,7 +2,7 @@
 //! needs from the rest of the run.
 
 use crate::crash_points::{CrashPoints, Kill};
-use crate::fs::{Disk, DiskModel, FileSystem, Inode, InodeId, Time};
+use crate::fs::{Disk, DiskModel, FileSystem, Inode, InodeId, SECTOR_BYTES, Time};
 use crate::image::Image;
 use crate::inputs::Inputs;
 use crate::kernel::{Event, Kernel, Segments, SyscallFilter, TimeWait, Unimplemented};
@@ -85,13 +85,17 @@ impl DiskFaults {
         left.transpose().map(|left| self.spare_bytes = left)
     }
 
-    fn admit_write(&mut self, len: u64, existing: u64) -> Result<u64, Errno> {
+    fn admit_write(&mut self, offset: u64, len: u64, existing: u64) -> Result<u64, Errno> {
         let mut len = len.min(existing.saturating_add(self.spare_bytes.unwrap_or(u64::MAX)));
         if len == 0 {
             return Err(Errno::ENOSPC);
         }
         if let Some(permille) = self.fails_next_write.take() {
             len = len * permille / 1000;
+            // Linux never overwrites a part of a sector, and logs in preallocated files rely on that.
+            if len < existing {
+                len = len.saturating_sub((offset + len) % SECTOR_BYTES);
+            }
             if len == 0 {
                 return Err(Errno::EIO);
             }
@@ -276,8 +280,8 @@ impl Machine {
     }
 
     /// Returns how many bytes of a write the disk accepts. The first `existing` bytes need no space.
-    pub fn admit_write(&self, len: u64, existing: u64) -> Result<u64, Errno> {
-        let admitted = self.disk_faults().admit_write(len, existing);
+    pub fn admit_write(&self, offset: u64, len: u64, existing: u64) -> Result<u64, Errno> {
+        let admitted = self.disk_faults().admit_write(offset, len, existing);
         (self.has_seen_disk_fault).update(|seen| seen || admitted != Ok(len));
         admitted
     }
@@ -462,5 +466,24 @@ impl Machine {
 
     pub fn record_input(&self, path: &Path) {
         self.shared.inputs.borrow_mut().record(path);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn failing_overwrite_ends_at_a_sector_boundary() {
+        let half = |offset, existing| {
+            DiskFaults {
+                fails_next_write: Some(500),
+                ..DiskFaults::default()
+            }
+            .admit_write(offset, 100, existing)
+        };
+        assert_eq!(half(500, 4096), Ok(12));
+        assert_eq!(half(600, 4096), Err(Errno::EIO));
+        assert_eq!(half(600, 0), Ok(50));
     }
 }

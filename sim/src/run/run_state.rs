@@ -444,11 +444,7 @@ impl RunState {
                 format!("last proposed zxid {proposed}, last committed zxid {delivered}").into(),
             );
         }
-        lines.extend(
-            self.describe_configurations()
-                .into_iter()
-                .map(Evidence::from),
-        );
+        lines.extend(self.describe_configurations().map(Evidence::from));
         lines
     }
 

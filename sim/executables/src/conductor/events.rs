@@ -74,12 +74,9 @@ impl Conductor<'_> {
                     ..
                 },
                 _,
-            ) if member.pending_setup().is_some() && self.nemesis.counts().is_empty() => Err(self
-                .failure(
-                    member,
-                    SETUP_FAILED,
-                    &format!("the set-up command {status}"),
-                )),
+            ) if member.pending_setup().is_some() && self.nemesis.counts().is_empty() => {
+                Err(self.failure(member, SETUP_FAILED, format!("the set-up command {status}")))
+            }
             (
                 Event::Exited {
                     process,

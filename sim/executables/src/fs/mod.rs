@@ -13,6 +13,7 @@ mod tests;
 
 pub use contents::Contents;
 pub use disk::{Disk, DiskModel};
+pub use sectors::SECTOR_BYTES;
 
 use disk::{Edit, Stamp};
 use nix::errno::Errno;

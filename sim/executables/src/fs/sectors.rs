@@ -5,7 +5,7 @@ use std::ops::Range;
 use std::rc::Rc;
 
 /// The unit that a disk writes atomically.
-pub(super) const SECTOR_BYTES: u64 = 512;
+pub const SECTOR_BYTES: u64 = 512;
 
 /// A sequence of bytes. Missing sectors read as zeros, and clones share unchanged sectors.
 #[derive(Clone, Default)]

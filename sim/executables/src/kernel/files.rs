@@ -137,7 +137,7 @@ impl Task {
         check_alignment(file, from, at)?;
         let len = match inode.volume() {
             Volume::Disk => {
-                machine.admit_write(from.len(), allocated_len(inode).saturating_sub(at))?
+                machine.admit_write(at, from.len(), allocated_len(inode).saturating_sub(at))?
             }
             Volume::Host | Volume::Memory => from.len(),
         };
