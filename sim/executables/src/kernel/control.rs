@@ -1,15 +1,16 @@
 //! The control messages of `sendmsg` and `recvmsg`.
 
+use super::abi::{self, Cmsghdr, In6Pktinfo, InPktinfo, TimeValue, Timespec, Timeval};
 use super::messages::Envelope;
 use super::socket::{Address, Socket};
-use super::task::{Task, bytes_of, integer, pair};
-use super::time::{TIMESPEC, TIMEVAL, fields};
+use super::task::Task;
 use super::{Result, fail, unsupported};
 use libc::*;
 use nix::errno::Errno;
+use std::mem::offset_of;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddrV4};
 
-const HEADER_BYTES: usize = 16;
+const HEADER_BYTES: usize = size_of::<Cmsghdr>();
 
 /// The fields of a datagram's IP header that the sender sets with control messages.
 #[derive(Clone, Copy, Default)]
@@ -40,8 +41,7 @@ impl Control {
         let len = (HEADER_BYTES + data.len()).min(self.capacity - self.bytes.len());
         self.is_truncated |= len < HEADER_BYTES + data.len();
         if len >= HEADER_BYTES {
-            self.bytes
-                .extend(bytes_of(&[len as u64, pair(level as u32, kind as u32)]));
+            self.bytes.extend(abi::encode(Cmsghdr { len, level, kind }));
             self.bytes.extend(&data[..len - HEADER_BYTES]);
             let padded = self.bytes.len().next_multiple_of(8);
             self.bytes.resize(padded.min(self.capacity), 0);
@@ -52,24 +52,26 @@ impl Control {
 impl Task {
     pub(super) fn parse_control(&self, mut control: &[u8]) -> Result<Envelope> {
         let mut envelope = Envelope::default();
-        while control.len() >= HEADER_BYTES {
-            let len = integer(control) as usize;
-            let [level, kind] = [8, 12].map(|at| integer(&control[at..]) as i32);
+        while let Some(Cmsghdr { len, level, kind }) = abi::decode(control) {
             let data = control.get(HEADER_BYTES..len).ok_or(Errno::EINVAL)?;
-            let byte = u8::try_from(integer(data)).or(fail(Errno::EINVAL));
+            let byte = u8::try_from(abi::decode_padded::<u32>(data)).or(fail(Errno::EINVAL));
             let overrides = &mut envelope.overrides;
             match (level, kind, data) {
                 (SOL_SOCKET, SCM_RIGHTS, _) => {
-                    for fd in data.chunks_exact(4) {
-                        envelope.files.push(self.file(integer(fd) as i32)?);
+                    for fd in abi::decode_array(data) {
+                        envelope.files.push(self.file(fd)?);
                     }
                 }
-                (IPPROTO_IP, IP_PKTINFO, &[_, _, _, _, a, b, c, d, _, _, _, _]) => {
-                    overrides.source = self.check_source([a, b, c, d].into(), &data[..4])?;
+                (IPPROTO_IP, IP_PKTINFO, _) if data.len() == size_of::<InPktinfo>() => {
+                    let info: InPktinfo = abi::decode_padded(data);
+                    overrides.source = self.check_source(info.local.into(), info.interface)?;
                 }
                 (IPPROTO_IPV6, IPV6_PKTINFO, _) => {
-                    let (ip, interface) = data.split_first_chunk::<16>().ok_or(Errno::EINVAL)?;
-                    let ip = Ipv6Addr::from(*ip).to_ipv4_mapped().ok_or(Errno::EINVAL)?;
+                    if data.len() < offset_of!(In6Pktinfo, interface) {
+                        return fail(Errno::EINVAL);
+                    }
+                    let In6Pktinfo { ip, interface } = abi::decode_padded(data);
+                    let ip = Ipv6Addr::from(ip).to_ipv4_mapped().ok_or(Errno::EINVAL)?;
                     overrides.source = self.check_source(ip, interface)?;
                 }
                 (IPPROTO_IP, IP_TTL, [1..=255, _, _, _]) => overrides.ttl = Some(byte?),
@@ -88,8 +90,7 @@ impl Task {
         Ok(envelope)
     }
 
-    fn check_source(&self, ip: Ipv4Addr, interface: &[u8]) -> Result<Option<Ipv4Addr>> {
-        let index = integer(interface) as u32;
+    fn check_source(&self, ip: Ipv4Addr, index: u32) -> Result<Option<Ipv4Addr>> {
         if !self.kernel.is_local(ip) {
             return fail(Errno::ENETUNREACH);
         }
@@ -130,14 +131,21 @@ impl Task {
         };
         let ([loopback, ethernet], ip) = (self.kernel.interfaces(), to.ip());
         let interface = if ip.is_loopback() { loopback } else { ethernet };
-        let index = interface.index.to_le_bytes();
-        let time = |unit| bytes_of(&fields(wall_ns, unit));
-        let ipv4_info = [index, ip.octets(), ip.octets()].concat();
-        let ipv6_info = [&ip.to_ipv6_mapped().octets()[..], &index].concat();
-        let (ttl, to) = (vec![ttl, 0, 0, 0], Address::Inet(to).encode());
+        let timeval = abi::encode(Timeval::from_ns(wall_ns));
+        let timespec = abi::encode(Timespec::from_ns(wall_ns));
+        let ipv4_info = abi::encode(InPktinfo {
+            interface: interface.index,
+            local: ip.octets(),
+            destination: ip.octets(),
+        });
+        let ipv6_info = abi::encode(In6Pktinfo {
+            ip: ip.to_ipv6_mapped().octets(),
+            interface: interface.index,
+        });
+        let (ttl, to) = (abi::encode(u32::from(ttl)), Address::Inet(to).encode());
         for (level, option, kind, data) in [
-            (SOL_SOCKET, SO_TIMESTAMP, SCM_TIMESTAMP, time(TIMEVAL)),
-            (SOL_SOCKET, SO_TIMESTAMPNS, SCM_TIMESTAMPNS, time(TIMESPEC)),
+            (SOL_SOCKET, SO_TIMESTAMP, SCM_TIMESTAMP, timeval),
+            (SOL_SOCKET, SO_TIMESTAMPNS, SCM_TIMESTAMPNS, timespec),
             (IPPROTO_IPV6, IPV6_RECVPKTINFO, IPV6_PKTINFO, ipv6_info),
             (IPPROTO_IP, IP_PKTINFO, IP_PKTINFO, ipv4_info),
             (IPPROTO_IP, IP_RECVTTL, IP_TTL, ttl),

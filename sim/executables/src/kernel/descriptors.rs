@@ -1,5 +1,6 @@
 //! Descriptors, and the calls that apply to every kind of open file.
 
+use super::abi::{self, FileOwner, Iovec};
 use super::edges::Edges;
 use super::files::{NodeFile, check_alignment};
 use super::messages::Envelope;
@@ -7,7 +8,7 @@ use super::pipe::PipeEnd;
 use super::poll::Epoll;
 use super::sigio::Owner;
 use super::socket::Socket;
-use super::task::{TRANSFER_BYTES_MAX, Task, Wait, integer, pair};
+use super::task::{TRANSFER_BYTES_MAX, Task, Wait};
 use super::time::{Alarm, Deadline};
 use super::{Event, Failure, Kernel, Result, check_flags, fail, unimplemented, unsupported};
 use libc::*;
@@ -72,8 +73,8 @@ pub(super) struct Output {
 
 /// The memory that a call reads into or writes from.
 pub(super) enum Buffers {
-    /// Ranges of the process's memory, as pairs of address and length.
-    Process(Vec<[u64; 2]>),
+    /// Ranges of the process's memory.
+    Process(Vec<Iovec>),
     /// Data that the kernel has read, for `sendfile`.
     Kernel(Vec<u8>),
 }
@@ -163,14 +164,14 @@ impl Output {
 
 impl Buffers {
     pub(super) fn one(address: u64, len: u64) -> Buffers {
-        Buffers::Process(vec![[address, len]])
+        Buffers::Process(vec![Iovec { address, len }])
     }
 
     pub(super) fn len(&self) -> u64 {
         let len = match self {
             Buffers::Process(parts) => parts
                 .iter()
-                .fold(0, |sum, [_, len]| len.saturating_add(sum)),
+                .fold(0, |sum, part| part.len.saturating_add(sum)),
             Buffers::Kernel(data) => data.len() as u64,
         };
         len.min(TRANSFER_BYTES_MAX)
@@ -179,12 +180,15 @@ impl Buffers {
 
 /// Treats `parts` as one buffer, and returns the memory ranges of up to `len` bytes at offset
 /// `skip`.
-fn window(parts: &[[u64; 2]], mut skip: u64, mut len: u64) -> impl Iterator<Item = [u64; 2]> {
-    parts.iter().filter_map(move |[address, size]| {
-        let skipped = skip.min(*size);
-        let taken = len.min(size - skipped);
+fn window(parts: &[Iovec], mut skip: u64, mut len: u64) -> impl Iterator<Item = Iovec> {
+    parts.iter().filter_map(move |part| {
+        let skipped = skip.min(part.len);
+        let taken = len.min(part.len - skipped);
         (skip, len) = (skip - skipped, len - taken);
-        (taken > 0).then_some([address.wrapping_add(skipped), taken])
+        (taken > 0).then_some(Iovec {
+            address: part.address.wrapping_add(skipped),
+            len: taken,
+        })
     })
 }
 
@@ -194,11 +198,7 @@ impl Task {
         if count > UIO_MAXIOV as u64 {
             return fail(Errno::EINVAL);
         }
-        let bytes = self.read_bytes(address, 16 * count)?;
-        let parts = bytes
-            .chunks(16)
-            .map(|part| [integer(part), integer(&part[8..])]);
-        Ok(Buffers::Process(parts.collect()))
+        self.read_array(address, count).map(Buffers::Process)
     }
 
     /// Returns up to `len` bytes that the process writes, starting at `skip`. They become part of
@@ -210,7 +210,7 @@ impl Task {
             Buffers::Process(parts) => parts,
         };
         let mut data = Vec::new();
-        for [address, len] in window(parts, skip, len) {
+        for Iovec { address, len } in window(parts, skip, len) {
             let part = self.read_bytes(address, len)?;
             self.decode_buffer(address, &part);
             data.extend(part);
@@ -225,7 +225,7 @@ impl Task {
             unreachable!("a kernel buffer is never the destination of a read");
         };
         let mut done = 0;
-        for [address, len] in window(parts, skip, data.len() as u64) {
+        for Iovec { address, len } in window(parts, skip, data.len() as u64) {
             let part = &data[done as usize..][..len as usize];
             self.write_bytes(address, part)?;
             self.decode_buffer(address, part);
@@ -254,7 +254,7 @@ impl Task {
                 .zip(first..)
                 .take_while(|(used, fd)| used == fd)
                 .count() as i32;
-        if fd as u64 >= self.limit(RLIMIT_NOFILE)[0] {
+        if fd as u64 >= self.limit(RLIMIT_NOFILE).soft {
             return fail(Errno::EMFILE);
         }
         Ok(fd)
@@ -312,7 +312,7 @@ impl Task {
     pub(super) fn sys_dup3(&self, old: i32, new: i32, flags: i32) -> Result {
         check_flags(flags, O_CLOEXEC)?;
         let file = self.file(old)?;
-        if new < 0 || new as u64 >= self.limit(RLIMIT_NOFILE)[0] {
+        if new < 0 || new as u64 >= self.limit(RLIMIT_NOFILE).soft {
             return fail(Errno::EBADF);
         }
         if old == new {
@@ -331,7 +331,7 @@ impl Task {
     pub(super) async fn sys_fcntl(&self, fd: i32, command: i32, argument: u64) -> Result {
         let (file, value) = (self.file(fd)?, argument as i32);
         match (command, &file.object) {
-            (F_DUPFD | F_DUPFD_CLOEXEC, _) if value as u64 >= self.limit(RLIMIT_NOFILE)[0] => {
+            (F_DUPFD | F_DUPFD_CLOEXEC, _) if value as u64 >= self.limit(RLIMIT_NOFILE).soft => {
                 fail(Errno::EINVAL)
             }
             (F_DUPFD, _) => self.add_file(file.clone(), value, 0),
@@ -344,7 +344,8 @@ impl Task {
             (F_GETOWN_EX, _) => {
                 let id = file.owner.id.get();
                 let kind = if id < 0 { F_OWNER_PGRP } else { F_OWNER_PID };
-                self.write_words(argument, &[pair(kind, id.unsigned_abs())])
+                let id = id.wrapping_abs();
+                self.write(argument, FileOwner { kind, id })
             }
             (F_SETFL, _) => {
                 file.flags
@@ -365,12 +366,15 @@ impl Task {
                 Ok(end.pipe.capacity())
             }
             (F_GETPIPE_SZ | F_SETPIPE_SZ, _) => fail(Errno::EBADF),
-            (F_SETOWN_EX, _) => match (
-                self.read_u32(argument)?,
-                self.read_u32(argument + 4)? as i32,
-            ) {
-                (F_OWNER_PID, id) => self.set_owner(&file, id),
-                (F_OWNER_PGRP, id) => self.set_owner(&file, id.wrapping_neg()),
+            (F_SETOWN_EX, _) => match self.read(argument)? {
+                FileOwner {
+                    kind: F_OWNER_PID,
+                    id,
+                } => self.set_owner(&file, id),
+                FileOwner {
+                    kind: F_OWNER_PGRP,
+                    id,
+                } => self.set_owner(&file, id.wrapping_neg()),
                 _ => self.reject("fcntl(F_SETOWN_EX) for a thread", Errno::EINVAL),
             },
             (F_GETSIG, _) => Ok(0),
@@ -384,9 +388,9 @@ impl Task {
         match (request.into(), &file.object) {
             (FIOCLEX, _) => self.set_close_on_exec(fd, true),
             (FIONCLEX, _) => self.set_close_on_exec(fd, false),
-            (FIOASYNC, _) => self.set_signal_driven(&file, self.read_u32(argument)? != 0),
+            (FIOASYNC, _) => self.set_signal_driven(&file, self.read::<u32>(argument)? != 0),
             (FIONBIO, _) => {
-                let flag = if self.read_u32(argument)? != 0 {
+                let flag = if self.read::<u32>(argument)? != 0 {
                     O_NONBLOCK
                 } else {
                     0
@@ -394,8 +398,8 @@ impl Task {
                 file.flags.update(|flags| flags & !O_NONBLOCK | flag);
                 Ok(0)
             }
-            (FIONREAD, Object::Pipe(end)) => self.write_u32(argument, end.pipe.len() as u32),
-            (FIONREAD, Object::Node(node)) => self.write_u32(
+            (FIONREAD, Object::Pipe(end)) => self.write(argument, end.pipe.len() as u32),
+            (FIONREAD, Object::Node(node)) => self.write::<u32>(
                 argument,
                 node.inode.size().saturating_sub(node.position.get()) as u32,
             ),
@@ -482,7 +486,7 @@ impl Task {
                 Ok(written)
             }
             Object::Counter(counter) if from.len() >= 8 => {
-                let amount = integer(&self.gather(from, 0, 8)?);
+                let amount: u64 = abi::decode_padded(&self.gather(from, 0, 8)?);
                 let attempt = || match COUNTER_MAX.checked_sub(amount) {
                     None => fail(Errno::EINVAL),
                     Some(most) if counter.value.get() > most => fail(Errno::EAGAIN),
@@ -542,14 +546,14 @@ impl Task {
         let node = source.node()?;
         let offset = match offset_address {
             0 => node.position.get(),
-            address => self.read_words::<1>(address)?[0],
+            address => self.read::<u64>(address)?,
         };
         let data = self.read_node(node, offset, len.min(BYTES_MAX))?;
         let written = self.sys_write(to, &Buffers::Kernel(data), None).await?;
         if offset_address == 0 {
             node.position.set(offset + written);
         }
-        self.write_words(offset_address, &[offset + written])?;
+        self.write::<u64>(offset_address, offset + written)?;
         Ok(written)
     }
 

@@ -1,11 +1,11 @@
 //! The table of system calls. A call is simulated, fails as on a kernel without the feature, or ends
 //! the run. No call is silently ignored, except for hints that a kernel is free to ignore.
 
+use super::abi::{Capabilities, NS_PER_S, TimeValue, Timespec, Timeval, Timezone};
 use super::descriptors::{Buffers, Object};
 use super::paths::At;
 use super::scheduling::priorities;
 use super::task::Task;
-use super::time::{TIMESPEC, TIMEVAL, fields};
 use super::{Result, USER, fail, unsupported};
 use libc::{
     AT_EMPTY_PATH, AT_REMOVEDIR, AT_SYMLINK_NOFOLLOW, CLOCK_MONOTONIC, CLONE_VFORK, CLONE_VM,
@@ -112,8 +112,8 @@ impl Task {
             lchown => self.sys_fchownat(At::cwd(a), b as u32, c as u32, AT_SYMLINK_NOFOLLOW),
             fchown => self.sys_fchownat(At::descriptor(a), b as u32, c as u32, AT_EMPTY_PATH),
             fchownat => self.sys_fchownat(At::new(a, b), c as u32, d as u32, ie),
-            utimes => self.sys_utimensat(At::cwd(a), b, TIMEVAL, 0),
-            utimensat => self.sys_utimensat(At::new(a, b), c, TIMESPEC, id),
+            utimes => self.sys_utimensat::<Timeval>(At::cwd(a), b, 0),
+            utimensat => self.sys_utimensat::<Timespec>(At::new(a, b), c, id),
             chdir => self.sys_chdir(At::cwd(a), 0),
             fchdir => self.sys_chdir(At::descriptor(a), AT_EMPTY_PATH),
             getcwd => self.sys_getcwd(a, b),
@@ -127,13 +127,13 @@ impl Task {
                 let ready = self.sys_poll(a, b as u32 as u64, deadline).await;
                 // Ignore a failure to store the remaining time, because the timeout may be in
                 // read-only memory.
-                let _ = self.write_words(c, &fields(deadline.remaining_ns(kernel), TIMESPEC));
+                let _ = self.write(c, Timespec::from_ns(deadline.remaining_ns(kernel)));
                 ready
             }
-            select => self.sys_select(ia, [b, c, d], e, TIMEVAL).await,
+            select => self.sys_select(ia, [b, c, d], e, Timeval::to_ns_with_carry).await,
             pselect6 => {
-                self.use_temporary_mask(if f == 0 { 0 } else { self.read_words::<1>(f)?[0] })?;
-                self.sys_select(ia, [b, c, d], e, TIMESPEC).await
+                self.use_temporary_mask(if f == 0 { 0 } else { self.read(f)? })?;
+                self.sys_select(ia, [b, c, d], e, Timespec::to_ns).await
             }
             epoll_create if ia <= 0 => fail(Errno::EINVAL),
             epoll_create1 if ia & !libc::O_CLOEXEC != 0 => fail(Errno::EINVAL),
@@ -183,9 +183,9 @@ impl Task {
             mlockall | munlockall => Ok(0),
 
             // Processes and threads.
-            clone => self.sys_clone(ia, b, [c, d, e]).await,
-            fork => self.sys_clone(SIGCHLD, 0, [0; 3]).await,
-            vfork => self.sys_clone(CLONE_VM | CLONE_VFORK | SIGCHLD, 0, [0; 3]).await,
+            clone => self.sys_clone(ia, b, c, d, e).await,
+            fork => self.sys_clone(SIGCHLD, 0, 0, 0, 0).await,
+            vfork => self.sys_clone(CLONE_VM | CLONE_VFORK | SIGCHLD, 0, 0, 0, 0).await,
             execve => self.sys_execveat(At::cwd(a), b, c, 0),
             execveat => self.sys_execveat(At::new(a, b), c, d, ie),
             exit => self.sys_exit(a as u8),
@@ -217,7 +217,7 @@ impl Task {
             rt_sigaction => self.sys_rt_sigaction(ia, b, c),
             rt_sigprocmask => self.sys_rt_sigprocmask(ia, b, c),
             rt_sigreturn => self.sys_rt_sigreturn(),
-            rt_sigpending => self.write_words(a, &[self.pending_signals() & thread.mask.get()]),
+            rt_sigpending => self.write::<u64>(a, self.pending_signals() & thread.mask.get()),
             rt_sigsuspend => self.sys_rt_sigsuspend(a).await,
             pause => self.sys_rt_sigsuspend(0).await,
             rt_sigtimedwait => self.sys_rt_sigtimedwait(a, b, c).await,
@@ -230,12 +230,12 @@ impl Task {
             signalfd4 => self.sys_signalfd(ia, b, id),
 
             // Time.
-            clock_gettime => self.write_words(b, &fields(self.clock_ns(ia)?, TIMESPEC)),
-            clock_getres => self.clock_ns(ia).and_then(|_| self.write_words(b, &[0, 1])),
-            gettimeofday => self.write_words(a, &fields(kernel.wall_ns(), TIMEVAL)).and(self.write_words(b, &[0])),
+            clock_gettime => self.write(b, Timespec::from_ns(self.clock_ns(ia)?)),
+            clock_getres => self.clock_ns(ia).and_then(|_| self.write(b, Timespec::from_ns(1))),
+            gettimeofday => self.write(a, Timeval::from_ns(kernel.wall_ns())).and(self.write(b, Timezone::default())),
             time => {
-                let [seconds, _] = fields(kernel.wall_ns(), TIMESPEC);
-                self.write_words(a, &[seconds]).map(|_| seconds)
+                let seconds = kernel.wall_ns() / NS_PER_S;
+                self.write::<u64>(a, seconds).map(|_| seconds)
             }
             nanosleep => self.sys_clock_nanosleep(CLOCK_MONOTONIC, 0, a, b).await,
             clock_nanosleep => self.sys_clock_nanosleep(ia, ib, c, d).await,
@@ -261,12 +261,12 @@ impl Task {
             getrusage => self.sys_getrusage(ia, b),
             times => self.sys_times(a),
             getuid | geteuid | getgid | getegid => Ok(USER.into()),
-            getresuid | getresgid => [a, b, c].into_iter().try_fold(0, |_, at| self.write_u32(at, USER)),
+            getresuid | getresgid => [a, b, c].into_iter().try_fold(0, |_, at| self.write::<u32>(at, USER)),
             getgroups => Ok(0),
             setuid | setgid => self.set_ids(&[a]),
             setreuid | setregid => self.set_ids(&[a, b]),
             setresuid | setresgid => self.set_ids(&[a, b, c]),
-            capget if b != 0 => self.write_words(b, &[0; 3]),
+            capget if b != 0 => self.write(b, [Capabilities::default(); 2]),
             capget => Ok(0),
 
             // Scheduling. Every call lets other threads run.
@@ -277,10 +277,10 @@ impl Task {
             ioprio_set => self.sys_ioprio_set(ia, ib, ic),
             sched_getscheduler => self.sys_sched_getscheduler(ia),
             sched_setscheduler => self.sys_sched_setscheduler(ia, Some(ib), c),
-            sched_getparam => self.sys_sched_getscheduler(ia).and_then(|_| self.write_u32(b, 0)),
+            sched_getparam => self.sys_sched_getscheduler(ia).and_then(|_| self.write::<u32>(b, 0)),
             sched_setparam => self.sys_sched_setscheduler(ia, None, b),
-            sched_get_priority_min => Ok(priorities(ia)?[0]),
-            sched_get_priority_max => Ok(priorities(ia)?[1]),
+            sched_get_priority_min => Ok(*priorities(ia)?.start()),
+            sched_get_priority_max => Ok(*priorities(ia)?.end()),
             sched_getaffinity => self.sys_sched_getaffinity(ia, b as u32, c),
             sched_setaffinity => self.sys_sched_setaffinity(ia, b as u32, c),
             getcpu => self.sys_getcpu(a, b),

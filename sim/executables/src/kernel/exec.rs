@@ -235,7 +235,7 @@ impl Task {
     fn read_strings(&self, array: u64) -> Result<Strings> {
         let mut strings = Vec::new();
         while array != 0
-            && let pointer @ 1.. = self.read_words::<1>(array + 8 * strings.len() as u64)?[0]
+            && let pointer @ 1.. = self.read::<u64>(array + 8 * strings.len() as u64)?
         {
             match self.read_string(pointer, ARGUMENT_BYTES_MAX) {
                 Err(Failure::Errno(Errno::ENAMETOOLONG)) => return fail(Errno::E2BIG),

@@ -1,8 +1,9 @@
 //! Open files and directories: reading, writing and syncing, with the faults of the disk.
 
+use super::abi::{self, Dirent, Stat, Statfs, TimeValue, Timespec};
 use super::descriptors::{Buffers, Object, OpenFile};
-use super::task::{Task, Wait, bytes_of, pair};
-use super::time::{Deadline, TIMESPEC, fields};
+use super::task::{Task, Wait};
+use super::time::Deadline;
 use super::{Kernel, Result, USER, fail};
 use crate::crash_points::CrashPoints;
 use crate::fs::{Device, Inode, Kind, Name, Volume};
@@ -11,6 +12,7 @@ use libc::*;
 use nix::errno::Errno;
 use std::cell::{Cell, RefCell};
 use std::fs::File;
+use std::mem::offset_of;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::rc::Rc;
@@ -306,7 +308,7 @@ impl Task {
             .iter()
             .skip(node.position.get() as usize)
         {
-            let len = (19 + name.len() + 1).next_multiple_of(8);
+            let len = (offset_of!(Dirent, name) + name.len() + 1).next_multiple_of(8);
             if records.len() + len > capacity as usize {
                 if records.is_empty() {
                     return fail(Errno::EINVAL);
@@ -314,10 +316,14 @@ impl Task {
                 break;
             }
             node.position.update(|index| index + 1);
-            let mut record = bytes_of(&[inode.id.1, node.position.get()]);
-            record.extend((len as u16).to_le_bytes());
-            record.push((inode.file_type() >> 12) as u8);
-            record.extend(name);
+            let mut record = abi::encode(Dirent {
+                inode: inode.id.1,
+                next_position: node.position.get(),
+                len: len as u16,
+                kind: (inode.file_type() >> 12) as u8,
+                name: abi::decode_padded(name),
+                ..Default::default()
+            });
             record.resize(len, 0);
             records.extend(record);
         }
@@ -338,9 +344,17 @@ impl Task {
                 (0o600, 1)
             }
         };
-        let mut words = [0; 18];
-        words[..8].copy_from_slice(&[9, number, 1, pair(mode, USER), USER.into(), 0, 0, 4096]);
-        self.write_words(address, &words)
+        let status = Stat {
+            volume: 9,
+            inode: number,
+            links: 1,
+            mode,
+            user: USER,
+            group: USER,
+            block_bytes: 4096,
+            ..Default::default()
+        };
+        self.write(address, status)
     }
 
     /// Writes a `struct stat`.
@@ -356,22 +370,23 @@ impl Task {
         };
         self.kernel.fs().notice_mapped_writes(inode);
         let size = inode.size();
-        let times = [&inode.accessed_ns, &inode.modified_ns, &inode.changed_ns];
-        let times = times.map(|ns| fields(ns.get(), TIMESPEC)).concat();
-        let identity = [
-            volume as u64,
-            number,
-            inode.link_count().into(),
-            pair(mode, owner),
-            owner.into(),
+        let status = Stat {
+            volume: volume as u64,
+            inode: number,
+            links: inode.link_count().into(),
+            mode,
+            user: owner,
+            group: owner,
             device,
-        ];
-        let sizes = [
             size,
-            4096,
-            size.max(allocated_len(inode)).div_ceil(4096) * 8,
-        ];
-        self.write_words(address, &[&identity[..], &sizes, &times, &[0; 3]].concat())
+            block_bytes: 4096,
+            sectors: size.max(allocated_len(inode)).div_ceil(4096) * 8,
+            accessed: Timespec::from_ns(inode.accessed_ns.get()),
+            modified: Timespec::from_ns(inode.modified_ns.get()),
+            changed: Timespec::from_ns(inode.changed_ns.get()),
+            ..Default::default()
+        };
+        self.write(address, status)
     }
 
     /// Writes a `struct statfs`.
@@ -390,19 +405,20 @@ impl Task {
             DISK_BYTES / 4096,
             free_bytes.unwrap_or(DISK_BYTES / 10 * 9) / 4096,
         );
-        let words = [
-            kind as u64,
-            4096,
+        let status = Statfs {
+            kind,
+            block_bytes: 4096,
             blocks,
-            free,
-            free,
-            1 << 22,
-            1 << 21,
-            volume as u64,
-            255,
-            4096,
-        ];
-        self.write_words(address, &[&words[..], &[0; 5]].concat())
+            free_blocks: free,
+            available_blocks: free,
+            inodes: 1 << 22,
+            free_inodes: 1 << 21,
+            id: volume as u64,
+            name_bytes_max: 255,
+            fragment_bytes: 4096,
+            ..Default::default()
+        };
+        self.write(address, status)
     }
 
     pub(super) fn sys_memfd_create(&self, flags: u32) -> Result {
@@ -435,10 +451,10 @@ pub(super) fn check_alignment(file: &OpenFile, buffers: &Buffers, offset: u64) -
     let (Object::Node(node), Buffers::Process(parts)) = (&file.object, buffers) else {
         return Ok(());
     };
-    let mut numbers = parts.iter().filter(|[_, len]| *len > 0).flatten();
+    let mut parts = parts.iter().filter(|part| part.len > 0);
     if file.has_flag(O_DIRECT)
         && node.inode.volume() == Volume::Disk
-        && numbers.any(|number| !(number | offset).is_multiple_of(DIRECT_ALIGNMENT))
+        && parts.any(|part| !(part.address | part.len | offset).is_multiple_of(DIRECT_ALIGNMENT))
     {
         return fail(Errno::EINVAL);
     }

@@ -1,7 +1,8 @@
 //! Futexes, and the robust futexes that a thread releases when it dies.
 
+use super::abi::{self, RobustListHead};
 use super::process::{Process, ThreadState};
-use super::task::{Task, Wait, integer, without_restart};
+use super::task::{Task, Wait, without_restart};
 use super::time::Deadline;
 use super::{Failure, Kernel, Result, fail, unsupported};
 use crate::fs::InodeId;
@@ -85,17 +86,17 @@ impl Kernel {
     ) -> Option<()> {
         let head = Some(thread.robust_list.take()).filter(|head| *head != 0)?;
         let memory = process.tracee.borrow().clone();
-        let read = |address: u64, len| memory.read(address, len).ok().map(|bytes| integer(&bytes));
+        let read = |address: u64, len| memory.read(address, len).ok();
+        let list: RobustListHead = abi::decode(&read(head, size_of::<RobustListHead>())?)?;
         let next = |entry: &u64| {
-            read(*entry, 8)
+            abi::decode::<u64>(&read(*entry, 8)?)
                 .map(|next| next & !1)
                 .filter(|next| *next != head)
         };
         let held = std::iter::successors(next(&head), next).take(ROBUST_ENTRIES_MAX);
-        let (offset, in_progress) = (read(head + 8, 8)?, read(head + 16, 8)?);
-        for entry in held.chain((in_progress != 0).then_some(in_progress)) {
-            let address = entry.wrapping_add(offset);
-            let word = read(address, 4)? as u32;
+        for entry in held.chain((list.in_progress != 0).then_some(list.in_progress)) {
+            let address = entry.wrapping_add(list.futex_offset);
+            let word: u32 = abi::decode(&read(address, 4)?)?;
             if word & FUTEX_TID_MASK == thread.id.get() as u32 {
                 let word = word & FUTEX_WAITERS | FUTEX_OWNER_DIED;
                 memory.write(address, &word.to_le_bytes()).ok()?;
@@ -144,7 +145,7 @@ impl Task {
             }
             FUTEX_WAKE => Ok(kernel.wake_futex(key, ANY, value.max(1))),
             FUTEX_WAKE_BITSET => Ok(kernel.wake_futex(key, extra, value.max(1))),
-            FUTEX_CMP_REQUEUE if self.read_u32(address)? != extra => fail(Errno::EAGAIN),
+            FUTEX_CMP_REQUEUE if self.read::<u32>(address)? != extra => fail(Errno::EAGAIN),
             FUTEX_REQUEUE | FUTEX_CMP_REQUEUE => {
                 let woken = kernel.wake_futex(key, ANY, value);
                 let moved = kernel.futex_waiters(key, ANY, timeout as u32);
@@ -177,7 +178,7 @@ impl Task {
         if operation & FUTEX_OP_OPARG_SHIFT != 0 {
             operand = 1 << (operand & 31);
         }
-        let old = self.read_u32(address)? as i32;
+        let old = self.read::<u32>(address)? as i32;
         let new = match operation & !FUTEX_OP_OPARG_SHIFT {
             FUTEX_OP_SET => operand,
             FUTEX_OP_ADD => old.wrapping_add(operand),
@@ -186,7 +187,7 @@ impl Task {
             FUTEX_OP_XOR => old ^ operand,
             _ => return fail(Errno::ENOSYS),
         };
-        self.write_u32(address, new as u32)?;
+        self.write(address, new as u32)?;
         match comparison {
             FUTEX_OP_CMP_EQ => Ok(old == bound),
             FUTEX_OP_CMP_NE => Ok(old != bound),
@@ -206,7 +207,7 @@ impl Task {
         bits: u32,
         deadline: Deadline,
     ) -> Result {
-        if self.read_u32(address)? != expected {
+        if self.read::<u32>(address)? != expected {
             return fail(Errno::EAGAIN);
         }
         let key = Cell::new(Some(key));

@@ -3,10 +3,12 @@
 //! Such a socket can bind to `::`, and exchanges IPv4 traffic through IPv4-mapped addresses. It is
 //! therefore modelled as an IPv4 socket whose addresses are translated at the system call.
 
+use super::abi::{self, SockaddrIn6};
 use super::socket::{Address, Endpoint, Socket};
 use super::{Result, fail, unsupported};
 use libc::*;
 use nix::errno::Errno;
+use std::mem::offset_of;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddrV4};
 
 /// The purpose for which a process passes an address to the kernel.
@@ -30,10 +32,13 @@ impl Socket {
         ipv4.into_iter().chain(ipv6).collect()
     }
 
-    /// Translates a `sockaddr_in6`, given without its family.
+    /// Translates a `sockaddr_in6`, whose scope is optional.
     pub(super) fn decode_ipv6(&self, bytes: &[u8], purpose: AddressUse) -> Result<Address> {
-        let octets = bytes.get(6..).and_then(<[u8]>::first_chunk::<16>);
-        let ip = Ipv6Addr::from(*octets.ok_or(Errno::EINVAL)?);
+        if bytes.len() < offset_of!(SockaddrIn6, scope) {
+            return fail(Errno::EINVAL);
+        }
+        let given: SockaddrIn6 = abi::decode_padded(bytes);
+        let ip = Ipv6Addr::from(given.ip);
         let is_local = purpose == AddressUse::Local;
         let ip = match ip.to_ipv4_mapped() {
             Some(_) if self.is_ipv6_only() && is_local => return fail(Errno::EINVAL),
@@ -48,7 +53,7 @@ impl Socket {
             }
             None => return fail(Errno::ENETUNREACH),
         };
-        let port = u16::from_be_bytes([bytes[0], bytes[1]]);
+        let port = u16::from_be_bytes(given.port);
         Ok(Address::Inet(SocketAddrV4::new(ip, port)))
     }
 
@@ -61,7 +66,11 @@ impl Socket {
             Ipv4Addr::UNSPECIFIED => Ipv6Addr::UNSPECIFIED,
             ip => ip.to_ipv6_mapped(),
         };
-        let (family, port) = ((AF_INET6 as u16).to_le_bytes(), inet.port().to_be_bytes());
-        [&family[..], &port, &[0; 4], &ip.octets(), &[0; 4]].concat()
+        abi::encode(SockaddrIn6 {
+            family: AF_INET6 as u16,
+            port: inet.port().to_be_bytes(),
+            ip: ip.octets(),
+            ..Default::default()
+        })
     }
 }

@@ -1,5 +1,6 @@
 //! Advisory file locks: `flock`, and the record locks of `fcntl`.
 
+use super::abi::Flock;
 use super::descriptors::OpenFile;
 use super::task::{Task, Wait};
 use super::time::Deadline;
@@ -176,15 +177,15 @@ impl Task {
         command: i32,
         address: u64,
     ) -> Result {
-        let (node, [head, start, len, process]) = (file.node()?, self.read_words(address)?);
-        let (kind, len) = (i32::from(head as i16), len as i64);
-        let base = match i32::from((head >> 16) as i16) {
+        let (node, given) = (file.node()?, self.read::<Flock>(address)?);
+        let (kind, len) = (i32::from(given.kind), given.len);
+        let base = match i32::from(given.whence) {
             SEEK_SET => 0,
             SEEK_CUR => node.position.get(),
             SEEK_END => node.inode.size(),
             _ => return fail(Errno::EINVAL),
         };
-        let start = base.wrapping_add(start);
+        let start = base.wrapping_add(given.start);
         let other_end = if len == 0 {
             END
         } else {
@@ -200,7 +201,7 @@ impl Task {
         }
         let owner = match command {
             F_GETLK | F_SETLK | F_SETLKW => Owner::Process(self.process.id),
-            _ if process as u32 != 0 => return fail(Errno::EINVAL),
+            _ if given.process != 0 => return fail(Errno::EINVAL),
             _ => Owner::File(Rc::downgrade(file)),
         };
         let request = Lock {
@@ -225,9 +226,8 @@ impl Task {
             owner, range, kind, ..
         }) = conflict
         else {
-            return self
-                .write_bytes(address, &(F_UNLCK as i16).to_le_bytes())
-                .map(|()| 0);
+            // Only the first field changes.
+            return self.write(address, F_UNLCK as i16);
         };
         let process = match owner {
             Owner::Process(process) => process,
@@ -238,6 +238,14 @@ impl Task {
         } else {
             range.end - range.start
         };
-        self.write_words(address, &[kind as u64, range.start, len, process as u64])
+        let conflict = Flock {
+            kind: kind as i16,
+            whence: SEEK_SET as i16,
+            start: range.start,
+            len: len as i64,
+            process,
+            ..Default::default()
+        };
+        self.write(address, conflict)
     }
 }

@@ -1,5 +1,6 @@
 //! Sending and receiving on sockets, and UDP between machines.
 
+use super::abi::{Mmsghdr, Msghdr};
 use super::control::{Overrides, Packet};
 use super::descriptors::{Buffers, OpenFile};
 use super::ipv6::AddressUse;
@@ -10,13 +11,11 @@ use super::time::Deadline;
 use super::{Failure, Kernel, Result, fail, unsupported};
 use libc::*;
 use nix::errno::Errno;
+use std::mem::offset_of;
 use std::net::{Ipv4Addr, SocketAddrV4};
 use std::rc::{Rc, Weak};
 
 const UDP_BYTES_MAX: u64 = 65_507;
-/// The sizes of a `msghdr` and of an `mmsghdr`.
-const HEADER_BYTES: u64 = 56;
-const MULTI_HEADER_BYTES: u64 = 64;
 
 /// The metadata of a message: its address and its ancillary data.
 #[derive(Clone, Default)]
@@ -389,12 +388,13 @@ impl Task {
 
     pub(super) async fn sys_sendmsg(&self, fd: i32, header: u64, flags: i32) -> Result {
         let file = self.file(fd)?;
-        let [name, name_len, parts, count, control, control_len] = self.read_words(header)?;
-        let address = self.destination(&file, name, name_len as u32)?;
-        let envelope = self.parse_control(&self.read_bytes(control, control_len)?)?;
+        let message: Msghdr = self.read(header)?;
+        let address = self.destination(&file, message.name, message.name_len)?;
+        let control = self.read_bytes(message.control, message.control_len)?;
+        let envelope = self.parse_control(&control)?;
         self.send(
             &file,
-            &self.buffers(parts, count)?,
+            &self.buffers(message.parts, message.part_count)?,
             Envelope {
                 address,
                 ..envelope
@@ -405,21 +405,29 @@ impl Task {
     }
 
     pub(super) async fn sys_recvmsg(&self, fd: i32, header: u64, flags: i32) -> Result {
-        let [name, _, parts, count, control, capacity] = self.read_words(header)?;
+        let message: Msghdr = self.read(header)?;
         let file = self.file(fd)?;
         let received = self
-            .receive(&file, &self.buffers(parts, count)?, flags)
+            .receive(
+                &file,
+                &self.buffers(message.parts, message.part_count)?,
+                flags,
+            )
             .await?;
         let source = received.envelope.source_for(file.socket()?);
-        self.write_sized(name, header + 8, &source)?;
-        let capacity = if control == 0 { 0 } else { capacity as usize };
+        let field = |offset: usize| header + offset as u64;
+        self.write_sized(message.name, field(offset_of!(Msghdr, name_len)), &source)?;
+        let capacity = match message.control {
+            0 => 0,
+            _ => message.control_len as usize,
+        };
         let built = self.build_control(file.socket()?, received.envelope, capacity, flags)?;
         let mut result_flags = if received.is_truncated { MSG_TRUNC } else { 0 };
         result_flags |= flags & MSG_CMSG_CLOEXEC;
         result_flags |= if built.is_truncated { MSG_CTRUNC } else { 0 };
-        self.write_bytes(control, &built.bytes)?;
-        self.write_words(header + 40, &[built.bytes.len() as u64])?;
-        self.write_u32(header + 48, result_flags as u32)?;
+        self.write_bytes(message.control, &built.bytes)?;
+        self.write(field(offset_of!(Msghdr, control_len)), built.bytes.len())?;
+        self.write(field(offset_of!(Msghdr, flags)), result_flags as u32)?;
         Ok(received.count)
     }
 
@@ -432,9 +440,9 @@ impl Task {
         transfer: impl AsyncFn(u64, i32) -> Result,
     ) -> Result {
         for index in 0..count.into() {
-            let header = headers + index * MULTI_HEADER_BYTES;
+            let header = headers + index * size_of::<Mmsghdr>() as u64;
             match transfer(header, flags).await {
-                Ok(len) => self.write_u32(header + HEADER_BYTES, len as u32)?,
+                Ok(len) => self.write(header + offset_of!(Mmsghdr, len) as u64, len as u32)?,
                 Err(Failure::Errno(_) | Failure::Interrupted) if index > 0 => return Ok(index),
                 Err(failure) => return Err(failure),
             };

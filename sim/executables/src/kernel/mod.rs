@@ -7,6 +7,7 @@
 //!
 //! `dispatch` lists every system call. The other modules implement one family of calls each.
 
+mod abi;
 mod control;
 mod descriptors;
 mod dispatch;

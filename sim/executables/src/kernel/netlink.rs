@@ -1,10 +1,12 @@
 //! The network interfaces of a machine, and the routing sockets (`NETLINK_ROUTE`) that list them.
 //! The interfaces never change, so a multicast group has no messages.
 
+use super::abi::{self, Ifaddrmsg, Ifinfomsg, Nlattr, Nlmsgerr, Nlmsghdr, Rtmsg};
 use super::messages::Envelope;
 use super::socket::{Address, Endpoint, Socket};
-use super::task::{Task, integer};
+use super::task::Task;
 use super::{Failure, Kernel, Result, fail, unsupported};
+use bytemuck::Pod;
 use libc::*;
 use nix::errno::Errno;
 use std::net::Ipv4Addr;
@@ -13,9 +15,7 @@ use std::rc::Rc;
 pub(super) const MTU: u32 = 1_500;
 const PREFIX_BITS: u8 = 8;
 pub(super) const NETMASK: Ipv4Addr = Ipv4Addr::from_bits(!(u32::MAX >> PREFIX_BITS));
-/// The sizes of an `nlmsghdr` and of an `ifinfomsg`.
-const HEADER_BYTES: usize = 16;
-const LINK_BYTES: usize = 16;
+const HEADER_BYTES: usize = size_of::<Nlmsghdr>();
 
 pub(super) struct Interface {
     pub(super) index: u32,
@@ -27,11 +27,12 @@ pub(super) struct Interface {
 struct Message(u16, Vec<u8>);
 
 impl Message {
-    fn new(kind: u16, fixed: &[&[u8]], attributes: &[(u16, &[u8])]) -> Message {
-        let mut body = fixed.concat();
-        for (name, value) in attributes {
-            let len = 4 + value.len() as u16;
-            body.extend([&len.to_le_bytes(), &name.to_le_bytes(), *value].concat());
+    fn new(kind: u16, fixed: impl Pod, attributes: &[(u16, &[u8])]) -> Message {
+        let mut body = abi::encode(fixed);
+        for &(name, value) in attributes {
+            let len = (size_of::<Nlattr>() + value.len()) as u16;
+            body.extend(abi::encode(Nlattr { len, name }));
+            body.extend(value);
             body.resize(body.len().next_multiple_of(4), 0);
         }
         Message(kind, body)
@@ -61,11 +62,15 @@ impl Interface {
     }
 
     fn link(&self) -> Message {
-        let (kind, address) = self.hardware();
-        let words = [self.index, self.flags() | IFF_LOWER_UP as u32, 0].map(u32::to_le_bytes);
+        let (hardware, address) = self.hardware();
         Message::new(
             RTM_NEWLINK,
-            &[&[0, 0], &kind.to_le_bytes(), &words.concat()],
+            Ifinfomsg {
+                hardware,
+                index: self.index,
+                flags: self.flags() | IFF_LOWER_UP as u32,
+                ..Default::default()
+            },
             &[
                 (IFLA_IFNAME, &self.terminated_name()),
                 (IFLA_MTU, &MTU.to_le_bytes()),
@@ -81,10 +86,15 @@ impl Interface {
         } else {
             RT_SCOPE_UNIVERSE
         };
-        let first = [AF_INET as u8, PREFIX_BITS, IFA_F_PERMANENT as u8, scope];
         Message::new(
             RTM_NEWADDR,
-            &[&first, &self.index.to_le_bytes()],
+            Ifaddrmsg {
+                family: AF_INET as u8,
+                prefix_bits: PREFIX_BITS,
+                flags: IFA_F_PERMANENT as u8,
+                scope,
+                index: self.index,
+            },
             &[
                 (IFA_ADDRESS, &self.ip.octets()),
                 (IFA_LOCAL, &self.ip.octets()),
@@ -94,10 +104,17 @@ impl Interface {
     }
 
     fn route(&self) -> Message {
-        let kind = [RT_TABLE_MAIN, RTPROT_KERNEL, RT_SCOPE_LINK, RTN_UNICAST];
         Message::new(
             RTM_NEWROUTE,
-            &[&[AF_INET as u8, PREFIX_BITS, 0, 0], &kind, &[0; 4]],
+            Rtmsg {
+                family: AF_INET as u8,
+                destination_bits: PREFIX_BITS,
+                table: RT_TABLE_MAIN,
+                protocol: RTPROT_KERNEL,
+                scope: RT_SCOPE_LINK,
+                kind: RTN_UNICAST,
+                ..Default::default()
+            },
             &[
                 (RTA_DST, &(self.ip & NETMASK).octets()),
                 (RTA_PREFSRC, &self.ip.octets()),
@@ -110,9 +127,10 @@ impl Interface {
 /// Finds an attribute in a list of them.
 fn attribute(mut list: &[u8], name: u16) -> Option<&[u8]> {
     loop {
-        let len = integer(list.get(..2)?) as usize;
-        let value = list.get(4..len)?;
-        if integer(&list[2..4]) == u64::from(name) {
+        let header: Nlattr = abi::decode(list)?;
+        let len = usize::from(header.len);
+        let value = list.get(size_of::<Nlattr>()..len)?;
+        if header.name == name {
             return Some(value);
         }
         list = list.get(len.next_multiple_of(4)..)?;
@@ -144,11 +162,11 @@ impl Kernel {
                 Ok(routed.map(Interface::route).collect())
             }
             (RTM_GETLINK, false) => {
-                let name = attribute(body.get(LINK_BYTES..).ok_or(Errno::EINVAL)?, IFLA_IFNAME);
-                let found = interfaces.iter().find(|it| {
-                    integer(&body[4..8]) == u64::from(it.index)
-                        || name == Some(&it.terminated_name())
-                });
+                let link: Ifinfomsg = abi::decode(body).ok_or(Errno::EINVAL)?;
+                let name = attribute(&body[size_of::<Ifinfomsg>()..], IFLA_IFNAME);
+                let found = interfaces
+                    .iter()
+                    .find(|it| link.index == it.index || name == Some(&it.terminated_name()));
                 Ok(vec![found.ok_or(Errno::ENODEV)?.link()])
             }
             // Each kind of object has four request types, and only the GET request is unprivileged.
@@ -185,16 +203,21 @@ impl Task {
     /// Handles the requests in a datagram for the kernel, and queues the responses.
     pub(super) fn send_netlink(&self, socket: &Rc<Socket>, mut requests: &[u8]) -> Result<()> {
         let port = self.bind_netlink(socket, 0)?;
-        while let Some(header) = requests.get(..HEADER_BYTES)
-            && let len = integer(&header[..4]) as usize
+        while let Some(header) = abi::decode::<Nlmsghdr>(requests)
+            && let len = header.len as usize
             && let Some(body) = requests.get(HEADER_BYTES..len)
         {
-            let has = |flag: i32| integer(&header[6..8]) as i32 & flag != 0;
+            let has = |flag: i32| i32::from(header.flags) & flag != 0;
             let respond = |flags: i32, messages: &[Message]| {
                 let encode = |Message(kind, body): &Message| {
-                    let len = ((HEADER_BYTES + body.len()) as u32).to_le_bytes();
-                    let kind = [*kind, flags as u16].map(u16::to_le_bytes).concat();
-                    [&len[..], &kind, &header[8..12], &port.to_le_bytes(), body].concat()
+                    let header = Nlmsghdr {
+                        len: (HEADER_BYTES + body.len()) as u32,
+                        kind: *kind,
+                        flags: flags as u16,
+                        sequence: header.sequence,
+                        port,
+                    };
+                    [bytemuck::bytes_of(&header), body].concat()
                 };
                 if !messages.is_empty() {
                     let data = messages.iter().flat_map(encode).collect();
@@ -204,10 +227,14 @@ impl Task {
                 }
             };
             let acknowledge = |error: i32, quoted: &[u8]| {
-                let fixed = [&error.to_le_bytes(), header, quoted];
-                respond(0, &[Message::new(NLMSG_ERROR as u16, &fixed, &[])]);
+                let mut body = abi::encode(Nlmsgerr {
+                    error,
+                    request: header,
+                });
+                body.extend(quoted);
+                respond(0, &[Message(NLMSG_ERROR as u16, body)]);
             };
-            let (kind, is_dump) = (integer(&header[4..6]) as u16, has(NLM_F_DUMP));
+            let (kind, is_dump) = (header.kind, has(NLM_F_DUMP));
             match self.kernel.respond_to_netlink(kind, is_dump, body) {
                 Ok(messages) if is_dump => {
                     respond(NLM_F_MULTI, &messages);

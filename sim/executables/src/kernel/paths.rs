@@ -1,10 +1,10 @@
 //! The calls that take a path.
 
+use super::abi::{TimeValue, Timespec};
 use super::descriptors::{Object, OpenFile, Output};
 use super::pipe::PipeEnd;
 use super::process::Process;
 use super::task::Task;
-use super::time::{TIMESPEC, nanoseconds};
 use super::{Result, USER, check_flags, fail, unimplemented, unsupported};
 use crate::fs::{Device, Entry, Inode, Kind, Volume, without_trailing_slash};
 use libc::*;
@@ -424,18 +424,22 @@ impl Task {
         }
     }
 
-    /// Sets the times of access and modification from two structures with the given unit.
-    pub(super) fn sys_utimensat(&self, at: At, times: u64, unit: u64, flags: i32) -> Result {
+    /// Sets the times of access and modification from an array of two `T`.
+    pub(super) fn sys_utimensat<T: TimeValue + Into<Timespec>>(
+        &self,
+        at: At,
+        times: u64,
+        flags: i32,
+    ) -> Result {
         let inode = self.own_inode(at, if at.path == 0 { AT_EMPTY_PATH } else { flags })?;
-        for (time, offset) in [(&inode.accessed_ns, 0), (&inode.modified_ns, 16)] {
-            let given = (times != 0).then(|| self.read_words(times.wrapping_add(offset)));
-            time.set(match given.transpose()? {
-                Some([_, fraction]) if unit == TIMESPEC && fraction == UTIME_OMIT as u64 => {
-                    continue;
-                }
-                Some(given) if unit != TIMESPEC || given[1] != UTIME_NOW as u64 => {
-                    nanoseconds(given, unit)?
-                }
+        for (time, offset) in [
+            (&inode.accessed_ns, 0),
+            (&inode.modified_ns, size_of::<T>()),
+        ] {
+            let given = (times != 0).then(|| self.read::<T>(times.wrapping_add(offset as u64)));
+            time.set(match given.transpose()?.map(T::into) {
+                Some(given) if given.nanoseconds == UTIME_OMIT as u64 => continue,
+                Some(given) if given.nanoseconds != UTIME_NOW as u64 => given.to_ns()?,
                 _ => self.kernel.wall_ns(),
             });
         }

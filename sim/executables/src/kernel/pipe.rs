@@ -5,7 +5,7 @@ use super::edges::Edges;
 use super::executor::WaitQueue;
 use super::messages::Envelope;
 use super::poll::Readiness;
-use super::task::{Task, Wait, pair};
+use super::task::{Task, Wait};
 use super::time::Deadline;
 use super::{Kernel, Result, fail};
 use crate::fs::Inode;
@@ -292,7 +292,7 @@ impl Task {
             .add_file(second, 0, flags)
             .inspect_err(|_| drop(self.sys_close(first as i32)))?;
         self.decode(address, || format!("[{first}, {second}]"));
-        self.write_words(address, &[pair(first, second as u32)])
+        self.write(address, [first, second as u32])
     }
 
     pub(super) async fn open_fifo(&self, inode: &Rc<Inode>, flags: i32) -> Result<Rc<OpenFile>> {

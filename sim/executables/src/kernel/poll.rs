@@ -1,9 +1,10 @@
 //! Waiting for several descriptors: `poll`, `select` and epoll.
 
+use super::abi::{EpollEvent, PollFd, TimeValue};
 use super::descriptors::{COUNTER_MAX, Object, OpenFile};
 use super::edges::{Edges, Place};
-use super::task::{Task, Wait, integer, zero_at_deadline};
-use super::time::{Deadline, TIMEVAL, fields, nanoseconds};
+use super::task::{Task, Wait, zero_at_deadline};
+use super::time::Deadline;
 use super::{Failure, Result, fail};
 use libc::*;
 use nix::errno::Errno;
@@ -12,7 +13,6 @@ use std::rc::{Rc, Weak};
 
 /// The events that are reported even if they were not requested.
 const ALWAYS: i32 = EPOLLERR | EPOLLHUP;
-const EVENT_BYTES: u64 = 12;
 const DESCRIPTORS_MAX: u64 = 1 << 20;
 
 /// The state of an open file.
@@ -170,31 +170,29 @@ impl Task {
         if count > DESCRIPTORS_MAX {
             return fail(Errno::EINVAL);
         }
-        let mut entries = self.read_bytes(address, 8 * count)?;
+        let mut entries = self.read_array::<PollFd>(address, count)?;
         let attempt = || {
             let mut ready = 0;
-            for entry in entries.chunks_mut(8) {
-                let events =
-                    self.events_of(integer(&entry[..4]) as i32, integer(&entry[4..6]) as i32);
-                entry[6..].copy_from_slice(&(events as u16).to_le_bytes());
-                ready += u64::from(events != 0);
+            for entry in &mut entries {
+                entry.ready = self.events_of(entry.fd, entry.wanted.into()) as u16;
+                ready += u64::from(entry.ready != 0);
             }
             self.ready_count(ready)
         };
         let ready = zero_at_deadline(self.wait(Wait::Io, deadline, attempt).await)?;
-        self.write_bytes(address, &entries)?;
+        self.write_bytes(address, bytemuck::cast_slice(&entries))?;
         Ok(ready)
     }
 
     /// Implements `select` and `pselect6`. `sets` are the addresses of the sets for reading,
-    /// writing and exceptions. `timeout` is the address of a structure with the given unit, which
+    /// writing and exceptions. `timeout` is the address of a time that `to_ns` converts, and that
     /// receives the remaining time.
-    pub(super) async fn sys_select(
+    pub(super) async fn sys_select<T: TimeValue>(
         &self,
         count: i32,
         sets: [u64; 3],
         timeout: u64,
-        unit: u64,
+        to_ns: fn(T) -> std::result::Result<u64, Errno>,
     ) -> Result {
         const WANTED: [i32; 3] = [EPOLLIN | ALWAYS, EPOLLOUT | EPOLLERR, EPOLLPRI];
         if count as u64 > DESCRIPTORS_MAX {
@@ -202,18 +200,7 @@ impl Task {
         }
         let deadline = match timeout {
             0 => Deadline::Never,
-            _ => {
-                let [mut seconds, mut fraction] = self.read_words(timeout)?;
-                // Unlike `pselect6`, `select` accepts a sub-second field that exceeds one second.
-                if unit == TIMEVAL && fraction as i64 > 0 {
-                    (seconds, fraction) = (
-                        seconds.saturating_add(fraction / 1_000_000),
-                        fraction % 1_000_000,
-                    );
-                }
-                self.kernel
-                    .deadline_in(nanoseconds([seconds, fraction], unit)?)
-            }
+            _ => self.kernel.deadline_in(to_ns(self.read(timeout)?)?),
         };
         let read = |set: u64| {
             self.read_bytes(
@@ -242,7 +229,7 @@ impl Task {
             self.ready_count(ready)
         };
         let ready = zero_at_deadline(self.wait(Wait::Io, deadline, attempt).await);
-        self.write_words(timeout, &fields(deadline.remaining_ns(&self.kernel), unit))?;
+        self.write(timeout, T::from_ns(deadline.remaining_ns(&self.kernel)))?;
         let ready = ready?;
         (sets.iter().zip(&results)).try_for_each(|(set, result)| self.write_bytes(*set, result))?;
         Ok(ready)
@@ -271,8 +258,7 @@ impl Task {
             .iter()
             .position(|it| it.fd == fd && it.file.as_ptr() == Rc::as_ptr(&file));
         let new = |position: Option<u64>| -> Result<Interest> {
-            let bytes = self.read_bytes(event, EVENT_BYTES)?;
-            let events = integer(&bytes[..4]) as i32;
+            let EpollEvent { events, data } = self.read(event)?;
             if operation == EPOLL_CTL_MOD && events & EPOLLEXCLUSIVE != 0 {
                 return fail(Errno::EINVAL);
             }
@@ -280,7 +266,7 @@ impl Task {
                 fd,
                 file: Rc::downgrade(&file),
                 events: Some(events),
-                data: integer(&bytes[4..]),
+                data,
                 reported: None,
                 place: Place::new(&epoll.tail, position),
             };
@@ -330,8 +316,10 @@ impl Task {
             }
             ready.sort_by_key(|(interest, _)| interest.place.position.get());
             for (interest, readiness) in ready.into_iter().take(capacity as usize) {
-                events.extend(readiness.events.to_le_bytes());
-                events.extend(interest.data.to_le_bytes());
+                events.push(EpollEvent {
+                    events: readiness.events,
+                    data: interest.data,
+                });
                 interest.reported = Some(readiness);
                 interest
                     .events
@@ -342,11 +330,11 @@ impl Task {
                     interest.place.enqueue();
                 }
             }
-            self.write_bytes(address, &events)?;
+            self.write_bytes(address, bytemuck::cast_slice(&events))?;
             if events.is_empty() {
                 fail(Errno::EAGAIN)
             } else {
-                Ok(events.len() as u64 / EVENT_BYTES)
+                Ok(events.len() as u64)
             }
         };
         zero_at_deadline(self.wait(Wait::Io, deadline, attempt).await)

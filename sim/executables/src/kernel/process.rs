@@ -1,5 +1,6 @@
 //! Processes and threads: `clone`, `exit` and `wait`.
 
+use super::abi::{Rlimit, Siginfo};
 use super::descriptors::Descriptor;
 use super::executor::TaskId;
 use super::memory::Mapping;
@@ -61,8 +62,8 @@ pub(super) struct Inherited {
     pub(super) is_thp_disabled: bool,
     pub(super) keeps_capabilities: bool,
     pub(super) timer_slack_ns: Option<u64>,
-    /// The resource limits that the process has set, as soft and hard limit.
-    pub(super) limits: BTreeMap<u32, [u64; 2]>,
+    /// The resource limits that the process has set.
+    pub(super) limits: BTreeMap<u32, Rlimit>,
     /// The signal actions that the process has set.
     pub(super) actions: BTreeMap<i32, Action>,
     /// The shared memory mappings.
@@ -291,7 +292,9 @@ impl Task {
         &self,
         flags: i32,
         stack: u64,
-        [parent_tid, child_tid, tls]: [u64; 3],
+        parent_tid: u64,
+        child_tid: u64,
+        tls: u64,
     ) -> Result {
         const THREAD: i32 = CLONE_THREAD | CLONE_VM | CLONE_SIGHAND | CLONE_FILES | CLONE_FS;
         const OPTIONS: i32 = CLONE_SETTLS
@@ -336,7 +339,7 @@ impl Task {
         thread.name.replace(self.thread.name.borrow().clone());
         // Like Linux, ignore invalid addresses.
         if has(CLONE_PARENT_SETTID) {
-            let _ = self.write_u32(parent_tid, id as u32);
+            let _ = self.write(parent_tid, id as u32);
         }
         if has(CLONE_CHILD_SETTID) {
             let _ = child.process().write(child_tid, &id.to_le_bytes());
@@ -374,7 +377,7 @@ impl Task {
         self.kernel.end_thread(&self.process, &self.thread);
         self.tracee.borrow_mut().exit();
         let address = self.thread.clear_on_exit.get();
-        if address != 0 && self.write_u32(address, 0).is_ok() {
+        if address != 0 && self.write::<u32>(address, 0).is_ok() {
             self.kernel.wake_futex_at(&self.process, address);
         }
         // Another thread may now be the one to handle a pending signal.
@@ -451,7 +454,7 @@ impl Task {
             Some(Status::Code(code)) => u32::from(code) << 8,
             None => 0,
         };
-        self.write_u32(status, word)?;
+        self.write::<u32>(status, word)?;
         self.write_usage(usage, child.cpu_ns.get())?;
         Ok(child.id as u64)
     }
@@ -467,7 +470,7 @@ impl Task {
         };
         let child = self.wait_for_child(selector, options).await?;
         let signal = child.and_then(|child| child.child_signal());
-        self.write_words(info, &signal.unwrap_or_default().words())
+        self.write(info, Siginfo::from(signal.unwrap_or_default()))
     }
 
     /// Returns the process with this id, or the caller for 0.

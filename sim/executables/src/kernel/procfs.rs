@@ -1,6 +1,7 @@
 //! The directories of processes in `/proc`. The directory of a process is generated again whenever
 //! a path into it is resolved.
 
+use super::abi::Rlimit;
 use super::process::Process;
 use super::task::Task;
 use super::{CPUS, Kernel, USER};
@@ -212,7 +213,7 @@ impl Task {
                  VmSize:\t{kilobytes} kB\nVmHWM:\t{kilobytes} kB\nVmRSS:\t{kilobytes} kB\nThreads:\t{threads}\n"
             ),
             "limits" => {
-                let [soft, hard] = self.limit(libc::RLIMIT_NOFILE);
+                let Rlimit { soft, hard } = self.limit(libc::RLIMIT_NOFILE);
                 format!(
                     "{:<26}{:<21}{:<21}Units\n{:<26}{soft:<21}{hard:<21}files\n",
                     "Limit", "Soft Limit", "Hard Limit", "Max open files"

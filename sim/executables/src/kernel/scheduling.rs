@@ -1,11 +1,13 @@
 //! Priorities, policies and affinities. A thread can read back what it has set, but the seed alone
 //! decides the schedule.
 
+use super::abi;
 use super::process::ThreadState;
-use super::task::{Task, integer};
+use super::task::Task;
 use super::{CPUS, Result, fail, unsupported};
 use libc::*;
 use nix::errno::Errno;
+use std::ops::RangeInclusive;
 use std::rc::Rc;
 
 const ALL_CPUS: u64 = (1 << CPUS) - 1;
@@ -20,11 +22,11 @@ pub(super) struct Scheduling {
     excluded_cpus: u64,
 }
 
-/// Returns the lowest and the highest static priority of a policy.
-pub(super) fn priorities(policy: i32) -> Result<[u64; 2]> {
+/// Returns the static priorities of a policy.
+pub(super) fn priorities(policy: i32) -> Result<RangeInclusive<u64>> {
     match policy {
-        SCHED_FIFO | SCHED_RR => Ok([1, 99]),
-        SCHED_OTHER | SCHED_BATCH | SCHED_IDLE | SCHED_DEADLINE => Ok([0, 0]),
+        SCHED_FIFO | SCHED_RR => Ok(1..=99),
+        SCHED_OTHER | SCHED_BATCH | SCHED_IDLE | SCHED_DEADLINE => Ok(0..=0),
         _ => fail(Errno::EINVAL),
     }
 }
@@ -91,12 +93,11 @@ impl Task {
     /// `sched_setscheduler`, or `sched_setparam` without a policy.
     pub(super) fn sys_sched_setscheduler(&self, id: i32, policy: Option<i32>, at: u64) -> Result {
         let old = self.scheduling(id)?.policy;
-        let (policy, priority) = (policy.unwrap_or(old), self.read_u32(at)?);
+        let (policy, priority) = (policy.unwrap_or(old), self.read::<u32>(at)?);
         if policy & SCHED_RESET_ON_FORK != 0 {
             return unsupported("SCHED_RESET_ON_FORK is not simulated");
         }
-        let [lowest, highest] = priorities(policy)?;
-        if policy == SCHED_DEADLINE || !(lowest..=highest).contains(&priority.into()) {
+        if policy == SCHED_DEADLINE || !priorities(policy)?.contains(&priority.into()) {
             return fail(Errno::EINVAL);
         }
         if priority > 0 || old == SCHED_IDLE && policy != SCHED_IDLE {
@@ -109,19 +110,19 @@ impl Task {
         if len == 0 || !len.is_multiple_of(8) {
             return fail(Errno::EINVAL);
         }
-        self.write_words(at, &[ALL_CPUS & !self.scheduling(id)?.excluded_cpus])?;
+        self.write::<u64>(at, ALL_CPUS & !self.scheduling(id)?.excluded_cpus)?;
         Ok(8)
     }
 
     pub(super) fn sys_sched_setaffinity(&self, id: i32, len: u32, at: u64) -> Result {
-        match integer(&self.read_bytes(at, len.min(8).into())?) & ALL_CPUS {
+        match abi::decode_padded::<u64>(&self.read_bytes(at, len.min(8).into())?) & ALL_CPUS {
             0 => fail(Errno::EINVAL),
             cpus => self.reschedule(id, |it| it.excluded_cpus = !cpus),
         }
     }
 
     pub(super) fn sys_getcpu(&self, cpu_at: u64, node_at: u64) -> Result {
-        self.write_u32(cpu_at, self.scheduling(0)?.excluded_cpus.trailing_ones())?;
-        self.write_u32(node_at, 0)
+        self.write::<u32>(cpu_at, self.scheduling(0)?.excluded_cpus.trailing_ones())?;
+        self.write::<u32>(node_at, 0)
     }
 }

@@ -1,6 +1,7 @@
 //! System V shared memory. A segment is a file in memory without a name, and attaching maps it.
 
-use super::task::{Task, pair};
+use super::abi::{IpcPerm, ShmidDs};
+use super::task::Task;
 use super::{Kernel, MEMORY_BYTES, Result, USER, fail, unsupported};
 use crate::fs::{Inode, Kind, Volume};
 use libc::*;
@@ -149,19 +150,27 @@ impl Task {
             IPC_STAT => {
                 let segment = segment?;
                 segment.check_permission(0o400)?;
-                let (key, owner) = (pair(segment.key as u32, USER), pair(USER, USER));
-                let permissions = [key, owner, pair(USER, segment.mode), 0, 0, 0];
-                let rest = [
-                    segment.len,
-                    segment.attached_s,
-                    segment.detached_s,
-                    segment.created_s,
-                    pair(segment.creator as u32, segment.last_user as u32),
-                    segment.attachments as u64,
-                    0,
-                    0,
-                ];
-                self.write_words(status, &[&permissions[..], &rest].concat())?;
+                let permissions = IpcPerm {
+                    key: segment.key,
+                    user: USER,
+                    group: USER,
+                    creator_user: USER,
+                    creator_group: USER,
+                    mode: segment.mode,
+                    ..Default::default()
+                };
+                let description = ShmidDs {
+                    permissions,
+                    len: segment.len,
+                    attached_s: segment.attached_s,
+                    detached_s: segment.detached_s,
+                    changed_s: segment.created_s,
+                    creator: segment.creator,
+                    last_user: segment.last_user,
+                    attachments: segment.attachments as u64,
+                    ..Default::default()
+                };
+                self.write(status, description)?;
             }
             _ => return unsupported(format!("command {command} is not simulated")),
         }

@@ -1,8 +1,9 @@
 //! Signals: masks, actions, sending and delivery.
 
+use super::abi::{Sigaction, Siginfo, SignalfdSiginfo};
 use super::descriptors::{Buffers, Object};
 use super::process::{Process, Status, ThreadState};
-use super::task::{Task, Wait, bytes_of, integer, pair, without_restart};
+use super::task::{Task, Wait, without_restart};
 use super::time::Deadline;
 use super::{Event, Failure, Kernel, Result, USER, check_flags, fail};
 use gamekeeper_tracee::Handler;
@@ -17,31 +18,29 @@ const FIRST_REAL_TIME: i32 = 32;
 const UNBLOCKABLE: u64 = bit(SIGKILL) | bit(SIGSTOP);
 /// The signals for which the stack of the thread is reported.
 const CRASHES: [i32; 7] = [SIGSEGV, SIGABRT, SIGBUS, SIGILL, SIGFPE, SIGTRAP, SIGSYS];
-const SIGNALFD_INFO_BYTES: u64 = 128;
+const SIGNALFD_INFO_BYTES: u64 = size_of::<SignalfdSiginfo>() as u64;
 
 const fn bit(signal: i32) -> u64 {
     1 << (signal - 1)
 }
 
-/// The fields of a `siginfo_t` that the simulator uses.
+/// The fields of a [`Siginfo`] that the simulator uses.
 #[derive(Clone, Copy, Default)]
 pub(super) struct SignalInfo {
     pub(super) signal: i32,
     code: i32,
-    /// The sender's process id and user id, or the address of a fault.
-    origin: u64,
-    /// The status of a child, or the value of a timer.
+    sender: i32,
+    user_or_overruns: u32,
     value: u64,
 }
 
 impl SignalInfo {
     pub(super) fn new(signal: i32, code: i32, sender: i32, value: u64) -> SignalInfo {
-        // For a timer, the user id field holds the number of overruns instead.
-        let origin = pair(sender as u32, if code == SI_TIMER { 0 } else { USER });
         SignalInfo {
             signal,
             code,
-            origin,
+            sender,
+            user_or_overruns: if code == SI_TIMER { 0 } else { USER },
             value,
         }
     }
@@ -49,58 +48,63 @@ impl SignalInfo {
     /// Adds `count` to a timer signal's overrun count, which is the number of expirations that did
     /// not produce a signal of their own.
     pub(super) fn with_overruns(mut self, count: u64) -> SignalInfo {
-        let overruns = (self.origin >> 32)
+        let overruns = u64::from(self.user_or_overruns)
             .saturating_add(count)
             .min(i32::MAX as u64);
         if self.timer().is_some() {
-            self.origin = pair(self.origin as u32, overruns as u32);
+            self.user_or_overruns = overruns as u32;
         }
         self
     }
 
     /// The id of the timer that has sent the signal.
     fn timer(self) -> Option<i32> {
-        (self.code == SI_TIMER).then_some(self.origin as i32)
+        (self.code == SI_TIMER).then_some(self.sender)
     }
+}
 
-    fn parse(bytes: &[u8]) -> SignalInfo {
-        let word = |at: usize| integer(&bytes[at..]);
-        let (signal, code) = (word(0) as i32, word(8) as i32);
+impl From<Siginfo> for SignalInfo {
+    fn from(info: Siginfo) -> SignalInfo {
         SignalInfo {
-            signal,
-            code,
-            origin: word(16),
-            value: word(24),
+            signal: info.signal,
+            code: info.code,
+            sender: info.sender,
+            user_or_overruns: info.user_or_overruns,
+            value: info.value,
         }
     }
+}
 
-    /// The signal as a `signalfd_siginfo`.
-    fn signalfd_words(self) -> [u64; 16] {
-        let (code, value, mut words) = (self.code as u32, self.value as u32, [0; 16]);
-        let (first, second) = (self.origin as u32, (self.origin >> 32) as u32);
-        words[0] = self.signal as u64;
-        words[1..3].copy_from_slice(&[pair(code, first), second.into()]);
-        if self.timer().is_some() {
-            words[1..5].copy_from_slice(&[code.into(), 0, first.into(), second.into()]);
+impl From<SignalInfo> for Siginfo {
+    fn from(info: SignalInfo) -> Siginfo {
+        Siginfo {
+            signal: info.signal,
+            code: info.code,
+            sender: info.sender,
+            user_or_overruns: info.user_or_overruns,
+            value: info.value,
+            ..Default::default()
         }
-        if self.signal == SIGCHLD && self.code > 0 {
-            words[5] = value.into();
+    }
+}
+
+impl From<SignalInfo> for SignalfdSiginfo {
+    fn from(info: SignalInfo) -> SignalfdSiginfo {
+        let mut record = SignalfdSiginfo {
+            signal: info.signal,
+            code: info.code,
+            ..Default::default()
+        };
+        match info.timer() {
+            Some(timer) => (record.timer, record.overruns) = (timer, info.user_or_overruns),
+            None => (record.process, record.user) = (info.sender, info.user_or_overruns),
+        }
+        if info.signal == SIGCHLD && info.code > 0 {
+            record.status = info.value as u32;
         } else {
-            (words[5], words[6]) = (pair(0, value), self.value);
+            (record.integer, record.pointer) = (info.value as u32, info.value);
         }
-        words
-    }
-
-    /// The structure as a process sees it.
-    pub(super) fn words(self) -> [u64; 16] {
-        let mut words = [0; 16];
-        words[..4].copy_from_slice(&[
-            self.signal as u64,
-            pair(self.code as u32, 0),
-            self.origin,
-            self.value,
-        ]);
-        words
+        record
     }
 }
 
@@ -153,7 +157,7 @@ fn enqueue(pending: &RefCell<Vec<SignalInfo>>, info: SignalInfo) {
             .iter_mut()
             .find(|it| (it.signal, it.timer()) == (info.signal, info.timer()))
     {
-        *queued = queued.with_overruns(1 + (info.origin >> 32));
+        *queued = queued.with_overruns(1 + u64::from(info.user_or_overruns));
         return;
     }
     let is_merged =
@@ -272,7 +276,7 @@ impl Task {
     fn note_overruns(&self, info: SignalInfo) {
         let timers = self.process.timers.borrow();
         if let Some(alarm) = info.timer().and_then(|id| timers.created.get(&id)) {
-            alarm.overruns.set(info.origin >> 32);
+            alarm.overruns.set(info.user_or_overruns.into());
         }
     }
 
@@ -286,7 +290,7 @@ impl Task {
                 (self.kernel.machine).report(Event::Unsupported(self.describe().did(what)));
             }
             // `sys_kill` has recorded the sender's stack, which explains more.
-            let is_own_kill = (info.code, info.origin as i32) == (SI_USER, self.process.id);
+            let is_own_kill = (info.code, info.sender) == (SI_USER, self.process.id);
             if CRASHES.contains(&signal) && !is_own_kill {
                 self.record_backtrace();
             }
@@ -294,9 +298,7 @@ impl Task {
         }
         let mask = self.thread.mask.get();
         let saved = self.thread.saved_mask.take().unwrap_or(mask);
-        let bytes = bytes_of(&info.words())
-            .try_into()
-            .expect("the sizes are equal");
+        let bytes = bytemuck::cast(Siginfo::from(info));
         let entered = self
             .tracee
             .borrow_mut()
@@ -318,7 +320,7 @@ impl Task {
 
     /// Handles a signal that an instruction has raised. It cannot be blocked or ignored.
     pub(super) fn raise_fault(&self, bytes: gamekeeper_tracee::SignalInfo) {
-        let info = SignalInfo::parse(&bytes);
+        let info = SignalInfo::from(bytemuck::cast::<_, Siginfo>(bytes));
         let action = self.process.action(info.signal);
         let is_blocked = self.thread.mask.get() & bit(info.signal) != 0;
         if is_blocked || action.is_ignore() || action.is_default() {
@@ -354,7 +356,7 @@ impl Task {
     /// Replaces the mask until the current call returns, unless `address` is null.
     pub(super) fn use_temporary_mask(&self, address: u64) -> Result<()> {
         if address != 0 {
-            let [mask] = self.read_words(address)?;
+            let mask: u64 = self.read(address)?;
             self.thread.saved_mask.set(Some(self.thread.mask.get()));
             self.set_mask(mask);
         }
@@ -367,7 +369,12 @@ impl Task {
         }
         let before = self.process.action(signal);
         if new != 0 {
-            let [address, flags, restorer, mask] = self.read_words(new)?;
+            let Sigaction {
+                handler: address,
+                flags,
+                restorer,
+                mask,
+            } = self.read(new)?;
             let handler = Handler {
                 address,
                 flags,
@@ -385,18 +392,19 @@ impl Task {
                 }
             }
         }
-        let Handler {
-            address,
-            flags,
-            restorer,
-        } = before.handler;
-        self.write_words(old, &[address, flags, restorer, before.mask])
+        let before = Sigaction {
+            handler: before.handler.address,
+            flags: before.handler.flags,
+            restorer: before.handler.restorer,
+            mask: before.mask,
+        };
+        self.write(old, before)
     }
 
     pub(super) fn sys_rt_sigprocmask(&self, how: i32, new: u64, old: u64) -> Result {
         let before = self.thread.mask.get();
         if new != 0 {
-            let [set] = self.read_words(new)?;
+            let set: u64 = self.read(new)?;
             self.set_mask(match how {
                 SIG_BLOCK => before | set,
                 SIG_UNBLOCK => before & !set,
@@ -404,7 +412,7 @@ impl Task {
                 _ => return fail(Errno::EINVAL),
             });
         }
-        self.write_words(old, &[before])
+        self.write::<u64>(old, before)
     }
 
     pub(super) fn sys_rt_sigreturn(&self) -> Result {
@@ -435,12 +443,12 @@ impl Task {
     }
 
     pub(super) async fn sys_rt_sigtimedwait(&self, set: u64, info: u64, timeout: u64) -> Result {
-        let ([set], deadline) = (self.read_words(set)?, self.deadline_after(timeout)?);
+        let (set, deadline) = (self.read::<u64>(set)?, self.deadline_after(timeout)?);
         let taken = without_restart(
             self.wait(Wait::Sleep, deadline, || self.take_signal(set))
                 .await,
         )?;
-        self.write_words(info, &taken.words())?;
+        self.write(info, Siginfo::from(taken))?;
         Ok(taken.signal as u64)
     }
 
@@ -454,7 +462,7 @@ impl Task {
         }
         Ok(SignalInfo {
             signal,
-            ..SignalInfo::parse(&self.read_bytes(info, 32)?)
+            ..self.read::<Siginfo>(info)?.into()
         })
     }
 
@@ -515,7 +523,7 @@ impl Task {
 
     pub(super) fn sys_signalfd(&self, fd: i32, set: u64, flags: i32) -> Result {
         check_flags(flags, SFD_CLOEXEC | SFD_NONBLOCK)?;
-        let [set] = self.read_words(set)?;
+        let set: u64 = self.read(set)?;
         if fd == -1 {
             return self.add_object(Object::Signals(Cell::new(set)), O_RDWR | flags);
         }
@@ -536,7 +544,7 @@ impl Task {
             .chain(std::iter::from_fn(|| self.take_signal(set).ok()));
         let records = all
             .take((into.len() / SIGNALFD_INFO_BYTES) as usize)
-            .flat_map(SignalInfo::signalfd_words);
-        self.scatter(into, 0, &bytes_of(&Vec::from_iter(records)))
+            .map(SignalfdSiginfo::from);
+        self.scatter(into, 0, bytemuck::cast_slice(&Vec::from_iter(records)))
     }
 }

@@ -3,12 +3,13 @@
 //! A connection within one machine is a pair of buffers that both sockets share. A connection to
 //! another machine is carried by the simulated network; see `tcp`.
 
+use super::abi::{self, Linger, Sockaddr, SockaddrIn, SockaddrNl};
 use super::descriptors::{Object, OpenFile};
 use super::ipv6::AddressUse;
 use super::pipe::Pipe;
 use super::poll::Readiness;
 use super::ports::choose_receiver;
-use super::task::{Task, Wait, integer, without_restart};
+use super::task::{Task, Wait, without_restart};
 use super::time::Deadline;
 use super::{Failure, Kernel, Result, check_flags, fail, unimplemented};
 use crate::fs::{InodeId, Kind};
@@ -18,6 +19,7 @@ use libc::*;
 use nix::errno::Errno;
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, VecDeque};
+use std::mem::offset_of;
 use std::net::{Ipv4Addr, SocketAddrV4};
 use std::rc::{Rc, Weak};
 
@@ -250,8 +252,8 @@ impl Socket {
             .options
             .borrow()
             .get(&(SOL_SOCKET, SO_LINGER))
-            .map(|it| integer(it));
-        let is_abortive = linger.is_some_and(|linger| linger as u32 != 0 && linger >> 32 == 0);
+            .and_then(|it| abi::decode::<Linger>(it));
+        let is_abortive = linger.is_some_and(|linger| linger.enabled != 0 && linger.seconds == 0);
         !self.incoming.is_empty() || is_abortive && self.family == AF_INET
     }
 }
@@ -314,17 +316,17 @@ impl Kernel {
 impl Address {
     pub(super) fn encode(&self) -> Vec<u8> {
         match self {
-            Address::Inet(address) => {
-                let family = (AF_INET as u16).to_le_bytes();
-                [
-                    &family[..],
-                    &address.port().to_be_bytes(),
-                    &address.ip().octets(),
-                    &[0; 8],
-                ]
-                .concat()
-            }
-            Address::Netlink(port) => [AF_NETLINK as u32, *port, 0].map(u32::to_le_bytes).concat(),
+            Address::Inet(address) => abi::encode(SockaddrIn {
+                family: AF_INET as u16,
+                port: address.port().to_be_bytes(),
+                ip: address.ip().octets(),
+                ..Default::default()
+            }),
+            Address::Netlink(port) => abi::encode(SockaddrNl {
+                family: AF_NETLINK as u16,
+                port: *port,
+                ..Default::default()
+            }),
             Address::Unix(name) => {
                 let terminator: &[u8] = if matches!(name.first(), Some(1..)) {
                     &[0]
@@ -363,9 +365,10 @@ impl Task {
             return fail(Errno::EINVAL);
         }
         let bytes = self.read_bytes(at, len.into())?;
-        let address = match (integer(&bytes[..2]) as i32, &bytes[2..]) {
+        let Sockaddr { family, .. } = abi::decode_padded(&bytes);
+        let address = match (i32::from(family), &bytes[offset_of!(Sockaddr, data)..]) {
             (AF_UNSPEC, _) => return Ok(None),
-            (AF_INET6, bytes) if socket.is_ipv6.get() => socket.decode_ipv6(bytes, purpose)?,
+            (AF_INET6, _) if socket.is_ipv6.get() => socket.decode_ipv6(&bytes, purpose)?,
             // An IPv6 socket accepts an IPv4 address only as the destination of datagrams.
             (AF_INET, _)
                 if socket.is_ipv6.get()
@@ -375,11 +378,11 @@ impl Task {
             }
             (AF_INET, _) if socket.is_ipv6_only() => return fail(Errno::ENETUNREACH),
             (family, _) if family != socket.family => return fail(Errno::EAFNOSUPPORT),
-            (AF_INET, &[high, low, a, b, c, d, ..]) => Address::Inet(SocketAddrV4::new(
-                [a, b, c, d].into(),
-                u16::from_be_bytes([high, low]),
-            )),
-            (AF_NETLINK, rest) if rest.len() >= 10 => match integer(&rest[2..6]) as u32 {
+            (AF_INET, _) if bytes.len() >= offset_of!(SockaddrIn, _padding) => {
+                let SockaddrIn { ip, port, .. } = abi::decode_padded(&bytes);
+                Address::Inet(SocketAddrV4::new(ip.into(), u16::from_be_bytes(port)))
+            }
+            (AF_NETLINK, _) => match abi::decode::<SockaddrNl>(&bytes).ok_or(Errno::EINVAL)?.port {
                 // Only a privileged process can send to other processes.
                 1.. if purpose == AddressUse::Destination => return fail(Errno::EPERM),
                 port => Address::Netlink(port),
@@ -404,9 +407,9 @@ impl Task {
         if at == 0 {
             return Ok(0);
         }
-        let fitting = value.len().min(self.read_u32(len_at)? as usize);
+        let fitting = value.len().min(self.read::<u32>(len_at)? as usize);
         self.write_bytes(at, &value[..fitting])?;
-        self.write_u32(len_at, value.len() as u32)
+        self.write(len_at, value.len() as u32)
     }
 
     fn new_socket(&self, family: i32, flags: i32, protocol: i32) -> Result<Rc<OpenFile>> {

@@ -1,18 +1,18 @@
 //! Socket options, and the network interfaces of a machine.
 
+use super::abi::{self, Ifconf, Ifreq, Linger, TcpInfo, TimeValue, Timeval, US_PER_S, Ucred};
 use super::descriptors::OpenFile;
 use super::netlink::{Interface, MTU, NETMASK};
 use super::socket::{Address, BUFFER_BYTES, Socket, State};
-use super::task::{Task, bytes_of, integer};
-use super::time::{Deadline, TIMEVAL, nanoseconds};
+use super::task::Task;
+use super::time::Deadline;
 use super::unimplemented::socket_option;
 use super::{Result, USER, fail};
 use libc::*;
 use nix::errno::Errno;
+use std::mem::offset_of;
 use std::net::{Ipv4Addr, SocketAddrV4};
 
-const INTERFACE_REQUEST_BYTES: usize = 40;
-const TCP_INFO_BYTES: usize = 232;
 const SIOCATMARK: u64 = 0x8905;
 /// The size of the name of a congestion control algorithm.
 const ALGORITHM_BYTES: usize = 16;
@@ -37,8 +37,8 @@ fn is_flag(level: i32, name: i32) -> bool {
 /// with `ENOPROTOOPT`.
 fn default_of(level: i32, name: i32) -> Option<(u64, usize)> {
     let value = match (level, name) {
-        (SOL_SOCKET, SO_RCVTIMEO | SO_SNDTIMEO) => return Some((0, 16)),
-        (SOL_SOCKET, SO_LINGER) => return Some((0, 8)),
+        (SOL_SOCKET, SO_RCVTIMEO | SO_SNDTIMEO) => return Some((0, size_of::<Timeval>())),
+        (SOL_SOCKET, SO_LINGER) => return Some((0, size_of::<Linger>())),
         (SOL_SOCKET, SO_RCVBUF | SO_SNDBUF) => BUFFER_BYTES,
         _ if is_flag(level, name) => 0,
         (SOL_SOCKET, SO_RCVLOWAT) => 1,
@@ -49,7 +49,9 @@ fn default_of(level: i32, name: i32) -> Option<(u64, usize)> {
         // The remaining options affect only timing, or features that the network does not have.
         (SOL_SOCKET, SO_PRIORITY | SO_BUSY_POLL | SO_MARK) => 0,
         (SOL_SOCKET, SO_INCOMING_CPU | SO_MAX_PACING_RATE) => u32::MAX.into(),
-        (IPPROTO_TCP, TCP_CONGESTION) => return Some((integer(b"cubic"), ALGORITHM_BYTES)),
+        (IPPROTO_TCP, TCP_CONGESTION) => {
+            return Some((abi::decode_padded(b"cubic"), ALGORITHM_BYTES));
+        }
         (IPPROTO_IP, IP_MULTICAST_TTL | IP_MULTICAST_LOOP) => 1,
         (IPPROTO_TCP, TCP_QUICKACK | TCP_DEFER_ACCEPT) => 0,
         (IPPROTO_TCP, TCP_FASTOPEN | TCP_NOTSENT_LOWAT) => 0,
@@ -68,18 +70,18 @@ impl Socket {
     fn option_bytes(&self, level: i32, name: i32) -> Option<Vec<u8>> {
         let (default, size) = default_of(level, name)?;
         let set = self.options.borrow().get(&(level, name)).cloned();
-        set.or_else(|| Some(bytes_of(&[default, 0])[..size].to_vec()))
+        set.or_else(|| Some(u128::from(default).to_le_bytes()[..size].to_vec()))
     }
 
     /// Returns a `tcp_info` with the state, the segment sizes and the queue of a listener. The
     /// statistics are zero.
     fn tcp_info(&self) -> Vec<u8> {
-        const ESTABLISHED: u32 = 1;
-        const SYN_SENT: u32 = 2;
-        const FIN_WAIT2: u32 = 5;
-        const CLOSE: u32 = 7;
-        const CLOSE_WAIT: u32 = 8;
-        const LISTEN: u32 = 10;
+        const ESTABLISHED: u8 = 1;
+        const SYN_SENT: u8 = 2;
+        const FIN_WAIT2: u8 = 5;
+        const CLOSE: u8 = 7;
+        const CLOSE_WAIT: u8 = 8;
+        const LISTEN: u8 = 10;
         let ends = [&self.incoming, &self.outgoing()].map(|pipe| pipe.is_write_closed.get());
         let (state, backlog) = match (self.state.get(), ends) {
             (State::Listening { backlog }, _) => (LISTEN, backlog as u32 - 1),
@@ -93,11 +95,14 @@ impl Socket {
             self.option(IPPROTO_TCP, TCP_MAXSEG) as u32,
             self.pending.borrow().len() as u32,
         );
-        let mut info = [state, 0, 0, 0, mss, mss, queued, backlog]
-            .map(u32::to_le_bytes)
-            .concat();
-        info.resize(TCP_INFO_BYTES, 0);
-        info
+        abi::encode(TcpInfo {
+            state,
+            send_mss: mss,
+            receive_mss: mss,
+            queued,
+            backlog,
+            ..Default::default()
+        })
     }
 
     /// True for a UDP socket with `IP_RECVERR`.
@@ -108,7 +113,7 @@ impl Socket {
     /// The value of an integer option.
     pub(super) fn option(&self, level: i32, name: i32) -> u64 {
         match self.options.borrow().get(&(level, name)) {
-            Some(bytes) => integer(bytes),
+            Some(bytes) => abi::decode_padded(bytes),
             None => default_of(level, name).map_or(0, |(default, _)| default),
         }
     }
@@ -129,12 +134,10 @@ impl Task {
             .socket()?
             .option_bytes(SOL_SOCKET, option)
             .unwrap_or_default();
-        Ok(
-            match nanoseconds([integer(&time), integer(&time[8..])], TIMEVAL)? {
-                0 => Deadline::Never,
-                ns => self.kernel.deadline_in(ns),
-            },
-        )
+        Ok(match abi::decode_padded::<Timeval>(&time).to_ns()? {
+            0 => Deadline::Never,
+            ns => self.kernel.deadline_in(ns),
+        })
     }
 
     pub(super) fn sys_setsockopt(
@@ -179,8 +182,10 @@ impl Task {
         };
         let mut value = self.read_bytes(at, len as u64)?;
         value.resize(size, 0);
-        match (level, name, integer(&value) as i32) {
-            (SOL_SOCKET, SO_RCVTIMEO | SO_SNDTIMEO, _) if integer(&value[8..]) >= 1_000_000 => {
+        match (level, name, abi::decode_padded::<i32>(&value)) {
+            (SOL_SOCKET, SO_RCVTIMEO | SO_SNDTIMEO, _)
+                if abi::decode_padded::<Timeval>(&value).microseconds >= US_PER_S =>
+            {
                 return fail(Errno::EDOM);
             }
             (IPPROTO_TCP, TCP_KEEPIDLE | TCP_KEEPINTVL, ..1 | 32_768..)
@@ -204,7 +209,7 @@ impl Task {
             } else {
                 socket.outgoing()
             };
-            pipe.set_capacity(integer(&value).min(4 << 20) * 2);
+            pipe.set_capacity(abi::decode_padded::<u64>(&value).min(4 << 20) * 2);
             value = (pipe.capacity() as u32).to_le_bytes().to_vec();
         }
         socket.options.borrow_mut().insert((level, name), value);
@@ -237,9 +242,11 @@ impl Task {
                 _ => 0,
             }),
 
-            (SOL_SOCKET, SO_PEERCRED) => [socket.peer_owner.get() as u32, USER, USER]
-                .map(u32::to_le_bytes)
-                .concat(),
+            (SOL_SOCKET, SO_PEERCRED) => abi::encode(Ucred {
+                process: socket.peer_owner.get(),
+                user: USER,
+                group: USER,
+            }),
             (SOL_SOCKET, SO_SNDLOWAT) => number(1),
             (SOL_SOCKET, SO_INCOMING_NAPI_ID) => number(0),
             (IPPROTO_IP | IPPROTO_TCP, _) if socket.family == AF_UNIX => {
@@ -258,43 +265,44 @@ impl Task {
                 }
             },
         };
-        value.truncate(self.read_u32(len_at)? as usize);
+        value.truncate(self.read::<u32>(len_at)? as usize);
         self.write_sized(at, len_at, &value)
     }
 
     pub(super) fn socket_ioctl(&self, socket: &Socket, request: u64, at: u64) -> Result {
         let inet = |ip: Ipv4Addr| Address::Inet(SocketAddrV4::new(ip, 0)).encode();
         let interfaces = self.kernel.interfaces();
+        let value_at = at.wrapping_add(offset_of!(Ifreq, value) as u64);
         match request {
             FIONREAD if socket.is_listening() => return fail(Errno::EINVAL),
             FIONREAD if socket.kind == SOCK_DGRAM => {
                 let next =
                     (!socket.incoming.is_empty()).then(|| socket.incoming.take_message(true));
-                return self.write_u32(
+                return self.write::<u32>(
                     at,
                     next.transpose()?.map_or(0, |(data, _)| data.len() as u32),
                 );
             }
-            FIONREAD => return self.write_u32(at, socket.incoming.len() as u32),
-            SIOCATMARK => return self.write_u32(at, 0),
-            TIOCOUTQ | SIOCOUTQNSD => return self.write_u32(at, socket.outgoing().len() as u32),
+            FIONREAD => return self.write(at, socket.incoming.len() as u32),
+            SIOCATMARK => return self.write::<u32>(at, 0),
+            TIOCOUTQ | SIOCOUTQNSD => return self.write(at, socket.outgoing().len() as u32),
             SIOCGIFCONF => {
                 let mut list = Vec::new();
                 for Interface { name, ip, .. } in interfaces {
-                    list.extend([name, &[0; IFNAMSIZ][name.len()..], &inet(ip), &[0; 8]].concat());
+                    list.extend(abi::encode(Ifreq {
+                        name: abi::decode_padded(name),
+                        value: abi::decode_padded(&inet(ip)),
+                    }));
                 }
-                let [capacity, buffer] = self.read_words(at)?;
+                let Ifconf { len, buffer, .. } = self.read(at)?;
                 if buffer != 0 {
-                    list.truncate(
-                        capacity as u32 as usize / INTERFACE_REQUEST_BYTES
-                            * INTERFACE_REQUEST_BYTES,
-                    );
+                    list.truncate(len as usize / size_of::<Ifreq>() * size_of::<Ifreq>());
                     self.write_bytes(buffer, &list)?;
                 }
-                return self.write_u32(at, list.len() as u32);
+                return self.write(at, list.len() as u32);
             }
             SIOCGIFNAME => {
-                let index = self.read_u32(at + IFNAMSIZ as u64)?;
+                let index = self.read::<u32>(value_at)?;
                 let found = interfaces.iter().find(|it| it.index == index);
                 let name = [found.ok_or(Errno::ENODEV)?.name, &[0]].concat();
                 return self.write_bytes(at, &name).map(|()| 0);
@@ -308,16 +316,16 @@ impl Task {
         let interface = found.ok_or(Errno::ENODEV)?;
         let (hardware, address) = interface.hardware();
         let value = match request {
-            SIOCGIFINDEX => bytes_of(&[interface.index.into()]),
-            SIOCGIFFLAGS => bytes_of(&[interface.flags().into()]),
-            SIOCGIFTXQLEN => bytes_of(&[1_000]),
-            SIOCGIFMETRIC => bytes_of(&[0]),
-            SIOCGIFMTU => bytes_of(&[MTU.into()]),
+            SIOCGIFINDEX => abi::encode::<u64>(interface.index.into()),
+            SIOCGIFFLAGS => abi::encode::<u64>(interface.flags().into()),
+            SIOCGIFTXQLEN => abi::encode::<u64>(1_000),
+            SIOCGIFMETRIC => abi::encode::<u64>(0),
+            SIOCGIFMTU => abi::encode::<u64>(MTU.into()),
             SIOCGIFADDR => inet(interface.ip),
             SIOCGIFNETMASK => inet(NETMASK),
             SIOCGIFBRDADDR => inet(Ipv4Addr::UNSPECIFIED),
             _ => [&hardware.to_le_bytes()[..], &address].concat(),
         };
-        self.write_bytes(at + IFNAMSIZ as u64, &value).map(|()| 0)
+        self.write_bytes(value_at, &value).map(|()| 0)
     }
 }

@@ -1,8 +1,8 @@
 //! What a process can learn about its machine and its resources.
 
+use super::abi::{self, NS_PER_S, Rlimit, Rusage, Sysinfo, TimeValue, Timeval, Tms, Utsname};
 use super::process::{THREADS_MAX, ThreadState};
-use super::task::{Task, pair};
-use super::time::{TIMEVAL, fields};
+use super::task::Task;
 use super::{Result, fail, unimplemented, unsupported};
 use libc::*;
 use nix::errno::Errno;
@@ -31,13 +31,13 @@ fn can_lower(resource: u32, limit: u64) -> bool {
 
 impl Task {
     /// The soft and the hard limit of a resource.
-    pub(super) fn limit(&self, resource: u32) -> [u64; 2] {
-        let default = match resource {
-            RLIMIT_STACK => [8 << 20; 2],
-            RLIMIT_NOFILE => [65_536; 2],
-            RLIMIT_CORE => [0, RLIM_INFINITY],
-            RLIMIT_NICE | RLIMIT_RTPRIO => [0; 2],
-            _ => [RLIM_INFINITY; 2],
+    pub(super) fn limit(&self, resource: u32) -> Rlimit {
+        let (soft, hard) = match resource {
+            RLIMIT_STACK => (8 << 20, 8 << 20),
+            RLIMIT_NOFILE => (65_536, 65_536),
+            RLIMIT_CORE => (0, RLIM_INFINITY),
+            RLIMIT_NICE | RLIMIT_RTPRIO => (0, 0),
+            _ => (RLIM_INFINITY, RLIM_INFINITY),
         };
         self.process
             .state
@@ -45,7 +45,7 @@ impl Task {
             .limits
             .get(&resource)
             .copied()
-            .unwrap_or(default)
+            .unwrap_or(Rlimit { soft, hard })
     }
 
     pub(super) fn sys_prlimit(&self, process: i32, resource: u32, new: u64, old: u64) -> Result {
@@ -57,11 +57,11 @@ impl Task {
         }
         let before = self.limit(resource);
         if new != 0 {
-            let [soft, hard] = self.read_words(new)?;
+            let Rlimit { soft, hard } = self.read(new)?;
             match resource {
                 _ if soft > hard => return fail(Errno::EINVAL),
-                _ if hard > before[1] => return fail(Errno::EPERM),
-                _ if soft < before[0] && !can_lower(resource, soft) => {
+                _ if hard > before.hard => return fail(Errno::EPERM),
+                _ if soft < before.soft && !can_lower(resource, soft) => {
                     return unsupported(format!("resource limit {resource} is not simulated"));
                 }
                 _ => self
@@ -69,72 +69,56 @@ impl Task {
                     .state
                     .borrow_mut()
                     .limits
-                    .insert(resource, [soft, hard]),
+                    .insert(resource, Rlimit { soft, hard }),
             };
         }
-        self.write_words(old, &before)
+        self.write(old, before)
     }
 
     /// Writes a `struct rusage`.
     pub(super) fn write_usage(&self, address: u64, cpu_ns: u64) -> Result {
-        self.write_words(address, &[&fields(cpu_ns, TIMEVAL)[..], &[0; 16]].concat())
+        let usage = Rusage {
+            user: Timeval::from_ns(cpu_ns),
+            ..Default::default()
+        };
+        self.write(address, usage)
     }
 
     pub(super) fn sys_times(&self, address: u64) -> Result {
         const NS_PER_TICK: u64 = 10_000_000;
-        let times_ns = [
-            self.process.cpu_ns.get(),
-            0,
-            self.process.children_cpu_ns.get(),
-            0,
-        ];
-        self.write_words(address, &times_ns.map(|ns| ns / NS_PER_TICK))?;
+        let times = Tms {
+            user: self.process.cpu_ns.get() / NS_PER_TICK,
+            children_user: self.process.children_cpu_ns.get() / NS_PER_TICK,
+            ..Default::default()
+        };
+        self.write(address, times)?;
         Ok(self.kernel.monotonic_ns() / NS_PER_TICK)
     }
 
     pub(super) fn sys_uname(&self, address: u64) -> Result {
-        let fields = [
-            "Linux",
-            &self.kernel.machine.name,
-            "6.1.0",
-            "#1 SMP",
-            "x86_64",
-            "(none)",
-        ];
-        self.write_bytes(
-            address,
-            fields
-                .map(|field| format!("{field:\0<65}"))
-                .concat()
-                .as_bytes(),
-        )?;
+        let text = |text: &str| abi::decode_padded(text.as_bytes());
+        let names = Utsname {
+            system: text("Linux"),
+            host: text(&self.kernel.machine.name),
+            release: text("6.1.0"),
+            version: text("#1 SMP"),
+            machine: text("x86_64"),
+            domain: text("(none)"),
+        };
+        self.write_bytes(address, &abi::encode(names))?;
         Ok(0)
     }
 
     pub(super) fn sys_sysinfo(&self, address: u64) -> Result {
-        let (uptime, free) = (
-            self.kernel.monotonic_ns() / 1_000_000_000,
-            MEMORY_BYTES / 4 * 3,
-        );
-        self.write_words(
-            address,
-            &[
-                uptime,
-                0,
-                0,
-                0,
-                MEMORY_BYTES,
-                free,
-                0,
-                0,
-                0,
-                0,
-                1,
-                0,
-                0,
-                pair(1, 0),
-            ],
-        )
+        let info = Sysinfo {
+            uptime_s: self.kernel.monotonic_ns() / NS_PER_S,
+            total_memory: MEMORY_BYTES,
+            free_memory: MEMORY_BYTES / 4 * 3,
+            processes: 1,
+            unit_bytes: 1,
+            ..Default::default()
+        };
+        self.write(address, info)
     }
 
     pub(super) fn sys_getrandom(&self, address: u64, len: u64) -> Result {
@@ -182,7 +166,7 @@ impl Task {
                 self.process.parent_death_signal.set(argument as i32)
             }
             PR_GET_PDEATHSIG => {
-                return self.write_u32(argument, self.process.parent_death_signal.get() as u32);
+                return self.write(argument, self.process.parent_death_signal.get() as u32);
             }
             PR_SET_DUMPABLE if argument <= 1 => state().is_dumpable = argument == 1,
             PR_GET_DUMPABLE => return Ok(state().is_dumpable.into()),
@@ -194,7 +178,7 @@ impl Task {
             PR_GET_TIMERSLACK => return Ok(state().timer_slack_ns.unwrap_or(TIMER_SLACK_NS)),
             PR_SET_CHILD_SUBREAPER => self.process.is_subreaper.set(argument != 0),
             PR_GET_CHILD_SUBREAPER => {
-                return self.write_u32(argument, self.process.is_subreaper.get().into());
+                return self.write::<u32>(argument, self.process.is_subreaper.get().into());
             }
             PR_CAPBSET_READ if argument <= LAST_CAPABILITY => {}
             PR_CAPBSET_DROP | PR_SET_SECUREBITS => return fail(Errno::EPERM),

@@ -1,9 +1,11 @@
 //! The task that serves one thread: its main loop, its waits, and access to its memory.
 
+use super::abi;
 use super::executor::TaskKind;
 use super::process::{Process, Status, ThreadState};
 use super::time::Deadline;
 use super::{Event, Failure, Kernel, ProcessName, Result, fail};
+use bytemuck::Pod;
 use gamekeeper_io::Mono;
 use gamekeeper_runtime::{Runtime, Timer};
 use gamekeeper_tracee::{Stop, Thread};
@@ -286,29 +288,22 @@ impl Task {
         Ok(self.process.tracee.borrow().write(address, bytes)?)
     }
 
-    pub(super) fn read_words<const N: usize>(&self, address: u64) -> Result<[u64; N]> {
-        let bytes = self.read_bytes(address, 8 * N as u64)?;
-        Ok(std::array::from_fn(|index| {
-            integer(&bytes[8 * index..][..8])
-        }))
+    pub(super) fn read<T: Pod>(&self, address: u64) -> Result<T> {
+        let mut value = T::zeroed();
+        let bytes = bytemuck::bytes_of_mut(&mut value);
+        self.process.tracee.borrow().read_into(address, bytes)?;
+        Ok(value)
     }
 
-    pub(super) fn read_u32(&self, address: u64) -> Result<u32> {
-        Ok(integer(&self.read_bytes(address, 4)?) as u32)
+    pub(super) fn read_array<T: Pod>(&self, address: u64, count: u64) -> Result<Vec<T>> {
+        let bytes = self.read_bytes(address, count.saturating_mul(size_of::<T>() as u64))?;
+        Ok(abi::decode_array(&bytes).collect())
     }
 
-    /// Writes 64-bit words, unless the address is null. Returns 0, the result of most such calls.
-    pub(super) fn write_words(&self, address: u64, words: &[u64]) -> Result {
+    /// Writes a value, unless the address is null. Returns 0, the result of most such calls.
+    pub(super) fn write<T: Pod>(&self, address: u64, value: T) -> Result {
         if address != 0 {
-            self.write_bytes(address, &bytes_of(words))?;
-        }
-        Ok(0)
-    }
-
-    /// Writes a 32-bit word, unless the address is null. Returns 0.
-    pub(super) fn write_u32(&self, address: u64, value: u32) -> Result {
-        if address != 0 {
-            self.write_bytes(address, &value.to_le_bytes())?;
+            self.write_bytes(address, bytemuck::bytes_of(&value))?;
         }
         Ok(0)
     }
@@ -344,20 +339,6 @@ fn is_poll(call: Sysno, result: i64) -> bool {
         epoll_wait | epoll_pwait | epoll_pwait2 => result == 0,
         _ => result == -(Errno::EAGAIN as i64) || result == -(Errno::ETIMEDOUT as i64),
     }
-}
-
-/// Decodes a little-endian integer of up to eight bytes.
-pub(super) fn integer(bytes: &[u8]) -> u64 {
-    (bytes.iter().take(8).rev()).fold(0, |value, byte| value << 8 | u64::from(*byte))
-}
-
-pub(super) fn bytes_of(words: &[u64]) -> Vec<u8> {
-    words.iter().flat_map(|word| word.to_le_bytes()).collect()
-}
-
-/// Packs two 32-bit fields of a C structure into one word.
-pub(super) fn pair(first: u32, second: u32) -> u64 {
-    u64::from(first) | u64::from(second) << 32
 }
 
 /// Converts an interrupted wait to `EINTR`. Used by calls that are never restarted after a signal

@@ -1,5 +1,6 @@
 //! Clocks, sleeps and timers.
 
+use super::abi::{Itimer, NS_PER_S, Sigevent, TimeValue, Timespec, Timeval};
 use super::descriptors::{Counter, Object};
 use super::executor::TaskId;
 use super::signal::SignalInfo;
@@ -14,10 +15,6 @@ use std::collections::BTreeMap;
 use std::future::poll_fn;
 use std::rc::{Rc, Weak};
 
-const NS_PER_S: u64 = 1_000_000_000;
-/// The unit of the sub-second field of a `timespec` and of a `timeval`, in nanoseconds.
-pub(super) const TIMESPEC: u64 = 1;
-pub(super) const TIMEVAL: u64 = 1_000;
 /// The minimum period between wake-ups of a timer. The expirations of a faster timer are counted in
 /// batches.
 const EXPIRY_SPACING_NS: u64 = 100_000;
@@ -94,20 +91,6 @@ fn check_clock(clock: i32) -> Result<()> {
     }
 }
 
-/// Splits a time into the fields of a `timespec` or a `timeval`.
-pub(super) fn fields(ns: u64, unit: u64) -> [u64; 2] {
-    [ns / NS_PER_S, ns % NS_PER_S / unit]
-}
-
-pub(super) fn nanoseconds([seconds, fraction]: [u64; 2], unit: u64) -> Result<u64> {
-    if (seconds as i64) < 0 || fraction >= NS_PER_S / unit {
-        return fail(Errno::EINVAL);
-    }
-    Ok(seconds
-        .saturating_mul(NS_PER_S)
-        .saturating_add(fraction * unit))
-}
-
 /// A timer that expires once or periodically. It stops when it is dropped.
 pub(super) struct Alarm {
     clock: i32,
@@ -153,15 +136,15 @@ impl Alarm {
         }))
     }
 
-    /// The setting as an `itimerspec` or an `itimerval`.
-    fn get(&self, kernel: &Kernel, unit: u64) -> Vec<u64> {
+    fn get<T: TimeValue>(&self, kernel: &Kernel) -> Itimer<T> {
         let remaining_ns = match (self.next.get(), &self.cpu_clock) {
             (Deadline::CpuTime(due_ns), Some(read)) => due_ns.saturating_sub(read()),
             (next, _) => next.remaining_ns(kernel),
         };
-        [self.interval_ns.get(), remaining_ns]
-            .map(|ns| fields(ns, unit))
-            .concat()
+        Itimer {
+            interval: T::from_ns(self.interval_ns.get()),
+            value: T::from_ns(remaining_ns),
+        }
     }
 
     fn set(self: &Rc<Self>, kernel: &Rc<Kernel>, next: Deadline, interval_ns: u64) {
@@ -293,7 +276,7 @@ impl Task {
         }
         Ok(self
             .kernel
-            .deadline_in(nanoseconds(self.read_words(address)?, TIMESPEC)?))
+            .deadline_in(self.read::<Timespec>(address)?.to_ns()?))
     }
 
     /// Reads an absolute `timespec`. A null address means no timeout.
@@ -303,7 +286,7 @@ impl Task {
         }
         Ok(Deadline::on(
             clock,
-            nanoseconds(self.read_words(address)?, TIMESPEC)?,
+            self.read::<Timespec>(address)?.to_ns()?,
         ))
     }
 
@@ -338,9 +321,9 @@ impl Task {
             .wait(Wait::Sleep, deadline, || fail(Errno::EAGAIN))
             .await;
         if result == Err(Failure::Interrupted) && !is_absolute {
-            self.write_words(
+            self.write(
                 remaining,
-                &fields(deadline.remaining_ns(&self.kernel), TIMESPEC),
+                Timespec::from_ns(deadline.remaining_ns(&self.kernel)),
             )?;
         }
         zero_at_deadline(result)
@@ -348,11 +331,11 @@ impl Task {
 
     /// Sets a timer from the `itimerspec` or `itimerval` at `new`, and writes its previous setting
     /// to `old`. Either address may be null.
-    fn exchange(&self, alarm: &Rc<Alarm>, flags: i32, [new, old]: [u64; 2], unit: u64) -> Result {
-        let before = alarm.get(&self.kernel, unit);
+    fn exchange<T: TimeValue>(&self, alarm: &Rc<Alarm>, flags: i32, new: u64, old: u64) -> Result {
+        let before = alarm.get::<T>(&self.kernel);
         if new != 0 {
-            let interval_ns = nanoseconds(self.read_words(new)?, unit)?;
-            let next = match nanoseconds(self.read_words(new.wrapping_add(16))?, unit)? {
+            let Itimer::<T> { interval, value } = self.read(new)?;
+            let next = match value.to_ns()? {
                 0 => Deadline::Never,
                 ns if flags & TIMER_ABSTIME != 0 => Deadline::on(alarm.clock, ns),
                 ns => match &alarm.cpu_clock {
@@ -360,15 +343,9 @@ impl Task {
                     None => self.kernel.deadline_in(ns),
                 },
             };
-            // Disarming the timer of `setitimer` also clears its interval.
-            let keeps_interval = unit != TIMEVAL || next != Deadline::Never;
-            alarm.set(
-                &self.kernel,
-                next,
-                if keeps_interval { interval_ns } else { 0 },
-            );
+            alarm.set(&self.kernel, next, interval.to_ns()?);
         }
-        self.write_words(old, &before)
+        self.write(old, before)
     }
 
     /// Creates a timer that sends a signal to this process, or to one of its threads.
@@ -408,15 +385,21 @@ impl Task {
 
     pub(super) fn sys_setitimer(&self, which: i32, new: u64, old: u64) -> Result {
         if which == ITIMER_REAL {
-            return self.exchange(&self.real_timer()?, 0, [new, old], TIMEVAL);
+            let alarm = self.real_timer()?;
+            let result = self.exchange::<Timeval>(&alarm, 0, new, old);
+            // Disarming this timer also clears its interval.
+            if alarm.next.get() == Deadline::Never {
+                alarm.interval_ns.set(0);
+            }
+            return result;
         }
         if !matches!(which, ITIMER_VIRTUAL | ITIMER_PROF) {
             return fail(Errno::EINVAL);
         }
-        if new != 0 && self.read_words(new.wrapping_add(16))? != [0, 0] {
+        if new != 0 && self.read::<Itimer<Timeval>>(new)?.value.to_ns() != Ok(0) {
             return unsupported("ITIMER_VIRTUAL and ITIMER_PROF are not simulated");
         }
-        self.write_words(old, &[0; 4])
+        self.write(old, Itimer::<Timeval>::default())
     }
 
     pub(super) fn sys_alarm(&self, seconds: u32) -> Result {
@@ -437,31 +420,32 @@ impl Task {
             .next_back()
             .copied();
         let id = last.map_or(0, |last| last + 1);
-        let default = [id as u64, SIGALRM as u64, 0];
-        let [value, how, thread] = if event == 0 {
-            default
-        } else {
-            self.read_words(event)?
+        let event = match event {
+            0 => Sigevent {
+                value: id as u64,
+                signal: SIGALRM,
+                notification: SIGEV_SIGNAL,
+                ..Default::default()
+            },
+            address => self.read(address)?,
         };
-        let (signal, notification) = (how as i32, (how >> 32) as i32);
-        let signal = if notification == SIGEV_NONE {
-            0
-        } else {
-            signal
+        let signal = match event.notification {
+            SIGEV_NONE => 0,
+            _ => event.signal,
         };
         if !(0..=64).contains(&signal) {
             return fail(Errno::EINVAL);
         }
-        let thread = (notification == SIGEV_THREAD_ID).then_some(thread as i32);
-        let alarm =
-            self.signalling_alarm(clock, SignalInfo::new(signal, SI_TIMER, id, value), thread)?;
+        let thread = (event.notification == SIGEV_THREAD_ID).then_some(event.thread);
+        let info = SignalInfo::new(signal, SI_TIMER, id, event.value);
+        let alarm = self.signalling_alarm(clock, info, thread)?;
         self.process.timers.borrow_mut().created.insert(id, alarm);
-        self.write_u32(id_address, id as u32)
+        self.write(id_address, id as u32)
     }
 
     pub(super) fn sys_timer_settime(&self, id: i32, flags: i32, new: u64, old: u64) -> Result {
         let alarm = self.process.timers.borrow().created.get(&id).cloned();
-        self.exchange(&alarm.ok_or(Errno::EINVAL)?, flags, [new, old], TIMESPEC)
+        self.exchange::<Timespec>(&alarm.ok_or(Errno::EINVAL)?, flags, new, old)
     }
 
     pub(super) fn sys_timer_getoverrun(&self, id: i32) -> Result {
@@ -495,6 +479,6 @@ impl Task {
         if new != 0 {
             counter.value.set(0);
         }
-        self.exchange(alarm, flags, [new, old], TIMESPEC)
+        self.exchange::<Timespec>(alarm, flags, new, old)
     }
 }

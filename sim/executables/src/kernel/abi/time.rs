@@ -1,0 +1,107 @@
+//! Times and timers.
+
+use bytemuck::{Pod, Zeroable};
+use nix::errno::Errno;
+
+pub const NS_PER_S: u64 = 1_000_000_000;
+pub const US_PER_S: u64 = 1_000_000;
+const NS_PER_US: u64 = 1_000;
+
+structures! {
+    struct Timespec = libc::timespec {
+        seconds: u64 = tv_sec,
+        nanoseconds: u64 = tv_nsec,
+    }
+
+    struct Timeval = libc::timeval {
+        seconds: u64 = tv_sec,
+        microseconds: u64 = tv_usec,
+    }
+
+    struct Timezone = [u8; 8] {
+        minutes_west: i32,
+        daylight_saving: i32,
+    }
+
+    /// CPU times in clock ticks.
+    struct Tms = libc::tms {
+        user: u64 = tms_utime,
+        system: u64 = tms_stime,
+        children_user: u64 = tms_cutime,
+        children_system: u64 = tms_cstime,
+    }
+}
+
+/// An `itimerspec` or an `itimerval`.
+#[derive(Clone, Copy, Default, Pod, Zeroable)]
+#[repr(C, packed)]
+pub struct Itimer<T> {
+    pub interval: T,
+    pub value: T,
+}
+
+const _: () = {
+    use std::mem::offset_of;
+    assert!(offset_of!(Itimer<Timespec>, value) == offset_of!(libc::itimerspec, it_value));
+    assert!(offset_of!(Itimer<Timeval>, value) == offset_of!(libc::itimerval, it_value));
+};
+
+/// A [`Timespec`] or a [`Timeval`].
+pub trait TimeValue: Pod {
+    fn from_ns(ns: u64) -> Self;
+
+    /// Saturates on overflow. Fails if a field is negative, or the fraction is a second or more.
+    fn to_ns(self) -> Result<u64, Errno>;
+}
+
+impl TimeValue for Timespec {
+    fn from_ns(ns: u64) -> Timespec {
+        Timespec {
+            seconds: ns / NS_PER_S,
+            nanoseconds: ns % NS_PER_S,
+        }
+    }
+
+    fn to_ns(self) -> Result<u64, Errno> {
+        if (self.seconds as i64) < 0 || self.nanoseconds >= NS_PER_S {
+            return Err(Errno::EINVAL);
+        }
+        Ok(self
+            .seconds
+            .saturating_mul(NS_PER_S)
+            .saturating_add(self.nanoseconds))
+    }
+}
+
+impl TimeValue for Timeval {
+    fn from_ns(ns: u64) -> Timeval {
+        Timeval {
+            seconds: ns / NS_PER_S,
+            microseconds: ns % NS_PER_S / NS_PER_US,
+        }
+    }
+
+    fn to_ns(self) -> Result<u64, Errno> {
+        Timespec::from(self).to_ns()
+    }
+}
+
+impl From<Timeval> for Timespec {
+    fn from(time: Timeval) -> Timespec {
+        Timespec {
+            seconds: time.seconds,
+            nanoseconds: time.microseconds.saturating_mul(NS_PER_US),
+        }
+    }
+}
+
+impl Timeval {
+    /// Like `to_ns`, but accepts a fraction of a second or more, as `select` does.
+    pub fn to_ns_with_carry(mut self) -> Result<u64, Errno> {
+        if self.microseconds as i64 > 0 {
+            self.seconds = self.seconds.saturating_add(self.microseconds / US_PER_S);
+            self.microseconds %= US_PER_S;
+        }
+        self.to_ns()
+    }
+}
