@@ -37,6 +37,7 @@ pub struct Shared {
     pub seed: u64,
     pub disk_model: DiskModel,
     pub sync_latency: Latency,
+    pub timer_slack_ns: u64,
     /// Added to the wall clocks of the world.
     pub wall_offset_ms: i64,
     pub printed_calls: Option<SyscallFilter>,
@@ -414,6 +415,10 @@ impl Machine {
 
     pub fn timing(&self) -> RefMut<'_, RandomStream> {
         self.timing.borrow_mut()
+    }
+
+    pub fn timer_slack_ns(&self) -> u64 {
+        self.shared.timer_slack_ns
     }
 
     pub fn random_bytes(&self, len: usize) -> Vec<u8> {

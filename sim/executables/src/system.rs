@@ -23,6 +23,8 @@ use std::time::Duration;
 /// The timeouts that the generated faults assume. They are typical of replicated systems.
 const STEP_DOWN_MS: u64 = 2_000;
 const ELECTION_TIMEOUT_MS: u64 = 1_000;
+/// Most seeds have a large timer slack, because it makes runs cheaper.
+const TIMER_SLACKS_US: [u32; 8] = [0, 4_000, 10_000, 10_000, 20_000, 20_000, 20_000, 20_000];
 /// The real kernel loads this file, so the simulator does not see it being opened.
 const DYNAMIC_LOADER: &str = "/lib64/ld-linux-x86-64.so.2";
 
@@ -30,6 +32,9 @@ const DYNAMIC_LOADER: &str = "/lib64/ld-linux-x86-64.so.2";
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Settings {
     pub disk_model: DiskModel,
+    /// The maximum time by which a sleep or a timeout of a system call is late.
+    #[serde(default)]
+    pub timer_slack_us: u32,
     /// Has no effect if the scenario has a plan.
     #[serde(default)]
     pub theme: Theme,
@@ -38,6 +43,7 @@ pub struct Settings {
 impl fmt::Display for Settings {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(f, "theme      {}", self.theme)?;
+        writeln!(f, "timeouts   up to {} µs late", self.timer_slack_us)?;
         writeln!(f, "disk model {}", self.disk_model)
     }
 }
@@ -172,6 +178,7 @@ impl System for Executables {
     fn sample(&self, seed: u64) -> Scenario<Settings> {
         let settings = Settings {
             disk_model: self.config.disk_model,
+            timer_slack_us: fork(seed, "timer slack").pick(&TIMER_SLACKS_US),
             theme: Theme::of(seed, &self.config),
         };
         let mut scenario = Scenario::sample(seed, self.smallest_cluster(), settings);

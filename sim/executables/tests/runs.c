@@ -13,6 +13,7 @@
 #include <sys/mman.h>
 #include <sys/stat.h>
 #include <sys/syscall.h>
+#include <time.h>
 #include <unistd.h>
 
 // Tries to change the real file `path` through mappings, and to reach the real `port`.
@@ -98,6 +99,24 @@ static void use_missing_features(void) {
     exit(1);
 }
 
+static long now_us(void) {
+    struct timespec now;
+    clock_gettime(CLOCK_MONOTONIC, &now);
+    return now.tv_sec * 1000000 + now.tv_nsec / 1000;
+}
+
+// Prints the mean duration of a sleep of 1 ms, first in an idle loop and then between work.
+static void time_sleeps(void) {
+    for (int works = 0; works < 2; works++) {
+        long began_us = now_us();
+        for (int i = 0; i < 100; i++) {
+            if (works) close(dup(1));
+            usleep(1000);
+        }
+        printf("mean_us=%ld\n", (now_us() - began_us) / 100);
+    }
+}
+
 int main(int argc, char **argv) {
     if (argc == 4) escape(argv[2], atoi(argv[3]));
     if (strcmp(argv[1], "cycle") == 0) poll_flag(31, 0);
@@ -110,6 +129,7 @@ int main(int argc, char **argv) {
         qsort(argv, 2, sizeof *argv, compare);
     }
     if (strcmp(argv[1], "random") == 0) print_random();
+    if (strcmp(argv[1], "sleeps") == 0) time_sleeps();
     if (strcmp(argv[1], "fault") == 0) *(volatile int *)8 = 1;
     if (strcmp(argv[1], "abort-in-handler") == 0) handle_fault(abort_on_signal);
     if (strcmp(argv[1], "abort-after-handler") == 0) handle_fault(jump_on_signal);

@@ -72,6 +72,22 @@ fn run(system: &Executables, plan: &str) -> Run {
 }
 
 #[test]
+fn timer_slack_delays_an_idle_thread_more_than_a_working_one() {
+    let text = format!("{IDLE}[[client]]\nwait = true\ncommand = '{{dir}}/misbehave sleeps'");
+    let Some((system, _)) = system("late", &text) else {
+        return;
+    };
+    for (timer_slack_us, expected_ms) in [(0, [1, 1]), (9_500, [10, 1])] {
+        let mut scenario = planned(&system, "");
+        scenario.settings.timer_slack_us = timer_slack_us;
+        let trace = system.run(&scenario, Keep::Everything).trace;
+        let means = trace.lines().filter_map(|line| line.split_once("mean_us="));
+        let means_ms = means.map(|(_, us)| us.parse::<u64>().unwrap() / 1000);
+        assert_eq!(Vec::from_iter(means_ms), expected_ms, "{trace}");
+    }
+}
+
+#[test]
 fn each_kind_of_failure_has_its_verdict() {
     let client =
         |command: &str| format!("{IDLE}[[client]]\nwait = true\ncommand = '''{command}'''");

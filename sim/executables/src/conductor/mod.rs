@@ -118,6 +118,7 @@ impl<'a> Conductor<'a> {
             seed: scenario.seed,
             disk_model: scenario.settings.disk_model,
             sync_latency: scenario.disk.sync,
+            timer_slack_ns: u64::from(scenario.settings.timer_slack_us) * 1000,
             wall_offset_ms: config
                 .start_time
                 .map_or(0, |seconds| i64::from(seconds) * 1000 - EPOCH_WALL_MS),

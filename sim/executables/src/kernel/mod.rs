@@ -32,6 +32,7 @@ mod scheduling;
 mod segments;
 mod sigio;
 mod signal;
+mod slack;
 mod socket;
 mod sockopt;
 mod strace;

@@ -3,6 +3,7 @@
 use super::abi;
 use super::executor::TaskKind;
 use super::process::{Process, Status, ThreadState};
+use super::slack::TimerSlack;
 use super::time::Deadline;
 use super::{Event, Failure, Kernel, ProcessName, Result, fail};
 use bytemuck::Pod;
@@ -41,6 +42,7 @@ pub(super) struct Task {
     busy_stops: Cell<u64>,
     /// The number of consecutive stops at which the thread only polled.
     polling_stops: Cell<u64>,
+    slack: TimerSlack,
 }
 
 /// The kind of a wait. It determines when the condition is checked, and whether a signal ends the
@@ -52,7 +54,7 @@ pub(super) enum Wait {
     Io,
     /// The condition is checked when the thread is woken. A signal ends the wait.
     Sleep,
-    /// Like `Io`, but signals are deferred.
+    /// Like `Io`, but signals are deferred, and the deadline has no timer slack.
     Uninterruptible,
 }
 
@@ -77,6 +79,7 @@ impl Task {
             call: Cell::new(0),
             busy_stops: Cell::new(0),
             polling_stops: Cell::new(0),
+            slack: TimerSlack::new(kernel.machine.timer_slack_ns()),
         };
         let id = kernel
             .executor
@@ -165,11 +168,15 @@ impl Task {
             self.restore_mask();
         }
         self.deliver_signals((result == Err(Failure::Interrupted)).then_some(number));
+        let has_polled = call.is_some_and(|call| is_poll(call, value));
+        if !has_polled {
+            self.slack.record_work();
+        }
         if self.kernel.runtime.true_ns() - began_ns >= IDLE_THRESHOLD_NS {
             self.busy_stops.set(0);
             return false;
         }
-        call.is_some_and(|call| is_poll(call, value))
+        has_polled
     }
 
     /// Reports an event that ends the run.
@@ -217,6 +224,10 @@ impl Task {
     ) -> Result<T> {
         let kernel = &self.kernel;
         let mut timer = None;
+        let slack_ns = match (kind, deadline) {
+            (Wait::Uninterruptible, _) | (_, Deadline::Now | Deadline::Never) => 0,
+            _ => self.slack.delay_ns(deadline.remaining_ns(kernel)),
+        };
         poll_fn(|cx| {
             match attempt() {
                 Err(Failure::Errno(Errno::EAGAIN)) => {}
@@ -232,8 +243,9 @@ impl Task {
                 // The deadline moves if the wall clock jumps.
                 timer.take_if(|(armed_ns, _)| *armed_ns != at_ns);
                 let (_, timer) = timer.get_or_insert_with(|| (at_ns, kernel.runtime.timer()));
-                timer.arm(Mono(at_ns));
+                timer.arm(Mono(at_ns + slack_ns));
                 if timer.poll_due(cx).is_ready() {
+                    self.slack.record_timeout();
                     return Poll::Ready(fail(Errno::EAGAIN));
                 }
             }
