@@ -85,6 +85,11 @@ pub struct WatchLimits {
     pub conn_bytes: usize,
     /// The limit for all connections together.
     pub bytes: usize,
+    /// The size of the unsent events above which the event log is congested.
+    pub congested_bytes: u64,
+    /// Maximum size of the events that a session's writes may add to a congested log per second.
+    /// Beyond it the session's connection is paced, even if it is on another server.
+    pub unpaced_bytes: usize,
 }
 
 impl Default for WatchLimits {
@@ -92,6 +97,8 @@ impl Default for WatchLimits {
         WatchLimits {
             conn_bytes: 64 << 20,
             bytes: 1 << 30,
+            congested_bytes: EVENT_LOG_BYTES_MAX / 2,
+            unpaced_bytes: 256 << 10,
         }
     }
 }
@@ -190,17 +197,12 @@ pub const SORTED_NAME_BYTES_MAX: usize = 8 << 20;
 /// bytes. Beyond it the connections that are furthest behind are closed.
 pub const EVENT_LOG_BYTES_MAX: u64 = 64 << 20;
 
-/// Maximum size of the watch events that a session's writes may trigger per second, in bytes. The
-/// limit applies while the unsent events exceed half of [`EVENT_LOG_BYTES_MAX`]. Beyond this limit
-/// the session's connection is paced, even if the client is connected to another server.
-pub const UNPACED_EVENT_BYTES: usize = 256 << 10;
-
 /// The interval between the writes of a paced connection, in ms. The responses to these writes keep
 /// the client's session alive.
 pub const PACED_WRITE_MS: u64 = 250;
 
 /// How long a connection stays paced, in intervals of [`PACED_WRITE_MS`]. The count restarts if the
-/// connection's writes trigger another [`UNPACED_EVENT_BYTES`] of watch events meanwhile.
+/// connection's writes exceed [`WatchLimits::unpaced_bytes`] again meanwhile.
 pub const PACED_INTERVALS: u8 = 4;
 
 /// Maximum number of client connections per server.

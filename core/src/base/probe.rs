@@ -32,6 +32,7 @@ probes! {
     LogBlocked => "log blocked by a full disk",
     LogResumed => "log resumed after a full disk",
     SnapshotFailed => "local snapshot failed",
+    SnapshotSuperseded => "the leader's snapshot arrived during a local one",
 
     // Any role.
     Bootstrapped => "bootstrapped an ensemble",
@@ -87,6 +88,8 @@ probes! {
 
     // The service.
     ReadOnlyMode => "read-only mode",
+    WriterPaced => "paced a session whose writes fire watches",
+    LeaderSaturated => "a saturated leader let a close or an expiry overtake requests",
     UndecodableForwarded => "closed a link after a forwarded message that cannot be decoded",
     InvalidForwarded => "rejected an invalid forwarded request",
 }

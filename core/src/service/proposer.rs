@@ -437,6 +437,13 @@ impl Proposer {
                 meter.spent() - begun
             };
             self.scheduler.charge(queue, work);
+            if queue != Queue::Requests
+                && !self.backlog.is_empty()
+                && self.is_saturated(context.database)
+            {
+                let probe = Event::Probe(Probe::LeaderSaturated);
+                context.outbox.push(Output::Event(probe));
+            }
         }
     }
 
@@ -693,15 +700,18 @@ impl Proposer {
     /// True if the leader may propose another transaction. It may not while the outstanding
     /// proposals are at a limit, or once the epoch has no zxid left.
     pub fn may_propose(&self, database: &Database) -> bool {
-        let proposed = self.counter(self.last_proposed);
-        let outstanding = proposed - self.counter(database.last_zxid());
-        let limits = &self.limits;
-        outstanding < limits.proposals
-            && self.outstanding_work < outstanding_work(limits.request_work)
-            && self.outstanding_bytes < limits.proposal_bytes
-            && proposed < limits.epoch_txns
+        !self.is_saturated(database)
+            && self.counter(self.last_proposed) < self.limits.epoch_txns
             && !self.is_paused
             && !self.waits_for_quota()
+    }
+
+    /// True while the outstanding proposals are at one of their limits.
+    fn is_saturated(&self, database: &Database) -> bool {
+        let outstanding = self.counter(self.last_proposed) - self.counter(database.last_zxid());
+        outstanding >= self.limits.proposals
+            || self.outstanding_work >= outstanding_work(self.limits.request_work)
+            || self.outstanding_bytes >= self.limits.proposal_bytes
     }
 
     /// True while a quota is changing, because writes are checked against the applied quotas.

@@ -332,6 +332,7 @@ impl ZooCfg {
                     0..=usize::MAX,
                 ),
                 bytes: file.property("gamekeeper.watchBytes", 1 << 30, 0..=usize::MAX),
+                ..WatchLimits::default()
             },
             disk_reserve_bytes: file.property(
                 "gamekeeper.diskReserveBytes",

@@ -4,7 +4,7 @@ use super::constraints::{client_bytes_min, link_bytes_min};
 use super::profile::Feature;
 use super::types::Timing;
 use super::{Scenario, Settings, Sizes, Start, Workload, operator};
-use gamekeeper_core::base::limits::Limits;
+use gamekeeper_core::base::limits::{Limits, WatchLimits};
 use gamekeeper_reports::rundir::Cluster;
 use gamekeeper_workload::WorkloadKind;
 use gamekeeper_world::random::{RandomStream, fork};
@@ -129,6 +129,8 @@ fn sizes(rng: &mut RandomStream) -> Sizes {
         client_backlog_bytes_max: rng.log_range(64 << 10, 1 << 20),
         watch_bytes_max: rng.log_range(256 << 10, 1 << 22),
         conn_watch_bytes_max: rng.log_range(64 << 10, 1 << 20),
+        congested_event_bytes: WatchLimits::default().congested_bytes,
+        unpaced_event_bytes: WatchLimits::default().unpaced_bytes as u64,
         step_work: rng.log_range(1 << 9, 1 << 18),
         request_work_max: Limits::default().request_work as u64,
     };

@@ -147,6 +147,10 @@ pub struct Sizes {
     /// Maximum total size of all clients' watches, and of one client's watches.
     pub watch_bytes_max: u64,
     pub conn_watch_bytes_max: u64,
+    /// The size of a server's unsent watch events above which it paces writers.
+    pub congested_event_bytes: u64,
+    /// The size of the events that a session may then trigger per second without being paced.
+    pub unpaced_event_bytes: u64,
     /// The budget of a step, in units of work.
     pub step_work: u64,
     /// Maximum work of one request.

@@ -355,6 +355,8 @@ impl Snapshots {
         let install = self.install.take().expect("an install is in progress");
         if let Some(local) = self.local.take() {
             out.events
+                .push(StoreEvent::Probe(Probe::SnapshotSuperseded));
+            out.events
                 .push(StoreEvent::SnapshotFailed { zxid: local.zxid });
             local.remove_temp(jobs, out);
         }

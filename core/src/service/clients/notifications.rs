@@ -1,8 +1,8 @@
 //! Sends watch notifications within the budget of a step. See [`crate::service::watch::delivery`].
 
 use super::ClientConnections;
-use crate::base::limits::{PACED_INTERVALS, PACED_WRITE_MS, UNPACED_EVENT_BYTES};
-use crate::base::{ConnId, Mono, Outbox, SessionId, Zxid, work};
+use crate::base::limits::{PACED_INTERVALS, PACED_WRITE_MS};
+use crate::base::{ConnId, Event, Outbox, Output, Probe, SessionId, Zxid, work};
 use crate::proto::perms;
 use crate::service::StepContext;
 use crate::service::auth;
@@ -54,27 +54,29 @@ impl ClientConnections {
         if published == 0 {
             return;
         }
-        if published <= UNPACED_EVENT_BYTES {
+        if published <= self.limits.watches.unpaced_bytes {
             self.congesting.insert(session, published);
         } else if self.by_session.contains_key(&session) {
-            self.pace(session, out.now.mono);
+            self.pace(session, out);
         } else {
             out.requests.push(ForwardedRequest::Pace { session });
         }
     }
 
     /// Limits a session's connection to one write per interval, for the next few intervals.
-    pub(super) fn pace(&mut self, session: SessionId, now: Mono) {
+    pub(super) fn pace(&mut self, session: SessionId, out: &mut StepContext<'_>) {
         let Some(conn) = self.by_session.get(&session) else {
             return;
         };
         if self.paced.is_empty() {
-            self.paced_write_at = now.plus_ms(PACED_WRITE_MS);
+            self.paced_write_at = out.now.mono.plus_ms(PACED_WRITE_MS);
         }
         if self.paced.insert(*conn, PACED_INTERVALS).is_none() {
             let c = self.conns.get_mut(conn);
             let c = c.expect("a session's connection exists");
             c.queue.set_write_allowance(Some(0));
+            out.outbox
+                .push(Output::Event(Event::Probe(Probe::WriterPaced)));
         }
     }
 

@@ -47,7 +47,7 @@ impl ClientConnections {
             LeaderReply::Rejected { id } => self.rejected(*id, out),
             LeaderReply::SessionUnknown { id } => self.session_unknown(*id, out),
             LeaderReply::Synced { id, upto } => self.synced(*id, *upto, out),
-            LeaderReply::Pace { session } => self.pace(*session, out.now.mono),
+            LeaderReply::Pace { session } => self.pace(*session, out),
         }
     }
 

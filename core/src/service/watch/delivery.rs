@@ -410,9 +410,9 @@ impl WatchTable {
         log.events.front().map_or(0, |first| log.lag(first)) + log.acl_bytes as u64
     }
 
-    /// True while the log is more than half full.
+    /// True while the log is so large that writers may be paced.
     pub fn is_congested(&self) -> bool {
-        self.log_bytes() > EVENT_LOG_BYTES_MAX / 2
+        self.log_bytes() > self.limits.congested_bytes
     }
 
     /// The connections that the caller must close, so that the log stays within its memory limit.

@@ -624,7 +624,11 @@ mod tests {
     fn one_address_cannot_exhaust_the_watch_memory() {
         let one = path_bytes("/00") + WATCH_BYTES;
         let (conn_bytes, bytes) = (8 * one, 20 * one);
-        let mut w = table(WatchLimits { conn_bytes, bytes });
+        let mut w = table(WatchLimits {
+            conn_bytes,
+            bytes,
+            ..WatchLimits::default()
+        });
         let mut add = |conn: ConnId| {
             let paths = (0..99).map(|i| format!("/{}{i:02}", conn.0));
             let added = |path: &String| w.add(conn, path, WatchKind::Data).is_ok();
