@@ -37,6 +37,7 @@ const FIXED_BY_FILES: [&str; 9] = [
 
 const PRODUCTION_PERMILLE: u64 = 333;
 const COSTLY_PERMILLE: u64 = 40;
+const FOCUSED_PERMILLE: u64 = 75;
 const INCIDENT_PERMILLE: u64 = 120;
 const PRODUCTION_TICK_MS: u32 = 2_000;
 const TICK_MS_MAX: u64 = 4_000;
@@ -91,6 +92,12 @@ pub enum Feature {
     /// A client searches for the most expensive request. The limits on work are small, so that
     /// cheap requests reach them.
     Costly,
+    /// A few watch events suffice for a server to pace the sessions that trigger them.
+    Pacing,
+    /// Followers with slow or full disks write snapshots continually, and often need the leader's.
+    Snapshots,
+    /// A deposed leader's successor fails before its first commit.
+    DoubleFailover,
     /// After the planned faults, any number of servers restart while their reads fail.
     ReadErrors,
     /// After the planned faults, any number of servers restart with corrupt files.
@@ -118,6 +125,13 @@ const EXTREMES: [(Feature, u64); 16] = [
     (Feature::Overload, 3),
     (Feature::LeaderDoesNotServe, 2),
     (Feature::ReadOnlyMode, 3),
+];
+
+/// Whole profiles, each for a situation that independent choices almost never produce.
+const FOCUSED: [&[Feature]; 3] = [
+    &[Feature::Pacing],
+    &[Feature::Snapshots],
+    &[Feature::Production, Feature::DoubleFailover, Feature::Calm],
 ];
 
 fn generate_features(rng: &mut RandomStream) -> Vec<Feature> {
@@ -172,6 +186,10 @@ pub(crate) fn apply(scenario: &mut Scenario, is_set: &dyn Fn(&str) -> bool) {
     }
     let rng = &mut fork(scenario.seed, "profile");
     scenario.settings.profile = generate_features(rng);
+    let focus = &mut fork(scenario.seed, "focus");
+    if focus.chance(FOCUSED_PERMILLE) {
+        scenario.settings.profile = focus.pick(&FOCUSED).to_vec();
+    }
     let incident = &mut fork(scenario.seed, "has incident");
     if scenario.intensity_permille > 0 && incident.chance(INCIDENT_PERMILLE) {
         let both = [Feature::ReadErrors, Feature::WideCorruption];
@@ -320,6 +338,20 @@ fn set_values(scenario: &mut Scenario, feature: Feature, rng: &mut RandomStream)
             sizes.proposal_bytes_max = 32 << 10;
             network.window_bytes = 1 << 18;
         }
+        Feature::Pacing => {
+            sizes.congested_event_bytes = rng.log_range(1, 512);
+            sizes.unpaced_event_bytes = rng.log_range(128, 1024);
+            sizes.step_work = rng.log_range(1 << 9, 1 << 12);
+            scenario.settings.workloads[0].kind = WorkloadKind::Watches;
+            scenario.settings.workloads[0].keys = rng.range(1, 4);
+        }
+        Feature::Snapshots => {
+            sizes.snapshot_every_txns = 1;
+            sizes.snapshot_chunk_bytes = rng.range(64, 128);
+            sizes.history_entries_max = 1;
+            scenario.phases.chaos_ms /= 2;
+        }
+        Feature::DoubleFailover => scenario.cluster.voters = 3,
         Feature::LongFault | Feature::NameOutage => scenario.phases.chaos_ms *= 2,
         Feature::Idle
         | Feature::Busy
@@ -630,8 +662,75 @@ fn faults_of(feature: Feature, scenario: &Scenario, rng: &mut RandomStream) -> V
             }
             faults
         }
+        Feature::Snapshots if scenario.cluster.voters > 1 => {
+            let (target, other) = (Target::Follower(1), Target::Leader);
+            let period_ms = timing.tick_ms * timing.init_limit;
+            let lag = |at_ms| {
+                let extra_us = rng.range(20_000, 80_000);
+                let break_ms = at_ms + rng.below(period_ms);
+                let mut faults = vec![
+                    planned(at_ms, period_ms, Fault::SlowDisk { target, extra_us }),
+                    planned(break_ms, 0, Fault::HalfOpen { target, other }),
+                    planned(
+                        break_ms,
+                        timing.tick_ms,
+                        Fault::RefuseConnects { target: other },
+                    ),
+                ];
+                if rng.chance(250) {
+                    // The disk fills up while the leader's snapshot may be arriving.
+                    let full_ms = break_ms + rng.below(period_ms / 4);
+                    faults.push(planned(full_ms, period_ms / 2, Fault::DiskFull { target }));
+                }
+                faults
+            };
+            let times = (start_ms..chaos_ms).step_by(period_ms as usize);
+            times.flat_map(lag).collect()
+        }
+        Feature::DoubleFailover if scenario.cluster.voters > 2 => {
+            let timeout_ms = Delays::of(scenario).leader_timeout_ms;
+            let times = (start_ms..chaos_ms).step_by(20 * timeout_ms as usize);
+            times
+                .flat_map(|at_ms| fail_over_twice(at_ms, timeout_ms, rng))
+                .collect()
+        }
         _ => Vec::new(),
     }
+}
+
+/// Deposes the leader, and then its successor, which has had no clients. Meanwhile the first
+/// leader's messages to the third voter are held, so that this voter may return to it with a more
+/// recent log. `timeout_ms` is the leader timeout.
+fn fail_over_twice(at_ms: u64, timeout_ms: u64, rng: &mut RandomStream) -> Vec<PlannedFault> {
+    // Among equal logs, the highest id wins.
+    let (leader, low, high) = (Target::Leader, Target::Follower(1), Target::Follower(2));
+    let (planned, way) = (PlannedFault::new, Direction::Both);
+    let partition = |a, b, way| Fault::PartitionLink { a, b, way };
+    let idle_ms = at_ms + 6 * timeout_ms;
+    let first_ms = idle_ms + timeout_ms / 4;
+    let held_ms = first_ms + rng.range(timeout_ms / 4, timeout_ms);
+    // By this time, the first leader has stepped down and is a candidate again.
+    let second_ms = first_ms + rng.range(3 * timeout_ms, 4 * timeout_ms);
+    let held = partition(low, high, Direction::In);
+    let mode = KillMode::Crash;
+    let depose = Fault::Depose {
+        target: leader,
+        keeps: 0,
+        keeps_clients: true,
+    };
+    let mut faults = vec![
+        // A restart clears the penalties of earlier leaders, which would delay both elections.
+        planned(at_ms, timeout_ms, Fault::KillAll { mode }),
+        planned(first_ms, 5 * timeout_ms, partition(leader, high, way)),
+        planned(held_ms, second_ms - held_ms, held),
+        planned(second_ms, 2 * timeout_ms, depose),
+    ];
+    for target in [low, high] {
+        let (other, idle) = (leader, Fault::PartitionClients { target, way });
+        faults.push(planned(idle_ms, second_ms - idle_ms, idle));
+        faults.push(planned(first_ms, 0, Fault::HalfOpen { target, other }));
+    }
+    faults
 }
 
 #[cfg(test)]

@@ -5,6 +5,7 @@ mod determinism;
 mod forbidden_words;
 mod layers;
 mod negative_scenarios;
+mod rare_situations;
 mod regressions;
 mod sweep;
 mod workflow;
