@@ -18,7 +18,7 @@
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
-known="sweeps logless scenarios zab determinism speed criterion crashes changes leaders faults fuzz hostile waits"
+known="sweeps logless scenarios zab coverage determinism speed criterion crashes changes leaders faults fuzz hostile waits"
 known+=" imports takeover upgrade disks deployments chart kerberos page published porcupine compare rustdoc advisories examples mutants"
 if [ "$*" = --list ]; then
     tr ' ' '\n' <<<"$known"
@@ -115,6 +115,12 @@ zab() {
     ZAB_SEEDS=$first..$((first + 10000 * scale / 100 + 1)) \
         part zab cargo test --release --quiet --locked -p gamekeeper-core --lib -- \
         --include-ignored random_runs every_order_test
+}
+
+# Lists the lines of `core` that generated seeds do not execute.
+coverage() {
+    install_packages llvm-22 python3
+    part coverage ci/steps/coverage.py --seeds "$first..$((first + $(scaled 1000 10)))" --out "$reports/coverage"
 }
 
 determinism() { part determinism ci/steps/determinism.sh $((200 * scale / 100 + 1)) $((first + 90000)); }
@@ -277,7 +283,7 @@ for wanted in $parts; do "$wanted"; done
 [ ! -d "$reports/sweeps" ] || part summary summary
 {
     echo "$(basename "$reports"): seeds from $first, revision $(git rev-parse --short=12 HEAD)"
-    cat "$reports/summary.txt" "$reports/speed-figures" "$reports/criterion.txt" 2>/dev/null || true
+    cat "$reports/summary.txt" "$reports/speed-figures" "$reports/criterion.txt" "$reports/coverage.txt" 2>/dev/null || true
     printf '\n'
     cat "$reports/parts"
 } >"$reports/report.txt"

@@ -28,6 +28,9 @@ jobs:
             history: true
           - parts: logless determinism
           - parts: zab
+          - parts: coverage
+            # The compiler's version of LLVM must match that of Debian's llvm-22.
+            setup: rustup default 1.95.0
           - parts: mutants
           - parts: examples
             micromamba: true
