@@ -177,11 +177,15 @@ pub struct SystemFile {
     /// An absolute path.
     pub path: String,
     pub disk_model: String,
+    /// The values that the seed has chosen, each as `name = value`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub settings: Vec<String>,
 }
 
 impl fmt::Display for SystemFile {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}, with the disk model {}", self.path, self.disk_model)
+        write!(f, "{}, with the disk model {}", self.path, self.disk_model)?;
+        self.settings.iter().try_for_each(|it| write!(f, ", {it}"))
     }
 }
 

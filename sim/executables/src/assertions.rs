@@ -97,9 +97,14 @@ impl Assertions {
             return Err(Verdict::invalid(format!("assertion `{message}`"), records));
         }
         if must_hit {
-            *self.0.entry(message).or_default() += u64::from(hit && holds);
+            self.count(message, hit && holds);
         }
         Ok(true)
+    }
+
+    /// Evaluates an assertion that must hold at least once in a sweep.
+    pub fn count(&mut self, message: String, holds: bool) {
+        *self.0.entry(message).or_default() += u64::from(holds);
     }
 
     pub fn add_to(&self, outcome: &mut Outcome) {

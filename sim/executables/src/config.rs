@@ -1,5 +1,6 @@
 //! The system file.
 
+use crate::action::OperatorAction;
 use crate::fs::DiskModel;
 use crate::plan::Theme;
 use gamekeeper_linearizability::formats::ModelName;
@@ -9,6 +10,7 @@ use gamekeeper_runner::scenario::ScenarioFile;
 use regex_lite::Regex;
 use serde::de::Error;
 use serde::{Deserialize, Deserializer};
+use serde_json::Value;
 use std::collections::BTreeMap;
 use std::fs;
 use std::num::NonZeroU64;
@@ -18,6 +20,7 @@ const SERVERS_MAX: usize = 9;
 const CLIENTS_MAX: usize = 100;
 /// The maximum duration of a phase: one day.
 const PHASE_MS_MAX: u64 = 86_400_000;
+const PLACEHOLDERS: [&str; 5] = ["id", "host", "ip", "dir", "target"];
 const TIMEOUT_MS_MAX: u64 = 1_200_000;
 
 /// The kinds of faults that are generated unless the file skips them.
@@ -81,6 +84,11 @@ pub struct Config {
     pub check: Option<Node>,
     /// A machine whose command runs after the servers have started, and before clients and faults.
     pub setup: Option<Node>,
+    #[serde(default, rename = "action")]
+    pub actions: Vec<OperatorAction>,
+    /// Placeholders, each with the values among which a seed chooses.
+    #[serde(default)]
+    pub settings: BTreeMap<String, Vec<Value>>,
     #[serde(default)]
     known: Vec<KnownFinding>,
     /// Real files and directories that appear read-only in the working directory of every machine.
@@ -91,7 +99,7 @@ pub struct Config {
     /// The name of the isolation level of the model `list-append`.
     pub isolation: Option<String>,
     /// The initial value of every object of the model.
-    pub initial_value: Option<serde_json::Value>,
+    pub initial_value: Option<Value>,
     #[serde(default)]
     pub disk_model: DiskModel,
     #[serde(default)]
@@ -192,7 +200,7 @@ impl Default for Phases {
 }
 
 /// A group of machines that run the same command.
-#[derive(Clone, Deserialize)]
+#[derive(Clone, Default, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Node {
     #[serde(default = "one")]
@@ -226,24 +234,30 @@ fn default_data() -> Vec<String> {
     vec!["/data".into()]
 }
 
+/// Replaces each `{name}` with its value. `${name}` is left to the shell.
+pub fn expand(text: &str, values: &[(String, String)]) -> String {
+    values.iter().fold(text.into(), |text, (name, value)| {
+        let (own, shell) = (format!("{{{name}}}"), format!("${{{name}}}"));
+        let parts = text.split(&shell).map(|part| part.replace(&own, value));
+        Vec::from_iter(parts).join(&shell)
+    })
+}
+
+/// The text that replaces the placeholder of a setting.
+pub fn setting_text(value: &Value) -> String {
+    value
+        .as_str()
+        .map_or_else(|| value.to_string(), String::from)
+}
+
 impl Node {
     pub fn leader_pattern(&self) -> Result<Option<Regex>, regex_lite::Error> {
         self.leader.as_deref().map(Regex::new).transpose()
     }
 
-    /// Replaces each `{name}` with its value. `${name}` is left to the shell.
-    pub fn expand(&self, values: &[(&str, String)]) -> Node {
-        let expand = |text: &String| {
-            let replace = |text: String, (name, value): &(&str, String)| {
-                let (own, shell) = (format!("{{{name}}}"), format!("${{{name}}}"));
-                let parts: Vec<String> = text
-                    .split(&shell)
-                    .map(|part| part.replace(&own, value))
-                    .collect();
-                parts.join(&shell)
-            };
-            values.iter().fold(text.clone(), replace)
-        };
+    /// Replaces the placeholders in all texts.
+    pub fn expand(&self, values: &[(String, String)]) -> Node {
+        let expand = |text: &String| expand(text, values);
         let expand_all = |map: &BTreeMap<String, String>| {
             map.iter()
                 .map(|(key, value)| (expand(key), expand(value)))
@@ -266,11 +280,7 @@ impl Node {
             Path::new(path).file_name().is_some() && parts.all(|part| part != Component::ParentDir)
         };
         let pattern = self
-            .expand(&[
-                ("id", "1".into()),
-                ("host", "s1".into()),
-                ("ip", "1".into()),
-            ])
+            .expand(&["id", "host", "ip"].map(|name| (name.into(), "1".into())))
             .leader_pattern();
         let is_nested = |path: &&String| {
             self.data
@@ -355,6 +365,18 @@ impl Config {
         machines(&self.clients)
     }
 
+    /// The operator's machine, if there are actions. It has no command of its own.
+    pub fn operator(&self) -> Option<Node> {
+        (!self.actions.is_empty()).then(|| Node {
+            data: default_data(),
+            ..Node::default()
+        })
+    }
+
+    pub fn action(&self, name: &str) -> Option<&OperatorAction> {
+        self.actions.iter().find(|action| action.name == name)
+    }
+
     /// Returns the name of the first known finding that matches the failure of a run.
     pub fn known_finding(&self, outcome: &Outcome) -> Option<String> {
         let records = outcome.evidence().iter().map(|record| format!(" {record}"));
@@ -377,7 +399,36 @@ impl Config {
 
     /// True if faults of this kind can be injected.
     pub fn supports(kind: &str) -> bool {
-        DEFAULT_FAULTS.contains(&kind) || OPTIONAL_FAULTS.contains(&kind)
+        DEFAULT_FAULTS.contains(&kind) || OPTIONAL_FAULTS.contains(&kind) || kind == "action"
+    }
+
+    fn validate_actions(&self) -> Result<(), String> {
+        for (index, action) in self.actions.iter().enumerate() {
+            action.validate(self.servers().count() as u16)?;
+            let name = &action.name;
+            if self.actions[..index].iter().any(|it| it.name == *name) {
+                return Err(format!("two actions are called `{name}`; rename one"));
+            }
+        }
+        Ok(())
+    }
+
+    fn validate_settings(&self) -> Result<(), String> {
+        let is_scalar =
+            |value: &Value| value.is_string() || value.is_number() || value.is_boolean();
+        for (name, values) in &self.settings {
+            if PLACEHOLDERS.contains(&name.as_str()) {
+                return Err(format!(
+                    "[settings]: `{name}` is a built-in placeholder; rename it"
+                ));
+            }
+            if values.is_empty() || !values.iter().all(is_scalar) {
+                return Err(format!(
+                    "[settings]: `{name}` must list strings, numbers or booleans"
+                ));
+            }
+        }
+        Ok(())
     }
 
     fn validate_isolation(&self) -> Result<(), String> {
@@ -449,6 +500,8 @@ impl Config {
             ));
         }
         self.validate_isolation()?;
+        self.validate_actions()?;
+        self.validate_settings()?;
         if !self.themes.iter().any(|theme| theme.suits(self)) {
             return Err("`themes`: none of them has faults for this system; add `mixed`".into());
         }
@@ -494,7 +547,7 @@ fn describe(text: &str, error: &toml::de::Error) -> String {
         + 1;
     let hint = match error.message() {
         message if message.contains("map, expected a sequence") => {
-            "; write [[server]], [[client]] and [[known]] with double brackets"
+            "; write [[server]], [[client]], [[action]] and [[known]] with double brackets"
         }
         message if message.starts_with("unknown field") && message.contains("`command`") => {
             "; keys of the whole system must come before the first section"

@@ -6,7 +6,7 @@ use gamekeeper_reports::rundir::seconds;
 use gamekeeper_runner::nemesis::{
     Adjustment, Condition, Corruption, Endpoint, FaultInjector, ServerFaults, WorldFaultInjector,
 };
-use gamekeeper_runner::plan::{CrashPoint, Fault, KillMode, PlannedFault};
+use gamekeeper_runner::plan::{CrashPoint, Fault, Interruption, KillMode, PlannedFault};
 use gamekeeper_world::random::fork;
 use gamekeeper_world::{HostId, World};
 use std::rc::Rc;
@@ -30,7 +30,18 @@ impl ServerFaults for Servers {
     }
 }
 
+/// An operator action that the nemesis has begun, and that the conductor performs.
+#[derive(Clone)]
+pub struct ActionRequest {
+    pub name: String,
+    pub target: u16,
+    pub interrupt: Option<Interruption>,
+    pub random: u64,
+}
+
 pub struct Injector {
+    /// The action in progress.
+    pub action: Option<ActionRequest>,
     world: WorldFaultInjector<Servers>,
     servers: Servers,
 }
@@ -45,6 +56,7 @@ impl Injector {
     ) -> Injector {
         let hosts = servers.iter().map(|machine| machine.host).collect();
         Injector {
+            action: None,
             world: WorldFaultInjector::new(
                 world.clone(),
                 Servers(servers.to_vec()),
@@ -192,6 +204,19 @@ impl FaultInjector for Injector {
     ) -> Result<(), &'static str> {
         let machine = self.servers.get(server);
         match &planned.fault {
+            Fault::Action { .. } if self.action.is_some() => {
+                return Err("another action is in progress");
+            }
+            Fault::Action {
+                name, interrupt, ..
+            } => {
+                self.action = Some(ActionRequest {
+                    name: name.clone(),
+                    target: server,
+                    interrupt: *interrupt,
+                    random,
+                });
+            }
             Fault::ReadError { after, .. } => {
                 machine.disk_faults().reads_before_error = Some(*after)
             }

@@ -1,6 +1,6 @@
 //! The files that a machine has when it is powered on.
 
-use crate::config::{Config, Node};
+use crate::config::{Config, Node, setting_text};
 use crate::fs::{Device, Disk, FileSystem, Inode, Kind, Time, Volume};
 use crate::kernel::{CPUS, MEMORY_BYTES, USER};
 use nix::errno::Errno;
@@ -232,12 +232,15 @@ fn install_real(fs: &FileSystem, real: &Path, at: &Path) -> Result<()> {
 /// one of the following:
 ///
 /// * the system file;
-/// * a file named in the command, the environment or the contents of `node.files`;
+/// * a file named in a command, a setting, the environment or the contents of `node.files`;
 /// * a directory on a search path such as `PATH`.
 fn hidden_inputs(config: &Config, node: &Node) -> BTreeSet<PathBuf> {
+    let settings = Vec::from_iter(config.settings.values().flatten().map(setting_text));
     let texts = [&node.command]
         .into_iter()
         .chain(&node.setup)
+        .chain(config.actions.iter().flat_map(|action| action.scripts()))
+        .chain(&settings)
         .chain(node.env.values())
         .chain(node.files.values());
     let words =

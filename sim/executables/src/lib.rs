@@ -6,7 +6,7 @@
 //!
 //! | module | role |
 //! |---|---|
-//! | `config` | parses the system file |
+//! | `config`, `action` | parse the system file |
 //! | `system` | implements the runner's `System`, so that sweeps, replay and shrinking work |
 //! | `attempts` | repeats a run in which a polling loop has to yield |
 //! | `conductor` | runs the phases of one run, restarts servers, and decides the verdict |
@@ -21,6 +21,7 @@
 
 #![cfg(all(target_os = "linux", target_arch = "x86_64"))]
 
+mod action;
 mod assertions;
 mod attempts;
 mod conductor;

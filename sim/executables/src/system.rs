@@ -8,13 +8,15 @@ use crate::history::JsonHistory;
 use crate::plan::{self, Theme};
 use gamekeeper_reports::rundir::{Cluster, SystemFile, Verdict};
 use gamekeeper_reports::system::Interpreter;
-use gamekeeper_runner::plan::{CrashPoint, PlannedFault};
+use gamekeeper_runner::plan::{CrashPoint, Fault, PlannedFault};
 use gamekeeper_runner::scenario::{Problems, Scenario};
+use gamekeeper_runner::shrink::Shrinker;
 use gamekeeper_runner::{Inspection, Keep, Run, System, SystemParams, panicked};
 use gamekeeper_tracee::{CountingLoop, Limits, Program, Tracer};
 use gamekeeper_world::random::fork;
 use gamekeeper_world::{self as world, World};
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 use std::fmt;
 use std::fs::{self, File};
 use std::path::Path;
@@ -29,7 +31,7 @@ const TIMER_SLACKS_US: [u32; 8] = [0, 4_000, 10_000, 10_000, 20_000, 20_000, 20_
 const DYNAMIC_LOADER: &str = "/lib64/ld-linux-x86-64.so.2";
 
 /// The part of a scenario that is specific to executables.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Settings {
     pub disk_model: DiskModel,
     /// The maximum time by which a sleep or a timeout of a system call is late.
@@ -38,12 +40,30 @@ pub struct Settings {
     /// Has no effect if the scenario has a plan.
     #[serde(default)]
     pub theme: Theme,
+    /// The value of each key in the system file's `[settings]`.
+    #[serde(
+        default,
+        rename = "settings",
+        skip_serializing_if = "BTreeMap::is_empty"
+    )]
+    pub values: BTreeMap<String, serde_json::Value>,
+}
+
+impl Settings {
+    fn assignments(&self) -> impl Iterator<Item = String> {
+        self.values
+            .iter()
+            .map(|(name, value)| format!("{name} = {value}"))
+    }
 }
 
 impl fmt::Display for Settings {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(f, "theme      {}", self.theme)?;
         writeln!(f, "timeouts   up to {} µs late", self.timer_slack_us)?;
+        for assignment in self.assignments() {
+            writeln!(f, "setting    {assignment}")?;
+        }
         writeln!(f, "disk model {}", self.disk_model)
     }
 }
@@ -117,6 +137,7 @@ impl Executables {
         run.outcome.system = Some(SystemFile {
             path: self.config.path.display().to_string(),
             disk_model: scenario.settings.disk_model.to_string(),
+            settings: scenario.settings.assignments().collect(),
         });
         Ok(Attempt::new(run, &tracer, loops))
     }
@@ -143,6 +164,7 @@ impl Executables {
             .clients()
             .chain(&self.config.check)
             .chain(&self.config.setup)
+            .chain(&self.config.operator())
             .count();
         let names: Vec<String> = servers
             .chain((1..=clients).map(|id| format!("c{id}")))
@@ -176,7 +198,12 @@ impl System for Executables {
     type Settings = Settings;
 
     fn sample(&self, seed: u64) -> Scenario<Settings> {
+        let values = self.config.settings.iter().map(|(name, values)| {
+            let index = fork(seed, &format!("setting {name}")).below(values.len() as u64);
+            (name.clone(), values[index as usize].clone())
+        });
         let settings = Settings {
+            values: values.collect(),
             disk_model: self.config.disk_model,
             timer_slack_us: fork(seed, "timer slack").pick(&TIMER_SLACKS_US),
             theme: Theme::of(seed, &self.config),
@@ -221,6 +248,23 @@ impl System for Executables {
             );
         }
         for (index, planned) in scenario.plan.iter().enumerate() {
+            if let Fault::Action {
+                name, interrupt, ..
+            } = &planned.fault
+            {
+                let key = format!("plan[{index}].fault");
+                match self
+                    .config
+                    .action(name)
+                    .map(|it| it.step_count(cluster.voters))
+                {
+                    None => problems.add(key, format!("the system file has no action `{name}`")),
+                    Some(steps) if interrupt.is_some_and(|it| !(1..=steps).contains(&it.step)) => {
+                        problems.add(key, format!("`interrupt.step` must be 1 to {steps}"))
+                    }
+                    Some(_) => {}
+                }
+            }
             if !Config::supports(planned.fault.kind()) {
                 let what = format!(
                     "`{}` is not available for executables",
@@ -237,6 +281,19 @@ impl System for Executables {
 
     fn plan(&self, scenario: &Scenario<Settings>) -> Vec<PlannedFault> {
         plan::generate(scenario, &self.config)
+    }
+
+    fn shrink(&self, shrinker: &mut Shrinker<'_, Self>) {
+        for (name, values) in &self.config.settings {
+            shrinker.try_with(|it| _ = it.settings.values.insert(name.clone(), values[0].clone()));
+        }
+        for index in 0..shrinker.best().plan.len() {
+            shrinker.try_with(|it| {
+                if let Fault::Action { interrupt, .. } = &mut it.plan[index].fault {
+                    *interrupt = None;
+                }
+            });
+        }
     }
 
     fn name(&self) -> String {

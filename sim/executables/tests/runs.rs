@@ -6,6 +6,7 @@
     reason = "a real listener shows that nothing escapes"
 )]
 
+mod actions;
 mod common;
 mod twins;
 
@@ -714,6 +715,18 @@ fn invalid_system_file_gives_one_line_that_names_the_problem() {
         (format!("skip_faults = ['flood']\n{IDLE}"), "`flood`"),
         (format!("copy = ['missing']\n{IDLE}"), "missing"),
         (format!("{IDLE}leader = '('"), "regular expression"),
+        (format!("settings.id = [1]\n{IDLE}"), "built-in placeholder"),
+        (format!("settings.size = []\n{IDLE}"), "`size` must list"),
+        (
+            format!("{IDLE}[[action]]\nname = 'a'\nsteps = [{{}}]"),
+            "line 5: a step needs exactly one",
+        ),
+        (
+            format!(
+                "{IDLE}[[action]]\nname = 'a'\nsteps = [{{ run = 'x' }}]\ntargets = ['server 2']"
+            ),
+            "there is no server 2",
+        ),
         (format!("{IDLE}data = ['relative']"), "absolute path"),
     ] {
         fs::write(&path, &text).unwrap();

@@ -1,9 +1,10 @@
 //! Reacts to what the kernels report: output, assertions and exits.
 
-use super::members::{Member, Part};
+use super::members::{Member, Part, Service};
+use super::operator::ACTION_FAILED;
 use super::output::{Ending, Output};
 use super::{Action, Checked, Conductor, NS_PER_MS, OUT_OF_MEMORY, SETUP_FAILED};
-use crate::kernel::{Event, ProcessName, Status};
+use crate::kernel::{Event, Job, ProcessName, Status};
 use crate::sanitizer;
 use gamekeeper_reports::rundir::{
     self, Evidence, ExcusedStop, Role, ServerEvent, TraceKind, Verdict,
@@ -53,6 +54,16 @@ impl Conductor<'_> {
                 self.schedule(server, delay_ns, Action::KillAtCrashPoint);
                 Ok(())
             }
+            (
+                Event::Exited {
+                    job: Job::Step,
+                    process,
+                    status,
+                    is_main,
+                    ..
+                },
+                _,
+            ) => self.handle_step_exit(index, &process, status, is_main),
             (Event::FatalAccess(process), Part::Server(_)) => {
                 let what = process.did("ended in its handler for an invalid memory access");
                 Err(self.failure(member, SERVER_CRASHED, what))
@@ -64,7 +75,7 @@ impl Conductor<'_> {
                     ..
                 },
                 _,
-            ) if member.pending_setup().is_some() && !member.machine.is_terminating.get() => {
+            ) if member.pending_setup().is_some() && !member.is_terminating() => {
                 self.finish_setup(index)
             }
             (
@@ -83,6 +94,7 @@ impl Conductor<'_> {
                     status,
                     is_main,
                     is_last,
+                    ..
                 },
                 Part::Server(server),
             ) => self.handle_server_exit(
@@ -125,7 +137,12 @@ impl Conductor<'_> {
         disk.finish_sync(None, disk.begin_sync(None, now_ns));
         member.machine.is_set_up.set(true);
         (member.started_ns, member.output) = (now_ns, Output::default());
-        let started = kernel.start(&member.node.command, &member.env, &member.node.data[0]);
+        let started = kernel.start(
+            Job::Main,
+            &member.node.command,
+            &member.env,
+            &member.node.data[0],
+        );
         started.map_err(|why| Verdict::Unknown { why })
     }
 
@@ -144,7 +161,7 @@ impl Conductor<'_> {
     }
 
     /// Records a stop that does not fail the run, unless an earlier one had the same reason.
-    fn excuse(&mut self, index: usize, what: String) {
+    pub(super) fn excuse(&mut self, index: usize, what: String) {
         let output = self.members[index]
             .output
             .reason(self.now_ns())
@@ -255,7 +272,7 @@ impl Conductor<'_> {
     ) -> Checked {
         let (index, now_ns, has_faults) = (usize::from(server) - 1, self.now_ns(), self.has_faults);
         let member = &mut self.members[index];
-        let is_expected = member.machine.is_terminating.get();
+        let is_expected = member.is_terminating();
         let has_failed = is_main && !is_expected && status != Status::Code(0);
         let has_ended = !member.has_ended && (is_last || has_failed);
         let ending = member.output.ending(status, has_ended);
@@ -306,6 +323,12 @@ impl Conductor<'_> {
         let is_isolated = is_expected || has_faults && uptime_ns >= STABLE_NS;
         member.exits = if is_isolated { 0 } else { member.exits + 1 };
         member.has_ended = true;
+        // After a `SIGTERM` of the nemesis, the machine restarts first.
+        if member.service == Service::Stopping && !member.machine.is_terminating.get() {
+            member.service = Service::Stopped;
+            self.set_role(server, None);
+            return Ok(());
+        }
         let exits = member.exits;
         if exits >= EXITS_MAX && !has_faults && member.has_bit_rot() {
             self.excuse(index, format!("{what} and stays down after bit rot"));
@@ -350,6 +373,7 @@ fn failed_property(part: Part) -> &'static str {
         Part::Client => "client failed",
         Part::Check => "check failed",
         Part::Setup => SETUP_FAILED,
+        Part::Operator => ACTION_FAILED,
     }
 }
 

@@ -1,7 +1,7 @@
 //! The machines of a run: their creation, and what the conductor knows about their commands.
 
 use super::output::Output;
-use crate::config::{Config, Node};
+use crate::config::{Config, Node, setting_text};
 use crate::image::{ASSERTIONS, Image};
 use crate::machine::{Machine, Shared};
 use crate::system::Settings;
@@ -29,6 +29,16 @@ pub(super) enum Part {
     Client,
     Check,
     Setup,
+    Operator,
+}
+
+/// Whether a machine runs its command when it is up.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Service {
+    Enabled,
+    /// An operator action has sent `SIGTERM`.
+    Stopping,
+    Stopped,
 }
 
 /// A machine, with what the conductor knows about its command.
@@ -37,6 +47,8 @@ pub(super) struct Member {
     pub(super) part: Part,
     pub(super) node: Node,
     pub(super) env: Vec<String>,
+    pub(super) placeholders: Vec<(String, String)>,
+    pub(super) service: Service,
     pub(super) leader_pattern: Option<Regex>,
     pub(super) started_ns: u64,
     /// Whether the command has ended since it was last started.
@@ -59,6 +71,11 @@ impl Member {
             .setup
             .as_deref()
             .filter(|_| !self.machine.is_set_up.get())
+    }
+
+    /// True if the nemesis or the operator has sent `SIGTERM`.
+    pub(super) fn is_terminating(&self) -> bool {
+        self.machine.is_terminating.get() || self.service == Service::Stopping
     }
 
     pub(super) fn has_bit_rot(&self) -> bool {
@@ -94,7 +111,7 @@ pub(super) struct Booted {
 }
 
 /// Creates the machines: `s1` at 10.0.0.1 and so on, then `c1` at 10.0.1.1 and so on. The last
-/// client machines run the final check and the set-up.
+/// client machines run the final check, the set-up and the operator's commands.
 pub(super) fn create_members(
     config: &Config,
     scenario: &Scenario<Settings>,
@@ -104,11 +121,13 @@ pub(super) fn create_members(
     let servers = (1..)
         .zip(config.servers())
         .map(|(id, node)| (Part::Server(id.into()), format!("s{id}"), [0, id], node));
+    let operator = config.operator();
     let others = config
         .clients()
         .map(|node| (Part::Client, node))
         .chain(config.check.iter().map(|node| (Part::Check, node)))
-        .chain(config.setup.iter().map(|node| (Part::Setup, node)));
+        .chain(config.setup.iter().map(|node| (Part::Setup, node)))
+        .chain(operator.iter().map(|node| (Part::Operator, node)));
     let others = (1..)
         .zip(others)
         .map(|(id, (part, node))| (part, format!("c{id}"), [1, id], node));
@@ -124,12 +143,18 @@ pub(super) fn create_members(
             ip_of(place),
             config.directory().display().to_string(),
         );
-        let node = node.expand(&[
+        let built_in = [
             ("id", id.to_string()),
             ("host", name.clone()),
             ("ip", ip.to_string()),
             ("dir", directory),
-        ]);
+        ];
+        // The settings come first, because their values may contain the other placeholders.
+        let placeholders: Vec<_> = (scenario.settings.values.iter())
+            .map(|(name, value)| (name.clone(), setting_text(value)))
+            .chain(built_in.map(|(name, value)| (name.into(), value)))
+            .collect();
+        let node = node.expand(&placeholders);
         let booted = booted.clone();
         let host = shared.world.host(&name, ip.into(), move |runtime| {
             boot(runtime, booted.clone())
@@ -146,6 +171,12 @@ pub(super) fn create_members(
             env: environment(scenario, id, &name, part, &node),
             leader_pattern: node.leader_pattern().ok().flatten(),
             node,
+            placeholders,
+            service: if part == Part::Operator {
+                Service::Stopped
+            } else {
+                Service::Enabled
+            },
             started_ns: 0,
             has_ended: false,
             exits: 0,

@@ -4,6 +4,7 @@
 mod budget;
 mod events;
 mod members;
+mod operator;
 mod output;
 mod recovery;
 
@@ -15,7 +16,7 @@ use crate::faults::Injector;
 use crate::history::History;
 use crate::image::install_text;
 use crate::inputs::Inputs;
-use crate::kernel::SyscallFilter;
+use crate::kernel::{Job, SyscallFilter};
 use crate::machine::{Machine, Shared};
 use crate::sanitizer;
 use crate::system::{Settings, params};
@@ -29,7 +30,8 @@ use gamekeeper_runner::nemesis::Nemesis;
 use gamekeeper_runner::scenario::Scenario;
 use gamekeeper_tracee::Tracer;
 use gamekeeper_world::{EPOCH_WALL_MS, HostId, SimRuntime, World, lock};
-use members::{Booted, HISTORY, Member, Part, create_members};
+use members::{Booted, HISTORY, Member, Part, Service, create_members};
+use operator::Procedure;
 use output::Output;
 use std::future::poll_fn;
 use std::path::{Path, PathBuf};
@@ -86,6 +88,7 @@ pub struct Conductor<'a> {
     nemesis: Nemesis,
     injector: Injector,
     has_faults: bool,
+    procedure: Option<Procedure<'a>>,
     /// The scheduled actions, each with its time, its server, and that server's start count when it
     /// was scheduled.
     actions: Vec<(u64, u16, u64, Action)>,
@@ -159,6 +162,7 @@ impl<'a> Conductor<'a> {
             members,
             booted,
             has_faults: false,
+            procedure: None,
             actions: Vec::new(),
             leader: None,
             roles: Vec::new(),
@@ -210,6 +214,9 @@ impl<'a> Conductor<'a> {
             .map(|member| member.machine.starts() - 1)
             .sum();
         self.nemesis.counts().add_to(outcome);
+        for action in &self.config.actions {
+            self.assertions.count(operator::completion(action), false);
+        }
         self.assertions.add_to(outcome);
         outcome.unimplemented = self.shared.unimplemented.take().describe();
         let line = |event| serde_json::to_string(event).expect("an event always serializes") + "\n";
@@ -240,6 +247,7 @@ impl<'a> Conductor<'a> {
         self.setup_ns = self.now_ns();
         set_up?;
         self.machines(Part::Client)
+            .chain(self.machines(Part::Operator))
             .for_each(|client| world.start(client.host));
         let faults_ns = self.setup_ns + phases.warmup_ms * NS_PER_MS;
         self.nemesis.schedule_plan(&self.scenario.plan, faults_ns);
@@ -247,6 +255,11 @@ impl<'a> Conductor<'a> {
         self.has_faults = !self.scenario.plan.is_empty();
         self.run_until(faults_ns + phases.chaos_ms * NS_PER_MS, |_| false)
             .await?;
+        self.heal();
+        self.finish_action().await?;
+        if self.procedure.is_some() {
+            return Ok(());
+        }
         self.recover().await?;
         if self.may_be_unavailable() && self.servers().any(|server| server.has_ended) {
             return Ok(());
@@ -312,21 +325,23 @@ impl<'a> Conductor<'a> {
         Err(self.failure(&self.members[index], SETUP_FAILED, &late))
     }
 
-    /// Ends the faults, and runs until the system works again and every server has been up for the
-    /// recovery time.
-    async fn recover(&mut self) -> Checked {
+    fn heal(&mut self) {
         self.nemesis.heal(&mut self.injector);
         self.injector.heal();
+        self.members[0].machine.log_as(
+            TraceKind::Fault,
+            format_args!("all faults end on all servers"),
+        );
+    }
+
+    /// Runs until the system works again and every server has been up for the recovery time.
+    async fn recover(&mut self) -> Checked {
         self.has_faults = false;
         let healed_ns = self.now_ns();
         for member in &mut self.members {
             member.exits = 0;
             member.started_ns = healed_ns;
         }
-        self.members[0].machine.log_as(
-            TraceKind::Fault,
-            format_args!("all faults end on all servers"),
-        );
         self.await_success().await?;
         loop {
             let recovery_ns = self.scenario.phases.converge_ms_max * NS_PER_MS;
@@ -378,17 +393,20 @@ impl<'a> Conductor<'a> {
             }
             self.perform_actions(now_ns);
             self.nemesis.step(now_ns, &mut self.injector);
+            self.operate()?;
             let times = self
                 .actions
                 .iter()
                 .map(|(at_ns, ..)| *at_ns)
                 .chain(self.nemesis.next_ns())
+                .chain(self.procedure.as_ref().and_then(|it| it.next_ns(now_ns)))
                 .chain(self.sanitizer.as_ref().map(sanitizer::Report::due_ns));
             self.run_machines(times.fold(end_ns, u64::min)).await;
             self.boot_machines()?;
             for (host, event) in self.shared.events.take() {
                 self.handle(host.index() - 1, event)?;
             }
+            self.operate()?;
             if self
                 .sanitizer
                 .as_ref()
@@ -465,6 +483,9 @@ impl<'a> Conductor<'a> {
             (member.started_ns, member.has_ended) = (now_ns, false);
             (member.signalled, member.has_panicked) = (None, false);
             member.output = Output::default();
+            if member.service == Service::Stopping {
+                member.service = Service::Stopped;
+            }
             if let Part::Server(server) = member.part {
                 self.nemesis.observe_recovery(server);
                 self.set_role(server, None);
@@ -487,8 +508,11 @@ impl<'a> Conductor<'a> {
         if member.part == Part::Check {
             install_text(&fs, Path::new(HISTORY), &self.history.to_json_lines())?;
         }
+        if member.service != Service::Enabled {
+            return Ok(());
+        }
         let command = member.pending_setup().unwrap_or(&member.node.command);
-        kernel.start(command, &member.env, &member.node.data[0])?;
+        kernel.start(Job::Main, command, &member.env, &member.node.data[0])?;
         if member.machine.is_terminating.get() {
             kernel.terminate();
         }

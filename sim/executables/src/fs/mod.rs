@@ -485,6 +485,18 @@ impl FileSystem {
         Ok(inode)
     }
 
+    /// Returns the contents of a file that the machine has written.
+    pub fn read_whole(&self, path: &str) -> Option<Vec<u8>> {
+        let inode = self
+            .resolve(&self.root, path.as_bytes(), true)
+            .ok()?
+            .inode?;
+        let Kind::File(contents) = &inode.kind else {
+            return None;
+        };
+        Some(contents.borrow().read(0, inode.size()))
+    }
+
     fn install_directory(&self, path: &Path) -> Result<Rc<Inode>> {
         self.install(path, |volume| self.inode(volume, Kind::directory(), 0o755))
     }

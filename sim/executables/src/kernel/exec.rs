@@ -5,7 +5,7 @@
 
 use super::descriptors::{Descriptor, Object, OpenFile, Output};
 use super::paths::At;
-use super::process::{INIT, Inherited, ThreadState};
+use super::process::{INIT, Inherited, Job, ThreadState};
 use super::task::Task;
 use super::{Failure, Kernel, Result, USER, fail, unsupported};
 use crate::fs::{Entry, Inode, InodeId, Kind};
@@ -37,18 +37,25 @@ impl Kernel {
     /// be started.
     pub fn start(
         self: &Rc<Self>,
+        job: Job,
         command: &str,
         env: &[String],
         directory: &str,
     ) -> std::result::Result<(), String> {
-        self.start_shell(command, env, directory)
+        self.start_shell(job, command, env, directory)
             .map_err(|failure| match failure {
                 Failure::Errno(errno) => format!("/bin/sh cannot be started: {errno}"),
                 other => format!("/bin/sh cannot be started: {other:?}"),
             })
     }
 
-    fn start_shell(self: &Rc<Self>, command: &str, env: &[String], directory: &str) -> Result<()> {
+    fn start_shell(
+        self: &Rc<Self>,
+        job: Job,
+        command: &str,
+        env: &[String],
+        directory: &str,
+    ) -> Result<()> {
         let resolve = |path: &str| self.fs.resolve(&self.fs.root, path.as_bytes(), true);
         let directory = resolve(directory)?.existing()?;
         let args = ["sh", "-c", command].map(|arg| arg.into()).to_vec();
@@ -61,6 +68,7 @@ impl Kernel {
             &env,
         )?;
         let state = Inherited {
+            job,
             group: INIT,
             session: INIT,
             directory,

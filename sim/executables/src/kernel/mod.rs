@@ -43,7 +43,7 @@ mod time;
 mod time_wait;
 mod unimplemented;
 
-pub use process::{ProcessName, Status};
+pub use process::{Job, ProcessName, Status};
 pub use segments::Segments;
 pub use strace::SyscallFilter;
 pub use system::{CPUS, MEMORY_BYTES, USER};
@@ -109,8 +109,10 @@ pub enum Event {
     Exited {
         process: ProcessName,
         status: Status,
-        /// Whether this is the process that the machine's command started.
+        job: Job,
+        /// Whether this is the first process of its job.
         is_main: bool,
+        /// Whether its job has no process left.
         is_last: bool,
     },
     /// A process has exited or aborted from its handler for an invalid memory access. The text
@@ -231,7 +233,7 @@ impl Kernel {
     }
 
     /// Returns the file system, with its time set to now.
-    fn fs(&self) -> &FileSystem {
+    pub fn fs(&self) -> &FileSystem {
         let (true_ns, wall_ns) = (self.runtime.true_ns(), self.wall_ns());
         self.fs.now.set(Time { true_ns, wall_ns });
         &self.fs

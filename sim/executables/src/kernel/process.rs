@@ -49,6 +49,7 @@ impl fmt::Display for Status {
 /// The state of a process that a child inherits.
 #[derive(Clone)]
 pub(super) struct Inherited {
+    pub(super) job: Job,
     pub(super) group: i32,
     pub(super) session: i32,
     pub(super) directory: Rc<Inode>,
@@ -68,6 +69,15 @@ pub(super) struct Inherited {
     pub(super) actions: BTreeMap<i32, Action>,
     /// The shared memory mappings.
     pub(super) mappings: Vec<Mapping>,
+}
+
+/// The command from which a process descends.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Job {
+    /// The machine's own command, or its set-up.
+    Main,
+    /// A step of an operator action.
+    Step,
 }
 
 pub(super) struct Process {
@@ -278,11 +288,13 @@ impl Kernel {
             self.remove_proc_directory(id);
         }
         self.waiters.notify_all();
+        let job = process.state.borrow().job;
         self.machine.report(Event::Exited {
+            job,
             process: process.describe(),
             status,
             is_main: process.is_main,
-            is_last: all.is_empty(),
+            is_last: all.values().all(|it| it.state.borrow().job != job),
         });
     }
 }

@@ -2,7 +2,7 @@
 
 use super::abi::{Sigaction, Siginfo, SignalfdSiginfo};
 use super::descriptors::{Buffers, Object};
-use super::process::{Process, Status, ThreadState};
+use super::process::{Job, Process, Status, ThreadState};
 use super::task::{Task, Wait, without_restart};
 use super::time::Deadline;
 use super::{Event, Failure, Kernel, Result, USER, check_flags, fail};
@@ -187,6 +187,13 @@ impl Kernel {
     pub fn terminate(&self) {
         for process in self.processes_where(|_| true) {
             self.signal_process(&process, SignalInfo::new(SIGTERM, SI_USER, 1, 0));
+        }
+    }
+
+    /// Sends `SIGKILL` to all processes of a job.
+    pub fn kill(&self, job: Job) {
+        for process in self.processes_where(|it| it.state.borrow().job == job) {
+            self.signal_process(&process, SignalInfo::new(SIGKILL, SI_USER, 1, 0));
         }
     }
 

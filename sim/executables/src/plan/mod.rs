@@ -1,6 +1,7 @@
 //! Generates the faults of a run. Each seed has a [`Theme`], because faults compete: a server that
 //! is killed every second never reaches a timeout, a compaction or a race.
 
+mod actions;
 mod disks;
 mod outages;
 mod restarts;
@@ -125,6 +126,7 @@ pub fn generate(scenario: &Scenario<Settings>, config: &Config) -> Vec<PlannedFa
         Theme::Network => planner.network(),
     }
     disks::last_power_cut(&mut planner);
+    actions::generate(&mut planner);
     planner.plan.sort_by_key(|planned| planned.at_ms);
     planner.plan
 }

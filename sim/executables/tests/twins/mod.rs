@@ -59,6 +59,19 @@ fn kill_in_a_rare_sequence_finds_a_replacement_that_is_not_atomic() {
 }
 
 #[test]
+fn interrupted_action_finds_a_tool_that_rewrites_in_place() {
+    let text = "initial_value = 0
+        skip_faults = ['write-error', 'disk-full']
+        phases = { warmup_ms = 500, faults_ms = 10000, recovery_ms = 500 }
+        [[server]]
+        command = 'exec {program}'
+        [[action]]
+        name = 'compact'
+        steps = [{ stop = 'target' }, { run = '{program} compact' }]";
+    assert_found("store", "compact-in-place", text, "step 2 of `compact`");
+}
+
+#[test]
 fn bit_rot_finds_a_missing_checksum() {
     assert_found_in_store("no-checksum", "'bit-rot'", "bit rot");
 }

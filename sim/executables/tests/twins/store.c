@@ -14,6 +14,13 @@ static void record(char *type, char *f, long value) {
 int main(int argc, char **argv) {
 #define HAS(bug) (strcmp(argv[1], bug) == 0)
     struct { long value, copy; } state = {0, 0};
+    if (argc > 2) {
+        // The offline tool, which rewrites the file.
+        int len = read(open("state", O_RDONLY), &state, sizeof state);
+        char *to = HAS("compact-in-place") ? "state" : "new";
+        fd = open(to, O_WRONLY | O_CREAT | O_TRUNC, 0600);
+        return len < 0 || write(fd, &state, len) != len || fsync(fd) || rename(to, "state");
+    }
     record("invoke", "read", 0);
     fd = open("state", O_RDWR | O_CREAT, 0600);
     if (pread(fd, &state, sizeof state, 0) < 0 && !HAS("ignored-read-error")) return 1;

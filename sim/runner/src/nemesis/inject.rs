@@ -168,7 +168,9 @@ impl Nemesis {
             Fault::WriteError { target } => {
                 injector.fail_next_write(self.running_server(*target)?, random);
             }
-            Fault::ReadError { target, .. } | Fault::BitRot { target } => {
+            Fault::ReadError { target, .. }
+            | Fault::BitRot { target }
+            | Fault::Action { target, .. } => {
                 injector.inject_into_executables(self.resolve(*target), planned, random)?;
             }
             Fault::DiskFull { target } => {

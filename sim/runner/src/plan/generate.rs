@@ -294,6 +294,7 @@ impl PlanGenerator {
             | Fault::ReadError { .. }
             | Fault::BitRot { .. }
             | Fault::Terminate { .. }
+            | Fault::Action { .. }
             | Fault::WallJump { .. } => 0,
             // Without a duration the corruption stays latent until it is read. With one, the server
             // is killed and reads it during recovery.

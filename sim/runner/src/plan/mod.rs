@@ -8,6 +8,9 @@
 //! model exist for negative scenarios and are never generated.
 
 pub mod generate;
+mod interruption;
+
+pub use interruption::{Interruption, StepFault};
 
 use serde::{Deserialize, Serialize};
 use std::fmt;
@@ -300,6 +303,13 @@ pub enum Fault {
     /// Rolls a disk back (row D16), for negative scenarios only. At the end of the duration the
     /// machine loses power and restarts with the disk as it was at the start of the fault.
     Rollback { target: Target },
+    /// An operator action of the system file. Only for executables.
+    Action {
+        name: String,
+        target: Target,
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        interrupt: Option<Interruption>,
+    },
 }
 
 fn once() -> u64 {
@@ -364,6 +374,7 @@ impl Fault {
             Fault::WallJump { .. } => "wall-jump",
             Fault::Drift { .. } => "drift",
             Fault::Rollback { .. } => "rollback",
+            Fault::Action { .. } => "action",
         }
     }
 
@@ -385,6 +396,7 @@ impl Fault {
             | Fault::CorruptBytes { .. } => Family::Link,
             Fault::Kill { .. }
             | Fault::Terminate { .. }
+            | Fault::Action { .. }
             | Fault::KillAll { .. }
             | Fault::CrashLoop { .. }
             | Fault::KillAt { .. }
@@ -428,7 +440,10 @@ impl Fault {
 
     /// True for the faults that only the simulator of executables injects.
     pub fn needs_executables(&self) -> bool {
-        matches!(self, Fault::ReadError { .. } | Fault::BitRot { .. })
+        matches!(
+            self,
+            Fault::ReadError { .. } | Fault::BitRot { .. } | Fault::Action { .. }
+        )
     }
 
     pub fn targets(&self) -> Vec<Target> {
@@ -468,6 +483,7 @@ impl Fault {
             | Fault::ReplaceDisk { target }
             | Fault::WallJump { target, .. }
             | Fault::Drift { target, .. }
+            | Fault::Action { target, .. }
             | Fault::Rollback { target } => vec![*target],
         }
     }

@@ -273,6 +273,7 @@ fn needs_duration(fault: &Fault) -> bool {
             | Fault::HalfOpen { .. }
             | Fault::Kill { .. }
             | Fault::Terminate { .. }
+            | Fault::Action { .. }
             | Fault::KillAll { .. }
             | Fault::CrashLoop { .. }
             | Fault::FsyncError { .. }
