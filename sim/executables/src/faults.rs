@@ -2,6 +2,7 @@
 //! simulated world (`sim/world`), as for any other system under test.
 
 use crate::machine::Machine;
+use crate::read_error::ReadError;
 use gamekeeper_reports::rundir::seconds;
 use gamekeeper_runner::nemesis::{
     Adjustment, Condition, Corruption, Endpoint, FaultInjector, ServerFaults, WorldFaultInjector,
@@ -217,8 +218,13 @@ impl FaultInjector for Injector {
                     random,
                 });
             }
-            Fault::ReadError { after, .. } => {
-                machine.disk_faults().reads_before_error = Some(*after)
+            Fault::ReadError {
+                skip_files,
+                after,
+                times,
+                ..
+            } => {
+                machine.disk_faults().read_error = Some(ReadError::new(*skip_files, *after, *times))
             }
             Fault::BitRot { .. } => {
                 let flipped = machine.flip_bit(&mut fork(random, "bit rot"));

@@ -11,7 +11,7 @@
 //! | `attempts` | repeats a run in which a polling loop has to yield |
 //! | `conductor` | runs the phases of one run, restarts servers, and decides the verdict |
 //! | `plan` | generates the faults of a seed |
-//! | `faults`, `crash_points` | apply the faults of the nemesis to the machines |
+//! | `faults`, `crash_points`, `read_error` | apply the faults of the nemesis to the machines |
 //! | `history`, `assertions`, `sanitizer`, `inputs` | interpret what the processes print and read |
 //! | `machine`, `image` | one machine and its initial files |
 //! | `kernel` | the system calls |
@@ -35,6 +35,7 @@ mod inputs;
 mod kernel;
 mod machine;
 mod plan;
+mod read_error;
 mod sanitizer;
 mod system;
 

@@ -6,6 +6,7 @@ use crate::fs::{Disk, DiskModel, FileSystem, Inode, InodeId, SECTOR_BYTES, Time}
 use crate::image::Image;
 use crate::inputs::Inputs;
 use crate::kernel::{Event, Kernel, Segments, SyscallFilter, TimeWait, Unimplemented};
+use crate::read_error::ReadError;
 use gamekeeper_io::simulated::mix;
 use gamekeeper_reports::rundir::TraceKind;
 use gamekeeper_runner::plan::CrashPoint;
@@ -70,8 +71,7 @@ pub struct DiskFaults {
     /// While the disk is full, how much files may still grow.
     pub spare_bytes: Option<u64>,
     pub fails_next_sync: bool,
-    /// A pending read error: the number of reads that still succeed.
-    pub reads_before_error: Option<u64>,
+    pub read_error: Option<ReadError>,
     /// A pending write error. The next write is a short write of this many thousandths of its data,
     /// and the write after it fails. If that fraction is less than one byte, the next write itself
     /// fails.
@@ -353,12 +353,10 @@ impl Machine {
 
     /// Counts a read of data on the disk, which fails if a read error is due.
     pub fn admit_read(&self, path: &[u8], offset: u64) -> Result<(), Errno> {
-        let left = self.disk_faults().reads_before_error;
-        if left.is_none() || self.image.has_file(Path::new(OsStr::from_bytes(path))) {
-            return Ok(());
-        }
-        self.disk_faults().reads_before_error = left.and_then(|left| left.checked_sub(1));
-        if left != Some(0) {
+        let is_due = |error: &mut ReadError| {
+            !self.image.has_file(Path::new(OsStr::from_bytes(path))) && error.count_read(path)
+        };
+        if !self.disk_faults().read_error.as_mut().is_some_and(is_due) {
             return Ok(());
         }
         self.has_seen_disk_fault.set(true);

@@ -12,6 +12,13 @@ const RARE_KILLS_MAX: u64 = 8;
 const LAST_POWER_CUT_PERMILLE: u64 = 900;
 /// A read error hits one of this many next reads.
 const READS_MAX: u64 = 64;
+/// A series of read errors hits this many files, each in one of its first reads.
+const SERIES_FILES: u64 = 10;
+const SERIES_READS_MAX: u64 = 3;
+/// Several failures outlast a retry, or a first look at the header of a file.
+const SERIES_FAILURES_MAX: u64 = 8;
+/// The range of times between two restarts of such a series.
+const SERIES_STEP_MS: (u64, u64) = (50, 500);
 
 fn kill_at(target: Target, point: CrashPoint, mode: KillMode, times: u64) -> Fault {
     Fault::KillAt {
@@ -89,6 +96,33 @@ pub(super) fn rare_paths(planner: &mut Planner) {
     }
 }
 
+/// Restarts servers repeatedly, each time with a read error in another file, because recovery has
+/// separate error handling for each kind of file. Returns the duration.
+fn fail_each_file(planner: &mut Planner, at_ms: u64, targets: &[Target]) -> u64 {
+    let mut files = Vec::from_iter(0..SERIES_FILES);
+    planner.rng.shuffle(&mut files);
+    let step_ms = planner.rng.log_range(SERIES_STEP_MS.0, SERIES_STEP_MS.1);
+    for (step, skip_files) in (0..).zip(files) {
+        let (at_ms, mode) = (at_ms + step * step_ms, KillMode::Crash);
+        let after = planner.rng.log_range(1, SERIES_READS_MAX) - 1;
+        let times = planner.rng.range(1, SERIES_FAILURES_MAX);
+        for &target in targets {
+            planner.add(
+                at_ms,
+                0,
+                Fault::ReadError {
+                    target,
+                    skip_files,
+                    after,
+                    times,
+                },
+            );
+            planner.add(at_ms, 1, Fault::Kill { target, mode });
+        }
+    }
+    SERIES_FILES * step_ms
+}
+
 pub(super) fn errors(planner: &mut Planner) {
     // Bit rot stays on one server, which the others can then repair or outvote.
     let rotting = planner.any_server();
@@ -107,6 +141,9 @@ pub(super) fn errors(planner: &mut Planner) {
         } else {
             planner.one_or_all()
         };
+        if kind == "read-error" && planner.rng.chance(500) {
+            return fail_each_file(planner, at_ms, &targets);
+        }
         let (for_ms, after) = (
             planner.rng.log_range(50, 2_000),
             planner.rng.log_range(1, READS_MAX) - 1,
@@ -118,7 +155,16 @@ pub(super) fn errors(planner: &mut Planner) {
                 "write-error" => planner.add(at_ms, 0, Fault::WriteError { target }),
                 "disk-full" => planner.add(at_ms, for_ms, Fault::DiskFull { target }),
                 "fsync-error" => planner.add(at_ms, 0, Fault::FsyncError { target }),
-                "read-error" => planner.add(at_ms, 0, Fault::ReadError { target, after }),
+                "read-error" => planner.add(
+                    at_ms,
+                    0,
+                    Fault::ReadError {
+                        target,
+                        skip_files: 0,
+                        after,
+                        times: 1,
+                    },
+                ),
                 _ => planner.add(at_ms, 0, Fault::BitRot { target }),
             }
             if restarts {

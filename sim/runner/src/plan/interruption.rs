@@ -6,7 +6,8 @@ use serde::{Deserialize, Serialize};
 
 const DURATION_MS: (u64, u64) = (200, 2_000);
 const RARE_PERMILLE: u64 = 700;
-const READS_MAX: u64 = 32;
+const FILES_MAX: u64 = 12;
+const READS_MAX: u64 = 8;
 
 /// A fault on the servers of one step.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -60,7 +61,9 @@ impl StepFault {
             StepFault::FsyncError => Fault::FsyncError { target },
             StepFault::ReadError => Fault::ReadError {
                 target,
+                skip_files: rng.log_range(1, FILES_MAX) - 1,
                 after: rng.log_range(1, READS_MAX) - 1,
+                times: 1,
             },
             StepFault::DiskFull => Fault::DiskFull { target },
             StepFault::Isolate => Fault::Isolate {

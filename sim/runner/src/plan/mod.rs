@@ -254,12 +254,18 @@ pub enum Fault {
     FsyncError { target: Target },
     /// The next write to the log fails, possibly after a partial write (row D6).
     WriteError { target: Target },
-    /// One read fails with `EIO`, even if the server restarts first. Only for executables.
+    /// A read fails with `EIO`, even if the server restarts first. Only for executables.
     ReadError {
         target: Target,
-        /// The number of reads that succeed before.
+        /// The number of files that are spared, in the order in which they are first read.
+        #[serde(default)]
+        skip_files: u64,
+        /// The number of reads of other files that succeed before.
         #[serde(default)]
         after: u64,
+        /// The number of consecutive reads of that file that fail.
+        #[serde(default = "once", skip_serializing_if = "is_once")]
+        times: u64,
     },
     /// Flips a durable bit in one of the server's files. Only for executables.
     BitRot { target: Target },

@@ -236,6 +236,7 @@ pub(super) fn check_effects<S>(
             }
             Fault::WallJump { by_ms, .. } => ("by_ms", by_ms.unsigned_abs()),
             Fault::Drift { ppm, .. } => ("ppm", ppm.unsigned_abs()),
+            Fault::ReadError { times, .. } => ("times", *times),
             _ => ("", 1),
         };
         if value == 0 {
