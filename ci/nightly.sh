@@ -19,7 +19,7 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 
 known="sweeps logless scenarios zab coverage determinism speed criterion crashes changes leaders faults fuzz hostile waits"
-known+=" imports takeover upgrade disks deployments chart kerberos page published porcupine compare rustdoc advisories examples mutants"
+known+=" imports takeover upgrade disks deployments chart kerberos page published porcupine compare rustdoc advisories examples panel mutants"
 if [ "$*" = --list ]; then
     tr ' ' '\n' <<<"$known"
     exit
@@ -61,15 +61,7 @@ scaled() { echo $(($1 * scale / 100 > $2 ? $1 * scale / 100 : $2)); }
 
 # PACKAGE…: installs the Debian packages that are missing. A failure is only a warning, because the
 # system may provide the same tools in another way.
-install_packages() {
-    local package missing=()
-    for package; do
-        [ "$(dpkg-query -Wf '${db:Status-Status}' "$package" 2>/dev/null)" = installed ] || missing+=("$package")
-    done
-    [ ${#missing[@]} = 0 ] ||
-        { apt-get -q update && apt-get -qy --no-install-recommends install "${missing[@]}"; } >/dev/null ||
-        echo "ci/nightly.sh: failed to install ${missing[*]}, which needs root and apt-get" >&2
-}
+install_packages() { ci/steps/install-packages.sh "$@" || true; }
 
 # NAME FLAG…: runs a sweep in its own directory. The verdicts of all sweeps are evaluated at the
 # end.
@@ -264,6 +256,17 @@ examples() {
         part examples ci/steps/examples.sh $((500 * scale / 100 + 1)) "$first"
 }
 
+# Measures the CPU time to find published bugs in other systems. SCALE reduces the number of bugs and
+# not their budget, because a miss fails the part.
+panel() {
+    local names
+    mapfile -t names < <(sed -n 's/^\[\(.*\)]$/\1/p' examples/known-bugs/panel.toml)
+    install_packages python3
+    part panel examples/known-bugs/run.py --first "$first" --out "$reports/panel-kept" \
+        "${names[@]:0:$(scaled ${#names[@]} 1)}"
+    grep '^|' "$reports/panel.txt" >"$reports/panel-figures" || true
+}
+
 # SCALE reduces the number of mutants and not of seeds, because a mutant may survive a short sweep.
 mutants() {
     local names
@@ -283,7 +286,7 @@ for wanted in $parts; do "$wanted"; done
 [ ! -d "$reports/sweeps" ] || part summary summary
 {
     echo "$(basename "$reports"): seeds from $first, revision $(git rev-parse --short=12 HEAD)"
-    cat "$reports/summary.txt" "$reports/speed-figures" "$reports/criterion.txt" "$reports/coverage.txt" 2>/dev/null || true
+    cat "$reports/summary.txt" "$reports/"{speed,panel}-figures "$reports/criterion.txt" "$reports/coverage.txt" 2>/dev/null || true
     printf '\n'
     cat "$reports/parts"
 } >"$reports/report.txt"

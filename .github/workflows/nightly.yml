@@ -35,6 +35,8 @@ jobs:
           - parts: examples
             micromamba: true
             setup: rustup component add clippy
+          - parts: panel
+            micromamba: true
           - parts: fuzz
             setup: rustup toolchain install nightly --profile minimal && cargo install --locked cargo-fuzz@0.13.2
           - parts: criterion

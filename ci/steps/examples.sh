@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # Sweeps the system files examples/*/*.toml (docs/EXECUTABLES.md). Each sweep must have the expected
 # result, and its first seeds must be deterministic. Every file is checked, even if an earlier one failed.
+# examples/known-bugs has its own runner.
 #
 #   ci/steps/examples.sh [COUNT [FIRST]]     default: 200 seeds, starting at 0
 #
@@ -36,21 +37,18 @@ field() { sed -n "s/^# $2: *//p" "$1"; }
 files=()
 read -ra names <<<"${EXAMPLES:-*}"
 for name in "${names[@]}"; do
-    found=$(compgen -G "examples/$name/*.toml" | sort) || reject "there is no system file in examples/$name"
+    found=$(compgen -G "examples/$name/*.toml" | grep -v /known-bugs/ | sort) ||
+        reject "there is no system file to sweep in examples/$name"
     mapfile -t -O ${#files[@]} files <<<"$found"
 done
-missing=()
 for file in "${files[@]}"; do
     [[ $(field "$file" Expected) =~ ^(valid|invalid:\ [^[:cntrl:]]+)$ ]] ||
         reject "$file needs one line \`# Expected: valid\` or \`# Expected: invalid: TEXT\`"
     [[ $(field "$file" "Nightly seeds") =~ ^([1-9][0-9]*)?$ ]] ||
         reject "$file: \`# Nightly seeds:\` must be followed by a positive number"
     field "$file" Systems | xargs -r ci/steps/install-systems.sh
-    for package in $(field "$file" "Debian packages"); do
-        [ "$(dpkg-query -Wf '${db:Status-Status}' "$package" 2>/dev/null)" = installed ] || missing+=("$package")
-    done
+    field "$file" "Debian packages" | xargs -r ci/steps/install-packages.sh
 done
-[ ${#missing[@]} = 0 ] || { apt-get -q update; apt-get -qy --no-install-recommends install "${missing[@]}"; } >/dev/null
 
 # The system files name their binaries by paths in target/, even if cargo builds elsewhere.
 mapfile -t binaries < <(grep -ohE 'target/(debug|release)/[[:alnum:]_-]+' "${files[@]}" | sort -u)
