@@ -14,6 +14,9 @@ const HOLD_NS: (u64, u64) = (2_000_000, 200_000_000);
 /// The range of probabilities of a kill at a sequence that occurs for the first time, in
 /// thousandths. A low one lets a server get deep into a long procedure.
 const RARE_PERMILLE: (u64, u64) = (30, 500);
+/// The minimum of that probability for a file without durable data, because recovery code often
+/// assumes that a file that exists has a complete header.
+const NEW_FILE_PERMILLE: u64 = 400;
 /// A sequence is common once it has occurred more than twice, and at more than one in this many
 /// operations.
 const COMMON_ONE_IN: u64 = 25;
@@ -125,7 +128,15 @@ impl CrashPoints {
                 *left -= 1;
                 return None;
             }
-            State::RareSequence { permille } if self.rng.below(1000 * occurrences?) < *permille => {
+            State::RareSequence { permille } => {
+                let minimum = if inode.is_new_file() {
+                    NEW_FILE_PERMILLE
+                } else {
+                    0
+                };
+                if self.rng.below(1000 * occurrences?) >= minimum.max(*permille) {
+                    return None;
+                }
                 "within a rare sequence of disk operations"
             }
             _ => return None,

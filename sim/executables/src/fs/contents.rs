@@ -86,6 +86,10 @@ impl Contents {
         self.live.len
     }
 
+    pub(super) fn durable_size(&self) -> u64 {
+        self.durable.len
+    }
+
     /// The memory that the data and the unsynced changes use.
     pub fn stored_bytes(&self) -> u64 {
         self.live.stored_bytes() + self.pending_bytes

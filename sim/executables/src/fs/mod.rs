@@ -113,6 +113,11 @@ impl Inode {
         self.changed_ns.set(wall_ns);
     }
 
+    /// Whether this is a regular file without durable data.
+    pub fn is_new_file(&self) -> bool {
+        matches!(&self.kind, Kind::File(contents) if contents.borrow().durable_size() == 0)
+    }
+
     pub fn is_directory(&self) -> bool {
         matches!(self.kind, Kind::Directory(_))
     }

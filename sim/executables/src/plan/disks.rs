@@ -1,6 +1,6 @@
 //! Generates crash points and disk errors.
 
-use super::{KILL_MODES, Planner};
+use super::{KILL_MODES, NO_WARMUP_MS, Planner};
 use gamekeeper_runner::plan::{CrashPoint, Fault, KillMode, Target};
 
 /// How long a crash point waits for a server that writes regularly.
@@ -9,6 +9,10 @@ const FIRST_START_MS: u64 = 3_000;
 const PAUSE_MS: u64 = 1_200;
 /// The kills of all servers in 10 s. With more, a server that starts slowly would never serve.
 const RARE_KILLS_MAX: u64 = 8;
+/// The power cuts in a row at one crash point. Each samples only one of the states in which unsynced
+/// changes can leave a disk, and most of those states are harmless.
+const POWER_CUTS_MAX: u64 = 5;
+const RESTART_PERMILLE: u64 = 600;
 const LAST_POWER_CUT_PERMILLE: u64 = 900;
 /// A read error hits one of this many next reads.
 const READS_MAX: u64 = 64;
@@ -43,7 +47,12 @@ pub(super) fn first_start(planner: &mut Planner) {
     }
 }
 
-fn cut_power_with_unsynced_data(planner: &mut Planner, at_ms: u64, targets: Vec<Target>) {
+fn cut_power_with_unsynced_data(
+    planner: &mut Planner,
+    at_ms: u64,
+    targets: Vec<Target>,
+    times: u64,
+) {
     let point = planner
         .rng
         .pick(&[CrashPoint::DuringSync, CrashPoint::AfterUnsyncedMessage]);
@@ -51,7 +60,7 @@ fn cut_power_with_unsynced_data(planner: &mut Planner, at_ms: u64, targets: Vec<
         planner.add(
             at_ms,
             ARMED_MS,
-            kill_at(target, point, KillMode::PowerLoss, 1),
+            kill_at(target, point, KillMode::PowerLoss, times),
         );
     }
 }
@@ -59,7 +68,8 @@ fn cut_power_with_unsynced_data(planner: &mut Planner, at_ms: u64, targets: Vec<
 pub(super) fn durability(planner: &mut Planner) {
     planner.repeat(PAUSE_MS, |planner, at_ms| {
         let targets = planner.one_or_all();
-        cut_power_with_unsynced_data(planner, at_ms, targets);
+        let times = planner.rng.range(1, POWER_CUTS_MAX);
+        cut_power_with_unsynced_data(planner, at_ms, targets, times);
         ARMED_MS
     });
 }
@@ -75,14 +85,22 @@ pub(super) fn last_power_cut(planner: &mut Planner) {
         ) && planned.at_ms + planned.for_ms > at_ms
     });
     if !is_frozen && planner.rng.chance(LAST_POWER_CUT_PERMILLE) {
-        cut_power_with_unsynced_data(planner, at_ms, planner.all_servers());
+        cut_power_with_unsynced_data(planner, at_ms, planner.all_servers(), 1);
     }
 }
 
 pub(super) fn rare_paths(planner: &mut Planner) {
     let (targets, end_ms) = (planner.one_or_all(), planner.end_ms());
     let kills = RARE_KILLS_MAX * end_ms / planner.pause_ms(10_000) / targets.len() as u64;
-    for target in targets {
+    // Some paths, such as the creation of a log file, run only after a start, and the warm-up has
+    // already passed them.
+    let restarts =
+        planner.scenario.phases.warmup_ms != NO_WARMUP_MS && planner.rng.chance(RESTART_PERMILLE);
+    for mut target in targets {
+        if restarts && target == Target::Leader {
+            // After the restart, `Leader` would be another server.
+            target = planner.any_server();
+        }
         let mode = planner
             .rng
             .pick(&[KillMode::Crash, KillMode::PowerLoss, KillMode::PowerLoss]);
@@ -92,7 +110,17 @@ pub(super) fn rare_paths(planner: &mut Planner) {
             mode,
             kills.clamp(1, 1000),
         );
-        planner.add(0, end_ms.saturating_sub(ARMED_MS + 1).max(1), fault);
+        let mut at_ms = 0;
+        if restarts {
+            planner.add(0, 1, Fault::Kill { target, mode });
+            // The machine is then on, but its command has not started yet.
+            at_ms = 2;
+        }
+        planner.add(
+            at_ms,
+            end_ms.saturating_sub(at_ms + ARMED_MS + 1).max(1),
+            fault,
+        );
     }
 }
 

@@ -91,7 +91,7 @@ pub fn adjust_phases(scenario: &mut Scenario<Settings>, config: &Config) {
     let phases = &mut scenario.phases;
     match scenario.settings.theme {
         Theme::Timeouts => phases.chaos_ms = phases.chaos_ms.max(outages::phase_ms(config)),
-        Theme::Mixed | Theme::Durability | Theme::Restarts
+        Theme::Mixed | Theme::Durability | Theme::RarePaths | Theme::Restarts
             if fork(scenario.seed, "early faults").chance(NO_WARMUP_PERMILLE) =>
         {
             phases.chaos_ms += phases.warmup_ms - NO_WARMUP_MS;
@@ -113,7 +113,8 @@ pub fn generate(scenario: &Scenario<Settings>, config: &Config) -> Vec<PlannedFa
         rng,
         plan: Vec::new(),
     };
-    if scenario.phases.warmup_ms == NO_WARMUP_MS {
+    // A server has one crash point at a time, and that of `rare_paths` also covers the first start.
+    if scenario.phases.warmup_ms == NO_WARMUP_MS && scenario.settings.theme != Theme::RarePaths {
         disks::first_start(&mut planner);
     }
     match scenario.settings.theme {
