@@ -35,12 +35,16 @@ pub fn run(
     observation: Observation,
     attempt: impl Fn(Observation, &[CountingLoop]) -> Result<Attempt, String>,
 ) -> Result<Run, String> {
+    let silent = Observation {
+        stalled_places: observation.stalled_places.clone(),
+        ..Observation::default()
+    };
     let mut loops = Vec::new();
     let mut accepted = attempt(observation.clone(), &loops)?;
     let mut cpu_ns = accepted.run.outcome.cpu_ns;
     while let Some(endless) = accepted.endless.filter(|_| loops.len() < LOOPS_MAX) {
         let more = [&loops[..], &[endless]].concat();
-        let next = attempt(Observation::default(), &more)?;
+        let next = attempt(silent.clone(), &more)?;
         cpu_ns += next.run.outcome.cpu_ns;
         // An attempt that was cut short does not show that the loop is endless.
         if !next.were_polling && !matches!(next.run.outcome.verdict, Verdict::Unknown { .. }) {

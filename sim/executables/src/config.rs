@@ -24,7 +24,7 @@ const PLACEHOLDERS: [&str; 5] = ["id", "host", "ip", "dir", "target"];
 const TIMEOUT_MS_MAX: u64 = 1_200_000;
 
 /// The kinds of faults that are generated unless the file skips them.
-const DEFAULT_FAULTS: [&str; 24] = [
+const DEFAULT_FAULTS: [&str; 26] = [
     "partition-halves",
     "partition-ring",
     "partition-bridge",
@@ -43,6 +43,8 @@ const DEFAULT_FAULTS: [&str; 24] = [
     "crash-loop",
     "kill-at",
     "pause",
+    "stall",
+    "slow-cpu",
     "write-error",
     "disk-full",
     "slow-disk",

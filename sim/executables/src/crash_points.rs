@@ -68,6 +68,7 @@ enum State {
         permille: u64,
     },
     UnsyncedMessage,
+    Stall,
     /// The kill is scheduled, and no sync completes until then.
     Reached,
 }
@@ -111,6 +112,7 @@ impl CrashPoints {
                 permille: rng.log_range(RARE_PERMILLE.0, RARE_PERMILLE.1),
             },
             Some(CrashPoint::AfterUnsyncedMessage) => State::UnsyncedMessage,
+            Some(CrashPoint::DuringStall) => State::Stall,
             Some(other) => unreachable!("a scenario with {other:?} is rejected"),
         };
     }
@@ -157,6 +159,16 @@ impl CrashPoints {
     pub fn send_with_unsynced_changes(&mut self) -> Option<Kill> {
         let place = "because the server sent data while its disk had unsynced changes";
         (self.state == State::UnsyncedMessage).then(|| self.hold(place))
+    }
+
+    pub fn end_stall(&mut self) -> Option<Kill> {
+        (self.state == State::Stall).then(|| {
+            self.state = State::Reached;
+            Kill {
+                delay_ns: 0,
+                place: "before the stalled thread continues",
+            }
+        })
     }
 
     fn hold(&mut self, place: &'static str) -> Kill {

@@ -3,6 +3,7 @@
 
 use crate::machine::Machine;
 use crate::read_error::ReadError;
+use crate::stalls::{Slowdown, Stalls};
 use gamekeeper_reports::rundir::seconds;
 use gamekeeper_runner::nemesis::{
     Adjustment, Condition, Corruption, Endpoint, FaultInjector, ServerFaults, WorldFaultInjector,
@@ -74,6 +75,9 @@ impl Injector {
         self.world.heal();
         for machine in &self.servers.0 {
             *machine.disk_faults() = Default::default();
+            if std::mem::take(&mut *machine.cpu_faults()).is_active() {
+                machine.kernel().inspect(|kernel| kernel.reconsider_waits());
+            }
         }
     }
 
@@ -204,6 +208,7 @@ impl FaultInjector for Injector {
         random: u64,
     ) -> Result<(), &'static str> {
         let machine = self.servers.get(server);
+        let until_ns = machine.true_ns() + planned.for_ms * 1_000_000;
         match &planned.fault {
             Fault::Action { .. } if self.action.is_some() => {
                 return Err("another action is in progress");
@@ -226,6 +231,40 @@ impl FaultInjector for Injector {
             } => {
                 machine.disk_faults().read_error = Some(ReadError::new(*skip_files, *after, *times))
             }
+            Fault::Stall {
+                at,
+                stall_ms,
+                every_ms,
+                ..
+            } => {
+                let stalls = &mut machine.cpu_faults().stalls;
+                if stalls.is_some() {
+                    return Err("threads already stall");
+                }
+                let salt = fork(random, &machine.name).word();
+                *stalls = Some(Stalls::new(
+                    until_ns,
+                    at.clone(),
+                    *stall_ms,
+                    *every_ms,
+                    salt,
+                ));
+            }
+            Fault::SlowCpu { extra_us, .. } => {
+                if machine.cpu_faults().slowdown.is_some() {
+                    return Err("the CPU is already slow");
+                }
+                machine.cpu_faults().slowdown = Some(Slowdown {
+                    until_ns,
+                    extra_ns: extra_us * 1000,
+                    salt: random,
+                });
+                let time = seconds(until_ns - machine.true_ns());
+                let what =
+                    format!("the CPU is slow for {time}: up to {extra_us} µs per system call");
+                self.log_fault(server, &what);
+            }
+
             Fault::BitRot { .. } => {
                 let flipped = machine.flip_bit(&mut fork(random, "bit rot"));
                 flipped.then_some(()).ok_or("nothing to corrupt")?;

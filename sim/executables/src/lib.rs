@@ -37,6 +37,7 @@ mod machine;
 mod plan;
 mod read_error;
 mod sanitizer;
+mod stalls;
 mod system;
 
 pub use history::JsonHistory;

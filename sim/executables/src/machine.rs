@@ -7,9 +7,10 @@ use crate::image::Image;
 use crate::inputs::Inputs;
 use crate::kernel::{Event, Kernel, Segments, SyscallFilter, TimeWait, Unimplemented};
 use crate::read_error::ReadError;
+use crate::stalls::CpuFaults;
 use gamekeeper_io::simulated::mix;
 use gamekeeper_reports::rundir::TraceKind;
-use gamekeeper_runner::plan::CrashPoint;
+use gamekeeper_runner::plan::{CrashPoint, StallPlace};
 use gamekeeper_runner::scenario::Latency;
 use gamekeeper_runtime::Runtime;
 use gamekeeper_tracee::Tracer;
@@ -24,6 +25,7 @@ use std::net::Ipv4Addr;
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 use std::rc::{Rc, Weak};
+use std::sync::mpsc::Sender;
 use std::task::Waker;
 
 /// The number of bytes written between two checks of the total file size. Each write counts as at
@@ -42,6 +44,7 @@ pub struct Shared {
     /// Added to the wall clocks of the world.
     pub wall_offset_ms: i64,
     pub printed_calls: Option<SyscallFilter>,
+    pub stalled_places: Option<Sender<StallPlace>>,
     pub machines: RefCell<BTreeMap<Ipv4Addr, Weak<Machine>>>,
     pub events: RefCell<VecDeque<(HostId, Event)>>,
     /// A hash of every system call, its result, and the data that it wrote.
@@ -132,6 +135,7 @@ pub struct Machine {
     file_system: RefCell<Option<Rc<FileSystem>>>,
     kernel: RefCell<Option<Rc<Kernel>>>,
     disk_faults: RefCell<DiskFaults>,
+    cpu_faults: RefCell<CpuFaults>,
     crash_points: RefCell<CrashPoints>,
     /// Separate random streams for the processes, the schedule and the faults.
     random: RefCell<RandomStream>,
@@ -167,6 +171,7 @@ impl Machine {
             file_system: RefCell::default(),
             kernel: RefCell::default(),
             disk_faults: RefCell::default(),
+            cpu_faults: RefCell::default(),
             crash_points: RefCell::new(CrashPoints::new(stream("crash points").into_inner())),
             random: stream("randomness"),
             timing: stream("timing"),
@@ -272,6 +277,23 @@ impl Machine {
 
     pub fn disk_faults(&self) -> RefMut<'_, DiskFaults> {
         self.disk_faults.borrow_mut()
+    }
+
+    /// Returns the faults that affect the threads now.
+    pub fn cpu_faults(&self) -> RefMut<'_, CpuFaults> {
+        let mut faults = self.cpu_faults.borrow_mut();
+        if faults.is_active() {
+            faults.expire(self.true_ns());
+        }
+        faults
+    }
+
+    pub fn record_stall(&self, place: impl FnOnce() -> Option<StallPlace>) {
+        if let Some(observer) = &self.shared.stalled_places
+            && let Some(place) = place()
+        {
+            observer.send(place).expect("the observer outlives the run");
+        }
     }
 
     /// Takes space on the disk for a new file or a larger one.

@@ -8,7 +8,7 @@ use crate::history::JsonHistory;
 use crate::plan::{self, Theme};
 use gamekeeper_reports::rundir::{Cluster, SystemFile, Verdict};
 use gamekeeper_reports::system::Interpreter;
-use gamekeeper_runner::plan::{CrashPoint, Fault, PlannedFault};
+use gamekeeper_runner::plan::{CrashPoint, Fault, PlannedFault, StallPlace};
 use gamekeeper_runner::scenario::{Problems, Scenario};
 use gamekeeper_runner::shrink::Shrinker;
 use gamekeeper_runner::{Inspection, Keep, Run, System, SystemParams, panicked};
@@ -20,7 +20,9 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::fs::{self, File};
 use std::path::Path;
+use std::sync::mpsc;
 use std::time::Duration;
+use syscalls::Sysno;
 
 /// The timeouts that the generated faults assume. They are typical of replicated systems.
 const STEP_DOWN_MS: u64 = 2_000;
@@ -156,6 +158,17 @@ impl Executables {
         })
     }
 
+    /// Runs a scenario, and returns the places of its stalls in order.
+    pub(crate) fn stalled_places(&self, scenario: &Scenario<Settings>) -> Vec<StallPlace> {
+        let (sender, places) = mpsc::channel();
+        let observation = Observation {
+            stalled_places: Some(sender),
+            ..Observation::default()
+        };
+        let run = self.simulate_on_new_thread(scenario, Keep::Outcome, observation);
+        run.map_or(Vec::new(), |_| places.try_iter().collect())
+    }
+
     /// Checks that a machine with this name exists.
     fn check_host(&self, name: &str) -> Result<(), String> {
         let servers = (1..=self.config.servers().count()).map(|id| format!("s{id}"));
@@ -265,6 +278,16 @@ impl System for Executables {
                     Some(_) => {}
                 }
             }
+            if let Fault::Stall {
+                at: StallPlace::SystemCall(name),
+                ..
+            } = &planned.fault
+                && name.parse::<Sysno>().is_err()
+            {
+                let what =
+                    format!("`{name}` is not a system call; use a name that --strace prints");
+                problems.add(format!("plan[{index}].fault.at"), what);
+            }
             if !Config::supports(planned.fault.kind()) {
                 let what = format!(
                     "`{}` is not available for executables",
@@ -294,6 +317,7 @@ impl System for Executables {
                 }
             });
         }
+        plan::shrink_stalls(self, shrinker);
     }
 
     fn name(&self) -> String {
@@ -320,7 +344,7 @@ impl System for Executables {
     ) -> Result<Run, String> {
         let mut observation = Observation {
             printed_calls: inspection.strace.as_deref().map(str::parse).transpose()?,
-            export: None,
+            ..Observation::default()
         };
         observation
             .printed_calls
@@ -360,6 +384,7 @@ pub fn params(scenario: &Scenario<Settings>) -> SystemParams {
             CrashPoint::AmongDiskOperations,
             CrashPoint::DuringSync,
             CrashPoint::RareDiskOperations,
+            CrashPoint::DuringStall,
         ],
     }
 }

@@ -292,6 +292,7 @@ impl ServerMonitor {
             CrashPoint::InSnapshot
             | CrashPoint::AfterSnapshotRename
             | CrashPoint::DuringSync
+            | CrashPoint::DuringStall
             | CrashPoint::RareDiskOperations => false,
             CrashPoint::AmongDiskOperations => {
                 // Derive an arbitrary number from the current time.

@@ -28,8 +28,10 @@
 #![allow(unsafe_code)]
 #![deny(clippy::undocumented_unsafe_blocks)]
 
+mod breakpoints;
 mod process;
 mod rdrand;
+mod sites;
 mod spawn;
 mod spin;
 mod stack;
@@ -40,6 +42,7 @@ mod thread;
 mod tracer;
 
 pub use process::{Process, Region};
+pub use sites::Site;
 pub use spawn::Program;
 pub use spin::CountingLoop;
 pub use stack::Location;

@@ -1,5 +1,6 @@
 //! A traced process: its memory and its lifetime.
 
+use crate::breakpoints::Breakpoints;
 use crate::thread::{Status, wait};
 use crate::{Result, Tracer, errno_of};
 use nix::errno::Errno;
@@ -21,6 +22,8 @@ pub struct Process {
     pub(crate) threads: RefCell<Vec<Pid>>,
     /// The number of counting loops for which the code of this process has been searched.
     pub(crate) watches_applied: Cell<usize>,
+    /// Shared by the processes of one address space.
+    pub(crate) breakpoints: Rc<RefCell<Breakpoints>>,
 }
 
 /// A memory mapping.
@@ -52,12 +55,17 @@ impl Region {
 }
 
 impl Process {
-    pub(crate) fn new(tracer: Rc<Tracer>, pid: Pid) -> Rc<Process> {
+    pub(crate) fn new(
+        tracer: Rc<Tracer>,
+        pid: Pid,
+        breakpoints: Rc<RefCell<Breakpoints>>,
+    ) -> Rc<Process> {
         let threads = RefCell::new(vec![pid]);
         let process = Rc::new(Process {
             tracer,
             threads,
             watches_applied: Cell::new(0),
+            breakpoints,
         });
         (process.tracer.processes.borrow_mut()).push(Rc::downgrade(&process));
         process

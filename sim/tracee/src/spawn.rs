@@ -77,7 +77,7 @@ impl Tracer {
         unsafe { command.pre_exec(|| prepare_child().map_err(io::Error::from)) };
         // `Process` reaps the child.
         let pid = Pid::from_raw(command.spawn().map_err(errno_of)?.id() as i32);
-        let process = Process::new(self.clone(), pid);
+        let process = Process::new(self.clone(), pid, Rc::default());
         loop {
             match wait(pid) {
                 Status::Signal(libc::SIGTRAP) => break,

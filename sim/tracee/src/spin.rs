@@ -12,6 +12,7 @@
 //! From then on the thread runs to a different instruction of the loop each time, because it might
 //! hold a lock at any fixed one.
 
+use crate::sites::INT3;
 use crate::steps::{Recording, State};
 use crate::thread::{Status, Stop};
 use crate::{Result, Thread, Tracer, hash};
@@ -21,7 +22,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
 use std::rc::Rc;
 
-const INT3: u8 = 0xcc;
 /// The length of the longest cycle that is recognised, in instructions.
 const STEPS_MAX: usize = 1 << 16;
 /// The number of steps from which the instructions of a counting loop are collected.
@@ -149,11 +149,7 @@ impl Thread {
                 address,
                 code,
             } = watch.place;
-            if self
-                .process
-                .read(address, code.len())
-                .is_ok_and(|it| it == code)
-            {
+            if self.process.read_code(address) == Some(code) {
                 let _ = self.replace_code(address, INT3);
             }
             if turn == loops.turn.get() {
@@ -199,14 +195,25 @@ impl Thread {
         let address = self.registers.rip - 1;
         let is_temporary = self.polling.breakpoint.is_some_and(|(at, _)| at == address);
         let mut active = self.process.tracer.loops.active().into_iter();
-        let watch = active.rfind(|it| !is_temporary && it.place.address == address);
-        if !is_temporary && watch.is_none() {
+        let original = self.process.original_byte(address);
+        // Another executable may have a site at the address of a counting loop.
+        let is_here = |it: CountingLoop| {
+            it.address == address && original.is_none_or(|byte| byte == it.code[0])
+        };
+        let watch = active.rfind(|it| !is_temporary && is_here(it.place));
+        if !is_temporary && watch.is_none() && original.is_none() {
             return Ok(Some(fault));
         }
         (self.registers.rip, self.is_modified) = (address, true);
         self.polling.hits += 1;
         if let Some(watch) = watch {
             return self.pass_watch(watch);
+        }
+        if let Some(byte) = original
+            && !is_temporary
+        {
+            self.replace_code(address, byte)?;
+            return Ok(Some(Stop::Breakpoint(address)));
         }
         self.remove_breakpoint()?;
         if let Some((Wait::Cycle { registers }, _)) = &self.polling.wait
@@ -301,7 +308,7 @@ impl Thread {
         self.remove_breakpoint()?;
         let loops = &self.process.tracer.loops;
         loops.endless.set(address.and_then(|address| {
-            let code = self.process.read(address, 8).ok()?.try_into().ok()?;
+            let code = self.process.read_code(address)?;
             Some(CountingLoop {
                 turn: loops.turn.get(),
                 address,

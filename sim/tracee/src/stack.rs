@@ -1,6 +1,7 @@
 //! Unwinds the stack of a thread, and names the functions on it.
 
-use crate::{Function, Process, Symbols, Thread};
+use crate::tracer::version_of;
+use crate::{Function, Process, Region, Symbols, Thread};
 use gimli::{
     BaseAddresses, CfaRule, EhFrame, LittleEndian, RegisterRule, UnwindContext, UnwindSection,
     X86_64,
@@ -17,6 +18,7 @@ const RESTORER: [u8; 9] = [0x48, 0xc7, 0xc0, 0x0f, 0, 0, 0, 0x0f, 0x05];
 const CONTEXT_REGISTERS: u64 = 40;
 
 /// A place in the code of a process.
+#[derive(Clone)]
 pub struct Location {
     /// The address as `addr2line` expects it, or the real address if the code is not from a file.
     pub address: u64,
@@ -57,25 +59,22 @@ impl Process {
         })
     }
 
+    /// Opens the file of a mapping, and returns it with its name.
+    pub(crate) fn open_mapped<'a>(&self, region: &'a Region) -> Option<(File, &'a str)> {
+        if let Ok(file) = File::open(&region.path) {
+            return Some((file, region.path.rsplit('/').next()?));
+        }
+        // An executable on a simulated disk has no real path.
+        let file = File::open(format!("/proc/{}/exe", self.pid().ok()?)).ok()?;
+        (file.metadata().ok()?.ino() == region.inode).then_some((file, "the executable"))
+    }
+
     fn locate_in_file(&self, address: u64) -> Option<Location> {
         let mut regions = self.regions().ok()?.into_iter();
         let region = regions.find(|it| it.addresses.contains(&address))?;
-        // An executable on a simulated disk has no real path.
-        let name = region.path.rsplit('/').next()?;
-        let executable = format!("/proc/{}/exe", self.pid().ok()?);
-        let (file, name) = match File::open(&region.path) {
-            Ok(file) => (file, name),
-            Err(_) => {
-                let is_mapped = |it: &File| it.metadata().is_ok_and(|it| it.ino() == region.inode);
-                (
-                    File::open(executable).ok().filter(is_mapped)?,
-                    "the executable",
-                )
-            }
-        };
-        let status = file.metadata().ok()?;
+        let (file, name) = self.open_mapped(&region)?;
         let mut known = self.tracer.symbols.borrow_mut();
-        let symbols = known.entry((status.dev(), status.ino(), status.modified().ok()?));
+        let symbols = known.entry(version_of(&file.metadata().ok()?)?);
         let symbols = symbols
             .or_insert_with(|| Symbols::read(&file).map(Rc::new))
             .clone()?;
@@ -154,18 +153,20 @@ impl Thread {
     }
 
     /// Returns the current location and those of the innermost callers.
-    pub fn backtrace(&self) -> Vec<Location> {
-        let (r, mut locations) = (&self.registers, Vec::new());
-        let mut next = Some(Frame {
-            code: r.rip,
-            stack: r.rsp,
-            base: r.rbp,
-        });
-        while let Some(frame) = next.filter(|_| locations.len() < FRAMES_MAX) {
+    pub fn backtrace(&self) -> impl Iterator<Item = Location> {
+        let (r, mut callee) = (&self.registers, None);
+        (0..FRAMES_MAX).map_while(move |_| {
+            let frame = match &callee {
+                Some((frame, location)) => self.process.find_caller(*frame, location)?,
+                None => Frame {
+                    code: r.rip,
+                    stack: r.rsp,
+                    base: r.rbp,
+                },
+            };
             let location = self.process.locate(frame.code);
-            next = self.process.find_caller(frame, &location);
-            locations.push(location);
-        }
-        locations
+            callee = Some((frame, location.clone()));
+            Some(location)
+        })
     }
 }

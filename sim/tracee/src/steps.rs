@@ -93,14 +93,8 @@ impl Thread {
     /// `None` if they are unknown.
     fn read_targets(&self, factory: &mut InstructionInfoFactory) -> Option<Vec<(u64, Vec<u8>)>> {
         use OpAccess::{CondWrite, ReadCondWrite, ReadWrite, Write};
-        let r = &self.registers;
-        let instruction = self.decode(r.rip)?;
-        let value = |register: Register, _, _| match register {
-            Register::FS => Some(r.fs_base),
-            Register::GS => Some(r.gs_base),
-            _ if register.is_segment_register() => Some(0),
-            _ => (register.is_gpr()).then(|| self.integers()[register.full_register().number()]),
-        };
+        let instruction = self.decode(self.registers.rip)?;
+        let value = |register, _, _| self.address_in(register);
         let used = factory.info(&instruction).used_memory().iter();
         used.filter(|it| matches!(it.access(), Write | CondWrite | ReadWrite | ReadCondWrite))
             .map(|target| {
@@ -114,6 +108,16 @@ impl Thread {
                 Some((address, self.process.read(address, len).ok()?))
             })
             .collect()
+    }
+
+    /// Returns what a register contributes to an address.
+    pub(crate) fn address_in(&self, register: Register) -> Option<u64> {
+        match register {
+            Register::FS => Some(self.registers.fs_base),
+            Register::GS => Some(self.registers.gs_base),
+            _ if register.is_segment_register() => Some(0),
+            _ => (register.is_gpr()).then(|| self.integers()[register.full_register().number()]),
+        }
     }
 
     /// The general-purpose registers, in the order of their encoding.

@@ -49,12 +49,8 @@ impl Symbols {
                 })
             }));
         }
-        if let Some((_, table)) =
-            section(".gopclntab").or_else(|| section(".data.rel.ro.gopclntab"))
-            && let Some(text) = elf.section_by_name(".text")
-            && elf.symbol_table().is_none()
-        {
-            functions.extend(go_functions(table, text.address()).unwrap_or_default());
+        if elf.symbol_table().is_none() {
+            functions.extend(go_functions_of(&elf).unwrap_or_default());
         }
         // Among aliases, the shortest is usually the public name.
         functions.sort_by_key(|it| (it.addresses.start, it.symbol.len()));
@@ -110,6 +106,14 @@ impl Function {
 fn string_at(table: &[u8], offset: u64) -> Option<String> {
     let rest = table.get(offset as usize..)?;
     Some(String::from_utf8_lossy(&rest[..memchr::memchr(0, rest)?]).into_owned())
+}
+
+pub(crate) fn go_functions_of<'a>(
+    elf: &ElfFile64<'a, LittleEndian, &'a ReadCache<&File>>,
+) -> Option<Vec<Function>> {
+    let names = [".gopclntab", ".data.rel.ro.gopclntab"];
+    let table = names.iter().find_map(|name| elf.section_by_name(name))?;
+    go_functions(table.data().ok()?, elf.section_by_name(".text")?.address())
 }
 
 /// Parses the `pclntab` of Go 1.18 or later.

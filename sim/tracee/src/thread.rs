@@ -36,6 +36,9 @@ pub enum Stop {
     ReadTimestampCounter,
     /// The thread is in a loop that only another thread can end.
     Spinning,
+    /// The thread has reached the breakpoint at this address, which is now removed. See
+    /// [`Process::set_breakpoints`].
+    Breakpoint(u64),
     /// The thread has exceeded the tracer's limit on CPU time between system calls. Its state is
     /// not deterministic. See [`crate::Tracer::endless_loop`].
     Computing,
@@ -279,6 +282,10 @@ impl Thread {
             _ => false,
         };
         assert!(is_confined, "the real kernel must not execute this call");
+        if self.registers.rdi != 0 {
+            self.process
+                .release_code(self.registers.rdi, self.registers.rsi)?;
+        }
         self.finish_call()?;
         result_of(self.registers.rax)
     }
@@ -291,6 +298,9 @@ impl Thread {
 
     /// Maps a file that the tracer has open, and returns the address.
     pub fn map_file(&mut self, file: &File, request: &MapRequest) -> Result<u64> {
+        if request.flags & libc::MAP_FIXED != 0 {
+            self.process.release_code(request.address, request.len)?;
+        }
         (self.process).write(stub::SCRATCH, (path_of(file) + "\0").as_bytes())?;
         let access = if request.is_writable {
             libc::O_RDWR
@@ -312,6 +322,7 @@ impl Thread {
         let (address, kind) = (mapped?, request.flags & libc::MAP_TYPE);
         if request.protection & libc::PROT_EXEC != 0 && kind == libc::MAP_PRIVATE {
             self.process.watches_applied.set(0);
+            self.process.breakpoints.borrow_mut().has_new_code = true;
             self.trap_rdrand(file, request.offset, address..address + request.len)?;
         }
         Ok(address)
@@ -339,7 +350,11 @@ impl Thread {
             self.process.threads.borrow_mut().push(tid);
             self.process.clone()
         } else {
-            Process::new(self.process.tracer.clone(), tid)
+            let mut breakpoints = self.process.breakpoints.clone();
+            if !request.shares_memory {
+                breakpoints = Rc::new((*breakpoints).clone());
+            }
+            Process::new(self.process.tracer.clone(), tid, breakpoints)
         };
         while wait(tid) == Status::Tick {}
         let mut child = Thread::new(process, tid)?;

@@ -1,5 +1,6 @@
 //! The resources that the traced processes of one simulation share.
 
+use crate::sites::Sites;
 use crate::spin::Loops;
 use crate::{Process, Result, Symbols, errno_of};
 use nix::sched::{CpuSet, sched_getaffinity, sched_getcpu, sched_setaffinity};
@@ -15,12 +16,13 @@ use nix::time::ClockId;
 use nix::unistd::{Pid, gettid};
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
-use std::fs::File;
+use std::fs::{File, Metadata};
 use std::num::NonZeroUsize;
+use std::os::unix::fs::MetadataExt;
 use std::ptr::NonNull;
 use std::rc::{Rc, Weak};
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, SystemTime};
 
 const PAGE_BYTES: NonZeroUsize = NonZeroUsize::new(4096).unwrap();
@@ -41,7 +43,11 @@ thread_local! {
 static CPUS_IN_USE: Mutex<Vec<usize>> = Mutex::new(Vec::new());
 
 /// The device, inode and modification time of a file.
-type FileVersion = (u64, u64, SystemTime);
+pub(crate) type FileVersion = (u64, u64, SystemTime);
+
+pub(crate) fn version_of(status: &Metadata) -> Option<FileVersion> {
+    Some((status.dev(), status.ino(), status.modified().ok()?))
+}
 
 /// The page from which traced processes read the time. The code in `stub` depends on this layout.
 #[repr(C)]
@@ -75,6 +81,8 @@ pub struct Tracer {
     measured_ticks: Cell<u64>,
     pub(crate) loops: Loops,
     pub(crate) symbols: RefCell<BTreeMap<FileVersion, Option<Rc<Symbols>>>>,
+    /// The sites of the files that exist only in this run.
+    pub(crate) sites: RefCell<BTreeMap<FileVersion, Arc<Sites>>>,
     cpu: usize,
     _tick: Timer,
 }
@@ -112,6 +120,7 @@ impl Tracer {
             measured_ticks: Cell::default(),
             loops: Loops::default(),
             symbols: RefCell::default(),
+            sites: RefCell::default(),
             cpu,
             _tick: tick,
         }))

@@ -27,6 +27,7 @@ use gamekeeper_reports::rundir::{
 };
 use gamekeeper_runner::Run;
 use gamekeeper_runner::nemesis::Nemesis;
+use gamekeeper_runner::plan::StallPlace;
 use gamekeeper_runner::scenario::Scenario;
 use gamekeeper_tracee::Tracer;
 use gamekeeper_world::{EPOCH_WALL_MS, HostId, SimRuntime, World, lock};
@@ -37,6 +38,7 @@ use std::future::poll_fn;
 use std::path::{Path, PathBuf};
 use std::pin::pin;
 use std::rc::Rc;
+use std::sync::mpsc::Sender;
 use std::sync::{Arc, Mutex};
 use std::task::{Poll, Waker};
 
@@ -51,6 +53,8 @@ const SETUP_RETRY_NS: u64 = 1_000 * NS_PER_MS;
 pub struct Observation {
     pub printed_calls: Option<SyscallFilter>,
     pub export: Option<Export>,
+    /// Receives the place of each stall.
+    pub stalled_places: Option<Sender<StallPlace>>,
 }
 
 /// A request to copy a machine's disk to a real directory.
@@ -126,6 +130,7 @@ impl<'a> Conductor<'a> {
                 .start_time
                 .map_or(0, |seconds| i64::from(seconds) * 1000 - EPOCH_WALL_MS),
             printed_calls: observation.printed_calls,
+            stalled_places: observation.stalled_places,
             machines: Default::default(),
             events: Default::default(),
             digest: Default::default(),

@@ -223,6 +223,7 @@ impl Task {
             .replace(started.thread.process().clone())
             .kill();
         self.tracee.replace(started.thread);
+        process.points.take();
         {
             let mut state = process.state.borrow_mut();
             (state.executable, state.args) = (started.executable, started.args);

@@ -26,6 +26,7 @@ mod paths;
 mod pipe;
 mod poll;
 mod ports;
+mod preemption;
 mod process;
 mod procfs;
 mod scheduling;

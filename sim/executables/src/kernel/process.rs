@@ -10,6 +10,7 @@ use super::task::{Task, Wait};
 use super::time::{Deadline, ProcessTimers};
 use super::{Event, Failure, Kernel, Result, check_flags, fail, unsupported};
 use crate::fs::{Inode, InodeId};
+use crate::stalls::Points;
 use gamekeeper_reports::rundir::Evidence;
 use gamekeeper_tracee::{self as tracee, CloneRequest};
 use libc::*;
@@ -85,6 +86,7 @@ pub(super) struct Process {
     pub(super) parent: Cell<i32>,
     pub(super) is_main: bool,
     pub(super) tracee: RefCell<Rc<tracee::Process>>,
+    pub(super) points: RefCell<Points>,
     pub(super) state: RefCell<Inherited>,
     pub(super) descriptors: RefCell<BTreeMap<i32, Descriptor>>,
     /// The threads that have not exited, oldest first.
@@ -198,6 +200,7 @@ impl Kernel {
             parent: Cell::new(parent.unwrap_or(INIT)),
             is_main: parent.is_none(),
             tracee: RefCell::new(tracee.process().clone()),
+            points: RefCell::default(),
             state: RefCell::new(state),
             descriptors: RefCell::default(),
             threads: RefCell::default(),

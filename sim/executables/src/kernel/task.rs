@@ -6,6 +6,7 @@ use super::process::{Process, Status, ThreadState};
 use super::slack::TimerSlack;
 use super::time::Deadline;
 use super::{Event, Failure, Kernel, ProcessName, Result, fail};
+use crate::stalls::Point;
 use bytemuck::Pod;
 use gamekeeper_io::Mono;
 use gamekeeper_runtime::{Runtime, Timer};
@@ -91,6 +92,7 @@ impl Task {
         let mut is_polling = false;
         while !self.thread.has_exited.get() {
             self.pass_time(is_polling).await;
+            self.slow_down().await;
             self.deliver_signals(None);
             if !self.thread.has_exited.get() {
                 is_polling = self.run_to_next_stop().await;
@@ -103,7 +105,7 @@ impl Task {
         let (kernel, tracer) = (&self.kernel, self.kernel.machine.tracer());
         let (monotonic_ns, wall_offset_ns) = kernel.clocks();
         tracer.set_clock(monotonic_ns, wall_offset_ns);
-        let stop = self.tracee.borrow_mut().resume();
+        let stop = self.resume();
         // Clamp the time that is read back from the shared clock page, because the process can
         // write any value to that page.
         kernel
@@ -111,6 +113,10 @@ impl Task {
             .set(tracer.clock_ns().clamp(monotonic_ns, monotonic_ns + 10_000));
         match stop {
             Ok(Stop::Syscall { number, args }) => return self.handle_call(number, args).await,
+            Ok(Stop::Breakpoint(address)) => {
+                self.stall(Point::Instruction(address)).await;
+                return false;
+            }
             Ok(Stop::ReadTimestampCounter) => {}
             // The thread is known to poll, so make `pass_time` advance in larger steps.
             Ok(Stop::Spinning) => self.polling_stops.update(|stops| stops.max(120)),
@@ -142,9 +148,17 @@ impl Task {
     async fn handle_call(&self, number: u64, args: [u64; 6]) -> bool {
         let machine = &self.kernel.machine;
         let (call, began_ns) = (Sysno::new(number as usize), self.kernel.runtime.true_ns());
-        self.call.set(number);
+        let previous = self.call.replace(number);
         let result = match call {
-            Some(call) => self.dispatch(call, args).await,
+            Some(call) => {
+                self.stall_if_due(Point::BeforeCall { call, previous })
+                    .await;
+                let result = self.dispatch(call, args).await;
+                if result.is_ok() && !self.thread.has_exited.get() {
+                    self.stall_if_due(Point::AfterCall { call, previous }).await;
+                }
+                result
+            }
             None => self.dispatch_unknown(number),
         };
         self.print_call(number, args, &result, began_ns);
@@ -269,12 +283,8 @@ impl Task {
             self.thread.id.get(),
             self.describe()
         );
-        let frames = self
-            .tracee
-            .borrow()
-            .backtrace()
-            .into_iter()
-            .map(|it| format!("  in {it}"));
+        let tracee = self.tracee.borrow();
+        let frames = tracee.backtrace().map(|it| format!("  in {it}"));
         (self.kernel.machine.backtrace).replace([title].into_iter().chain(frames).collect());
     }
 

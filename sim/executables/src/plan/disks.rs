@@ -24,7 +24,7 @@ const SERIES_FAILURES_MAX: u64 = 8;
 /// The range of times between two restarts of such a series.
 const SERIES_STEP_MS: (u64, u64) = (50, 500);
 
-fn kill_at(target: Target, point: CrashPoint, mode: KillMode, times: u64) -> Fault {
+pub(super) fn kill_at(target: Target, point: CrashPoint, mode: KillMode, times: u64) -> Fault {
     Fault::KillAt {
         target,
         point,

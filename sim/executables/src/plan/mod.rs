@@ -4,11 +4,16 @@
 mod actions;
 mod disks;
 mod outages;
+mod races;
 mod restarts;
+
+pub use races::shrink_stalls;
 
 use crate::config::Config;
 use crate::system::{Settings, params};
-use gamekeeper_runner::plan::{Family, Fault, KillMode, PlannedFault, Target, generate};
+use gamekeeper_runner::plan::{
+    CrashPoint, Family, Fault, KillMode, PlannedFault, Target, generate,
+};
 use gamekeeper_runner::scenario::{INTENSITY_NORMAL, Scenario};
 use gamekeeper_world::random::{RandomStream, fork};
 use serde::{Deserialize, Serialize};
@@ -38,6 +43,8 @@ pub enum Theme {
     Timeouts,
     /// Overlapping partitions and link faults.
     Network,
+    /// Stalls of single threads, and slow CPUs.
+    Races,
 }
 
 impl fmt::Display for Theme {
@@ -51,12 +58,15 @@ impl Theme {
     pub const ROTATION: &[Theme] = &[
         Theme::Mixed,
         Theme::Durability,
+        Theme::Races,
         Theme::Timeouts,
         Theme::RarePaths,
         Theme::Restarts,
+        Theme::Races,
         Theme::Network,
         Theme::DiskErrors,
         Theme::Mixed,
+        Theme::Races,
         Theme::Timeouts,
         Theme::RarePaths,
     ];
@@ -71,6 +81,7 @@ impl Theme {
         let has_any = |kinds: &[&str]| kinds.iter().any(|kind| config.generates(kind));
         match self {
             Theme::Mixed => true,
+            Theme::Races => has_any(&["stall", "slow-cpu"]),
             Theme::Durability | Theme::RarePaths => has_any(&["kill-at"]),
             Theme::Restarts => has_any(&["kill", "terminate"]),
             Theme::DiskErrors => has_any(&[
@@ -125,6 +136,7 @@ pub fn generate(scenario: &Scenario<Settings>, config: &Config) -> Vec<PlannedFa
         Theme::DiskErrors => disks::errors(&mut planner),
         Theme::Timeouts => outages::generate(&mut planner),
         Theme::Network => planner.network(),
+        Theme::Races => races::generate(&mut planner),
     }
     disks::last_power_cut(&mut planner);
     actions::generate(&mut planner);
@@ -208,6 +220,17 @@ impl Planner<'_> {
                     mode: KillMode::Crash,
                 } if self.config.generates("terminate") && self.rng.chance(400) => {
                     self.add(planned.at_ms, 0, Fault::Terminate { target });
+                }
+                // This theme has no stalls.
+                Fault::KillAt {
+                    target,
+                    point: CrashPoint::DuringStall,
+                    mode,
+                    times,
+                } => {
+                    let fault =
+                        disks::kill_at(target, CrashPoint::AmongDiskOperations, mode, times);
+                    self.add(planned.at_ms, planned.for_ms, fault);
                 }
                 fault => self.add(planned.at_ms, planned.for_ms, fault),
             }

@@ -1,25 +1,33 @@
 //! Each class of generated faults must find a small faulty program, and pass its correct twin.
 
-use super::system;
+use super::{planned, run, system};
+use gamekeeper_executables::Executables;
 use gamekeeper_reports::rundir::Verdict;
+use gamekeeper_runner::plan::{Fault, StallPlace};
 use gamekeeper_runner::scenario::INTENSITY_NORMAL;
+use gamekeeper_runner::shrink::shrink;
 use gamekeeper_runner::{Keep, System};
 use std::process::Command;
 
 const SEEDS: u64 = 100;
+
+fn compile(name: &str, source: &str, argument: &str, text: &str) -> Option<Executables> {
+    let text = text.replace("{program}", &format!("{{dir}}/program {argument}"));
+    let (system, dir) = system(name, &text)?;
+    let source = format!("{}/tests/twins/{source}.c", env!("CARGO_MANIFEST_DIR"));
+    let mut cc = Command::new("cc");
+    cc.args(["-w", "-pthread", &source, "-o"])
+        .arg(dir.join("program"));
+    assert!(cc.status().unwrap().success());
+    Some(system)
+}
 
 /// Sweeps the system file `text`, in which `{program}` is `twins/SOURCE.c` with the argument `bug`
 /// or `correct`. A failing run must have `fault` in its trace. The twin runs the seeds up to that
 /// one, and all seeds if `ALL_SEEDS` is set, as in the nightly run.
 fn assert_found(source: &str, bug: &str, text: &str, fault: &str) {
     let build = |argument: &str| {
-        let text = text.replace("{program}", &format!("{{dir}}/program {argument}"));
-        let (system, dir) = system(&format!("{bug}-{argument}"), &text)?;
-        let source = format!("{}/tests/twins/{source}.c", env!("CARGO_MANIFEST_DIR"));
-        let mut cc = Command::new("cc");
-        cc.args(["-w", "-pthread", &source, "-o"])
-            .arg(dir.join("program"));
-        assert!(cc.status().unwrap().success());
+        let system = compile(&format!("{bug}-{argument}"), source, argument, text)?;
         Some(move |seed| system.run(&system.generate(seed, INTENSITY_NORMAL), Keep::Everything))
     };
     let (Some(faulty), Some(correct)) = (build(bug), build("correct")) else {
@@ -33,6 +41,77 @@ fn assert_found(source: &str, bug: &str, text: &str, fault: &str) {
     println!("{bug}: found by seed {first}");
     for seed in 0..std::env::var_os("ALL_SEEDS").map_or(first + 1, |_| SEEDS) {
         assert_eq!(correct(seed).outcome.verdict, Verdict::Valid, "seed {seed}");
+    }
+}
+
+const RACE: &str = "phases = { warmup_ms = 100, faults_ms = 5000, recovery_ms = 500 }
+    [[server]]
+    command = 'exec {program}'";
+
+fn stalls(at: &str, stall_ms: u64, every_ms: u64) -> String {
+    format!(
+        "{{ at_ms = 0, for_ms = 1000000, fault = {{ kind = 'stall', target = 'server 1', \
+         at = '{at}', stall_ms = {stall_ms}, every_ms = {every_ms} }} }}"
+    )
+}
+
+#[test]
+fn stalls_find_races_without_a_system_call() {
+    assert_found("race", "thread-race", RACE, "in increment");
+    assert_found("race", "process-race", RACE, "in increment");
+}
+
+#[test]
+fn race_shrinks_to_one_instruction() {
+    let Some(system) = compile("shrunk-race", "race", "thread-race", RACE) else {
+        return;
+    };
+    let scenario = planned(&system, &stalls("memory", 100, 50));
+    let verdict = |it: &_| system.run(it, Keep::Outcome).outcome.verdict;
+    let shrunk = shrink(&system, &scenario, 40, verdict, |_| {})
+        .unwrap()
+        .scenario;
+    assert!(matches!(
+        shrunk.plan[0].fault,
+        Fault::Stall {
+            at: StallPlace::Instruction { .. },
+            ..
+        }
+    ));
+    let trace = system.run(&shrunk, Keep::Everything).trace;
+    assert_eq!(trace.matches("stalls for").count(), 1, "{trace}");
+    assert!(trace.contains("in increment"), "{trace}");
+}
+
+#[test]
+fn stalls_are_deterministic_and_leave_code_intact() {
+    let Some(system) = compile("intact", "race", "correct", RACE) else {
+        return;
+    };
+    for at in ["memory", "atomics", "system-calls", "system-call wait4"] {
+        let [first, second] = [(); 2].map(|()| run(&system, &stalls(at, 30, 30)));
+        assert_eq!(first.outcome.verdict, Verdict::Valid, "{at}");
+        assert_eq!(
+            first.outcome.fingerprint, second.outcome.fingerprint,
+            "{at}"
+        );
+        assert!(first.trace.contains("stalls for"), "{at}");
+    }
+}
+
+#[test]
+fn stalls_and_slow_cpus_end_with_the_fault_phase() {
+    let text = RACE.replace("exec {program}", "while sleep 0.2; do echo tick; done");
+    let Some((system, _)) = system("healed-cpu", &text) else {
+        return;
+    };
+    let slow = "{ at_ms = 0, for_ms = 1000000, \
+                fault = { kind = 'slow-cpu', target = 'server 1', extra_us = 80000000 } }";
+    for plan in [&stalls("system-calls", 1_000_000, 10), slow] {
+        let trace = run(&system, plan).trace;
+        let (during, after) = trace.split_once("all faults end").unwrap();
+        assert!(during.matches("tick").count() < 5, "{trace}");
+        assert!(after.matches("tick").count() >= 2, "{trace}");
     }
 }
 

@@ -170,7 +170,9 @@ impl Nemesis {
             }
             Fault::ReadError { target, .. }
             | Fault::BitRot { target }
-            | Fault::Action { target, .. } => {
+            | Fault::Action { target, .. }
+            | Fault::Stall { target, .. }
+            | Fault::SlowCpu { target, .. } => {
                 injector.inject_into_executables(self.resolve(*target), planned, random)?;
             }
             Fault::DiskFull { target } => {

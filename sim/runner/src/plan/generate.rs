@@ -331,6 +331,8 @@ impl PlanGenerator {
             | Fault::ReplaceDisk { .. }
             | Fault::Drift { .. }
             | Fault::NameOutage { .. }
+            | Fault::Stall { .. }
+            | Fault::SlowCpu { .. }
             | Fault::Rollback { .. } => usual,
         };
         PlannedFault::new(at_ms, for_ms, fault)

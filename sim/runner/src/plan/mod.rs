@@ -9,8 +9,10 @@
 
 pub mod generate;
 mod interruption;
+mod stall;
 
 pub use interruption::{Interruption, StepFault};
+pub use stall::StallPlace;
 
 use serde::{Deserialize, Serialize};
 use std::fmt;
@@ -139,6 +141,8 @@ pub enum CrashPoint {
     DuringSync,
     /// Within a sequence of disk operations that is rare in the run, such as a compaction.
     RareDiskOperations,
+    /// At the end of a thread's stall, when the other threads have run ahead of it.
+    DuringStall,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -250,6 +254,21 @@ pub enum Fault {
     },
     /// Pauses a process and resumes it later.
     Pause { target: Target },
+    /// Repeatedly stalls single threads while the others run. Only for executables.
+    Stall {
+        target: Target,
+        at: StallPlace,
+        /// The maximum duration of a stall.
+        stall_ms: u64,
+        /// The mean time between two stalls in a process.
+        every_ms: u64,
+    },
+    /// Slows down the threads of a server, some more than others. Only for executables.
+    SlowCpu {
+        target: Target,
+        /// The additional time per system call of the slowest threads.
+        extra_us: u64,
+    },
     /// The next sync of the log fails (row D5).
     FsyncError { target: Target },
     /// The next write to the log fails, possibly after a partial write (row D6).
@@ -365,6 +384,8 @@ impl Fault {
             Fault::CrashLoop { .. } => "crash-loop",
             Fault::KillAt { .. } => "kill-at",
             Fault::Pause { .. } => "pause",
+            Fault::Stall { .. } => "stall",
+            Fault::SlowCpu { .. } => "slow-cpu",
             Fault::FsyncError { .. } => "fsync-error",
             Fault::WriteError { .. } => "write-error",
             Fault::ReadError { .. } => "read-error",
@@ -406,6 +427,8 @@ impl Fault {
             | Fault::KillAll { .. }
             | Fault::CrashLoop { .. }
             | Fault::KillAt { .. }
+            | Fault::Stall { .. }
+            | Fault::SlowCpu { .. }
             | Fault::Pause { .. } => Family::Process,
             Fault::FsyncError { .. }
             | Fault::WriteError { .. }
@@ -448,7 +471,11 @@ impl Fault {
     pub fn needs_executables(&self) -> bool {
         matches!(
             self,
-            Fault::ReadError { .. } | Fault::BitRot { .. } | Fault::Action { .. }
+            Fault::ReadError { .. }
+                | Fault::BitRot { .. }
+                | Fault::Action { .. }
+                | Fault::Stall { .. }
+                | Fault::SlowCpu { .. }
         )
     }
 
@@ -474,6 +501,8 @@ impl Fault {
             | Fault::CrashLoop { target, .. }
             | Fault::KillAt { target, .. }
             | Fault::Pause { target }
+            | Fault::Stall { target, .. }
+            | Fault::SlowCpu { target, .. }
             | Fault::Terminate { target }
             | Fault::FsyncError { target }
             | Fault::WriteError { target }

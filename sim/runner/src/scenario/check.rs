@@ -192,9 +192,20 @@ pub(super) fn check_servers<S>(scenario: &Scenario<S>, cluster: Cluster, problem
                 within("fault.times", times, 1000);
                 within("fault.up_ms", up_ms, MS_MAX);
             }
-            Fault::LatencySpike { extra_us, .. } | Fault::SlowDisk { extra_us, .. } => {
+            Fault::LatencySpike { extra_us, .. }
+            | Fault::SlowDisk { extra_us, .. }
+            | Fault::SlowCpu { extra_us, .. } => {
                 within("fault.extra_us", extra_us, MS_MAX);
             }
+            Fault::Stall {
+                stall_ms, every_ms, ..
+            } => problems.check_ranges(
+                &key,
+                &[
+                    ("fault.stall_ms", stall_ms, 1, MS_MAX),
+                    ("fault.every_ms", every_ms, 1, MS_MAX),
+                ],
+            ),
             Fault::WallJump { by_ms, .. } => {
                 within("fault.by_ms", by_ms.unsigned_abs(), WALL_JUMP_MS_MAX);
             }
@@ -231,9 +242,9 @@ pub(super) fn check_effects<S>(
         }
         let (name, value) = match &planned.fault {
             Fault::KillAt { times, .. } | Fault::CrashLoop { times, .. } => ("times", *times),
-            Fault::LatencySpike { extra_us, .. } | Fault::SlowDisk { extra_us, .. } => {
-                ("extra_us", *extra_us)
-            }
+            Fault::LatencySpike { extra_us, .. }
+            | Fault::SlowDisk { extra_us, .. }
+            | Fault::SlowCpu { extra_us, .. } => ("extra_us", *extra_us),
             Fault::WallJump { by_ms, .. } => ("by_ms", by_ms.unsigned_abs()),
             Fault::Drift { ppm, .. } => ("ppm", ppm.unsigned_abs()),
             Fault::ReadError { times, .. } => ("times", *times),
