@@ -1,14 +1,14 @@
 //! Decides where and for how long the threads of a machine stall.
 //!
 //! Each process collects the *points* that it passes: system calls, and instructions that have a
-//! one-shot breakpoint. At intervals one of them is armed, and the next thread that passes it
+//! one-shot breakpoint. At intervals one of them is armed, and a thread that passes it
 //! stalls. A rare path is thus as likely to be stalled as a hot loop, and costs as few breakpoints.
 
 use gamekeeper_io::simulated::mix;
 use gamekeeper_runner::plan::StallPlace;
 use gamekeeper_tracee::Site;
 use gamekeeper_world::random::{RandomStream, fork};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use syscalls::Sysno;
 
 const NS_PER_MS: u64 = 1_000_000;
@@ -18,6 +18,10 @@ const SITES_MAX: u64 = 20_000;
 const SETTLE_NS: u64 = 20 * NS_PER_MS;
 /// A process that has been idle makes up for at most this many intervals.
 const BACKLOG_MAX: u64 = 8;
+/// The first pass is always early in a loop, and in the first caller of a common function. With
+/// this probability, in thousandths, a later pass may stall instead.
+const LATER_PASS_PERMILLE: u64 = 350;
+const PASSES_MAX: u64 = 127;
 /// Some code runs only once, so a new point stalls with this probability, in thousandths, but only
 /// once in this many intervals.
 const NEW_POINT_PERMILLE: u64 = 60;
@@ -65,8 +69,8 @@ pub struct Slowdown {
 impl Slowdown {
     /// Returns the delay of each system call of a thread. Threads differ by a factor of up to 64,
     /// because a uniform delay would not change their order.
-    pub fn delay_ns(&self, thread: i32) -> u64 {
-        self.extra_ns >> (mix(self.salt ^ thread as u64) % 3 * 3)
+    pub fn delay_ns(&self, thread: i32, now_ns: u64) -> u64 {
+        (self.extra_ns >> (mix(self.salt ^ thread as u64) % 3 * 3)).min(self.until_ns - now_ns)
     }
 }
 
@@ -90,9 +94,16 @@ pub struct Points {
     /// Each known point is idle or armed. One that is never passed again stays armed, and thus
     /// wastes only one interval.
     idle: Vec<Point>,
-    armed: BTreeSet<Point>,
+    /// The number of passes until the stall.
+    armed: BTreeMap<Point, u64>,
     due_ns: u64,
     new_point_due_ns: u64,
+}
+
+impl Points {
+    pub fn is_armed(&self, point: Point) -> bool {
+        self.armed.contains_key(&point)
+    }
 }
 
 impl Stalls {
@@ -154,7 +165,18 @@ impl Stalls {
                 .swap_remove(self.rng.below(points.idle.len() as u64) as usize)
         };
         let armed = Vec::from_iter((0..count).map(pick));
-        points.armed.extend(&armed);
+        for point in &armed {
+            // A rare point would stay armed for long, so others must remain.
+            let passes_max =
+                if points.idle.len() > points.armed.len() && self.rng.chance(LATER_PASS_PERMILLE) {
+                    PASSES_MAX
+                } else {
+                    1
+                };
+            points
+                .armed
+                .insert(*point, self.rng.log_range(1, passes_max));
+        }
         Some(armed)
     }
 
@@ -176,7 +198,11 @@ impl Stalls {
             ) => call.name() == name,
             (_, place) => *place == StallPlace::SystemCalls,
         };
-        let is_armed = points.armed.remove(&point);
+        if let Some(passes @ 2..) = points.armed.get_mut(&point) {
+            *passes -= 1;
+            return false;
+        }
+        let is_armed = points.armed.remove(&point).is_some();
         if !(is_armed || is_suitable() && points.known.insert(point)) {
             return false;
         }

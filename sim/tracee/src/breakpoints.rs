@@ -6,7 +6,7 @@
 
 use crate::sites::{INT3, Site, Sites, shareable_operand};
 use crate::tracer::{FileVersion, version_of};
-use crate::{Process, Region, Result, Thread, Tracer, errno_of};
+use crate::{Process, Region, Result, Stop, Thread, Tracer, errno_of};
 use iced_x86::Mnemonic;
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -180,6 +180,14 @@ impl Thread {
             self.replace_code(address, INT3)?;
         }
         Ok(())
+    }
+
+    /// Like [`Thread::resume`] after [`Stop::Breakpoint`], but keeps the breakpoint for the next pass.
+    pub fn resume_over_breakpoint(&mut self) -> Result<Stop> {
+        let address = self.registers.rip;
+        let stop = self.step()?.break_value().flatten();
+        self.restore_breakpoint(address)?;
+        stop.map_or_else(|| self.resume(), Ok)
     }
 
     /// Returns the address that the next instruction accesses, or the first two arguments of a call.

@@ -3,8 +3,8 @@
 use crate::tracer::version_of;
 use crate::{Function, Process, Region, Symbols, Thread};
 use gimli::{
-    BaseAddresses, CfaRule, EhFrame, LittleEndian, RegisterRule, UnwindContext, UnwindSection,
-    X86_64,
+    BaseAddresses, CfaRule, EhFrame, EhFrameHdr, LittleEndian, RegisterRule, UnwindContext,
+    UnwindSection, X86_64,
 };
 use std::fmt;
 use std::fs::File;
@@ -53,7 +53,11 @@ struct Frame {
 
 impl Process {
     pub fn locate(&self, address: u64) -> Location {
-        (self.locate_in_file(address)).unwrap_or(Location {
+        self.locate_among(&self.regions().unwrap_or_default(), address)
+    }
+
+    fn locate_among(&self, regions: &[Region], address: u64) -> Location {
+        (self.locate_in_file(regions, address)).unwrap_or(Location {
             address,
             file: None,
         })
@@ -69,10 +73,9 @@ impl Process {
         (file.metadata().ok()?.ino() == region.inode).then_some((file, "the executable"))
     }
 
-    fn locate_in_file(&self, address: u64) -> Option<Location> {
-        let mut regions = self.regions().ok()?.into_iter();
-        let region = regions.find(|it| it.addresses.contains(&address))?;
-        let (file, name) = self.open_mapped(&region)?;
+    fn locate_in_file(&self, regions: &[Region], address: u64) -> Option<Location> {
+        let region = regions.iter().find(|it| it.addresses.contains(&address))?;
+        let (file, name) = self.open_mapped(region)?;
         let mut known = self.tracer.symbols.borrow_mut();
         let symbols = known.entry(version_of(&file.metadata().ok()?)?);
         let symbols = symbols
@@ -115,18 +118,22 @@ impl Process {
 /// Returns the caller's stack pointer, and the offsets from it at which the return address and the
 /// frame pointer are saved.
 fn find_layout(frame: Frame, location: &Location) -> Option<(u64, Option<i64>, Option<i64>)> {
-    let (address, data) = location.file.as_ref()?.1.call_frames.as_ref()?;
-    let (bases, mut context) = (
-        BaseAddresses::default().set_eh_frame(*address),
-        UnwindContext::new(),
-    );
-    let row = EhFrame::new(data, LittleEndian)
-        .unwind_info_for_address(
-            &bases,
-            &mut context,
-            location.address,
-            EhFrame::cie_from_offset,
-        )
+    let symbols = &location.file.as_ref()?.1;
+    let (address, data) = symbols.call_frames.as_ref()?;
+    let (frames, mut context) = (EhFrame::new(data, LittleEndian), UnwindContext::new());
+    let mut bases = BaseAddresses::default().set_eh_frame(*address);
+    let entry = if let Some((address, index)) = &symbols.call_frame_index {
+        bases = bases.set_eh_frame_hdr(*address);
+        let index = EhFrameHdr::new(index, LittleEndian).parse(&bases, 8).ok()?;
+        index
+            .table()?
+            .fde_for_address(&frames, &bases, location.address, EhFrame::cie_from_offset)
+    } else {
+        frames.fde_for_address(&bases, location.address, EhFrame::cie_from_offset)
+    };
+    let row = entry
+        .ok()?
+        .unwind_info_for_address(&frames, &bases, &mut context, location.address)
         .ok()?;
     let CfaRule::RegisterAndOffset { register, offset } = *row.cfa() else {
         return None;
@@ -155,6 +162,7 @@ impl Thread {
     /// Returns the current location and those of the innermost callers.
     pub fn backtrace(&self) -> impl Iterator<Item = Location> {
         let (r, mut callee) = (&self.registers, None);
+        let regions = self.process.regions().unwrap_or_default();
         (0..FRAMES_MAX).map_while(move |_| {
             let frame = match &callee {
                 Some((frame, location)) => self.process.find_caller(*frame, location)?,
@@ -164,7 +172,7 @@ impl Thread {
                     base: r.rbp,
                 },
             };
-            let location = self.process.locate(frame.code);
+            let location = self.process.locate_among(&regions, frame.code);
             callee = Some((frame, location.clone()));
             Some(location)
         })

@@ -15,6 +15,8 @@ pub struct Symbols {
     segments: Vec<(Range<u64>, u64)>,
     /// The address and the contents of `.eh_frame`.
     pub(crate) call_frames: Option<(u64, Vec<u8>)>,
+    /// The same for `.eh_frame_hdr`, which a static executable may lack.
+    pub(crate) call_frame_index: Option<(u64, Vec<u8>)>,
 }
 
 pub struct Function {
@@ -63,6 +65,8 @@ impl Symbols {
             functions,
             segments: segments.collect(),
             call_frames: section(".eh_frame").map(|(address, data)| (address, data.to_vec())),
+            call_frame_index: section(".eh_frame_hdr")
+                .map(|(address, data)| (address, data.to_vec())),
         })
     }
 

@@ -15,13 +15,18 @@ impl Task {
     /// Runs the thread to its next stop. Only a breakpoint at which it is to stall counts as a stop.
     pub(super) fn resume(&self) -> tracee::Result<Stop> {
         self.update_breakpoints()?;
-        loop {
-            let stop = self.tracee.borrow_mut().resume()?;
-            match stop {
-                Stop::Breakpoint(address) if !self.pass(Point::Instruction(address)) => {}
-                stop => return Ok(stop),
-            }
+        let mut stop = self.tracee.borrow_mut().resume()?;
+        while let Stop::Breakpoint(address) = stop
+            && !self.pass(Point::Instruction(address))
+        {
+            let (mut thread, points) = (self.tracee.borrow_mut(), self.process.points.borrow());
+            stop = if points.is_armed(Point::Instruction(address)) {
+                thread.resume_over_breakpoint()?
+            } else {
+                thread.resume()?
+            };
         }
+        Ok(stop)
     }
 
     fn update_breakpoints(&self) -> tracee::Result<()> {
@@ -88,9 +93,9 @@ impl Task {
     }
 
     pub(super) async fn slow_down(&self) {
-        let id = self.thread.id.get();
+        let (id, machine) = (self.thread.id.get(), &self.kernel.machine);
         let delay_ns =
-            (self.kernel.machine.cpu_faults().slowdown.as_ref()).map(|it| it.delay_ns(id));
+            (machine.cpu_faults().slowdown.as_ref()).map(|it| it.delay_ns(id, machine.true_ns()));
         if let Some(delay_ns) = delay_ns {
             self.deschedule(delay_ns).await;
         }

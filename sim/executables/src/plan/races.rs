@@ -8,7 +8,7 @@ use gamekeeper_runner::shrink::Shrinker;
 /// A longer fault phase is divided into rounds, each of which samples other code.
 const ROUND_MS: u64 = 10_000;
 /// A stall must outlast another thread's operation, which may wait for a client, a sync or a timer.
-const STALL_MS: (u64, u64) = (16, 511);
+const STALL_MS: (u64, u64) = (32, 511);
 const SLOW_CALL_US: (u64, u64) = (256, 16_000);
 const SLOW_CPU_PERMILLE: u64 = 300;
 const KILL_PERMILLE: u64 = 250;
@@ -28,7 +28,7 @@ pub(super) fn generate(planner: &mut Planner) {
         ];
         let place = &places[planner.rng.weighted(&[2, 1, 1])];
         let stall_ms = planner.rng.log_range(STALL_MS.0, STALL_MS.1);
-        let every_ms = planner.pause_ms(2 * stall_ms);
+        let every_ms = planner.pause_ms(stall_ms);
         for &target in &targets {
             let fault = Fault::Stall {
                 target,

@@ -50,7 +50,7 @@ const RACE: &str = "phases = { warmup_ms = 100, faults_ms = 5000, recovery_ms = 
 
 fn stalls(at: &str, stall_ms: u64, every_ms: u64) -> String {
     format!(
-        "{{ at_ms = 0, for_ms = 1000000, fault = {{ kind = 'stall', target = 'server 1', \
+        "{{ at_ms = 0, for_ms = 3000, fault = {{ kind = 'stall', target = 'server 1', \
          at = '{at}', stall_ms = {stall_ms}, every_ms = {every_ms} }} }}"
     )
 }
@@ -66,7 +66,7 @@ fn race_shrinks_to_one_instruction() {
     let Some(system) = compile("shrunk-race", "race", "thread-race", RACE) else {
         return;
     };
-    let scenario = planned(&system, &stalls("memory", 100, 50));
+    let scenario = planned(&system, &stalls("memory", 60, 20));
     let verdict = |it: &_| system.run(it, Keep::Outcome).outcome.verdict;
     let shrunk = shrink(&system, &scenario, 40, verdict, |_| {})
         .unwrap()
@@ -105,10 +105,12 @@ fn stalls_and_slow_cpus_end_with_the_fault_phase() {
     let Some((system, _)) = system("healed-cpu", &text) else {
         return;
     };
-    let slow = "{ at_ms = 0, for_ms = 1000000, \
+    let slow = "{ at_ms = 0, for_ms = 3000, \
                 fault = { kind = 'slow-cpu', target = 'server 1', extra_us = 80000000 } }";
     for plan in [&stalls("system-calls", 1_000_000, 10), slow] {
-        let trace = run(&system, plan).trace;
+        let mut scenario = planned(&system, plan);
+        scenario.phases.chaos_ms = 2000;
+        let trace = system.run(&scenario, Keep::Everything).trace;
         let (during, after) = trace.split_once("all faults end").unwrap();
         assert!(during.matches("tick").count() < 5, "{trace}");
         assert!(after.matches("tick").count() >= 2, "{trace}");
