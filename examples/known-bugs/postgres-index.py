@@ -6,13 +6,13 @@ import time
 import psycopg2
 from workload import always, reached, spawn
 
-ROWS = 10000
+ROWS = 30000
 MAINTENANCE = ["vacuum items", "reindex index concurrently items_pkey", "reindex table concurrently items"]
 
 
 def update(cursor):
     # Recent rows are the most popular.
-    key = ROWS - int(random.expovariate(1 / 10))
+    key = ROWS - int(random.expovariate(1 / 5))
     cursor.execute("update items set value = repeat('x', %s) where key = %s", (random.randrange(500), key))
 
 
@@ -37,5 +37,5 @@ def repeat(operation, pause_s):
 
 
 for _ in range(3):
-    spawn(repeat, update, 0.02)
+    spawn(repeat, update, 0.008)
 spawn(repeat, maintain, 0.2)

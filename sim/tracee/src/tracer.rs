@@ -23,7 +23,7 @@ use std::ptr::NonNull;
 use std::rc::{Rc, Weak};
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, PoisonError};
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 const PAGE_BYTES: NonZeroUsize = NonZeroUsize::new(4096).unwrap();
 /// The period of the real timer that interrupts the wait for a thread that does not stop.
@@ -43,10 +43,15 @@ thread_local! {
 static CPUS_IN_USE: Mutex<Vec<usize>> = Mutex::new(Vec::new());
 
 /// The device, inode and modification time of a file.
-pub(crate) type FileVersion = (u64, u64, SystemTime);
+pub(crate) type FileVersion = (u64, u64, i64, i64);
 
 pub(crate) fn version_of(status: &Metadata) -> Option<FileVersion> {
-    Some((status.dev(), status.ino(), status.modified().ok()?))
+    Some((
+        status.dev(),
+        status.ino(),
+        status.mtime(),
+        status.mtime_nsec(),
+    ))
 }
 
 /// The page from which traced processes read the time. The code in `stub` depends on this layout.
