@@ -14,9 +14,10 @@ const HOLD_NS: (u64, u64) = (2_000_000, 200_000_000);
 /// The range of probabilities of a kill at a sequence that occurs for the first time, in
 /// thousandths. A low one lets a server get deep into a long procedure.
 const RARE_PERMILLE: (u64, u64) = (30, 500);
-/// The minimum of that probability for a file without durable data, because recovery code often
-/// assumes that a file that exists has a complete header.
-const NEW_FILE_PERMILLE: u64 = 400;
+/// The minimum of that probability at one of two places, which recovery code often overlooks: in a
+/// file without durable data, or between two operations on a directory. Preferring both at a time
+/// would rarely let a server get past the first.
+const PREFERRED_PERMILLE: u64 = 500;
 /// A sequence is common once it has occurred more than twice, and at more than one in this many
 /// operations.
 const COMMON_ONE_IN: u64 = 25;
@@ -65,6 +66,7 @@ enum State {
         left: u64,
     },
     RareSequence {
+        prefers_new_files: bool,
         permille: u64,
     },
     UnsyncedMessage,
@@ -109,6 +111,7 @@ impl CrashPoints {
                 left: rng.log_range(1, SYNCS_MAX) - 1,
             },
             Some(CrashPoint::RareDiskOperations) => State::RareSequence {
+                prefers_new_files: rng.chance(500),
                 permille: rng.log_range(RARE_PERMILLE.0, RARE_PERMILLE.1),
             },
             Some(CrashPoint::AfterUnsyncedMessage) => State::UnsyncedMessage,
@@ -130,12 +133,18 @@ impl CrashPoints {
                 *left -= 1;
                 return None;
             }
-            State::RareSequence { permille } => {
-                let minimum = if inode.is_new_file() {
-                    NEW_FILE_PERMILLE
+            State::RareSequence {
+                prefers_new_files,
+                permille,
+            } => {
+                let is_preferred = if *prefers_new_files {
+                    inode.is_new_file()
                 } else {
-                    0
+                    self.sequences.latest[1..]
+                        .iter()
+                        .all(|it| it.is_on_directory)
                 };
+                let minimum = if is_preferred { PREFERRED_PERMILLE } else { 0 };
                 if self.rng.below(1000 * occurrences?) >= minimum.max(*permille) {
                     return None;
                 }

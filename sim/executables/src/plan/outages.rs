@@ -3,11 +3,13 @@
 
 use super::Planner;
 use crate::config::Config;
-use gamekeeper_runner::plan::{Direction, Fault};
+use gamekeeper_runner::plan::{Direction, Fault, Target};
 
 const PAUSE_MS: u64 = 1_200;
 /// The range of a fault's duration, as a percentage of a timeout.
 const DURATION_PERCENT: (u64, u64) = (90, 220);
+/// The duration of the first fault, as a percentage of the longest timeout.
+const FIRST_PERCENT: u64 = 200;
 /// A typical election timeout.
 const TIMEOUT_MS_MIN: u64 = 1_000;
 
@@ -25,10 +27,17 @@ pub(super) fn generate(planner: &mut Planner) {
             planner.end_ms() * 2 / 5,
         ];
     }
+    // A run has time for few of these faults, so the first is the most severe: the leader is stuck,
+    // paused or isolated beyond every timeout.
+    let mut longest_ms = timeouts.iter().max().copied();
     planner.repeat(PAUSE_MS, |planner, at_ms| {
         let (target, config, rng) = (planner.target(), planner.config, &mut planner.rng);
         let timeout_ms = rng.pick(&timeouts);
         let for_ms = timeout_ms * rng.range(DURATION_PERCENT.0, DURATION_PERCENT.1) / 100 + 1;
+        let (target, for_ms, milder) = match longest_ms.take() {
+            Some(ms) => (Target::Leader, ms * FIRST_PERCENT / 100, 0),
+            None => (target, for_ms, 1),
+        };
         let way = rng.pick(&[
             Direction::Both,
             Direction::Both,
@@ -41,10 +50,10 @@ pub(super) fn generate(planner: &mut Planner) {
             (6, Fault::StuckDisk { target }),
             (5, Fault::Pause { target }),
             (3, Fault::Isolate { target, way }),
-            (1, Fault::PartitionClients { target, way }),
-            (1, Fault::SlowDisk { target, extra_us }),
-            (1, Fault::LatencySpike { target, extra_us }),
-            (3, Fault::WallJump { target, by_ms }),
+            (milder, Fault::PartitionClients { target, way }),
+            (milder, Fault::SlowDisk { target, extra_us }),
+            (milder, Fault::LatencySpike { target, extra_us }),
+            (3 * milder, Fault::WallJump { target, by_ms }),
         ];
         let weights = faults
             .each_ref()
