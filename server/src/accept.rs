@@ -3,7 +3,7 @@
 //! Only `accept` itself waits without a timeout. Every task ends when the server's event loop (the
 //! driver) does, because the driver's channels close.
 
-use crate::client_slots::{ClientSlots, NoSlot};
+use crate::client_slots::ClientSlots;
 use crate::dial::{check_certificate, within};
 use crate::hello::{HELLO_BYTES, Hello, LinkError};
 use crate::log::RateLimiter;
@@ -15,19 +15,16 @@ use crate::read_control::permit;
 use crate::reader::{read_client, read_link};
 use crate::records::RecordReader;
 use crate::shared::{IoEvent, Shared};
-use gamekeeper_core::base::{ConnId, LinkId};
+use gamekeeper_core::base::{ConnId, Limit, LinkId, Offender};
 use gamekeeper_runtime::{Either, Runtime, race};
 use std::convert::Infallible;
 use std::fmt::Display;
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::Ordering;
 use tokio::io::AsyncReadExt;
 use tokio::sync::{Semaphore, oneshot};
 use tracing::debug;
-
-/// Number of client connections rejected by a limit. Global, because a process runs one server.
-pub static CONNECTIONS_REJECTED: AtomicU64 = AtomicU64::new(0);
 
 /// Accepts clients until the driver has ended.
 pub(crate) async fn clients<R: Runtime>(shared: Arc<Shared<R>>, mut port: Port<R>) {
@@ -40,10 +37,9 @@ pub(crate) async fn clients<R: Runtime>(shared: Arc<Shared<R>>, mut port: Port<R
         let conn = ConnId(accepted);
         let slot = match slots.take(addr.ip(), &shared.config) {
             Ok(slot) => slot,
-            Err(reason) => {
-                limiter.rejected(shared.runtime.now(), addr, &reason);
-                CONNECTIONS_REJECTED.fetch_add(1, Ordering::Relaxed);
-                if matches!(reason, NoSlot::Full(_) | NoSlot::Reserved(_)) {
+            Err(limit) => {
+                limiter.exceeded(shared.runtime.now(), limit, Offender::Address(addr));
+                if limit != Limit::AddressConnections {
                     overflow.add(&shared, conn, addr, read, write);
                 }
                 continue;

@@ -9,12 +9,12 @@
 //! hosts cannot lock out all others. No connection is ever evicted.
 
 use crate::config::HostConfig;
+use gamekeeper_core::base::Limit;
 use gamekeeper_core::base::fair_queue::client_key;
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv6Addr};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
-use thiserror::Error;
 
 /// The cleanup interval: whenever the table has grown by this many groups, the groups without
 /// connections are removed.
@@ -23,21 +23,6 @@ const GROUPS_ADDED_MAX: usize = 4096;
 /// A host gets a slot from the reserve only if the number of free slots exceeds this multiple of
 /// the slots that the host already has.
 const FREE_PER_TAKEN: usize = 16;
-
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Error)]
-pub(crate) enum NoSlot {
-    #[error("its address already has {0} connections (maxClientCnxns)")]
-    Address(usize),
-    #[error(
-        "the server already has {0} client connections (maxCnxns, or half of the open file limit)"
-    )]
-    Full(usize),
-    #[error(
-        "the server is near its limit of {0} client connections (maxCnxns, or half of the open file \
-         limit), and reserves the rest for addresses with fewer connections"
-    )]
-    Reserved(usize),
-}
 
 /// Clients whose slots are counted together.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -79,12 +64,12 @@ impl ClientSlots {
     /// Takes a connection slot for a client at `addr`.
     ///
     /// # Errors
-    /// Describes the connection limit that was reached.
+    /// The connection limit that was reached.
     pub(crate) fn take(
         &mut self,
         addr: IpAddr,
         config: &HostConfig,
-    ) -> Result<Arc<ClientSlot>, NoSlot> {
+    ) -> Result<Arc<ClientSlot>, Limit> {
         let (max, max_per_addr) = (config.clients_max, config.clients_per_addr_max);
         if self.groups.len() > self.groups_kept + GROUPS_ADDED_MAX {
             self.groups.retain(|_, slots| taken(slots) > 0);
@@ -104,13 +89,13 @@ impl ClientSlots {
         let free = max.saturating_sub(taken(&self.all));
         let is_reserve = free <= max / 4;
         if count(addr) >= max_per_addr {
-            return Err(NoSlot::Address(max_per_addr));
+            return Err(Limit::AddressConnections);
         }
         if free == 0 {
-            return Err(NoSlot::Full(max));
+            return Err(Limit::Connections);
         }
         if is_reserve && (count(host) * FREE_PER_TAKEN >= free || count(site) >= free) {
-            return Err(NoSlot::Reserved(max));
+            return Err(Limit::ReservedConnections);
         }
         let idle = self.groups.get(&host).filter(|slots| taken(slots) == 0);
         assert!(

@@ -56,7 +56,6 @@ mod shared;
 pub mod wire;
 mod write_buffer;
 
-pub use accept::CONNECTIONS_REJECTED;
 pub use config::HostConfig;
 pub use driver::Halted;
 pub use monitor::{Flow, Monitor, Query, Report};

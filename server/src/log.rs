@@ -5,12 +5,13 @@
 use crate::hello::LinkError;
 use gamekeeper_core::base::event::{DiskCondition, Notice, Role};
 use gamekeeper_core::base::text::escape;
-use gamekeeper_core::base::{Event, Mono, Now, Problem, ServerId};
+use gamekeeper_core::base::{Event, Limit, Mono, Now, Offender, Problem, ServerId};
 use gamekeeper_core::members::{MemberEntries, id_list};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 use std::io;
 use std::net::SocketAddr;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use tracing::{debug, error, info, warn};
 
 /// Maximum messages of one kind per minute, so that clients can neither fill the disk nor drown out
@@ -22,6 +23,14 @@ const FAILURES_MAX: usize = 10;
 
 /// Maximum length of logged text that a remote host can influence, in bytes before escaping.
 const REMOTE_TEXT_BYTES_MAX: usize = 1000;
+
+/// How often each limit was exceeded. Global, because a process runs one server.
+static EXCEEDED: [AtomicU64; Limit::ALL.len()] = [const { AtomicU64::new(0) }; Limit::ALL.len()];
+
+/// The number of rejections and disconnections by a limit, including those that were not logged.
+pub fn exceeded_count(limit: Limit) -> u64 {
+    EXCEEDED[limit as usize].load(Relaxed)
+}
 
 /// Truncates and escapes text that a remote host can influence.
 fn printable(text: &dyn Display) -> String {
@@ -38,6 +47,20 @@ impl RateLimiter {
     pub(crate) fn rejected(&mut self, now: Now, addr: SocketAddr, reason: &dyn Display) {
         if self.allow(now, "rejected_client") {
             info!(%addr, reason = %printable(reason), "rejected a client");
+        }
+    }
+
+    /// Counts and logs a rejection or disconnection by a limit.
+    pub(crate) fn exceeded(&mut self, now: Now, limit: Limit, offender: Offender) {
+        EXCEEDED[limit as usize].fetch_add(1, Relaxed);
+        let (limit, setting, effect) = (limit.name(), limit.setting(), limit.effect());
+        if !self.allow(now, limit) {
+            return;
+        }
+        match offender {
+            Offender::Address(addr) => warn!(%addr, %limit, setting, "{effect}"),
+            Offender::Session(session) => warn!(%session, %limit, setting, "{effect}"),
+            Offender::Peer(peer) => warn!(%peer, %limit, setting, "{effect}"),
         }
     }
 
@@ -161,14 +184,8 @@ pub(crate) fn log(now: Now, event: &Event, limiter: &mut RateLimiter) {
                 warn!(path = %printable(path), "quota exceeded");
             }
         }
-        Event::Notice(Notice::WatchRejected(session)) => {
-            if limiter.allow(now, "rejected_watch") {
-                warn!(
-                    %session,
-                    "rejected a watch: the client or its address is at the watch memory limit \
-                     (gamekeeper.watchBytesPerClient, gamekeeper.watchBytes)"
-                );
-            }
+        Event::Notice(Notice::LimitExceeded(limit, offender)) => {
+            limiter.exceeded(now, *limit, *offender);
         }
         Event::Notice(Notice::DiskFull(true)) => {
             error!("the disk is full; waiting for free space");

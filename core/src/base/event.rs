@@ -4,7 +4,7 @@
 //! them, so each event is emitted at the moment it becomes true and no earlier.
 
 use super::ids::{EnsembleId, Epoch, Incarnation, ServerId, SessionId, Zxid};
-use super::{Probe, Problem};
+use super::{Limit, Offender, Probe, Problem};
 use crate::members::{Configuration, Members};
 use crate::proto::OpCode;
 use std::net::SocketAddr;
@@ -142,8 +142,8 @@ pub enum Notice {
     },
     /// The subtree at this path exceeds its quota of nodes or bytes.
     QuotaExceeded(Arc<str>),
-    /// This session's client, or its address, has too many watches.
-    WatchRejected(SessionId),
+    /// A limit has caused a rejection or a disconnection.
+    LimitExceeded(Limit, Offender),
     /// The disk that holds the log is full (true), or has free space again (false).
     DiskFull(bool),
     /// This server's disk space has fallen below the reserve (true), or has recovered (false).

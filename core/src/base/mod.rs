@@ -7,6 +7,7 @@ pub mod feature_level;
 pub mod ids;
 mod inventory;
 pub mod io;
+mod limit;
 pub mod limits;
 pub mod probe;
 pub mod problem;
@@ -26,5 +27,6 @@ pub use ids::{
 };
 pub use inventory::{Inventory, Owner};
 pub use io::{Addresses, Input, LinkKind, Outbox, Output};
+pub use limit::{Limit, Offender};
 pub use probe::Probe;
 pub use problem::Problem;

@@ -39,7 +39,7 @@ use crate::base::fair_queue::{FairQueue, client_key};
 use crate::base::limits::{DISCONNECTED_CONNS_MAX, Limits, leader_wait_ms, unread_bytes};
 use crate::base::work::{self, Meter};
 use crate::base::{ConnId, Event, Mono, Now, Probe, ServerId, SessionId, Zxid, earlier};
-use crate::base::{Outbox, Output, ProcessId};
+use crate::base::{Limit, Offender, Outbox, Output, ProcessId};
 use crate::committed_log::LeaderProspect;
 use crate::proto::Id;
 use crate::service::auth::{self, Accounts};
@@ -404,8 +404,7 @@ impl ClientConnections {
             return;
         };
         if c.identities.add_verified(Id::new("x509", subject)).is_err() {
-            let reason = "the subject of the client's certificate is too long";
-            return self.reject(conn, reason, outbox);
+            return self.disconnect(conn, Limit::Identities, outbox);
         }
         auth::promote(&mut c.identities, &self.accounts);
     }
@@ -508,6 +507,14 @@ impl ClientConnections {
                 addr,
                 reason,
             })));
+            self.close(conn, outbox);
+        }
+    }
+
+    /// Closes a connection that has exceeded a limit.
+    fn disconnect(&mut self, conn: ConnId, limit: Limit, outbox: &mut Outbox) {
+        if let Some(c) = self.conns.get(&conn) {
+            outbox.push(limit.exceeded_by(Offender::Address(c.addr)));
             self.close(conn, outbox);
         }
     }

@@ -5,9 +5,8 @@
 
 use super::database::Database;
 use super::namespaces::Namespaces;
-use crate::base::event::Notice;
 use crate::base::limits::{MULTI_READ_BYTES_MAX, SMALL_RESPONSE_BYTES};
-use crate::base::{ConnId, Event, Outbox, Output, SessionId, Zxid, work};
+use crate::base::{ConnId, Limit, Offender, Outbox, SessionId, Zxid, work};
 use crate::jute::{Record, Writer};
 use crate::members;
 use crate::proto::{
@@ -108,8 +107,7 @@ pub fn respond(
         Ok(()) => Some(reply.finish()),
         Err(ReadError::Error(code)) => {
             if code == ErrorCode::QuotaExceeded {
-                let notice = Notice::WatchRejected(context.session);
-                outbox.push(Output::Event(Event::Notice(notice)));
+                outbox.push(Limit::WatchMemory.exceeded_by(Offender::Session(context.session)));
             }
             Some(reply::header(xid, zxid, code))
         }

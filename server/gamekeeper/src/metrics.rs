@@ -6,16 +6,15 @@
 use crate::server_stats::{
     VERSION, is_standalone, mean_ms, mode, ms, node_count, outstanding, peer_state, proposal_bytes,
 };
-use gamekeeper_core::base::{Mono, Now};
+use gamekeeper_core::base::{Limit, Mono, Now};
 use gamekeeper_core::proto::OpCode;
 use gamekeeper_core::server::Server;
 use gamekeeper_core::service::namespaces::{NamespaceTraffic, Sizes};
 use gamekeeper_core::service::traffic::Durations;
-use gamekeeper_server::CONNECTIONS_REJECTED;
+use gamekeeper_server::log::exceeded_count;
 use serde_json::{Value, json};
 use std::fmt::Write;
 use std::fs;
-use std::sync::atomic::Ordering;
 use std::sync::{Mutex, PoisonError};
 
 /// The help text of each metric, except for the per-operation `op_count_*`.
@@ -47,6 +46,7 @@ last_proposal_size: size of this leader's last proposal, bytes
 leader_unavailable_time: unavailability before this server became leader, ms
 leader_uptime: time since this server became leader, ms
 learners: servers that follow this leader
+limit_exceeded_total: rejections and disconnections by each limit; the log names its setting
 local_sessions: always 0
 looking_count: elections that this server has entered
 max_file_descriptor_count: file descriptor limit of this process
@@ -102,6 +102,8 @@ pub enum Metric<'a> {
     Summary(&'a Durations),
     /// Sizes by namespace; ZooKeeper's `SummarySet`.
     ByNamespace(Vec<(&'a str, Sizes)>),
+    /// A counter for each [`Limit`].
+    ByLimit(fn(Limit) -> u64),
 }
 
 pub fn metrics(server: &Server, now: Now) -> Vec<(String, Metric<'_>)> {
@@ -175,7 +177,9 @@ pub fn metrics(server: &Server, now: Now) -> Vec<(String, Metric<'_>)> {
             ("max_proposal_size", json!(max)),
         ]);
     }
-    let rejected = CONNECTIONS_REJECTED.load(Ordering::Relaxed);
+    let rejected = exceeded_count(Limit::Connections)
+        + exceeded_count(Limit::ReservedConnections)
+        + exceeded_count(Limit::AddressConnections);
     let counters = [
         ("looking_count", measured.looking_count),
         ("proposal_count", measured.proposals),
@@ -222,14 +226,15 @@ pub fn metrics(server: &Server, now: Now) -> Vec<(String, Metric<'_>)> {
             .map(|(name, traffic)| (name, sizes(traffic)));
         Metric::ByNamespace(all.filter(|(_, sizes)| sizes.count > 0).collect())
     };
-    let namespaces = [
+    let labelled = [
+        ("limit_exceeded_total", Metric::ByLimit(exceeded_count)),
         ("read_per_namespace", by_namespace(|traffic| traffic.reads)),
         (
             "write_per_namespace",
             by_namespace(|traffic| traffic.writes),
         ),
     ];
-    let all = gauges.chain(counters).chain(summaries).chain(namespaces);
+    let all = gauges.chain(counters).chain(summaries).chain(labelled);
     let ops = traffic
         .ops
         .iter()
@@ -287,6 +292,11 @@ pub fn rows(server: &Server, now: Now) -> Vec<(String, Value)> {
         match metric {
             Metric::Gauge(value) => rows.push((name, value)),
             Metric::Counter(count) => rows.push((name, json!(count))),
+            Metric::ByLimit(count) => {
+                for &limit in Limit::ALL {
+                    rows.push((format!("{}_{name}", limit.name()), json!(count(limit))));
+                }
+            }
             Metric::ByNamespace(namespaces) => {
                 for (key, sizes) in namespaces {
                     let mean = (sizes.sum as f64 / sizes.count as f64 * 1e4).round() / 1e4;
@@ -326,6 +336,12 @@ pub fn prometheus(server: &Server, now: Now) -> String {
         let (kind, values) = match metric {
             Metric::Gauge(value) => ("gauge", format!("{name} {value}")),
             Metric::Counter(count) => ("counter", format!("{name} {count}")),
+            Metric::ByLimit(count) => {
+                let lines = Limit::ALL
+                    .iter()
+                    .map(|&limit| format!("{name}{{limit=\"{}\"}} {}", limit.name(), count(limit)));
+                ("counter", lines.collect::<Vec<_>>().join("\n"))
+            }
             Metric::ByNamespace(namespaces) if namespaces.is_empty() => continue,
             Metric::ByNamespace(namespaces) => {
                 let lines = namespaces.iter().map(|(key, Sizes { count, sum, .. })| {

@@ -6,7 +6,7 @@ use crate::read_control::permit;
 use crate::wire::{put_client_frame, put_peer_frame};
 use crate::write_buffer::WriteBuffer;
 use crate::{dial, log};
-use gamekeeper_core::base::{ConnId, Event, LinkId, Now, ServerId};
+use gamekeeper_core::base::{ConnId, Event, Limit, LinkId, Now, Offender, ServerId};
 use gamekeeper_core::replication::zab::LinkKind;
 use gamekeeper_core::server::{Input, Machine, Outbox, Output};
 use gamekeeper_runtime::{Disk, Runtime};
@@ -32,7 +32,7 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
 
     pub(super) fn execute(&mut self, now: Now, output: Output) {
         match output {
-            Output::ClientSend { conn, frame } => self.send_client(conn, &frame),
+            Output::ClientSend { conn, frame } => self.send_client(now, conn, &frame),
             Output::ClientClose { conn } => {
                 self.reports
                     .retain(|report| *report != Input::ClientClosed { conn });
@@ -102,11 +102,13 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
         }
     }
 
-    fn send_client(&mut self, conn: ConnId, frame: &[u8]) {
+    fn send_client(&mut self, now: Now, conn: ConnId, frame: &[u8]) {
         let Some(client) = self.clients.get_mut(&conn) else {
             return;
         };
         if !client.admits_frame(frame.len()) {
+            let offender = Offender::Address(client.addr);
+            self.limiter.exceeded(now, Limit::ResponseMemory, offender);
             self.abort_connection(SocketId::Client(conn), &"send backlog limit exceeded");
         } else if client.buffer.stage(|out| put_client_frame(out, frame)) {
             self.staged.push(SocketId::Client(conn));

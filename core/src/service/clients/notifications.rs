@@ -2,7 +2,7 @@
 
 use super::ClientConnections;
 use crate::base::limits::{PACED_INTERVALS, PACED_WRITE_MS};
-use crate::base::{ConnId, Event, Outbox, Output, Probe, SessionId, Zxid, work};
+use crate::base::{ConnId, Event, Limit, Outbox, Output, Probe, SessionId, Zxid, work};
 use crate::proto::perms;
 use crate::service::StepContext;
 use crate::service::auth;
@@ -34,8 +34,7 @@ impl ClientConnections {
             self.charge_writer(applied, bytes, out);
         }
         for conn in self.watches.too_far_behind(self.limits.request_work / 4) {
-            let reason = "the client's watches fire faster than this server can send notifications";
-            self.reject(conn, reason, out.outbox);
+            self.disconnect(conn, Limit::NotificationMemory, out.outbox);
         }
         self.notify_round_robin(self.meter.left(), out);
     }

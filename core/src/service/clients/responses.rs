@@ -3,7 +3,7 @@
 use super::{ClientConnections, Serving};
 use crate::base::event::{Notice, SlowRequest};
 use crate::base::limits::{SMALL_RESPONSE_BYTES, immediate_response_bytes, unread_bytes};
-use crate::base::{ConnId, Event, Mono, Outbox, Output, Zxid, work};
+use crate::base::{ConnId, Event, Limit, Mono, Offender, Outbox, Output, Zxid, work};
 use crate::members::{CONFIG, Configuration};
 use crate::proto::{ErrorCode, OpCode, ReadRequest, Response, WriteRequest, xid};
 use crate::service::conn::{Conn, ConnectionStage};
@@ -271,8 +271,7 @@ impl ClientConnections {
         let work = self.meter.spent() - begun;
         self.urgent_work += if is_urgent { work } else { 0 };
         if is_urgent && !is_done {
-            let reason = "the client's pipelined requests need more work than one step allows";
-            return self.reject(conn, reason, out.outbox);
+            return self.disconnect(conn, Limit::PipelineWork, out.outbox);
         }
         let Some(c) = self.conns.get_mut(&conn) else {
             return;
@@ -488,6 +487,7 @@ impl ClientConnections {
         if capacity >= limits.response_bytes_max {
             let read = c.queue.front_mut().expect("the connection has a request");
             read.waiting = Waiting::Code(ErrorCode::MarshallingError);
+            outbox.push(Limit::ResponseSize.exceeded_by(Offender::Address(c.addr)));
             return capacity;
         }
         if !c.queue.has_write_in_flight() {
@@ -500,8 +500,7 @@ impl ClientConnections {
         // capacity for it, which suffices unless another client has enlarged the node since.
         let left = limits.client_backlog_bytes.saturating_sub(read_bytes);
         if left <= capacity {
-            let reason = "the client's unsent responses exceed the buffer limit";
-            self.reject(conn, reason, outbox);
+            self.disconnect(conn, Limit::ResponseMemory, outbox);
         }
         left
     }
@@ -532,8 +531,7 @@ impl ClientConnections {
             // Close the connection, because many clients would mistake an error response for
             // success.
             Err(TooManyWatches) => {
-                let reason = "the client's watches would exceed the memory limit";
-                self.reject(conn, reason, out.outbox);
+                self.disconnect(conn, Limit::WatchMemory, out.outbox);
                 false
             }
         }
