@@ -65,6 +65,8 @@ limits! {
         "disconnected a client: its pipelined requests need more work than one step allows";
     Identities: "identities", FIXED,
         "disconnected a client: it has too many identities, or they are too long";
+    CredentialSize: "credential_size", FIXED,
+        "disconnected a client: its credential is too long";
 }
 
 /// The client or peer that has exceeded a limit.

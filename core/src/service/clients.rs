@@ -15,7 +15,6 @@
 //! In ZooKeeper: `NIOServerCnxn`, `CommitProcessor`, `FinalRequestProcessor`.
 
 mod attempts;
-mod gssapi;
 mod handshake;
 mod inventory;
 mod leases;
@@ -25,13 +24,13 @@ mod requests;
 mod responses;
 
 use super::audit::Audit;
+use super::authenticator::Authenticator;
 use super::conn::{Conn, ConnectionStage};
 use super::credit::Credit;
 use super::forwarding::{ForwardedRequest, RequestId};
 use super::lease::Freshness;
 use super::reads::DescendantCounts;
 use super::request_queue::RequestQueue;
-use super::throttle::Throttle;
 use super::traffic::{ServerTraffic, Traffic};
 use super::{ServiceConfig, StepContext, TimeoutBounds};
 use crate::base::event::Notice;
@@ -42,7 +41,7 @@ use crate::base::{ConnId, Event, Mono, Now, Probe, ServerId, SessionId, Zxid, ea
 use crate::base::{Limit, Offender, Outbox, Output, ProcessId};
 use crate::committed_log::LeaderProspect;
 use crate::proto::Id;
-use crate::service::auth::{self, Accounts};
+use crate::service::auth;
 use crate::service::session::SessionIds;
 use crate::service::watch::WatchTable;
 use crate::txn::Txn;
@@ -138,11 +137,8 @@ pub struct ClientConnections {
     expiries: BTreeSet<(Mono, ConnId)>,
     traffic: ServerTraffic,
     slow_request_ms: Option<u64>,
-    accounts: Accounts,
+    authenticator: Authenticator,
     audit: Audit,
-    throttle: Throttle,
-    /// SASL challenges sent so far.
-    nonces: u64,
     /// Bytes of all pending requests.
     queued_bytes: usize,
 }
@@ -200,10 +196,8 @@ impl ClientConnections {
             expiries: BTreeSet::new(),
             traffic: ServerTraffic::default(),
             slow_request_ms: config.slow_request_ms,
-            accounts: config.accounts.clone(),
+            authenticator: Authenticator::new(config.accounts.clone(), config.hash_key),
             audit: Audit::new(config.audit.clone()),
-            throttle: Throttle::new(config.hash_key),
-            nonces: 0,
             queued_bytes: 0,
         }
     }
@@ -357,7 +351,7 @@ impl ClientConnections {
         }
         let paced_write = (!self.paced.is_empty()).then_some(self.paced_write_at);
         let expiry = self.expiries.first().map(|(at, _)| *at);
-        let expiry = earlier(expiry, self.throttle.deadline());
+        let expiry = earlier(expiry, self.throttle().deadline());
         let alone = earlier(self.release_at, self.reads_from);
         earlier(paced_write, earlier(expiry, alone))
     }
@@ -393,7 +387,7 @@ impl ClientConnections {
         let queue = RequestQueue::new(unread_bytes(self.limits.client_backlog_bytes));
         let mut c = Conn::new(addr, now, queue);
         self.expiries.insert((self.deadline_of(&c).0, conn));
-        auth::promote(&mut c.identities, &self.accounts);
+        auth::promote(&mut c.identities, self.authenticator.accounts());
         self.conns.insert(conn, c);
         self.watches.add_conn(conn, addr.ip());
     }
@@ -403,10 +397,9 @@ impl ClientConnections {
         let Some(c) = self.conns.get_mut(&conn) else {
             return;
         };
-        if c.identities.add_verified(Id::new("x509", subject)).is_err() {
-            return self.disconnect(conn, Limit::Identities, outbox);
+        if let Err(limit) = self.authenticator.grant(c, Id::new("x509", subject)) {
+            self.disconnect(conn, limit, outbox);
         }
-        auth::promote(&mut c.identities, &self.accounts);
     }
 
     /// Handles a connection that the client has closed; its session stays alive. Writes that were
@@ -533,9 +526,7 @@ impl ClientConnections {
         };
         self.disconnected.remove(&(client_key(c.addr.ip()), conn));
         self.audit.adopt_writes(&mut c);
-        if c.held.is_some() {
-            self.throttle.cancel(c.addr.ip(), (c.received_at, conn));
-        }
+        self.authenticator.cancel(conn, &c);
         self.queued_bytes -= c.queue.bytes();
         self.watches.remove_conn(conn);
         self.blocked_readers.remove(&conn);

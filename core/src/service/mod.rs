@@ -17,12 +17,14 @@
 //! | [`expiry`] | every server | finds expired container and TTL nodes |
 //! | [`database`], [`snapshot_body`] | every server | the replicated state, and its snapshots |
 //! | [`digest_check`] | between servers | detects that a learner's state differs from the leader's |
+//! | [`authenticator`] | every server | auth packets and SASL exchanges |
 //! | [`throttle`] | every server | limits password guesses for each client address |
 //! | [`traffic`], [`namespaces`] | every server | counts and latencies |
 //! | [`audit`] | every server | the audit log |
 
 pub mod audit;
 pub mod auth;
+pub mod authenticator;
 pub mod clients;
 pub mod conn;
 pub mod credit;

@@ -13,6 +13,7 @@ pub mod gssapi;
 pub mod ip;
 pub mod sasl;
 
+use crate::base::Limit;
 use crate::base::limits::{ACL_ENTRIES_MAX, IDENTITIES_BYTES_MAX, IDENTITIES_MAX};
 use crate::base::work::Meter;
 use crate::proto::{Acl, AuthPacket, ErrorCode, Id, perms};
@@ -99,17 +100,17 @@ impl Identities {
         }
     }
 
-    /// Adds an identity that the client has authenticated as.
+    /// Adds an identity that the client has authenticated as, and `super` if it is a superuser's.
     ///
     /// # Errors
-    /// [`ErrorCode::AuthFailed`] when there are too many.
-    pub fn add_verified(&mut self, id: Id) -> Result<(), ErrorCode> {
+    /// If there would be too many identities. The caller must close the connection.
+    pub fn add_verified(&mut self, id: Id, accounts: &Accounts) -> Result<(), Limit> {
         self.add(id);
         if self.len() > IDENTITIES_MAX || self.bytes() > IDENTITIES_BYTES_MAX {
-            Err(ErrorCode::AuthFailed)
-        } else {
-            Ok(())
+            return Err(Limit::Identities);
         }
+        promote(self, accounts);
+        Ok(())
     }
 
     pub fn iter(&self) -> impl Iterator<Item = &Id> {
@@ -222,20 +223,17 @@ fn is_digest_id(id: &str) -> bool {
     )
 }
 
-/// Adds the identity that an auth packet authenticates.
+/// Returns the identity that an auth packet adds, if any.
 ///
 /// # Errors
-/// [`ErrorCode::AuthFailed`] for an unknown scheme, a null credential, or too many identities
-/// ([`IDENTITIES_MAX`], [`IDENTITIES_BYTES_MAX`]); the connection is closed after that reply. A
-/// wrong password is not an error: it yields a different identity.
-pub fn authenticate(identities: &mut Identities, packet: &AuthPacket) -> Result<(), ErrorCode> {
+/// [`ErrorCode::AuthFailed`] for an unknown scheme or a null credential. A wrong password is not an
+/// error: it yields a different identity.
+pub fn identify(identities: &Identities, packet: &AuthPacket) -> Result<Option<Id>, ErrorCode> {
     match (packet.scheme.as_deref(), &packet.auth) {
-        (Some("digest"), Some(credential)) => {
-            identities.add_verified(Id::new("digest", digest_id(credential)))
-        }
-        (Some("ip"), _) => Ok(()),
+        (Some("digest"), Some(credential)) => Ok(Some(Id::new("digest", digest_id(credential)))),
+        (Some("ip"), _) => Ok(None),
         // The certificate was checked when the client connected.
-        (Some("x509"), _) if identities.iter().any(|id| id.scheme == "x509") => Ok(()),
+        (Some("x509"), _) if identities.iter().any(|id| id.scheme == "x509") => Ok(None),
         _ => Err(ErrorCode::AuthFailed),
     }
 }
@@ -249,7 +247,7 @@ pub fn digest_id(credential: &[u8]) -> String {
 }
 
 /// Adds the identity `super` if the client has a superuser's digest, certificate or SASL id, or if
-/// ACLs are skipped. Call this after [`authenticate`].
+/// ACLs are skipped.
 pub fn promote(identities: &mut Identities, accounts: &Accounts) {
     let promoted = identities.iter().find_map(|id| match &*id.scheme {
         "digest" if accounts.super_digest.as_deref() == Some(&*id.id) => Some(Id::new("super", "")),
@@ -292,12 +290,13 @@ mod tests {
         super::check(&AclList::new(acl), perms, ids, &Meter::default())
     }
 
-    fn add_digest(ids: &mut Identities, credential: &str) -> Result<(), ErrorCode> {
+    fn add_digest(ids: &mut Identities, credential: &str) -> Result<(), Limit> {
         let packet = AuthPacket {
             scheme: Some("digest".into()),
             auth: Some(credential.to_owned().into()),
         };
-        authenticate(ids, &packet)
+        let id = identify(ids, &packet).unwrap().unwrap();
+        ids.add_verified(id, &Accounts::default())
     }
 
     fn digest(credential: &str) -> Identities {
@@ -369,7 +368,7 @@ mod tests {
             assert_eq!(add(format!("u{i}:p")), Ok(()));
         }
         assert_eq!(add("u1:p".into()), Ok(()), "a duplicate does not count");
-        assert_eq!(add("one:more".into()), Err(ErrorCode::AuthFailed));
+        assert_eq!(add("one:more".into()), Err(Limit::Identities));
     }
 
     #[test]
@@ -449,7 +448,7 @@ mod tests {
 
     #[test]
     fn unknown_schemes_and_null_credentials_fail() {
-        let mut ids = Identities::default();
+        let ids = Identities::default();
         let nothing = Some(Bytes::new());
         for (scheme, auth) in [
             (Some("world"), None),
@@ -461,9 +460,8 @@ mod tests {
                 scheme: scheme.map(str::to_owned),
                 auth,
             };
-            assert_eq!(authenticate(&mut ids, &packet), Err(ErrorCode::AuthFailed));
+            assert_eq!(identify(&ids, &packet), Err(ErrorCode::AuthFailed));
         }
-        assert!(ids.is_empty());
     }
 
     #[test]

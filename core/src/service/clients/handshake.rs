@@ -92,12 +92,13 @@ impl ClientConnections {
                 password: Password::given(request.password.as_deref()),
             }
         } else {
-            let is_random = !self.accounts.computed_passwords;
+            let accounts = self.authenticator.accounts();
+            let is_random = !accounts.computed_passwords;
             ForwardedRequest::OpenSession {
                 id,
                 session,
                 timeout_ms,
-                password: is_random.then(|| Password::new(self.accounts.secret, session)),
+                password: is_random.then(|| Password::new(accounts.secret, session)),
             }
         };
         self.forward(request, 0, out);
@@ -117,7 +118,7 @@ impl ClientConnections {
             out.database.sessions().password(c.session)
         } else {
             // Use another key, so that an expired session does not pass as a local one.
-            Password::new(!self.accounts.secret, c.session)
+            Password::new(!self.authenticator.accounts().secret, c.session)
         };
         // After a restart this server has only what is in its last snapshot. It does not serve
         // reads from an imported snapshot, because the zxid of an import comes from the clock and

@@ -16,8 +16,8 @@ impl ClientConnections {
             report_at: _, read_only_wait_ms: _, reads_from: _, stopping: _, next_reader: _,
             catch_up_steps: _, descendant_counts: _, next_request: _, credit: _, fair_queue: _,
             syncing: _, step: _, scheduled: _, urgent_work: _, congesting_until: _,
-            paced_write_at: _, touched: _, traffic: _, slow_request_ms: _, accounts: _, audit: _,
-            throttle: _, nonces: _,
+            paced_write_at: _, touched: _, traffic: _, slow_request_ms: _, audit: _,
+            authenticator: _,
         } = self;
         let mut inventory = Inventory::default();
         inventory.add("conns", Owner::Conn, conns.keys());

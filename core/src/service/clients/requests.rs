@@ -3,15 +3,13 @@
 
 use super::{ClientConnections, Serving};
 use crate::base::Output;
-use crate::base::limits::{CREDENTIAL_BYTES_MAX, DECODED_PATH_BYTES};
+use crate::base::limits::DECODED_PATH_BYTES;
 use crate::base::limits::{MULTI_OP_BYTES, REQUEST_OVERHEAD_BYTES, SMALL_RESPONSE_BYTES};
 use crate::base::{ConnId, Zxid};
-use crate::jute::Reader;
 use crate::proto::{
-    AuthPacket, DecodeError, ErrorCode, Id, OpCode, ReadRequest, Request, RequestHeader,
-    WriteRequest, xid,
+    AuthPacket, DecodeError, ErrorCode, OpCode, ReadRequest, Request, RequestHeader, WriteRequest,
+    xid,
 };
-use crate::service::auth::{self, sasl};
 use crate::service::conn::ConnectionStage;
 use crate::service::forwarding::{ForwardedRequest, ForwardedWrite};
 use crate::service::request_queue::{PendingRequest, Waiting, acl_check_work, surcharge_bytes};
@@ -28,21 +26,13 @@ impl ClientConnections {
             self.close(conn, out.outbox);
             return;
         };
-        let proves = [OpCode::Auth, OpCode::Sasl].map(OpCode::to_wire);
-        if !proves.contains(&header.op) && !self.accounts.admits(&c.identities) {
-            let code = ErrorCode::SessionClosedRequireSaslAuth;
-            return self.not_authenticated(conn, header.xid, code, out);
+        if let Err(denial) = self.authenticator.check_request(c, header.op, body) {
+            return self.deny(conn, header.xid, denial, out.outbox);
         }
         self.record_activity(conn, out.now.mono);
         let bytes = frame.len();
-        if header.op == OpCode::Sasl.to_wire() && self.accounts.gssapi.is_some() {
-            return self.gssapi(conn, header.xid, body, out);
-        }
-        if header.op == OpCode::Sasl.to_wire() && !self.accounts.passwords.is_empty() {
+        if header.op == OpCode::Sasl.to_wire() && self.authenticator.has_sasl() {
             return self.sasl(conn, header.xid, body, out);
-        }
-        if header.op == OpCode::Auth.to_wire() && body.len() > CREDENTIAL_BYTES_MAX {
-            return self.not_authenticated(conn, header.xid, ErrorCode::AuthFailed, out);
         }
         let request = match Request::decode(header.op, body) {
             Ok(request) => request,
@@ -240,55 +230,21 @@ impl ClientConnections {
         out: &mut StepContext<'_>,
     ) {
         let c = self.conns.get_mut(&conn).expect("a known connection");
-        let result = auth::authenticate(&mut c.identities, packet);
-        auth::promote(&mut c.identities, &self.accounts);
-        match result {
+        match self.authenticator.authenticate(c, packet) {
             Ok(()) => {
                 let done = reply::header(xid, Zxid::ZERO, ErrorCode::Ok);
                 self.send(conn, done, out.outbox);
             }
-            Err(code) => self.not_authenticated(conn, xid, code, out),
+            Err(denial) => self.deny(conn, xid, denial, out.outbox),
         }
-    }
-
-    /// Sends the error to the client and closes its connection.
-    fn not_authenticated(
-        &mut self,
-        conn: ConnId,
-        xid: i32,
-        code: ErrorCode,
-        out: &mut StepContext<'_>,
-    ) {
-        self.send(conn, reply::header(xid, Zxid::ZERO, code), out.outbox);
-        self.reject(conn, "the client is not authenticated", out.outbox);
     }
 
     /// Handles one step of the SASL exchange. As for an auth packet, the reply is sent immediately.
     fn sasl(&mut self, conn: ConnId, xid: i32, body: &[u8], out: &mut StepContext<'_>) {
         let c = self.conns.get_mut(&conn).expect("a known connection");
-        let token = Reader::new(body).slice().ok().flatten().unwrap_or_default();
-        let passwords = &self.accounts.passwords;
-        let response = match c.sasl_nonce.take() {
-            Some(nonce) => sasl::verify(passwords, &nonce, token)
-                .filter(|(user, _)| {
-                    let id = Id::new("sasl", &**user);
-                    c.identities.add_verified(id).is_ok()
-                })
-                .map(|(_, response)| response),
-            None => {
-                self.nonces += 1;
-                let nonce = sasl::nonce(self.accounts.secret, self.nonces);
-                let challenge = sasl::challenge(&nonce);
-                c.sasl_nonce = Some(nonce);
-                Some(challenge)
-            }
-        };
-        match response {
-            Some(token) => {
-                auth::promote(&mut c.identities, &self.accounts);
-                self.send(conn, reply::sasl(xid, Some(&token)), out.outbox);
-            }
-            None => self.not_authenticated(conn, xid, self.accounts.sasl_failure(), out),
+        match self.authenticator.step_sasl(c, body, out.now.wall_ms) {
+            Ok(token) => self.send(conn, reply::sasl(xid, token.as_deref()), out.outbox),
+            Err(denial) => self.deny(conn, xid, denial, out.outbox),
         }
     }
 
