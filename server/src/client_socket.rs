@@ -1,7 +1,7 @@
 //! The event loop's state for a client connection: its socket and its queued requests.
 
 use crate::shared::ReadEnd;
-use crate::wire::take_client_frame;
+use crate::wire::{is_authentication, remove_pings, take_client_frame};
 use crate::write_buffer::WriteBuffer;
 use bytes::Bytes;
 use gamekeeper_core::base::Mono;
@@ -41,6 +41,19 @@ pub(crate) struct ClientSocket<W> {
     read: usize,
     /// Queued requests, in order. The queue is bounded by the reader's read-ahead limit.
     waiting: VecDeque<Batch>,
+    /// The number of batches at the front of `waiting` whose pings have been removed.
+    scanned: usize,
+    /// The last scanned batch has a request that pings must not overtake.
+    has_barrier: bool,
+    /// The removed pings that the state machine has not received yet.
+    pings: usize,
+    /// The number of frames handled, counted from the connect request or the last authentication
+    /// attempt. A second frame shows that the state machine has accepted the first.
+    frames: u64,
+    /// The last write has left bytes that the kernel did not accept.
+    pub(crate) is_refused: bool,
+    /// The value of [`ClientSocket::is_full`] that the state machine knows.
+    pub(crate) was_full: bool,
     /// The client is in the driver's queue of ready clients.
     pub(crate) is_scheduled: bool,
     /// Why reading has ended. Handled after the queued requests.
@@ -63,6 +76,12 @@ impl<W: AsyncWrite + Unpin> ClientSocket<W> {
             backlog_bytes_max,
             read: 0,
             waiting: VecDeque::new(),
+            scanned: 0,
+            has_barrier: false,
+            pings: 0,
+            frames: 0,
+            is_refused: false,
+            was_full: false,
             is_scheduled: false,
             end: None,
         }
@@ -82,11 +101,38 @@ impl<W: AsyncWrite + Unpin> ClientSocket<W> {
         self.end.is_some() && self.waiting.is_empty() && !self.needs_capacity
     }
 
-    /// Whether the next request may be handled. Unsent responses apply backpressure.
+    /// Whether there may be a request or a ping to handle. Unsent responses apply backpressure.
     pub(crate) fn is_ready(&self) -> bool {
-        !self.waiting.is_empty()
-            && !self.paused
-            && (self.buffer.backlog() == 0 || self.has_capacity())
+        let has_input = if self.paused {
+            self.frames > 1 && !self.has_barrier && self.scanned < self.waiting.len()
+        } else {
+            !self.waiting.is_empty()
+        };
+        (has_input || self.pings > 0) && (self.buffer.backlog() == 0 || self.has_capacity())
+    }
+
+    /// Whether notifications must stay in the state machine's event log, which all clients share.
+    pub(crate) fn is_full(&self) -> bool {
+        self.buffer.backlog() > immediate_response_bytes(self.backlog_bytes_max)
+            && (self.is_refused || !self.has_capacity())
+    }
+
+    /// Takes a ping out of the requests that wait while the connection is paused. Returns false if
+    /// there is none.
+    pub(crate) fn take_ping(&mut self) -> bool {
+        while self.paused && self.pings == 0 && self.is_ready() {
+            let batch = &mut self.waiting[self.scanned];
+            self.pings = remove_pings(&mut batch.frames, &mut self.has_barrier);
+            if batch.frames.is_empty() {
+                self.buffer.handled(batch.bytes);
+                self.waiting.remove(self.scanned);
+            } else {
+                self.scanned += 1;
+            }
+        }
+        let has_ping = self.pings > 0 && self.is_ready();
+        self.pings -= usize::from(has_ping);
+        has_ping
     }
 
     /// Whether there is buffer capacity for a large response.
@@ -111,7 +157,7 @@ impl<W: AsyncWrite + Unpin> ClientSocket<W> {
     /// notified. That is the case each time the client has read [`READ_BYTES_MIN`] bytes while its
     /// requests are blocked, because reading is then the only sign that the client is alive.
     pub(crate) fn record_progress(&mut self, bytes: usize) -> bool {
-        if self.waiting.is_empty() || self.is_ready() {
+        if self.waiting.is_empty() && self.pings == 0 || self.is_ready() {
             return false;
         }
         self.read += bytes;
@@ -124,14 +170,21 @@ impl<W: AsyncWrite + Unpin> ClientSocket<W> {
 
     /// Returns the next request and its arrival time, if the connection is ready.
     pub(crate) fn next_frame(&mut self) -> Option<(Bytes, Mono)> {
-        if !self.is_ready() {
+        if self.paused || !self.is_ready() {
             return None;
         }
         let batch = self.waiting.front_mut()?;
         let frame = take_client_frame(&mut batch.frames)?;
+        self.frames = if is_authentication(&frame) {
+            1
+        } else {
+            self.frames + 1
+        };
         let received = batch.received;
         if batch.frames.is_empty() {
             self.buffer.handled(batch.bytes);
+            self.scanned = self.scanned.saturating_sub(1);
+            self.has_barrier &= self.scanned > 0;
             self.waiting.pop_front();
         }
         Some((frame, received))

@@ -18,7 +18,7 @@
 //! * A closed connection is removed immediately. Its late frames are not passed to the state
 //!   machine (ZOOKEEPER-4907), and output to it is dropped. The state machine is notified exactly
 //!   once that a connection has ended, unless it closed the connection itself.
-//! * The state machine receives no frame from a paused client.
+//! * The state machine receives no frame from a paused client, only its pings.
 
 mod outputs;
 
@@ -37,7 +37,7 @@ use gamekeeper_core::base::{ConnId, Event, LinkId, Mono, Now, earlier};
 use gamekeeper_core::members::Member;
 use gamekeeper_core::server::{Input, Machine, Outbox, Output};
 use gamekeeper_runtime::{Disk, Runtime, Timer};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::mem;
 use std::ops::RangeInclusive;
@@ -57,6 +57,9 @@ const DISK_MS_PER_ROUND: u64 = 5;
 /// slice is, so that they share one round.
 const TIME_SLICE_BYTES: usize = 64 << 10;
 const TIME_SLICE_NS: RangeInclusive<u64> = 100_000..=1_000_000;
+
+/// What a ping of a paused client counts toward these budgets, in bytes.
+const PING_BYTES: usize = 8;
 
 /// While link events are backlogged, clients are served only once per this many link events. The
 /// count is not reset when a round ends or the driver yields. With a smaller number, a busy client
@@ -157,6 +160,8 @@ pub(crate) struct Driver<R: Runtime, M, H> {
     /// Clients whose pause state has changed. They are queued behind the newly arrived requests of
     /// other clients.
     resumed: Vec<ConnId>,
+    /// Clients for which [`ClientSocket::is_full`] may have changed.
+    fill_changes: BTreeSet<ConnId>,
     /// Inputs for the state machine in the next round, mostly about closed connections.
     reports: Vec<Input>,
     inbox: Vec<IoEvent<R::Write>>,
@@ -201,6 +206,7 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
             link_priority: None,
             awaiting_capacity: FairQueue::default(),
             resumed: Vec::new(),
+            fill_changes: BTreeSet::new(),
             reports: Vec::new(),
             inbox: Vec::new(),
             outbox: Outbox::new(),
@@ -273,7 +279,8 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
             // sleep only after a round without any event.
             let was_idle = before == (self.steps, self.io_events);
             let has_ready = serves_clients && !self.ready_clients.is_empty();
-            if was_idle && !has_ready && self.resumed.is_empty() && self.reports.is_empty() {
+            let has_reports = !self.reports.is_empty() || !self.fill_changes.is_empty();
+            if was_idle && !has_ready && self.resumed.is_empty() && !has_reports {
                 return;
             }
         }
@@ -297,8 +304,20 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
     }
 
     fn report(&mut self, now: Now) {
+        self.report_fill_changes(now);
         for input in mem::take(&mut self.reports) {
             self.step(now, input);
+        }
+    }
+
+    fn report_fill_changes(&mut self, now: Now) {
+        for conn in mem::take(&mut self.fill_changes) {
+            if let Some(client) = self.clients.get_mut(&conn)
+                && let is_full = client.is_full()
+                && mem::replace(&mut client.was_full, is_full) != is_full
+            {
+                self.step(now, Input::ClientSocketFull { conn, is_full });
+            }
         }
     }
 
@@ -357,14 +376,18 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
             let Some(client) = self.clients.get_mut(&conn) else {
                 return bytes;
             };
-            let Some((frame, received)) = client.next_frame() else {
+            let input = if client.take_ping() {
+                bytes += PING_BYTES;
+                Input::ClientPing { conn }
+            } else if let Some((frame, received)) = client.next_frame() {
+                bytes += frame.len();
+                Input::ClientFrame {
+                    conn,
+                    frame,
+                    received,
+                }
+            } else {
                 break;
-            };
-            bytes += frame.len();
-            let input = Input::ClientFrame {
-                conn,
-                frame,
-                received,
             };
             self.step(*now, input);
             *now = self.shared.runtime.now();
@@ -658,5 +681,6 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
         let mut outbox = mem::take(&mut self.outbox);
         self.machine.step(now, input, &mut outbox);
         self.execute_all(now, outbox);
+        self.report_fill_changes(now);
     }
 }

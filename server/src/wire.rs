@@ -9,7 +9,7 @@
 
 use bytes::{Buf, BufMut, Bytes};
 use crc32fast::Hasher;
-use gamekeeper_core::proto::frame_bytes;
+use gamekeeper_core::proto::{DecodeError, OpCode, Request, RequestHeader, frame_bytes};
 use thiserror::Error;
 
 /// Why a stream cannot be read further.
@@ -89,6 +89,38 @@ pub fn take_client_frame(batch: &mut Bytes) -> Option<Bytes> {
     }
     let length = batch.get_i32();
     Some(batch.split_to(length as usize))
+}
+
+fn has_op(frame: &[u8], op: OpCode) -> bool {
+    frame.get(4..8) == Some(&op.to_wire().to_be_bytes()[..])
+}
+
+pub(crate) fn is_authentication(frame: &[u8]) -> bool {
+    has_op(frame, OpCode::Auth) || has_op(frame, OpCode::Sasl)
+}
+
+/// True for a request that may end its connection, so that no later ping may be answered first.
+fn is_ping_barrier(frame: &Bytes) -> bool {
+    let decoded = RequestHeader::split(frame).map(|(header, _)| Request::decode(header.op, &[]));
+    matches!(decoded, Err(_) | Ok(Err(DecodeError::Unimplemented(_))))
+        || has_op(frame, OpCode::CloseSession)
+        || is_authentication(frame)
+}
+
+/// Removes the pings that precede the first barrier in a batch, and returns their number. The other
+/// frames are copied, so that they do not keep a read buffer full of pings in memory.
+pub(crate) fn remove_pings(batch: &mut Bytes, has_barrier: &mut bool) -> usize {
+    let (mut rest, mut pings) = (Vec::with_capacity(batch.len()), 0);
+    while let Some(frame) = take_client_frame(batch) {
+        *has_barrier |= is_ping_barrier(&frame);
+        if !*has_barrier && has_op(&frame, OpCode::Ping) {
+            pings += 1;
+        } else {
+            put_client_frame(&mut rest, &frame);
+        }
+    }
+    *batch = rest.into();
+    pings
 }
 
 /// Appends a client frame.

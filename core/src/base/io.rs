@@ -47,6 +47,15 @@ pub enum Input {
         /// When the frame arrived. It may have been queued since then.
         received: Mono,
     },
+    /// A ping from a paused connection. It may have overtaken frames that are still waiting.
+    ClientPing {
+        conn: ConnId,
+    },
+    /// A client's socket has become full, or accepts output again.
+    ClientSocketFull {
+        conn: ConnId,
+        is_full: bool,
+    },
     /// A client has read part of its responses while its requests were paused.
     ClientReads {
         conn: ConnId,

@@ -85,6 +85,9 @@ pub struct WatchLimits {
     pub conn_bytes: usize,
     /// The limit for all connections together.
     pub bytes: usize,
+    /// Maximum total size of the unsent events, including their ACLs. Beyond it the connections
+    /// that are furthest behind are closed.
+    pub log_bytes: u64,
     /// The size of the unsent events above which the event log is congested.
     pub congested_bytes: u64,
     /// Maximum size of the events that a session's writes may add to a congested log per second.
@@ -97,7 +100,8 @@ impl Default for WatchLimits {
         WatchLimits {
             conn_bytes: 64 << 20,
             bytes: 1 << 30,
-            congested_bytes: EVENT_LOG_BYTES_MAX / 2,
+            log_bytes: 512 << 20,
+            congested_bytes: 32 << 20,
             unpaced_bytes: 256 << 10,
         }
     }
@@ -192,10 +196,6 @@ pub const SMALL_RESPONSE_BYTES: usize = 256;
 /// of their names in bytes. Sorting more would take too long, and ZooKeeper promises no order.
 pub const SORTED_CHILDREN_MAX: usize = 100_000;
 pub const SORTED_NAME_BYTES_MAX: usize = 8 << 20;
-
-/// Maximum total size of the watch events that are waiting to be sent, including their ACLs, in
-/// bytes. Beyond it the connections that are furthest behind are closed.
-pub const EVENT_LOG_BYTES_MAX: u64 = 64 << 20;
 
 /// The interval between the writes of a paced connection, in ms. The responses to these writes keep
 /// the client's session alive.

@@ -89,6 +89,9 @@ probes! {
     // The service.
     ReadOnlyMode => "read-only mode",
     WriterPaced => "paced a session whose writes fire watches",
+    ReadAheadOfEvents => "evaluated a read of a connection that is behind on notifications",
+    SocketHoldsEvents => "held notifications back because a socket is full",
+    SyncProvedByWrite => "a committed write confirmed an earlier sync",
     LeaderSaturated => "a saturated leader let a close or an expiry overtake requests",
     UndecodableForwarded => "closed a link after a forwarded message that cannot be decoded",
     InvalidForwarded => "rejected an invalid forwarded request",

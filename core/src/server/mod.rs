@@ -247,6 +247,8 @@ impl Machine for Server {
                 frame,
                 received,
             } => service.client_frame(now, conn, frame, received, out),
+            Input::ClientPing { conn } => service.client_ping(now, conn, out),
+            Input::ClientSocketFull { conn, is_full } => service.client_socket_full(conn, is_full),
             Input::ClientReads { conn } => service.client_reads(now, conn),
             Input::ClientScheduled { conn, has_capacity } => {
                 service.client_scheduled(now, conn, has_capacity, out);

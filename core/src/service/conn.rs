@@ -7,7 +7,7 @@ use super::forwarding::RequestId;
 use super::lease::SessionLease;
 use super::request_queue::RequestQueue;
 use super::traffic::ConnTraffic;
-use crate::base::{Mono, Now, SessionId};
+use crate::base::{Mono, Now, SessionId, Zxid};
 use crate::service::auth::{Identities, gssapi};
 use bytes::Bytes;
 use std::net::SocketAddr;
@@ -51,6 +51,8 @@ pub struct Conn {
     pub held: Option<Bytes>,
     /// When the last frame arrived.
     pub received_at: Mono,
+    /// The zxid of the last reply; initially the zxid in the connect request.
+    pub seen_zxid: Zxid,
     pub opened_at: Mono,
     /// The session lease. It starts out expired, and is set when the handshake begins.
     pub lease: SessionLease,
@@ -82,6 +84,7 @@ impl Conn {
             gssapi: None,
             held: None,
             received_at: now.mono,
+            seen_zxid: Zxid::ZERO,
             opened_at: now.mono,
             lease: SessionLease::new(now.mono, 0),
             queue,

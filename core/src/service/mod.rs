@@ -37,6 +37,7 @@ pub mod namespaces;
 pub mod outstanding_changes;
 pub mod prep;
 pub mod proposer;
+pub mod read_weight;
 pub mod reads;
 pub mod reconfig;
 pub mod reply;
@@ -309,6 +310,14 @@ impl Service {
         self.settle(now, out);
     }
 
+    pub fn client_ping(&mut self, now: Now, conn: ConnId, out: &mut Outbox) {
+        self.clients.ping_while_paused(conn, now.mono, out);
+    }
+
+    pub fn client_socket_full(&mut self, conn: ConnId, is_full: bool) {
+        self.clients.set_socket_full(conn, is_full);
+    }
+
     /// Records that a client is reading its responses, which keeps its session alive.
     pub fn client_reads(&mut self, now: Now, conn: ConnId) {
         self.clients.record_activity(conn, now.mono);
@@ -512,6 +521,8 @@ impl Service {
         let applied = decoded
             .map_err(DatabaseError::from)
             .and_then(|(header, txn)| {
+                let (clients, _, mut context) = self.parts(now, out);
+                clients.before_apply(&header, &txn, &mut context);
                 self.clients.count_writes(&txn);
                 self.digest_check.advance(header.time_ms, &self.database);
                 self.database.apply_txn(zxid, header, txn)

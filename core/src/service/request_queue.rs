@@ -1,11 +1,12 @@
 //! The pending requests of one connection, and the rules that order them.
 //!
 //! Replies are sent in request order, and a read is evaluated once all earlier requests have
-//! completed. A write is forwarded ahead of pending reads only if those reads are certain to
-//! complete before it is applied: they must wait for nothing but earlier writes, their
+//! results. A write is forwarded ahead of pending reads only if those reads are certain to
+//! complete before it is applied: they must wait for nothing but earlier writes and syncs, their
 //! responses must fit into the connection's buffer, and their work must fit into one step.
 
 use super::forwarding::{ForwardedRequest, ForwardedWrite, RequestId};
+use super::read_weight::Growth;
 use crate::base::limits::{Limits, outstanding_work};
 use crate::base::{Mono, SessionId, Zxid, work};
 use crate::proto::{
@@ -16,7 +17,6 @@ use crate::service::tree::path;
 use crate::service::watch::SetWatchesProgress;
 use bytes::Bytes;
 use std::collections::VecDeque;
-use std::ops::Range;
 use std::sync::Arc;
 
 /// A request that has not received its reply yet.
@@ -31,8 +31,13 @@ pub struct PendingRequest {
     pub bytes: usize,
     /// The size that is charged in credit and in fair queueing; see [`surcharge_bytes`].
     pub cost_bytes: usize,
-    /// The expected length of the response to a read, in bytes; 0 for other requests.
+    /// The bytes to reserve for the response if a write overtakes this read; 0 if the response is
+    /// small, or if this is a long read that must not be overtaken.
     pub response_bytes: usize,
+    /// What this write adds to [`Growth::list`].
+    pub list_growth: usize,
+    /// The read cannot be evaluated ahead of the connection's notifications.
+    pub must_catch_up: bool,
     /// The [`acl_check_work`] of the connection when the request arrived.
     pub check_work: usize,
     pub waiting: Waiting,
@@ -52,9 +57,8 @@ pub enum Waiting {
     Write(Arc<ForwardedWrite>),
     /// The reply to a write whose transaction is applied.
     Written(Bytes),
-    /// The response to a request that was evaluated early, because a later write of the connection
-    /// is already in flight. Like the reply to a write, it follows the notifications up to its
-    /// zxid.
+    /// The response to a request that was evaluated while the connection was behind. Like the reply
+    /// to a write, it follows the notifications up to its zxid.
     Evaluated(Bytes),
     /// A `reconfig` whose joint configuration is applied. It completes with the final
     /// configuration.
@@ -74,6 +78,22 @@ pub enum Waiting {
 }
 
 impl Waiting {
+    /// The weight that the nodes which this request creates add to lists of children.
+    pub fn list_growth(&self) -> usize {
+        let Waiting::Write(write) = self else {
+            return 0;
+        };
+        let weight = |path: &str| 2 * work::LOOKUP + path.len();
+        match &write.request {
+            WriteRequest::Create(create) => weight(&create.path),
+            WriteRequest::Multi(ops) => {
+                let creates = ops.iter().filter(|op| matches!(op, MultiOp::Create(_)));
+                creates.map(|op| weight(op.path())).sum()
+            }
+            _ => 0,
+        }
+    }
+
     /// The path of a new request, or of its first operation, for the slow-request log.
     pub fn path(&self) -> Option<&Arc<str>> {
         use ReadRequest as Read;
@@ -221,7 +241,7 @@ impl PendingRequest {
             Waiting::Reconfigured => true,
             _ => false,
         };
-        changes_members || matches!(self.waiting, Waiting::Sync { .. }) || self.is_long_read()
+        changes_members || self.is_long_read() && self.response_bytes == 0
     }
 
     /// True for a read whose cost depends on more than one node, or on the size of an ACL.
@@ -276,12 +296,18 @@ pub struct RequestQueue {
     passed: usize,
     /// The number of requests that must complete before the next write is forwarded.
     barrier: usize,
+    /// The number of requests up to and including the last passed sync, and the last passed write.
+    syncs_end: usize,
+    writes_end: usize,
+    /// The number of requests at the front whose responses are known to be encoded.
+    encoded: usize,
+    /// The size of the [`Waiting::Evaluated`] responses.
+    evaluated_bytes: usize,
     /// The position of the last confirmed sync, where the search for the next one starts.
     last_confirmed: usize,
     /// The sum of [`PendingRequest::bytes`].
     bytes: usize,
-    /// The largest write since the queue was last empty, in bytes.
-    write_bytes_max: usize,
+    growth: Growth,
     /// The sum of [`PendingRequest::response_bytes`] of the passed requests.
     reserved_bytes: usize,
     /// The sum of [`PendingRequest::local_work`] of the passed requests, and its limit.
@@ -334,14 +360,15 @@ impl RequestQueue {
         self.requests.iter_mut()
     }
 
-    /// Appends a request. The expected size of a read's response is raised to the size of the
-    /// largest earlier write in the queue, because the read may return that write's data.
-    pub fn push(&mut self, mut request: PendingRequest) {
-        if let Waiting::Write(_) = request.waiting {
-            self.write_bytes_max = self.write_bytes_max.max(request.bytes);
-        } else if request.response_bytes > 0 {
-            request.response_bytes = request.response_bytes.max(self.write_bytes_max);
+    pub fn growth(&self) -> Growth {
+        self.growth
+    }
+
+    pub fn push(&mut self, request: PendingRequest) {
+        if request.is_write() {
+            self.growth.node = self.growth.node.max(request.bytes);
         }
+        self.growth.list += request.list_growth;
         self.bytes += request.bytes;
         self.requests.push_back(request);
     }
@@ -357,10 +384,21 @@ impl RequestQueue {
             // reserved no work.
             self.reserved_work = self.reserved_work.saturating_sub(completed.local_work());
         }
-        self.barrier = self.barrier.saturating_sub(1);
-        self.last_confirmed = self.last_confirmed.saturating_sub(1);
+        if let Waiting::Evaluated(frame) = &completed.waiting {
+            self.evaluated_bytes -= frame.len();
+        }
+        for position in [
+            &mut self.barrier,
+            &mut self.syncs_end,
+            &mut self.writes_end,
+            &mut self.encoded,
+            &mut self.last_confirmed,
+        ] {
+            *position = position.saturating_sub(1);
+        }
+        self.growth.list -= completed.list_growth;
         if self.requests.is_empty() {
-            self.write_bytes_max = 0;
+            self.growth = Growth::default();
         }
         Some(completed)
     }
@@ -416,7 +454,17 @@ impl RequestQueue {
     /// forward, or `None` if there is no such request or it is blocked.
     pub fn skip_to_next(&mut self) -> Option<usize> {
         while let Some(next) = self.requests.get(self.passed) {
-            match next.waiting {
+            match &next.waiting {
+                // These writes take several transactions, so they cannot confirm a sync.
+                Waiting::Write(write)
+                    if self.syncs_end > 0
+                        && matches!(
+                            write.request,
+                            WriteRequest::CloseSession | WriteRequest::Reconfig(_)
+                        ) =>
+                {
+                    return None;
+                }
                 Waiting::Write(_) if self.is_write_blocked() => return None,
                 Waiting::Write(_) | Waiting::Sync { upto: None, .. } => {
                     return Some(next.cost_bytes);
@@ -451,6 +499,11 @@ impl RequestQueue {
         if let Some(writes) = &mut self.write_allowance {
             *writes = writes.saturating_sub(usize::from(next.is_write()));
         }
+        match next.waiting {
+            Waiting::Write(_) => self.writes_end = self.passed,
+            Waiting::Sync { .. } => self.syncs_end = self.passed,
+            _ => {}
+        }
         if next.delays_writes() {
             self.barrier = self.passed;
         }
@@ -472,18 +525,42 @@ impl RequestQueue {
         passed.any(PendingRequest::is_write)
     }
 
-    /// The positions of the *overtaken* requests: those that precede the next write in flight, and
-    /// must be evaluated before that write is applied.
-    pub fn overtaken(&self) -> Range<usize> {
-        let passed = || self.requests.iter().take(self.passed);
-        let first = passed()
-            .take_while(|request| request.has_response())
-            .count();
-        let len = passed()
-            .skip(first)
-            .take_while(|request| request.is_write() || !request.delays_writes())
-            .position(PendingRequest::is_write);
-        first..first + len.unwrap_or(0)
+    /// The position of the first request whose response is not encoded yet.
+    pub fn next_to_evaluate(&mut self) -> usize {
+        while self
+            .get(self.encoded)
+            .is_some_and(PendingRequest::has_response)
+        {
+            self.encoded += 1;
+        }
+        self.encoded
+    }
+
+    /// True if the next request to evaluate is ready and *overtaken*: it precedes a write in flight,
+    /// and must be evaluated before that write is applied.
+    pub fn is_overtaken(&mut self, applied: Zxid) -> bool {
+        let at = self.next_to_evaluate();
+        at + 1 < self.writes_end && self.requests[at].is_ready(applied)
+    }
+
+    /// Confirms the overtaken syncs if `cxid` identifies the next write in flight, which must be the
+    /// next transaction to apply. That write was submitted after the syncs and a quorum has
+    /// committed it, so it follows everything that was committed before them. Returns false if
+    /// there is no such sync.
+    pub fn confirm_syncs_before(&mut self, cxid: i32) -> bool {
+        let (start, mut is_confirmed) = (self.next_to_evaluate(), false);
+        let write = (start..self.writes_end).find(|at| self.requests[*at].is_write());
+        let end = write.filter(|at| self.requests[*at].xid == cxid);
+        for request in self.requests.range_mut(start..end.unwrap_or(start)) {
+            if let Waiting::Sync { upto, .. } = &mut request.waiting {
+                (*upto, is_confirmed) = (Some(Zxid::ZERO), true);
+            }
+        }
+        is_confirmed
+    }
+
+    pub fn evaluated_bytes(&self) -> usize {
+        self.evaluated_bytes
     }
 
     pub fn get(&self, at: usize) -> Option<&PendingRequest> {
@@ -504,15 +581,20 @@ impl RequestQueue {
         }
     }
 
-    /// Stores the response to the request at this position; see [`Waiting::Evaluated`].
-    pub fn set_evaluated(&mut self, at: usize, frame: Bytes) {
-        self.requests[at].waiting = Waiting::Evaluated(frame);
+    /// Stores the response to the request at this position; see [`Waiting::Evaluated`]. `None` means
+    /// that the request cannot be evaluated until the connection has caught up.
+    pub fn set_evaluated(&mut self, at: usize, frame: Option<Bytes>) {
+        self.requests[at].must_catch_up = frame.is_none();
+        if let Some(frame) = frame {
+            self.evaluated_bytes += frame.len();
+            self.requests[at].waiting = Waiting::Evaluated(frame);
+        }
     }
 
     /// Marks all requests as not forwarded, so that the writes and syncs that have no result yet
     /// are resent to a new leader.
     pub fn rewind(&mut self) {
-        self.reserved_work = 0;
+        (self.reserved_work, self.syncs_end, self.writes_end) = (0, 0, 0);
         (self.passed, self.barrier, self.reserved_bytes) = (0, 0, 0);
     }
 
@@ -537,6 +619,8 @@ impl RequestQueue {
         self.passed = passed.filter(|request| request.is_write()).count();
         (self.barrier, self.reserved_bytes, self.needs_capacity) = (0, 0, false);
         (self.reserved_work, self.awaits_notifications) = (0, false);
+        (self.syncs_end, self.writes_end) = (0, self.passed);
+        (self.encoded, self.evaluated_bytes) = (0, 0);
         self.requests.retain(PendingRequest::is_write);
         self.bytes = self.requests.iter().map(|request| request.bytes).sum();
     }
@@ -563,6 +647,8 @@ mod tests {
             received_at: Mono(0),
             bytes: 10,
             cost_bytes: 10,
+            list_growth: 0,
+            must_catch_up: false,
             check_work: 0,
             response_bytes,
             waiting,
@@ -623,6 +709,15 @@ mod tests {
         assert_eq!(forward_all(&mut queue), 3);
         assert!(queue.reject_from(id(2)));
         queue.rewind();
+        assert_eq!(forward_all(&mut queue), 1);
+    }
+
+    #[test]
+    fn close_session_does_not_overtake_a_sync() {
+        let (id, path, upto) = (id(1), "/".into(), None);
+        let mut queue = queue_of([pending(0, Waiting::Sync { id, path, upto }), write(2)]);
+        assert_eq!(forward_all(&mut queue), 1);
+        queue.pop();
         assert_eq!(forward_all(&mut queue), 1);
     }
 }

@@ -283,7 +283,7 @@ fn a_notification_precedes_the_data_that_fired_it() {
 }
 
 #[test]
-fn a_write_after_a_sync_waits_for_the_sync_response() {
+fn a_close_after_a_sync_waits_for_the_sync_response() {
     let database = Database::default();
     let config = config(ONE, Members::default()).service;
     let mut clients =
@@ -333,10 +333,7 @@ fn a_write_after_a_sync_waits_for_the_sync_response() {
     let attached = Database::default().apply_txn(zxid, header, attached);
     clients.applied(zxid, &attached.expect("the transaction applies"), &mut out);
     out.requests.clear();
-    for (xid, request) in [
-        (1, Request::Sync { path: "/".into() }),
-        (2, set("/s", "later")),
-    ] {
+    for (xid, request) in [(1, Request::Sync { path: "/".into() }), (2, CLOSE)] {
         clients.frame(conn, request.frame(xid), Mono::default(), &mut out);
     }
     let [ForwardedRequest::Sync { id, .. }] = out.requests[..] else {

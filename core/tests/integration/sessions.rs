@@ -9,8 +9,8 @@ use gamekeeper_core::committed_log::{Command, LeaderProspect, Update};
 use gamekeeper_core::jute::Record;
 use gamekeeper_core::members::Members;
 use gamekeeper_core::proto::{
-    AddWatchMode, ConnectRequest, ConnectResponse, CreateOp, ErrorCode, MultiOp, Password,
-    ReadRequest, ReplyHeader, Request, WriteRequest,
+    AddWatchMode, ConnectRequest, ConnectResponse, CreateOp, ErrorCode, MultiOp, Password, ReadOp,
+    ReadRequest, ReplyHeader, Request, WatcherType, WriteRequest,
 };
 use gamekeeper_core::server::ServerConfig;
 use gamekeeper_core::service::Service;
@@ -561,6 +561,50 @@ fn confirmed_syncs_renew_the_lease_of_a_paused_connection() {
 }
 
 #[test]
+fn pings_renew_the_lease_of_a_paused_connection() {
+    let mut leader = SlowLeader::new();
+    let conn = leader.open_session(2_000);
+    (1..=1_000).for_each(|xid| leader.send(conn, set("/", "x").frame(xid)));
+    let committed = leader.service.database().last_zxid();
+    for _ in 0..50 {
+        leader
+            .service
+            .client_ping(leader.now, conn, &mut leader.out);
+        leader.wait(100);
+        let at = leader.now.mono;
+        leader.update(Update::HeartbeatAcked { at, committed });
+    }
+    assert!(leader.service.clients().conns().any(|conn| conn.paused));
+}
+
+#[test]
+fn writes_overtake_small_reads_and_syncs_which_do_not_see_them() {
+    let multi_read = ReadRequest::MultiRead(vec![ReadOp::GetData { path: "/".into() }]);
+    let sync = Request::Sync { path: "/".into() };
+    for read in [Request::get_children("/", true), multi_read.into(), sync] {
+        let mut leader = SlowLeader::with(Limits::default());
+        let conn = leader.open_session(2_000);
+        let first = leader.service.database().last_zxid().to_wire();
+        leader.out.clear();
+        for xid in 1..=20 {
+            leader.send(conn, read.frame(2 * xid));
+            leader.send(conn, set("/", "x").frame(2 * xid + 1));
+        }
+        // The commits alone must confirm the syncs.
+        leader
+            .service
+            .commands
+            .retain(|command| !matches!(command, Command::Confirm));
+        leader.commit(1);
+        let zxids = leader.out.iter().filter_map(|output| match output {
+            Output::ClientSend { frame, .. } => Some(ReplyHeader::split(frame).unwrap().0.zxid),
+            _ => None,
+        });
+        assert!(zxids.eq((1..=40).map(|n| first + n / 2)), "{read:?}");
+    }
+}
+
+#[test]
 fn a_saturated_leader_closes_expired_sessions() {
     let mut leader = SlowLeader::new();
     for _ in 0..20 {
@@ -647,7 +691,7 @@ fn a_paused_connection_keeps_its_lease_only_while_its_responses_wait_for_notific
 /// A watcher sends a read and `closeSession`, while a writer adds `events` per step to a backlog of
 /// notifications. Returns the xids of the responses that the watcher has received, once its session
 /// has ended.
-fn close_during_a_continuous_flood(timeout_ms: i32, events: usize) -> Vec<i32> {
+fn close_during_a_continuous_flood(read: &Request, timeout_ms: i32, events: usize) -> Vec<i32> {
     let mut leader = SlowLeader::with(Limits {
         step_work: 64 << 10,
         ..Limits::default()
@@ -668,7 +712,7 @@ fn close_during_a_continuous_flood(timeout_ms: i32, events: usize) -> Vec<i32> {
         leader.update(Update::HeartbeatAcked { at, committed });
         if step == 0 {
             leader.out.clear();
-            leader.send(closing, get("/", true).frame(2));
+            leader.send(closing, read.frame(2));
             leader.send(closing, CLOSE.frame(3));
         }
     }
@@ -684,7 +728,18 @@ fn close_during_a_continuous_flood(timeout_ms: i32, events: usize) -> Vec<i32> {
 
 #[test]
 fn a_read_is_served_although_other_watchers_stay_behind() {
-    assert_eq!(close_during_a_continuous_flood(20_000, 20), [2, 3]);
+    for (read, events) in [(check_watches(), 20), (get("/", true), 500)] {
+        assert_eq!(
+            close_during_a_continuous_flood(&read, 20_000, events),
+            [2, 3]
+        );
+    }
+}
+
+/// A read that cannot be evaluated until its connection has caught up.
+fn check_watches() -> Request {
+    let (path, kind) = ("/".into(), WatcherType::Any);
+    ReadRequest::CheckWatches { path, kind }.into()
 }
 
 #[test]
@@ -715,7 +770,7 @@ fn a_reader_that_is_far_behind_does_not_block_the_next_reader() {
 
 #[test]
 fn a_continuous_flood_of_notifications_does_not_keep_a_session_alive() {
-    assert!(close_during_a_continuous_flood(2_000, 500).is_empty());
+    assert!(close_during_a_continuous_flood(&check_watches(), 2_000, 500).is_empty());
 }
 
 #[test]

@@ -3,8 +3,8 @@
 
 use crate::server::{CLOSE, ONE, create, create_node, get, set};
 use crate::testbed::Cluster;
-use gamekeeper_core::base::limits::{EVENT_LOG_BYTES_MAX, Limits};
-use gamekeeper_core::base::{ConnId, ServerId};
+use gamekeeper_core::base::limits::Limits;
+use gamekeeper_core::base::{ConnId, Input, ServerId};
 use gamekeeper_core::proto::{
     Acl, AddWatchMode, AuthPacket, CreateRequest, DeleteRequest, ErrorCode, Id, MultiOp, ReadOp,
     ReadRequest, Request, SetDataRequest, WriteRequest, perms, xid,
@@ -368,14 +368,15 @@ fn multi_of_long_paths(c: &mut Cluster, server: ServerId, writer: ConnId) -> Req
 /// Sends more events than the log of the watchers' server can hold, and checks that none is lost.
 fn fill_the_event_log(mut c: Cluster, writing: ServerId, watching: ServerId) {
     const MULTIS: usize = 100;
+    let congested = Limits::default().watches.congested_bytes;
     let (other, watchers) = watched_node(&mut c, watching);
     let (writer, ..) = c.connect(writing);
     let sets = multi_of_long_paths(&mut c, writing, writer);
     (0..MULTIS).for_each(|_| c.send(writing, writer, 2, &sets));
-    assert!(c.run_until(|c| log_bytes(c, watching) > EVENT_LOG_BYTES_MAX / 2));
+    assert!(c.run_until(|c| log_bytes(c, watching) > congested));
     c.send(watching, other, 1, &set("/p", "a"));
     assert!(c.run_until(|c| !c.inbox[&other].is_empty()));
-    assert!(log_bytes(&c, watching) > EVENT_LOG_BYTES_MAX / 2);
+    assert!(log_bytes(&c, watching) > congested);
     c.run(3000);
     assert_eq!(c.inbox[&writer].len(), MULTIS);
     for conn in watchers {
@@ -385,12 +386,13 @@ fn fill_the_event_log(mut c: Cluster, writing: ServerId, watching: ServerId) {
 
 #[test]
 fn a_writer_that_fills_the_event_log_waits_and_other_writers_do_not() {
-    fill_the_event_log(Cluster::with_leader(1).0, ONE, ONE);
+    fill_the_event_log(with_event_log(1, 64 << 20), ONE, ONE);
 }
 
 #[test]
 fn a_writer_on_a_follower_that_fills_the_event_log_of_the_leader_waits() {
-    let (c, leader) = Cluster::with_leader(3);
+    let c = with_event_log(3, 64 << 20);
+    let leader = c.leader().expect("a leader");
     fill_the_event_log(c, ONE, leader);
 }
 
@@ -426,4 +428,52 @@ fn the_event_log_counts_each_acl_once() {
     assert!((260_000..360_000).contains(&log_bytes(&c, ONE)));
     c.run_until_idle();
     assert_eq!(log_bytes(&c, ONE), 0);
+}
+
+fn with_event_log(servers: u8, bytes: u64) -> Cluster {
+    let mut limits = Limits::default();
+    limits.watches.log_bytes = bytes;
+    let mut c = Cluster::with_limits(servers, limits);
+    c.run(2000);
+    c
+}
+
+#[test]
+fn events_wait_for_full_sockets_and_only_the_slowest_reader_is_closed() {
+    let mut c = with_event_log(1, 700_000);
+    let (writer, watchers) = watched_node(&mut c, ONE);
+    let (slowest, slow) = (watchers[0], watchers[1]);
+    let fill = |conn, is_full| Input::ClientSocketFull { conn, is_full };
+    for conn in [slowest, slow] {
+        c.input(ONE, fill(conn, true));
+        c.expect_ok(ONE, writer, 2, &flood());
+        c.send(ONE, conn, 7, &get("/", true));
+        c.expect_ok(ONE, writer, 2, &flood());
+    }
+    c.expect_ok(ONE, writer, 3, &set("/", "new"));
+    assert!(c.inbox[&slowest][0].is_empty(), "closed");
+    assert_eq!(xids(&mut c, slow).len(), 2 * OPERATIONS);
+    c.input(ONE, fill(slow, false));
+    c.run_until_idle();
+    let mut expected = vec![xid::NOTIFICATION; 2 * OPERATIONS + 1];
+    expected.insert(OPERATIONS, 7);
+    assert_eq!(xids(&mut c, slow), expected);
+}
+
+#[test]
+fn an_overtaken_multi_read_that_has_grown_is_not_evaluated() {
+    let mut c = cluster(3);
+    let [writer, reader] = [(); 2].map(|()| c.connect(ONE).0);
+    let reads = ReadRequest::MultiRead(vec![ReadOp::GetData { path: "/".into() }; 100]);
+    c.send(
+        ONE,
+        writer,
+        1,
+        &Request::set_data("/", vec![0; 30_000].into(), -1),
+    );
+    for request in [create_node("/a", 0), reads.into(), create_node("/b", 0)] {
+        c.send(ONE, reader, 1, &request);
+    }
+    c.run_until_idle();
+    assert!(c.inbox[&reader][1].is_empty(), "closed");
 }

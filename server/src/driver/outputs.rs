@@ -110,8 +110,13 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
             let offender = Offender::Address(client.addr);
             self.limiter.exceeded(now, Limit::ResponseMemory, offender);
             self.abort_connection(SocketId::Client(conn), &"send backlog limit exceeded");
-        } else if client.buffer.stage(|out| put_client_frame(out, frame)) {
+            return;
+        }
+        if client.buffer.stage(|out| put_client_frame(out, frame)) {
             self.staged.push(SocketId::Client(conn));
+        }
+        if client.is_full() != client.was_full {
+            self.fill_changes.insert(conn);
         }
     }
 
@@ -208,23 +213,23 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
         if read > 0 && matches!(id, SocketId::Link(_)) {
             self.record_link_progress();
         }
+        let is_refused = written.is_pending();
         match written {
             Poll::Ready(Ok(())) => {}
             Poll::Ready(Err(error)) => return self.abort_connection(id, &error),
-            Poll::Pending => {
-                self.blocked.push(id);
-                if let SocketId::Client(conn) = id
-                    && self
-                        .clients
-                        .get_mut(&conn)
-                        .is_some_and(|client| client.record_progress(read))
-                {
-                    self.reports.push(Input::ClientReads { conn });
-                }
-            }
+            Poll::Pending => self.blocked.push(id),
         }
-        // The write may have lifted the backpressure on this client.
-        if let SocketId::Client(conn) = id {
+        if let SocketId::Client(conn) = id
+            && let Some(client) = self.clients.get_mut(&conn)
+        {
+            client.is_refused = is_refused;
+            if client.is_full() != client.was_full {
+                self.fill_changes.insert(conn);
+            }
+            if is_refused && client.record_progress(read) {
+                self.reports.push(Input::ClientReads { conn });
+            }
+            // The write may have lifted the backpressure on this client.
             self.schedule_client(conn);
         }
     }

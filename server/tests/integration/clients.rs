@@ -153,6 +153,25 @@ async fn client_that_does_not_read_is_closed() {
 }
 
 #[tokio::test]
+async fn only_pings_overtake_the_requests_of_a_paused_client() {
+    let mut server = Server::with(|_| ()).await;
+    let mut client = server.client(1).await;
+    let mut other = server.client(2).await;
+    client.expect_echo().await;
+    // A ping does not overtake an invalid request, such as `echo 1`.
+    let (ping, read) = ("xid.\0\0\0\x0b", "xid.\0\0\0\x04");
+    client
+        .send(&["pause", read, ping, "echo 1", ping].map(framed).concat())
+        .await;
+    client.expect_text("pong").await;
+    other.send_text("resume 1").await;
+    for text in [read, "echo 1", ping] {
+        client.expect_text(text).await;
+    }
+    client.expect_echo().await;
+}
+
+#[tokio::test]
 async fn a_long_reply_does_not_close_the_client() {
     let mut server = Server::with(|config| config.client_backlog_bytes_max = 1000).await;
     let mut client = server.client(1).await;

@@ -84,6 +84,7 @@ pub fn server_config(
                 watches: WatchLimits {
                     conn_bytes: narrow(sizes.conn_watch_bytes_max),
                     bytes: narrow(sizes.watch_bytes_max),
+                    log_bytes: sizes.event_bytes_max,
                     congested_bytes: sizes.congested_event_bytes,
                     unpaced_bytes: narrow(sizes.unpaced_event_bytes),
                 },

@@ -37,6 +37,7 @@ impl LeakCheck {
         match input {
             Input::ClientOpened { conn, addr } => _ = self.conns.insert(*conn, (addr.ip(), now_ns)),
             Input::ClientFrame { conn, .. }
+            | Input::ClientPing { conn }
             | Input::ClientReads { conn }
             | Input::ClientClosed { conn } => {
                 self.conns.entry(*conn).and_modify(|(_, ns)| *ns = now_ns);

@@ -296,6 +296,7 @@ impl ServiceChecks {
                 self.connecting.insert(*conn, request);
             }
             Input::ClientFrame { conn, .. }
+            | Input::ClientPing { conn }
             | Input::ClientReads { conn }
             | Input::ClientScheduled { conn, .. } => {
                 if let Some(granted) = self.conns.get(conn) {
@@ -687,6 +688,7 @@ fn describe_wait(server: &Server, c: &Conn, now: Mono) -> Option<String> {
         Waiting::Sync { upto: None, .. } => "for the leader's confirmation",
         Waiting::Sync { .. } => "for this server to apply the leader's last committed zxid",
         Waiting::Reconfigured => "for the final configuration",
+        _ if c.queue.awaits_notifications() => "for earlier notifications to be sent",
         _ => "although nothing blocks it",
     };
     let op = OpCode::from_wire(request.op).map_or(request.op.to_string(), |op| format!("{op:?}"));

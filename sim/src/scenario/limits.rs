@@ -74,6 +74,7 @@ pub(crate) fn check(scenario: &Scenario, cluster: Cluster, problems: &mut Proble
                 1,
                 most,
             ),
+            ("event_bytes_max", s.event_bytes_max, 1, most),
             ("congested_event_bytes", s.congested_event_bytes, 0, most),
             ("unpaced_event_bytes", s.unpaced_event_bytes, 0, most),
             ("step_work", s.step_work, 1, most),

@@ -457,6 +457,7 @@ fn production_sizes() -> Sizes {
         client_backlog_bytes_max: limits.client_backlog_bytes as u64,
         watch_bytes_max: limits.watches.bytes as u64,
         conn_watch_bytes_max: limits.watches.conn_bytes as u64,
+        event_bytes_max: limits.watches.log_bytes,
         congested_event_bytes: limits.watches.congested_bytes,
         unpaced_event_bytes: limits.watches.unpaced_bytes as u64,
         step_work: limits.step_work as u64,

@@ -129,6 +129,7 @@ fn sizes(rng: &mut RandomStream) -> Sizes {
         client_backlog_bytes_max: rng.log_range(64 << 10, 1 << 20),
         watch_bytes_max: rng.log_range(256 << 10, 1 << 22),
         conn_watch_bytes_max: rng.log_range(64 << 10, 1 << 20),
+        event_bytes_max: WatchLimits::default().log_bytes,
         congested_event_bytes: WatchLimits::default().congested_bytes,
         unpaced_event_bytes: WatchLimits::default().unpaced_bytes as u64,
         step_work: rng.log_range(1 << 9, 1 << 18),

@@ -147,6 +147,8 @@ pub struct Sizes {
     /// Maximum total size of all clients' watches, and of one client's watches.
     pub watch_bytes_max: u64,
     pub conn_watch_bytes_max: u64,
+    /// Maximum size of a server's unsent watch events.
+    pub event_bytes_max: u64,
     /// The size of a server's unsent watch events above which it paces writers.
     pub congested_event_bytes: u64,
     /// The size of the events that a session may then trigger per second without being paced.

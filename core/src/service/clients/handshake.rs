@@ -75,6 +75,7 @@ impl ClientConnections {
         };
         let c = self.conns.get_mut(&conn).expect("a known connection");
         c.read_only_byte = request.read_only.is_some();
+        c.seen_zxid = Zxid::from_wire(request.last_zxid_seen.max(0));
         c.session = session;
         c.timeout_ms = timeout_ms;
         c.lease = SessionLease::new(out.now.mono, timeout_ms);

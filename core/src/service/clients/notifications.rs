@@ -15,6 +15,13 @@ use std::mem::take;
 const CATCH_UP_STEPS_MAX: usize = 32;
 
 impl ClientConnections {
+    /// See [`Input::ClientSocketFull`](crate::base::Input::ClientSocketFull).
+    pub fn set_socket_full(&mut self, conn: ConnId, is_full: bool) {
+        if self.conns.contains_key(&conn) {
+            self.watches.set_socket_full(conn, is_full);
+        }
+    }
+
     /// Publishes the events of the transaction that follows `previous`, and sends as many
     /// notifications as the budget of this step allows.
     pub(super) fn publish(
@@ -27,7 +34,7 @@ impl ClientConnections {
         for event in &applied.events {
             bytes += self.watches.publish(event, applied.header.zxid, previous);
         }
-        if !self.watches.has_events() {
+        if bytes == 0 && !self.watches.has_events() {
             return;
         }
         if self.watches.is_congested() {

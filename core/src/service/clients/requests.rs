@@ -3,18 +3,17 @@
 
 use super::{ClientConnections, Serving};
 use crate::base::Output;
-use crate::base::limits::DECODED_PATH_BYTES;
+use crate::base::limits::{DECODED_PATH_BYTES, unread_bytes};
 use crate::base::limits::{MULTI_OP_BYTES, REQUEST_OVERHEAD_BYTES, SMALL_RESPONSE_BYTES};
-use crate::base::{ConnId, Zxid};
+use crate::base::{ConnId, Mono, Outbox, Zxid};
 use crate::proto::{
     AuthPacket, DecodeError, ErrorCode, OpCode, ReadRequest, Request, RequestHeader, WriteRequest,
-    xid,
 };
 use crate::service::conn::ConnectionStage;
 use crate::service::forwarding::{ForwardedRequest, ForwardedWrite};
 use crate::service::request_queue::{PendingRequest, Waiting, acl_check_work, surcharge_bytes};
 use crate::service::watch::SetWatchesProgress;
-use crate::service::{StepContext, reply};
+use crate::service::{StepContext, read_weight, reply};
 use bytes::Bytes;
 use std::mem::replace;
 use std::sync::Arc;
@@ -63,19 +62,20 @@ impl ClientConnections {
             }
             Request::Ping => {
                 // Reply immediately, so that a client with a slow write can see that this server is
-                // alive. The reply has the reserved xid regardless of the request's xid.
-                // A client resumes its watches from the last zxid that it has seen, so the reply
-                // must not be ahead of the notifications.
+                // alive. A client resumes its watches from the last zxid that it has seen, so the
+                // reply must not be ahead of its notifications or of a waiting response.
+                let c = &self.conns[&conn];
                 let notified = self.watches.notified_zxid(conn);
                 let mut zxid = notified.unwrap_or(out.database.last_zxid());
-                if let Some(first) = self.conns[&conn].queue.front()
-                    && let Waiting::SetWatches { lists, .. } = &first.waiting
-                {
-                    zxid = zxid.min(Zxid::from_wire(lists.relative_zxid.max(0)));
+                if let Some(first) = c.queue.front() {
+                    zxid = zxid.min(match &first.waiting {
+                        Waiting::SetWatches { lists, .. } => {
+                            Zxid::from_wire(lists.relative_zxid.max(0))
+                        }
+                        _ => first.response_zxid().unwrap_or(zxid),
+                    });
                 }
-                let pong = reply::header(xid::PING, zxid, ErrorCode::Ok);
-                self.send(conn, pong, out.outbox);
-                self.finish_ping(conn, zxid, out.now.mono);
+                self.pong(conn, zxid, c.received_at, out.now.mono, out.outbox);
             }
             Request::SetWatches(lists) => {
                 let waiting = Waiting::SetWatches {
@@ -101,6 +101,21 @@ impl ClientConnections {
                 self.enqueue(conn, header, bytes, Waiting::Sync { id, path, upto }, out);
                 self.send_waiting(conn, out);
             }
+        }
+    }
+
+    /// See [`Input::ClientPing`](crate::base::Input::ClientPing). The reply reveals no new zxid,
+    /// because the ping may have overtaken a `setWatches`.
+    pub fn ping_while_paused(&mut self, conn: ConnId, now: Mono, outbox: &mut Outbox) {
+        if let Some(c) = self.conns.get_mut(&conn)
+            && c.stage == ConnectionStage::Open
+            && self.authenticator.accounts().admits(&c.identities)
+        {
+            c.traffic.all.received += 1;
+            self.traffic.all.received += 1;
+            let zxid = c.seen_zxid;
+            self.record_activity(conn, now);
+            self.pong(conn, zxid, now, now, outbox);
         }
     }
 
@@ -267,18 +282,27 @@ impl ClientConnections {
         };
         let c = self.conns.get_mut(&conn).expect("a known connection");
         c.queue.set_reserved_work_max(share);
+        let (tree, growth) = (out.database.tree(), c.queue.growth());
+        let check_work = acl_check_work(&c.identities);
         let response_bytes = match &waiting {
             // A read at the front of the queue needs no reservation: it either completes before the
             // next request arrives or waits for capacity.
-            Waiting::Read(ReadRequest::GetData(read)) if !c.queue.is_empty() => {
-                let node = out.database.tree().get(&read.path);
-                SMALL_RESPONSE_BYTES + node.map_or(0, |node| node.data_len())
+            _ if c.queue.is_empty() => 0,
+            Waiting::Read(ReadRequest::GetData(read)) => {
+                let data_bytes = tree.get(&read.path).map_or(0, |node| node.data_len());
+                growth.node.max(SMALL_RESPONSE_BYTES + data_bytes)
+            }
+            Waiting::Read(read) => {
+                let max = unread_bytes(self.limits.client_backlog_bytes) / 4;
+                read_weight::weigh(tree, read, check_work, growth, max).unwrap_or(0)
             }
             _ => 0,
         };
         c.queue.push(PendingRequest {
             response_bytes,
-            check_work: acl_check_work(&c.identities),
+            check_work,
+            list_growth: waiting.list_growth(),
+            must_catch_up: false,
             cost_bytes: bytes + surcharge_bytes(&waiting, &self.limits),
             xid: header.xid,
             op: header.op,

@@ -2,18 +2,20 @@
 
 use super::{ClientConnections, Serving};
 use crate::base::event::{Notice, SlowRequest};
-use crate::base::limits::{SMALL_RESPONSE_BYTES, immediate_response_bytes, unread_bytes};
-use crate::base::{ConnId, Event, Limit, Mono, Offender, Outbox, Output, Zxid, work};
+use crate::base::limits::{immediate_response_bytes, unread_bytes};
+use crate::base::{ConnId, Event, Limit, Mono, Offender, Outbox, Output, Probe, Zxid, work};
 use crate::members::{CONFIG, Configuration};
 use crate::proto::{ErrorCode, OpCode, ReadRequest, Response, WriteRequest, xid};
 use crate::service::conn::{Conn, ConnectionStage};
 use crate::service::database::AppliedTxn;
 use crate::service::forwarding::{ForwardedWrite, LeaderReply, RequestId};
+use crate::service::read_weight::{self, Growth};
 use crate::service::reads::{self, ReadContext};
-use crate::service::request_queue::{PendingRequest, Waiting};
+use crate::service::request_queue::{PendingRequest, Waiting, acl_check_work};
 use crate::service::traffic::LastResponse;
 use crate::service::watch::TooManyWatches;
 use crate::service::{StepContext, reply};
+use crate::txn::{Txn, TxnHeader};
 use bytes::Bytes;
 use std::mem::take;
 
@@ -82,6 +84,20 @@ impl ClientConnections {
             self.advance(id.conn, out);
         } else {
             self.close(id.conn, out.outbox);
+        }
+    }
+
+    /// Must be called before a transaction changes the state. Completes the syncs that its write has
+    /// overtaken, and the reads behind them.
+    pub fn before_apply(&mut self, header: &TxnHeader, txn: &Txn, out: &mut StepContext<'_>) {
+        if !matches!(txn, Txn::CreateSession { .. } | Txn::CloseSession { .. })
+            && let Some(&conn) = self.by_session.get(&header.session)
+            && let Some(c) = self.conns.get_mut(&conn)
+            && c.queue.confirm_syncs_before(header.cxid)
+        {
+            out.outbox
+                .push(Output::Event(Event::Probe(Probe::SyncProvedByWrite)));
+            self.advance(conn, out);
         }
     }
 
@@ -156,8 +172,9 @@ impl ClientConnections {
     }
 
     /// Counts progress on a client's requests as activity if this server cannot see the client's
-    /// pings, because the connection is paused or the client has sent its last request. Progress is
-    /// the result of a write or a sync, or work on the notifications that precede a response.
+    /// pings, because they may be behind a full read-ahead buffer or the client has sent its last
+    /// request. Progress is the result of a write or a sync, or work on the notifications that
+    /// precede a response.
     fn record_progress(&mut self, conn: ConnId, now: Mono) {
         let hides_pings = |c: &Conn| c.paused || c.stage != ConnectionStage::Open;
         if self.conns.get(&conn).is_some_and(hides_pings) {
@@ -212,18 +229,11 @@ impl ClientConnections {
     }
 
     /// The work that may be spent now on the notifications that precede a connection's responses:
-    /// the rest of the connection's allowance per step, [`work::QUANTUM`]. If the step handles this
-    /// connection's own input, the step's whole remaining budget may be used. Other steps do not
-    /// allow this, because they come in batches of hundreds.
+    /// the rest of the connection's allowance per step, [`work::QUANTUM`].
     pub(super) fn notification_budget(&self, conn: ConnId) -> usize {
         let served = self.conns.get(&conn).map(|c| c.served);
         let spent = served.filter(|(step, _)| *step == self.step);
-        let allowance = work::QUANTUM.saturating_sub(spent.map_or(0, |(_, work)| work));
-        if self.scheduled == Some(conn) {
-            allowance.max(self.meter.left())
-        } else {
-            allowance
-        }
+        work::QUANTUM.saturating_sub(spent.map_or(0, |(_, work)| work))
     }
 
     /// Sends a connection its notifications, and the responses to the ready requests at the front
@@ -235,7 +245,7 @@ impl ClientConnections {
     /// budget: they may use either the rest of `request_work`, which all connections share, or the
     /// work that the connection's queue has reserved, whichever is greater. A connection that needs
     /// more is closed. That happens only if its reads have become far more expensive since they
-    /// were queued, or if they set watches and follow a flood of notifications.
+    /// were queued, or if they remove watches and follow a flood of notifications.
     pub(super) fn respond_within(
         &mut self,
         conn: ConnId,
@@ -243,19 +253,16 @@ impl ClientConnections {
         budget: usize,
         out: &mut StepContext<'_>,
     ) {
-        self.evaluate_overtaken(conn, out);
-        let Some(c) = self.conns.get(&conn) else {
+        self.evaluate_ahead(conn, out);
+        let Some(c) = self.conns.get_mut(&conn) else {
             return;
         };
         let needed_capacity = c.queue.needs_capacity();
-        let is_written = || {
-            c.queue
-                .front()
-                .and_then(PendingRequest::response_zxid)
-                .is_some()
-        };
-        let is_urgent =
-            !c.queue.overtaken().is_empty() || c.stage == ConnectionStage::Closing && is_written();
+        let is_closed =
+            c.stage == ConnectionStage::Closing && c.queue.next_to_evaluate() == c.queue.len();
+        let is_urgent = is_closed || c.queue.is_overtaken(out.database.last_zxid());
+        let is_full = self.watches.is_socket_full(conn);
+        let budget = if is_full { 0 } else { budget };
         let shared = self.limits.request_work.saturating_sub(self.urgent_work);
         let begun = self.meter.spent();
         let end = begun
@@ -288,57 +295,66 @@ impl ClientConnections {
             out.outbox
                 .push(Output::ClientNeedsCapacity { conn, needs_memory });
         }
-        // A read that is not yet evaluated also waits for the events of later transactions. Other
-        // clients could prolong that wait indefinitely, so the wait must not count as activity that
-        // renews the session.
-        if !is_done
-            && c.queue
-                .front()
-                .is_some_and(|next| next.response_zxid().is_none())
-        {
-            self.blocked_readers.insert(conn);
-        } else {
+        if is_done || is_full {
             self.blocked_readers.remove(&conn);
-            if !is_done {
+        } else {
+            self.blocked_readers.insert(conn);
+            // A read that is not yet evaluated also waits for the events of later transactions.
+            // Other clients could prolong that wait indefinitely, so it must not renew the session.
+            if c.queue.next_to_evaluate() > 0 {
                 self.record_progress(conn, out.now.mono);
             }
+        }
+        if is_full && !is_done {
+            out.outbox
+                .push(Output::Event(Event::Probe(Probe::SocketHoldsEvents)));
         }
         self.release_if_removed(conn, out);
         self.resume_reading(conn, out.outbox);
         self.send_waiting(conn, out);
     }
 
-    /// If a connection is behind on notifications, evaluates the requests that precede its next
-    /// write in flight, so that their responses can still be sent after that write is applied.
-    /// Stops at a read that changes watches, because older events must not fire the new watches,
-    /// and at a read whose response exceeds its reserved size.
-    fn evaluate_overtaken(&mut self, conn: ConnId, out: &mut StepContext<'_>) {
-        if self.watches.next_event_zxid(conn).is_none() {
-            return;
-        }
-        for at in self.conns[&conn].queue.overtaken() {
-            if self.urgent_work >= self.limits.request_work {
+    /// If a connection is behind on notifications, evaluates its ready requests, so that their
+    /// responses wait only for the events that exist now. Requests that are not overtaken are limited
+    /// by the step's budget and by the size of the waiting responses.
+    fn evaluate_ahead(&mut self, conn: ConnId, out: &mut StepContext<'_>) {
+        let zxid = out.database.last_zxid();
+        let bytes_max = immediate_response_bytes(self.limits.client_backlog_bytes);
+        while self.watches.next_event_zxid(conn).is_some()
+            && let Some(c) = self.conns.get_mut(&conn)
+            && let (at, is_overtaken) = (c.queue.next_to_evaluate(), c.queue.is_overtaken(zxid))
+            && let Some(next) = c.queue.get(at)
+            && next.is_ready(zxid)
+            && !next.must_catch_up
+            && !c.queue.needs_capacity()
+        {
+            let spare = bytes_max.saturating_sub(c.queue.evaluated_bytes());
+            let capacity = if is_overtaken && self.urgent_work < self.limits.request_work {
+                next.response_bytes + spare
+            } else if spare > 0 && !self.meter.is_exhausted() {
+                bytes_max
+            } else {
                 return;
-            }
+            };
             let begun = self.meter.spent();
-            let next = self.conns[&conn].queue.get(at).expect("the request exists");
             let frame = match &next.waiting {
-                Waiting::Code(code) => {
-                    Some(reply::header(next.xid, out.database.last_zxid(), *code))
+                Waiting::Code(code) => Some(reply::header(next.xid, zxid, *code)),
+                Waiting::Sync { path, .. } => {
+                    Some(Response::Sync { path: path.clone() }.frame(next.xid, zxid))
                 }
-                Waiting::Read(ReadRequest::GetData(read) | ReadRequest::Exists(read))
-                    if !read.watch =>
-                {
-                    let capacity = next.response_bytes.max(SMALL_RESPONSE_BYTES);
-                    self.read(conn, at, capacity, out)
-                }
-                _ => None,
+                // The results of these reads depend on the events that are still to be passed.
+                Waiting::Read(
+                    ReadRequest::CheckWatches { .. } | ReadRequest::RemoveWatches { .. },
+                ) => None,
+                _ if next.is_long_read() && !is_within(c, next, capacity, out) => None,
+                _ => self.read(conn, at, capacity, out),
             };
-            let Some(frame) = frame else {
-                return;
-            };
-            self.meter.charge(frame.len());
-            self.urgent_work += self.meter.spent() - begun;
+            if let Some(frame) = &frame {
+                self.meter.charge(frame.len());
+                out.outbox
+                    .push(Output::Event(Event::Probe(Probe::ReadAheadOfEvents)));
+            }
+            self.urgent_work += usize::from(is_overtaken) * (self.meter.spent() - begun);
             let c = self.conns.get_mut(&conn).expect("the connection exists");
             c.queue.set_evaluated(at, frame);
         }
@@ -358,7 +374,7 @@ impl ClientConnections {
         let mut read_bytes = 0;
         while let Some(c) = self.conns.get_mut(&conn)
             && !c.queue.needs_capacity()
-            && let Some(next) = c.queue.front_mut()
+            && let Some(next) = c.queue.front()
             && next.is_ready(zxid)
         {
             if let Some(event) = self.watches.next_event_zxid(conn)
@@ -371,28 +387,26 @@ impl ClientConnections {
                 continue;
             }
             // Commits and confirmations arrive in batches that bypass fair queueing, so they must
-            // not trigger long reads. A long read can always be deferred, because the connection's
-            // later writes are not forwarded until it has completed.
-            if next.is_long_read() && self.scheduled != Some(conn) {
-                c.awaits_step = true;
-                c.queue.set_needs_capacity(true);
-                break;
-            }
+            // not trigger long reads. An overtaken read cannot be deferred, but may have grown.
             let is_read = matches!(next.waiting, Waiting::Read(_) | Waiting::SetWatches { .. });
-            if is_read && self.meter.is_exhausted() {
+            let is_unscheduled = next.is_long_read() && self.scheduled != Some(conn);
+            if is_unscheduled || is_read && self.meter.is_exhausted() {
+                let left = end.saturating_sub(self.meter.spent());
                 if !is_urgent {
                     c.awaits_step = true;
                     c.queue.set_needs_capacity(true);
                     break;
-                } else if self.meter.spent() >= end {
+                } else if left == 0 || next.is_long_read() && !is_within(c, next, left, out) {
                     return false;
                 }
             }
             let xid = next.xid;
+            let reply_zxid = next.response_zxid().unwrap_or(zxid);
+            let next = c.queue.front_mut().expect("the connection has a request");
             let frame = match &mut next.waiting {
                 Waiting::Written(frame) => take(frame),
                 Waiting::Evaluated(frame) => {
-                    let frame = take(frame);
+                    let frame = frame.clone();
                     read_bytes += frame.len();
                     capacity = capacity.saturating_sub(frame.len());
                     c.queue.record_response(frame.len());
@@ -430,7 +444,7 @@ impl ClientConnections {
             };
             let response_bytes = frame.len();
             self.send(conn, frame, out.outbox);
-            self.finish_first(conn, response_bytes, out);
+            self.finish_first(conn, reply_zxid, response_bytes, out);
         }
         true
     }
@@ -539,10 +553,17 @@ impl ClientConnections {
 
     /// Removes the completed request at the front of a connection's queue and updates the
     /// statistics.
-    fn finish_first(&mut self, conn: ConnId, response_bytes: usize, out: &mut StepContext<'_>) {
-        let (zxid, now) = (out.database.last_zxid(), out.now.mono);
+    fn finish_first(
+        &mut self,
+        conn: ConnId,
+        zxid: Zxid,
+        response_bytes: usize,
+        out: &mut StepContext<'_>,
+    ) {
+        let now = out.now.mono;
         let c = self.conns.get_mut(&conn).expect("the connection exists");
         let done = c.queue.pop().expect("the connection has a request");
+        c.seen_zxid = zxid;
         self.queued_bytes -= done.bytes;
         let last = LastResponse {
             op: done.op,
@@ -571,15 +592,24 @@ impl ClientConnections {
         }
     }
 
-    /// Updates the statistics for a completed ping.
-    pub(super) fn finish_ping(&mut self, conn: ConnId, zxid: Zxid, now: Mono) {
+    /// Replies to a ping, with the reserved xid regardless of the request's xid.
+    pub(super) fn pong(
+        &mut self,
+        conn: ConnId,
+        zxid: Zxid,
+        received: Mono,
+        now: Mono,
+        outbox: &mut Outbox,
+    ) {
+        self.send(conn, reply::header(xid::PING, zxid, ErrorCode::Ok), outbox);
         let c = self.conns.get_mut(&conn).expect("the connection exists");
+        c.seen_zxid = zxid;
         let last = LastResponse {
             op: OpCode::Ping.to_wire(),
             xid: xid::PING,
             zxid,
             at: now,
-            latency_ns: now.0.saturating_sub(c.received_at.0),
+            latency_ns: now.0.saturating_sub(received.0),
         };
         c.traffic.completed(last, false, &mut self.traffic);
     }
@@ -607,4 +637,11 @@ impl ClientConnections {
             outbox.push(Output::ClientPause { conn, pause: false });
         }
     }
+}
+
+/// True if a long read has a weight of at most `max` in the current state.
+fn is_within(c: &Conn, request: &PendingRequest, max: usize, out: &StepContext<'_>) -> bool {
+    let (tree, check_work) = (out.database.tree(), acl_check_work(&c.identities));
+    matches!(&request.waiting, Waiting::Read(read)
+        if read_weight::weigh(tree, read, check_work, Growth::default(), max).is_some())
 }

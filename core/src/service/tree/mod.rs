@@ -182,6 +182,13 @@ impl DataTree {
         nodes
     }
 
+    /// The total length of the names of a node's children, with a separator for each.
+    pub fn child_name_bytes(&self, node: &Node) -> usize {
+        self.meter().charge(node.child_count() * work::VISIT);
+        let name_bytes = |child: &Node| child.path_bytes().len() + 1 - node.path_bytes().len();
+        self.nodes.children(node).map(name_bytes).sum()
+    }
+
     /// The names of a node's children in UTF-8, or `None` if their encoding in a response would
     /// exceed `bytes_max`. In that case no name is read. The names are in ascending order, unless
     /// they exceed [`SORTED_CHILDREN_MAX`] or [`SORTED_NAME_BYTES_MAX`].

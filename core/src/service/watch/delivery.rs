@@ -4,11 +4,12 @@
 //! one step. Applying it therefore only *publishes* its events: it appends them to a log that all
 //! connections share, and marks the watchers as *behind*. Each such watcher has a cursor into the
 //! log, and the cursors advance in round-robin order. A connection that is not behind is not
-//! delayed at all.
+//! delayed at all. The cursor of a connection with a full socket stops, so the backlog of slow
+//! readers is stored once and costs no work.
 //!
 //! A cursor compares an event with the connection's watches only when it reaches that event. The
-//! result is the same as at the time of the transaction, provided that the caller serves no read to
-//! a connection that is behind, because reads add and remove watches.
+//! result is the same as at the time of the transaction, because a watch that is added meanwhile is
+//! deferred, and the caller removes no watch of a connection that is behind.
 //!
 //! Invariants:
 //!
@@ -19,7 +20,6 @@
 //!   number of paths that it watches or the number of paths in the log, whichever is smaller.
 
 use super::{Modes, PathId, WatchTable};
-use crate::base::limits::EVENT_LOG_BYTES_MAX;
 use crate::base::{ConnId, Zxid, work};
 use crate::base::{Inventory, Owner};
 use crate::proto::{EventType, WatcherEvent};
@@ -97,6 +97,12 @@ pub(super) struct EventLog {
     /// The sum of the sizes in `acls`.
     acl_bytes: usize,
     behind: BTreeMap<ConnId, Cursor>,
+    /// The connections whose socket is full.
+    full: BTreeSet<ConnId>,
+    /// The connections that are behind and whose socket is not full.
+    runnable: BTreeSet<ConnId>,
+    /// The size of the events that were appended since `runnable` was last empty.
+    busy_bytes: u64,
     /// The open connections that may have watches and are not behind.
     idle: BTreeSet<ConnId>,
     /// The connection that was served last in round-robin order.
@@ -107,7 +113,12 @@ pub(super) struct EventLog {
 }
 
 impl EventLog {
-    fn end(&self) -> u64 {
+    pub fn is_behind(&self, conn: ConnId) -> bool {
+        self.behind.contains_key(&conn)
+    }
+
+    /// The number of the next event to be published.
+    pub fn end(&self) -> u64 {
         self.first + self.events.len() as u64
     }
 
@@ -121,14 +132,25 @@ impl EventLog {
 
     /// Records that a connection has added a watch.
     pub fn add_watcher(&mut self, conn: ConnId) {
-        debug_assert!(!self.behind.contains_key(&conn), "{conn:?} is behind");
-        self.idle.insert(conn);
+        if !self.is_behind(conn) {
+            self.idle.insert(conn);
+        }
     }
 
     pub fn remove_watcher(&mut self, conn: ConnId) {
         self.idle.remove(&conn);
+        self.full.remove(&conn);
+        self.stop(conn);
         if let Some(cursor) = self.behind.remove(&conn) {
             self.event_mut(cursor.next).cursors -= 1;
+        }
+    }
+
+    /// Takes a connection out of the round-robin schedule.
+    fn stop(&mut self, conn: ConnId) {
+        self.runnable.remove(&conn);
+        if self.runnable.is_empty() {
+            self.busy_bytes = 0;
         }
     }
 
@@ -136,6 +158,7 @@ impl EventLog {
     fn advance(&mut self, conn: ConnId, from: u64, to: Cursor) {
         self.event_mut(from).cursors -= 1;
         if to.next == self.end() {
+            self.stop(conn);
             self.behind.remove(&conn);
             self.idle.insert(conn);
         } else {
@@ -200,9 +223,11 @@ impl EventLog {
         #[rustfmt::skip]
         let EventLog {
             events, index, acls, acl_bytes, behind, idle, first: _, published_bytes: _, cursor: _,
-            wasted_visits: _,
+            wasted_visits: _, full, runnable, busy_bytes: _,
         } = self;
         inventory.add("watches.log.behind", Owner::Conn, behind.keys());
+        inventory.add("watches.log.full", Owner::Conn, full);
+        inventory.add("watches.log.runnable", Owner::Conn, runnable);
         inventory.add("watches.log.idle", Owner::Conn, idle);
         let size = events.len() + index.len() + acls.len() + acl_bytes;
         inventory.add_unowned_if("watches.log", behind.is_empty() && size > 0);
@@ -255,6 +280,9 @@ impl WatchTable {
         log.published_bytes += bytes as u64;
         log.events.push_back(logged);
         let bytes = bytes + log.hold_acl(&event.acl);
+        if !log.runnable.is_empty() {
+            log.busy_bytes += bytes as u64;
+        }
         // Trimming keeps pace with publishing, however rarely `clean_up` runs.
         log.trim(2 * bytes);
         bytes
@@ -296,22 +324,46 @@ impl WatchTable {
             return 0;
         };
         let (next, before) = (log.end(), log.behind.len());
-        let cursor = Cursor { next, misses: 0 };
+        let mark = |conn| {
+            log.behind.insert(conn, Cursor { next, misses: 0 });
+            if !log.full.contains(&conn) {
+                log.runnable.insert(conn);
+            }
+        };
         let visits = watched.watchers.len();
         if log.wasted_visits + visits > VISITS_PER_MARK * log.idle.len() {
-            let all = take(&mut log.idle).into_iter();
-            log.behind.extend(all.map(|conn| (conn, cursor)));
+            take(&mut log.idle).into_iter().for_each(mark);
             log.wasted_visits = 0;
         } else {
             self.meter.charge(visits * work::VISIT);
             let fired = watched.watchers.iter().filter(|w| w.modes.has(modes));
             let marked = fired.map(|w| w.conn).filter(|conn| log.idle.remove(conn));
-            log.behind.extend(marked.map(|conn| (conn, cursor)));
+            marked.for_each(mark);
             log.wasted_visits += visits - (log.behind.len() - before);
         }
         let marked = log.behind.len() - before;
         self.meter.charge(marked * work::LOOKUP);
         marked
+    }
+
+    fn advance(&mut self, conn: ConnId, from: u64, to: Cursor) {
+        self.log.advance(conn, from, to);
+        self.activate(conn, to.next);
+    }
+
+    /// Stops or restarts the round-robin turns of an open connection.
+    pub fn set_socket_full(&mut self, conn: ConnId, is_full: bool) {
+        let log = &mut self.log;
+        if is_full {
+            log.full.insert(conn);
+            log.stop(conn);
+        } else if log.full.remove(&conn) && log.is_behind(conn) {
+            log.runnable.insert(conn);
+        }
+    }
+
+    pub fn is_socket_full(&self, conn: ConnId) -> bool {
+        self.log.full.contains(&conn)
     }
 
     /// The zxid of the first event that a connection has not passed; `None` unless it is behind.
@@ -340,7 +392,7 @@ impl WatchTable {
         self.meter.charge((1 + lookups) * work::LOOKUP);
         if !is_fired {
             let to = self.skip(conn, at + 1, misses + lookups);
-            self.log.advance(conn, at, to);
+            self.advance(conn, at, to);
             return None;
         }
         let one_shot = Modes(fires.0 & Modes::ONCE.0);
@@ -355,7 +407,7 @@ impl WatchTable {
         });
         let (frame, acl) = (frame.clone(), acl.clone());
         let next = at + 1;
-        self.log.advance(conn, at, Cursor { next, misses: 0 });
+        self.advance(conn, at, Cursor { next, misses: 0 });
         Some(Notification { frame, acl })
     }
 
@@ -393,14 +445,14 @@ impl WatchTable {
         Cursor { next, misses: 0 }
     }
 
-    /// The next connection that is behind, in round-robin order. The order is descending, because
+    /// The next connection to notify, in round-robin order. The order is descending, because
     /// the last watcher of a path is the cheapest to remove.
     pub fn next_turn(&mut self) -> Option<ConnId> {
         let log = &mut self.log;
         let below = log
             .cursor
-            .and_then(|cursor| log.behind.range(..cursor).next_back());
-        log.cursor = below.or(log.behind.last_key_value()).map(|(conn, _)| *conn);
+            .and_then(|cursor| log.runnable.range(..cursor).next_back());
+        log.cursor = below.or(log.runnable.last()).copied();
         log.cursor
     }
 
@@ -410,12 +462,15 @@ impl WatchTable {
         log.events.front().map_or(0, |first| log.lag(first)) + log.acl_bytes as u64
     }
 
-    /// True while the log is so large that writers may be paced.
+    /// True while this server is the bottleneck, so that writers may be paced: the log is large, and
+    /// there have been notifications to send throughout its recent growth. A slow reader does not
+    /// cause this, because the server runs out of work whenever that reader's socket is full.
     pub fn is_congested(&self) -> bool {
-        self.log_bytes() > self.limits.congested_bytes
+        self.log_bytes().min(self.log.busy_bytes) > self.limits.congested_bytes
     }
 
-    /// The connections that the caller must close, so that the log stays within its memory limit.
+    /// The connections that the caller must close, so that the log stays within its memory limit:
+    /// those in its oldest eighth.
     ///
     /// A connection may be behind only because of events on paths that it does not watch. This
     /// function therefore first moves the cursor of each lagging connection past such events. It
@@ -423,10 +478,10 @@ impl WatchTable {
     /// `budget` is spent. It never moves a cursor past the last event, because the connection must
     /// stay in the round-robin schedule for its queued responses to be sent.
     pub fn too_far_behind(&mut self, budget: usize) -> Vec<ConnId> {
-        if self.log_bytes() <= EVENT_LOG_BYTES_MAX || self.log.can_trim() {
+        if self.log_bytes() <= self.limits.log_bytes || self.log.can_trim() {
             return Vec::new();
         }
-        let lag_max = self.log.lag(self.log.event(self.log.first)) / 2;
+        let lag_max = self.log.lag(self.log.event(self.log.first)) / 8 * 7;
         let is_late = |log: &EventLog, conn| log.lag(log.event(log.behind[&conn].next)) > lag_max;
         let all = self.log.behind.keys().copied();
         let mut late: Vec<ConnId> = all.filter(|conn| is_late(&self.log, *conn)).collect();
@@ -437,16 +492,16 @@ impl WatchTable {
                 let from = self.log.behind[&conn].next;
                 let mut to = self.search(conn, from);
                 to.next = to.next.min(self.log.end() - 1);
-                self.log.advance(conn, from, to);
+                self.advance(conn, from, to);
             }
             is_late(&self.log, conn)
         });
         late
     }
 
-    /// True while the log holds events, which must be delivered or removed.
+    /// True while there are events to send or to remove.
     pub fn has_events(&self) -> bool {
-        !self.log.events.is_empty()
+        !self.log.runnable.is_empty() || self.log.can_trim()
     }
 
     /// Removes a limited number of the events that all connections have passed.
@@ -519,7 +574,7 @@ mod tests {
     proptest! {
         #[test]
         fn late_delivery_equals_immediate_delivery(
-            steps in prop::collection::vec((0..6, 0..CONNS, 0..PATHS.len(), 0..4usize), 0..200),
+            steps in prop::collection::vec((0..7, 0..CONNS, 0..PATHS.len(), 0..4usize), 0..200),
         ) {
             let mut table = table();
             let mut model = vec![Vec::new(); CONNS as usize];
@@ -529,12 +584,10 @@ mod tests {
                 let (conn, at, path) = (ConnId(at), at as usize, PATHS[path]);
                 match action {
                     0 | 1 => {
-                        while table.next_event_zxid(conn).is_some() {
-                            pass(&mut table, conn, &mut received[at]);
-                        }
                         table.insert(conn, path, MODES[choice]).unwrap();
                         model[at].push((path, MODES[choice]));
                     }
+                    6 => table.set_socket_full(conn, choice < 2),
                     2 => pass(&mut table, conn, &mut received[at]),
                     _ => {
                         table.publish(&event(KINDS[choice], path), Zxid(zxid), Zxid(zxid - 1));
@@ -544,6 +597,7 @@ mod tests {
                     }
                 }
             }
+            (0..CONNS).for_each(|conn| table.set_socket_full(ConnId(conn), false));
             while let Some(conn) = table.next_turn() {
                 pass(&mut table, conn, &mut received[conn.0 as usize]);
             }
@@ -564,7 +618,8 @@ mod tests {
         // Force the next event to mark every connection as behind.
         table.log.wasted_visits = 3 * VISITS_PER_MARK;
         let long = event(EventType::NodeDeleted, &"/long".repeat(200_000));
-        for zxid in 1..=EVENT_LOG_BYTES_MAX.div_ceil(2_000_000) {
+        table.limits.log_bytes = 20_000_000;
+        for zxid in 1..=10 {
             assert_eq!(table.too_far_behind(usize::MAX), []);
             table.publish(&long, Zxid(zxid), Zxid(zxid - 1));
             assert!(table.pass_event(other).is_none());
@@ -572,5 +627,24 @@ mod tests {
         }
         assert_eq!(table.too_far_behind(0), [slow, unserved]);
         assert_eq!(table.too_far_behind(usize::MAX), [slow]);
+    }
+
+    #[test]
+    fn a_slow_reader_causes_neither_work_nor_congestion() {
+        let (mut table, conn) = (table(), ConnId(1));
+        table.limits.congested_bytes = 10_000;
+        table.insert(conn, "/", Modes::RECURSIVE).unwrap();
+        let created = event(EventType::NodeCreated, "/a");
+        for (is_full, events, is_congested) in [
+            (true, 100, false),
+            (false, 1, false),
+            (false, 100, true),
+            (true, 0, false),
+        ] {
+            table.set_socket_full(conn, is_full);
+            (0..events).for_each(|_| _ = table.publish(&created, Zxid(2), Zxid(1)));
+            assert_eq!(table.has_events(), !is_full);
+            assert_eq!(table.is_congested(), is_congested);
+        }
     }
 }

@@ -18,6 +18,7 @@
 //!
 //! In ZooKeeper: `WatchManager`, `WatcherMode` and `DataTree.setWatches`.
 
+mod deferred;
 pub mod delivery;
 mod listing;
 
@@ -29,6 +30,7 @@ use crate::base::{ConnId, Zxid};
 use crate::base::{Inventory, Owner};
 use crate::proto::{AddWatchMode, EventType, SetWatches, WatcherEvent, WatcherType};
 use crate::service::tree::PathHasher;
+use deferred::DeferredWatches;
 use delivery::EventLog;
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{BuildHasher, DefaultHasher, Hasher};
@@ -121,6 +123,15 @@ struct Watcher {
     modes: Modes,
 }
 
+impl Watcher {
+    /// Adds modes, and returns the number of tables in which the watcher is new.
+    fn add(&mut self, modes: Modes) -> usize {
+        let before = self.modes;
+        self.modes = Modes(before.0 | modes.0);
+        self.modes.tables() - before.tables()
+    }
+}
+
 #[derive(Clone, Debug)]
 struct WatchedPath {
     path: Arc<str>,
@@ -160,6 +171,7 @@ pub struct WatchTable {
     len: usize,
     /// Watches that were rejected since the start.
     rejected: u64,
+    deferred: DeferredWatches,
     log: EventLog,
     meter: Meter,
 }
@@ -182,6 +194,7 @@ impl WatchTable {
             bytes: 0,
             len: 0,
             rejected: 0,
+            deferred: DeferredWatches::default(),
             log: EventLog::default(),
             meter,
         }
@@ -275,14 +288,25 @@ impl WatchTable {
             watchers.insert(at, Watcher { conn, modes });
             at
         });
-        let before = watchers[at].modes;
-        let after = Modes(before.0 | modes.0);
-        watchers[at].modes = after;
-        self.len += after.tables() - before.tables();
+        if self.log.is_behind(conn) {
+            self.deferred.push(conn, self.log.end(), id, modes);
+        } else {
+            self.len += watchers[at].add(modes);
+        }
         if modes == Modes::RECURSIVE {
             self.recursive.insert((path.len(), id, conn));
         }
         Ok(())
+    }
+
+    /// Activates the deferred watches of a connection whose next event has this number.
+    fn activate(&mut self, conn: ConnId, next: u64) {
+        while let Some((id, modes)) = self.deferred.pop(conn, next) {
+            let watched = self.paths.get_mut(&id);
+            let watchers = &mut watched.expect("a deferred watch keeps its path").watchers;
+            let at = watchers.binary_search_by_key(&conn, |watcher| watcher.conn);
+            self.len += watchers[at.expect("a deferred watch keeps its watcher")].add(modes);
+        }
     }
 
     /// Removes these modes at a path from a connection. Returns false if none were set.
@@ -301,7 +325,7 @@ impl WatchTable {
         if before.has(Modes::RECURSIVE) && !after.has(Modes::RECURSIVE) {
             self.recursive.remove(&(len, id, conn));
         }
-        if after == Modes(0) {
+        if after == Modes(0) && !self.deferred.contains(conn, id) {
             self.meter.charge(work::CHANGE);
             watchers.remove(at);
             let client = self
@@ -345,6 +369,7 @@ impl WatchTable {
     /// Schedules the watches of a closed connection for removal by [`WatchTable::clean_up`]
     /// (ZOOKEEPER-3131). The connection gets no further notifications.
     pub fn remove_conn(&mut self, conn: ConnId) {
+        self.activate(conn, u64::MAX);
         self.log.remove_watcher(conn);
         match self.clients.get(&conn) {
             Some(client) if client.paths.is_empty() => drop(self.clients.remove(&conn)),
@@ -461,7 +486,7 @@ impl WatchTable {
         #[rustfmt::skip]
         let WatchTable {
             paths, recursive, clients, closed, addr_bytes, bytes, len, log, limits: _, hasher: _,
-            rejected: _, meter: _,
+            rejected: _, meter: _, deferred,
         } = self;
         for path in paths.values() {
             inventory.add(
@@ -480,6 +505,7 @@ impl WatchTable {
         inventory.add("watches.closed", Owner::Conn, closed);
         inventory.add("watches.addr_bytes", Owner::Address, addr_bytes.keys());
         inventory.add_unowned_if("watches.bytes", paths.is_empty() && bytes + len > 0);
+        deferred.add_to(inventory);
         log.add_to(inventory);
     }
 }

@@ -54,6 +54,7 @@ impl ScriptedMachine {
         };
         match verb {
             "echo" => out.push(Output::ClientSend { conn, frame }),
+            _ if verb.starts_with("xid.") => out.push(Output::ClientSend { conn, frame }),
             "ignore" => self.ignored += frame.len(),
             "ignored" => out.push(reply(self.ignored.to_string())),
             "work" => {
@@ -241,7 +242,12 @@ impl Machine for ScriptedMachine {
                 out.push(Output::ClientSend { conn, frame });
             }
             Input::ClientReads { conn } => self.note(format!("reads {}", conn.0)),
-            Input::ClientCertified { .. }
+            Input::ClientPing { conn } => {
+                let frame = Bytes::from_static(b"pong");
+                out.push(Output::ClientSend { conn, frame });
+            }
+            Input::ClientSocketFull { .. }
+            | Input::ClientCertified { .. }
             | Input::FileRewritten(_)
             | Input::LinkActive { .. }
             | Input::AdminRejected { .. }
