@@ -37,7 +37,7 @@ const FIXED_BY_FILES: [&str; 9] = [
 
 const PRODUCTION_PERMILLE: u64 = 333;
 const COSTLY_PERMILLE: u64 = 40;
-const FOCUSED_PERMILLE: u64 = 75;
+const FOCUSED_PERMILLE: u64 = 100;
 const INCIDENT_PERMILLE: u64 = 120;
 const PRODUCTION_TICK_MS: u32 = 2_000;
 const TICK_MS_MAX: u64 = 4_000;
@@ -94,6 +94,8 @@ pub enum Feature {
     Costly,
     /// A few watch events suffice for a server to pace the sessions that trigger them.
     Pacing,
+    /// Bulk changes fill the sockets of watchers, and the event log is small.
+    FanOut,
     /// Followers with slow or full disks write snapshots continually, and often need the leader's.
     Snapshots,
     /// A deposed leader's successor fails before its first commit.
@@ -128,8 +130,9 @@ const EXTREMES: [(Feature, u64); 16] = [
 ];
 
 /// Whole profiles, each for a situation that independent choices almost never produce.
-const FOCUSED: [&[Feature]; 3] = [
+const FOCUSED: [&[Feature]; 4] = [
     &[Feature::Pacing],
+    &[Feature::FanOut],
     &[Feature::Snapshots],
     &[Feature::Production, Feature::DoubleFailover, Feature::Calm],
 ];
@@ -345,6 +348,13 @@ fn set_values(scenario: &mut Scenario, feature: Feature, rng: &mut RandomStream)
             scenario.settings.workloads[0].kind = WorkloadKind::Watches;
             scenario.settings.workloads[0].keys = rng.range(1, 4);
         }
+        Feature::FanOut => {
+            sizes.event_bytes_max = rng.log_range(256 << 10, 1 << 20);
+            sizes.congested_event_bytes = sizes.event_bytes_max / 16;
+            sizes.step_work = rng.log_range(1 << 9, 1 << 12);
+            sizes.conn_requests_max = rng.range(4, 32);
+            network.window_bytes = network.window_bytes.clamp(2 << 10, 4 << 10);
+        }
         Feature::Snapshots => {
             sizes.snapshot_every_txns = 1;
             sizes.snapshot_chunk_bytes = rng.range(64, 128);
@@ -397,6 +407,12 @@ fn add_clients(scenario: &mut Scenario, rng: &mut RandomStream) {
         // These bursts fit into the request queue, but their responses exceed the buffer.
         let depth = settings.sizes.conn_requests_max.min(150);
         (settings.workloads).push(one(WorkloadKind::Bursts, chaos_ms / 20, 3 * bytes, depth));
+    } else if settings.has(Feature::FanOut) {
+        let cache = one(WorkloadKind::Caches, chaos_ms / 30, 8, 24);
+        settings.workloads.push(Workload {
+            clients: 4,
+            ..cache
+        });
     } else if settings.has(Feature::LargeValues) {
         (settings.workloads).push(one(WorkloadKind::Bursts, chaos_ms / 16, 1_000_000, 2));
     } else if settings.has(Feature::Stalls) {

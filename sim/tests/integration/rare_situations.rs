@@ -26,6 +26,11 @@ fn a_writer_is_paced() {
 }
 
 #[test]
+fn a_watcher_with_a_full_socket_stays_connected() {
+    assert_reaches(Feature::FanOut, Probe::SocketHoldsEvents);
+}
+
+#[test]
 fn a_snapshot_arrives_during_a_local_one() {
     assert_reaches(Feature::Snapshots, Probe::SnapshotSuperseded);
 }

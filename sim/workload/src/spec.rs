@@ -22,6 +22,8 @@ pub enum WorkloadKind {
     Acls,
     /// Long pipelines of reads between two writes.
     Bursts,
+    /// Recursive watchers of a subtree that changes in bulk.
+    Caches,
     /// Only reads.
     Reader,
     /// Only reads, each after a `sync`.
@@ -64,6 +66,7 @@ impl WorkloadKind {
             WorkloadKind::Multi => "multi",
             WorkloadKind::Acls => "acls",
             WorkloadKind::Bursts => "bursts",
+            WorkloadKind::Caches => "caches",
             WorkloadKind::Reader => "reader",
             WorkloadKind::SyncReader => "sync-reader",
             WorkloadKind::ReadOnly => "read-only",

@@ -3,6 +3,7 @@
 
 pub(crate) mod acls;
 mod bursts;
+mod caches;
 pub(crate) mod costly;
 mod hostile;
 mod lock;
@@ -30,6 +31,7 @@ pub(crate) async fn work<R: Runtime>(actor: &mut Actor<R>) {
         WorkloadKind::Multi => multi::work(actor).await,
         WorkloadKind::Acls => acls::work(actor).await,
         WorkloadKind::Bursts => bursts::work(actor).await,
+        WorkloadKind::Caches => caches::work(actor).await,
         WorkloadKind::Reader | WorkloadKind::SyncReader => reader::work(actor).await,
         WorkloadKind::ReadOnly => read_only::work(actor).await,
         WorkloadKind::Members => members::work(actor).await,
