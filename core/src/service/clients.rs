@@ -15,11 +15,15 @@
 //! In ZooKeeper: `NIOServerCnxn`, `CommitProcessor`, `FinalRequestProcessor`.
 
 mod attempts;
+mod catch_up;
 mod handshake;
+mod heartbeats;
 mod inventory;
+mod leader_wait;
 mod leases;
 mod listing;
 mod notifications;
+mod pacer;
 mod requests;
 mod responses;
 
@@ -35,17 +39,20 @@ use super::traffic::{ServerTraffic, Traffic};
 use super::{ServiceConfig, StepContext, TimeoutBounds};
 use crate::base::event::Notice;
 use crate::base::fair_queue::{FairQueue, client_key};
-use crate::base::limits::{DISCONNECTED_CONNS_MAX, Limits, leader_wait_ms, unread_bytes};
+use crate::base::limits::{DISCONNECTED_CONNS_MAX, Limits, unread_bytes};
 use crate::base::work::{self, Meter};
 use crate::base::{ConnId, Event, Mono, Now, Probe, ServerId, SessionId, Zxid, earlier};
 use crate::base::{Limit, Offender, Outbox, Output, ProcessId};
-use crate::committed_log::LeaderProspect;
 use crate::proto::Id;
 use crate::service::auth;
 use crate::service::session::SessionIds;
 use crate::service::watch::WatchTable;
 use crate::txn::Txn;
 use bytes::Bytes;
+use catch_up::CatchUp;
+use heartbeats::Heartbeats;
+use leader_wait::LeaderWait;
+use pacer::Pacer;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 
@@ -73,15 +80,7 @@ pub struct ClientConnections {
     meter: Meter,
     session_ids: SessionIds,
     serving: Serving,
-    prospect: LeaderProspect,
-    /// The time at which this server, after losing its leader, first learned of a new established
-    /// leader. Losing the link to the new leader does not reset this time.
-    established_at: Option<Mono>,
-    /// The time at which to disconnect the clients that are waiting for a leader.
-    release_at: Option<Mono>,
-    tick_ms: u64,
-    /// When this server lost its leader. It is cleared once a new leader has renewed the leases.
-    leaderless_since: Option<Mono>,
+    leader_wait: LeaderWait,
     leads: bool,
     leader_serves: bool,
     /// See [`Update::Deployment`](crate::committed_log::Update::Deployment).
@@ -89,12 +88,6 @@ pub struct ClientConnections {
     /// `standaloneEnabled`.
     may_be_standalone: bool,
     freshness: Freshness,
-    /// The time at which the next report to the leader is due, even if no client was active.
-    report_at: Mono,
-    /// How long to wait without a leader before entering read-only mode, in ms; `None` disables it.
-    read_only_wait_ms: Option<u64>,
-    /// When read-only mode begins.
-    reads_from: Option<Mono>,
     /// This server is shutting down: it completes pending requests and rejects new ones.
     stopping: bool,
     conns: BTreeMap<ConnId, Conn>,
@@ -102,12 +95,7 @@ pub struct ClientConnections {
     /// The connections in the stage [`ConnectionStage::Disconnected`], by [`client_key`].
     disconnected: BTreeSet<(IpAddr, ConnId)>,
     watches: WatchTable,
-    /// The connections whose next read waits until they have received all their notifications.
-    blocked_readers: BTreeSet<ConnId>,
-    /// The round-robin position in `blocked_readers`.
-    next_reader: ConnId,
-    /// The number of steps for which `next_reader` has been catching up.
-    catch_up_steps: usize,
+    catch_up: CatchUp,
     descendant_counts: DescendantCounts,
     next_request: u32,
     credit: Credit,
@@ -122,17 +110,8 @@ pub struct ClientConnections {
     scheduled: Option<ConnId>,
     /// The work that this step has spent on responses that could not be deferred to a later step.
     urgent_work: usize,
-    /// The bytes that each session's writes have added to the log of watch events while that log
-    /// was congested, in the second that ends at `congesting_until`. Pacing a session resets its
-    /// count.
-    congesting: BTreeMap<SessionId, usize>,
-    congesting_until: Mono,
-    /// The paced connections, each with the number of intervals for which it stays paced.
-    paced: BTreeMap<ConnId, u8>,
-    /// The time at which the paced connections may forward their next write.
-    paced_write_at: Mono,
-    /// Sessions whose clients were active since the last report to the leader.
-    touched: BTreeSet<SessionId>,
+    pacer: Pacer,
+    heartbeats: Heartbeats,
     /// When to check each connection for expiry; never later than its actual deadline.
     expiries: BTreeSet<(Mono, ConnId)>,
     traffic: ServerTraffic,
@@ -159,27 +138,18 @@ impl ClientConnections {
             meter: meter.clone(),
             session_ids: SessionIds::new(me, config.session_seed),
             serving: Serving::Nothing { decided_at: None },
-            prospect: LeaderProspect::None,
-            established_at: None,
-            release_at: None,
-            tick_ms,
-            leaderless_since: None,
+            leader_wait: LeaderWait::new(tick_ms, config.read_only_wait_ms),
             leads: false,
             leader_serves: config.leader_serves,
             deployment: None,
             may_be_standalone: config.members.voters_min > 1,
             freshness: Freshness::new(sync_limit * tick_ms),
-            report_at: Mono(0),
-            read_only_wait_ms: config.read_only_wait_ms,
-            reads_from: None,
             stopping: false,
             conns: BTreeMap::new(),
             by_session: BTreeMap::new(),
             disconnected: BTreeSet::new(),
             watches: WatchTable::new(limits.watches, config.hash_key, meter.clone()),
-            blocked_readers: BTreeSet::new(),
-            next_reader: ConnId(0),
-            catch_up_steps: 0,
+            catch_up: CatchUp::default(),
             descendant_counts: DescendantCounts::default(),
             next_request: 0,
             credit: Credit::new(&limits),
@@ -188,11 +158,8 @@ impl ClientConnections {
             step: 0,
             scheduled: None,
             urgent_work: 0,
-            congesting: BTreeMap::new(),
-            congesting_until: Mono(0),
-            paced: BTreeMap::new(),
-            paced_write_at: Mono(0),
-            touched: BTreeSet::new(),
+            pacer: Pacer::default(),
+            heartbeats: Heartbeats::default(),
             expiries: BTreeSet::new(),
             traffic: ServerTraffic::default(),
             slow_request_ms: config.slow_request_ms,
@@ -207,7 +174,7 @@ impl ClientConnections {
         self.close_readers(out.outbox);
         self.leads = leads;
         self.serving = Serving::Nothing { decided_at: None };
-        self.reads_from = None;
+        self.leader_wait.record_leader();
         self.credit = Credit::new(&self.limits);
         let at = out.now.mono;
         out.requests.push(ForwardedRequest::Begin { at });
@@ -220,12 +187,8 @@ impl ClientConnections {
         }
         self.serving = Serving::Nothing { decided_at: None };
         self.leads = false;
-        self.leaderless_since.get_or_insert(now.mono);
+        self.leader_wait.record_loss(now.mono);
         self.reschedule_expiries();
-        if self.reads_from.is_none() {
-            let wait_ms = self.read_only_wait_ms;
-            self.reads_from = wait_ms.map(|wait_ms| now.mono.plus_ms(wait_ms));
-        }
     }
 
     /// Resumes serving clients once the outcome of all previously forwarded writes is known.
@@ -349,11 +312,10 @@ impl ClientConnections {
         if self.watches.needs_clean_up() || self.watches.has_events() {
             return Some(Mono::default());
         }
-        let paced_write = (!self.paced.is_empty()).then_some(self.paced_write_at);
         let expiry = self.expiries.first().map(|(at, _)| *at);
         let expiry = earlier(expiry, self.throttle().deadline());
-        let alone = earlier(self.release_at, self.reads_from);
-        earlier(paced_write, earlier(expiry, alone))
+        let alone = self.leader_wait.deadline();
+        earlier(self.pacer.deadline(), earlier(expiry, alone))
     }
 
     /// Performs the work that is due: sends deferred notifications, removes a batch of watches of
@@ -366,20 +328,14 @@ impl ClientConnections {
         self.watches.clean_up();
         self.throttle_timer(out);
         let (now, outbox) = (out.now, &mut *out.outbox);
-        if self.release_at.take_if(|at| *at <= now.mono).is_some() {
+        if self.leader_wait.take_release(now.mono) {
             self.close_all(outbox);
         }
-        let is_due = self.reads_from.take_if(|at| *at <= now.mono).is_some();
-        if is_due && !self.by_session.is_empty() {
-            // Entering read-only mode would disconnect the clients that are waiting for a leader,
-            // so postpone it.
-            let later = now.mono.plus_ms(leader_wait_ms(self.tick_ms));
-            self.reads_from = Some(self.release_at.unwrap_or(later));
-        } else if is_due {
+        let has_sessions = !self.by_session.is_empty();
+        if self.leader_wait.take_read_only(now.mono, has_sessions) {
             outbox.extend(Event::warning(Probe::ReadOnlyMode).map(Output::Event));
             self.close_all(outbox);
             self.serving = Serving::Reads;
-            (self.release_at, self.leaderless_since, self.established_at) = (None, None, None);
         }
     }
 
@@ -529,8 +485,8 @@ impl ClientConnections {
         self.authenticator.cancel(conn, &c);
         self.queued_bytes -= c.queue.bytes();
         self.watches.remove_conn(conn);
-        self.blocked_readers.remove(&conn);
-        self.paced.remove(&conn);
+        self.catch_up.remove(conn);
+        self.pacer.remove(conn);
         if self.by_session.get(&c.session) == Some(&conn) {
             self.by_session.remove(&c.session);
         }

@@ -39,7 +39,7 @@ impl ClientConnections {
             let (sessions, session) = (out.database.sessions(), request.session);
             let given = Password::given(request.password.as_deref());
             if sessions.contains(session) && sessions.password(session) == given {
-                self.touched.insert(session);
+                self.heartbeats.record(session);
             }
             return self.join_fair_queue(conn);
         }

@@ -1,12 +1,11 @@
 //! Connection deadlines: session leases, bounded staleness, and the wait for a leader.
 
 use super::{ClientConnections, Serving};
-use crate::base::limits::{SESSIONLESS_CONN_MS_MAX, early_leader_wait_ms, leader_wait_ms};
-use crate::base::{ConnId, Mono, Outbox, SessionId, Zxid, earlier};
+use crate::base::limits::SESSIONLESS_CONN_MS_MAX;
+use crate::base::{ConnId, Mono, Outbox, SessionId, Zxid};
 use crate::committed_log::LeaderProspect;
 use crate::service::StepContext;
 use crate::service::conn::Conn;
-use crate::service::forwarding::{ForwardedRequest, TOUCH_MAX};
 
 impl ClientConnections {
     /// The time from which a connection must no longer be served, and the reason.
@@ -18,7 +17,8 @@ impl ClientConnections {
                 .plus_ms(SESSIONLESS_CONN_MS_MAX.max(c.timeout_ms.into()));
             (end, "the handshake timed out")
         } else if let Some(end) = self
-            .leader_wait_deadline(c)
+            .leader_wait
+            .conn_deadline(c.timeout_ms)
             .filter(|end| *end < lease.min(freshness))
         {
             (end, "this server has no leader")
@@ -44,22 +44,6 @@ impl ClientConnections {
         }
     }
 
-    /// Returns the time at which a server without a leader disconnects the client, even if the
-    /// session lease is still valid.
-    ///
-    /// A new leader restarts every session's timeout, but this server cannot report the client's
-    /// activity until it has caught up. It therefore waits for at most two thirds of the timeout,
-    /// which leaves the client one third to reach another server. Once this server knows that a new
-    /// leader is established, it waits for at most one third from then on. The other two thirds are
-    /// a safety margin: if this server freezes instead of closing the connection, the client takes
-    /// that long to notice.
-    fn leader_wait_deadline(&self, c: &Conn) -> Option<Mono> {
-        let (since, timeout_ms) = (self.leaderless_since?, u64::from(c.timeout_ms));
-        let end = since.plus_ms(timeout_ms * 2 / 3);
-        let catch_up_end = self.established_at.map(|at| at.plus_ms(timeout_ms / 3));
-        earlier(Some(end), catch_up_end)
-    }
-
     /// Recomputes the deadlines of all connections. Call this whenever a deadline may have become
     /// earlier.
     pub(super) fn reschedule_expiries(&mut self) {
@@ -77,26 +61,16 @@ impl ClientConnections {
         if self.serving == Serving::Reads {
             c.lease.confirm(now, now);
         } else {
-            self.touched.insert(c.session);
+            self.heartbeats.record(c.session);
         }
     }
 
-    /// Reports the active sessions to the leader. The reply also bounds the staleness of this
-    /// server's state, so a server whose clients are idle periodically sends an empty report.
+    /// Reports the active sessions to the leader.
     pub fn report_activity(&mut self, out: &mut StepContext<'_>) {
-        let at = out.now.mono;
-        if self.touched.is_empty() && (self.by_session.is_empty() || at < self.report_at) {
-            return;
-        }
-        self.report_at = self.freshness.next_check(at);
-        let mut touched = std::mem::take(&mut self.touched).into_iter();
-        loop {
-            let sessions = touched.by_ref().take(TOUCH_MAX).collect();
-            out.requests.push(ForwardedRequest::Touch { sessions, at });
-            if touched.len() == 0 {
-                return;
-            }
-        }
+        let (now, has_sessions) = (out.now.mono, !self.by_session.is_empty());
+        let next = self.freshness.next_check(now);
+        self.heartbeats
+            .report(now, next, has_sessions, out.requests);
     }
 
     /// See [`LeaderReply::Touched`](crate::service::forwarding::LeaderReply::Touched).
@@ -124,11 +98,11 @@ impl ClientConnections {
         for c in self.conns.values_mut().filter(|c| c.has_session()) {
             c.lease.confirm(led_at, out.now.mono);
             if c.lease.has_unconfirmed_activity() {
-                self.touched.insert(c.session);
+                self.heartbeats.record(c.session);
             }
         }
-        self.report_at = Mono(0);
-        (self.leaderless_since, self.established_at) = (None, None);
+        self.heartbeats.expedite();
+        self.leader_wait.record_renewal();
         self.freshness
             .confirm(led_at, last_proposed, out.database.last_zxid());
     }
@@ -136,18 +110,8 @@ impl ClientConnections {
     /// See [`Update::Prospect`](crate::committed_log::Update::Prospect).
     pub fn set_prospect(&mut self, prospect: LeaderProspect, out: &mut StepContext<'_>) {
         let now = out.now.mono;
-        self.prospect = prospect;
-        self.established_at = match prospect {
-            LeaderProspect::None | LeaderProspect::Removed | LeaderProspect::Unknown => {
-                self.established_at
-            }
-            LeaderProspect::Election => None,
-            LeaderProspect::Established => {
-                self.leaderless_since.and(self.established_at.or(Some(now)))
-            }
-        };
+        self.leader_wait.set_prospect(prospect, now);
         self.reschedule_expiries();
-        self.release_at = None;
         self.hold(now);
         for conn in self.conns.keys().copied().collect::<Vec<_>>() {
             self.release_if_removed(conn, out);
@@ -158,7 +122,7 @@ impl ClientConnections {
     /// to send. The timer that [`ClientConnections::hold`] starts limits the time for sending them.
     pub(super) fn release_if_removed(&mut self, conn: ConnId, out: &mut StepContext<'_>) {
         let applied = out.database.last_zxid();
-        if self.prospect == LeaderProspect::Removed
+        if self.leader_wait.is_removed()
             && matches!(self.serving, Serving::Nothing { .. })
             && let Some(c) = self.conns.get(&conn)
             && !c.queue.front().is_some_and(|next| next.is_ready(applied))
@@ -168,16 +132,10 @@ impl ClientConnections {
         }
     }
 
-    /// Keeps clients waiting while there is no leader. If this server does not expect a leader
-    /// soon, it starts a timer that disconnects them, because another server may have a leader.
+    /// Keeps clients waiting while there is no leader.
     pub(super) fn hold(&mut self, now: Mono) {
-        let wait_ms = match self.prospect {
-            LeaderProspect::None | LeaderProspect::Removed => leader_wait_ms(self.tick_ms),
-            LeaderProspect::Unknown => early_leader_wait_ms(self.tick_ms),
-            LeaderProspect::Election | LeaderProspect::Established => return,
-        };
         if self.serving != Serving::Reads && !self.conns.is_empty() {
-            self.release_at.get_or_insert(now.plus_ms(wait_ms));
+            self.leader_wait.hold(now);
         }
     }
 }

@@ -1,18 +1,12 @@
 //! Sends watch notifications within the budget of a step. See [`crate::service::watch::delivery`].
 
 use super::ClientConnections;
-use crate::base::limits::{PACED_INTERVALS, PACED_WRITE_MS};
 use crate::base::{ConnId, Event, Limit, Outbox, Output, Probe, SessionId, Zxid, work};
 use crate::proto::perms;
 use crate::service::StepContext;
 use crate::service::auth;
 use crate::service::database::AppliedTxn;
 use crate::service::forwarding::ForwardedRequest;
-use std::mem::take;
-
-/// The most consecutive steps in which one blocked reader is preferred. Without this limit, a client
-/// that stays behind on purpose would block the other readers.
-const CATCH_UP_STEPS_MAX: usize = 32;
 
 impl ClientConnections {
     /// See [`Input::ClientSocketFull`](crate::base::Input::ClientSocketFull).
@@ -37,8 +31,14 @@ impl ClientConnections {
         if bytes == 0 && !self.watches.has_events() {
             return;
         }
-        if self.watches.is_congested() {
-            self.charge_writer(applied, bytes, out);
+        let (session, bytes_max) = (applied.header.session, self.limits.watches.unpaced_bytes);
+        if self.watches.is_congested() && self.pacer.charge(session, bytes, bytes_max, out.now.mono)
+        {
+            if self.by_session.contains_key(&session) {
+                self.pace(session, out);
+            } else {
+                out.requests.push(ForwardedRequest::Pace { session });
+            }
         }
         for conn in self.watches.too_far_behind(self.limits.request_work / 4) {
             self.disconnect(conn, Limit::NotificationMemory, out.outbox);
@@ -46,38 +46,11 @@ impl ClientConnections {
         self.notify_round_robin(self.meter.left(), out);
     }
 
-    /// Records that a transaction has added `bytes` to the log of watch events while that log is
-    /// congested. Paces the transaction's session if it adds too much within a second. Sessions
-    /// that add less must not be delayed, because any client can cause the congestion by setting
-    /// watches.
-    fn charge_writer(&mut self, applied: &AppliedTxn, bytes: usize, out: &mut StepContext<'_>) {
-        if out.now.mono >= self.congesting_until {
-            self.congesting.clear();
-            self.congesting_until = out.now.mono.plus_ms(1000);
-        }
-        let session = applied.header.session;
-        let published = bytes + self.congesting.remove(&session).unwrap_or(0);
-        if published == 0 {
-            return;
-        }
-        if published <= self.limits.watches.unpaced_bytes {
-            self.congesting.insert(session, published);
-        } else if self.by_session.contains_key(&session) {
-            self.pace(session, out);
-        } else {
-            out.requests.push(ForwardedRequest::Pace { session });
-        }
-    }
-
     /// Limits a session's connection to one write per interval, for the next few intervals.
     pub(super) fn pace(&mut self, session: SessionId, out: &mut StepContext<'_>) {
-        let Some(conn) = self.by_session.get(&session) else {
-            return;
-        };
-        if self.paced.is_empty() {
-            self.paced_write_at = out.now.mono.plus_ms(PACED_WRITE_MS);
-        }
-        if self.paced.insert(*conn, PACED_INTERVALS).is_none() {
+        if let Some(conn) = self.by_session.get(&session)
+            && self.pacer.pace(*conn, out.now.mono)
+        {
             let c = self.conns.get_mut(conn);
             let c = c.expect("a session's connection exists");
             c.queue.set_write_allowance(Some(0));
@@ -88,40 +61,22 @@ impl ClientConnections {
 
     /// Lets each paced connection forward its next write, if the interval has ended.
     pub(super) fn pace_writers(&mut self, out: &mut StepContext<'_>) {
-        if self.paced.is_empty() || out.now.mono < self.paced_write_at {
-            return;
-        }
-        self.paced_write_at = out.now.mono.plus_ms(PACED_WRITE_MS);
-        for (conn, intervals) in take(&mut self.paced) {
-            let Some(c) = self.conns.get_mut(&conn) else {
-                continue;
-            };
-            let stays_paced = intervals > 1;
-            c.queue.set_write_allowance(stays_paced.then_some(1));
-            if stays_paced {
-                self.paced.insert(conn, intervals - 1);
-            }
+        for (conn, writes) in self.pacer.take_allowances(out.now.mono) {
+            let c = self.conns.get_mut(&conn).expect("the connection exists");
+            c.queue.set_write_allowance(writes);
             self.send_waiting(conn, out);
         }
     }
 
-    /// Gives half of a step's budget to one blocked reader, that is, a connection whose next read
-    /// waits for its notifications. Returns the amount given. The same connection is chosen until
-    /// it has caught up, for at most [`CATCH_UP_STEPS_MAX`] steps. With only an equal share, it
-    /// would stay behind for as long as the other watchers do.
+    /// Gives half of a step's budget to one connection whose response waits for notifications.
+    /// Returns the amount given.
     pub(super) fn catch_up_reader(&mut self, out: &mut StepContext<'_>) -> usize {
-        let readers = &self.blocked_readers;
-        let Some(&conn) = readers.range(self.next_reader..).next().or(readers.first()) else {
+        let Some(conn) = self.catch_up.preferred() else {
             return 0;
         };
         let share = self.limits.step_work / 2;
         self.respond_within(conn, self.immediate_capacity(conn), share, out);
-        self.catch_up_steps += 1;
-        if self.blocked_readers.contains(&conn) && self.catch_up_steps < CATCH_UP_STEPS_MAX {
-            self.next_reader = conn;
-        } else {
-            (self.next_reader, self.catch_up_steps) = (ConnId(conn.0 + 1), 0);
-        }
+        self.catch_up.record_step(conn);
         share
     }
 
@@ -140,7 +95,7 @@ impl ClientConnections {
         }
         self.watches.trim_events();
         if !self.watches.is_congested() {
-            self.congesting.clear();
+            self.pacer.clear_charges();
         }
     }
 

@@ -296,9 +296,9 @@ impl ClientConnections {
                 .push(Output::ClientNeedsCapacity { conn, needs_memory });
         }
         if is_done || is_full {
-            self.blocked_readers.remove(&conn);
+            self.catch_up.remove(conn);
         } else {
-            self.blocked_readers.insert(conn);
+            self.catch_up.insert(conn);
             // A read that is not yet evaluated also waits for the events of later transactions.
             // Other clients could prolong that wait indefinitely, so it must not renew the session.
             if c.queue.next_to_evaluate() > 0 {

@@ -1,0 +1,61 @@
+//! Collects the sessions whose clients are active, and reports them to the leader.
+
+use crate::base::{Mono, SessionId};
+use crate::service::forwarding::{ForwardedRequest, TOUCH_MAX};
+use std::collections::BTreeSet;
+
+#[derive(Debug, Default)]
+pub struct Heartbeats {
+    unreported: BTreeSet<SessionId>,
+    /// The time at which the next report is due, even if no client was active.
+    due_at: Mono,
+}
+
+impl Heartbeats {
+    pub fn record(&mut self, session: SessionId) {
+        self.unreported.insert(session);
+    }
+
+    pub fn unreported(&self) -> &BTreeSet<SessionId> {
+        &self.unreported
+    }
+
+    /// Makes the next report due immediately.
+    pub fn expedite(&mut self) {
+        self.due_at = Mono(0);
+    }
+
+    /// Appends a report if one is due. The reply also bounds the staleness of this server's state,
+    /// so a server whose sessions stay idle sends an empty report at `next`.
+    pub fn report(
+        &mut self,
+        at: Mono,
+        next: Mono,
+        has_sessions: bool,
+        requests: &mut Vec<ForwardedRequest>,
+    ) {
+        let mut active = std::mem::take(&mut self.unreported).into_iter();
+        let mut is_due = has_sessions && at >= self.due_at;
+        while is_due || active.len() > 0 {
+            let sessions = active.by_ref().take(TOUCH_MAX).collect();
+            requests.push(ForwardedRequest::Touch { sessions, at });
+            (self.due_at, is_due) = (next, false);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn long_reports_are_split_and_empty_ones_are_periodic() {
+        let (mut heartbeats, mut requests) = (Heartbeats::default(), Vec::new());
+        (0..=TOUCH_MAX).for_each(|id| heartbeats.record(SessionId(id as _)));
+        for (at, has_sessions, sent) in [(0, true, 2), (9, true, 2), (10, true, 3), (20, false, 3)]
+        {
+            heartbeats.report(Mono(at), Mono(at + 10), has_sessions, &mut requests);
+            assert_eq!(requests.len(), sent);
+        }
+    }
+}
