@@ -50,6 +50,11 @@ use tracing::debug;
 const CLIENT_BYTES_PER_ROUND: usize = 256 << 10;
 const CLIENT_MS_PER_ROUND: u64 = 5;
 
+/// While notifications are backlogged, clients get as much time as the round has already taken, up
+/// to this limit. Notifications are budgeted in work and not in time, so on a machine that is short
+/// of CPU they would otherwise crowd out the clients' pings.
+const CLIENT_MS_PER_ROUND_MAX: u64 = 100;
+
 /// Budget for disk completions in one round.
 const DISK_MS_PER_ROUND: u64 = 5;
 
@@ -250,11 +255,12 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
             self.link_events_taken += self.shared.config.drain_max;
             let begun = self.shared.runtime.now();
             self.link_priority.take_if(|it| it.end() <= begun.mono);
+            let budget_ms = self.client_budget_ms(begun.mono.ms_since(now.mono));
             let serves_clients = self.link_priority.is_none();
             if serves_clients {
                 if !has_link_events || self.link_events_taken >= LINK_EVENTS_PER_ROUND {
                     self.link_events_taken = 0;
-                    more |= self.serve_clients(begun);
+                    more |= self.serve_clients(begun, budget_ms);
                 }
                 more |= self.grant_capacity();
             }
@@ -266,7 +272,7 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
                 return;
             }
             now = self.shared.runtime.now();
-            if serves_clients && client_ms >= 2 * CLIENT_MS_PER_ROUND {
+            if serves_clients && client_ms >= budget_ms + CLIENT_MS_PER_ROUND {
                 let (limit, progress_at) = (now.mono.plus_ms(client_ms), now.mono);
                 self.link_priority = Some(LinkPriority { limit, progress_at });
             }
@@ -285,6 +291,16 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
             }
         }
         cx.waker().wake_by_ref();
+    }
+
+    /// The time for client requests in a round that has taken `elapsed_ms` so far.
+    fn client_budget_ms(&self, elapsed_ms: u64) -> u64 {
+        let server = self.machine.server();
+        if server.is_some_and(|server| server.clients().watches().has_events()) {
+            elapsed_ms.clamp(CLIENT_MS_PER_ROUND, CLIENT_MS_PER_ROUND_MAX)
+        } else {
+            CLIENT_MS_PER_ROUND
+        }
     }
 
     fn start(&mut self, now: Now) {
@@ -353,8 +369,8 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
     }
 
     /// Serves clients with queued requests. Returns true if requests remain.
-    fn serve_clients(&mut self, mut now: Now) -> bool {
-        let round_ends = now.mono.plus_ms(CLIENT_MS_PER_ROUND);
+    fn serve_clients(&mut self, mut now: Now, budget_ms: u64) -> bool {
+        let round_ends = now.mono.plus_ms(budget_ms);
         let mut bytes = 0;
         while bytes < CLIENT_BYTES_PER_ROUND && now.mono < round_ends {
             let Some(conn) = self.ready_clients.take_next() else {
