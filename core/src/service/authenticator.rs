@@ -25,7 +25,10 @@ pub enum Attempt {
         is_wrong: bool,
     },
     /// A SASL token. It counts as a failure if the server closes the connection in response.
-    Sasl,
+    Sasl {
+        /// The user that a DIGEST-MD5 response names. All other tokens have the empty name.
+        claim: Credential,
+    },
     /// A connect request with the wrong password for an open session. A request with the right
     /// password is never delayed, because the session could expire meanwhile. This is safe because
     /// a 128-bit password cannot be guessed.
@@ -205,7 +208,9 @@ impl Authenticator {
         if header.op == OpCode::Sasl.to_wire() {
             // An empty token only asks for a challenge.
             let token = Reader::new(body).slice().ok()??;
-            return (!token.is_empty()).then_some(Attempt::Sasl);
+            let user = sasl::claimed_user(token).unwrap_or_default();
+            let claim = self.throttle.hash(user.as_bytes(), b"");
+            return (!token.is_empty()).then_some(Attempt::Sasl { claim });
         }
         if header.op != OpCode::Auth.to_wire() || body.len() > CREDENTIAL_BYTES_MAX {
             return None;
@@ -236,14 +241,19 @@ impl Authenticator {
         {
             return false;
         }
-        self.throttle.enqueue(addr, (c.received_at, conn));
+        let claim = match attempt {
+            Attempt::Digest { credential, .. } => credential,
+            Attempt::Sasl { claim } => claim,
+            Attempt::WrongSessionPassword => self.throttle.hash(b":session", b""),
+        };
+        self.throttle.enqueue(addr, claim, conn);
         true
     }
 
     /// Removes the delayed attempt of a closed connection.
     pub fn cancel(&mut self, conn: ConnId, c: &Conn) {
         if c.held.is_some() {
-            self.throttle.cancel(c.addr.ip(), (c.received_at, conn));
+            self.throttle.cancel(c.addr.ip(), conn);
         }
     }
 
@@ -278,8 +288,8 @@ impl Authenticator {
                     "this address has used another password for the same digest user"
                 });
             }
-            Attempt::Sasl if is_connected => return None,
-            Attempt::Sasl => "the SASL token was rejected",
+            Attempt::Sasl { .. } if is_connected => return None,
+            Attempt::Sasl { .. } => "the SASL token was rejected",
             Attempt::WrongSessionPassword => "wrong session password",
         };
         self.charge_failure(addr, now);

@@ -1,7 +1,7 @@
 //! Limits the rate at which each client address can guess passwords.
 //!
 //! Every address has a leaky bucket, measured in time. A failed attempt adds [`FAILURE_MS`] to its
-//! debt. While the debt exceeds [`BURST_MS`], the address's attempts wait in a FIFO queue. Right
+//! debt. While the debt exceeds [`BURST_MS`], the address's attempts wait in a fair queue. Right
 //! and wrong passwords both wait before they are checked, because a delayed reply would otherwise
 //! reveal that the password is wrong.
 //!
@@ -13,9 +13,12 @@
 //! Invariant: the state is bounded by `ADDRESSES_MAX`, `CREDENTIALS_MAX` and the number of open
 //! connections. An address is forgotten soon after it has paid its debt and has no connection.
 
+mod queue;
+
 use crate::base::fair_queue::client_key;
 use crate::base::{ConnId, Mono, earlier};
 use crate::service::tree::PathHasher;
+use queue::{AttemptQueue, User};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::hash::BuildHasher;
 use std::net::IpAddr;
@@ -41,16 +44,13 @@ const ADDRESSES_MAX: usize = 4096;
 /// must cost an attacker more than a failed attempt.
 const CREDENTIALS_MAX: usize = 256;
 
-/// Keyed hashes of a `digest` credential.
+/// Keyed hashes of a credential.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Credential {
-    user: u32,
+    user: User,
     /// 0 stands for a password that was not checked.
     whole: u32,
 }
-
-/// A waiting connection, ordered by the arrival of its attempt.
-pub type Waiter = (Mono, ConnId);
 
 #[derive(Debug, Default)]
 struct Address {
@@ -58,7 +58,7 @@ struct Address {
     paid_at: Mono,
     /// The recent credentials from this address, oldest first.
     credentials: VecDeque<Credential>,
-    waiting: BTreeSet<Waiter>,
+    waiting: AttemptQueue,
 }
 
 impl Address {
@@ -155,15 +155,17 @@ impl Throttle {
         self.forget_at.get_or_insert(now.plus_ms(FORGET_MS));
         self.update(addr, |address| {
             address.paid_at = address.paid_at.max(now).plus_ms(ms);
+            address.waiting.end_turn();
         });
     }
 
-    pub fn enqueue(&mut self, addr: IpAddr, waiter: Waiter) {
-        self.update(addr, |address| address.waiting.insert(waiter));
+    /// Delays an attempt for the user of this credential.
+    pub fn enqueue(&mut self, addr: IpAddr, claim: Credential, conn: ConnId) {
+        self.update(addr, |address| address.waiting.push(claim.user, conn));
     }
 
-    pub fn cancel(&mut self, addr: IpAddr, waiter: Waiter) {
-        self.update(addr, |address| address.waiting.remove(&waiter));
+    pub fn cancel(&mut self, addr: IpAddr, conn: ConnId) {
+        self.update(addr, |address| address.waiting.remove(conn));
     }
 
     /// The time at which [`Throttle::take_due`] or [`Throttle::forget_idle`] must next be called.
@@ -186,8 +188,7 @@ impl Throttle {
     /// Dequeues a connection whose attempt may be checked now.
     pub fn take_due(&mut self, now: Mono) -> Option<ConnId> {
         let &(_, addr) = self.due.first().filter(|(at, _)| *at <= now)?;
-        let (_, conn) = self.update(addr, |address| address.waiting.pop_first())?;
-        Some(conn)
+        self.update(addr, |address| address.waiting.pop())
     }
 
     /// Changes the state of an address, which is added if necessary, and maintains `due`.

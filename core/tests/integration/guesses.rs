@@ -47,15 +47,11 @@ fn failures(c: &Cluster) -> u64 {
 
 #[test]
 fn all_password_guessing_is_throttled_across_connections_and_an_ipv6_prefix() {
-    let guesses: [fn(&mut Cluster, u16); 4] = [
+    let guesses: [fn(&mut Cluster, u16); 5] = [
         |c, n| _ = present(c, &format!("super:{n}")),
         |c, n| _ = present(c, &format!("ann:{n}")),
-        |c, _| {
-            let (conn, _, _) = c.connect(ONE);
-            c.send_raw(ONE, conn, 1, OpCode::Sasl.to_wire(), b"\0\0\0\0");
-            c.send_raw(ONE, conn, 2, OpCode::Sasl.to_wire(), b"\0\0\0\x03a=b");
-            c.run_until_idle();
-        },
+        |c, _| _ = guess_sasl(c, "bob"),
+        |c, n| _ = guess_sasl(c, &format!("user{n}")),
         |c, _| {
             let (_, session, _) = c.connect(ONE);
             let wrong = reattach(session, Bytes::from_static(&[1; 16]));
@@ -107,6 +103,34 @@ fn password_guessing_does_not_delay_other_clients() {
     assert!(!is_prompt(&mut c, "app1:p"), "it would confirm a guess");
     c.client_ip = [10, 0, 0, 10].into();
     assert!(is_prompt(&mut c, "super:right"));
+}
+
+/// Sends a wrong DIGEST-MD5 response on a new connection.
+fn guess_sasl(c: &mut Cluster, user: &str) -> ConnId {
+    let (conn, _, _) = c.connect(ONE);
+    c.send_raw(ONE, conn, 1, OpCode::Sasl.to_wire(), b"\0\0\0\0");
+    c.run_until_idle();
+    c.reply(conn).expect("a challenge");
+    let token = format!("username={user}");
+    let body = [&(token.len() as u32).to_be_bytes(), token.as_bytes()].concat();
+    c.send_raw(ONE, conn, 2, OpCode::Sasl.to_wire(), &body);
+    c.run_until_idle();
+    conn
+}
+
+#[test]
+fn an_outdated_password_delays_another_user_by_one_attempt() {
+    for neighbour in ["bob", "unknown"] {
+        let mut c = server();
+        for _ in 0..BURST + 50 {
+            guess_sasl(&mut c, "outdated");
+        }
+        let conn = guess_sasl(&mut c, neighbour);
+        c.run(FAILURE_MS);
+        assert!(c.reply(conn).is_none());
+        c.run(FAILURE_MS);
+        assert!(c.reply(conn).is_some());
+    }
 }
 
 #[test]

@@ -33,11 +33,7 @@ pub fn challenge(nonce: &str) -> Bytes {
 /// Verifies a client's response to the challenge. Returns the user and the server's final reply, or
 /// `None` if the client does not know the password or the response is too long.
 pub fn verify(passwords: &Passwords, nonce: &str, response: &[u8]) -> Option<(String, Bytes)> {
-    if response.len() > CREDENTIAL_BYTES_MAX {
-        return None;
-    }
-    let response = std::str::from_utf8(response).ok()?;
-    let fields = fields(response);
+    let fields = parse(response)?;
     let field = |name: &str| fields.get(name).map(String::as_str);
     let user = field("username")?;
     let password = passwords.get(user)?;
@@ -68,6 +64,18 @@ pub fn verify(passwords: &Passwords, nonce: &str, response: &[u8]) -> Option<(St
     let is_proved = field("response") == Some(&proof(format!("AUTHENTICATE:{uri}")));
     let rspauth = format!("rspauth={}", proof(format!(":{uri}")));
     is_proved.then(|| (user.to_string(), rspauth.into()))
+}
+
+/// The user that a response names, which is not verified.
+pub fn claimed_user(response: &[u8]) -> Option<String> {
+    parse(response)?.remove("username")
+}
+
+fn parse(response: &[u8]) -> Option<BTreeMap<String, String>> {
+    if response.len() > CREDENTIAL_BYTES_MAX {
+        return None;
+    }
+    str::from_utf8(response).ok().map(fields)
 }
 
 /// Parses `name=value,name="value"`. A quoted value may contain commas and backslash escapes.

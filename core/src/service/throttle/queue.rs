@@ -1,0 +1,133 @@
+//! The delayed authentication attempts of one address.
+//!
+//! The claimed user names are served round-robin, so that clients with an outdated password delay
+//! another user by only one attempt. A new name goes last, and names that do not exist are treated
+//! like all others. A name's turn lasts until one of its attempts adds debt, but covers only the
+//! attempts that were waiting when the turn began.
+
+use crate::base::ConnId;
+use std::collections::BTreeMap;
+
+/// A keyed hash of a claimed user name.
+pub type User = u32;
+
+/// A position in the order of arrival.
+type Ticket = u64;
+
+#[derive(Debug)]
+struct Waiting {
+    /// The user's key in [`AttemptQueue::order`].
+    place: Ticket,
+    conns: BTreeMap<Ticket, ConnId>,
+}
+
+#[derive(Debug, Default)]
+pub struct AttemptQueue {
+    order: BTreeMap<Ticket, User>,
+    by_user: BTreeMap<User, Waiting>,
+    by_conn: BTreeMap<ConnId, (User, Ticket)>,
+    last_ticket: Ticket,
+    /// The last ticket that the first user's turn covers, once that turn has begun.
+    turn: Option<Ticket>,
+}
+
+impl AttemptQueue {
+    pub fn is_empty(&self) -> bool {
+        self.order.is_empty()
+    }
+
+    pub fn push(&mut self, user: User, conn: ConnId) {
+        self.last_ticket += 1;
+        let ticket = self.last_ticket;
+        let waiting = self.by_user.entry(user).or_insert(Waiting {
+            place: ticket,
+            conns: BTreeMap::new(),
+        });
+        waiting.conns.insert(ticket, conn);
+        self.order.insert(waiting.place, user);
+        self.by_conn.insert(conn, (user, ticket));
+    }
+
+    pub fn remove(&mut self, conn: ConnId) {
+        let Some((user, ticket)) = self.by_conn.remove(&conn) else {
+            return;
+        };
+        let waiting = self.by_user.get_mut(&user).expect("the user is waiting");
+        waiting.conns.remove(&ticket);
+        if waiting.conns.is_empty() {
+            if self.order.values().next() == Some(&user) {
+                self.turn = None;
+            }
+            self.order.remove(&waiting.place);
+            self.by_user.remove(&user);
+        }
+    }
+
+    pub fn pop(&mut self) -> Option<ConnId> {
+        let (ticket, _) = self.first()?;
+        if self.turn.is_some_and(|last| last < ticket) {
+            self.end_turn();
+        }
+        self.turn.get_or_insert(self.last_ticket);
+        let (_, conn) = self.first()?;
+        self.remove(conn);
+        Some(conn)
+    }
+
+    /// Moves the user whose turn has begun, if any, to the end of the queue.
+    pub fn end_turn(&mut self) {
+        if self.turn.take().is_some()
+            && let Some((_, user)) = self.order.pop_first()
+        {
+            self.last_ticket += 1;
+            let waiting = self.by_user.get_mut(&user).expect("the user is waiting");
+            waiting.place = self.last_ticket;
+            self.order.insert(waiting.place, user);
+        }
+    }
+
+    fn first(&self) -> Option<(Ticket, ConnId)> {
+        let user = self.order.values().next()?;
+        let (&ticket, &conn) = self.by_user[user].conns.first_key_value()?;
+        Some((ticket, conn))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The tens of each connection's number are its user.
+    fn queue_of(conns: &[u32]) -> AttemptQueue {
+        let mut queue = AttemptQueue::default();
+        for &conn in conns {
+            queue.push(conn / 10, ConnId(conn.into()));
+        }
+        queue
+    }
+
+    #[test]
+    fn a_failure_ends_a_turn_and_a_success_does_not() {
+        let mut queue = queue_of(&[10, 11, 12, 40, 20, 21, 30, 22]);
+        queue.remove(ConnId(40));
+        let mut served = Vec::new();
+        while let Some(ConnId(conn)) = queue.pop() {
+            served.push(conn);
+            if conn / 10 != 2 {
+                queue.end_turn();
+            }
+        }
+        assert_eq!(served, [10, 20, 21, 22, 30, 11, 12]);
+        assert!(queue.by_user.is_empty() && queue.by_conn.is_empty());
+    }
+
+    #[test]
+    fn later_attempts_neither_extend_a_turn_nor_overtake() {
+        let mut queue = queue_of(&[10, 11, 20]);
+        assert_eq!(queue.pop(), Some(ConnId(10)));
+        queue.push(1, ConnId(12));
+        queue.push(3, ConnId(30));
+        let rest: Vec<_> = std::iter::from_fn(|| queue.pop()).collect();
+        assert_eq!(rest, [11, 20, 30, 12].map(ConnId));
+    }
+}
