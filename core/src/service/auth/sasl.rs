@@ -49,21 +49,31 @@ pub fn verify(passwords: &Passwords, nonce: &str, response: &[u8]) -> Option<(St
     if !is_ours {
         return None;
     }
-    let mut a1 = Md5::digest(format!("{user}:{realm}:{password}")).to_vec();
-    a1.extend_from_slice(format!(":{nonce}:{client_nonce}").as_bytes());
-    if let Some(authzid) = authzid {
-        a1.extend_from_slice(format!(":{authzid}").as_bytes());
-    }
-    let a1 = hex(&Md5::digest(a1));
-    let proof = |a2: String| {
-        let a2 = hex(&Md5::digest(a2));
-        hex(&Md5::digest(format!(
-            "{a1}:{nonce}:{count}:{client_nonce}:auth:{a2}"
-        )))
-    };
-    let is_proved = field("response") == Some(&proof(format!("AUTHENTICATE:{uri}")));
-    let rspauth = format!("rspauth={}", proof(format!(":{uri}")));
-    is_proved.then(|| (user.to_string(), rspauth.into()))
+    // RFC 2831, section 2.1.2.1, requires ISO 8859-1 where possible, but kazoo always uses UTF-8.
+    let parts = [user, realm, password];
+    let secrets = [parts.map(latin1_or_utf8), parts.map(Vec::from)];
+    secrets.iter().find_map(|secret| {
+        let mut a1 = Md5::digest(secret.join(&b':')).to_vec();
+        a1.extend_from_slice(format!(":{nonce}:{client_nonce}").as_bytes());
+        if let Some(authzid) = authzid {
+            a1.extend_from_slice(format!(":{authzid}").as_bytes());
+        }
+        let a1 = hex(&Md5::digest(a1));
+        let proof = |a2: String| {
+            let a2 = hex(&Md5::digest(a2));
+            hex(&Md5::digest(format!(
+                "{a1}:{nonce}:{count}:{client_nonce}:auth:{a2}"
+            )))
+        };
+        let is_proved = field("response") == Some(&proof(format!("AUTHENTICATE:{uri}")));
+        let rspauth = format!("rspauth={}", proof(format!(":{uri}")));
+        is_proved.then(|| (user.to_string(), rspauth.into()))
+    })
+}
+
+fn latin1_or_utf8(text: &str) -> Vec<u8> {
+    let latin1: Result<_, _> = text.chars().map(u8::try_from).collect();
+    latin1.unwrap_or_else(|_| text.into())
 }
 
 /// The user that a response names, which is not verified.
@@ -135,6 +145,26 @@ mod tests {
             padded.resize(bytes, b'x');
             let verified = verify(&passwords("se,\"cret"), "n1", &padded);
             assert_eq!(verified.is_some(), is_accepted, "{bytes}");
+        }
+    }
+
+    /// The proofs were computed with Python's `hashlib`.
+    #[test]
+    fn latin1_letters_may_be_hashed_in_either_encoding() {
+        for (user, password, proof) in [
+            ("bob", "gehäim", "52b3cc06bb9ff0faa177a61370e93b70"),
+            ("bob", "gehäim", "f2a427ec9905aedfa88339c7c7a50698"),
+            ("zoë", "ä€", "76bc6b283a8c72c904417eb3e42f6f02"),
+        ] {
+            let response = format!(
+                "username={user},nonce=n,cnonce=c,nc=00000001,response={proof},\
+                 digest-uri=zookeeper/zk-sasl-md5"
+            );
+            let passwords = Passwords::from([(user.into(), password.into())]);
+            assert!(
+                verify(&passwords, "n", response.as_bytes()).is_some(),
+                "{proof}"
+            );
         }
     }
 
