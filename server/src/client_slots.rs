@@ -5,12 +5,13 @@
 //! address can use all the memory: an address gets no large responses while its unread bytes exceed
 //! the memory that is still free.
 //!
-//! The last quarter of the slots is a reserve for addresses that have few connections, so that a few
-//! hosts cannot lock out all others. No connection is ever evicted.
+//! The last slots are a reserve for addresses that have few connections, so that a few hosts
+//! cannot lock out all others. No connection is ever evicted.
 
 use crate::config::HostConfig;
 use gamekeeper_core::base::Limit;
 use gamekeeper_core::base::fair_queue::client_key;
+use gamekeeper_core::base::limits::CLIENTS_MAX;
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv6Addr};
 use std::sync::Arc;
@@ -23,6 +24,33 @@ const GROUPS_ADDED_MAX: usize = 4096;
 /// A host gets a slot from the reserve only if the number of free slots exceeds this multiple of
 /// the slots that the host already has.
 const FREE_PER_TAKEN: usize = 16;
+
+/// The file descriptors that clients cannot use. Unauthenticated connections can occupy 800 of them:
+/// 512 on the quorum port, 128 on each HTTP port, and 32 with monitoring commands. The others
+/// remain for the log, snapshots and peers.
+const FILES_RESERVED: usize = 1024;
+
+/// The number of slots.
+fn slots_max(config: &HostConfig) -> usize {
+    let wanted = match config.clients_max {
+        usize::MAX => CLIENTS_MAX,
+        set => set,
+    };
+    wanted.min(config.files_max - FILES_RESERVED.min(config.files_max / 2))
+}
+
+/// The number of slots in the reserve. An operator who lifts the limit per address expects many
+/// clients behind one address, which then gets all of `maxCnxns`, or else nearly all slots.
+fn slots_reserved(config: &HostConfig) -> usize {
+    let max = slots_max(config);
+    if config.clients_per_addr_max != usize::MAX {
+        max / 4
+    } else if config.clients_max == max {
+        0
+    } else {
+        max / 64
+    }
+}
 
 /// Clients whose slots are counted together.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -70,7 +98,7 @@ impl ClientSlots {
         addr: IpAddr,
         config: &HostConfig,
     ) -> Result<Arc<ClientSlot>, Limit> {
-        let (max, max_per_addr) = (config.clients_max, config.clients_per_addr_max);
+        let (max, max_per_addr) = (slots_max(config), config.clients_per_addr_max);
         if self.groups.len() > self.groups_kept + GROUPS_ADDED_MAX {
             self.groups.retain(|_, slots| taken(slots) > 0);
             self.groups_kept = self.groups.len();
@@ -87,7 +115,7 @@ impl ClientSlots {
         );
         let count = |group| self.groups.get(&group).map_or(0, taken);
         let free = max.saturating_sub(taken(&self.all));
-        let is_reserve = free <= max / 4;
+        let is_reserve = free <= slots_reserved(config);
         if count(addr) >= max_per_addr {
             return Err(Limit::AddressConnections);
         }
@@ -170,11 +198,29 @@ mod tests {
     fn a_few_addresses_or_prefixes_cannot_take_all_slots() {
         let v4 = |count| (0..count).map(|n| IpAddr::from([10, 0, 0, n]));
         assert!(leaves_slots(v4(20), 60, "10.0.1.1"));
-        assert!(leaves_slots(v4(1), usize::MAX, "10.0.1.1"));
+        assert!(leaves_slots(v4(1), 299, "10.0.1.1"));
         let hosts = (0..1000).map(|n| IpAddr::from([0x2001, 0xdb8, 0, 0, 0, 0, 0, n]));
         assert!(leaves_slots(hosts, 60, "2001:db8:0:1::1"));
         let subnets = (0..1000).map(|n| IpAddr::from([0x2001, 0xdb8, 0, n, 0, 0, 0, 1]));
         assert!(leaves_slots(subnets, 60, "2001:db8:1::1"));
+    }
+
+    #[test]
+    fn an_unlimited_address_gets_max_cnxns_but_not_the_reserved_files() {
+        for (files_max, clients_max, expected, admits_other) in [
+            (4096, usize::MAX, 3024, true),
+            (4096, 5000, 3024, true),
+            (4096, 1000, 1000, false),
+            (1024, usize::MAX, 504, true),
+            (65_536, usize::MAX, 16_128, true),
+            (65_536, 20_000, 20_000, false),
+        ] {
+            let (mut slots, mut config) = (ClientSlots::default(), config());
+            (config.files_max, config.clients_max) = (files_max, clients_max);
+            let mut take = |last| slots.take([10, 0, 0, last].into(), &config).ok();
+            let held: Vec<_> = std::iter::from_fn(|| take(1)).collect();
+            assert_eq!((held.len(), take(2).is_some()), (expected, admits_other));
+        }
     }
 
     #[test]

@@ -40,8 +40,9 @@ pub struct HostConfig {
     pub clients_backlog_bytes_max: usize,
     /// A link is closed if more than this many bytes are waiting to be sent to the peer.
     pub link_backlog_bytes_max: usize,
-    /// Maximum number of client connections. The last quarter is reserved for addresses with few
-    /// connections.
+    /// The limit of the process on open files.
+    pub files_max: usize,
+    /// Maximum number of client connections (`maxCnxns`), or `usize::MAX` for the default.
     pub clients_max: usize,
     /// Maximum number of client connections from one address (`maxClientCnxns`).
     pub clients_per_addr_max: usize,
@@ -87,7 +88,8 @@ impl HostConfig {
             client_backlog_bytes_max: limits::CLIENT_BACKLOG_BYTES_MAX,
             clients_backlog_bytes_max: limits::CLIENTS_BACKLOG_BYTES_MAX,
             link_backlog_bytes_max: limits::LINK_BACKLOG_BYTES_MAX,
-            clients_max: limits::CLIENTS_MAX,
+            files_max: usize::MAX,
+            clients_max: usize::MAX,
             clients_per_addr_max: usize::MAX,
             links_accepted_max: limits::LINKS_ACCEPTED_MAX,
             connect_ms_max: 5_000,

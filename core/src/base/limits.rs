@@ -205,7 +205,7 @@ pub const PACED_WRITE_MS: u64 = 250;
 /// connection's writes exceed [`WatchLimits::unpaced_bytes`] again meanwhile.
 pub const PACED_INTERVALS: u8 = 4;
 
-/// Maximum number of client connections per server.
+/// Maximum number of client connections per server, unless `maxCnxns` is set.
 pub const CLIENTS_MAX: usize = 16 * 1024;
 
 /// Maximum number of accepted links per server whose peer has identified itself.

@@ -25,7 +25,7 @@ use clap::{Parser, Subcommand, ValueEnum};
 use data::{ReadOptions, Until, own_dir};
 use environment::{ENVIRONMENT, user};
 use gamekeeper_core::base::event::{Notice, Role};
-use gamekeeper_core::base::limits::{CLIENTS_MAX, FRAME_BYTES_CEILING, peer_frame_bytes_max};
+use gamekeeper_core::base::limits::{FRAME_BYTES_CEILING, peer_frame_bytes_max};
 use gamekeeper_core::base::{Event, Input, Now, Zxid};
 use gamekeeper_core::members::{Member, Members};
 use gamekeeper_core::server::{Server, ServerConfig};
@@ -470,9 +470,7 @@ async fn run(cfg: &ZooCfg, encrypted: Encrypted, operators: &Handle) -> Result<E
     settings.zab.origin = takeover::origin::reported(cfg)?;
     let server = Server::new(settings);
     let mut config = host_config(cfg);
-    // Reserve half of the file descriptors for the log, peers and operators.
-    let for_clients = usize::try_from(files / 2).unwrap_or(usize::MAX);
-    config.clients_max = config.clients_max.min(for_clients);
+    config.files_max = usize::try_from(files).unwrap_or(usize::MAX);
     let (queries, query_receiver) = mpsc::channel(QUERIES_MAX);
     let (rewrites, wanted) = watch::channel(None);
     operators.spawn(rewrite_files(cfg.clone(), wanted, queries.clone()));
@@ -656,7 +654,7 @@ fn host_config(cfg: &ZooCfg) -> HostConfig {
     config.client_frame_bytes_max = cfg.frame_bytes_max;
     // Peers may have, or may have had, a larger `jute.maxbuffer`.
     config.peer_frame_bytes_max = peer_frame_bytes_max(FRAME_BYTES_CEILING);
-    config.clients_max = cfg.clients_max.min(CLIENTS_MAX);
+    config.clients_max = cfg.clients_max;
     config.clients_per_addr_max = cfg.clients_per_addr_max;
     config.connect_ms_max = cfg.connect_ms_max;
     config
