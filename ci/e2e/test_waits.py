@@ -186,7 +186,7 @@ def connections(port, count):
 
 
 def long_acl(padding):
-    entries = [(31, "ip", f"192.0.2.{i}/{'0' * padding}32") for i in range(199)]
+    entries = [(31, "ip", f"198.18.{i // 256}.{i % 256}/{'0' * padding}32") for i in range(999)]
     return acl_of([*entries, (31, "ip", "127.0.0.0/8")])
 
 
@@ -242,7 +242,7 @@ def recursive_watches_on_every_level(port):
 
 def checks_of_a_long_acl(port):
     writer = Connection(port)
-    writer.ask(request(1, create_body("/p", acl=long_acl(5000))))
+    writer.ask(request(1, create_body("/p", acl=long_acl(1000))))
     repeat([writer], sets(["/p"] * 1000))
 
 
@@ -268,6 +268,12 @@ def children_with_long_names(port):
     for i in range(80):
         reader.ask(creates([f"/p/{prefix}{i * 37 % 80}"]))
     repeat([reader], request(GET_CHILDREN, text("/p") + b"\0") + reads(GET_CHILDREN, "/p", 1))
+
+
+def largest_responses(port):
+    reader = Connection(port)
+    reader.ask(set_data("/big", bytes(1_000_000)))
+    repeat([reader], reads(GET_DATA, "/big", 67) + reads(GET_DATA, "/big", 700))
 
 
 def rejected_deletes(port):
@@ -323,6 +329,7 @@ PRODUCTS = [
     identities_in_acls,
     children_of_a_long_path,
     children_with_long_names,
+    largest_responses,
     rejected_deletes,
     reads_between_writes,
     acl_checks_between_writes,

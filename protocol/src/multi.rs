@@ -188,6 +188,56 @@ fn read_create(op: CreateOp, from: &mut Reader<'_>) -> Result<MultiOp, DecodeErr
     Ok(MultiOp::Create(CreateRequest::read(op, from)?.in_multi()?))
 }
 
+/// A result of a multiRead that borrows its content, so that a server copies the content only once.
+#[derive(Debug)]
+pub enum ReadResult<'a> {
+    Data(Option<&'a [u8]>, Stat),
+    /// The names, in UTF-8.
+    Children(Vec<&'a [u8]>),
+    Error(i32),
+}
+
+impl ReadResult<'_> {
+    /// The size in a response, in bytes.
+    pub fn encoded_len(&self) -> usize {
+        // The header is followed by a length, a count or an error code.
+        const PREFIX_BYTES: usize = 9 + 4;
+        const STAT_BYTES: usize = 68;
+        PREFIX_BYTES
+            + match self {
+                ReadResult::Data(data, _) => data.map_or(0, <[u8]>::len) + STAT_BYTES,
+                ReadResult::Children(names) => names.iter().map(|name| 4 + name.len()).sum(),
+                ReadResult::Error(_) => 0,
+            }
+    }
+
+    /// Writes the body of a response.
+    pub fn write_all(results: &[Self], out: &mut Writer) {
+        for result in results {
+            result.write(out);
+        }
+        header(END, true, -1, out);
+    }
+
+    fn write(&self, out: &mut Writer) {
+        match self {
+            ReadResult::Data(data, stat) => {
+                header(OpCode::GetData.to_wire(), false, 0, out);
+                out.buffer(*data);
+                stat.write(out);
+            }
+            ReadResult::Children(names) => {
+                header(OpCode::GetChildren.to_wire(), false, 0, out);
+                out.vector(names, |out, name| out.buffer(Some(name)));
+            }
+            ReadResult::Error(err) => {
+                header(OpCode::Error.to_wire(), false, *err, out);
+                out.int(*err);
+            }
+        }
+    }
+}
+
 pub(super) fn write_results(results: &[MultiResult], out: &mut Writer) {
     for result in results {
         match result {
@@ -207,18 +257,12 @@ pub(super) fn write_results(results: &[MultiResult], out: &mut Writer) {
             }
             MultiResult::Check => header(OpCode::Check.to_wire(), false, 0, out),
             MultiResult::GetData { data, stat } => {
-                header(OpCode::GetData.to_wire(), false, 0, out);
-                out.buffer(data.as_deref());
-                stat.write(out);
+                ReadResult::Data(data.as_deref(), *stat).write(out)
             }
             MultiResult::GetChildren { children } => {
-                header(OpCode::GetChildren.to_wire(), false, 0, out);
-                out.strings(children);
+                ReadResult::Children(children.iter().map(String::as_bytes).collect()).write(out)
             }
-            MultiResult::Error { err } => {
-                header(OpCode::Error.to_wire(), false, *err, out);
-                out.int(*err);
-            }
+            MultiResult::Error { err } => ReadResult::Error(*err).write(out),
         }
     }
     header(END, true, -1, out);

@@ -58,7 +58,7 @@ impl Default for Limits {
             conn_bytes: 4 << 20,
             request_bytes: 128 << 20,
             client_backlog_bytes: CLIENT_BACKLOG_BYTES_MAX,
-            response_bytes_max: 32 << 20,
+            response_bytes_max: 64 << 20,
             step_work: 4 << 20,
             request_work: 128 << 20,
             window_bytes: 16 << 20,
@@ -185,10 +185,6 @@ pub const CLIENTS_BACKLOG_BYTES_MAX: usize = 256 << 20;
 /// Maximum number of bytes queued for a peer that does not read. Beyond it the link is closed.
 pub const LINK_BACKLOG_BYTES_MAX: usize = 256 << 20;
 
-/// Maximum size of the data, names and stats in a multiRead response, in bytes. All reads of a
-/// multiRead must see the same state, so the server serves no other client while it executes them.
-pub const MULTI_READ_BYTES_MAX: usize = 4 << 20;
-
 /// Responses up to this size, in bytes, never wait for buffer capacity.
 pub const SMALL_RESPONSE_BYTES: usize = 256;
 
@@ -275,8 +271,9 @@ pub const REQUEST_OVERHEAD_BYTES: usize = 1024;
 /// send one, so the size is checked before the content is decoded.
 pub const CREDENTIAL_BYTES_MAX: usize = 4095;
 
-/// Maximum number of identities per connection.
-pub const IDENTITIES_MAX: usize = 16;
+/// Maximum number of identities per connection, including its address and `super`. The number is
+/// part of the peer protocol: a leader misreads a forwarded write that has more.
+pub const IDENTITIES_MAX: usize = 17;
 
 /// Maximum total size of a connection's identities, in bytes. They are forwarded with each of its
 /// writes.
@@ -317,7 +314,7 @@ pub const COUNTABLE_NODES_MAX: usize = 2_000_000;
 pub const COUNTABLE_NODES_PER_MS: usize = 1000;
 
 /// Maximum number of entries in an ACL. A permission check scans those of the `ip` scheme.
-pub const ACL_ENTRIES_MAX: usize = 200;
+pub const ACL_ENTRIES_MAX: usize = 1000;
 
 /// Maximum number of unacknowledged snapshot chunks in flight to a learner.
 pub const SNAPSHOT_CHUNKS_MAX: u32 = 8;

@@ -5,13 +5,14 @@
 
 use super::database::Database;
 use super::namespaces::Namespaces;
-use crate::base::limits::{MULTI_READ_BYTES_MAX, SMALL_RESPONSE_BYTES};
+use crate::base::limits::{SMALL_RESPONSE_BYTES, SORTED_CHILDREN_MAX, SORTED_NAME_BYTES_MAX};
 use crate::base::{ConnId, Limit, Offender, Outbox, SessionId, Zxid, work};
 use crate::jute::{Record, Writer};
 use crate::members;
+use crate::proto::multi::ReadResult;
 use crate::proto::{
-    ErrorCode, Id, MultiResult, ReadOp, ReadRequest, ReplyHeader, Response, SetWatches, Stat,
-    WatchRequest, WatcherEvent, perms,
+    ErrorCode, Id, ReadOp, ReadRequest, ReplyHeader, Response, SetWatches, WatchRequest,
+    WatcherEvent, perms,
 };
 use crate::service::auth::{self, Identities};
 use crate::service::tree::{DataTree, Node};
@@ -85,6 +86,13 @@ pub fn set_watches(
 enum ReadError {
     NoCapacity,
     Error(ErrorCode),
+    Exceeded(Limit, ErrorCode),
+}
+
+impl From<TooManyWatches> for ReadError {
+    fn from(_: TooManyWatches) -> ReadError {
+        ReadError::Exceeded(Limit::WatchMemory, ErrorCode::QuotaExceeded)
+    }
 }
 
 impl From<ErrorCode> for ReadError {
@@ -105,10 +113,9 @@ pub fn respond(
     ReplyHeader::new(xid, zxid, ErrorCode::Ok).write(&mut reply);
     match read(context, request, &mut reply) {
         Ok(()) => Some(reply.finish()),
-        Err(ReadError::Error(code)) => {
-            if code == ErrorCode::QuotaExceeded {
-                outbox.push(Limit::WatchMemory.exceeded_by(Offender::Session(context.session)));
-            }
+        Err(ReadError::Error(code)) => Some(reply::header(xid, zxid, code)),
+        Err(ReadError::Exceeded(limit, code)) => {
+            outbox.push(limit.exceeded_by(Offender::Session(context.session)));
             Some(reply::header(xid, zxid, code))
         }
         Err(ReadError::NoCapacity) => None,
@@ -174,8 +181,7 @@ fn read(
             Response::GetAcl { acl, stat }
         }
         ReadRequest::AddWatch { path, mode } => {
-            let added = context.watches.add_persistent(context.conn, path, *mode);
-            added.map_err(|TooManyWatches| ErrorCode::QuotaExceeded)?;
+            context.watches.add_persistent(context.conn, path, *mode)?;
             Response::AddWatch
         }
         ReadRequest::CheckWatches { path, kind } => {
@@ -184,44 +190,7 @@ fn read(
         ReadRequest::RemoveWatches { path, kind } => {
             found(context.watches.remove(context.conn, path, *kind))?
         }
-        ReadRequest::MultiRead(ops) => {
-            let (mut results, mut bytes) = (Vec::new(), 0);
-            let end = tree.meter().spent() + context.work_max;
-            for op in ops {
-                tree.meter().charge(work::FRAME);
-                let result = read_one(tree, op, context, MULTI_READ_BYTES_MAX - bytes);
-                let result = result.ok_or(ErrorCode::MarshallingError)?;
-                bytes += size_of::<Stat>()
-                    + match &result {
-                        MultiResult::GetData { data, .. } => data.as_ref().map_or(0, Bytes::len),
-                        MultiResult::GetChildren { children } => {
-                            let bytes = |name: &String| name.len() + size_of::<String>();
-                            children.iter().map(bytes).sum()
-                        }
-                        MultiResult::Create { .. }
-                        | MultiResult::Create2 { .. }
-                        | MultiResult::Delete
-                        | MultiResult::SetData { .. }
-                        | MultiResult::Check
-                        | MultiResult::Error { .. } => 0,
-                    };
-                if bytes > MULTI_READ_BYTES_MAX || tree.meter().spent() > end {
-                    return Err(ErrorCode::MarshallingError.into());
-                }
-                let read_bytes = match &result {
-                    MultiResult::GetData { data, .. } => Some(data.as_ref().map_or(0, Bytes::len)),
-                    MultiResult::GetChildren { children } => {
-                        Some(children.iter().map(String::len).sum())
-                    }
-                    _ => None,
-                };
-                if let Some(read_bytes) = read_bytes {
-                    context.namespaces.count_read(op.path(), read_bytes);
-                }
-                results.push(result);
-            }
-            Response::Multi(results)
-        }
+        ReadRequest::MultiRead(ops) => return multi_read(context, ops, reply),
         ReadRequest::GetEphemerals { prefix } => {
             let visit =
                 |path: &&Arc<str>| tree.meter().charge(work::VISIT + work::scan(path.len()));
@@ -252,35 +221,55 @@ fn found(exists: bool) -> Result<Response, ErrorCode> {
     }
 }
 
-/// One read of a multiRead. All of them see the same state. Returns `None` if a list of children
-/// exceeds `bytes_max`.
-fn read_one(
-    tree: &DataTree,
-    op: &ReadOp,
-    context: &ReadContext<'_>,
-    bytes_max: usize,
-) -> Option<MultiResult> {
-    let identities = context.identities;
-    let (ReadOp::GetData { path } | ReadOp::GetChildren { path }) = op;
-    Some(match (readable(tree, path, perms::READ, identities), op) {
-        (Err(code), _) => MultiResult::Error {
-            err: code.to_wire(),
-        },
-        (Ok(node), ReadOp::GetData { .. }) => {
-            tree.meter().charge(work::scan(node.data_len()));
-            MultiResult::GetData {
-                data: data_of(node, context.hides_config).map(Bytes::copy_from_slice),
-                stat: node.stat(),
+/// Evaluates all reads on the same state. Nothing is copied until the response is known to fit.
+fn multi_read(
+    context: &mut ReadContext<'_>,
+    ops: &[ReadOp],
+    reply: &mut Writer,
+) -> Result<(), ReadError> {
+    let tree = context.database.tree();
+    let end = tree.meter().spent() + context.work_max;
+    let (mut results, mut bytes, mut children) = (Vec::new(), 0, 0);
+    for op in ops {
+        tree.meter().charge(work::FRAME);
+        let node = readable(tree, op.path(), perms::READ, context.identities);
+        let result = match (node, op) {
+            (Err(code), _) => ReadResult::Error(code.to_wire()),
+            (Ok(node), ReadOp::GetData { .. }) => {
+                ReadResult::Data(data_of(node, context.hides_config), node.stat())
             }
+            (Ok(node), ReadOp::GetChildren { .. }) => {
+                children += node.child_count();
+                let names = tree.unsorted_child_names(node, context.response_bytes_max() - bytes);
+                ReadResult::Children(names.ok_or(ReadError::NoCapacity)?)
+            }
+        };
+        bytes += result.encoded_len();
+        context.check_capacity(bytes)?;
+        if tree.meter().spent() > end {
+            return Err(ReadError::Exceeded(
+                Limit::RequestWork,
+                ErrorCode::MarshallingError,
+            ));
         }
-        (Ok(node), ReadOp::GetChildren { .. }) => MultiResult::GetChildren {
-            children: tree
-                .child_names_within(node, bytes_max)?
-                .into_iter()
-                .map(|name| String::from_utf8_lossy(name).into_owned())
-                .collect(),
-        },
-    })
+        results.push(result);
+    }
+    for (op, result) in ops.iter().zip(&mut results) {
+        let read_bytes = match result {
+            ReadResult::Data(data, _) => data.map_or(0, <[u8]>::len),
+            ReadResult::Children(names) => {
+                if children <= SORTED_CHILDREN_MAX && bytes <= SORTED_NAME_BYTES_MAX {
+                    names.sort();
+                }
+                names.iter().map(|name| name.len()).sum()
+            }
+            ReadResult::Error(_) => continue,
+        };
+        context.namespaces.count_read(op.path(), read_bytes);
+    }
+    reply.reserve(bytes + SMALL_RESPONSE_BYTES);
+    ReadResult::write_all(&results, reply);
+    Ok(())
 }
 
 /// What clients see of a node's data.
@@ -324,13 +313,10 @@ impl ReadContext<'_> {
         }
     }
 
-    /// # Errors
-    /// [`ErrorCode::QuotaExceeded`] when the watches take too much memory.
-    fn watch(&mut self, request: &WatchRequest, kind: WatchKind) -> Result<(), ErrorCode> {
+    fn watch(&mut self, request: &WatchRequest, kind: WatchKind) -> Result<(), TooManyWatches> {
         if !request.watch {
             return Ok(());
         }
-        let added = self.watches.add(self.conn, &request.path, kind);
-        added.map_err(|TooManyWatches| ErrorCode::QuotaExceeded)
+        self.watches.add(self.conn, &request.path, kind)
     }
 }

@@ -127,8 +127,8 @@ fn the_cost_of_an_acl_is_linear_in_its_length() {
         Err(ErrorCode::InvalidAcl)
     );
     assert_eq!(
-        auth::normalise(&acl[..200], &requester).as_deref(),
-        Ok(&acl[..200])
+        auth::normalise(&acl[..1000], &requester).as_deref(),
+        Ok(&acl[..1000])
     );
     let repeated = vec![acl[0].clone(); 200];
     assert_eq!(
@@ -271,7 +271,7 @@ fn invalid_utf8_that_grows_when_replaced_is_still_forwarded() {
 fn the_child_names_in_a_multi_read_response_are_limited() {
     let mut c = ensemble();
     let (conn, _, _) = c.connect(ONE);
-    let child = create_node(&format!("/{}", "n".repeat(1000)));
+    let child = create_node(&format!("/{}", "n".repeat(10_000)));
     c.expect_ok(ONE, conn, 1, &child);
     for (xid, reads, code) in [(2, 1000, 0), (3, 30_000, -5)] {
         let read = ReadOp::GetChildren { path: "/".into() };

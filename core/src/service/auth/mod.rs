@@ -106,10 +106,10 @@ impl Identities {
     /// If there would be too many identities. The caller must close the connection.
     pub fn add_verified(&mut self, id: Id, accounts: &Accounts) -> Result<(), Limit> {
         self.add(id);
+        promote(self, accounts);
         if self.len() > IDENTITIES_MAX || self.bytes() > IDENTITIES_BYTES_MAX {
             return Err(Limit::Identities);
         }
-        promote(self, accounts);
         Ok(())
     }
 
@@ -369,6 +369,21 @@ mod tests {
         }
         assert_eq!(add("u1:p".into()), Ok(()), "a duplicate does not count");
         assert_eq!(add("one:more".into()), Err(Limit::Identities));
+    }
+
+    #[test]
+    fn a_superuser_has_no_more_identities_than_every_leader_decodes() {
+        let accounts = Accounts {
+            sasl_super_users: ["admin".to_string()].into(),
+            ..Accounts::default()
+        };
+        for (others, expected) in [(15, Ok(17)), (16, Err(Limit::Identities))] {
+            let mut ids: Identities = (0..others)
+                .map(|n| Id::new("sasl", format!("u{n}")))
+                .collect();
+            let added = ids.add_verified(Id::new("sasl", "admin"), &accounts);
+            assert_eq!(added.map(|()| ids.len()), expected);
+        }
     }
 
     #[test]

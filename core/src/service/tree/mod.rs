@@ -193,6 +193,17 @@ impl DataTree {
     /// exceed `bytes_max`. In that case no name is read. The names are in ascending order, unless
     /// they exceed [`SORTED_CHILDREN_MAX`] or [`SORTED_NAME_BYTES_MAX`].
     pub fn child_names_within(&self, node: &Node, bytes_max: usize) -> Option<Vec<&[u8]>> {
+        let mut names = self.unsorted_child_names(node, bytes_max)?;
+        if names.len() <= SORTED_CHILDREN_MAX
+            && names.iter().map(|name| 4 + name.len()).sum::<usize>() <= SORTED_NAME_BYTES_MAX
+        {
+            names.sort();
+        }
+        Some(names)
+    }
+
+    /// Like [`DataTree::child_names_within`], but in no particular order.
+    pub fn unsorted_child_names(&self, node: &Node, bytes_max: usize) -> Option<Vec<&[u8]>> {
         // Each name has a length prefix and at least one byte.
         if node.child_count() * 5 > bytes_max {
             return None;
@@ -213,9 +224,6 @@ impl DataTree {
             names.push(name);
         }
         self.meter().charge(work::scan(bytes));
-        if names.len() <= SORTED_CHILDREN_MAX && bytes <= SORTED_NAME_BYTES_MAX {
-            names.sort();
-        }
         Some(names)
     }
 
