@@ -95,6 +95,7 @@ async fn handle_link<R: Runtime>(
         let now = shared.runtime.now();
         shared.link_log().rejected(now, addr, error);
     };
+    let too_many = || shared.link_log().too_many(shared.runtime.now(), addr);
     let (hello, keys) = {
         let handshake = within(
             &shared.runtime,
@@ -103,7 +104,8 @@ async fn handle_link<R: Runtime>(
         );
         // `closed` also fires for every pending link when the driver has ended.
         match race(closed, handshake).await {
-            Either::First(_) => return,
+            Either::First(_) if shared.link_events.is_closed() => return,
+            Either::First(_) => return too_many(),
             Either::Second(Ok(identity)) => identity,
             // Probably a port scan or a health check, so it is logged only at debug level.
             Either::Second(Err(error)) if !error.is_misconfiguration() => {
@@ -122,7 +124,7 @@ async fn handle_link<R: Runtime>(
         }
     };
     let Ok(_slot) = free_slots.try_acquire() else {
-        return rejected(&"too many peer connections are open");
+        return too_many();
     };
     let (peer, (control, permit)) = (hello.from, permit(shared.config.read_ahead_bytes));
     let up = IoEvent::LinkUp {

@@ -33,7 +33,7 @@ use crate::wire::{FrameError, take_peer_frame};
 use crate::write_buffer::WriteBuffer;
 use bytes::Bytes;
 use gamekeeper_core::base::fair_queue::FairQueue;
-use gamekeeper_core::base::{ConnId, Event, LinkId, Mono, Now, earlier};
+use gamekeeper_core::base::{ConnId, Event, Limit, LinkId, Mono, Now, Offender, ServerId, earlier};
 use gamekeeper_core::members::Member;
 use gamekeeper_core::server::{Input, Machine, Outbox, Output};
 use gamekeeper_runtime::{Disk, Runtime, Timer};
@@ -103,6 +103,7 @@ enum SocketId {
 }
 
 struct PeerLink<W> {
+    peer: ServerId,
     buffer: WriteBuffer<W>,
     sequence: u64,
     cipher: Option<RecordCipher>,
@@ -587,6 +588,7 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
                     return;
                 };
                 let up = PeerLink {
+                    peer,
                     buffer: WriteBuffer::new(control, write, None),
                     sequence: 0,
                     cipher,
@@ -646,6 +648,10 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
                 self.step(now, input);
             }
             has_more.then_some(report)
+        } else if client.sent_frame && matches!(error, FrameError::Length { length: 1.. }) {
+            let offender = Offender::Address(client.addr);
+            self.limiter.exceeded(now, Limit::RequestSize, offender);
+            None
         } else {
             self.limiter.rejected(now, client.addr, &error);
             None

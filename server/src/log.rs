@@ -94,6 +94,12 @@ impl LinkLog {
         }
     }
 
+    /// Counts and logs a connection that was closed because too many are open.
+    pub(crate) fn too_many(&mut self, now: Now, addr: SocketAddr) {
+        self.rejected
+            .exceeded(now, Limit::PeerConnections, Offender::Address(addr));
+    }
+
     /// Logs an invalid frame or record. Rate-limited, because the peer can reconnect and repeat it.
     pub(crate) fn invalid(&mut self, now: Now, peer: ServerId, error: &dyn Display) {
         if self.rejected.allow(now, "invalid_peer_data") {

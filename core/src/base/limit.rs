@@ -21,7 +21,7 @@ macro_rules! limits {
                 [$($name,)*][self as usize]
             }
 
-            /// The settings that raise the limit.
+            /// The settings that govern the limit, or `none`.
             pub fn setting(self) -> &'static str {
                 [$($setting,)*][self as usize]
             }
@@ -67,6 +67,22 @@ limits! {
         "disconnected a client: it has too many identities, or they are too long";
     CredentialSize: "credential_size", FIXED,
         "disconnected a client: its credential is too long";
+    TransactionSize: "transaction_size", FRAME,
+        "rejected a write: its transaction is too large";
+    AclEntries: "acl_entries", FIXED,
+        "rejected a write: its ACL has too many entries";
+    HardQuota: "hard_quota", "enforceQuota",
+        "rejected a write: it would exceed a hard quota";
+    QuotaRate: "quota_rate", FIXED,
+        "rejected a quota: quotas on large subtrees are being created too quickly";
+    DiskReserve: "disk_reserve", "gamekeeper.diskReserveBytes",
+        "rejected a write: no quorum has disk space for more data";
+    OrphanedWrites: "orphaned_writes", FIXED,
+        "stopped forwarding the writes of a closed connection: too many writes are waiting";
+    LearnerBacklog: "learner_backlog", BUDGET,
+        "disconnected a learner: it has fallen behind the in-memory log";
+    PeerConnections: "peer_connections", FIXED,
+        "closed a connection to the quorum port: too many are open";
 }
 
 /// The client or peer that has exceeded a limit.

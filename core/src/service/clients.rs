@@ -381,7 +381,12 @@ impl ClientConnections {
         self.queued_bytes += c.queue.bytes();
         self.watches.remove_conn(conn);
         self.send_waiting(conn, out);
-        if is_over_limit || self.conns[&conn].queue.is_empty() {
+        let c = &self.conns[&conn];
+        if c.queue.is_empty() {
+            self.remove(conn);
+        } else if is_over_limit {
+            let offender = Offender::Address(c.addr);
+            out.outbox.push(Limit::OrphanedWrites.exceeded_by(offender));
             self.remove(conn);
         }
     }

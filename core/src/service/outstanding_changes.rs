@@ -12,11 +12,12 @@
 
 use crate::base::limits::{COUNTABLE_NODES_MAX, QUOTA_DEPTH_MAX};
 use crate::base::work::{self, Meter};
-use crate::base::{SessionId, Zxid};
+use crate::base::{Limit, SessionId, Zxid};
 use crate::proto::ErrorCode;
 use crate::service::tree::quota::{Quota, Usage, Usages, quota_path};
 use crate::service::tree::{AclList, DataTree, PathHasher};
 use hashbrown::HashTable;
+use std::cell::Cell;
 use std::collections::{BTreeSet, VecDeque};
 use std::hash::BuildHasher;
 use std::mem::replace;
@@ -87,6 +88,7 @@ impl OutstandingChanges {
             zxid,
             quotas: Usages::new(),
             exceeded: BTreeSet::new(),
+            rejected_by: Cell::new(None),
             budget,
             work_max: usize::MAX,
             work_begun: tree.meter().spent(),
@@ -218,6 +220,7 @@ pub struct Draft<'a> {
     quotas: Usages,
     /// Quotas that these changes newly exceed.
     exceeded: BTreeSet<Arc<str>>,
+    rejected_by: Cell<Option<Limit>>,
     pub budget: usize,
     /// The limit on [`Draft::work`].
     pub work_max: usize,
@@ -307,7 +310,7 @@ impl Draft<'_> {
         self.spend(self.outstanding.records.len() * work::VISIT)?;
         self.node_budget -= nodes;
         if nodes == allowed && allowed < COUNTABLE_NODES_MAX {
-            Err(ErrorCode::MarshallingError)
+            Err(self.reject(Limit::QuotaRate, ErrorCode::MarshallingError))
         } else {
             Ok(())
         }
@@ -341,7 +344,7 @@ impl Draft<'_> {
                 || after.bytes > limit.bytes.max(before.bytes)
         };
         if exceeds(quota.limits.hard) && self.enforces_quotas {
-            return Err(ErrorCode::QuotaExceeded);
+            return Err(self.reject(Limit::HardQuota, ErrorCode::QuotaExceeded));
         }
         *drafted += change;
         let fits = |limit: Usage| before.count <= limit.count && before.bytes <= limit.bytes;
@@ -352,6 +355,17 @@ impl Draft<'_> {
             self.exceeded.insert(quota.path.clone());
         }
         Ok(())
+    }
+
+    /// Records that the request has exceeded a limit, and returns `code`.
+    pub fn reject(&self, limit: Limit, code: ErrorCode) -> ErrorCode {
+        self.rejected_by.set(Some(limit));
+        code
+    }
+
+    /// The limit that the request has exceeded, if any.
+    pub fn rejected_by(&self) -> Option<Limit> {
+        self.rejected_by.get()
     }
 
     /// The work of this request so far. It includes estimates for work that only applying the
@@ -366,7 +380,7 @@ impl Draft<'_> {
     /// [`ErrorCode::MarshallingError`] if the request would keep the servers busy for too long.
     pub fn spend(&self, work: usize) -> Result<(), ErrorCode> {
         if self.work().saturating_add(work) > self.work_max {
-            return Err(ErrorCode::MarshallingError);
+            return Err(self.reject(Limit::RequestWork, ErrorCode::MarshallingError));
         }
         self.meter().charge(work);
         Ok(())
@@ -379,7 +393,8 @@ impl Draft<'_> {
     /// request has exceeded its limit on work.
     pub fn charge(&mut self, bytes: usize) -> Result<(), ErrorCode> {
         let left = self.budget.checked_sub(bytes);
-        self.budget = left.ok_or(ErrorCode::MarshallingError)?;
+        self.budget =
+            left.ok_or_else(|| self.reject(Limit::TransactionSize, ErrorCode::MarshallingError))?;
         self.spend(bytes)
     }
 

@@ -10,12 +10,12 @@ mod quota_access;
 
 use super::outstanding_changes::{ChangeRecord, Draft};
 use crate::base::limits::{CHANGE_BYTES, CLOSE_BYTES_MAX};
-use crate::base::{SessionId, work};
+use crate::base::{Limit, SessionId, work};
 use crate::proto::{
     Acl, CheckRequest, CreateRequest, DeleteRequest, ErrorCode, MultiOp, SetAclRequest,
     SetDataRequest, WriteRequest, perms,
 };
-use crate::service::auth;
+use crate::service::auth::{self, AclError};
 use crate::service::forwarding::ForwardedWrite;
 use crate::service::tree::quota::{self, Usage};
 use crate::service::tree::{AclList, next_version, path};
@@ -68,7 +68,10 @@ fn normalise_acl(
 ) -> Result<Vec<Acl>, ErrorCode> {
     let (acl, identities) = (acl.unwrap_or_default(), &requester.identities);
     draft.spend(auth::normalised_bytes_max(acl, identities) * work::ACL_BYTE)?;
-    auth::normalise(acl, identities)
+    auth::normalise(acl, identities).map_err(|error| match error {
+        AclError::Invalid => ErrorCode::InvalidAcl,
+        AclError::TooLong => draft.reject(Limit::AclEntries, ErrorCode::InvalidAcl),
+    })
 }
 
 /// Charges the work that the servers will do for a changed node: finding its quota and its
@@ -83,7 +86,7 @@ fn charge_change(draft: &Draft<'_>, path: &str, old_bytes: usize) {
 /// Rejects a write that grows the data while disk space is low.
 fn check_space(draft: &Draft<'_>, grows: bool) -> Result<(), ErrorCode> {
     if grows && draft.rejects_growth {
-        return Err(ErrorCode::QuotaExceeded);
+        return Err(draft.reject(Limit::DiskReserve, ErrorCode::QuotaExceeded));
     }
     Ok(())
 }

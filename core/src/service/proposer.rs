@@ -27,7 +27,7 @@ use crate::base::limits::{
 use crate::base::{
     Epoch, Event, Mono, Now, Output, Probe, ServerId, SessionId, SessionOwner, Zxid, earlier, work,
 };
-use crate::base::{Inventory, Owner};
+use crate::base::{Inventory, Offender, Owner};
 use crate::committed_log::{Command, Entry};
 use crate::members::{CONFIG, Configuration};
 use crate::proto::{Password, ReconfigRequest, WriteRequest, perms};
@@ -779,6 +779,10 @@ impl Proposer {
                 txn
             }
             Err(rejected) => {
+                if let Some(limit) = draft.rejected_by() {
+                    let offender = Offender::Session(write.session);
+                    context.outbox.push(limit.exceeded_by(offender));
+                }
                 draft.undo();
                 rejected
             }

@@ -3,10 +3,11 @@
 use crate::server::{CLOSE, ONE};
 use crate::testbed::{Cluster, reattach};
 use bytes::Bytes;
+use gamekeeper_core::base::event::Notice;
 use gamekeeper_core::base::limits::{
     DISCONNECTED_CONNS_MAX, FRAME_BYTES_MAX, IDENTITIES_MAX, Limits,
 };
-use gamekeeper_core::base::{ConnId, ServerId};
+use gamekeeper_core::base::{ConnId, Event, Limit, ServerId};
 use gamekeeper_core::proto::{
     Acl, AuthPacket, CheckRequest, CreateOp, CreateRequest, ErrorCode, Id, MultiOp, MultiResult,
     OpCode, ReadOp, ReadRequest, Request, Response, SetWatches, WriteRequest, perms,
@@ -90,6 +91,15 @@ fn oversized_credentials_end_the_connection() {
     }
 }
 
+/// The limits that the servers have reported as exceeded.
+fn exceeded(c: &Cluster) -> Vec<Limit> {
+    let limits = c.events.iter().filter_map(|(_, event)| match event {
+        Event::Notice(Notice::LimitExceeded(limit, _)) => Some(*limit),
+        _ => None,
+    });
+    limits.collect()
+}
+
 #[test]
 fn a_transaction_too_large_for_the_log_is_rejected() {
     for server in (1..=3).map(ServerId) {
@@ -108,6 +118,7 @@ fn a_transaction_too_large_for_the_log_is_rejected() {
         assert_eq!(header.err, 0, "the failure is in the body");
         let code = ErrorCode::MarshallingError.to_wire().to_be_bytes();
         assert!(body.windows(4).any(|bytes| bytes == code));
+        assert_eq!(exceeded(&c), [Limit::TransactionSize]);
         assert_eq!(
             c.error_of(server, conn, 2, &Request::exists("/x0", false)),
             -101
@@ -124,7 +135,7 @@ fn the_cost_of_an_acl_is_linear_in_its_length() {
     let requester = Identities::default();
     assert_eq!(
         auth::normalise(&acl, &requester),
-        Err(ErrorCode::InvalidAcl)
+        Err(auth::AclError::TooLong)
     );
     assert_eq!(
         auth::normalise(&acl[..1000], &requester).as_deref(),
@@ -279,6 +290,7 @@ fn the_child_names_in_a_multi_read_response_are_limited() {
         let (header, _) = c.ask(ONE, conn, xid, &request);
         assert_eq!(header.err, code, "{reads} reads");
     }
+    assert_eq!(exceeded(&c), [Limit::ResponseSize]);
 }
 
 #[test]

@@ -73,7 +73,7 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
                     rewrite: None,
                 });
             }
-            Output::LinkSend { link, message } => self.send_link(link, &message),
+            Output::LinkSend { link, message } => self.send_link(now, link, &message),
             Output::LinkClose { link } => {
                 // The state machine closes the link itself, so it needs no `LinkDown`.
                 self.reports
@@ -120,7 +120,7 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
         }
     }
 
-    fn send_link(&mut self, link: LinkId, message: &[u8]) {
+    fn send_link(&mut self, now: Now, link: LinkId, message: &[u8]) {
         let (config, bytes) = (&self.shared.config, message.len());
         assert!(
             bytes <= config.peer_frame_bytes_max,
@@ -130,6 +130,8 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
             return;
         };
         if !(up.buffer).admits_frame(message.len(), config.link_backlog_bytes_max) {
+            let offender = Offender::Peer(up.peer);
+            self.limiter.exceeded(now, Limit::LinkMemory, offender);
             self.abort_connection(SocketId::Link(link), &"send backlog limit exceeded");
             return;
         }

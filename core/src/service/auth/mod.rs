@@ -169,13 +169,18 @@ pub fn normalised_bytes_max(acl: &[Acl], requester: &Identities) -> usize {
     acl.iter().map(bytes).sum()
 }
 
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum AclError {
+    /// The ACL is empty, or has an unknown scheme, a malformed id, or `auth` from a client without
+    /// an identity it could stand for.
+    Invalid,
+    /// The ACL has more than [`ACL_ENTRIES_MAX`] entries.
+    TooLong,
+}
+
 /// Returns the ACL as it will be stored: without duplicates, and with the client's identities in
 /// place of `auth`.
-///
-/// # Errors
-/// [`ErrorCode::InvalidAcl`] for an empty ACL or one with more than [`ACL_ENTRIES_MAX`] entries, an
-/// unknown scheme, a malformed id, or `auth` from a client without an identity it could stand for.
-pub fn normalise(acl: &[Acl], requester: &Identities) -> Result<Vec<Acl>, ErrorCode> {
+pub fn normalise(acl: &[Acl], requester: &Identities) -> Result<Vec<Acl>, AclError> {
     let mut stored: Vec<Acl> = Vec::new();
     let mut seen: BTreeSet<(i32, &Id)> = BTreeSet::new();
     for entry in acl {
@@ -193,7 +198,7 @@ pub fn normalise(acl: &[Acl], requester: &Identities) -> Result<Vec<Acl>, ErrorC
                     .filter(|id| ["digest", "sasl", "x509"].contains(&&*id.scheme))
                     .peekable();
                 if proved.peek().is_none() {
-                    return Err(ErrorCode::InvalidAcl);
+                    return Err(AclError::Invalid);
                 }
                 for id in proved {
                     if seen.insert((entry.perms, id)) {
@@ -204,11 +209,13 @@ pub fn normalise(acl: &[Acl], requester: &Identities) -> Result<Vec<Acl>, ErrorC
             "digest" if is_digest_id(&entry.id.id) => stored.push(entry.clone()),
             "ip" if ip::is_valid(&entry.id.id) => stored.push(entry.clone()),
             "sasl" | "x509" => stored.push(entry.clone()),
-            _ => return Err(ErrorCode::InvalidAcl),
+            _ => return Err(AclError::Invalid),
         }
     }
-    if stored.is_empty() || stored.len() > ACL_ENTRIES_MAX {
-        Err(ErrorCode::InvalidAcl)
+    if stored.len() > ACL_ENTRIES_MAX {
+        Err(AclError::TooLong)
+    } else if stored.is_empty() {
+        Err(AclError::Invalid)
     } else {
         Ok(stored)
     }
@@ -440,7 +447,7 @@ mod tests {
         let nobody = Identities::of_address("10.0.0.1".parse().unwrap());
         assert_eq!(
             normalise(&Acl::creator_all(), &nobody),
-            Err(ErrorCode::InvalidAcl)
+            Err(AclError::Invalid)
         );
     }
 
@@ -456,9 +463,9 @@ mod tests {
             Id::new("", ""),
         ] {
             let acl = [Acl::new(perms::ALL, id.clone())];
-            assert_eq!(normalise(&acl, &ids), Err(ErrorCode::InvalidAcl), "{id:?}");
+            assert_eq!(normalise(&acl, &ids), Err(AclError::Invalid), "{id:?}");
         }
-        assert_eq!(normalise(&[], &ids), Err(ErrorCode::InvalidAcl));
+        assert_eq!(normalise(&[], &ids), Err(AclError::Invalid));
     }
 
     #[test]

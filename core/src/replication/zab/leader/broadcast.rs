@@ -4,8 +4,9 @@
 
 use super::learner_progress::{LearnerProgress, SyncStage};
 use super::{Leader, LeaderPhase};
+use crate::base::event::Notice;
 use crate::base::limits::PROPOSE_BYTES;
-use crate::base::{Event, Now, Probe, ReplicaId, Zxid};
+use crate::base::{Event, Limit, Now, Offender, Probe, ReplicaId, Zxid};
 use crate::committed_log::Entry;
 use crate::replication::zab::ZabOutput;
 use crate::replication::zab::local_state::{LocalState, Transition};
@@ -58,7 +59,9 @@ impl Leader {
             let last = self.last_for(local, &self.learners[&link]);
             let learner = self.learners.get_mut(&link).expect("just seen");
             if learner.sent < local.log.floor() {
-                out.extend(Event::warning(Probe::LearnerFellBehind).map(Into::into));
+                let peer = Offender::Peer(learner.replica.server);
+                out.push(Event::Probe(Probe::LearnerFellBehind).into());
+                out.push(Event::Notice(Notice::LimitExceeded(Limit::LearnerBacklog, peer)).into());
                 self.drop_learner(local, link, now, out);
                 continue;
             }
