@@ -18,7 +18,7 @@
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
-known="sweeps logless scenarios zab coverage determinism speed criterion crashes changes leaders faults fuzz hostile waits"
+known="sweeps logless scenarios zab coverage determinism speed criterion crashes changes leaders faults fuzz hostile waits load"
 known+=" imports takeover upgrade disks deployments chart kerberos page published porcupine compare rustdoc advisories examples panel mutants"
 if [ "$*" = --list ]; then
     tr ' ' '\n' <<<"$known"
@@ -188,6 +188,10 @@ hostile() { HOSTILE_SECONDS=$((36 * scale)) part hostile ci/steps/clients.sh -k 
 
 # Checks that one client's expensive requests cannot delay other clients for long.
 waits() { WAITS_SECONDS=$(scaled 10 2) part waits e2e waits; }
+
+# Checks that the limits do not reject heavy but legitimate workloads.
+load_tests() { ci/steps/install-clients.sh && e2e load; }
+load() { LOAD_PERCENT=$((scale < 100 ? scale : 100)) part load load_tests; }
 
 # Imports the files of a real Apache ZooKeeper, and limits the CPU time for a million znodes.
 apache_files() { ci/steps/install-clients.sh && SEED=$first e2e import; }

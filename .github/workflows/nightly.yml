@@ -40,7 +40,7 @@ jobs:
           - parts: fuzz
             setup: rustup toolchain install nightly --profile minimal && cargo install --locked cargo-fuzz@0.13.2
           - parts: criterion
-          - parts: speed waits
+          - parts: speed waits load
           - parts: hostile
           - parts: crashes faults disks
           - parts: changes leaders upgrade

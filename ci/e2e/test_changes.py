@@ -66,9 +66,9 @@ class Server:
         ]
         (self.directory / "zoo.cfg").write_text("\n".join(lines))
 
-    def start(self):
+    def start(self, prefix=()):
         with open(self.directory / "log", "a") as log:
-            self.process = subprocess.Popen([self.binary, self.directory / "zoo.cfg"], stderr=log)
+            self.process = subprocess.Popen([*prefix, self.binary, self.directory / "zoo.cfg"], stderr=log)
 
     def stop(self):
         self.process.terminate()
