@@ -313,7 +313,7 @@ pub const QUOTA_DEPTH_MAX: usize = 32;
 pub const COUNTABLE_NODES_MAX: usize = 2_000_000;
 pub const COUNTABLE_NODES_PER_MS: usize = 1000;
 
-/// Maximum number of entries in an ACL. A permission check scans those of the `ip` scheme.
+/// Maximum number of entries in an ACL.
 pub const ACL_ENTRIES_MAX: usize = 1000;
 
 /// Maximum number of unacknowledged snapshot chunks in flight to a learner.

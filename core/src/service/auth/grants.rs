@@ -1,16 +1,15 @@
 //! An index of an ACL, with which a permission check neither parses nor scans its ids.
 
-use super::ip::Network;
+use super::ip::{Network, Networks};
 use crate::base::work::{self, Meter};
 use crate::proto::{Acl, Id};
-use std::net::IpAddr;
 
 /// The permissions that an ACL grants, by kind of identity.
 #[derive(Clone, Debug, Default)]
 pub struct Grants {
     /// The permissions of `world:anyone`.
     anyone: i32,
-    networks: Vec<(Network, i32)>,
+    networks: Networks,
     /// The combined permissions of all `sasl` entries. They are granted to the SASL user `super`.
     of_sasl: i32,
     /// The ids other than `world:anyone` and `ip` ids, stored as positions in the ACL and sorted by
@@ -26,14 +25,16 @@ fn sort_key(id: &Id) -> (usize, &str, &str) {
 impl Grants {
     pub fn new(acl: &[Acl]) -> Grants {
         let mut grants = Grants::default();
+        let mut networks = Vec::new();
         for (at, Acl { perms, id }) in acl.iter().enumerate() {
             grants.of_sasl |= if id.scheme == "sasl" { *perms } else { 0 };
             match &*id.scheme {
                 "world" if id.id == "anyone" => grants.anyone |= perms,
-                "ip" => (grants.networks).extend(Network::parse(&id.id).map(|net| (net, *perms))),
+                "ip" => networks.extend(Network::parse(&id.id).map(|net| (net, *perms))),
                 _ => grants.names.push((at, *perms)),
             }
         }
+        grants.networks = Networks::new(networks);
         grants.names.sort_by_key(|(at, _)| sort_key(&acl[*at].id));
         grants.names.dedup_by(|(later, more), (first, perms)| {
             let is_same = acl[*later].id == acl[*first].id;
@@ -59,12 +60,8 @@ impl Grants {
             if self.networks.is_empty() {
                 return None;
             }
-            meter.charge(work::LOOKUP + 2 * self.networks.len());
-            let addr: IpAddr = id.id.parse().ok()?;
-            let matching = self.networks.iter().filter(|(net, _)| net.contains(addr));
-            return matching
-                .map(|(_, perms)| *perms)
-                .reduce(|all, one| all | one);
+            meter.charge(work::LOOKUP + 2 * self.networks.depth_max());
+            return self.networks.perms_of(id.id.parse().ok()?);
         }
         let found = self.names.binary_search_by(|(at, _)| {
             let entry = &acl[*at].id;

@@ -1,12 +1,14 @@
 //! The `ip` scheme: an address, or an address and the length of a prefix.
 
+use std::cmp::Reverse;
+use std::iter::successors;
 use std::net::IpAddr;
 
 /// The addresses that an `ip` entry covers.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Network {
-    addr: IpAddr,
-    bits: u32,
+    first: IpAddr,
+    last: IpAddr,
 }
 
 impl Network {
@@ -22,22 +24,72 @@ impl Network {
             Some(bits) => bits.parse().ok().filter(|bits| *bits <= width)?,
             None => width,
         };
-        Some(Network { addr, bits })
+        let hosts = u128::MAX.checked_shr(128 - width + bits).unwrap_or(0);
+        let [first, last] = match addr {
+            IpAddr::V4(addr) => {
+                let (addr, hosts) = (addr.to_bits(), hosts as u32);
+                [addr & !hosts, addr | hosts].map(|end| IpAddr::V4(end.into()))
+            }
+            IpAddr::V6(addr) => {
+                let addr = addr.to_bits();
+                [addr & !hosts, addr | hosts].map(|end| IpAddr::V6(end.into()))
+            }
+        };
+        Some(Network { first, last })
+    }
+}
+
+#[derive(Clone, Debug)]
+struct Entry {
+    network: Network,
+    /// The permissions of this network and of all that contain it.
+    perms: i32,
+    /// The position of the smallest network that contains this one.
+    parent: Option<usize>,
+}
+
+/// The permissions of networks, sorted for binary search. Two networks are either disjoint or
+/// nested, and the outer one comes first.
+#[derive(Clone, Debug, Default)]
+pub struct Networks(Vec<Entry>);
+
+impl Networks {
+    pub fn new(mut grants: Vec<(Network, i32)>) -> Networks {
+        grants.sort_by_key(|(network, _)| (network.first, Reverse(network.last)));
+        let mut networks = Networks::default();
+        for same in grants.chunk_by(|a, b| a.0 == b.0) {
+            let network = same[0].0;
+            let parent = networks.find(network.first);
+            let inherited = parent.map_or(0, |at| networks.0[at].perms);
+            let perms = same.iter().fold(inherited, |all, (_, one)| all | one);
+            networks.0.push(Entry {
+                network,
+                perms,
+                parent,
+            });
+        }
+        networks
     }
 
-    /// True when the network covers the address. IPv4 and IPv6 never match.
-    pub fn contains(&self, addr: IpAddr) -> bool {
-        match (self.addr, addr) {
-            (IpAddr::V4(network), IpAddr::V4(addr)) => {
-                let mask = u32::MAX.checked_shl(32 - self.bits).unwrap_or(0);
-                u32::from(network) & mask == u32::from(addr) & mask
-            }
-            (IpAddr::V6(network), IpAddr::V6(addr)) => {
-                let mask = u128::MAX.checked_shl(128 - self.bits).unwrap_or(0);
-                u128::from(network) & mask == u128::from(addr) & mask
-            }
-            (IpAddr::V4(_), IpAddr::V6(_)) | (IpAddr::V6(_), IpAddr::V4(_)) => false,
-        }
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// A bound on the nested networks that a lookup visits: one for each length of a prefix.
+    pub fn depth_max(&self) -> usize {
+        self.0.len().min(129)
+    }
+
+    /// The permissions of the networks that cover an address. IPv4 and IPv6 never match.
+    pub fn perms_of(&self, addr: IpAddr) -> Option<i32> {
+        self.find(addr).map(|at| self.0[at].perms)
+    }
+
+    /// The position of the smallest network that covers an address.
+    fn find(&self, addr: IpAddr) -> Option<usize> {
+        let end = self.0.partition_point(|entry| entry.network.first <= addr);
+        successors(end.checked_sub(1), |&at| self.0[at].parent)
+            .find(|&at| addr <= self.0[at].network.last)
     }
 }
 
@@ -51,9 +103,30 @@ mod tests {
     use super::*;
 
     fn matches(entry: &str, addr: &str) -> bool {
-        Network::parse(entry)
-            .unwrap()
-            .contains(addr.parse().unwrap())
+        let networks = Networks::new(vec![(Network::parse(entry).unwrap(), 1)]);
+        networks.perms_of(addr.parse().unwrap()).is_some()
+    }
+
+    #[test]
+    fn any_three_networks_grant_what_a_scan_would() {
+        for case in 0..1 << 15 {
+            // Each network has 3 bits of an address, of which it ignores the last 0 to 3.
+            let entries = [0, 5, 10].map(|at| (case >> at & 7, case >> (at + 3) & 3, 1 << at));
+            let grants = entries.map(|(host, ignored, perms): (i32, i32, i32)| {
+                let id = format!("10.0.0.{host}/{}", 32 - ignored);
+                (Network::parse(&id).unwrap(), perms)
+            });
+            let networks = Networks::new(grants.into());
+            for addr in 0..=8_u8 {
+                let matching = entries
+                    .iter()
+                    .filter(|(host, ignored, _)| (host ^ i32::from(addr)) >> ignored == 0);
+                let expected = matching
+                    .map(|(.., perms)| *perms)
+                    .reduce(|all, one| all | one);
+                assert_eq!(networks.perms_of([10, 0, 0, addr].into()), expected);
+            }
+        }
     }
 
     #[test]
@@ -64,6 +137,8 @@ mod tests {
         assert!(matches("0.0.0.0/0", "255.1.2.3"));
         assert!(matches("2001:db8::/32", "2001:db8::7"));
         assert!(!matches("0.0.0.0/0", "::1"), "families must agree");
+        assert!(matches("::/0", "ffff::1") && !matches("::/0", "0.0.0.0"));
+        assert!(matches("::1", "::1") && !matches("::1", "::2"));
     }
 
     #[test]
