@@ -195,6 +195,10 @@ enum LogFormat {
 fn main() -> ExitCode {
     // Data files, logs and exports contain session passwords.
     umask(Mode::S_IRWXG | Mode::S_IRWXO);
+    // Transparent huge pages double the resident memory of a small server. The allocator does not
+    // ask for them, but many hosts enable them for all processes.
+    #[cfg(target_os = "linux")]
+    let _best_effort = nix::sys::prctl::set_thp_disable(true);
     let ended = match Arguments::try_parse() {
         Ok(arguments) => {
             open_log(&arguments);
