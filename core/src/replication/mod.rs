@@ -192,8 +192,12 @@ impl Replication {
         self.step(now, ZabInput::Transfer(to));
     }
 
-    /// See [`Store::keep_reserve`]. Call it before each [`Replication::next`].
-    pub fn keep_reserve(&mut self, reserve_bytes: u64, size: SnapshotSize) {
+    /// Adapts the disk reserve (see [`Store::keep_reserve`]) and the in-memory history to the size
+    /// of the state. Call it before each [`Replication::next`].
+    pub fn adapt_to_state(&mut self, reserve_bytes: u64, size: SnapshotSize) {
+        if let Some(zab) = &mut self.zab {
+            zab.set_state_bytes(size.expected as usize);
+        }
         (self.store).keep_reserve(reserve_bytes, size, &mut self.store_out);
     }
 

@@ -165,7 +165,7 @@ impl Server {
                 self.replication.command(now, command);
             }
             let size = self.service.database().snapshot_size();
-            (self.replication).keep_reserve(self.config.disk_reserve_bytes, size);
+            (self.replication).adapt_to_state(self.config.disk_reserve_bytes, size);
             let Some(update) = self.replication.next(now, out)? else {
                 return Ok(());
             };

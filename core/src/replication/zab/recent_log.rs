@@ -10,6 +10,14 @@ use crate::base::Zxid;
 use crate::committed_log::Entry;
 use std::collections::VecDeque;
 
+/// The history that even the smallest state gets. It covers the usual lag of a busy follower, so
+/// that a failover needs no snapshot.
+const HISTORY_BYTES_MIN: usize = 8 << 20;
+
+/// The history has at most one entry per this many of its bytes, because an entry takes memory in
+/// addition to its payload.
+const BYTES_PER_ENTRY: usize = 640;
+
 #[derive(Clone, Debug)]
 pub struct RecentLog {
     /// The zxid before the first entry. Everything up to it is delivered.
@@ -20,6 +28,8 @@ pub struct RecentLog {
     kept: usize,
     kept_bytes: usize,
     limits: HistoryLimits,
+    /// The size of a snapshot of the delivered state.
+    state_bytes: usize,
 }
 
 /// How many delivered entries are retained, so that a lagging learner does not need a snapshot.
@@ -33,6 +43,20 @@ pub struct HistoryLimits {
     pub bytes_for_learners: usize,
 }
 
+impl HistoryLimits {
+    /// The limits for a state of this size. The history is a third of the state, like ZooKeeper's
+    /// `snapshotSizeFactor`, because a longer DIFF is hardly cheaper than a snapshot. A large state
+    /// takes long to transfer, so a learner needs more of the entries that are committed meanwhile.
+    fn scale_to(self, state_bytes: usize) -> HistoryLimits {
+        let useful_bytes = (state_bytes / 3).max(HISTORY_BYTES_MIN);
+        HistoryLimits {
+            entries: self.entries.min(useful_bytes / BYTES_PER_ENTRY),
+            bytes: self.bytes.min(useful_bytes),
+            bytes_for_learners: self.bytes_for_learners.max(state_bytes / 2),
+        }
+    }
+}
+
 impl RecentLog {
     /// Creates the log. `floor` is the zxid of the loaded state, and `tail` is the log after it.
     pub fn new(floor: Zxid, tail: Vec<Entry>, limits: HistoryLimits) -> RecentLog {
@@ -43,11 +67,17 @@ impl RecentLog {
             kept: 0,
             kept_bytes: 0,
             limits,
+            state_bytes: 0,
         };
         for entry in tail {
             log.push(entry);
         }
         log
+    }
+
+    /// Sets the size of the state, with which the retained history scales.
+    pub fn set_state_bytes(&mut self, bytes: usize) {
+        self.state_bytes = bytes;
     }
 
     pub fn last(&self) -> Zxid {
@@ -118,7 +148,7 @@ impl RecentLog {
     }
 
     fn trim(&mut self, needed: Zxid) {
-        let limits = self.limits;
+        let limits = self.limits.scale_to(self.state_bytes);
         while let Some(first) = self.entries.front()
             && self.kept > 0
             && (self.kept > limits.entries || self.kept_bytes > limits.bytes)
@@ -255,5 +285,31 @@ mod tests {
         let mut log = RecentLog::new(Zxid::ZERO, vec![entry(1, 1), entry(1, 2)], limits(2));
         log.deliver(z(1, 2), z(1, 2), |_| {});
         log.truncate(z(1, 1));
+    }
+
+    #[test]
+    fn the_history_scales_with_the_state() {
+        let limits = HistoryLimits {
+            entries: 1000,
+            bytes: 64 << 20,
+            bytes_for_learners: 128 << 20,
+        };
+        let payload = Bytes::from(vec![0; 1 << 20]);
+        let retained_mib = |state_mib: usize, needed| {
+            let tail = (1..=300).map(|counter| Entry {
+                zxid: z(1, counter),
+                payload: payload.clone(),
+            });
+            let mut log = RecentLog::new(Zxid::ZERO, tail.collect(), limits);
+            log.set_state_bytes(state_mib << 20);
+            log.deliver(z(1, 300), needed, |_| {});
+            log.after(log.floor()).count()
+        };
+        let states = [0, 60, 400];
+        assert_eq!(states.map(|mib| retained_mib(mib, z(1, 300))), [8, 20, 64]);
+        assert_eq!(
+            states.map(|mib| retained_mib(mib, Zxid::ZERO)),
+            [128, 128, 200]
+        );
     }
 }

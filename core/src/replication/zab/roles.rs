@@ -763,6 +763,11 @@ impl Zab {
         let committed = self.local.configuration().map(|_| self.local.committed());
         committed.unwrap_or_default()
     }
+
+    /// Sets the size of the state, with which the in-memory history scales.
+    pub fn set_state_bytes(&mut self, bytes: usize) {
+        self.local.log.set_state_bytes(bytes);
+    }
 }
 
 fn report_role_end(reason: Probe, out: &mut Vec<ZabOutput>) {
