@@ -51,6 +51,7 @@ impl ServerConfig {
             store: StoreConfig {
                 segment_bytes: 16 << 20,
                 batch_bytes_max: 1 << 20,
+                large_batch_bytes: 32 << 10,
                 snapshots_kept: 3,
                 read_bytes: 1 << 20,
                 new_incarnation: Incarnation::new(session_seed),

@@ -152,6 +152,8 @@ pub fn store_config(scenario: &Scenario) -> StoreConfig {
     StoreConfig {
         segment_bytes: sizes.segment_bytes,
         batch_bytes_max: narrow(sizes.batch_bytes_max),
+        // The same ratio as in production. Typical batches fall on both sides of it.
+        large_batch_bytes: sizes.batch_bytes_max / 32,
         snapshots_kept: narrow(sizes.snapshots_kept),
         read_bytes: sizes.read_bytes,
         new_incarnation: Incarnation::new(scenario.seed),

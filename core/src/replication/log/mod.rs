@@ -108,6 +108,8 @@ pub struct StoreConfig {
     pub segment_bytes: u64,
     /// Maximum number of bytes written between two syncs.
     pub batch_bytes_max: usize,
+    /// Size from which a batch is appended without preallocation, bytes.
+    pub large_batch_bytes: u64,
     /// Number of snapshots to retain, at least 2. The log is retained back to the oldest of them.
     pub snapshots_kept: usize,
     /// Bytes per read during recovery.

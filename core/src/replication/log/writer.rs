@@ -466,10 +466,13 @@ impl LogWriter {
     /// takes half the time when it need not change the file's length or allocate blocks. The zeroes
     /// begin at `start`, the offset of the batch, rather than after the batch. If the disk fills up
     /// during the preallocation, the last free blocks then go to the batch.
+    ///
+    /// A large batch preallocates nothing, because writing its range twice costs more than the
+    /// slower sync. Recovery does not rely on the zeroes: a record's checksum covers its position.
     fn fill(&mut self, file: &str, start: u64, len: u64) -> Option<JobStep> {
         let end = start + len;
         let until = (start + ZEROES.len() as u64).min(self.segment_bytes);
-        if end <= self.filled || until <= end {
+        if end <= self.filled || until <= end || len >= self.config.large_batch_bytes {
             return None;
         }
         self.filled = until;

@@ -282,3 +282,20 @@ fn random_scripts_with_random_power_losses_lose_nothing() {
         fixture.check_still_works();
     }
 }
+
+#[test]
+fn only_small_batches_preallocate() {
+    for (large_batch_bytes, preallocates) in [(10_000, true), (1, false)] {
+        let mut fixture = StoreFixture::new(1);
+        fixture.config.segment_bytes = 1 << 20;
+        fixture.config.large_batch_bytes = large_batch_bytes;
+        fixture.complete(&[Epochs]);
+        fixture.restart(None);
+        fixture.recover();
+        fixture.complete(&[Append(2)]);
+        let used: u64 = fixture.disk.listing().iter().map(|(_, len)| len).sum();
+        assert_eq!(used >= 1 << 20, preallocates);
+        fixture.restart(Some(PowerLoss::Mix(Prng(1))));
+        fixture.recover_intact();
+    }
+}

@@ -185,6 +185,7 @@ fn a_recovery_on_a_full_disk_waits_for_space() {
 fn a_restart_reclaims_preallocated_space() {
     let mut fixture = StoreFixture::new(1);
     fixture.config.segment_bytes = 1 << 20;
+    fixture.config.large_batch_bytes = u64::MAX;
     fixture.complete(&[Action::Epochs]);
     fixture.restart(None);
     fixture.recover();

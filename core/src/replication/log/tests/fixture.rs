@@ -20,6 +20,7 @@ use std::collections::VecDeque;
 pub const CONFIG: StoreConfig = StoreConfig {
     segment_bytes: 700,
     batch_bytes_max: 300,
+    large_batch_bytes: 300,
     snapshots_kept: 2,
     read_bytes: 600,
     new_incarnation: Incarnation::new(77),
