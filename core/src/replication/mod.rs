@@ -84,6 +84,7 @@ impl Replication {
         snapshot_txns: u64,
         snapshot_log_bytes: u64,
     ) -> Replication {
+        let memory_bytes = config.limits.sync_backlog_bytes as u64;
         let mut store_out = StoreOut::default();
         Replication {
             store: Store::open(store, &mut store_out),
@@ -94,7 +95,12 @@ impl Replication {
             new_incarnation: store.new_incarnation,
             codec: StatusCache::default(),
             incoming: None,
-            schedule: SnapshotSchedule::new(snapshot_txns, snapshot_log_bytes, store.segment_bytes),
+            schedule: SnapshotSchedule::new(
+                snapshot_txns,
+                snapshot_log_bytes,
+                store.segment_bytes,
+                memory_bytes,
+            ),
             is_disk_low: false,
             chunk_requested: false,
             diffs_sent: 0,

@@ -1,7 +1,7 @@
 //! Decides when this server writes a snapshot of its own state, and at what rate.
 //!
 //! Invariant: the log since the last snapshot is bounded. A new snapshot starts at the latest when
-//! that log exceeds the size of the last snapshot by one segment, or reaches the configured limit.
+//! that log exceeds the size of the last snapshot by a few segments, or reaches the configured limit.
 //! While the new snapshot is written, the log grows by at most the size of the new snapshot,
 //! because snapshots are written at least as fast as the log.
 
@@ -13,6 +13,10 @@ use std::mem::take;
 /// entries have been logged.
 const DELAY_MAX: u64 = 10;
 
+/// The number of segments by which the log may outgrow the last snapshot. More segments save
+/// snapshots of a small tree, but lengthen recovery.
+const EXCESS_SEGMENTS: u64 = 4;
+
 #[derive(Debug, Default)]
 pub(super) struct SnapshotSchedule {
     /// Minimum number of entries between two snapshots, unless the entries are large.
@@ -20,6 +24,8 @@ pub(super) struct SnapshotSchedule {
     /// Log size at which a snapshot is due regardless of the snapshot's size, in bytes.
     log_bytes_max: u64,
     segment_bytes: u64,
+    /// The size by which the log may outgrow the last snapshot.
+    excess_bytes: u64,
     /// The entries and bytes logged since the last snapshot began.
     entries: u64,
     log_bytes: u64,
@@ -32,11 +38,19 @@ pub(super) struct SnapshotSchedule {
 }
 
 impl SnapshotSchedule {
-    pub fn new(entries_min: u64, log_bytes_max: u64, segment_bytes: u64) -> SnapshotSchedule {
+    /// Creates a schedule. `memory_bytes` is the memory for log entries. It limits the excess of the
+    /// log over the last snapshot, because recovery loads the whole log after that snapshot.
+    pub fn new(
+        entries_min: u64,
+        log_bytes_max: u64,
+        segment_bytes: u64,
+        memory_bytes: u64,
+    ) -> SnapshotSchedule {
         SnapshotSchedule {
             entries_min,
             log_bytes_max,
             segment_bytes,
+            excess_bytes: memory_bytes.clamp(segment_bytes, EXCESS_SEGMENTS * segment_bytes),
             ..SnapshotSchedule::default()
         }
     }
@@ -50,7 +64,7 @@ impl SnapshotSchedule {
     /// expensive to write. A snapshot therefore normally waits until the log has grown as large as
     /// the previous snapshot.
     pub fn is_due(&self) -> bool {
-        let long = self.snapshot_bytes + self.segment_bytes;
+        let long = self.snapshot_bytes + self.excess_bytes;
         let many = self.entries >= self.entries_min
             && (self.log_bytes >= self.snapshot_bytes
                 || self.entries / DELAY_MAX >= self.entries_min);
@@ -129,10 +143,10 @@ mod tests {
     }
 
     #[test]
-    fn the_log_is_bounded_by_the_tree_size_plus_one_segment() {
+    fn with_little_memory_the_log_is_bounded_by_the_tree_size_plus_one_segment() {
         for tree in [100, 10_000, 1_000_000] {
             for record in [1, 1000, 1600] {
-                let schedule = SnapshotSchedule::new(100_000, u64::MAX, 5000);
+                let schedule = SnapshotSchedule::new(100_000, u64::MAX, 5000, 0);
                 let records = 10 * (tree + 5000) / record as u64;
                 let (longest, snapshots) = run(schedule, tree, record, records);
                 assert!(longest <= tree + 5000 + 2000, "{longest} for {tree}");
@@ -143,7 +157,7 @@ mod tests {
 
     #[test]
     fn the_configured_limit_can_only_lower_the_bound() {
-        let schedule = |bytes| SnapshotSchedule::new(100_000, bytes, 5000);
+        let schedule = |bytes| SnapshotSchedule::new(100_000, bytes, 5000, 0);
         let (normal, _) = run(schedule(u64::MAX), 10_000, 100, 10_000);
         assert_eq!(run(schedule(normal * 2), 10_000, 100, 10_000).0, normal);
         // The log keeps growing while the snapshot is written.
@@ -152,8 +166,17 @@ mod tests {
 
     #[test]
     fn a_large_snapshot_delays_the_next_one_at_most_tenfold() {
-        let schedule = SnapshotSchedule::new(10, u64::MAX, 5000);
+        let schedule = SnapshotSchedule::new(10, u64::MAX, 5000, 0);
         let (_, snapshots) = run(schedule, 1_000_000, 1, 1000);
         assert!(snapshots > 0);
+    }
+
+    #[test]
+    fn more_memory_allows_a_log_of_up_to_four_segments() {
+        for (memory_bytes, expected) in [(12_000, 12_000), (u64::MAX, 20_000)] {
+            let schedule = SnapshotSchedule::new(100_000, u64::MAX, 5000, memory_bytes);
+            let (longest, _) = run(schedule, 100, 100, 1000);
+            assert!((expected..expected + 300).contains(&longest), "{longest}");
+        }
     }
 }
