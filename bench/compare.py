@@ -17,12 +17,15 @@ import socket
 import subprocess
 import sys
 import time
+from collections import namedtuple
 from pathlib import Path
 
 import report
 
 ROOT = Path(__file__).resolve().parent.parent
 ENSEMBLE_SIZES = [3, 1]
+# In this workload all clients use the last server, whose fsyncs are delayed.
+SLOW_DISK, SLOW_DISK_MS = "Writes, slow disk", 20
 WORKLOADS = {
     "Writes, one at a time": "--clients=1 --in-flight=1",
     "Writes, 64 clients": "--clients=64 --in-flight=1",
@@ -30,6 +33,10 @@ WORKLOADS = {
     "90% reads, pipelined": "--clients=32 --in-flight=16 --read-percent=90",
     "Reads, one at a time": "--clients=1 --in-flight=1 --read-percent=100",
     "Reads, pipelined": "--clients=32 --in-flight=16 --read-percent=100",
+    "Writes of 4 KB": "--clients=32 --in-flight=16 --value-bytes=4096 --znodes=2000",
+    "Writes between reads": "--clients=3 --in-flight=64 --pattern=interleaved",
+    "Locks, shared sessions": "--clients=3 --in-flight=32 --pattern=locks",
+    SLOW_DISK: "--clients=16 --in-flight=1",
 }
 DEBIAN_CLASSPATH = "/usr/share/java/zookeeper.jar:/usr/share/java/slf4j-simple.jar"
 ZOO_CFG = """\
@@ -42,6 +49,7 @@ clientPortAddress=127.0.0.1
 maxClientCnxns=0
 admin.enableServer=false
 """
+Server = namedtuple("Server", "address process delay_file")
 
 
 def main():
@@ -65,6 +73,8 @@ def parse_arguments():
     parser = argparse.ArgumentParser(description=__doc__)
     add = parser.add_argument
     add("--server", help="use this gamekeeper binary instead of building one")
+    add("--baseline", help="compare with this gamekeeper binary instead of ZooKeeper")
+    add("--servers", type=int, choices=ENSEMBLE_SIZES, help="measure only this ensemble size")
     add("--zkbench", help="use this zkbench binary instead of building one")
     add("--classpath", default=DEBIAN_CLASSPATH, help="load ZooKeeper from these jars (default: Debian's)")
     add("--warm-up", type=float, default=60, help="load the JVMs for this many seconds first (default: 60)")
@@ -77,47 +87,66 @@ def parse_arguments():
     args = parser.parse_args()
     if args.rounds < 1 or args.seconds <= 0 or args.warm_up < 0:
         parser.error("--rounds and --seconds must be positive, and --warm-up must not be negative")
+    if args.publish and (args.baseline or args.servers):
+        parser.error("--publish needs the full comparison with ZooKeeper: omit --baseline and --servers")
     return args
 
 
-def compare(args):
+def find_rival(args):
+    """Returns the name, command and description of the system to compare with."""
+    if args.baseline:
+        return "Baseline", [args.baseline], f"`{run(args.baseline, '--version')}`"
     java = ["java", "-Xms1g", "-Xmx1g", "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn", "-cp", args.classpath]
     try:
         version = run(*java, "org.apache.zookeeper.version.VersionInfoMain")
     except (OSError, subprocess.CalledProcessError):
         sys.exit("compare.py: cannot run ZooKeeper; install Java and libzookeeper-java, or pass --classpath")
-    args.server = args.server or build("gamekeeper", "gamekeeper")
-    args.zkbench = args.zkbench or build("gamekeeper-bench", "zkbench")
-    commands = {"Gamekeeper": [args.server], "ZooKeeper": [*java, "org.apache.zookeeper.server.quorum.QuorumPeerMain"]}
     zookeeper = re.search(r"\d+\.\d+\.\d+", version)[0]
     jvm = " ".join(run("java", "--version").split()[:2])
+    description = f"ZooKeeper {zookeeper} ({jvm}, warmed up for {args.warm_up:g} s)"
+    return "ZooKeeper", [*java, "org.apache.zookeeper.server.quorum.QuorumPeerMain"], description
+
+
+def compare(args):
+    rival, command, description = find_rival(args)
+    args.server = args.server or build("gamekeeper", "gamekeeper")
+    args.zkbench = args.zkbench or build("gamekeeper-bench", "zkbench")
+    commands = {"Gamekeeper": [args.server], rival: command}
     conditions = (
-        f"Measured with `{run(args.server, '--version')}` and ZooKeeper {zookeeper} ({jvm}),\n"
+        f"Measured with `{run(args.server, '--version')}` and {description},\n"
         f"on {platform.system()} {platform.machine()} with {os.cpu_count()} cores, "
-        f"in {args.rounds} rounds of {args.seconds:g} s after a JVM warm-up of {args.warm_up:g} s."
+        f"in {args.rounds} rounds of {args.seconds:g} s."
     )
-    return {"conditions": conditions, "rows": [row for size in ENSEMBLE_SIZES for row in measure(args, commands, size)]}
+    sizes = [args.servers] if args.servers else ENSEMBLE_SIZES
+    return {"conditions": conditions, "rows": [row for size in sizes for row in measure(args, commands, size)]}
 
 
 def measure(args, commands, size):
     """Returns a row per workload, with each system's measurements in the order of the rounds."""
     with contextlib.ExitStack() as cleanup:
-        addresses = {}
+        ensembles = {}
+        shim = args.out.resolve() / "slow_fsync.so"
+        args.out.mkdir(parents=True, exist_ok=True)
+        run("cc", "-O2", "-shared", "-fPIC", "-o", shim, ROOT / "ci/e2e/slow_fsync.c")
 
         def load(system, workload, seconds):
-            return json.loads(run(args.zkbench, addresses[system], f"--seconds={seconds}", *WORKLOADS[workload].split()))
+            servers = ensembles[system]
+            is_slow = workload == SLOW_DISK
+            addresses = ",".join(server.address for server in (servers[-1:] if is_slow else servers))
+            servers[-1].delay_file.write_bytes(bytes(SLOW_DISK_MS if is_slow else 0))
+            return json.loads(run(args.zkbench, addresses, f"--seconds={seconds}", *WORKLOADS[workload].split()))
 
         for index, (system, command) in enumerate(commands.items()):
             print(f"warming up system={system} servers={size}", file=sys.stderr)
             directory = args.out.resolve() / f"{system.lower()}-{size}"
-            addresses[system] = start_ensemble(cleanup, command, directory, size, args.port + 30 * index)
+            ensembles[system] = start_ensemble(cleanup, ["env", f"LD_PRELOAD={shim}", *command], directory, size, args.port + 30 * index)
             seconds = args.warm_up if system == "ZooKeeper" else args.warm_up / 10
             # Several passes, because a JVM discards compiled code when a workload takes new branches.
             schedule = list(WORKLOADS) * 3
             for workload in schedule:
                 load(system, workload, seconds / len(schedule))
 
-        rows = [{"servers": size, "workload": workload, "Gamekeeper": [], "ZooKeeper": []} for workload in WORKLOADS]
+        rows = [{"servers": size, "workload": workload, **{system: [] for system in commands}} for workload in WORKLOADS]
         for number in range(args.rounds):
             print(f"measuring round={number + 1} servers={size}", file=sys.stderr)
             for row in rows:
@@ -127,10 +156,10 @@ def measure(args, commands, size):
 
 
 def start_ensemble(cleanup, command, directory, size, base_port):
-    """Starts servers, which `cleanup` stops. Returns their client addresses, the leader's first."""
+    """Starts servers, which `cleanup` stops. Returns them, the leader first."""
     ports = {server_id: base_port + server_id for server_id in range(1, size + 1)}
     members = "".join(f"server.{server_id}=127.0.0.1:{port + 10}:{port + 20}\n" for server_id, port in ports.items())
-    processes = []
+    servers = {}
     for server_id, port in ports.items():
         if query_mode(port):
             sys.exit(f"compare.py: another server listens on port {port}; stop it, or pass --port")
@@ -140,16 +169,19 @@ def start_ensemble(cleanup, command, directory, size, base_port):
         cleanup.callback(shutil.rmtree, home / "data")
         (home / "data/myid").write_text(f"{server_id}\n")
         (home / "zoo.cfg").write_text(ZOO_CFG.format(directory=home, port=port) + (members if size > 1 else ""))
+        delay_file = home / "data/fsync-delay"
+        environment = {**os.environ, "FSYNC_DELAY_FILE": str(delay_file)}
         with open(home / "log", "w") as log:
-            process = cleanup.enter_context(subprocess.Popen([*command, home / "zoo.cfg"], stdout=log, stderr=log))
+            process = subprocess.Popen([*command, home / "zoo.cfg"], stdout=log, stderr=log, env=environment)
+        cleanup.enter_context(process)
         cleanup.callback(process.kill)
-        processes.append(process)
+        servers[port] = Server(f"127.0.0.1:{port}", process, delay_file)
 
     deadline = time.monotonic() + 60
-    while time.monotonic() < deadline and all(process.poll() is None for process in processes):
-        modes = {f"127.0.0.1:{port}": query_mode(port) for port in ports.values()}
+    while time.monotonic() < deadline and all(server.process.poll() is None for server in servers.values()):
+        modes = {server: query_mode(port) for port, server in servers.items()}
         if all(modes.values()):
-            return ",".join(sorted(modes, key=lambda address: modes[address] != "leader"))
+            return sorted(modes, key=lambda server: modes[server] != "leader")
         time.sleep(0.2)
     sys.exit(f"compare.py: the servers did not start; see {directory}/*/log")
 

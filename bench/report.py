@@ -2,36 +2,38 @@
 
 from statistics import median
 
-SYSTEMS = ["Gamekeeper", "ZooKeeper"]
-COLOURS = {"Gamekeeper": "#1f6f54", "ZooKeeper": "#b4bcc5"}
+COLOURS = {"Gamekeeper": "#1f6f54", "ZooKeeper": "#b4bcc5", "Baseline": "#b4bcc5"}
 TITLES = {3: "Three servers", 1: "One server"}
 
 
 def format_summary(results):
     """Returns the README's table: the throughput of three servers."""
     lines = [format_throughput(row) for row in select(results, 3)]
-    return format_table([f"{TITLES[3]}, requests/s", *SYSTEMS, "Ratio"], lines)
+    return format_table([f"{TITLES[3]}, requests/s", *systems(results["rows"][0]), "Ratio"], lines)
 
 
 def format_tables(results):
     parts = [results["conditions"] + "\n"]
+    names = systems(results["rows"][0])
     for size, title in TITLES.items():
-        header = [title, *(f"{s}, requests/s" for s in SYSTEMS), "Ratio", "Range", *(f"{s}, p50 / p99 in ms" for s in SYSTEMS)]
+        header = [title, *(f"{s}, requests/s" for s in names), "Ratio", "Range", *(f"{s}, p50 / p99 in ms" for s in names)]
         lines = [
-            [*format_throughput(row), format_range(row), *(format_latency(row[system]) for system in SYSTEMS)]
+            [*format_throughput(row), format_range(row), *(format_latency(row[system]) for system in names)]
             for row in select(results, size)
         ]
-        parts.append(format_table(header, lines))
+        if lines:
+            parts.append(format_table(header, lines))
     return "\n".join(parts)
 
 
 def format_chart(results):
-    """Returns a bar chart of the summary, in which every ZooKeeper bar has the same length."""
-    rows = select(results, 3)
+    """Returns a bar chart of the summary, in which every bar of the rival has the same length."""
+    first = results["rows"][0]
+    rows, rival = select(results, first["servers"]), systems(first)[1]
     width, left, top, row_height, longest_bar = 760, 180, 56, 46, 430
     height = top + row_height * len(rows) + 6
     unit = longest_bar / max(1, *map(ratio, rows))
-    title = f"{TITLES[3]}: throughput relative to ZooKeeper"
+    title = f"{TITLES[first['servers']]}: throughput relative to {rival}"
     parts = [
         f'<svg xmlns="http://www.w3.org/2000/svg" width="{width}" height="{height}" viewBox="0 0 {width} {height}"'
         ' role="img" font-family="Helvetica, Arial, sans-serif" font-size="13" fill="#1f2328">',
@@ -45,15 +47,20 @@ def format_chart(results):
         parts.append(f'<rect x="{x}" y="{y}" width="{length:.0f}" height="15" fill="{COLOURS[system]}"/>')
         parts.append(f'<text x="{x + length + 6:.0f}" y="{y + 12}">{label}</text>')
 
-    for index, system in enumerate(SYSTEMS):
+    for index, system in enumerate(systems(first)):
         add_bar(width - 225 + 115 * index, 20, 15, system, system)
     for index, row in enumerate(rows):
         y = top + row_height * index
-        workload, gamekeeper, zookeeper, times = format_throughput(row)
+        workload, gamekeeper, other, times = format_throughput(row)
         parts.append(f'<text x="20" y="{y + 20}">{workload}</text>')
         add_bar(left, y, unit * ratio(row), "Gamekeeper", f'{gamekeeper}/s <tspan font-weight="bold">({times})</tspan>')
-        add_bar(left, y + 17, unit, "ZooKeeper", f"{zookeeper}/s")
+        add_bar(left, y + 17, unit, rival, f"{other}/s")
     return "\n".join([*parts, "</svg>\n"])
+
+
+def systems(row):
+    """Returns the names of the two systems, Gamekeeper first."""
+    return [system for system in COLOURS if system in row]
 
 
 def select(results, size):
@@ -65,17 +72,18 @@ def median_of(rounds, key):
 
 
 def ratio(row):
-    return median_of(row["Gamekeeper"], "per_second") / median_of(row["ZooKeeper"], "per_second")
+    ours, theirs = (median_of(row[system], "per_second") for system in systems(row))
+    return ours / theirs
 
 
 def format_throughput(row):
-    rates = [format_number(median_of(row[system], "per_second"), digits=3) for system in SYSTEMS]
-    return [row["workload"], *rates, f"{ratio(row):.1f}×"]
+    rates = [format_number(median_of(row[system], "per_second"), digits=3) for system in systems(row)]
+    return [row["workload"], *rates, f"{ratio(row):.2f}×"]
 
 
 def format_range(row):
-    ratios = [ours["per_second"] / theirs["per_second"] for ours, theirs in zip(row["Gamekeeper"], row["ZooKeeper"])]
-    return f"{min(ratios):.1f}–{max(ratios):.1f}"
+    ratios = [ours["per_second"] / theirs["per_second"] for ours, theirs in zip(*map(row.get, systems(row)))]
+    return f"{min(ratios):.2f}–{max(ratios):.2f}"
 
 
 def format_latency(rounds):

@@ -2,6 +2,7 @@
 //!
 //! All clients share one thread, which leaves the other cores to servers on the same machine.
 
+mod lock;
 mod session;
 mod workload;
 

@@ -1,8 +1,8 @@
 //! A minimal pipelined ZooKeeper session. Unlike a client library, it never reconnects, and it
-//! decodes only reply headers, to use as little CPU time as possible.
+//! decodes little but reply headers, to use as little CPU time as possible.
 
 use bytes::{Buf, BufMut, BytesMut};
-use gamekeeper_protocol::jute::Record;
+use gamekeeper_protocol::jute::{Reader, Record};
 use gamekeeper_protocol::{
     ConnectRequest, ConnectResponse, ErrorCode, FRAME_BYTES_MAX, FRAME_HEADER_BYTES, OpCode,
     ReplyHeader, Request, frame_bytes,
@@ -82,6 +82,7 @@ impl Session {
             op: sent.op,
             code,
             latency: sent.at.elapsed(),
+            frame,
         })
     }
 
@@ -97,12 +98,22 @@ pub struct Reply {
     op: OpCode,
     pub code: ErrorCode,
     latency: Duration,
+    frame: BytesMut,
 }
 
 impl Reply {
+    /// Returns the path of the new znode, if this is the reply to a successful `create`.
+    pub fn created_path(&self) -> Option<String> {
+        let mut reader = Reader::new(&self.frame);
+        ReplyHeader::read(&mut reader).ok()?;
+        Some(reader.string().ok()?.into_owned())
+    }
+
     /// Returns the latency of the request, or an error if the request failed.
     pub fn check(self) -> Result<Duration> {
-        let Reply { op, code, latency } = self;
+        let Reply {
+            op, code, latency, ..
+        } = self;
         if code != ErrorCode::Ok {
             return Err(Error::other(format!("{op:?} failed with {code:?}")));
         }

@@ -2,10 +2,13 @@
 //!
 //! Invariant: a [`Measurement`] exists only if every request succeeded.
 
+use crate::lock::Locker;
 use crate::session::Session;
 use bytes::Bytes;
-use clap::{Parser, value_parser};
-use gamekeeper_protocol::{Acl, CreateOp, CreateRequest, ErrorCode, Request, WriteRequest};
+use clap::{Parser, ValueEnum, value_parser};
+use gamekeeper_protocol::{
+    Acl, CreateOp, CreateRequest, ErrorCode, ReadOp, ReadRequest, Request, WriteRequest,
+};
 use hdrhistogram::Histogram;
 use std::io::{Error, Result};
 use std::num::NonZeroUsize;
@@ -28,7 +31,10 @@ pub struct Workload {
     /// Keep this many requests in flight per session
     #[arg(long, default_value = "16")]
     in_flight: NonZeroUsize,
-    /// Send this percentage of getData requests; the rest are setData
+    /// Send requests in this pattern
+    #[arg(long, default_value = "random")]
+    pattern: Pattern,
+    /// Send this percentage of getData requests instead of setData
     #[arg(long, default_value = "0", value_parser = value_parser!(u8).range(..=100))]
     read_percent: u8,
     /// Spread the requests over this many znodes
@@ -40,6 +46,16 @@ pub struct Workload {
     /// Send requests for this long
     #[arg(long = "seconds", value_name = "SECONDS", default_value = "10", value_parser = parse_seconds)]
     duration: Duration,
+}
+
+#[derive(ValueEnum, Clone, Copy, PartialEq, Eq)]
+enum Pattern {
+    /// setData or getData on random znodes
+    Random,
+    /// Like `random`, with a getChildren, multiRead or sync before each request
+    Interleaved,
+    /// Curator's create, getChildren and delete, on one uncontended lock per request in flight
+    Locks,
 }
 
 const ROOT: &str = "/zkbench";
@@ -111,14 +127,13 @@ impl Workload {
         start: Instant,
     ) -> Result<Measurement> {
         let mut measurement = Measurement::new();
-        for request in self.requests(client) {
-            session.send(&request);
-            if session.in_flight() == self.in_flight.get() {
-                measurement.record(session.receive().await?.check()?);
-            }
-            if start.elapsed() >= self.duration {
-                break;
-            }
+        let end = start + self.duration;
+        if self.pattern == Pattern::Locks {
+            self.take_locks(client, &mut session, end, &mut measurement)
+                .await?;
+        } else {
+            self.send_requests(client, &mut session, end, &mut measurement)
+                .await?;
         }
         while session.in_flight() > 0 {
             measurement.record(session.receive().await?.check()?);
@@ -127,6 +142,51 @@ impl Workload {
         let close = WriteRequest::CloseSession.into();
         session.call(&close).await?.check()?;
         Ok(measurement)
+    }
+
+    async fn send_requests(
+        &self,
+        client: usize,
+        session: &mut Session,
+        end: Instant,
+        measurement: &mut Measurement,
+    ) -> Result<()> {
+        for request in self.requests(client) {
+            session.send(&request);
+            if session.in_flight() == self.in_flight.get() {
+                measurement.record(session.receive().await?.check()?);
+            }
+            if Instant::now() >= end {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    async fn take_locks(
+        &self,
+        client: usize,
+        session: &mut Session,
+        end: Instant,
+        measurement: &mut Measurement,
+    ) -> Result<()> {
+        let threads = self.in_flight.get();
+        let lock = |thread| self.path((client * threads + thread) % self.znodes.get());
+        let mut lockers: Vec<_> = (0..threads)
+            .map(|thread| Locker::new(lock(thread), thread))
+            .collect();
+        for locker in &mut lockers {
+            session.send(&locker.advance(None));
+        }
+        // Replies arrive in the order of the requests, which is round-robin.
+        while Instant::now() < end {
+            for locker in &mut lockers {
+                let reply = session.receive().await?;
+                session.send(&locker.advance(Some(&reply)));
+                measurement.record(reply.check()?);
+            }
+        }
+        Ok(())
     }
 
     /// Returns a client's endless pseudorandom requests, which are the same in every run.
@@ -140,9 +200,15 @@ impl Workload {
             (state >> 32) as usize % bound
         };
         let value = self.value();
-        std::iter::repeat_with(move || {
+        (0u64..).map(move |number| {
             let path = self.path(sample(self.znodes.get()));
-            if sample(100) < self.read_percent.into() {
+            if self.pattern == Pattern::Interleaved && number.is_multiple_of(2) {
+                match sample(3) {
+                    0 => Request::get_children(&path, false),
+                    1 => ReadRequest::MultiRead(vec![ReadOp::GetData { path: path.into() }]).into(),
+                    _ => Request::Sync { path: path.into() },
+                }
+            } else if sample(100) < self.read_percent.into() {
                 Request::get_data(&path, false)
             } else {
                 Request::set_data(&path, value.clone(), -1)
