@@ -1,10 +1,12 @@
 #!/usr/bin/env bash
 # Builds the artifacts of a release, for the host's architecture, in target/artifacts.
 #
-#   packaging/release.sh            all steps but `image`
+#   packaging/release.sh            all steps but `train` and `image`
 #   packaging/release.sh STEP...    only these steps:
 #
 #   check       verify that Cargo.toml, the chart, the changelog and $TAG (if set) have one version
+#   train       profile an instrumented server, so that a `build` in the same command is
+#               profile-guided; needs python3 and `rustup component add llvm-tools`
 #   build       build static `gamekeeper` and `zkcli` binaries; needs cc and glibc 2.34 or later
 #   archive     pack the binaries with the installer
 #   deb         build a Debian package; needs dpkg-deb
@@ -32,6 +34,7 @@ version=$(sed -n 's/^version = "\(.*\)"$/\1/p' Cargo.toml)
 export GAMEKEEPER_REVISION=${GAMEKEEPER_REVISION:-$(git rev-parse --short=12 HEAD)}
 export SOURCE_DATE_EPOCH=${SOURCE_DATE_EPOCH:-$(git log -1 --format=%ct)}
 PATH=$PATH:$target/tools/bin
+profile_flag=
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 
@@ -50,14 +53,32 @@ step_check() {
   [ "${TAG:-v$version}" = "v$version" ] || fail "the tag is $TAG, but Cargo.toml has version $version"
 }
 
-step_build() {
+# RUSTC_FLAG CARGO_ARGUMENT...: builds static binaries. The flag may be empty.
+build_static() {
+  local flags="'-Ctarget-feature=+crt-static', '-Clink-arg=$target/nss.o'"
+  [ -z "$1" ] || flags+=", '$1'"
+  shift
   [ -z "${RUSTFLAGS:-}" ] || fail "unset RUSTFLAGS, which would replace the flags for static linking"
   mkdir -p "$target"
   cc -O2 -fPIC -c packaging/release/nss.c -o "$target/nss.o"
   # With --target, the flags do not apply to procedural macros, which cannot be static.
   cargo build --locked --profile "$profile" --target "$triple" -p gamekeeper -p gamekeeper-cli \
-    --config "build.rustflags=['-Ctarget-feature=+crt-static', '-Clink-arg=$target/nss.o']"
+    --config "build.rustflags=[$flags]" "$@"
 }
+
+step_train() {
+  local profdata directory=${profile/#dev/debug}
+  profdata=$(rustc --print target-libdir)/../bin/llvm-profdata
+  [ -x "$profdata" ] || fail "llvm-profdata not found: run \`rustup component add llvm-tools\`"
+  cargo build --locked --release -p gamekeeper-bench
+  # A separate directory keeps the instrumented binaries out of the artifacts.
+  build_static "-Cprofile-generate=$work/profiles" --target-dir "$work/target"
+  bench/train.py "$work/target/$triple/$directory/gamekeeper" "$target/release/zkbench"
+  "$profdata" merge -o "$work/merged.profdata" "$work"/profiles/*.profraw
+  profile_flag=-Cprofile-use=$work/merged.profdata
+}
+
+step_build() { build_static "$profile_flag"; }
 
 check_binaries() {
   local binary

@@ -24,8 +24,8 @@ jobs:
     timeout-minutes: 90
     steps:
       - uses: actions/checkout@v6
-      - run: rustup default 1.95
-      - run: packaging/release.sh check build archive deb
+      - run: rustup default 1.95 && rustup component add llvm-tools
+      - run: packaging/release.sh check train build archive deb
       - name: Install the package and query its server
         run: |
           sudo dpkg -i target/artifacts/*.deb
