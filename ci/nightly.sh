@@ -19,7 +19,7 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 
 known="sweeps logless scenarios zab coverage determinism speed criterion crashes changes leaders faults fuzz hostile waits load"
-known+=" imports takeover upgrade disks deployments chart kerberos page published porcupine compare rustdoc advisories examples panel mutants"
+known+=" imports takeover upgrade disks memory deployments chart kerberos page published porcupine compare rustdoc advisories examples panel mutants"
 if [ "$*" = --list ]; then
     tr ' ' '\n' <<<"$known"
     exit
@@ -210,6 +210,9 @@ disks() {
     install_packages iproute2
     part disks e2e full_disks
 }
+
+# Overloads servers that have a memory limit. Fails without root.
+memory() { part memory e2e memory; }
 
 # Starts ensembles from the configurations that deployment tools generate.
 generated_configurations() { ci/steps/install-kerberos.sh && e2e deployments; }

@@ -42,7 +42,7 @@ jobs:
           - parts: criterion
           - parts: speed waits load
           - parts: hostile
-          - parts: crashes faults disks
+          - parts: crashes faults disks memory
           - parts: changes leaders upgrade
           - parts: imports takeover compare
           - parts: deployments kerberos chart
@@ -51,10 +51,10 @@ jobs:
           - parts: rustdoc advisories
             micromamba: true
     runs-on: ubuntu-latest
-    # The parts install their own Debian packages, create namespaces, mount file systems and use ptrace.
+    # The parts install their own Debian packages, create namespaces and cgroups, mount file systems and use ptrace.
     container:
       image: rust:1-bookworm
-      options: --init --privileged
+      options: --init --privileged --cgroupns=host
     env:
       DEBIAN_FRONTEND: noninteractive
       # sweep.yml runs far more seeds at the default fault intensity.

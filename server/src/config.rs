@@ -86,7 +86,7 @@ impl HostConfig {
             read_buffer_bytes: (4096, 64 << 10),
             read_ahead_bytes: crate::read_control::READ_AHEAD_BYTES,
             client_backlog_bytes_max: limits::CLIENT_BACKLOG_BYTES_MAX,
-            clients_backlog_bytes_max: limits::CLIENTS_BACKLOG_BYTES_MAX,
+            clients_backlog_bytes_max: limits::Limits::default().clients_backlog_bytes,
             link_backlog_bytes_max: limits::LINK_BACKLOG_BYTES_MAX,
             files_max: usize::MAX,
             clients_max: usize::MAX,

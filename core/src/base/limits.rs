@@ -4,6 +4,8 @@
 /// its runs reach them.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Limits {
+    /// The memory budget from which the other sizes are derived, in bytes.
+    pub budget_bytes: usize,
     /// Maximum number of outstanding proposals on a leader. Further requests wait.
     pub proposals: u32,
     /// Total size of outstanding proposals at which further requests wait, in bytes.
@@ -24,6 +26,8 @@ pub struct Limits {
     /// Maximum size of the responses that may be queued for a slow client, in bytes. Beyond it the
     /// connection is closed. See [`unread_bytes`] and [`immediate_response_bytes`].
     pub client_backlog_bytes: usize,
+    /// Total number of bytes queued for all clients at which large responses are deferred.
+    pub clients_backlog_bytes: usize,
     /// Maximum size of the response to a read, in bytes. A read that exceeds it fails with an
     /// error. A server scales the value with `jute.maxbuffer`.
     pub response_bytes_max: usize,
@@ -47,29 +51,51 @@ pub struct Limits {
     pub epoch_txns: u32,
 }
 
+/// The smallest memory budget, and the default on a host with plenty of memory, in bytes.
+pub const BUDGET_BYTES_MIN: usize = 32 << 20;
+pub const BUDGET_BYTES_DEFAULT: usize = 2 << 30;
+
 impl Default for Limits {
     fn default() -> Limits {
-        Limits {
-            proposals: 4096,
-            proposal_bytes: 32 << 20,
-            backlog: 1024,
-            backlog_bytes: 4 << 20,
-            conn_requests: 1000,
-            conn_bytes: 4 << 20,
-            request_bytes: 128 << 20,
-            client_backlog_bytes: CLIENT_BACKLOG_BYTES_MAX,
-            response_bytes_max: 64 << 20,
-            step_work: 4 << 20,
-            request_work: 128 << 20,
-            window_bytes: 16 << 20,
-            sync_backlog_bytes: LINK_BACKLOG_BYTES_MAX / 2,
-            watches: WatchLimits::default(),
-            epoch_txns: u32::MAX - 1,
-        }
+        Limits::within(BUDGET_BYTES_DEFAULT)
     }
 }
 
 impl Limits {
+    /// Divides a memory budget into fixed shares, so that no use can starve another. The recent log
+    /// gets 3/8 and watches get 1/4. Watch events and responses get 1/8 each, and requests and the
+    /// proposals in flight 1/16 each. A queue is capped where a longer one would only add latency.
+    ///
+    /// Every queue admits one item of any size, so the shares do not depend on the frame size.
+    pub fn within(budget_bytes: usize) -> Limits {
+        let (quarter, eighth) = (budget_bytes / 4, budget_bytes / 8);
+        Limits {
+            budget_bytes,
+            proposals: 4096,
+            proposal_bytes: (eighth / 2).min(32 << 20),
+            backlog: 1024,
+            backlog_bytes: 4 << 20,
+            conn_requests: 1000,
+            conn_bytes: 4 << 20,
+            request_bytes: (eighth / 2).min(128 << 20),
+            client_backlog_bytes: CLIENT_BACKLOG_BYTES_MAX,
+            clients_backlog_bytes: eighth,
+            response_bytes_max: eighth.min(64 << 20),
+            step_work: 4 << 20,
+            request_work: 128 << 20,
+            window_bytes: (eighth / 2).min(16 << 20),
+            sync_backlog_bytes: (3 * eighth).min(128 << 20),
+            watches: WatchLimits {
+                conn_bytes: quarter / 2,
+                bytes: quarter,
+                log_bytes: eighth as u64,
+                congested_bytes: (eighth as u64 / 2).min(32 << 20),
+                unpaced_bytes: 256 << 10,
+            },
+            epoch_txns: u32::MAX - 1,
+        }
+    }
+
     /// True if [`Limits::request_bytes`] applies to a connection. `total_bytes` is the size of all
     /// clients' pending requests, and `own_bytes` is the size of this connection's. Short pipelines
     /// are exempt, so that one client cannot slow down all others.
@@ -97,13 +123,7 @@ pub struct WatchLimits {
 
 impl Default for WatchLimits {
     fn default() -> WatchLimits {
-        WatchLimits {
-            conn_bytes: 64 << 20,
-            bytes: 1 << 30,
-            log_bytes: 512 << 20,
-            congested_bytes: 32 << 20,
-            unpaced_bytes: 256 << 10,
-        }
+        Limits::default().watches
     }
 }
 
@@ -179,8 +199,8 @@ pub const fn immediate_response_bytes(client_backlog_bytes: usize) -> usize {
 /// Target size of a batch of entries sent to a learner, in bytes. A single entry may be larger.
 pub const PROPOSE_BYTES: usize = 64 << 10;
 
-/// Total number of bytes queued for all clients at which large responses are deferred.
-pub const CLIENTS_BACKLOG_BYTES_MAX: usize = 256 << 20;
+/// The size beyond which [`Limits::response_bytes_max`] does not grow with the frame size.
+pub const RESPONSE_BYTES_CEILING: usize = 256 << 20;
 
 /// Maximum number of bytes queued for a peer that does not read. Beyond it the link is closed.
 pub const LINK_BACKLOG_BYTES_MAX: usize = 256 << 20;

@@ -50,7 +50,7 @@ pub mod traffic;
 pub mod tree;
 pub mod watch;
 
-use crate::base::limits::{CLIENTS_BACKLOG_BYTES_MAX, FRAME_BYTES_MAX, Limits};
+use crate::base::limits::{FRAME_BYTES_MAX, Limits, RESPONSE_BYTES_CEILING};
 use crate::base::work::Meter;
 use crate::base::{ConnId, Event, Mono, Now, Outbox, Output, Probe, ServerId, Zxid, earlier};
 use crate::committed_log::{Command, Entry, LoadFailure, Loaded, SnapshotReader, Update};
@@ -179,7 +179,7 @@ impl Service {
         let frames = config.frame_bytes_max.div_ceil(FRAME_BYTES_MAX);
         limits.request_work = limits.request_work.saturating_mul(frames);
         let response_bytes = limits.response_bytes_max.saturating_mul(frames);
-        limits.response_bytes_max = response_bytes.min(CLIENTS_BACKLOG_BYTES_MAX);
+        limits.response_bytes_max = response_bytes.min(RESPONSE_BYTES_CEILING);
         let meter = Meter::new(limits.step_work);
         let mut database = Database::keyed(config.hash_key);
         database.set_meter(meter.clone());

@@ -107,7 +107,7 @@ tolerations: []
 topologySpreadConstraints: []
 priorityClassName: ""
 
-# A server keeps all data in memory.
+# A server keeps all data in memory, and sizes its buffers from limits.memory. See "Sizing memory" in docs/OPERATING.md.
 resources:
   requests:
     cpu: 250m

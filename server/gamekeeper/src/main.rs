@@ -11,6 +11,7 @@ mod four_letter_commands;
 mod kerberos;
 mod listing;
 mod log_level;
+mod memory;
 mod metrics;
 mod own_address;
 mod recover;
@@ -461,6 +462,11 @@ async fn run(cfg: &ZooCfg, encrypted: Encrypted, operators: &Handle) -> Result<E
         race(terminate.recv(), interrupt.recv()).await;
         info!("stopping");
     });
+    info!(
+        budget_bytes = cfg.limits.budget_bytes,
+        limit_bytes = memory::limit_bytes(),
+        "memory budget (gamekeeper.memoryBudgetBytes)"
+    );
     warn_of_unknown_names(cfg);
     LazyLock::force(&ENVIRONMENT);
     // Raise the soft limit, which is often 1,024, because each client takes a file descriptor.
@@ -627,7 +633,8 @@ fn server_config(cfg: &ZooCfg, now: Now) -> ServerConfig {
     config.snapshot_log_bytes = cfg.snapshot_log_bytes;
     config.disk_reserve_bytes = cfg.disk_reserve_bytes;
     config.service.slow_request_ms = (cfg.slow_request_ms > 0).then_some(cfg.slow_request_ms);
-    config.zab.limits.watches = cfg.watches;
+    config.zab.limits = cfg.limits;
+    config.zab.history_bytes_max = cfg.limits.sync_backlog_bytes / 2;
     config.service.expiry_check_ms = cfg.expiry_check_ms;
     config.service.enforces_quotas = cfg.enforces_quotas;
     // A single server must serve clients, because no other server can.
@@ -655,6 +662,7 @@ fn host_config(cfg: &ZooCfg) -> HostConfig {
     let mut config = HostConfig::new(cfg.me, cfg.client_addr, peer_addr, dir(&cfg.data_dir));
     config.log_dir = cfg.log_dir.as_ref().map(dir);
     config.peer_auth = cfg.peer_auth.clone();
+    config.clients_backlog_bytes_max = cfg.limits.clients_backlog_bytes;
     config.client_frame_bytes_max = cfg.frame_bytes_max;
     // Peers may have, or may have had, a larger `jute.maxbuffer`.
     config.peer_frame_bytes_max = peer_frame_bytes_max(FRAME_BYTES_CEILING);

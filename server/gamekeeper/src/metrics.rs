@@ -53,6 +53,7 @@ max_file_descriptor_count: file descriptor limit of this process
 max_latency: maximum request latency, ms
 max_proposal_size: size of this leader's largest proposal, bytes
 membership_problems: membership conditions that need an operator; `gamekeeper status` lists them
+memory_budget_bytes: gamekeeper.memoryBudgetBytes, or its default on this host
 min_latency: minimum request latency, ms
 min_proposal_size: size of this leader's smallest proposal, bytes
 num_alive_connections: open client connections
@@ -124,6 +125,10 @@ pub fn metrics(server: &Server, now: Now) -> Vec<(String, Metric<'_>)> {
         ("znode_count", json!(node_count(server))),
         ("watch_count", json!(clients.watches().len())),
         ("watch_bytes", json!(clients.watches().bytes())),
+        (
+            "memory_budget_bytes",
+            json!(server.config().zab.limits.budget_bytes),
+        ),
         ("ephemerals_count", json!(tree.ephemeral_count())),
         ("approximate_data_size", json!(tree.data_bytes())),
         ("global_sessions", json!(database.sessions().len())),

@@ -19,10 +19,11 @@ mod script;
 mod tls;
 
 use crate::data::own_dir;
+use crate::memory;
 use file::{FLAG_LINE, File};
 use flags::Flags;
 use gamekeeper_core::base::ServerId;
-use gamekeeper_core::base::limits::{DISK_RESERVE_BYTES, WatchLimits};
+use gamekeeper_core::base::limits::{BUDGET_BYTES_MIN, DISK_RESERVE_BYTES, Limits};
 use gamekeeper_core::members::{Member, Members};
 use gamekeeper_core::server::Server;
 use gamekeeper_core::service::auth::Accounts;
@@ -181,8 +182,8 @@ pub struct ZooCfg {
     /// `admin.snapshot.enabled`: the admin server offers snapshots to the super user.
     pub serves_snapshots: bool,
     pub frame_bytes_max: usize,
-    /// `gamekeeper.watchBytes` and `gamekeeper.watchBytesPerClient`.
-    pub watches: WatchLimits,
+    /// The shares of `gamekeeper.memoryBudgetBytes`.
+    pub limits: Limits,
     /// `gamekeeper.diskReserveBytes`.
     pub disk_reserve_bytes: u64,
     /// `gamekeeper.slowRequestMs`; 0 disables the slow-request log.
@@ -325,15 +326,11 @@ impl ZooCfg {
                 .clamp(3, 1_000_000) as usize,
             serves_snapshots: file.flag_or("admin.snapshot.enabled", true)?,
             frame_bytes_max: file.frame_bytes_max(),
-            watches: WatchLimits {
-                conn_bytes: file.property(
-                    "gamekeeper.watchBytesPerClient",
-                    64 << 20,
-                    0..=usize::MAX,
-                ),
-                bytes: file.property("gamekeeper.watchBytes", 1 << 30, 0..=usize::MAX),
-                ..WatchLimits::default()
-            },
+            limits: Limits::within(file.number(
+                "gamekeeper.memoryBudgetBytes",
+                memory::default_budget_bytes(),
+                BUDGET_BYTES_MIN..=usize::MAX,
+            )?),
             disk_reserve_bytes: file.property(
                 "gamekeeper.diskReserveBytes",
                 DISK_RESERVE_BYTES,
@@ -541,6 +538,13 @@ mod tests {
             BTreeSet::from(["srvr".to_string()])
         );
         assert!(cfg.servers.is_empty());
+    }
+
+    #[test]
+    fn the_memory_budget_is_a_number_of_bytes() {
+        let cfg = parse(format!("{ONE}gamekeeper.memoryBudgetBytes=100000000")).unwrap();
+        assert_eq!(cfg.limits.watches.bytes, 25_000_000);
+        assert!(error("gamekeeper.memoryBudgetBytes=512").contains("a number from 33554432"));
     }
 
     #[test]
