@@ -45,15 +45,13 @@ limits! {
         "rejected a client: the remaining connections are reserved for addresses that have fewer";
     AddressConnections: "address_connections", "maxClientCnxns",
         "rejected a client: its address has too many connections";
-    RequestMemory: "request_memory", BUDGET,
-        "disconnected a client: its incomplete request has held memory for too long";
     ResponseMemory: "response_memory", BUDGET,
         "disconnected a client: its unread responses take too much memory";
     NotificationMemory: "notification_memory", BUDGET,
         "disconnected a client: its undelivered watch events take too much memory";
     WatchMemory: "watch_memory", BUDGET,
         "rejected a watch: the watches of the client's address take too much memory";
-    LinkMemory: "link_memory", BUDGET,
+    LinkMemory: "link_memory", FIXED,
         "closed a peer link: its unread messages take too much memory";
     ResponseSize: "response_size", "jute.maxbuffer, gamekeeper.memoryBudgetBytes",
         "rejected a read: its response is too large";
