@@ -11,7 +11,7 @@ use crate::committed_log::Entry;
 use std::collections::VecDeque;
 
 /// The history that even the smallest state gets. It covers the usual lag of a busy follower, so
-/// that a failover needs no snapshot.
+/// that a failover needs no snapshot unless the writes are large.
 const HISTORY_BYTES_MIN: usize = 8 << 20;
 
 /// The history has at most one entry per this many of its bytes, because an entry takes memory in

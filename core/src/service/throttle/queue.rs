@@ -1,9 +1,11 @@
 //! The delayed authentication attempts of one address.
 //!
 //! The claimed user names are served round-robin, so that clients with an outdated password delay
-//! another user by only one attempt. A new name goes last, and names that do not exist are treated
+//! another user by only two attempts. A new name goes last, and names that do not exist are treated
 //! like all others. A name's turn lasts until one of its attempts adds debt, but covers only the
-//! attempts that were waiting when the turn began.
+//! attempts that were waiting when the turn began. Every second turn goes to the oldest attempts
+//! instead, because a user among many failing names would otherwise wait a round for each earlier
+//! attempt with its own name.
 
 use crate::base::ConnId;
 use std::collections::BTreeMap;
@@ -26,6 +28,8 @@ pub struct AttemptQueue {
     order: BTreeMap<Ticket, User>,
     by_user: BTreeMap<User, Waiting>,
     by_conn: BTreeMap<ConnId, (User, Ticket)>,
+    arrivals: BTreeMap<Ticket, ConnId>,
+    serves_oldest: bool,
     last_ticket: Ticket,
     /// The last ticket that the first user's turn covers, once that turn has begun.
     turn: Option<Ticket>,
@@ -45,6 +49,7 @@ impl AttemptQueue {
         });
         waiting.conns.insert(ticket, conn);
         self.order.insert(waiting.place, user);
+        self.arrivals.insert(ticket, conn);
         self.by_conn.insert(conn, (user, ticket));
     }
 
@@ -54,6 +59,7 @@ impl AttemptQueue {
         };
         let waiting = self.by_user.get_mut(&user).expect("the user is waiting");
         waiting.conns.remove(&ticket);
+        self.arrivals.remove(&ticket);
         if waiting.conns.is_empty() {
             if self.order.values().next() == Some(&user) {
                 self.turn = None;
@@ -64,9 +70,14 @@ impl AttemptQueue {
     }
 
     pub fn pop(&mut self) -> Option<ConnId> {
+        if self.serves_oldest {
+            let conn = *self.arrivals.values().next()?;
+            self.remove(conn);
+            return Some(conn);
+        }
         let (ticket, _) = self.first()?;
         if self.turn.is_some_and(|last| last < ticket) {
-            self.end_turn();
+            self.rotate();
         }
         self.turn.get_or_insert(self.last_ticket);
         let (_, conn) = self.first()?;
@@ -74,8 +85,14 @@ impl AttemptQueue {
         Some(conn)
     }
 
-    /// Moves the user whose turn has begun, if any, to the end of the queue.
+    /// Called when an attempt has added debt.
     pub fn end_turn(&mut self) {
+        self.rotate();
+        self.serves_oldest = !self.serves_oldest;
+    }
+
+    /// Moves the user whose turn has begun, if any, to the end of the queue.
+    fn rotate(&mut self) {
         if self.turn.take().is_some()
             && let Some((_, user)) = self.order.pop_first()
         {
@@ -117,7 +134,7 @@ mod tests {
                 queue.end_turn();
             }
         }
-        assert_eq!(served, [10, 20, 21, 22, 30, 11, 12]);
+        assert_eq!(served, [10, 11, 20, 21, 22, 30, 12]);
         assert!(queue.by_user.is_empty() && queue.by_conn.is_empty());
     }
 
