@@ -145,7 +145,7 @@ impl ClientSlot {
     pub(crate) fn set_unread(&self, bytes: usize) {
         // An address below half of the limit may get one more response, which can be as large as the
         // limit. That response must not leave the other addresses without any capacity.
-        let bytes = bytes.min(self.unread_max / 2);
+        let bytes = bytes.min(self.unread_max.div_ceil(2));
         let before = self.unread.load(Relaxed);
         if bytes != before {
             self.unread.store(bytes, Relaxed);

@@ -403,7 +403,8 @@ impl ClientConnections {
             if !has_capacity {
                 return self.advance(conn, out);
             }
-            let budget = self.notification_budget(conn);
+            // With less, new events could keep a long read from ever catching up in its own step.
+            let budget = self.notification_budget(conn).max(self.meter.left());
             self.respond_within(conn, self.limits.response_bytes_max, budget, out);
         }
     }

@@ -145,6 +145,11 @@ fn changes_quota(request: &WriteRequest) -> bool {
     }
 }
 
+/// The most long reads that writes overtake at a time. Other clients can enlarge a list after its
+/// response was reserved, and a connection's buffer holds this many responses of the default
+/// `jute.maxbuffer`.
+const OVERTAKEN_LONG_READS_MAX: usize = 15;
+
 /// The units of work that count as one byte of credit. Ordinary requests need less work per byte.
 const WORK_PER_CREDIT_BYTE: usize = 16;
 /// The maximum number of round trips that the leader needs to commit all the requests that one
@@ -305,6 +310,8 @@ pub struct RequestQueue {
     evaluated_bytes: usize,
     /// The position of the last confirmed sync, where the search for the next one starts.
     last_confirmed: usize,
+    /// The number of long reads since the last one that no write may overtake.
+    reserved_long_reads: usize,
     /// The sum of [`PendingRequest::bytes`].
     bytes: usize,
     growth: Growth,
@@ -364,7 +371,13 @@ impl RequestQueue {
         self.growth
     }
 
-    pub fn push(&mut self, request: PendingRequest) {
+    pub fn push(&mut self, mut request: PendingRequest) {
+        if request.is_long_read() {
+            self.reserved_long_reads += 1;
+            if request.response_bytes == 0 || self.reserved_long_reads > OVERTAKEN_LONG_READS_MAX {
+                (request.response_bytes, self.reserved_long_reads) = (0, 0);
+            }
+        }
         if request.is_write() {
             self.growth.node = self.growth.node.max(request.bytes);
         }
@@ -681,6 +694,28 @@ mod tests {
 
     fn forward_all(queue: &mut RequestQueue) -> usize {
         std::iter::from_fn(|| queue.take_next(SESSION)).count()
+    }
+
+    #[test]
+    fn writes_overtake_a_limited_number_of_long_reads() {
+        let mut queue = RequestQueue::new(usize::MAX);
+        for xid in 1..=40 {
+            queue.push(PendingRequest {
+                xid,
+                op: 0,
+                path: None,
+                received_at: Mono(0),
+                bytes: 1,
+                cost_bytes: 1,
+                response_bytes: 1,
+                check_work: 0,
+                list_growth: 0,
+                must_catch_up: false,
+                waiting: Waiting::Read(ReadRequest::MultiRead(Vec::new())),
+            });
+        }
+        let barriers = queue.requests.iter().filter(|it| it.delays_writes());
+        assert_eq!(Vec::from_iter(barriers.map(|it| it.xid)), [16, 32]);
     }
 
     #[test]

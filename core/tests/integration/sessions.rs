@@ -586,7 +586,7 @@ fn writes_overtake_small_reads_and_syncs_which_do_not_see_them() {
         let conn = leader.open_session(2_000);
         let first = leader.service.database().last_zxid().to_wire();
         leader.out.clear();
-        for xid in 1..=20 {
+        for xid in 1..=15 {
             leader.send(conn, read.frame(2 * xid));
             leader.send(conn, set("/", "x").frame(2 * xid + 1));
         }
@@ -600,7 +600,7 @@ fn writes_overtake_small_reads_and_syncs_which_do_not_see_them() {
             Output::ClientSend { frame, .. } => Some(ReplyHeader::split(frame).unwrap().0.zxid),
             _ => None,
         });
-        assert!(zxids.eq((1..=40).map(|n| first + n / 2)), "{read:?}");
+        assert!(zxids.eq((1..=30).map(|n| first + n / 2)), "{read:?}");
     }
 }
 

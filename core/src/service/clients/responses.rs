@@ -346,7 +346,11 @@ impl ClientConnections {
                 Waiting::Read(
                     ReadRequest::CheckWatches { .. } | ReadRequest::RemoveWatches { .. },
                 ) => None,
-                _ if next.is_long_read() && !is_within(c, next, capacity, out) => None,
+                _ if next.is_long_read()
+                    && !is_within(c, next, capacity.max(self.meter.left()), out) =>
+                {
+                    None
+                }
                 _ => self.read(conn, at, capacity, out),
             };
             if let Some(frame) = &frame {
