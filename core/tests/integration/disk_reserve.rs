@@ -142,7 +142,7 @@ fn one_small_disk_of_three_stops_growth_only_while_the_quorum_needs_it() {
 fn a_server_that_restarts_on_a_full_disk_purges_to_one_snapshot() {
     let mut c = cluster(1, &[], None);
     let conn = c.connect(ONE).0;
-    (0..100).for_each(|number| c.expect_ok(ONE, conn, 1, &large(number)));
+    (0..300).for_each(|number| c.expect_ok(ONE, conn, 1, &large(number)));
     let snapshots = |c: &mut Cluster| {
         let names = c.disk(ONE).files.keys();
         names.filter(|name| name.starts_with("snap.")).count()
@@ -155,7 +155,7 @@ fn a_server_that_restarts_on_a_full_disk_purges_to_one_snapshot() {
         assert_eq!(snapshots(&mut c), 1);
     }
     let conn = c.connect(ONE).0;
-    (0..100).for_each(|n| c.expect_ok(ONE, conn, 2, &Request::delete(&format!("/n{n}"), -1)));
+    (0..300).for_each(|n| c.expect_ok(ONE, conn, 2, &Request::delete(&format!("/n{n}"), -1)));
     c.expect_ok(ONE, conn, 3, &large(0));
 }
 

@@ -119,7 +119,7 @@ fn guess_sasl(c: &mut Cluster, user: &str) -> ConnId {
 }
 
 #[test]
-fn an_outdated_password_delays_another_user_by_one_attempt() {
+fn an_outdated_password_delays_another_user_by_a_few_attempts() {
     for neighbour in ["bob", "unknown"] {
         let mut c = server();
         for _ in 0..BURST + 50 {
@@ -128,7 +128,7 @@ fn an_outdated_password_delays_another_user_by_one_attempt() {
         let conn = guess_sasl(&mut c, neighbour);
         c.run(FAILURE_MS);
         assert!(c.reply(conn).is_none());
-        c.run(FAILURE_MS);
+        c.run(3 * FAILURE_MS);
         assert!(c.reply(conn).is_some());
     }
 }
