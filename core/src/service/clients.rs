@@ -16,6 +16,8 @@
 
 mod attempts;
 mod catch_up;
+mod deadlines;
+mod forwarder;
 mod handshake;
 mod heartbeats;
 mod inventory;
@@ -26,22 +28,22 @@ mod notifications;
 mod pacer;
 mod requests;
 mod responses;
+mod role;
+mod step;
+mod table;
 
 use super::audit::Audit;
 use super::authenticator::Authenticator;
 use super::conn::{Conn, ConnectionStage};
-use super::credit::Credit;
-use super::forwarding::{ForwardedRequest, RequestId};
-use super::lease::Freshness;
+use super::forwarding::ForwardedRequest;
 use super::reads::DescendantCounts;
 use super::request_queue::RequestQueue;
 use super::traffic::{ServerTraffic, Traffic};
 use super::{ServiceConfig, StepContext, TimeoutBounds};
 use crate::base::event::Notice;
-use crate::base::fair_queue::{FairQueue, client_key};
-use crate::base::limits::{DISCONNECTED_CONNS_MAX, Limits, unread_bytes};
+use crate::base::limits::{Limits, unread_bytes};
 use crate::base::work::{self, Meter};
-use crate::base::{ConnId, Event, Mono, Now, Probe, ServerId, SessionId, Zxid, earlier};
+use crate::base::{ConnId, Event, Mono, Now, Probe, ServerId, earlier};
 use crate::base::{Limit, Offender, Outbox, Output, ProcessId};
 use crate::proto::Id;
 use crate::service::auth;
@@ -50,76 +52,48 @@ use crate::service::watch::WatchTable;
 use crate::txn::Txn;
 use bytes::Bytes;
 use catch_up::CatchUp;
+use deadlines::Deadlines;
+use forwarder::Forwarder;
 use heartbeats::Heartbeats;
 use leader_wait::LeaderWait;
 use pacer::Pacer;
-use std::collections::{BTreeMap, BTreeSet};
-use std::net::{IpAddr, SocketAddr};
+use role::Role;
+use std::net::SocketAddr;
+use step::StepWork;
+use table::ConnTable;
 
-/// Which requests this server currently serves.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Serving {
-    /// No requests are served, and clients wait. `decided_at` is the zxid of the new leader's last
-    /// proposal, or `None` until the leader has reported it. Once this server has applied that
-    /// zxid, it knows the outcome of every write that it forwarded earlier: a write that is not
-    /// applied by then never will be.
-    Nothing {
-        decided_at: Option<Zxid>,
-    },
-    /// Read-only mode: there has been no leader for a while, and clients that opt in may read the
-    /// local state.
-    Reads,
-    Everything,
+#[derive(Debug)]
+struct Settings {
+    me: ServerId,
+    timeouts: TimeoutBounds,
+    leader_serves: bool,
+    /// `standaloneEnabled`.
+    may_be_standalone: bool,
+    slow_request_ms: Option<u64>,
 }
 
 #[derive(Debug)]
 pub struct ClientConnections {
-    me: ServerId,
-    timeouts: TimeoutBounds,
+    settings: Settings,
     limits: Limits,
     meter: Meter,
     session_ids: SessionIds,
-    serving: Serving,
+    role: Role,
     leader_wait: LeaderWait,
-    leads: bool,
-    leader_serves: bool,
     /// See [`Update::Deployment`](crate::committed_log::Update::Deployment).
     pub(super) deployment: Option<ProcessId>,
-    /// `standaloneEnabled`.
-    may_be_standalone: bool,
-    freshness: Freshness,
-    /// This server is shutting down: it completes pending requests and rejects new ones.
-    stopping: bool,
-    conns: BTreeMap<ConnId, Conn>,
-    by_session: BTreeMap<SessionId, ConnId>,
-    /// The connections in the stage [`ConnectionStage::Disconnected`], by [`client_key`].
-    disconnected: BTreeSet<(IpAddr, ConnId)>,
+    deadlines: Deadlines,
+    conns: ConnTable,
     watches: WatchTable,
     catch_up: CatchUp,
     descendant_counts: DescendantCounts,
-    next_request: u32,
-    credit: Credit,
-    /// Fair queue of the connections whose next request waits for credit from the leader.
-    fair_queue: FairQueue,
-    /// Connections with a confirmed sync that waits until this zxid is applied.
-    syncing: BTreeSet<(Zxid, ConnId)>,
-    /// The number of the current step.
-    step: u64,
-    /// The connection whose input this step handles, if any. The driver has chosen that connection
-    /// by fair queueing.
-    scheduled: Option<ConnId>,
-    /// The work that this step has spent on responses that could not be deferred to a later step.
-    urgent_work: usize,
+    forwarder: Forwarder,
+    step: StepWork,
     pacer: Pacer,
     heartbeats: Heartbeats,
-    /// When to check each connection for expiry; never later than its actual deadline.
-    expiries: BTreeSet<(Mono, ConnId)>,
     traffic: ServerTraffic,
-    slow_request_ms: Option<u64>,
     authenticator: Authenticator,
     audit: Audit,
-    /// Bytes of all pending requests.
-    queued_bytes: usize,
 }
 
 impl ClientConnections {
@@ -132,74 +106,61 @@ impl ClientConnections {
         meter: &Meter,
     ) -> ClientConnections {
         ClientConnections {
-            me,
-            timeouts: config.timeouts,
+            settings: Settings {
+                me,
+                timeouts: config.timeouts,
+                leader_serves: config.leader_serves,
+                may_be_standalone: config.members.voters_min > 1,
+                slow_request_ms: config.slow_request_ms,
+            },
             limits,
             meter: meter.clone(),
             session_ids: SessionIds::new(me, config.session_seed),
-            serving: Serving::Nothing { decided_at: None },
+            role: Role::new(),
             leader_wait: LeaderWait::new(tick_ms, config.read_only_wait_ms),
-            leads: false,
-            leader_serves: config.leader_serves,
             deployment: None,
-            may_be_standalone: config.members.voters_min > 1,
-            freshness: Freshness::new(sync_limit * tick_ms),
-            stopping: false,
-            conns: BTreeMap::new(),
-            by_session: BTreeMap::new(),
-            disconnected: BTreeSet::new(),
+            deadlines: Deadlines::new(sync_limit * tick_ms),
+            conns: ConnTable::default(),
             watches: WatchTable::new(limits.watches, config.hash_key, meter.clone()),
             catch_up: CatchUp::default(),
             descendant_counts: DescendantCounts::default(),
-            next_request: 0,
-            credit: Credit::new(&limits),
-            fair_queue: FairQueue::default(),
-            syncing: BTreeSet::new(),
-            step: 0,
-            scheduled: None,
-            urgent_work: 0,
+            forwarder: Forwarder::new(&limits),
+            step: StepWork::default(),
             pacer: Pacer::default(),
             heartbeats: Heartbeats::default(),
-            expiries: BTreeSet::new(),
             traffic: ServerTraffic::default(),
-            slow_request_ms: config.slow_request_ms,
             authenticator: Authenticator::new(config.accounts.clone(), config.hash_key),
             audit: Audit::new(config.audit.clone()),
-            queued_bytes: 0,
         }
     }
 
     /// Called when this server is synchronised with an established leader.
     pub fn leader_found(&mut self, leads: bool, out: &mut StepContext<'_>) {
         self.close_readers(out.outbox);
-        self.leads = leads;
-        self.serving = Serving::Nothing { decided_at: None };
+        self.role.change_leader(leads);
         self.leader_wait.record_leader();
-        self.credit = Credit::new(&self.limits);
+        self.forwarder.reset_credit(&self.limits);
         let at = out.now.mono;
         out.requests.push(ForwardedRequest::Begin { at });
     }
 
     /// Called when the leader is lost. Requests that were forwarded to it may still take effect.
     pub fn leader_lost(&mut self, now: Now) {
-        if self.serving == Serving::Reads {
+        if self.role.is_read_only() {
             return;
         }
-        self.serving = Serving::Nothing { decided_at: None };
-        self.leads = false;
+        self.role.change_leader(false);
         self.leader_wait.record_loss(now.mono);
         self.reschedule_expiries();
     }
 
     /// Resumes serving clients once the outcome of all previously forwarded writes is known.
     fn serve_if_decided(&mut self, out: &mut StepContext<'_>) {
-        let applied = out.database.last_zxid();
-        if !matches!(self.serving, Serving::Nothing { decided_at: Some(zxid) } if zxid <= applied) {
+        if !self.role.try_serve(out.database.last_zxid()) {
             return;
         }
         self.audit.forget_all();
-        self.serving = Serving::Everything;
-        self.fair_queue = FairQueue::default();
+        self.forwarder.clear_queue();
         for conn in self.conns.keys().copied().collect::<Vec<_>>() {
             let c = self.conns.get_mut(&conn).expect("the connection exists");
             c.in_fair_queue = false;
@@ -223,14 +184,14 @@ impl ClientConnections {
     /// Closes the connections of read-only mode. Their clients must reconnect once there is a
     /// leader, because their watches would miss the changes that the leader's snapshot brings.
     fn close_readers(&mut self, outbox: &mut Outbox) {
-        if self.serving == Serving::Reads {
+        if self.role.is_read_only() {
             self.close_all(outbox);
         }
     }
 
     /// True in read-only mode.
     pub fn is_read_only(&self) -> bool {
-        self.serving == Serving::Reads
+        self.role.is_read_only()
     }
 
     /// Closes all connections. This is also necessary when a leader's snapshot replaces the state,
@@ -240,12 +201,12 @@ impl ClientConnections {
         for conn in conns {
             self.close(conn, outbox);
         }
-        self.syncing.clear();
+        self.forwarder.clear_syncs();
     }
 
     /// Begins a graceful shutdown: closes each connection once its requests have completed.
     pub fn drain(&mut self, outbox: &mut Outbox) {
-        self.stopping = true;
+        self.role.stop();
         let conns: Vec<ConnId> = self.conns.keys().copied().collect();
         for conn in conns {
             if self.conns[&conn].queue.is_empty() {
@@ -262,16 +223,16 @@ impl ClientConnections {
 
     /// True while clients wait for a leader, or for this server to catch up with it.
     pub fn is_holding(&self) -> bool {
-        matches!(self.serving, Serving::Nothing { .. })
+        self.role.is_holding()
     }
 
     pub fn is_stopping(&self) -> bool {
-        self.stopping
+        self.role.is_stopping()
     }
 
     /// True if flow control lets this server forward another request.
     pub fn has_credit(&self) -> bool {
-        self.credit.is_available()
+        self.forwarder.has_credit()
     }
 
     pub fn watches(&self) -> &WatchTable {
@@ -293,7 +254,7 @@ impl ClientConnections {
     }
 
     pub fn reset_conn_traffic(&mut self) {
-        for conn in self.conns.values_mut() {
+        for (_, conn) in self.conns.iter_mut() {
             conn.traffic.all = Traffic::default();
             conn.traffic.last = None;
         }
@@ -301,9 +262,7 @@ impl ClientConnections {
 
     /// Must be called first in each step.
     pub fn begin_step(&mut self, now: Mono, outbox: &mut Outbox) {
-        self.step += 1;
-        self.urgent_work = 0;
-        self.scheduled = None;
+        self.step.begin();
         self.close_expired(now, outbox);
     }
 
@@ -312,7 +271,7 @@ impl ClientConnections {
         if self.watches.needs_clean_up() || self.watches.has_events() {
             return Some(Mono::default());
         }
-        let expiry = self.expiries.first().map(|(at, _)| *at);
+        let expiry = self.deadlines.earliest();
         let expiry = earlier(expiry, self.throttle().deadline());
         let alone = self.leader_wait.deadline();
         earlier(self.pacer.deadline(), earlier(expiry, alone))
@@ -331,18 +290,18 @@ impl ClientConnections {
         if self.leader_wait.take_release(now.mono) {
             self.close_all(outbox);
         }
-        let has_sessions = !self.by_session.is_empty();
+        let has_sessions = !self.conns.sessions().is_empty();
         if self.leader_wait.take_read_only(now.mono, has_sessions) {
             outbox.extend(Event::warning(Probe::ReadOnlyMode).map(Output::Event));
             self.close_all(outbox);
-            self.serving = Serving::Reads;
+            self.role.serve_reads();
         }
     }
 
     pub fn opened(&mut self, now: Now, conn: ConnId, addr: SocketAddr) {
         let queue = RequestQueue::new(unread_bytes(self.limits.client_backlog_bytes));
         let mut c = Conn::new(addr, now, queue);
-        self.expiries.insert((self.deadline_of(&c).0, conn));
+        self.deadlines.schedule(self.deadline_of(&c).0, conn);
         auth::promote(&mut c.identities, self.authenticator.accounts());
         self.conns.insert(conn, c);
         self.watches.add_conn(conn, addr.ip());
@@ -363,22 +322,9 @@ impl ClientConnections {
     /// their outcome is known.
     pub fn closed(&mut self, conn: ConnId, out: &mut StepContext<'_>) {
         self.traffic.dropped += 1;
-        let Some(c) = self.conns.get_mut(&conn) else {
+        let Some(is_over_limit) = self.conns.orphan(conn, &self.limits) else {
             return;
         };
-        let key = client_key(c.addr.ip());
-        let disconnected = self
-            .disconnected
-            .range((key, ConnId(0))..=(key, ConnId(u64::MAX)));
-        let is_over_limit = self
-            .limits
-            .stops_pipeline(self.queued_bytes, c.queue.bytes())
-            || disconnected.count() >= DISCONNECTED_CONNS_MAX;
-        self.disconnected.insert((key, conn));
-        self.queued_bytes -= c.queue.bytes();
-        c.stage = ConnectionStage::Disconnected;
-        c.queue.retain_writes();
-        self.queued_bytes += c.queue.bytes();
         self.watches.remove_conn(conn);
         self.send_waiting(conn, out);
         let c = &self.conns[&conn];
@@ -397,7 +343,7 @@ impl ClientConnections {
         self.record_activity(conn, out.now.mono);
         if let Some(c) = self.conns.get_mut(&conn) {
             c.awaits_step = false;
-            self.scheduled = Some(conn);
+            self.step.schedule(conn);
             c.queue.set_needs_capacity(false);
             c.queue.record_drained();
             if !has_capacity {
@@ -417,13 +363,13 @@ impl ClientConnections {
             // The connection is paused, so no frame should arrive.
             return self.close(conn, out.outbox);
         }
-        self.scheduled = Some(conn);
+        self.step.schedule(conn);
         self.meter.charge(frame.len());
         c.received_at = received;
         c.traffic.all.received += 1;
         self.traffic.all.received += 1;
         self.traffic.bytes_received += frame.len() as u64;
-        if self.stopping {
+        if self.role.is_stopping() {
             return self.reject(conn, "this server is shutting down", out.outbox);
         }
         c.queue.record_drained();
@@ -438,12 +384,6 @@ impl ClientConnections {
             ConnectionStage::Open => self.request(conn, &frame, out),
             ConnectionStage::Closing | ConnectionStage::Disconnected => {}
         }
-    }
-
-    fn next_id(&mut self, conn: ConnId) -> RequestId {
-        self.next_request = self.next_request.wrapping_add(1);
-        let number = self.next_request;
-        RequestId { conn, number }
     }
 
     fn send(&mut self, conn: ConnId, frame: Bytes, outbox: &mut Outbox) {
@@ -483,18 +423,13 @@ impl ClientConnections {
     }
 
     fn remove(&mut self, conn: ConnId) {
-        let Some(mut c) = self.conns.remove(&conn) else {
+        let Some(mut c) = self.conns.remove(conn) else {
             return;
         };
-        self.disconnected.remove(&(client_key(c.addr.ip()), conn));
         self.audit.adopt_writes(&mut c);
         self.authenticator.cancel(conn, &c);
-        self.queued_bytes -= c.queue.bytes();
         self.watches.remove_conn(conn);
         self.catch_up.remove(conn);
         self.pacer.remove(conn);
-        if self.by_session.get(&c.session) == Some(&conn) {
-            self.by_session.remove(&c.session);
-        }
     }
 }

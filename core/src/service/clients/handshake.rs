@@ -1,6 +1,6 @@
 //! The handshake, in which a client opens a new session or reattaches an existing one.
 
-use super::{ClientConnections, Serving};
+use super::ClientConnections;
 use crate::base::Output;
 use crate::base::{ConnId, SessionId, SessionOwner, Zxid};
 use crate::jute::Record;
@@ -23,17 +23,17 @@ impl ClientConnections {
             return;
         };
         let c = self.conns.get_mut(&conn).expect("a known connection");
-        if self.serving != Serving::Reads {
+        if !self.role.is_read_only() {
             c.connect = Some(frame);
             if !replace(&mut c.paused, true) {
                 out.outbox.push(Output::ClientPause { conn, pause: true });
             }
         }
-        if matches!(self.serving, Serving::Nothing { .. }) {
+        if self.role.is_holding() {
             self.release_if_removed(conn, out);
             return self.hold(out.now.mono);
         }
-        if self.serving == Serving::Everything && !self.credit.is_available() {
+        if self.role.serves_writes() && !self.forwarder.has_credit() {
             // Report the session as active, so that it does not expire while its client waits for
             // credit. Heartbeats need no credit.
             let (sessions, session) = (out.database.sessions(), request.session);
@@ -43,7 +43,7 @@ impl ClientConnections {
             }
             return self.join_fair_queue(conn);
         }
-        if self.leads && !self.leader_serves {
+        if self.role.leads() && !self.settings.leader_serves {
             return self.reject(
                 conn,
                 "this server is the leader and has leaderServes=no",
@@ -58,14 +58,15 @@ impl ClientConnections {
             return;
         }
         let allows_old_data = request.read_only == Some(true);
-        if self.serving == Serving::Reads && !allows_old_data {
+        if self.role.is_read_only() && !allows_old_data {
             self.reject(conn, "this server has no leader", out.outbox);
             return;
         }
         self.traffic.reconnects += u64::from(request.session != SessionId::NONE);
         self.traffic.connect_requests += 1;
         let asked_ms = request.timeout_ms.max(0) as u32;
-        let timeout_ms = asked_ms.clamp(self.timeouts.min_ms, self.timeouts.max_ms);
+        let timeout_ms =
+            asked_ms.clamp(self.settings.timeouts.min_ms, self.settings.timeouts.max_ms);
         let attach = request.session != SessionId::NONE;
         let session = if attach {
             request.session
@@ -79,10 +80,10 @@ impl ClientConnections {
         c.session = session;
         c.timeout_ms = timeout_ms;
         c.lease = SessionLease::new(out.now.mono, timeout_ms);
-        if self.serving == Serving::Reads {
+        if self.role.is_read_only() {
             return self.read_only_handshake(conn, &request, out);
         }
-        let id = self.next_id(conn);
+        let id = self.forwarder.next_id(conn);
         let c = self.conns.get_mut(&conn).expect("a known connection");
         c.stage = ConnectionStage::Handshaking { id };
         let request = if attach {
@@ -102,7 +103,7 @@ impl ClientConnections {
                 password: is_random.then(|| Password::new(accounts.secret, session)),
             }
         };
-        self.forward(request, 0, out);
+        self.forwarder.forward(request, 0, out);
     }
 
     /// Completes a handshake in read-only mode. Without a leader this server cannot know whether a
@@ -137,9 +138,10 @@ impl ClientConnections {
             return;
         }
         c.stage = ConnectionStage::Open;
-        self.expiries.insert((c.lease.expires_at(), conn));
-        let frame = reply::connected(c.session, password, c.timeout_ms, Some(true));
-        if let Some(older) = self.by_session.insert(c.session, conn) {
+        self.deadlines.schedule(c.lease.expires_at(), conn);
+        let session = c.session;
+        let frame = reply::connected(session, password, c.timeout_ms, Some(true));
+        if let Some(older) = self.conns.bind(session, Some(conn)) {
             self.close(older, out.outbox);
         }
         self.send(conn, frame, out.outbox);
@@ -167,14 +169,10 @@ impl ClientConnections {
     ) {
         let owns = |c: &Conn| {
             let asked = matches!(c.stage, ConnectionStage::Handshaking { .. });
-            asked && c.session == session && owner.server == self.me
+            asked && c.session == session && owner.server == self.settings.me
         };
         let is_here = self.conns.get(&owner.conn).is_some_and(owns);
-        let older = if is_here {
-            self.by_session.insert(session, owner.conn)
-        } else {
-            self.by_session.remove(&session)
-        };
+        let older = self.conns.bind(session, is_here.then_some(owner.conn));
         if let Some(older) = older {
             self.close(older, out.outbox);
         }
@@ -192,7 +190,7 @@ impl ClientConnections {
         // This server has applied the session's transaction, so it has also applied everything that
         // was committed before the client's connect request.
         let applied = out.database.last_zxid();
-        self.freshness
+        self.deadlines
             .confirm(c.lease.renewed_at(), applied, applied);
         let password = out.database.sessions().password(c.session);
         let frame = reply::connected(
@@ -205,7 +203,7 @@ impl ClientConnections {
         if end <= out.now.mono {
             return self.reject(conn, reason, out.outbox);
         }
-        self.expiries.insert((end, conn));
+        self.deadlines.schedule(end, conn);
         self.record_activity(conn, out.now.mono);
         self.send(conn, frame, out.outbox);
         out.outbox.push(Output::ClientPause { conn, pause: false });

@@ -1,7 +1,6 @@
 //! Connection deadlines: session leases, bounded staleness, and the wait for a leader.
 
-use super::{ClientConnections, Serving};
-use crate::base::limits::SESSIONLESS_CONN_MS_MAX;
+use super::ClientConnections;
 use crate::base::{ConnId, Mono, Outbox, SessionId, Zxid};
 use crate::committed_log::LeaderProspect;
 use crate::service::StepContext;
@@ -10,34 +9,15 @@ use crate::service::conn::Conn;
 impl ClientConnections {
     /// The time from which a connection must no longer be served, and the reason.
     pub(super) fn deadline_of(&self, c: &Conn) -> (Mono, &'static str) {
-        let (lease, freshness) = (c.lease.expires_at(), self.freshness.expires_at());
-        if !c.has_session() {
-            let end = c
-                .opened_at
-                .plus_ms(SESSIONLESS_CONN_MS_MAX.max(c.timeout_ms.into()));
-            (end, "the handshake timed out")
-        } else if let Some(end) = self
-            .leader_wait
-            .conn_deadline(c.timeout_ms)
-            .filter(|end| *end < lease.min(freshness))
-        {
-            (end, "this server has no leader")
-        } else if lease <= freshness || self.serving == Serving::Reads {
-            (lease, "the session lease has expired")
-        } else {
-            (freshness, "this server may be more than syncLimit behind")
-        }
+        self.deadlines.of(c, &self.leader_wait, self.is_read_only())
     }
 
     /// Closes the connections that must not be served at `now`. Runs first in every step, so
     /// nothing else has to check a lease.
     pub(super) fn close_expired(&mut self, now: Mono, outbox: &mut Outbox) {
-        while let Some(&(at, conn)) = self.expiries.first()
-            && at <= now
-        {
-            self.expiries.pop_first();
+        while let Some(conn) = self.deadlines.take_due(now) {
             match self.conns.get(&conn).map(|c| self.deadline_of(c)) {
-                Some((end, _)) if end > now => drop(self.expiries.insert((end, conn))),
+                Some((end, _)) if end > now => self.deadlines.schedule(end, conn),
                 Some((_, reason)) => self.reject(conn, reason, outbox),
                 None => {}
             }
@@ -49,7 +29,7 @@ impl ClientConnections {
     pub(super) fn reschedule_expiries(&mut self) {
         let conns = self.conns.iter();
         let deadlines = conns.map(|(conn, c)| (self.deadline_of(c).0, *conn));
-        self.expiries = deadlines.collect();
+        self.deadlines.reschedule(deadlines.collect());
     }
 
     /// Records a heartbeat from the client.
@@ -58,7 +38,7 @@ impl ClientConnections {
             return;
         };
         c.lease.record_activity(now);
-        if self.serving == Serving::Reads {
+        if self.role.is_read_only() {
             c.lease.confirm(now, now);
         } else {
             self.heartbeats.record(c.session);
@@ -67,8 +47,8 @@ impl ClientConnections {
 
     /// Reports the active sessions to the leader.
     pub fn report_activity(&mut self, out: &mut StepContext<'_>) {
-        let (now, has_sessions) = (out.now.mono, !self.by_session.is_empty());
-        let next = self.freshness.next_check(now);
+        let (now, has_sessions) = (out.now.mono, !self.conns.sessions().is_empty());
+        let next = self.deadlines.freshness().next_check(now);
         self.heartbeats
             .report(now, next, has_sessions, out.requests);
     }
@@ -81,21 +61,19 @@ impl ClientConnections {
         committed: Zxid,
         out: &StepContext<'_>,
     ) {
-        for conn in sessions.iter().filter_map(|id| self.by_session.get(id)) {
-            let c = self
-                .conns
-                .get_mut(conn)
-                .expect("a session's connection exists");
-            c.lease.confirm(at, out.now.mono);
+        for session in sessions {
+            if let Some((_, c)) = self.conns.of_session(*session) {
+                c.lease.confirm(at, out.now.mono);
+            }
         }
-        self.freshness
+        self.deadlines
             .confirm(at, committed, out.database.last_zxid());
     }
 
     /// See [`LeaderReply::Begun`](crate::service::forwarding::LeaderReply::Begun). Reports to the
     /// previous leader may have been lost, so they are repeated.
     pub(super) fn renew_all(&mut self, led_at: Mono, last_proposed: Zxid, out: &StepContext<'_>) {
-        for c in self.conns.values_mut().filter(|c| c.has_session()) {
+        for (_, c) in self.conns.iter_mut().filter(|(_, c)| c.has_session()) {
             c.lease.confirm(led_at, out.now.mono);
             if c.lease.has_unconfirmed_activity() {
                 self.heartbeats.record(c.session);
@@ -103,7 +81,7 @@ impl ClientConnections {
         }
         self.heartbeats.expedite();
         self.leader_wait.record_renewal();
-        self.freshness
+        self.deadlines
             .confirm(led_at, last_proposed, out.database.last_zxid());
     }
 
@@ -123,7 +101,7 @@ impl ClientConnections {
     pub(super) fn release_if_removed(&mut self, conn: ConnId, out: &mut StepContext<'_>) {
         let applied = out.database.last_zxid();
         if self.leader_wait.is_removed()
-            && matches!(self.serving, Serving::Nothing { .. })
+            && self.role.is_holding()
             && let Some(c) = self.conns.get(&conn)
             && !c.queue.front().is_some_and(|next| next.is_ready(applied))
             && self.watches.next_event_zxid(conn).is_none()
@@ -134,7 +112,7 @@ impl ClientConnections {
 
     /// Keeps clients waiting while there is no leader.
     pub(super) fn hold(&mut self, now: Mono) {
-        if self.serving != Serving::Reads && !self.conns.is_empty() {
+        if !self.role.is_read_only() && !self.conns.is_empty() {
             self.leader_wait.hold(now);
         }
     }

@@ -22,7 +22,8 @@ impl ClientConnections {
     /// The connected session that follows `after`, or the first one, with its connection.
     pub fn session_after(&self, after: Option<SessionId>) -> Option<(SessionId, ConnId)> {
         let mut rest = self
-            .by_session
+            .conns
+            .sessions()
             .range((after.map_or(Unbounded, Excluded), Unbounded));
         rest.next().map(|(session, conn)| (*session, *conn))
     }

@@ -34,7 +34,7 @@ impl ClientConnections {
         let (session, bytes_max) = (applied.header.session, self.limits.watches.unpaced_bytes);
         if self.watches.is_congested() && self.pacer.charge(session, bytes, bytes_max, out.now.mono)
         {
-            if self.by_session.contains_key(&session) {
+            if self.conns.sessions().contains_key(&session) {
                 self.pace(session, out);
             } else {
                 out.requests.push(ForwardedRequest::Pace { session });
@@ -48,11 +48,9 @@ impl ClientConnections {
 
     /// Limits a session's connection to one write per interval, for the next few intervals.
     pub(super) fn pace(&mut self, session: SessionId, out: &mut StepContext<'_>) {
-        if let Some(conn) = self.by_session.get(&session)
-            && self.pacer.pace(*conn, out.now.mono)
+        if let Some((conn, c)) = self.conns.of_session(session)
+            && self.pacer.pace(conn, out.now.mono)
         {
-            let c = self.conns.get_mut(conn);
-            let c = c.expect("a session's connection exists");
             c.queue.set_write_allowance(Some(0));
             out.outbox
                 .push(Output::Event(Event::Probe(Probe::WriterPaced)));

@@ -1,21 +1,20 @@
 //! Request handling: decides which requests are forwarded to the leader, which must wait, and in
 //! which order they complete.
 
-use super::{ClientConnections, Serving};
+use super::ClientConnections;
 use crate::base::Output;
 use crate::base::limits::{DECODED_PATH_BYTES, unread_bytes};
-use crate::base::limits::{MULTI_OP_BYTES, REQUEST_OVERHEAD_BYTES, SMALL_RESPONSE_BYTES};
+use crate::base::limits::{MULTI_OP_BYTES, SMALL_RESPONSE_BYTES};
 use crate::base::{ConnId, Mono, Outbox, Zxid};
 use crate::proto::{
     AuthPacket, DecodeError, ErrorCode, OpCode, ReadRequest, Request, RequestHeader, WriteRequest,
 };
 use crate::service::conn::ConnectionStage;
-use crate::service::forwarding::{ForwardedRequest, ForwardedWrite};
+use crate::service::forwarding::ForwardedWrite;
 use crate::service::request_queue::{PendingRequest, Waiting, acl_check_work, surcharge_bytes};
 use crate::service::watch::SetWatchesProgress;
 use crate::service::{StepContext, read_weight, reply};
 use bytes::Bytes;
-use std::mem::replace;
 use std::sync::Arc;
 
 impl ClientConnections {
@@ -85,7 +84,7 @@ impl ClientConnections {
                 self.enqueue(conn, header, bytes, waiting, out);
                 self.advance(conn, out);
             }
-            Request::Write(_) | Request::Sync { .. } if self.serving == Serving::Reads => {
+            Request::Write(_) | Request::Sync { .. } if self.role.is_read_only() => {
                 let ends = request == WriteRequest::CloseSession.into();
                 self.reject_write(conn, header, bytes, ends, out);
             }
@@ -97,7 +96,7 @@ impl ClientConnections {
                 self.write(conn, header, bytes, write, out);
             }
             Request::Sync { path } => {
-                let (id, upto) = (self.next_id(conn), None);
+                let (id, upto) = (self.forwarder.next_id(conn), None);
                 self.enqueue(conn, header, bytes, Waiting::Sync { id, path, upto }, out);
                 self.send_waiting(conn, out);
             }
@@ -153,7 +152,7 @@ impl ClientConnections {
         request: WriteRequest,
         out: &mut StepContext<'_>,
     ) {
-        let id = self.next_id(conn);
+        let id = self.forwarder.next_id(conn);
         let c = &self.conns[&conn];
         let identities = c.identities.clone();
         // The identities are stored and forwarded with the request, so they count toward its size.
@@ -176,21 +175,19 @@ impl ClientConnections {
     /// Forwards a connection's next requests to the leader, unless an earlier request blocks them.
     /// When this server runs out of credit, the connection enters the fair queue.
     pub(super) fn send_waiting(&mut self, conn: ConnId, out: &mut StepContext<'_>) {
-        while self.serving == Serving::Everything
-            && self.credit.is_available()
+        while self.role.serves_writes()
+            && self.forwarder.has_credit()
             && let Some(c) = self.conns.get_mut(&conn)
             && let Some((request, bytes)) = c.queue.take_next(c.session)
         {
-            self.forward(request, bytes, out);
+            self.forwarder.forward(request, bytes, out);
         }
         self.join_fair_queue(conn);
     }
 
     /// Forwards requests from the fair queue while credit is available.
     pub(super) fn drain_fair_queue(&mut self, out: &mut StepContext<'_>) {
-        while self.credit.is_available()
-            && let Some(conn) = self.fair_queue.take_next()
-        {
+        while let Some(conn) = self.forwarder.take_next() {
             let Some(c) = self.conns.get_mut(&conn) else {
                 continue;
             };
@@ -200,7 +197,7 @@ impl ClientConnections {
             {
                 self.handshake(conn, frame, out);
             } else if let Some((request, bytes)) = c.queue.take_next(c.session) {
-                self.forward(request, bytes, out);
+                self.forwarder.forward(request, bytes, out);
                 self.join_fair_queue(conn);
             }
         }
@@ -208,32 +205,10 @@ impl ClientConnections {
 
     /// Adds a connection to the fair queue if it has a request to forward.
     pub(super) fn join_fair_queue(&mut self, conn: ConnId) {
-        if self.serving == Serving::Everything
+        if self.role.serves_writes()
             && let Some(c) = self.conns.get_mut(&conn)
-            && let Some(bytes) = c.waits_to_send()
-            && !replace(&mut c.in_fair_queue, true)
         {
-            self.fair_queue
-                .wait(conn, c.addr.ip(), bytes + REQUEST_OVERHEAD_BYTES);
-        }
-    }
-
-    pub(super) fn forward(
-        &mut self,
-        request: ForwardedRequest,
-        bytes: usize,
-        out: &mut StepContext<'_>,
-    ) {
-        out.requests.push(request);
-        self.credit.spend(bytes);
-        self.mark(out);
-    }
-
-    /// Sends a flow-control mark to the leader if one is due. The leader's reply returns the credit
-    /// of all earlier requests.
-    pub(super) fn mark(&mut self, out: &mut StepContext<'_>) {
-        if self.credit.try_mark() {
-            out.requests.push(ForwardedRequest::Mark);
+            self.forwarder.wait(conn, c);
         }
     }
 
@@ -298,7 +273,7 @@ impl ClientConnections {
             }
             _ => 0,
         };
-        c.queue.push(PendingRequest {
+        let request = PendingRequest {
             response_bytes,
             check_work,
             list_growth: waiting.list_growth(),
@@ -310,14 +285,8 @@ impl ClientConnections {
             received_at: c.received_at,
             bytes,
             waiting,
-        });
-        self.queued_bytes += bytes;
-        let limits = &self.limits;
-        let full = c.queue.len() >= limits.conn_requests
-            || c.queue.bytes() >= limits.conn_bytes
-            || limits.stops_pipeline(self.queued_bytes, c.queue.bytes());
-        if full && !c.paused {
-            c.paused = true;
+        };
+        if self.conns.push(conn, request, &self.limits) {
             out.outbox.push(Output::ClientPause { conn, pause: true });
         }
     }

@@ -1,6 +1,6 @@
 //! Responses: when a pending request becomes ready, and what is sent to its client.
 
-use super::{ClientConnections, Serving};
+use super::ClientConnections;
 use crate::base::event::{Notice, SlowRequest};
 use crate::base::limits::{immediate_response_bytes, unread_bytes};
 use crate::base::{ConnId, Event, Limit, Mono, Offender, Outbox, Output, Probe, Zxid, work};
@@ -21,24 +21,20 @@ use std::mem::take;
 
 impl ClientConnections {
     pub fn leader_replied(&mut self, reply: &LeaderReply, out: &mut StepContext<'_>) {
-        let has_begun = self.serving != Serving::Nothing { decided_at: None };
         match reply {
             LeaderReply::Begun {
                 last_proposed,
                 led_at,
             } => {
                 self.renew_all(*led_at, *last_proposed, out);
-                self.serving = Serving::Nothing {
-                    decided_at: Some(*last_proposed),
-                };
+                self.role.begin(*last_proposed);
                 self.serve_if_decided(out);
             }
             // The reply is for a request from before the last `Begin`, possibly from an earlier
             // process.
-            _ if !has_begun => {}
+            _ if !self.role.has_begun() => {}
             LeaderReply::Marked => {
-                self.credit.refund();
-                self.mark(out);
+                self.forwarder.marked(out);
                 self.drain_fair_queue(out);
             }
             LeaderReply::Touched {
@@ -64,7 +60,7 @@ impl ClientConnections {
         };
         c.queue.confirm_sync(id, upto);
         if upto > out.database.last_zxid() {
-            self.syncing.insert((upto, conn));
+            self.forwarder.await_sync(conn, upto);
         }
         // A connection that waits for notifications must not get an extra allowance of work
         // (`work::QUANTUM`) for every sync.
@@ -91,7 +87,7 @@ impl ClientConnections {
     /// overtaken, and the reads behind them.
     pub fn before_apply(&mut self, header: &TxnHeader, txn: &Txn, out: &mut StepContext<'_>) {
         if !matches!(txn, Txn::CreateSession { .. } | Txn::CloseSession { .. })
-            && let Some(&conn) = self.by_session.get(&header.session)
+            && let Some(&conn) = self.conns.sessions().get(&header.session)
             && let Some(c) = self.conns.get_mut(&conn)
             && c.queue.confirm_syncs_before(header.cxid)
         {
@@ -105,7 +101,7 @@ impl ClientConnections {
     /// the notifications precede the reply.
     pub fn applied(&mut self, previous: Zxid, applied: &AppliedTxn, out: &mut StepContext<'_>) {
         let zxid = applied.header.zxid;
-        self.freshness.applied(zxid);
+        self.deadlines.applied(zxid);
         self.publish(applied, previous, out);
         match applied.owner {
             Some(owner) => self.session_opened(applied.header.session, owner, out),
@@ -119,17 +115,14 @@ impl ClientConnections {
             self.complete_reconfig(zxid, out);
         }
         if let Some(session) = applied.closed_session
-            && let Some(conn) = self.by_session.get(&session).copied()
+            && let Some(conn) = self.conns.sessions().get(&session).copied()
         {
             self.close(conn, out.outbox);
         }
         if applied.owner.is_some() || applied.closed_session.is_some() {
             self.audit.forget(applied.header.session);
         }
-        while let Some((upto, conn)) = self.syncing.first().copied()
-            && upto <= zxid
-        {
-            self.syncing.pop_first();
+        while let Some(conn) = self.forwarder.take_synced(zxid) {
             self.advance(conn, out);
         }
         self.serve_if_decided(out);
@@ -144,7 +137,7 @@ impl ClientConnections {
             let ends = write.request == WriteRequest::CloseSession;
             write.cxid == header.cxid && ends == applied.closed_session.is_some()
         };
-        let conn = self.by_session.get(&header.session).copied();
+        let conn = self.conns.sessions().get(&header.session).copied();
         let written = conn.and_then(|conn| {
             let c = self.conns.get_mut(&conn)?;
             let addr = c.addr.ip();
@@ -164,7 +157,7 @@ impl ClientConnections {
         let write = write.or(orphan.as_ref().map(|orphan| (orphan.addr, &*orphan.write)));
         let tree = out.database.tree();
         self.audit
-            .applied(write, self.leads, applied, tree, out.outbox);
+            .applied(write, self.role.leads(), applied, tree, out.outbox);
         if let Some((conn, ..)) = written {
             self.record_progress(conn, out.now.mono);
             self.advance(conn, out);
@@ -200,7 +193,7 @@ impl ClientConnections {
         let (data, stat) = (node.data().map(Bytes::copy_from_slice), node.stat());
         let response = Response::GetData { data, stat };
         let mut completed = Vec::new();
-        for (conn, c) in &mut self.conns {
+        for (conn, c) in self.conns.iter_mut() {
             for request in c.queue.iter_mut() {
                 if matches!(request.waiting, Waiting::Reconfigured) {
                     request.waiting = Waiting::Written(response.frame(request.xid, zxid));
@@ -232,8 +225,7 @@ impl ClientConnections {
     /// the rest of the connection's allowance per step, [`work::QUANTUM`].
     pub(super) fn notification_budget(&self, conn: ConnId) -> usize {
         let served = self.conns.get(&conn).map(|c| c.served);
-        let spent = served.filter(|(step, _)| *step == self.step);
-        work::QUANTUM.saturating_sub(spent.map_or(0, |(_, work)| work))
+        work::QUANTUM.saturating_sub(served.map_or(0, |tally| self.step.spent(tally)))
     }
 
     /// Sends a connection its notifications, and the responses to the ready requests at the front
@@ -263,7 +255,7 @@ impl ClientConnections {
         let is_urgent = is_closed || c.queue.is_overtaken(out.database.last_zxid());
         let is_full = self.watches.is_socket_full(conn);
         let budget = if is_full { 0 } else { budget };
-        let shared = self.limits.request_work.saturating_sub(self.urgent_work);
+        let shared = self.step.urgent_left(self.limits.request_work);
         let begun = self.meter.spent();
         let end = begun
             + if is_urgent {
@@ -276,19 +268,14 @@ impl ClientConnections {
             self.notify(conn, None, begun + budget, out.outbox);
         }
         let work = self.meter.spent() - begun;
-        self.urgent_work += if is_urgent { work } else { 0 };
+        self.step.record(work, is_urgent);
         if is_urgent && !is_done {
             return self.disconnect(conn, Limit::PipelineWork, out.outbox);
         }
         let Some(c) = self.conns.get_mut(&conn) else {
             return;
         };
-        let earlier = if c.served.0 == self.step {
-            c.served.1
-        } else {
-            0
-        };
-        c.served = (self.step, earlier + work);
+        self.step.add_to_tally(&mut c.served, work);
         c.queue.set_awaits_notifications(!is_done);
         if c.queue.needs_capacity() && !needed_capacity {
             let needs_memory = !c.awaits_step;
@@ -329,7 +316,7 @@ impl ClientConnections {
             && !c.queue.needs_capacity()
         {
             let spare = bytes_max.saturating_sub(c.queue.evaluated_bytes());
-            let capacity = if is_overtaken && self.urgent_work < self.limits.request_work {
+            let capacity = if is_overtaken && self.step.urgent_left(self.limits.request_work) > 0 {
                 next.response_bytes + spare
             } else if spare > 0 && !self.meter.is_exhausted() {
                 bytes_max
@@ -358,7 +345,7 @@ impl ClientConnections {
                 out.outbox
                     .push(Output::Event(Event::Probe(Probe::ReadAheadOfEvents)));
             }
-            self.urgent_work += usize::from(is_overtaken) * (self.meter.spent() - begun);
+            self.step.record(self.meter.spent() - begun, is_overtaken);
             let c = self.conns.get_mut(&conn).expect("the connection exists");
             c.queue.set_evaluated(at, frame);
         }
@@ -393,7 +380,7 @@ impl ClientConnections {
             // Commits and confirmations arrive in batches that bypass fair queueing, so they must
             // not trigger long reads. An overtaken read cannot be deferred, but may have grown.
             let is_read = matches!(next.waiting, Waiting::Read(_) | Waiting::SetWatches { .. });
-            let is_unscheduled = next.is_long_read() && self.scheduled != Some(conn);
+            let is_unscheduled = next.is_long_read() && !self.step.is_scheduled(conn);
             if is_unscheduled || is_read && self.meter.is_exhausted() {
                 let left = end.saturating_sub(self.meter.spent());
                 if !is_urgent {
@@ -480,9 +467,9 @@ impl ClientConnections {
             hides_config: out.database.configuration().is_none_or(|last| {
                 // Data copied from another ensemble holds that ensemble's addresses until the first
                 // entry of a leader's epoch replaces them.
-                let is_copy = self.serving == Serving::Reads
+                let is_copy = self.role.is_read_only()
                     && (self.deployment.is_none() || self.deployment != last.deployment);
-                is_copy || self.may_be_standalone && last.members.len() == 1
+                is_copy || self.settings.may_be_standalone && last.members.len() == 1
             }),
         };
         reads::respond(&mut context, next.xid, request, out.outbox)
@@ -565,10 +552,8 @@ impl ClientConnections {
         out: &mut StepContext<'_>,
     ) {
         let now = out.now.mono;
-        let c = self.conns.get_mut(&conn).expect("the connection exists");
-        let done = c.queue.pop().expect("the connection has a request");
+        let (c, done) = self.conns.pop(conn);
         c.seen_zxid = zxid;
-        self.queued_bytes -= done.bytes;
         let last = LastResponse {
             op: done.op,
             xid: done.xid,
@@ -579,7 +564,10 @@ impl ClientConnections {
         let was_write = matches!(done.waiting, Waiting::Written(_));
         c.traffic.completed(last, was_write, &mut self.traffic);
         let latency_ms = last.latency_ns / 1_000_000;
-        if self.slow_request_ms.is_some_and(|ms| latency_ms >= ms)
+        if self
+            .settings
+            .slow_request_ms
+            .is_some_and(|ms| latency_ms >= ms)
             && let Some(op) = OpCode::from_wire(done.op)
         {
             self.traffic.slow_requests += 1;
@@ -621,6 +609,7 @@ impl ClientConnections {
     /// Resumes reading from a connection if its queue has capacity. Closes the connection if its
     /// queue is empty and no further request can arrive.
     pub(super) fn resume_reading(&mut self, conn: ConnId, outbox: &mut Outbox) {
+        let queued_bytes = self.conns.queued_bytes();
         let Some(c) = self.conns.get_mut(&conn) else {
             return;
         };
@@ -628,13 +617,15 @@ impl ClientConnections {
         let has_capacity = c.queue.is_empty()
             || c.queue.len() < limits.conn_requests / 2
                 && c.queue.bytes() < limits.conn_bytes / 2
-                && !limits.stops_pipeline(self.queued_bytes, c.queue.bytes());
-        if (self.stopping || c.stage == ConnectionStage::Disconnected) && c.queue.is_empty() {
+                && !limits.stops_pipeline(queued_bytes, c.queue.bytes());
+        if (self.role.is_stopping() || c.stage == ConnectionStage::Disconnected)
+            && c.queue.is_empty()
+        {
             self.close(conn, outbox);
         } else if c.paused
             && has_capacity
             && c.held.is_none()
-            && !self.stopping
+            && !self.role.is_stopping()
             && c.stage == ConnectionStage::Open
         {
             c.paused = false;

@@ -1,0 +1,92 @@
+//! Until when each connection may be served.
+
+use super::leader_wait::LeaderWait;
+use crate::base::limits::SESSIONLESS_CONN_MS_MAX;
+use crate::base::{ConnId, Inventory, Mono, Owner, Zxid};
+use crate::service::conn::Conn;
+use crate::service::lease::Freshness;
+use std::collections::BTreeSet;
+
+#[derive(Debug)]
+pub struct Deadlines {
+    freshness: Freshness,
+    /// When to check each connection for expiry; never later than its actual deadline.
+    expiries: BTreeSet<(Mono, ConnId)>,
+}
+
+impl Deadlines {
+    pub fn new(staleness_ms_max: u64) -> Deadlines {
+        Deadlines {
+            freshness: Freshness::new(staleness_ms_max),
+            expiries: BTreeSet::new(),
+        }
+    }
+
+    pub fn of(&self, c: &Conn, wait: &LeaderWait, is_read_only: bool) -> (Mono, &'static str) {
+        let (lease, freshness) = (c.lease.expires_at(), self.freshness.expires_at());
+        if !c.has_session() {
+            let end = c
+                .opened_at
+                .plus_ms(SESSIONLESS_CONN_MS_MAX.max(c.timeout_ms.into()));
+            (end, "the handshake timed out")
+        } else if let Some(end) = wait
+            .conn_deadline(c.timeout_ms)
+            .filter(|end| *end < lease.min(freshness))
+        {
+            (end, "this server has no leader")
+        } else if lease <= freshness || is_read_only {
+            (lease, "the session lease has expired")
+        } else {
+            (freshness, "this server may be more than syncLimit behind")
+        }
+    }
+
+    pub fn schedule(&mut self, at: Mono, conn: ConnId) {
+        self.expiries.insert((at, conn));
+    }
+
+    pub fn reschedule(&mut self, expiries: BTreeSet<(Mono, ConnId)>) {
+        self.expiries = expiries;
+    }
+
+    pub fn earliest(&self) -> Option<Mono> {
+        self.expiries.first().map(|(at, _)| *at)
+    }
+
+    pub fn take_due(&mut self, now: Mono) -> Option<ConnId> {
+        self.earliest().filter(|at| *at <= now)?;
+        self.expiries.pop_first().map(|(_, conn)| conn)
+    }
+
+    pub fn freshness(&self) -> &Freshness {
+        &self.freshness
+    }
+
+    /// See [`Freshness::confirm`].
+    pub fn confirm(&mut self, at: Mono, committed: Zxid, applied: Zxid) {
+        self.freshness.confirm(at, committed, applied);
+    }
+
+    pub fn applied(&mut self, zxid: Zxid) {
+        self.freshness.applied(zxid);
+    }
+
+    pub fn add_to(&self, inventory: &mut Inventory) {
+        #[rustfmt::skip]
+        let Deadlines { expiries, freshness: _ } = self;
+        inventory.add("expiries", |(_, conn)| Owner::Conn(conn), expiries);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_check_is_due_once() {
+        let mut deadlines = Deadlines::new(1_000);
+        deadlines.schedule(Mono(5), ConnId(1));
+        let due = [4, 5, 6].map(|now| deadlines.take_due(Mono(now)));
+        assert_eq!(due, [None, Some(ConnId(1)), None]);
+    }
+}

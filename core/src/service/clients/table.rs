@@ -1,0 +1,144 @@
+//! The connections of one server, with their indexes and the size of their pending requests.
+
+use crate::base::fair_queue::client_key;
+use crate::base::limits::{DISCONNECTED_CONNS_MAX, Limits};
+use crate::base::{ConnId, Inventory, Owner, SessionId};
+use crate::service::conn::{Conn, ConnectionStage};
+use crate::service::request_queue::PendingRequest;
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+use std::ops::Deref;
+
+#[derive(Debug, Default)]
+pub struct ConnTable {
+    conns: BTreeMap<ConnId, Conn>,
+    by_session: BTreeMap<SessionId, ConnId>,
+    /// The connections in the stage [`ConnectionStage::Disconnected`], by [`client_key`].
+    disconnected: BTreeSet<(IpAddr, ConnId)>,
+    /// Bytes of all pending requests.
+    queued_bytes: usize,
+}
+
+/// Read access only: removals must update the indexes.
+impl Deref for ConnTable {
+    type Target = BTreeMap<ConnId, Conn>;
+
+    fn deref(&self) -> &Self::Target {
+        &self.conns
+    }
+}
+
+impl ConnTable {
+    pub fn insert(&mut self, conn: ConnId, c: Conn) {
+        self.conns.insert(conn, c);
+    }
+
+    pub fn get_mut(&mut self, conn: &ConnId) -> Option<&mut Conn> {
+        self.conns.get_mut(conn)
+    }
+
+    pub fn iter_mut(&mut self) -> impl Iterator<Item = (&ConnId, &mut Conn)> {
+        self.conns.iter_mut()
+    }
+
+    pub fn sessions(&self) -> &BTreeMap<SessionId, ConnId> {
+        &self.by_session
+    }
+
+    pub fn of_session(&mut self, session: SessionId) -> Option<(ConnId, &mut Conn)> {
+        let conn = *self.by_session.get(&session)?;
+        let c = self.conns.get_mut(&conn);
+        Some((conn, c.expect("a session's connection exists")))
+    }
+
+    /// Sets a session's connection, and returns the previous one.
+    pub fn bind(&mut self, session: SessionId, conn: Option<ConnId>) -> Option<ConnId> {
+        match conn {
+            Some(conn) => self.by_session.insert(session, conn),
+            None => self.by_session.remove(&session),
+        }
+    }
+
+    pub fn queued_bytes(&self) -> usize {
+        self.queued_bytes
+    }
+
+    /// Queues a request. Returns true if that pauses the connection.
+    pub fn push(&mut self, conn: ConnId, request: PendingRequest, limits: &Limits) -> bool {
+        let c = self.conns.get_mut(&conn).expect("a known connection");
+        self.queued_bytes += request.bytes;
+        c.queue.push(request);
+        let full = c.queue.len() >= limits.conn_requests
+            || c.queue.bytes() >= limits.conn_bytes
+            || limits.stops_pipeline(self.queued_bytes, c.queue.bytes());
+        full && !std::mem::replace(&mut c.paused, true)
+    }
+
+    pub fn pop(&mut self, conn: ConnId) -> (&mut Conn, PendingRequest) {
+        let c = self.conns.get_mut(&conn).expect("the connection exists");
+        let done = c.queue.pop().expect("the connection has a request");
+        self.queued_bytes -= done.bytes;
+        (c, done)
+    }
+
+    /// Keeps only the writes of a connection that its client has closed. Returns whether the
+    /// connection is over a limit, or `None` if it is unknown.
+    pub fn orphan(&mut self, conn: ConnId, limits: &Limits) -> Option<bool> {
+        let c = self.conns.get_mut(&conn)?;
+        let key = client_key(c.addr.ip());
+        let disconnected = self
+            .disconnected
+            .range((key, ConnId(0))..=(key, ConnId(u64::MAX)));
+        let is_over_limit = limits.stops_pipeline(self.queued_bytes, c.queue.bytes())
+            || disconnected.count() >= DISCONNECTED_CONNS_MAX;
+        self.disconnected.insert((key, conn));
+        self.queued_bytes -= c.queue.bytes();
+        c.stage = ConnectionStage::Disconnected;
+        c.queue.retain_writes();
+        self.queued_bytes += c.queue.bytes();
+        Some(is_over_limit)
+    }
+
+    pub fn remove(&mut self, conn: ConnId) -> Option<Conn> {
+        let c = self.conns.remove(&conn)?;
+        self.disconnected.remove(&(client_key(c.addr.ip()), conn));
+        self.queued_bytes -= c.queue.bytes();
+        if self.by_session.get(&c.session) == Some(&conn) {
+            self.by_session.remove(&c.session);
+        }
+        Some(c)
+    }
+
+    pub fn add_to(&self, inventory: &mut Inventory) {
+        #[rustfmt::skip]
+        let ConnTable { conns, by_session, disconnected, queued_bytes } = self;
+        inventory.add("conns", Owner::Conn, conns.keys());
+        inventory.add("by_session", Owner::Session, by_session.keys());
+        inventory.add("by_session", Owner::Conn, by_session.values());
+        inventory.add("disconnected", |(_, conn)| Owner::Conn(conn), disconnected);
+        let owned_bytes: usize = conns.values().map(|c| c.queue.bytes()).sum();
+        inventory.add_unowned_if("queued_bytes", *queued_bytes > owned_bytes);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn removal_keeps_the_newer_connection_of_a_session() {
+        use crate::base::{Mono, Now};
+        use crate::service::request_queue::RequestQueue;
+        let (mut table, mono) = (ConnTable::default(), Mono(0));
+        let (addr, now) = (([127, 0, 0, 1], 1).into(), Now { mono, wall_ms: 0 });
+        for conn in [ConnId(1), ConnId(2)] {
+            table.insert(conn, Conn::new(addr, now, RequestQueue::new(100)));
+            table.bind(table[&conn].session, Some(conn));
+        }
+        assert_eq!(table.orphan(ConnId(1), &Limits::default()), Some(false));
+        table.remove(ConnId(1));
+        assert!(table.sessions().values().eq([&ConnId(2)]));
+        table.remove(ConnId(2));
+        assert!(table.sessions().is_empty() && table.disconnected.is_empty());
+    }
+}
