@@ -418,3 +418,43 @@ def test_a_trusted_client_certificate_cannot_join_the_ensemble(start, tmp_path):
     intruder.start()
     wait_until(lambda: re.search("rejected a peer.*certificate", log_of(leader)[logged:]) or intruder.get("/readyz"))
     assert metric(leader, "learners") == 1
+
+
+def budget(mebibytes):
+    return [f"gamekeeper.memoryBudgetBytes={mebibytes << 20}"]
+
+
+def stall(server, megabytes, host=0):
+    """Returns a session that leaves a large response unread."""
+    session = Session(server, host)
+    session.ask(wire.creates(["/large"]))
+    session.call(wire.set_data("/large", bytes(1_000_000)))
+    session.socket.sendall(multi_read(wire.GET_DATA, ["/large"] * megabytes))
+    session.read(4)
+    return session
+
+
+def test_a_watcher_beside_a_stalled_client_gets_its_events_and_pongs(start):
+    (server,) = start(1, budget(512))
+    _stalled, watcher, writer = stall(server, 60), Session(server), Session(server, host=1)
+    path = f"{ROOT}/{'x' * 600}"
+    writer.populate([path])
+    watcher.call(WATCH_ROOT)
+    writer.call_each([wire.sets([path] * BATCH)] * 40)
+    watcher.socket.sendall(PING)
+    xids = [bytes(watcher.response()[:4]) for _ in range(40 * BATCH + 1)]
+    assert xids.index(struct.pack(">i", -2)) < 30 * BATCH
+
+
+def test_reads_that_grow_after_a_write_has_overtaken_them_stay_within_the_memory(start):
+    (server,) = start(1, budget(96))
+    writer, readers = Session(server, host=1), [Session(server) for _ in range(50)]
+    writer.call(wire.creates(["/grows", "/other"]))
+    for reader in readers:
+        writer.call(wire.set_data("/grows"))
+        writer.socket.sendall(wire.set_data("/grows", bytes(1_000_000)))
+        time.sleep(0.001)
+        reader.socket.sendall(wire.set_data("/other") + multi_read(wire.GET_DATA, ["/grows"] * 11) + wire.set_data("/other"))
+        writer.response()
+    status = pathlib.Path(f"/proc/{server.process.pid}/status").read_text()
+    assert int(re.search(r"VmHWM:\s*(\d+)", status)[1]) < 200 << 10

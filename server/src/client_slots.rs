@@ -143,15 +143,15 @@ impl ClientSlots {
 
 impl ClientSlot {
     pub(crate) fn set_unread(&self, bytes: usize) {
-        // An address below half of the limit may get one more response, which can be as large as the
-        // limit. That response must not leave the other addresses without any capacity.
-        let bytes = bytes.min(self.unread_max.div_ceil(2));
         let before = self.unread.load(Relaxed);
         if bytes != before {
             self.unread.store(bytes, Relaxed);
-            for sum in [&self.of_host, &self.of_all] {
-                sum.fetch_add(bytes.wrapping_sub(before), Relaxed);
-            }
+            let old = self.of_host.fetch_add(bytes.wrapping_sub(before), Relaxed);
+            // An address can exceed its half, by one large response and by those that cannot wait.
+            // That must not leave the other addresses without any capacity.
+            let [old, new] =
+                [old, old + bytes - before].map(|sum| sum.min(self.unread_max / 4 * 3));
+            self.of_all.fetch_add(new.wrapping_sub(old), Relaxed);
         }
     }
 
@@ -243,6 +243,8 @@ mod tests {
         }
         assert_eq!(greedy[0].of_all.load(Relaxed), 500);
         assert!(!greedy[0].has_capacity() && other.has_capacity());
+        greedy.iter().for_each(|slot| slot.set_unread(1000));
+        assert!(other.has_capacity());
         drop(greedy);
         assert_eq!(other.of_all.load(Relaxed), 0);
         assert_eq!(taken(&slots.all), 1);

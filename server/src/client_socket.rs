@@ -146,8 +146,9 @@ impl<W: AsyncWrite + Unpin> ClientSocket<W> {
             self.backlog_bytes_max
         } else {
             // Even when memory is exhausted, allow for the responses that the state machine sends
-            // without waiting for memory.
-            unread_bytes(self.backlog_bytes_max)
+            // without waiting for memory: those that were unread when a request was accepted, and
+            // those that were reserved since.
+            2 * unread_bytes(self.backlog_bytes_max)
                 + 2 * immediate_response_bytes(self.backlog_bytes_max)
         };
         self.buffer.admits_frame(frame_bytes, backlog_bytes_max)

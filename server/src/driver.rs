@@ -327,10 +327,13 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
         }
     }
 
+    /// Reports the sockets that have become full or have drained. A drained socket waits for its
+    /// client's turn, because notifications would otherwise refill it and block the requests again.
     fn report_fill_changes(&mut self, now: Now) {
         for conn in mem::take(&mut self.fill_changes) {
             if let Some(client) = self.clients.get_mut(&conn)
                 && let is_full = client.is_full()
+                && (is_full || !client.is_scheduled)
                 && mem::replace(&mut client.was_full, is_full) != is_full
             {
                 self.step(now, Input::ClientSocketFull { conn, is_full });
@@ -411,6 +414,10 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
         }
         if let Some(client) = self.clients.get_mut(&conn) {
             client.is_scheduled = false;
+            if client.was_full != client.is_full() {
+                self.fill_changes.insert(conn);
+                self.report_fill_changes(*now);
+            }
             self.schedule_client(conn);
             if self.end_client(*now, conn) {
                 *now = self.shared.runtime.now();

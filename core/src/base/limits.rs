@@ -96,6 +96,11 @@ impl Limits {
         }
     }
 
+    /// The work per step for responses that cannot be deferred, which also bounds their size.
+    pub fn urgent_work(&self) -> usize {
+        self.request_work.min(self.budget_bytes / 2)
+    }
+
     /// True if [`Limits::request_bytes`] applies to a connection. `total_bytes` is the size of all
     /// clients' pending requests, and `own_bytes` is the size of this connection's. Short pipelines
     /// are exempt, so that one client cannot slow down all others.

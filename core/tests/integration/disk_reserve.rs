@@ -147,6 +147,8 @@ fn a_server_that_restarts_on_a_full_disk_purges_to_one_snapshot() {
         let names = c.disk(ONE).files.keys();
         names.filter(|name| name.starts_with("snap.")).count()
     };
+    // Until the high-water mark covers the last batch, recovery needs space for a copy of it.
+    c.run(1000);
     assert_eq!(snapshots(&mut c), 3);
     let volume = c.disk(ONE).volume("snap.");
     c.disk(ONE).capacity = Some(volume.total_bytes - volume.free_bytes + 20_000);

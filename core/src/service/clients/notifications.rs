@@ -1,6 +1,7 @@
 //! Sends watch notifications within the budget of a step. See [`crate::service::watch::delivery`].
 
 use super::ClientConnections;
+use crate::base::limits::unread_bytes;
 use crate::base::{ConnId, Event, Limit, Outbox, Output, Probe, SessionId, Zxid, work};
 use crate::proto::perms;
 use crate::service::StepContext;
@@ -84,10 +85,19 @@ impl ClientConnections {
             return;
         }
         let end = self.meter.spent() + budget;
+        // The driver reports a full socket only between steps, so one step must not overflow it.
+        let share = unread_bytes(self.limits.client_backlog_bytes).max(work::QUANTUM);
+        let mut first_skipped = None;
         while self.meter.spent() < end
             && let Some(conn) = self.watches.next_turn()
+            && first_skipped != Some(conn)
         {
             self.meter.charge(work::LOOKUP);
+            if self.step.spent(self.conns[&conn].served) >= share {
+                first_skipped.get_or_insert(conn);
+                continue;
+            }
+            first_skipped = None;
             let capacity = self.immediate_capacity(conn);
             self.respond_within(conn, capacity, work::QUANTUM.min(budget), out);
         }

@@ -247,13 +247,13 @@ impl ClientConnections {
         out: &mut StepContext<'_>,
     ) {
         // Once a later write has been forwarded, the reads before it cannot be deferred. Half of
-        // `request_work` is divided among all connections for such reads. A connection that is
+        // `urgent_work` is divided among all connections for such reads. A connection that is
         // behind on notifications gets no share, because its reads must be deferred.
         let is_behind = self.watches.next_event_zxid(conn).is_some();
         let share = if is_behind {
             0
         } else {
-            self.limits.request_work / 2 / self.conns.len()
+            self.limits.urgent_work() / 2 / self.conns.len()
         };
         let c = self.conns.get_mut(&conn).expect("a known connection");
         c.queue.set_reserved_work_max(share);

@@ -2,7 +2,7 @@
 
 use super::ClientConnections;
 use crate::base::event::{Notice, SlowRequest};
-use crate::base::limits::{immediate_response_bytes, unread_bytes};
+use crate::base::limits::{FRAME_BYTES_MAX, immediate_response_bytes, unread_bytes};
 use crate::base::{ConnId, Event, Limit, Mono, Offender, Outbox, Output, Probe, Zxid, work};
 use crate::members::{CONFIG, Configuration};
 use crate::proto::{ErrorCode, OpCode, ReadRequest, Response, WriteRequest, xid};
@@ -234,7 +234,7 @@ impl ClientConnections {
     ///
     /// Responses are *urgent* if they cannot wait for a later step, because a later write of the
     /// connection is in flight or its session has just been closed. Urgent responses may exceed the
-    /// budget: they may use either the rest of `request_work`, which all connections share, or the
+    /// budget: they may use either the rest of `urgent_work`, which all connections share, or the
     /// work that the connection's queue has reserved, whichever is greater. A connection that needs
     /// more is closed. That happens only if its reads have become far more expensive since they
     /// were queued, or if they remove watches and follow a flood of notifications.
@@ -255,7 +255,7 @@ impl ClientConnections {
         let is_urgent = is_closed || c.queue.is_overtaken(out.database.last_zxid());
         let is_full = self.watches.is_socket_full(conn);
         let budget = if is_full { 0 } else { budget };
-        let shared = self.step.urgent_left(self.limits.request_work);
+        let shared = self.step.urgent_left(self.limits.urgent_work());
         let begun = self.meter.spent();
         let end = begun
             + if is_urgent {
@@ -316,7 +316,7 @@ impl ClientConnections {
             && !c.queue.needs_capacity()
         {
             let spare = bytes_max.saturating_sub(c.queue.evaluated_bytes());
-            let capacity = if is_overtaken && self.step.urgent_left(self.limits.request_work) > 0 {
+            let capacity = if is_overtaken && self.step.urgent_left(self.limits.urgent_work()) > 0 {
                 next.response_bytes + spare
             } else if spare > 0 && !self.meter.is_exhausted() {
                 bytes_max
@@ -503,7 +503,13 @@ impl ClientConnections {
         }
         // The read cannot wait, because it must not see the write in flight. The queue has reserved
         // capacity for it, which suffices unless another client has enlarged the node since.
-        let left = limits.client_backlog_bytes.saturating_sub(read_bytes);
+        let mut left = limits.client_backlog_bytes.saturating_sub(read_bytes);
+        // The driver admits one frame of any size, so a multiRead may grow only as much as a node.
+        if let Some(read) = c.queue.front()
+            && matches!(read.waiting, Waiting::Read(ReadRequest::MultiRead(_)))
+        {
+            left = left.min(read.response_bytes + FRAME_BYTES_MAX);
+        }
         if left <= capacity {
             self.disconnect(conn, Limit::ResponseMemory, outbox);
         }
