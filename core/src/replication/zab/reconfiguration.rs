@@ -101,7 +101,10 @@ fn desired_roles(
     }
     let mut lists: BTreeMap<Roles, BTreeSet<ServerId>> = BTreeMap::new();
     for (server, lines) in files(local, synced) {
-        lists.entry(lines.roles()).or_default().insert(server);
+        // The file of a standalone server has no lines, but it does have a membership.
+        let own = (server == local.me()).then(|| local.config.file.roles());
+        let roles = own.unwrap_or_else(|| lines.roles());
+        lists.entry(roles).or_default().insert(server);
     }
     let agreed = lists.into_iter().find(|(roles, servers)| {
         current.is_quorum(|voter| synced.contains(&voter) && servers.contains(&voter.server))
