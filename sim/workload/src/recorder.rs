@@ -16,7 +16,7 @@ use crate::actor::Server;
 use crate::application::{Application, WatchModel};
 use crate::convert;
 use gamekeeper_checker::history::{
-    Body, Header, History, Identity, SessionEvent, WatchMode, digest_identity,
+    Body, Header, History, Identity, Record, SessionEvent, WatchMode, digest_identity,
 };
 use gamekeeper_client::{Client, ClientConfig, ClientError, Output, Reason, Sent, State, Tap};
 use gamekeeper_protocol::ids::{SessionId, Xid, Zxid};
@@ -223,6 +223,13 @@ impl Recorder {
 
     pub fn len(&self) -> usize {
         self.lock().history.records.len()
+    }
+
+    /// True once an operation has succeeded.
+    pub fn has_success(&self) -> bool {
+        let is_success =
+            |record: &Record| matches!(record.body, Body::Return { result: Ok(_), .. });
+        self.lock().history.records.iter().any(is_success)
     }
 
     pub fn is_empty(&self) -> bool {

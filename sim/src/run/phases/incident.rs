@@ -28,6 +28,10 @@ impl Conductor {
         if !self.await_operator(since).await || !self.await_members(since).await {
             return false;
         }
+        // The incident may end the run, which would be vacuous if faults had blocked all clients.
+        let has_success = |conductor: &Conductor| conductor.recorder.has_success();
+        self.run_until_done(self.converge_deadline(), has_success)
+            .await;
         self.end_liveness_checks(Exemption::StorageIncident);
         let desired = self.state.lock().deployment.desired.clone();
         let disks = desired.members().map(|id| (id, self.disk(id))).collect();
