@@ -3,8 +3,8 @@
 //! Every successful write is recorded, or counted as lost if the disk is full. Any client, even one
 //! without permissions, can cause rejected writes, so their records are rate-limited and truncated.
 
-use crate::environment::user;
-use crate::zoo_cfg::{AuditTarget, ZooCfg};
+use gamekeeper_admin::environment::user;
+use gamekeeper_config::{AuditTarget, ZooCfg};
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::fs::File;

@@ -1,6 +1,6 @@
 //! Connects the Kerberos acceptor to `core`, and reloads its keytab.
 
-use crate::zoo_cfg::kerberos::KerberosCfg;
+use gamekeeper_config::kerberos::KerberosCfg;
 use gamekeeper_core::service::auth::gssapi::{self, SharedAcceptor};
 use gamekeeper_kerberos::{Acceptor, Exchange, Keytab, Reason, Step};
 use std::sync::{Arc, Mutex, MutexGuard};

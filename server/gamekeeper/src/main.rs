@@ -2,35 +2,24 @@
 //!
 //! Reads the configuration, opens the log, and runs a [`Server`] until it is asked to stop.
 
-mod admin;
-mod admin_commands;
 mod audit;
-mod data;
-mod environment;
-mod four_letter_commands;
 mod kerberos;
-mod listing;
-mod log_level;
-mod memory;
-mod metrics;
 mod own_address;
 mod recover;
-mod server_stats;
-mod status;
-mod takeover;
-mod zoo_cfg;
 
-use admin::Admin;
 use audit::AuditLog;
 use clap::{Parser, Subcommand, ValueEnum};
-use data::{ReadOptions, Until, own_dir};
-use environment::{ENVIRONMENT, user};
+use gamekeeper_admin::environment::{ENVIRONMENT, user};
+use gamekeeper_admin::http::{self, Admin};
+use gamekeeper_admin::{four_letter_commands, log_level, status};
+use gamekeeper_config::{AuditTarget, Diagnostics, ZooCfg, memory, own_dir};
 use gamekeeper_core::base::event::{Notice, Role};
 use gamekeeper_core::base::limits::{FRAME_BYTES_CEILING, peer_frame_bytes_max};
 use gamekeeper_core::base::{Event, Input, Now, Zxid};
 use gamekeeper_core::members::{Member, Members};
 use gamekeeper_core::server::{Server, ServerConfig};
 use gamekeeper_core::service::TimeoutBounds;
+use gamekeeper_data::{self as data, ReadOptions, Until, takeover};
 use gamekeeper_runtime::{Either, Runtime, race};
 use gamekeeper_server::{HostConfig, Monitor, Query, Report, serve};
 use gamekeeper_tokio::tls::Tls;
@@ -53,7 +42,6 @@ use tracing::level_filters::LevelFilter;
 use tracing::{info, warn};
 use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
-use zoo_cfg::{AuditTarget, Diagnostics, ZooCfg};
 
 /// How many connections are read between two iterations of the server's event loop (the driver).
 /// With tokio's default of 61, every 61 busy connections would delay a request by one more
@@ -272,7 +260,7 @@ async fn execute(command: &Command) -> Result<ExitCode, String> {
             let to = to.as_ref().unwrap_or(&cfg.data_dir);
             let (until, accept_loss) = (*until, *accept_loss);
             let options = ReadOptions { until, accept_loss };
-            print_line(&data::export(&cfg, store(&cfg), to, options).await?);
+            print_line(&data::export(&cfg, store(&cfg), to, options, status::check_quorum).await?);
         }
         Command::Recover {
             config,
@@ -320,7 +308,7 @@ fn check(path: &Path) -> Result<(), String> {
 fn check_keys(cfg: &ZooCfg) -> Result<(), String> {
     encrypted(cfg)?;
     for port in &cfg.http {
-        admin::encryption(port)?;
+        http::encryption(port)?;
     }
     if let Some(cfg) = &cfg.kerberos {
         kerberos::read_keytab(cfg)?;
@@ -550,7 +538,7 @@ async fn rewrite_files(
             if let Some(line) = members.0.get(&cfg.me) {
                 check_is_local(line, &cfg)?;
             }
-            zoo_cfg::rewrite::rewrite(path, &listed, &members, version)
+            gamekeeper_config::rewrite::rewrite(path, &listed, &members, version)
         };
         match block_in_place(rewrite) {
             Ok(()) => {

@@ -8,9 +8,8 @@
 //! While the name does not resolve, its last known address decides. That address is stored with the
 //! data, so that the original can restart during a DNS outage and a clone cannot.
 
-use crate::data::own_dir;
 use crate::notify_systemd;
-use crate::zoo_cfg::ZooCfg;
+use gamekeeper_config::{ZooCfg, own_dir};
 use std::fs;
 use std::io::{self, Write};
 use std::net::{SocketAddr, TcpListener};

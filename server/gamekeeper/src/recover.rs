@@ -1,14 +1,14 @@
 //! `gamekeeper recover`: creates a new ensemble from one survivor after a majority is lost.
 
-use crate::data::{self, ServerData, StoreDirs};
-use crate::zoo_cfg::ZooCfg;
 use crate::{host_config, print_line};
+use gamekeeper_config::ZooCfg;
 use gamekeeper_core::base::{EnsembleId, Epoch, ReplicaId, ServerId, Zxid};
 use gamekeeper_core::members::{Configuration, KnownFiles};
 use gamekeeper_core::replication::log::StoreConfig;
 use gamekeeper_core::replication::zab::status::{PeerState, Position, Status};
 use gamekeeper_core::replication::zab::{BootError, ServerFile};
 use gamekeeper_core::server::recover::{RecoverError, force_new_ensemble};
+use gamekeeper_data::{self as data, ServerData, StoreDirs};
 use gamekeeper_runtime::{Listener, Runtime};
 use gamekeeper_server::{probe, probe_accepted};
 use gamekeeper_tokio::TokioRuntime;

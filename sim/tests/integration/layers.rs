@@ -134,7 +134,8 @@ fn load_generator_depends_only_on_the_protocol() {
 fn only_the_server_binary_depends_on_kerberos() {
     for (user, dependencies) in &Workspace::read().0 {
         let is_used = dependencies.contains("server/kerberos");
-        assert_eq!(is_used, user == "server/gamekeeper", "{user}");
+        let users = ["server/config", "server/gamekeeper"];
+        assert_eq!(is_used, users.contains(&user.as_str()), "{user}");
     }
 }
 

@@ -1,0 +1,152 @@
+//! The format of Java's properties files, in which `zoo.cfg` is written. In Java:
+//! `Properties.load`.
+
+use super::{Result, invalid};
+
+const BLANKS: [char; 3] = [' ', '\t', '\x0c'];
+
+/// Line number, key and value.
+pub(crate) type Property = (usize, String, String);
+
+/// Parses a Latin-1 file into its properties, in file order. A line that ends with a backslash
+/// continues on the next one.
+pub(crate) fn read(bytes: &[u8]) -> Result<Vec<Property>> {
+    let text = decode(bytes);
+    let mut lines = (1..).zip(text.split('\n'));
+    let mut properties = Vec::new();
+    while let Some((number, line)) = lines.next() {
+        let mut line = line.trim_start_matches(BLANKS).to_string();
+        if line.is_empty() || line.starts_with(['#', '!']) {
+            continue;
+        }
+        while is_continued(&line) {
+            line.pop();
+            let next = lines.next().map_or("", |(_, next)| next);
+            line += next.trim_start_matches(BLANKS);
+        }
+        let (key, value) = split(&line);
+        let (Some(key), Some(value)) = (unescape(key), unescape(value)) else {
+            return invalid(format!(
+                "line {number}: \\u must be followed by four hexadecimal digits; a backslash itself \
+                 is written \\\\"
+            ));
+        };
+        properties.push((number, key, value));
+    }
+    Ok(properties)
+}
+
+/// The file without the properties whose keys are `unwanted`. Every other line stays as it is.
+pub(crate) fn without(bytes: &[u8], unwanted: impl Fn(&str) -> bool) -> Result<Vec<u8>> {
+    let properties = read(bytes)?.into_iter();
+    let starts = properties.filter_map(|(number, key, _)| unwanted(key.trim()).then_some(number));
+    let starts: Vec<usize> = starts.collect();
+    let (mut kept, mut is_dropping) = (Vec::new(), false);
+    for (number, line) in (1..).zip(decode(bytes).lines()) {
+        is_dropping |= starts.contains(&number);
+        if !is_dropping {
+            kept.extend(line.chars().map(|latin1| latin1 as u8).chain([b'\n']));
+        }
+        is_dropping &= is_continued(line);
+    }
+    Ok(kept)
+}
+
+/// Escapes a value for a properties file.
+pub(crate) fn escape(value: &str) -> String {
+    let escape = |unit: u16| match u8::try_from(unit) {
+        Ok(byte @ b' '..=b'~') if byte != b'\\' => char::from(byte).to_string(),
+        Ok(_) | Err(_) => format!("\\u{unit:04x}"),
+    };
+    value.encode_utf16().map(escape).collect()
+}
+
+/// The text of a file in Latin-1, with Unix line ends.
+fn decode(bytes: &[u8]) -> String {
+    let bytes = bytes.strip_prefix(b"\xef\xbb\xbf").unwrap_or(bytes);
+    let text: String = bytes.iter().map(|byte| char::from(*byte)).collect();
+    text.replace("\r\n", "\n").replace('\r', "\n")
+}
+
+fn is_continued(line: &str) -> bool {
+    line.bytes().rev().take_while(|byte| *byte == b'\\').count() % 2 == 1
+}
+
+/// Splits at the first `=`, `:` or blank without a backslash before it.
+fn split(line: &str) -> (&str, &str) {
+    let mut escaped = false;
+    let end = line.find(|char| {
+        let ends = !escaped && (BLANKS.contains(&char) || matches!(char, '=' | ':'));
+        escaped = !escaped && char == '\\';
+        ends
+    });
+    let (key, rest) = line.split_at(end.unwrap_or(line.len()));
+    let rest = rest.trim_start_matches(BLANKS);
+    let value = rest.strip_prefix(['=', ':']).unwrap_or(rest);
+    (key, value.trim_start_matches(BLANKS))
+}
+
+/// `None` for a malformed `\uXXXX`.
+fn unescape(text: &str) -> Option<String> {
+    // Collect UTF-16 code units, because a character beyond U+FFFF is written as two escapes.
+    let mut units: Vec<u16> = Vec::new();
+    let mut chars = text.chars();
+    while let Some(char) = chars.next() {
+        let char = match char {
+            '\\' => match chars.next()? {
+                't' => '\t',
+                'n' => '\n',
+                'r' => '\r',
+                'f' => '\x0c',
+                'u' => {
+                    let (digits, rest) = chars.as_str().split_at_checked(4)?;
+                    units.push(u16::from_str_radix(digits, 16).ok()?);
+                    chars = rest.chars();
+                    continue;
+                }
+                other => other,
+            },
+            plain => plain,
+        };
+        units.push(char as u16);
+    }
+    Some(String::from_utf16_lossy(&units))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The expected values are what Java 17 parses from the same bytes.
+    #[test]
+    fn properties_are_parsed_as_in_java() {
+        let text = b"\xef\xbb\xbf# Gr\xf6\xdfe \\u\n  ! no \\\na=1\r\nb : 2 \rc 3\n\nd\\:e\\ f\\==4=\n\
+            g=5,\\\n   #6\nh\nserver.1=a\\:1\\:2\ni = \\u00e4\xe4\\ud83d\\ude00\\q\\t.\\\\\nj==\nk=\\";
+        let read = read(text).unwrap();
+        let read: Vec<String> = read
+            .iter()
+            .map(|(line, key, value)| format!("{line} {key:?} {value:?}"))
+            .collect();
+        let expected = [
+            r#"3 "a" "1""#,
+            r#"4 "b" "2 ""#,
+            r#"5 "c" "3""#,
+            r#"7 "d:e f=" "4=""#,
+            r#"8 "g" "5,#6""#,
+            r#"10 "h" """#,
+            r#"11 "server.1" "a:1:2""#,
+            r#"12 "i" "ää😀q\t.\\""#,
+            r#"13 "j" "=""#,
+            r#"14 "k" """#,
+        ];
+        assert_eq!(read, expected);
+    }
+
+    #[test]
+    fn malformed_unicode_escape_is_reported_with_its_line() {
+        for value in [r"C:\users", r"\u12", r"\u00gg"] {
+            let error = read(format!("a=1\ndataDir={value}").as_bytes()).expect_err(value);
+            assert!(error.0.starts_with("line 2: \\u must"), "{error}");
+        }
+    }
+}

@@ -1,0 +1,258 @@
+//! Converts this server's data into a snapshot of Apache ZooKeeper.
+
+use super::copy::{StoreDirs, TempDir};
+use super::until::{Until, format_time};
+use super::{APACHE_DIR, ReadOptions, SNAPSHOT_COPY, at, become_owner, require_data, zookeeper};
+use bytes::Bytes;
+use gamekeeper_config::ZooCfg;
+use gamekeeper_core::base::Zxid;
+use gamekeeper_core::replication::log::StoreConfig;
+use gamekeeper_core::server::recover::{close_sessions, finish_closing_sessions};
+use gamekeeper_core::service::database::Database;
+use gamekeeper_core::service::tree::Owner;
+use gamekeeper_tokio::disk::create_dir_durably;
+use jiff::{SignedDuration, Timestamp};
+use nix::unistd::Uid;
+use std::fs::{self, File};
+use std::io::{self, Write};
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
+use tracing::warn;
+
+/// The prefix of an export's temporary directories.
+const EXPORT_COPY: &str = "gamekeeper-export.";
+
+/// Writes a snapshot for Apache ZooKeeper into `to/version-2`. The server may be running.
+///
+/// With `accept_loss`, the log is exported up to the first record that is corrupt or cannot be
+/// applied, and a log whose id does not match the data directory is accepted. If `check_quorum`
+/// fails, the export warns that the data may be stale.
+pub async fn export(
+    cfg: &ZooCfg,
+    config: StoreConfig,
+    to: &Path,
+    options: ReadOptions,
+    check_quorum: impl FnOnce(&ZooCfg) -> Result<(), String>,
+) -> Result<String, String> {
+    require_data(cfg)?;
+    if to == cfg.data_dir {
+        become_owner(cfg)?;
+    }
+    let dir = to.join(APACHE_DIR);
+    create_dir_durably(to).map_err(|error| at(to, error))?;
+    if dir.read_dir().is_ok_and(|mut files| files.next().is_some()) {
+        let hint = "move it away, or choose another directory with --to";
+        return Err(format!("{} is not empty: {hint}", dir.display()));
+    }
+    check_exclusive(to)?;
+    let config = StoreConfig {
+        reads_format_1: true,
+        ..config
+    };
+    // Query the server first, so that the copy is at least as recent as its response.
+    let quorum = check_quorum(cfg);
+    let dirs = StoreDirs::of(cfg);
+    let mut data = dirs.read_copy(config, to, EXPORT_COPY, options).await?;
+    // Operators compare this zxid between servers, so read it before the code below advances it by
+    // closing sessions.
+    let logged = data.database.last_zxid();
+    // Finish closing any partially closed session. Otherwise ZooKeeper would let a client resume a
+    // session that has lost some of its ephemeral nodes.
+    finish_closing_sessions(&mut data.database, data.time_ms);
+    // Clients may hold locks whose znodes were in the lost part of the log.
+    if options.accept_loss {
+        close_sessions(&mut data.database, data.time_ms);
+    }
+    let zxid = data.database.last_zxid();
+    let files = [
+        ("acceptedEpoch".into(), data.accepted.0.to_string().into()),
+        ("currentEpoch".into(), data.current.0.to_string().into()),
+        // The log also signals to a later import that no log files are missing.
+        (
+            format!("log.{:x}", zxid.0),
+            zookeeper::log_ending_at(zxid, data.time_ms),
+        ),
+        // The first ZooKeeper leader to start from the export writes a snapshot named after its
+        // last zxid, and overwrites any file of that name in place. Name the exported snapshot
+        // after the previous zxid, so that it survives a crash during that write.
+        (
+            format!("snapshot.{:x}", zxid.0.saturating_sub(1)),
+            zookeeper::snapshot_of(&data.database),
+        ),
+    ];
+    write_dir(&dir, &files).map_err(|error| at(&dir, error))?;
+    let nodes = data.database.tree().node_count();
+    let sessions = data.database.sessions().len();
+    let (dir, time) = (dir.display(), format_time(data.time_ms));
+    if let Err(reason) = quorum
+        && !data.is_sole_voter
+        && !matches!(options.until, Some(Until::Zxid(_)))
+    {
+        warn!(%reason, "{}", describe_staleness(data.time_ms));
+    }
+    if let Some(stored) = data.database.configuration().map(|last| last.roles())
+        && !cfg.servers.is_empty()
+        && stored
+            != (cfg.servers.iter())
+                .map(|(id, line)| (*id, line.observes))
+                .collect()
+    {
+        warn!(
+            membership = %stored,
+            "zoo.cfg lists a different membership; correct it before you start ZooKeeper or restore this export"
+        );
+    }
+    for flag in required_flags(&data.database) {
+        warn!(%flag, "if you start Apache ZooKeeper from this export, it needs this JVM flag on every server");
+    }
+    for reason in find_incompatibilities(&data.database) {
+        warn!(
+            reason,
+            "Apache ZooKeeper may be unable to start from this export: see \"Rolling back\" in MIGRATING.md"
+        );
+    }
+    Ok(format!(
+        "exported {nodes} nodes and {sessions} sessions up to zxid {logged} ({time}) to {dir}"
+    ))
+}
+
+fn has_ttl_nodes(database: &Database) -> bool {
+    let mut nodes = database.tree().nodes().into_iter();
+    nodes.any(|node| {
+        matches!(
+            Owner::of_stored(node.stored().ephemeral_owner),
+            Owner::Ttl { .. }
+        )
+    })
+}
+
+/// Describes any data that makes ZooKeeper fail even if it runs with the [`required_flags`].
+fn find_incompatibilities(database: &Database) -> Vec<&'static str> {
+    let (tree, mut found) = (database.tree(), Vec::new());
+    let highest_id = database
+        .configuration()
+        .and_then(|last| last.members.keys().max());
+    if highest_id.is_some_and(|id| id.0 > 254) && has_ttl_nodes(database) {
+        found.push("there are TTL nodes, which ZooKeeper supports only with server ids up to 254");
+    }
+    if tree
+        .nodes()
+        .iter()
+        .any(|node| node.path().starts_with("/zookeeper/quota/zookeeper_limits"))
+    {
+        found.push("a path begins with /zookeeper/quota/zookeeper_limits");
+    }
+    if tree
+        .nodes()
+        .iter()
+        .any(|node| node.path().matches('/').count() > 1000)
+    {
+        found.push("a path has more than 1,000 components, which can overflow ZooKeeper's stack");
+    }
+    found
+}
+
+/// The JVM flags without which ZooKeeper would delete some of this data, or stop.
+fn required_flags(database: &Database) -> Vec<String> {
+    const DEFAULT_MAX_BUFFER: usize = 0xf_ffff;
+    /// Covers the header and the fixed fields of a transaction.
+    const HEADER_BYTES: usize = 1024;
+    let (tree, mut flags) = (database.tree(), Vec::new());
+    let nodes = tree.nodes();
+    if has_ttl_nodes(database) {
+        flags.push("-Dzookeeper.extendedTypesEnabled=true".into());
+    }
+    let node_bytes = nodes
+        .iter()
+        .map(|node| node.path().len() + node.data().map_or(0, <[u8]>::len));
+    // ZooKeeper closes a session with one transaction that lists all of its paths (ZOOKEEPER-4306).
+    let close_bytes = database.sessions().iter().map(|(session, _)| {
+        tree.ephemerals(session)
+            .map(|path| size_of::<i32>() + path.len())
+            .sum()
+    });
+    let largest = node_bytes.chain(close_bytes).max().unwrap_or(0);
+    if largest > DEFAULT_MAX_BUFFER {
+        flags.push(format!("-Djute.maxbuffer={}", largest + HEADER_BYTES));
+    }
+    flags
+}
+
+/// Returns a warning that states how stale an export may be, for a server that is not known to have
+/// a quorum.
+pub fn describe_staleness(time_ms: i64) -> String {
+    let age_ms = Timestamp::now().as_millisecond().saturating_sub(time_ms);
+    let (age, time) = (
+        SignedDuration::from_secs(age_ms.max(0) / 1000),
+        format_time(time_ms),
+    );
+    format!(
+        "the export may be up to {age:#} old: this server is not known to have a quorum, so it may lack every \
+         write since {time}"
+    )
+}
+
+/// Rejects a directory in which another user could replace the exported files.
+pub fn check_exclusive(dir: &Path) -> Result<(), String> {
+    let hint = "choose a directory that you own with --to";
+    for found in [dir.symlink_metadata(), dir.metadata()] {
+        let found = found.map_err(|error| at(dir, error))?;
+        let shown = dir.display();
+        if ![0, Uid::effective().as_raw()].contains(&found.uid()) {
+            return Err(format!("{shown} belongs to another user: {hint}"));
+        }
+        // A world-writable directory is safe with the sticky bit, as on /tmp: users can rename only
+        // their own files.
+        if found.is_dir() && found.mode() & 0o1002 == 0o002 {
+            return Err(format!("other users can rename files in {shown}: {hint}"));
+        }
+    }
+    Ok(())
+}
+
+/// Creates a directory with these files. It appears atomically, once all of them are durable.
+fn write_dir(dir: &Path, files: &[(String, Bytes)]) -> io::Result<()> {
+    let parent = dir.parent().expect("the directory has a parent");
+    let new = TempDir::create(parent, EXPORT_COPY)?;
+    for (name, bytes) in files {
+        let mut file = File::create_new(new.path().join(name))?;
+        file.write_all(bytes)?;
+        file.sync_all()?;
+    }
+    File::open(new.path())?.sync_all()?;
+    fs::rename(new.path(), dir)?;
+    File::open(parent)?.sync_all()
+}
+
+/// A snapshot for Apache ZooKeeper, with the zxid and the time of its last transaction.
+pub struct Download {
+    pub zxid: Zxid,
+    pub time_ms: i64,
+    pub bytes: Bytes,
+}
+
+/// Takes a snapshot. The server may be running.
+pub async fn snapshot(cfg: &ZooCfg, config: StoreConfig) -> Result<Download, String> {
+    // Remove copies left behind by a killed process.
+    for left in cfg.data_dir.read_dir().into_iter().flatten().flatten() {
+        let name = left.file_name();
+        if name.to_string_lossy().starts_with(SNAPSHOT_COPY) {
+            let _removed = fs::remove_dir_all(left.path());
+        }
+    }
+    let (dirs, options) = (StoreDirs::of(cfg), ReadOptions::default());
+    let read = || dirs.read_copy(config, &cfg.data_dir, SNAPSHOT_COPY, options);
+    let mut data = match read().await {
+        Ok(data) => data,
+        // The server overwrites preallocated zeroes, so a concurrent copy can contain a record and
+        // miss the one before it. That looks like corruption, so retry once.
+        Err(_) => read().await?,
+    };
+    let zxid = data.database.last_zxid();
+    finish_closing_sessions(&mut data.database, data.time_ms);
+    Ok(Download {
+        zxid,
+        time_ms: data.time_ms,
+        bytes: zookeeper::snapshot_of(&data.database),
+    })
+}

@@ -1,0 +1,541 @@
+//! Data migration from Apache ZooKeeper to Gamekeeper and back.
+//!
+//! `import` and `export` work on the directories that a `zoo.cfg` names. Within them, Apache
+//! ZooKeeper keeps its files in `version-2` and Gamekeeper in `gamekeeper`.
+
+mod copy;
+mod dump;
+mod export;
+mod history;
+mod replay;
+mod store;
+pub mod takeover;
+mod until;
+mod zookeeper;
+
+pub use copy::StoreDirs;
+pub use dump::dump;
+pub use export::{describe_staleness, export, snapshot};
+pub use store::ServerData;
+pub use until::Until;
+
+use crate::takeover::origin;
+use gamekeeper_config::{ZooCfg, own_dir};
+use gamekeeper_core::base::disk::SnapshotSize;
+use gamekeeper_core::base::limits::{EPOCH_MAX, EPOCHS_AHEAD_MAX};
+use gamekeeper_core::base::{Epoch, SessionId, Zxid};
+use gamekeeper_core::replication::log::{EpochRecord, StoreConfig, import_bytes};
+use gamekeeper_core::replication::zab::status::{Origin, Position};
+use gamekeeper_core::server::recover::close_sessions;
+use gamekeeper_core::service::database::Database;
+use gamekeeper_core::service::tree::{DataTree, Owner, StoredStat, path};
+use gamekeeper_tokio::disk::{DirectoryLock, TokioDisk, volume_of};
+use nix::unistd::{Gid, Uid, setgid, setuid};
+use std::fmt::Display;
+use std::fs;
+use std::io;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+use std::time::SystemTime;
+use tracing::{info, warn};
+
+use history::{History, Replayed, snapshot_end};
+use replay::State;
+use zookeeper::{Snapshot, StoredNode};
+
+/// Apache ZooKeeper's directory within `dataDir` and `dataLogDir`.
+pub const APACHE_DIR: &str = "version-2";
+/// The prefix of temporary directories in `dataDir`.
+const SNAPSHOT_COPY: &str = "gamekeeper-snapshot.";
+
+/// The data to import, and its [`origin`].
+type Imported = (Database, Origin);
+
+/// Selects how much of a log is read.
+#[derive(Clone, Copy, Default)]
+pub struct ReadOptions {
+    pub until: Option<Until>,
+    /// Continue with the data that is left if transactions are corrupt or missing.
+    pub accept_loss: bool,
+}
+
+impl ReadOptions {
+    /// True if the operator has agreed that the result may lack acknowledged writes.
+    pub fn may_lose_writes(self) -> bool {
+        self.accept_loss || self.until.is_some()
+    }
+}
+
+/// Why data is imported.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Purpose {
+    Takeover,
+    /// The operator has run `gamekeeper import`.
+    Manual {
+        ends_sessions: bool,
+    },
+}
+
+/// True if a server has stored something in `dataDir` or `dataLogDir`.
+pub fn has_data(cfg: &ZooCfg) -> bool {
+    StoreDirs::of(cfg).has_data()
+}
+
+/// Checks that every file that recovery needs is present and has a known format. Changes nothing.
+pub fn check_files(cfg: &ZooCfg) -> Result<(), String> {
+    let (dir, log_dir) = (own_dir(&cfg.data_dir), cfg.log_dir.as_deref().map(own_dir));
+    if TokioDisk::has_incomplete_import(&dir) {
+        return require_data(cfg);
+    }
+    if let Some(error) = StoreDirs::of(cfg).find_unknown_format() {
+        return Err(at(&dir, error));
+    }
+    let Err(missing) = StoreDirs::of(cfg).check_complete() else {
+        return Ok(());
+    };
+    // If the log belongs to another server, report that instead of the missing file.
+    let explanation = TokioDisk::check_log(&dir, log_dir.as_deref()).and_then(|()| {
+        let problem = format!("{missing}: are the right disks mounted?");
+        TokioDisk::explain(&problem, &dir, log_dir.as_deref())
+    });
+    Err(at(
+        &dir,
+        explanation.unwrap_or_else(|error| error.to_string()),
+    ))
+}
+
+fn require_data(cfg: &ZooCfg) -> Result<(), String> {
+    StoreDirs::of(cfg).check_readable()?;
+    let dir = own_dir(&cfg.data_dir);
+    if TokioDisk::has_incomplete_import(&dir) {
+        return Err(at(
+            &dir,
+            "an import did not finish: run the same `gamekeeper import` command again",
+        ));
+    }
+    if has_data(cfg) {
+        return Ok(());
+    }
+    Err(format!("{} contains no data", dir.display()))
+}
+
+/// Switches to the owner of the data directory if the process runs as root. Otherwise the service,
+/// which runs as that owner, could not open the files that this process creates.
+pub fn become_owner(cfg: &ZooCfg) -> Result<(), String> {
+    let own = own_dir(&cfg.data_dir).metadata();
+    let Ok(dir) = own.or_else(|_| cfg.data_dir.metadata()) else {
+        return Ok(());
+    };
+    let (user, group) = (Uid::from_raw(dir.uid()), Gid::from_raw(dir.gid()));
+    if user.is_root() || !Uid::effective().is_root() {
+        return Ok(());
+    }
+    let become_user = || {
+        // On macOS, a directory service manages the supplementary groups.
+        #[cfg(not(target_vendor = "apple"))]
+        nix::unistd::setgroups(&[])?;
+        setgid(group)?;
+        setuid(user)
+    };
+    let failed = |error| format!("cannot switch to its owner: {error}");
+    become_user().map_err(|error| at(&cfg.data_dir, failed(error)))
+}
+
+/// Converts the files of another server into this server's data.
+///
+/// `from` and `from_logs` each name a directory `version-2` or `gamekeeper`, or its parent. They
+/// differ if the logs are stored separately. Alternatively, `from` is a single snapshot, as
+/// returned by `/commands/snapshot`.
+pub async fn import(
+    cfg: &ZooCfg,
+    config: StoreConfig,
+    from: &Path,
+    from_logs: &Path,
+    purpose: Purpose,
+    options: ReadOptions,
+) -> Result<String, String> {
+    let (dir, log_dir) = (own_dir(&cfg.data_dir), cfg.log_dir.as_deref().map(own_dir));
+    if has_data(cfg) && !TokioDisk::has_incomplete_import(&dir) {
+        let hint = "move it away to replace it";
+        return Err(format!("{} already contains data: {hint}", dir.display()));
+    }
+    let (mut database, mut origin) = if from.is_file() {
+        read_single(from, options)?
+    } else if let Some(dirs) = find_store(from, from_logs)? {
+        read_store(cfg, config, &dirs, options).await?
+    } else {
+        read_apache(
+            &apache_dir(from),
+            &apache_dir(from_logs),
+            options,
+            purpose == Purpose::Takeover && has_other_voter(cfg),
+        )?
+    };
+    // Clients may hold locks that they acquired after the restored point.
+    let is_requested = matches!(purpose, Purpose::Manual { ends_sessions } if ends_sessions);
+    if is_requested || options.may_lose_writes() {
+        if let Err(error) = check_sessions(&database) {
+            warn!(%error, "delete the ephemeral nodes of server 255's sessions by hand");
+        }
+        close_sessions(&mut database, 0);
+    }
+    check_sessions(&database)?;
+    let (nodes, sessions) = (database.tree().node_count(), database.sessions().len());
+    match check_space(cfg, &database) {
+        // Fail a takeover now, while it can still be undone. By the time the server rejects writes,
+        // an undo is no longer possible.
+        Err(error) if purpose == Purpose::Takeover => return Err(error),
+        Err(error) => warn!(%error, "this server may reject writes or be unable to join"),
+        Ok(()) => {}
+    }
+    become_owner(cfg)?;
+    let disk = TokioDisk::open_for_import(&dir, log_dir.as_deref());
+    origin.is_manual = purpose != Purpose::Takeover;
+    let disk = disk.and_then(|disk| origin::write(&dir, &origin).map(|()| disk));
+    // The default record is that of a server that has never been in an ensemble.
+    let written = store::write(&dir, disk, config, database, EpochRecord::default()).await;
+    written.map_err(|error| {
+        format!("{error}. The import failed; fix the cause and repeat the command")
+    })?;
+    let to = dir.display();
+    Ok(format!(
+        "imported {nodes} nodes and {sessions} sessions to {to}"
+    ))
+}
+
+/// True if the ensemble has another voter, whose import could replace this server's import.
+fn has_other_voter(cfg: &ZooCfg) -> bool {
+    !cfg.is_standalone() && (cfg.servers.iter()).any(|(id, it)| *id != cfg.me && !it.observes)
+}
+
+/// Reads Apache ZooKeeper's directories like [`import`], but only counts the nodes.
+pub fn count_nodes(cfg: &ZooCfg, dir: &Path, log_dir: &Path) -> Result<usize, String> {
+    let (database, _) = read_apache(dir, log_dir, ReadOptions::default(), has_other_voter(cfg))?;
+    check_sessions(&database)?;
+    check_space(cfg, &database)?;
+    Ok(database.tree().node_count())
+}
+
+/// True if Apache ZooKeeper's files have no corruption or gap that an import would detect.
+/// A leader also sends the logs before the newest snapshot to lagging followers, so those are checked
+/// for corruption too, but not for gaps.
+pub fn is_intact(dir: &Path, log_dir: &Path) -> bool {
+    let is_readable = |(_, path): &(Zxid, PathBuf)| {
+        zookeeper::read_log(path).is_ok_and(|log| log.corruption.is_none())
+    };
+    zookeeper::files(log_dir, "log").is_ok_and(|logs| logs.iter().all(is_readable))
+        && History::read(dir, log_dir, ReadOptions::default())
+            .is_ok_and(|history| history.replay().is_ok())
+}
+
+/// True if Apache ZooKeeper's log in `log_dir` is known to end at `zxid` or earlier.
+pub fn has_log_within(log_dir: &Path, zxid: Zxid) -> bool {
+    let Ok(logs) = zookeeper::files(log_dir, "log") else {
+        return false;
+    };
+    for (_, path) in logs.iter().rev() {
+        let log = zookeeper::read_log(path).ok();
+        let Some(log) = log.filter(|log| log.corruption.is_none()) else {
+            return false;
+        };
+        if let Some(last) = log.txns.last() {
+            return last.header.zxid <= zxid;
+        }
+    }
+    true
+}
+
+/// Rejects a session whose id is also a valid encoding of a TTL.
+fn check_sessions(database: &Database) -> Result<(), String> {
+    let is_ambiguous = |(id, _): &(SessionId, _)| Owner::of_stored(id.0) != Owner::Session(*id);
+    match database.sessions().iter().find(is_ambiguous) {
+        Some((session, _)) => Err(format!(
+            "the ephemeral nodes of session {session} look like TTL nodes, because ZooKeeper server 255 created that \
+             session: give that server another id and restart its clients, or import with --end-sessions"
+        )),
+        None => Ok(()),
+    }
+}
+
+/// Checks that the disks have space for an import of `database` and for the disk reserve.
+fn check_space(cfg: &ZooCfg, database: &Database) -> Result<(), String> {
+    let log = cfg.log_dir.iter().map(|dir| (dir, SnapshotSize::default()));
+    for (dir, size) in log.chain([(&cfg.data_dir, database.snapshot_size())]) {
+        let own = own_dir(dir);
+        let Some(volume) = own
+            .ancestors()
+            .find_map(|dir| volume_of(&fs::File::open(dir).ok()?).ok())
+        else {
+            continue;
+        };
+        let needed = import_bytes(cfg.disk_reserve_bytes, volume, size);
+        if cfg.disk_reserve_bytes > 0 && volume.free_bytes < needed {
+            let (free, needed) = (volume.free_bytes >> 20, needed.div_ceil(1 << 20));
+            return Err(at(
+                dir,
+                format!(
+                    "{free} MiB are free, but the data and the disk reserve need {needed} MiB: move other files to \
+                 another file system, or enlarge this one"
+                ),
+            ));
+        }
+    }
+    Ok(())
+}
+
+/// Replaces the data of a stopped server.
+pub async fn replace(
+    cfg: &ZooCfg,
+    config: StoreConfig,
+    database: Database,
+    record: EpochRecord,
+) -> Result<(), String> {
+    let (dir, log_dir) = (own_dir(&cfg.data_dir), cfg.log_dir.as_deref().map(own_dir));
+    let disk = TokioDisk::open(&dir, log_dir.as_deref());
+    store::write(&dir, disk, config, database, record).await
+}
+
+/// Locks the directory of a stopped server and reads a copy of it, up to the first corrupt record.
+pub async fn read_stopped(
+    cfg: &ZooCfg,
+    config: StoreConfig,
+) -> Result<(DirectoryLock, ServerData), String> {
+    let (dir, log_dir) = (own_dir(&cfg.data_dir), cfg.log_dir.as_deref().map(own_dir));
+    require_data(cfg)?;
+    become_owner(cfg)?;
+    let lock = TokioDisk::lock(&dir, log_dir.as_deref());
+    let lock = lock.map_err(|error| match error.kind() {
+        io::ErrorKind::ResourceBusy => at(&dir, format!("{error}; stop the server first")),
+        _ => at(&dir, error),
+    })?;
+    check_files(cfg)?;
+    let options = ReadOptions {
+        until: None,
+        accept_loss: true,
+    };
+    let dirs = StoreDirs::of(cfg);
+    let data = dirs
+        .read_copy(config, &cfg.data_dir, SNAPSHOT_COPY, options)
+        .await?;
+    Ok((lock, data))
+}
+
+fn at(path: &Path, error: impl Display) -> String {
+    format!("{}: {error}", path.display())
+}
+
+/// Returns `dir` if it holds Apache ZooKeeper's files itself, and otherwise its `version-2`.
+fn apache_dir(dir: &Path) -> PathBuf {
+    let has = |prefix| zookeeper::files(dir, prefix).is_ok_and(|files| !files.is_empty());
+    let inner = dir.join(APACHE_DIR);
+    if !inner.exists() && (has("snapshot") || has("log")) {
+        dir.into()
+    } else {
+        inner
+    }
+}
+
+/// Returns the directories of a Gamekeeper server, if `from` holds its files.
+fn find_store(from: &Path, from_logs: &Path) -> Result<Option<StoreDirs>, String> {
+    let has_epochs = |dir: &Path| {
+        ["epoch.a", "epoch.b"]
+            .iter()
+            .any(|it| dir.join(it).exists())
+    };
+    let mut candidates = [from.into(), own_dir(from)].into_iter();
+    let Some(dir) = candidates.find(|dir: &PathBuf| has_epochs(dir)) else {
+        return Ok(None);
+    };
+    let apache = from.join(APACHE_DIR);
+    if apache.exists() {
+        let (own, apache) = (dir.display(), apache.display());
+        return Err(format!(
+            "both {own} and {apache} contain data, and one may be outdated: specify one of them with --from"
+        ));
+    }
+    let logs = Some(own_dir(from_logs)).filter(|logs| logs.is_dir());
+    let logs = logs.unwrap_or_else(|| from_logs.into());
+    if !zookeeper::files(&logs, "log").is_ok_and(|files| !files.is_empty()) {
+        let hint = "specify the dataLogDir with --from-logs";
+        return Err(at(&logs, format!("no transaction log found: {hint}")));
+    }
+    let log_dir = (logs != dir).then_some(logs);
+    Ok(Some(StoreDirs { dir, log_dir }))
+}
+
+/// Reads the files of a Gamekeeper server. The result keeps nothing of the server's identity or its
+/// ensemble, so a server that starts from it cannot be mistaken for the original.
+async fn read_store(
+    cfg: &ZooCfg,
+    config: StoreConfig,
+    dirs: &StoreDirs,
+    options: ReadOptions,
+) -> Result<Imported, String> {
+    let within = match export::check_exclusive(&cfg.data_dir) {
+        Ok(()) => cfg.data_dir.clone(),
+        Err(_) => std::env::temp_dir(),
+    };
+    let config = StoreConfig {
+        reads_format_1: true,
+        ..config
+    };
+    let data = dirs
+        .read_copy(config, &within, SNAPSHOT_COPY, options)
+        .await?;
+    let last = data.database.last_zxid();
+    info!(zxid = %last, time = until::format_time(data.time_ms), "read the last transaction");
+    let zxid = Zxid::new(epoch_of_import(data.accepted), last.counter());
+    let database = database_of(State::from(&data.database), zxid);
+    let (database, current) = (
+        database.map_err(|error| at(&dirs.dir, error))?,
+        data.current,
+    );
+    Ok((database, origin_at(current, last)))
+}
+
+fn read_single(file: &Path, options: ReadOptions) -> Result<Imported, String> {
+    if options.until.is_some() {
+        let hint = "specify a directory with --from";
+        return Err(at(file, format!("--until needs a transaction log: {hint}")));
+    }
+    let snapshot = Snapshot::read(file).map_err(|error| at(file, error))?;
+    let state = State::of_snapshot(&snapshot, &[]);
+    if snapshot
+        .digest
+        .is_some_and(|it| !state.has_digest(it.value))
+    {
+        warn!(
+            file = %file.display(),
+            "the snapshot does not match its digest, so it probably contains only some of the writes that were \
+             made while it was taken; import its directory with the logs if you have them"
+        );
+    }
+    let last = snapshot_end(&snapshot, &state);
+    imported(state, last, file)
+}
+
+/// Reads Apache ZooKeeper's directories. An outdated log, which ends before the snapshot begins, is
+/// an error unless `counts_logs` is set. A takeover sets that flag if there are other voters,
+/// because bootstrap then requires a majority of the voters to have a current log.
+fn read_apache(
+    dir: &Path,
+    log_dir: &Path,
+    options: ReadOptions,
+    counts_logs: bool,
+) -> Result<Imported, String> {
+    let history = History::read(dir, log_dir, options)?;
+    let replayed = history.replay();
+    let Replayed {
+        state,
+        last,
+        checksums,
+    } = replayed.map_err(|error| at(log_dir, error))?;
+    if options.until.is_some() {
+        info!(zxid = %last, "read the last transaction");
+    }
+    let has_outdated_log = history.has_outdated_log(&state);
+    if has_outdated_log && (options.accept_loss || !counts_logs) {
+        let hint = "specify the current log directory with dataLogDir or --from-logs, or import the data of another server";
+        history.report_loss(at(
+            log_dir,
+            format!("the log ends before the snapshot begins: {hint}"),
+        ))?;
+    }
+    let (database, mut origin) = imported(state, last, dir)?;
+    origin.checksums = checksums;
+    // Data with a gap may have a high last zxid and still lack writes. Epoch zero makes the
+    // bootstrap prefer any complete import.
+    if history.is_incomplete() {
+        origin.position.current = Epoch::ZERO;
+    } else if has_outdated_log {
+        warn!(
+            dir = %log_dir.display(),
+            "the log ends before the snapshot begins, so this server counts as having no log; check that this is \
+             the current log directory"
+        );
+        origin = Origin::default();
+    } else if counts_logs && !dir.join("currentEpoch").exists() {
+        warn!(
+            dir = %dir.display(),
+            "currentEpoch is missing, so the snapshots may come from another server, and this server counts as \
+             having no log"
+        );
+        origin = Origin::default();
+    }
+    Ok((database, origin))
+}
+
+fn imported(mut state: State<'_>, last: Zxid, from: &Path) -> Result<Imported, String> {
+    let nodes = state.end_lost_sessions(last);
+    if nodes > 0 {
+        warn!(nodes, "deleted ephemeral nodes whose sessions have ended");
+    }
+    let epoch = |name: &str| {
+        let text = fs::read_to_string(from.join(name)).unwrap_or_default();
+        Epoch(text.trim().parse().unwrap_or(0))
+    };
+    let known = epoch("acceptedEpoch")
+        .max(epoch("currentEpoch"))
+        .max(last.epoch());
+    let zxid = Zxid::new(epoch_of_import(known), last.counter());
+    let database = database_of(state, zxid).map_err(|error| at(from, error))?;
+    let current = epoch("currentEpoch").max(last.epoch());
+    Ok((database, origin_at(current, last)))
+}
+
+fn origin_at(current: Epoch, last: Zxid) -> Origin {
+    Origin {
+        position: Position { current, last },
+        ..Origin::default()
+    }
+}
+
+/// Chooses the epoch for imported data: derived from the current time, but always above `known`.
+///
+/// An import starts a new history. A server that still has the old history, or that of an earlier
+/// import, must not mistake its own transactions for those of the new one.
+fn epoch_of_import(known: Epoch) -> Epoch {
+    let unix = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
+    let now = Epoch::of_import(i64::try_from(unix.as_millis()).unwrap_or(0));
+    now.max(Epoch(known.0.saturating_add(1)))
+}
+
+fn database_of(state: State<'_>, last: Zxid) -> Result<Database, String> {
+    let hint = "import the data of another server";
+    if last.epoch().0 > EPOCH_MAX - EPOCHS_AHEAD_MAX {
+        let epoch = last.epoch();
+        return Err(format!(
+            "the data needs epoch {epoch}, which leaves no epochs for elections: {hint}"
+        ));
+    }
+    let initial = DataTree::new();
+    // The new binding shortens the lifetime of the state to that of `initial`.
+    let mut state: State<'_> = state;
+    for node in initial.nodes() {
+        let (path, new) = (node.path(), StoredNode::from(node));
+        match state.system_node(path) {
+            // Old ZooKeeper versions lack some of the system nodes.
+            None => state.insert(path, new),
+            // The membership comes from the new `zoo.cfg`. Keep the imported ACL, because it
+            // determines which clients may reconfigure the ensemble.
+            Some(old) if path == path::CONFIG => {
+                let stat = StoredStat {
+                    version: new.stat.version,
+                    mzxid: new.stat.mzxid,
+                    mtime: new.stat.mtime,
+                    ..old.stat
+                };
+                let acl = if old.acl.is_empty() { new.acl } else { old.acl };
+                state.insert(path, StoredNode { acl, stat, ..new });
+            }
+            Some(_) => {}
+        }
+    }
+    if let Some(path) = state.find_missing_acl() {
+        return Err(format!("the ACL of {path:?} is missing: {hint}"));
+    }
+    let nodes = state.nodes();
+    let nodes = nodes.map(|(path, node)| (path, node.data, node.acl, node.stat));
+    let database = Database::of_nodes(last, nodes, state.sessions.clone());
+    database.map_err(|error| format!("{error}: {hint}"))
+}

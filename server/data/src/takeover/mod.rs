@@ -1,0 +1,537 @@
+//! The takeover (`gamekeeper.takeover`): a server without data replaces the Apache ZooKeeper server
+//! that used its directories.
+//!
+//! The server binds ZooKeeper's ports, fences ZooKeeper's files, and only then imports them.
+//! Bootstrap compares the [`origin`] of each server's import, and chooses the most recent one.
+//!
+//! Invariants: a server never runs on Apache ZooKeeper's data before the fence is in the stage
+//! [`Stage::Imported`], so an interrupted takeover can start over. From that stage on, deleting
+//! this server's own directory does not cause another import, because ZooKeeper's files may be
+//! outdated by then. Nothing is deleted on a server that may have joined an epoch.
+
+mod apache;
+mod fence;
+pub mod origin;
+
+pub use fence::is_fence;
+
+use crate::APACHE_DIR;
+use fence::{FENCE_FILE, Stage};
+use gamekeeper_config::{ZooCfg, own_dir};
+use gamekeeper_core::base::Epoch;
+use gamekeeper_core::base::limits::EPOCHS_AHEAD_MAX;
+use gamekeeper_core::members::Member;
+use gamekeeper_core::replication::log::{StoreConfig, read_epochs};
+use gamekeeper_core::replication::zab::status::Origin;
+use gamekeeper_tokio::disk::{DirectoryLock, TokioDisk, create_dir_durably};
+use std::fmt::Display;
+use std::fs::{self, File};
+use std::io::{self, Write};
+use std::iter;
+use std::path::{Path, PathBuf};
+use tracing::{info, warn};
+
+/// The file in this server's directory that holds the [`apache::fingerprint`] of the files that the
+/// takeover imported.
+const IMPORTED_FILE: &str = "takeover";
+
+/// The file in this server's directory that marks a completed `gamekeeper import`. It holds the
+/// [`apache::fingerprint`] from the start of that import.
+const MANUAL_FILE: &str = "manual-import";
+
+/// A marker file in this server's directory. It exists if the manual import had `--accept-loss` or
+/// `--until`.
+const ACCEPTED_LOSS_FILE: &str = "accepted-loss";
+
+/// The temporary name under which the takeover writes each file before renaming it. (ZooKeeper
+/// would take `log.N.tmp` for a transaction log.)
+const TEMPORARY_FILE: &str = "takeover.tmp";
+
+/// True if [`take_over`] must run before the server starts. Changes nothing.
+///
+/// # Errors
+/// If the server must not start.
+pub fn is_due(cfg: &ZooCfg) -> Result<bool, String> {
+    let apache = cfg.data_dir.join(APACHE_DIR);
+    let is_fenced = |root: &Path| root.join(APACHE_DIR).join(FENCE_FILE).exists();
+    if !cfg.takes_over && !roots(cfg).any(is_fenced) {
+        return Ok(false);
+    }
+    let stage = fence::read(cfg)?;
+    if has_joined(cfg) {
+        if stage.is_some() || !apache::has_files(cfg)? {
+            return Ok(false);
+        }
+        return Err(format!(
+            "{} is not fenced, but this server already has data, so Apache ZooKeeper may have run since. To take \
+             over ZooKeeper's data, move the directory `gamekeeper` out of dataDir and dataLogDir on every server. \
+             To keep Gamekeeper's data, remove gamekeeper.takeover",
+            apache.display()
+        ));
+    }
+    let has_log = apache::has_log(cfg)?;
+    let is_due = match stage {
+        // A missing directory may mean that the disk is not mounted. The caller reports that case.
+        None => cfg.creates_dir || apache.exists(),
+        Some(Stage::Fenced) => has_log || cfg.takes_over,
+        // Import again if ZooKeeper's files have changed since the import. That happens if the
+        // takeover failed to detect a running ZooKeeper process, or if a missing log has appeared.
+        Some(Stage::Imported) => match read_text(&imported_file(cfg))? {
+            Some(imported) => has_log && imported != apache::fingerprint(cfg)?,
+            None => false,
+        },
+    };
+    if is_due && !cfg.takes_over {
+        let hint = "set gamekeeper.takeover=true, or run `gamekeeper undo-takeover ZOO.CFG`";
+        return Err(at(&apache, format!("the takeover is unfinished: {hint}")));
+    }
+    if is_due && has_log {
+        check_membership(cfg)?;
+        manual_import(cfg)?;
+    }
+    // If a manual import is behind ZooKeeper's files, the takeover marks it as incomplete. The
+    // takeover cannot do so if it has already run, and the mark is useless if no peer can supply a
+    // more recent import. In those cases, refuse to start.
+    let own = own_dir(&cfg.data_dir);
+    let is_unchecked = !(is_due && cfg.has_several_voters() || imported_file(cfg).exists());
+    if is_unchecked
+        && origin::read(cfg)?.is_some_and(|origin| origin.is_manual)
+        && !TokioDisk::has_incomplete_import(&own)
+        && !own.join(ACCEPTED_LOSS_FILE).exists()
+        && origin_if_behind(cfg)?.is_some()
+    {
+        return Err(at(
+            &own,
+            "this manual import may lack writes that Apache ZooKeeper has logged here: move the directory \
+             `gamekeeper` out of dataDir and dataLogDir. Then import this server's own files. To use the older data anyway, \
+             follow \"Accepting a loss\" in MIGRATING.md on every server",
+        ));
+    }
+    Ok(is_due)
+}
+
+/// Reads the files that a takeover would import, and returns a summary. ZooKeeper may be running.
+pub fn dry_run(cfg: &ZooCfg) -> Result<String, String> {
+    if !apache::has_log(cfg)? {
+        let dir = apache::log_dir(cfg);
+        return Ok(at(
+            &dir,
+            "there is no transaction log to take over, but a majority of the voters must have a log. Check \
+             dataLogDir. If this server has just received a snapshot, write to any znode so that ZooKeeper \
+             creates a log",
+        ));
+    }
+    if manual_import(cfg)?.is_some() {
+        let own = own_dir(&cfg.data_dir);
+        return Ok(at(&own, "the takeover will keep this manual import"));
+    }
+    let nodes = crate::count_nodes(cfg, &apache::dir(cfg), &apache::log_dir(cfg))?;
+    Ok(at(
+        &apache::dir(cfg),
+        format!("{nodes} nodes can be taken over"),
+    ))
+}
+
+/// Rejects a `zoo.cfg` with which the takeover could not finish, or would miss some of the old
+/// voters.
+fn check_membership(cfg: &ZooCfg) -> Result<(), String> {
+    if !cfg.may_bootstrap {
+        let why = "cannot take over Apache ZooKeeper's data, because this server may not create an ensemble";
+        return Err(format!("{why}: remove gamekeeper.bootstrap=false"));
+    }
+    let epoch = cfg.data_dir.join(APACHE_DIR).join("currentEpoch");
+    if cfg.is_standalone() && epoch.exists() && cfg.data_dir.join("myid").exists() {
+        return Err(format!(
+            "{} shows that Apache ZooKeeper ran in an ensemble, but zoo.cfg lists no other server: add the \
+             ensemble's server.N lines. If ZooKeeper last ran standalone, delete that file",
+            epoch.display()
+        ));
+    }
+    let Some(path) = cfg.path.as_ref().filter(|_| cfg.may_reconfigure) else {
+        return Ok(());
+    };
+    let next = PathBuf::from(format!("{}.dynamic.next", path.display()));
+    let adds_voter = |line: &str| {
+        let (id, member) = line.strip_prefix("server.")?.split_once('=')?;
+        let is_voter = (cfg.servers.iter()).any(|(at, it)| at.to_string() == id && !it.observes);
+        Some(!is_voter && !Member::parse(member)?.observes)
+    };
+    let lines = read_text(&next)?.unwrap_or_default();
+    if lines.lines().any(|line| adds_voter(line) == Some(true)) {
+        return Err(format!(
+            "{} holds a reconfiguration that adds voters and may have been committed: run Apache ZooKeeper until \
+             the `config` command of zkCli.sh shows the same members as this server's server.N lines. If they \
+             already match, delete the .dynamic.next file",
+            next.display()
+        ));
+    }
+    Ok(())
+}
+
+/// Fences Apache ZooKeeper's files and imports them. Call this only if [`is_due`].
+#[tokio::main(flavor = "current_thread")]
+pub async fn take_over(cfg: &ZooCfg, store: StoreConfig) -> Result<(), String> {
+    // A ZooKeeper process that has already read its files does not see the fence. It fails to bind
+    // these ports instead.
+    let _ports = apache::wait_until_stopped(cfg).await?;
+    crate::become_owner(cfg)?;
+    if !apache::has_log(cfg)? {
+        return fence_without_import(cfg);
+    }
+    if let Some(fingerprint) = manual_import(cfg)? {
+        let _lock = lock(cfg)?;
+        fence::write(cfg, Stage::Fenced)?;
+        demote_if_behind(cfg)?;
+        finish(cfg, &fingerprint)?;
+        info!("fenced Apache ZooKeeper's data, and kept the manual import");
+        return Ok(());
+    }
+    drop(reset(cfg)?);
+    info!(dir = %apache::dir(cfg).display(), "fenced Apache ZooKeeper's data");
+    import(cfg, store).await.map_err(|error| {
+        format!(
+            "{error}. The takeover is unfinished: fix the cause and start the server again. If a majority of the \
+             voters has intact data, you can instead move this server's log.* files out of {APACHE_DIR}. Otherwise, \
+             see \"If the takeover does not finish\" in MIGRATING.md"
+        )
+    })
+}
+
+/// Returns the origin of the manual import if that import is *behind*: it may lack writes that the
+/// local ZooKeeper server has acknowledged, for example because it came from a lagging server.
+fn origin_if_behind(cfg: &ZooCfg) -> Result<Option<Origin>, String> {
+    let Some(origin) = origin::read(cfg)?.filter(|_| crate::has_data(cfg)) else {
+        return Ok(None);
+    };
+    if is_after_takeover(cfg, &origin)? {
+        return Ok(None);
+    }
+    let is_behind = if apache::has_log(cfg)? {
+        !crate::has_log_within(&apache::log_dir(cfg), origin.position.last)
+            || apache::last_snapshot(cfg)? > origin.position.last
+            || apache_epoch(cfg)? > origin.position.current.0
+    } else {
+        apache::has_files(cfg)?
+    };
+    Ok(is_behind.then_some(origin))
+}
+
+/// ZooKeeper's `currentEpoch`. A corrupt file counts as the highest epoch.
+fn apache_epoch(cfg: &ZooCfg) -> Result<u32, String> {
+    let text = read_text(&apache::dir(cfg).join("currentEpoch"))?;
+    Ok(text.map_or(0, |text| text.trim().parse().unwrap_or(u32::MAX)))
+}
+
+/// True if the imported data was written by Gamekeeper after the takeover. Its epoch is then far
+/// above ZooKeeper's, and elections alone cannot raise the epoch that far.
+fn is_after_takeover(cfg: &ZooCfg, origin: &Origin) -> Result<bool, String> {
+    let known = apache_epoch(cfg)?.max(apache::last_snapshot(cfg)?.epoch().0);
+    Ok(origin.position.last.epoch().0 > known.saturating_add(EPOCHS_AHEAD_MAX))
+}
+
+/// Marks a manual import as incomplete if it is [behind](origin_if_behind).
+fn demote_if_behind(cfg: &ZooCfg) -> Result<(), String> {
+    let Some(mut origin) = origin_if_behind(cfg)? else {
+        return Ok(());
+    };
+    warn!(zxid = %origin.position.last, "the manual import may lack writes that Apache ZooKeeper has logged here");
+    origin.position.current = Epoch::ZERO;
+    let own = own_dir(&cfg.data_dir);
+    origin::write(&own, &origin).map_err(|error| at(&own, error))
+}
+
+/// Runs the operator's `import`, and marks its result so that a takeover does not replace it.
+pub async fn import_manually(
+    cfg: &ZooCfg,
+    options: crate::ReadOptions,
+    import: impl Future<Output = Result<String, String>>,
+) -> Result<String, String> {
+    // Tolerate unreadable ZooKeeper directories, because the import may not need them.
+    if let Err(error) = apache::sync_files(cfg) {
+        warn!(%error, "cannot make the files of Apache ZooKeeper durable");
+    }
+    let fingerprint = apache::fingerprint(cfg).unwrap_or_default();
+    let report = import.await?;
+    // A finished takeover does not run again, so check here whether this import is behind.
+    if fence::read(cfg) == Ok(Some(Stage::Imported)) {
+        demote_if_behind(cfg)?;
+        if let Some(origin) = origin::read(cfg)?
+            && !is_after_takeover(cfg, &origin)?
+        {
+            warn!(
+                zxid = %origin.position.last,
+                "this import predates the takeover, so it lacks every write that Gamekeeper has acknowledged since. \
+                 If Gamekeeper has served clients, do not start the ensemble from this import: restore the previous \
+                 directory `gamekeeper`, or import a backup that Gamekeeper made"
+            );
+        }
+    }
+    if options.may_lose_writes() {
+        let file = own_dir(&cfg.data_dir).join(ACCEPTED_LOSS_FILE);
+        write_text(&file, "").map_err(|error| at(&file, error))?;
+    }
+    let file = own_dir(&cfg.data_dir).join(MANUAL_FILE);
+    write_text(&file, &fingerprint).map_err(|error| at(&file, error))?;
+    Ok(report)
+}
+
+/// The fingerprint of ZooKeeper's files, if this server has a manual import. Fails if they have
+/// changed since, because that import may lack acknowledged writes.
+fn manual_import(cfg: &ZooCfg) -> Result<Option<String>, String> {
+    let own = own_dir(&cfg.data_dir);
+    if !crate::has_data(cfg) || TokioDisk::has_incomplete_import(&own) {
+        return Ok(None);
+    }
+    match read_text(&own.join(MANUAL_FILE))? {
+        Some(then) if then != apache::fingerprint(cfg)? => Err(at(
+            &own,
+            "Apache ZooKeeper's files have changed since this manual import: run `gamekeeper undo-takeover \
+             ZOO.CFG` on this server. If the directory `gamekeeper` remains, move it out of dataDir and dataLogDir. \
+             The next start imports the current files",
+        )),
+        found => Ok(found),
+    }
+}
+
+/// Fences a server that has no transaction log to import. It must get its data from its peers.
+fn fence_without_import(cfg: &ZooCfg) -> Result<(), String> {
+    let is_incomplete = TokioDisk::has_incomplete_import(&own_dir(&cfg.data_dir));
+    if is_incomplete && fence::read(cfg)?.is_some() {
+        drop(reset(cfg)?);
+    }
+    fence::write(cfg, Stage::Fenced)?;
+    demote_if_behind(cfg)?;
+    let dir = apache::log_dir(cfg);
+    warn!(dir = %dir.display(), "found no transaction log of Apache ZooKeeper to import");
+    if !apache::has_files(cfg)? {
+        return Ok(());
+    }
+    // This server can now take part in the bootstrap; see `origin::reported`.
+    let own = own_dir(&cfg.data_dir);
+    create_dir_durably(&own).map_err(|error| at(&own, error))?;
+    finish(cfg, &apache::fingerprint(cfg)?)
+}
+
+async fn import(cfg: &ZooCfg, store: StoreConfig) -> Result<(), String> {
+    let fingerprint = apache::fingerprint(cfg)?;
+    let logs = cfg.log_dir.as_ref().unwrap_or(&cfg.data_dir);
+    let options = crate::ReadOptions::default();
+    let result = crate::import(
+        cfg,
+        store,
+        &cfg.data_dir,
+        logs,
+        crate::Purpose::Takeover,
+        options,
+    )
+    .await?;
+    if apache::fingerprint(cfg)? != fingerprint {
+        let why = "the files changed during the import, so Apache ZooKeeper is still running";
+        return Err(at(&apache::log_dir(cfg), why));
+    }
+    finish(cfg, &fingerprint)?;
+    info!(%result, "took over Apache ZooKeeper's data");
+    Ok(())
+}
+
+fn finish(cfg: &ZooCfg, fingerprint: &str) -> Result<(), String> {
+    apache::sync_files(cfg)?;
+    let file = imported_file(cfg);
+    write_text(&file, fingerprint).map_err(|error| at(&file, error))?;
+    fence::write(cfg, Stage::Imported)
+}
+
+/// Deletes the import and lifts the fence. If interrupted, it can be repeated.
+pub fn undo(cfg: &ZooCfg, accepts_loss: bool) -> Result<String, String> {
+    let dir = apache::dir(cfg);
+    let Some(stage) = fence::read(cfg)? else {
+        if has_joined(cfg) {
+            return Err(cannot_undo(JOINED));
+        }
+        require_log(cfg, accepts_loss)?;
+        return Ok(at(&dir, "not fenced, so there is nothing to undo"));
+    };
+    if stage == Stage::Imported && !imported_file(cfg).exists() {
+        return Err(cannot_undo(&format!(
+            "the import is no longer in {}, so this server may have joined an epoch",
+            own_dir(&cfg.data_dir).display()
+        )));
+    }
+    // If the server has joined an epoch, `reset` reports the error below.
+    if !has_joined(cfg) {
+        require_log(cfg, accepts_loss)?;
+    }
+    crate::become_owner(cfg)?;
+    let _lock = reset(cfg)?;
+    fence::remove(cfg)?;
+    for own in roots(cfg).map(own_dir) {
+        // Only the lock file is left. The directory itself may be a mount point.
+        let _kept = remove_files(&own, |_| true).and_then(|()| fs::remove_dir(&own));
+    }
+    Ok(at(&dir, "lifted the fence and deleted the import"))
+}
+
+/// Lifts the fence on a server that may have joined an epoch, and moves Gamekeeper's files aside.
+/// ZooKeeper's files are kept, because this server may be the only member of a future ZooKeeper
+/// quorum that has the last writes. If interrupted, the undo can be repeated.
+pub fn undo_after_majority(cfg: &ZooCfg, accepts_loss: bool) -> Result<String, String> {
+    require_log(cfg, accepts_loss)?;
+    crate::become_owner(cfg)?;
+    let _lock = lock(cfg)?;
+    let mut report = at(&apache::dir(cfg), "lifted the fence");
+    for root in roots(cfg) {
+        let own = own_dir(root);
+        let mut files = own.read_dir().into_iter().flatten().flatten();
+        if !files.any(|file| !file.file_name().to_string_lossy().starts_with('.')) {
+            continue;
+        }
+        let mut names = (1_u32..).map(|n| root.join(format!("gamekeeper.undone.{n}")));
+        let aside = names.find(|it| !it.exists()).expect("a name is free");
+        let moved = fs::rename(&own, &aside).and_then(|()| File::open(root)?.sync_all());
+        let hint = "move its content away, and repeat the command";
+        moved.map_err(|error| at(&own, format!("cannot rename it: {error}: {hint}")))?;
+        report += &format!("; moved {} to {}", own.display(), aside.display());
+    }
+    fence::remove(cfg)?;
+    Ok(report)
+}
+
+/// Fails if ZooKeeper has lost its files here. A ZooKeeper voter without its log could help to
+/// elect a leader that lacks acknowledged writes. The fence must therefore stay, and the operator
+/// must not count this server among those on which the undo succeeded.
+fn require_log(cfg: &ZooCfg, accepts_loss: bool) -> Result<(), String> {
+    let (dir, log_dir) = (apache::dir(cfg), apache::log_dir(cfg));
+    let (path, why) = if cfg.has_several_voters() && !dir.join("currentEpoch").exists() {
+        (
+            &dir,
+            "currentEpoch is missing, so the snapshots may come from another server",
+        )
+    } else if !apache::has_log(cfg)? {
+        (&log_dir, "ZooKeeper has no transaction log here")
+    } else if !accepts_loss && !crate::is_intact(&dir, &log_dir) {
+        if !cfg.has_several_voters() {
+            return Err(at(
+                &log_dir,
+                "cannot undo the takeover, because ZooKeeper's files are corrupt or have a gap. Check zoo.cfg and the \
+                 mounts. To let ZooKeeper start from these files anyway, repeat the command with --accept-loss",
+            ));
+        }
+        (&log_dir, "ZooKeeper's files are corrupt or have a gap")
+    } else {
+        return Ok(());
+    };
+    Err(at(
+        path,
+        format!(
+            "cannot undo the takeover, because {why}. Check zoo.cfg and the mounts. If they are correct, do not count \
+             this server among the voters on which the undo succeeded, and see \
+             \"If the takeover does not finish\" in MIGRATING.md"
+        ),
+    ))
+}
+
+/// The error of an undo on a server whose ZooKeeper data may be outdated.
+fn cannot_undo(why: &str) -> String {
+    format!(
+        "cannot undo the takeover: {why}. Leave {APACHE_DIR} in place. If the other voters that you can reach are \
+         a majority, run this command on each of them without --majority-undone.\n\
+         * If it succeeds on more than half of all voters: Gamekeeper has committed no write. Repeat the command \
+         here with --majority-undone.\n\
+         * Otherwise: ZooKeeper's data may be outdated, so do not start ZooKeeper. Follow \"Rolling back\" in \
+         MIGRATING.md"
+    )
+}
+
+const JOINED: &str = "this server has joined an epoch";
+
+fn lock(cfg: &ZooCfg) -> Result<DirectoryLock, String> {
+    let (dir, log_dir) = (own_dir(&cfg.data_dir), cfg.log_dir.as_deref().map(own_dir));
+    let lock = DirectoryLock::acquire(&dir, log_dir.as_deref());
+    lock.map_err(|error| match error.kind() {
+        io::ErrorKind::ResourceBusy => format!("{error}: stop it first"),
+        _ => at(&dir, error),
+    })
+}
+
+/// Resets the fence to [`Stage::Fenced`], and deletes Gamekeeper's files.
+fn reset(cfg: &ZooCfg) -> Result<DirectoryLock, String> {
+    let lock = lock(cfg)?;
+    if has_joined(cfg) {
+        return Err(cannot_undo(JOINED));
+    }
+    fence::write(cfg, Stage::Fenced)?;
+    // Delete the data first, because data without epoch files would make `has_joined` true.
+    let is_data = |name: &str| name.starts_with("log.") || name.starts_with("snap.");
+    let is_visible = |name: &str| !name.starts_with('.');
+    for is_wanted in [is_data, is_visible] {
+        for own in roots(cfg).map(own_dir) {
+            remove_files(&own, is_wanted).map_err(|error| at(&own, error))?;
+        }
+    }
+    Ok(lock)
+}
+
+fn remove_files(dir: &Path, is_wanted: fn(&str) -> bool) -> io::Result<()> {
+    for entry in dir.read_dir()? {
+        let entry = entry?;
+        if is_wanted(&entry.file_name().to_string_lossy()) && entry.file_type()?.is_file() {
+            fs::remove_file(entry.path())?;
+        }
+    }
+    File::open(dir)?.sync_all()
+}
+
+/// True unless this server's files prove that it has never joined an epoch. A server joins when it
+/// has accepted the epoch and holds its ensemble's data. One intact copy of the epoch record is
+/// enough to prove that the server has not joined, because a server acts on a new record only once
+/// both copies are durable.
+fn has_joined(cfg: &ZooCfg) -> bool {
+    let dir = own_dir(&cfg.data_dir);
+    let records = read_epochs(|name| fs::read(dir.join(name)).ok());
+    if records.is_empty() {
+        // A first start creates an empty log before the epoch files, and may stop in between.
+        let has_epochs = ["epoch.a", "epoch.b"]
+            .iter()
+            .any(|name| dir.join(name).exists());
+        let is_new = !has_epochs && crate::check_files(cfg).is_ok();
+        return crate::has_data(cfg) && !TokioDisk::has_incomplete_import(&dir) && !is_new;
+    }
+    records.iter().any(|record| {
+        record.has_lost_data
+            || record.current > Epoch::ZERO
+            || record.accepted > Epoch::ZERO && record.ensemble.is_some()
+    })
+}
+
+fn imported_file(cfg: &ZooCfg) -> PathBuf {
+    own_dir(&cfg.data_dir).join(IMPORTED_FILE)
+}
+
+/// `dataDir`, and then a separate `dataLogDir`.
+fn roots(cfg: &ZooCfg) -> impl DoubleEndedIterator<Item = &Path> {
+    iter::once(cfg.data_dir.as_path()).chain(cfg.log_dir.as_deref())
+}
+
+fn at(path: &Path, what: impl Display) -> String {
+    format!("{}: {what}", path.display())
+}
+
+/// The content of a file, or `None` if it does not exist.
+fn read_text(path: &Path) -> Result<Option<String>, String> {
+    match fs::read(path) {
+        Ok(bytes) => Ok(Some(String::from_utf8_lossy(&bytes).into_owned())),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        Err(error) => Err(at(path, error)),
+    }
+}
+
+/// Replaces a file atomically and durably.
+fn write_text(path: &Path, text: &str) -> io::Result<()> {
+    let dir = path.parent().expect("a file is in a directory");
+    let temporary = dir.join(TEMPORARY_FILE);
+    let mut file = File::create(&temporary)?;
+    file.write_all(text.as_bytes())?;
+    file.sync_all()?;
+    fs::rename(temporary, path)?;
+    File::open(dir)?.sync_all()
+}
