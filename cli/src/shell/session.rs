@@ -8,12 +8,11 @@ use gamekeeper_protocol::{
     DeleteRequest, ErrorCode, MultiOp, MultiResult, Request, Response, WriteRequest,
 };
 use gamekeeper_tokio::TokioRuntime;
-use gamekeeper_tokio::tls::{Store, Tls, TlsFiles};
+use gamekeeper_tokio::tls::Tls;
 use gamekeeper_workload::Chroot;
-use std::path::Path;
+use std::io;
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
-use std::{fs, io};
 use tokio::sync::Notify;
 
 /// Backoff after every server has been tried without success, in ms.
@@ -21,36 +20,6 @@ const BACKOFF_MS: u32 = 500;
 
 /// Maximum number of nodes that are deleted in one transaction.
 const DELETES_MAX: usize = 500;
-
-/// Loads the TLS settings of a ZooKeeper client configuration file, if it enables TLS.
-fn load_tls(path: &Path) -> Result<Option<Arc<Tls>>, String> {
-    let text = fs::read_to_string(path);
-    let text = text.map_err(|error| format!("cannot read {}: {error}", path.display()))?;
-    let value = |key: &str| {
-        let lines = text.lines().filter_map(|line| line.split_once('='));
-        let mut found = lines.filter(|(name, _)| name.trim() == key);
-        found.next().map(|(_, value)| value.trim())
-    };
-    if value("zookeeper.client.secure") != Some("true") {
-        return Ok(None);
-    }
-    let store = |name: &str| {
-        let get =
-            |key| value(&format!("zookeeper.ssl.{name}.{key}")).filter(|text| !text.is_empty());
-        Some(Store::new(
-            get("location")?,
-            get("password"),
-            get("passwordPath"),
-        ))
-    };
-    let tls = Tls::load(TlsFiles {
-        keys: store("keyStore"),
-        trust: store("trustStore"),
-        names: value("zookeeper.ssl.hostnameVerification") != Some("false"),
-        ..TlsFiles::default()
-    })?;
-    Ok(Some(Arc::new(tls)))
-}
 
 #[derive(Clone)]
 pub struct Session {
@@ -74,7 +43,9 @@ impl Session {
     pub fn open(options: &ShellOptions, print: Print) -> Result<Session, Failure> {
         let connect = ConnectString::parse(&options.server).map_err(Failure::Usage)?;
         let file = options.client_configuration.as_deref();
-        let tls = file.map_or(Ok(None), load_tls).map_err(Failure::Usage)?;
+        let tls = file
+            .map_or(Ok(None), Tls::load_client)
+            .map_err(Failure::Usage)?;
         let config = ClientConfig {
             servers: Endpoint::shuffled(connect.hosts, tls),
             timeout_ms: options.timeout,

@@ -58,26 +58,26 @@ pub enum Problem {
     #[error(
         "the takeover needs Apache ZooKeeper's transaction log on a majority of the voters, but servers {} have \
          none, or an outdated or incomplete one. Correct their dataLogDir and mounts, and restart them. If those \
-         are correct, see \"If the takeover does not finish\" in MIGRATING.md",
+         are correct, see docs/operating/stalled-migration.md",
         id_list(.0)
     )]
     TakeoverLacksLogs(Vec<ServerId>),
     #[error(
         "servers {} have no complete import, and the manual imports of other servers may be copies of the same \
-         data, so acknowledged writes may be missing. See \"Importing by hand\" in MIGRATING.md",
+         data, so acknowledged writes may be missing. See docs/operating/stalled-migration.md",
         id_list(.0)
     )]
     TakeoverMayHaveCopies(Vec<ServerId>),
     #[error(
         "cannot bootstrap: server {0} has imported the highest zxid, but its import is incomplete, or a later \
-         election may have discarded its last proposals. Follow \"Accepting a loss\" in MIGRATING.md on every \
-         server, with the files that server {0} has imported"
+         election may have discarded its last proposals. Follow \"Accepting a loss\" in \
+         docs/operating/stalled-migration.md on every server, with the files that server {0} has imported"
     )]
     ImportsAmbiguous(ServerId),
     #[error(
         "cannot choose among the imports: server {chosen} has the most recent data, but at or before zxid {zxid} its \
          data differed from that of servers {}. Either side may have lost writes. Follow \"If the imports differ\" \
-         in MIGRATING.md",
+         in docs/operating/stalled-migration.md",
         id_list(.differing)
     )]
     ImportsDiffer {

@@ -108,6 +108,12 @@ impl Certificate {
             .contains(&now.as_secs())
     }
 
+    /// The end of the validity period, in Unix seconds.
+    pub(crate) fn expiry(&self) -> u64 {
+        let validity = self.0.tbs_certificate().validity();
+        validity.not_after.to_unix_duration().as_secs()
+    }
+
     pub(crate) fn public_key(&self) -> der::Result<SubjectPublicKeyInfoDer<'static>> {
         let key = self.0.tbs_certificate().subject_public_key_info();
         key.to_der().map(Into::into)

@@ -6,22 +6,24 @@
 //! A handshake costs as much as a thousand requests, and any host can start one, so handshakes run
 //! on dedicated threads.
 
+use crate::certificate::Certificate;
 use crate::signature::PROVIDER;
 use crate::store::Source;
 use crate::time_sliced::TimeSliced;
 use crate::trust::{Identity, Trust, explained};
 use rustls::client::Resumption;
 use rustls::crypto::CryptoProvider;
-use rustls::pki_types::ServerName;
+use rustls::pki_types::{CertificateDer, ServerName};
 use rustls::server::NoServerSessionStorage;
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::{ALL_VERSIONS, ClientConfig, ServerConfig, SupportedProtocolVersion};
 use std::future::Future;
-use std::io;
 use std::net::{IpAddr, SocketAddr};
+use std::path::{Path, PathBuf};
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::task::{Context, Poll, Waker, ready};
+use std::{fs, io};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpStream, lookup_host};
 use tokio::runtime::Handle;
@@ -146,6 +148,14 @@ struct Loaded {
     connect: Arc<ClientConfig>,
 }
 
+/// When a store becomes unusable: a key store with the first certificate of its chain that expires,
+/// and a trust store with its last certificate.
+#[derive(Debug)]
+pub struct Expiry {
+    pub store: PathBuf,
+    pub unix_seconds: u64,
+}
+
 impl Tls {
     /// Loads the certificate files.
     ///
@@ -165,6 +175,59 @@ impl Tls {
         let loaded = configure(&files, trust.as_ref(), key.as_ref())?;
         let stores = Mutex::new(Stores { trust, key, loaded });
         Ok(Tls { files, stores })
+    }
+
+    /// Loads the settings in a ZooKeeper client's properties file, or returns `None` unless it sets
+    /// `zookeeper.client.secure=true`. In ZooKeeper: `ZKClientConfig`.
+    ///
+    /// # Errors
+    /// A one-line message that names the file.
+    pub fn load_client(path: &Path) -> Result<Option<Arc<Tls>>, String> {
+        let text = fs::read_to_string(path);
+        let text = text.map_err(|error| format!("cannot read {}: {error}", path.display()))?;
+        let value = |key: &str| {
+            let mut lines = text.lines().filter_map(|line| line.split_once('='));
+            let (_, value) = lines.rfind(|(name, _)| name.trim() == key)?;
+            Some(value.trim()).filter(|value| !value.is_empty())
+        };
+        if !value("zookeeper.client.secure").is_some_and(|it| it.eq_ignore_ascii_case("true")) {
+            return Ok(None);
+        }
+        let store = |name: &str| {
+            let get = |key| value(&format!("zookeeper.ssl.{name}.{key}"));
+            Some(Store::new(
+                get("location")?,
+                get("password"),
+                get("passwordPath"),
+            ))
+        };
+        let tls = Tls::load(TlsFiles {
+            keys: store("keyStore"),
+            trust: store("trustStore"),
+            names: value("zookeeper.ssl.hostnameVerification") != Some("false"),
+            ..TlsFiles::default()
+        })?;
+        Ok(Some(Arc::new(tls)))
+    }
+
+    /// Reloads the stores, and returns the expiry of those that the next connection would use.
+    pub fn expiries(&self) -> Vec<Expiry> {
+        self.current();
+        let stores = self.stores.lock().unwrap_or_else(PoisonError::into_inner);
+        let expiry = |der: &CertificateDer<'_>| Some(Certificate::parse(der).ok()?.expiry());
+        let key = stores.key.as_ref().and_then(|key| {
+            Some(Expiry {
+                store: key.store.path.clone(),
+                unix_seconds: key.value.cert.iter().filter_map(expiry).min()?,
+            })
+        });
+        let trust = stores.trust.as_ref().and_then(|trust| {
+            Some(Expiry {
+                store: trust.store.path.clone(),
+                unix_seconds: trust.value.listed.iter().filter_map(expiry).max()?,
+            })
+        });
+        key.into_iter().chain(trust).collect()
     }
 
     fn current(&self) -> Loaded {

@@ -23,7 +23,7 @@ use webpki::{EndEntityCert, KeyUsage, VerifiedPath};
 /// The certificates of a trust store.
 #[derive(Debug)]
 pub(crate) struct Trust {
-    listed: Vec<CertificateDer<'static>>,
+    pub(crate) listed: Vec<CertificateDer<'static>>,
     /// The certificates in the trust store that are CAs.
     ca_store: RootCertStore,
     /// Hints that let a client choose among its certificates.

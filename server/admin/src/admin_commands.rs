@@ -49,11 +49,23 @@ pub const COMMANDS: &[&[&str]] = &[
     &["zabstate"],
 ];
 
+fn resolve_alias(name: &str) -> Option<&'static str> {
+    let known = COMMANDS.iter().find(|names| names.contains(&name));
+    known.map(|names| names[0])
+}
+
+/// True if the response to this command contains session ids, or settings that may be secret.
+pub fn is_confidential(name: &str) -> bool {
+    matches!(
+        resolve_alias(name),
+        Some("connections" | "dump" | "system_properties" | "watches" | "watches_by_path")
+    )
+}
+
 /// Returns the response and an optional input for the state machine. As in ZooKeeper, a failed
 /// command reports its error under the key `error`.
 pub fn respond(name: &str, cfg: &ZooCfg, server: &Server, now: Now) -> (Listing, Option<Input>) {
-    let known = COMMANDS.iter().find(|names| names.contains(&name));
-    let Some(command) = known.map(|names| names[0]) else {
+    let Some(command) = resolve_alias(name) else {
         let error = format!("Unknown command: {name}");
         return (
             object(&json!({"command": name, "error": error}), Vec::new()),

@@ -17,11 +17,12 @@
 mod control;
 mod feature_level;
 
+use crate::certificates::Certificates;
 use crate::listing::{CHUNK_BYTES, Listing};
 use crate::server_stats::readiness;
 use crate::{admin_commands, metrics};
 use bytes::Bytes;
-use gamekeeper_config::{HttpPort, ZooCfg};
+use gamekeeper_config::{Commands, HttpPort, ZooCfg};
 use gamekeeper_core::base::{Input, Now};
 use gamekeeper_core::replication::log::StoreConfig;
 use gamekeeper_core::server::Server;
@@ -75,6 +76,7 @@ pub struct Admin {
     pub queries: mpsc::Sender<Query>,
     pub cfg: Arc<ZooCfg>,
     pub store: StoreConfig,
+    pub certificates: Certificates,
     /// Allows one snapshot download at a time, because building a snapshot takes as much memory as
     /// the server itself.
     pub snapshots: Arc<Semaphore>,
@@ -115,6 +117,7 @@ impl Admin {
     pub async fn listen(&self, port: &HttpPort) -> Result<(), String> {
         let (addr, commands) = (port.addr, port.commands);
         let encryption = encryption(port)?;
+        self.certificates.add(&encryption);
         let listener = TcpListener::bind(addr).await.map_err(|error| {
             let setting = format!("{}={}", port.key, addr.port());
             format!("{setting}: cannot listen on {addr}: {error}: choose another port")
@@ -153,9 +156,10 @@ impl Admin {
         &self,
         stream: Box<dyn Stream>,
         client: SocketAddr,
-        commands: bool,
+        offered: Commands,
         download: &Download,
     ) {
+        let commands = offered != Commands::None;
         let service = service_fn(|request: Request<Incoming>| async move {
             let page = match request.uri().path() {
                 "/commands/snapshot" | "/commands/snap" if commands => {
@@ -167,7 +171,7 @@ impl Admin {
                 "/commands/raise_feature_level" if commands => {
                     Err(self.raise_level(&request, client).await)
                 }
-                _ => Err(self.page(&request, commands).await),
+                _ => Err(self.page(&request, client, offered).await),
             };
             let response = page.unwrap_or_else(|(status, kind, body)| {
                 let response = Response::builder()
@@ -189,7 +193,13 @@ impl Admin {
         let _ = served.await;
     }
 
-    async fn page(&self, request: &Request<Incoming>, commands: bool) -> Page {
+    async fn page(
+        &self,
+        request: &Request<Incoming>,
+        client: SocketAddr,
+        offered: Commands,
+    ) -> Page {
+        let commands = offered != Commands::None;
         if ![Method::GET, Method::HEAD, Method::POST].contains(request.method()) {
             return text(StatusCode::METHOD_NOT_ALLOWED, "use GET");
         }
@@ -209,12 +219,25 @@ impl Admin {
             "/metrics" => {
                 let body = self.ask(|server, now| (metrics::prometheus(server, now), None));
                 let kind = "text/plain; version=0.0.4; charset=utf-8";
-                body.await
-                    .map_or_else(not_responding, |body| (StatusCode::OK, kind, whole(body)))
+                let Some(mut body) = body.await else {
+                    return not_responding();
+                };
+                let certificates = self.certificates.clone();
+                body.extend(spawn_blocking(move || certificates.prometheus()).await);
+                (StatusCode::OK, kind, whole(body))
             }
             "/commands" if commands => (StatusCode::OK, "text/html; charset=utf-8", whole(links())),
             _ => match path.strip_prefix("/commands/").filter(|_| commands) {
-                Some(name) => self.command(name.to_string()).await,
+                Some(name) => {
+                    let action = "run this command, unless admin.serverAddress is set";
+                    if offered == Commands::Public
+                        && admin_commands::is_confidential(name)
+                        && let Err(rejection) = self.authorize(request, client, action).await
+                    {
+                        return rejection;
+                    }
+                    self.command(name.to_string()).await
+                }
                 None => text(StatusCode::NOT_FOUND, &format!("not found: {path}")),
             },
         }
@@ -230,7 +253,8 @@ impl Admin {
         let rejected = |status, reason: &str| Err(text(status, reason));
         let Some(credential) = request.headers().get(AUTHORIZATION) else {
             let hint = "add the header Authorization: digest super:PASSWORD";
-            return rejected(StatusCode::UNAUTHORIZED, hint);
+            let why = format!("only the super user may {action}: {hint}");
+            return rejected(StatusCode::UNAUTHORIZED, &why);
         };
         let user = credential
             .as_bytes()

@@ -3,6 +3,7 @@
 //!
 //! In ZooKeeper: `ZooKeeperServer.registerMetrics`, `ServerMetrics`, `PrometheusMetricsProvider`.
 
+use crate::process::Usage;
 use crate::server_stats::{
     VERSION, is_standalone, mean_ms, mode, ms, node_count, outstanding, peer_state, proposal_bytes,
 };
@@ -63,6 +64,13 @@ outstanding_requests: requests in flight
 packets_received: frames received from clients
 packets_sent: frames sent to clients
 pending_syncs: sync requests pending on this leader
+process_cpu_seconds_total: user and system CPU time, seconds
+process_max_fds: file descriptor limit of this process
+process_open_fds: open file descriptors of this process
+process_resident_memory_bytes: resident memory, bytes
+process_start_time_seconds: start of this process, Unix seconds
+process_threads: threads of this process
+process_virtual_memory_bytes: virtual memory, bytes
 proposal_count: transactions proposed by this leader
 quorum_ack_latency: time until a quorum acknowledges a proposal of this leader, ms
 quorum_size: voters in the configuration
@@ -99,7 +107,7 @@ const BUILD_INFO: &str = concat!(
 pub enum Metric<'a> {
     /// A value that goes up and down.
     Gauge(Value),
-    Counter(u64),
+    Counter(Value),
     Summary(&'a Durations),
     /// Sizes by namespace; ZooKeeper's `SummarySet`.
     ByNamespace(Vec<(&'a str, Sizes)>),
@@ -159,6 +167,20 @@ pub fn metrics(server: &Server, now: Now) -> Vec<(String, Metric<'_>)> {
     if let Some((open, max)) = file_descriptors(now) {
         gauges.push(("open_file_descriptor_count", json!(open)));
         gauges.push(("max_file_descriptor_count", json!(max)));
+        gauges.push(("process_open_fds", json!(open)));
+        gauges.push(("process_max_fds", json!(max)));
+    }
+    let usage = Usage::read();
+    if let Some(usage) = &usage {
+        gauges.extend([
+            ("process_resident_memory_bytes", json!(usage.resident_bytes)),
+            ("process_virtual_memory_bytes", json!(usage.virtual_bytes)),
+            (
+                "process_start_time_seconds",
+                json!(usage.start_unix_seconds),
+            ),
+            ("process_threads", json!(usage.threads)),
+        ]);
     }
     if let (Some(zab), Some(proposer), Some([last, min, max])) =
         (server.zab(), server.proposer(), proposal_bytes(server))
@@ -222,7 +244,10 @@ pub fn metrics(server: &Server, now: Now) -> Vec<(String, Metric<'_>)> {
     let gauges = gauges
         .into_iter()
         .map(|(name, value)| (name, Metric::Gauge(value)));
-    let counters = counters.map(|(name, count)| (name, Metric::Counter(count)));
+    let counters = counters.map(|(name, count)| (name, Metric::Counter(json!(count))));
+    let cpu_time = usage.map(|usage| Metric::Counter(json!(usage.cpu_seconds)));
+    let cpu_time = cpu_time.map(|metric| ("process_cpu_seconds_total", metric));
+    let counters = counters.into_iter().chain(cpu_time);
     let summaries = summaries.map(|(name, times)| (name, Metric::Summary(times)));
     let by_namespace = |sizes: fn(&NamespaceTraffic) -> Sizes| {
         let all = traffic
@@ -243,7 +268,7 @@ pub fn metrics(server: &Server, now: Now) -> Vec<(String, Metric<'_>)> {
     let ops = traffic
         .ops
         .iter()
-        .map(|(op, count)| (op_metric(*op), Metric::Counter(*count)));
+        .map(|(op, count)| (op_metric(*op), Metric::Counter(json!(count))));
     all.map(|(name, metric)| (name.to_string(), metric))
         .chain(ops)
         .collect()
@@ -295,8 +320,7 @@ pub fn rows(server: &Server, now: Now) -> Vec<(String, Value)> {
     }
     for (name, metric) in metrics(server, now) {
         match metric {
-            Metric::Gauge(value) => rows.push((name, value)),
-            Metric::Counter(count) => rows.push((name, json!(count))),
+            Metric::Gauge(value) | Metric::Counter(value) => rows.push((name, value)),
             Metric::ByLimit(count) => {
                 for &limit in Limit::ALL {
                     rows.push((format!("{}_{name}", limit.name()), json!(count(limit))));

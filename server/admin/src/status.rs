@@ -4,12 +4,23 @@ use crate::four_letter_commands::PROBLEM;
 use gamekeeper_config::{MEMBERSHIP, ZooCfg};
 use gamekeeper_core::base::{Problem, ServerId, Zxid};
 use gamekeeper_core::members::{Member, Members};
-use std::io::{self, Read, Write};
-use std::net::{TcpStream, ToSocketAddrs};
+use gamekeeper_runtime::Runtime;
+use gamekeeper_tokio::tls::Tls;
+use gamekeeper_tokio::{Encrypted, TokioRuntime};
+use nix::sys::utsname::uname;
+use std::io;
+use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
 use std::time::Duration;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::lookup_host;
+use tokio::time::timeout;
 
-/// Timeout for connecting to a member and for reading its response.
-const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
+/// Timeout for connecting to a member and reading its response.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(3);
+
+const NEEDS_CREDENTIALS: &str = "to use TLS, pass a client's properties file with \
+                                 zookeeper.client.secure=true to --client-configuration";
 
 /// Returns one line per member, and whether all members serve clients, can vote if they are voters,
 /// and report no problem.
@@ -17,18 +28,25 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 /// The membership comes from the first server that responds to `conf`, or else from `zoo.cfg`.
 ///
 /// # Errors
-/// If there is no plaintext client port for four-letter commands.
-pub fn status(cfg: &ZooCfg) -> Result<(String, bool), String> {
-    let tls = cfg.client_tls.as_ref().and_then(|tls| tls.addr);
-    if tls == Some(cfg.client_addr) {
-        let hint = "query each server's /readyz or admin server instead";
-        return Err(format!("status needs a clientPort without TLS: {hint}"));
+/// If the client port requires TLS and `tls` is `None`.
+pub async fn status(cfg: &ZooCfg, tls: Option<Arc<Tls>>) -> Result<(String, bool), String> {
+    let local = Endpoint::local(cfg, tls.as_ref())?;
+    let endpoint = |id: &ServerId, line: &Member| Endpoint::of(*id, line, cfg, tls.as_ref());
+    let mut current = None;
+    for (id, line) in &cfg.members().0 {
+        let conf = endpoint(id, line).ask("conf").await.unwrap_or_default();
+        current = conf
+            .split_once(MEMBERSHIP)
+            .and_then(|(_, lines)| Members::parse(lines.lines()));
+        if let Some(members) = &mut current {
+            // A server may list itself with a wildcard address, which would lead to this host.
+            if let Some(own) = members.0.get_mut(id).filter(|own| own.is_wildcard()) {
+                own.host.clone_from(&line.host);
+            }
+            break;
+        }
     }
-    let current = cfg.servers.iter().find_map(|(id, line)| {
-        let conf = ask(&client_address(*id, line, cfg), "conf").ok()?;
-        Members::parse(conf.split_once(MEMBERSHIP)?.1.lines())
-    });
-    let mut servers = current.map_or_else(|| cfg.servers.clone(), |members| members.0);
+    let mut servers = current.map_or_else(|| cfg.members().0, |members| members.0);
     let mut problems = Vec::new();
     if !cfg.may_reconfigure && !cfg.is_standalone() {
         let (file, ensemble) = (cfg.members().roles(), Members(servers.clone()).roles());
@@ -46,19 +64,14 @@ pub fn status(cfg: &ZooCfg) -> Result<(String, bool), String> {
     let voters = servers.iter().filter(|(_, line)| !line.observes);
     let voters: Vec<String> = voters.map(|(id, _)| id.to_string()).collect();
     let members = servers.iter();
-    let members = members.map(|(id, line)| (id.to_string(), client_address(*id, line, cfg)));
+    let members = members.map(|(id, line)| (id.to_string(), endpoint(id, line)));
     let mut members: Vec<_> = members.collect();
     if members.is_empty() {
-        let (ip, port) = (cfg.client_addr.ip(), cfg.client_addr.port());
-        let host = if ip.is_unspecified() {
-            "localhost".to_string()
-        } else {
-            ip.to_string()
-        };
-        members.push((cfg.me.to_string(), (host, port)));
+        members.push((cfg.me.to_string(), local));
     }
-    let responses = members.into_iter().map(|(id, at)| {
-        let response = ask(&at, "srvr").and_then(|srvr| {
+    let mut responses = Vec::new();
+    for (id, at) in members {
+        let response = at.ask("srvr").await.and_then(|srvr| {
             let reported = srvr.lines().filter_map(|line| line.strip_prefix(PROBLEM));
             problems.extend(reported.map(|problem| (format!("server {id}"), problem.to_string())));
             let (role, zxid) = state(&srvr)?;
@@ -66,17 +79,24 @@ pub fn status(cfg: &ZooCfg) -> Result<(String, bool), String> {
                 let problem = "this server has not yet learned that it was promoted to a voter";
                 problems.push((format!("server {id}"), problem.to_string()));
             }
+            if !srvr.contains("-gamekeeper-") {
+                let problem = "Apache ZooKeeper still runs at this address";
+                problems.push((format!("server {id}"), problem.to_string()));
+            }
+            if role == "standalone" && !cfg.is_standalone() {
+                let problem = "it runs standalone, with its own tree: correct its server.N lines";
+                problems.push((format!("server {id}"), problem.to_string()));
+            }
             Ok((role, zxid))
         });
-        (id, at, response)
-    });
-    let responses: Vec<_> = responses.collect();
+        responses.push((id, at, response));
+    }
     let states = responses
         .iter()
         .filter_map(|(_, _, state)| state.as_ref().ok());
     let newest = states.map(|(_, zxid)| *zxid).max().unwrap_or(Zxid::ZERO);
     let mut text = String::new();
-    for (id, (host, port), response) in &responses {
+    for (id, at @ Endpoint { host, port, .. }, response) in &responses {
         let state = match response {
             Ok((role, zxid)) if *zxid == newest => format!("{role}, {zxid}"),
             Ok((role, zxid)) if zxid.epoch() == newest.epoch() => {
@@ -84,7 +104,7 @@ pub fn status(cfg: &ZooCfg) -> Result<(String, bool), String> {
                 format!("{role}, {zxid}, {behind} transactions behind")
             }
             Ok((role, zxid)) => format!("{role}, {zxid}, behind"),
-            Err(error) => format!("not serving: {error}"),
+            Err(error) => at.describe(error, cfg),
         };
         text += &format!("server {id} at {host}:{port}: {state}\n");
     }
@@ -102,40 +122,134 @@ pub fn status(cfg: &ZooCfg) -> Result<(String, bool), String> {
 ///
 /// # Errors
 /// Why that is not the case, or cannot be determined.
-pub fn check_quorum(cfg: &ZooCfg) -> Result<(), String> {
-    if cfg.client_tls.as_ref().and_then(|tls| tls.addr) == Some(cfg.client_addr) {
+pub async fn check_quorum(cfg: &ZooCfg) -> Result<(), String> {
+    if is_tls_only(cfg) {
         return Err("the server has no clientPort without TLS at which to ask it".into());
     }
-    let ip = Some(cfg.client_addr.ip()).filter(|ip| !ip.is_unspecified());
-    let ip = ip.unwrap_or([127, 0, 0, 1].into());
-    let srvr = ask(&(ip.to_string(), cfg.client_addr.port()), "srvr");
-    match srvr.and_then(|srvr| state(&srvr)) {
-        Ok((mode, _)) if mode == "read-only" => Err("the server is in read-only mode".into()),
-        Ok(_) => Ok(()),
-        Err(error) => Err(format!("srvr: {error}")),
+    if local_mode(cfg, None).await? == "read-only" {
+        return Err("the server is in read-only mode".into());
     }
+    Ok(())
 }
 
-/// The client address of a member. The port defaults to this server's client port.
-fn client_address(id: ServerId, member: &Member, cfg: &ZooCfg) -> (String, u16) {
-    let in_file = cfg.servers.get(&id).and_then(|line| line.client.as_ref());
-    let port = member.client.as_ref().or(in_file).map(|(_, port)| *port);
-    let port = port.unwrap_or(cfg.client_addr.port());
-    (member.host.clone(), port)
+/// The mode that the server of `cfg` on this host reports, such as `follower`.
+///
+/// # Errors
+/// Why the server does not serve clients, or cannot be asked.
+pub async fn local_mode(cfg: &ZooCfg, tls: Option<Arc<Tls>>) -> Result<String, String> {
+    let srvr = Endpoint::local(cfg, tls.as_ref())?.ask("srvr").await;
+    let state = srvr.and_then(|srvr| state(&srvr));
+    Ok(state.map_err(|error| format!("srvr: {error}"))?.0)
 }
 
-/// Sends a four-letter command and returns the response.
-fn ask(at: &(String, u16), word: &str) -> io::Result<String> {
-    let mut connected = Err(io::Error::other("the host name resolves to no address"));
-    for addr in (at.0.as_str(), at.1).to_socket_addrs()? {
-        connected = connected.or_else(|_| TcpStream::connect_timeout(&addr, RESPONSE_TIMEOUT));
+fn secure_addr(cfg: &ZooCfg) -> Option<SocketAddr> {
+    cfg.client_tls.as_ref()?.addr
+}
+
+fn is_tls_only(cfg: &ZooCfg) -> bool {
+    secure_addr(cfg) == Some(cfg.client_addr)
+}
+
+/// The client port of a server.
+struct Endpoint {
+    host: String,
+    port: u16,
+    tls: Option<Arc<Tls>>,
+    /// The host in the server's line, which its certificate may name instead of `host`.
+    member_host: String,
+}
+
+impl Endpoint {
+    /// The server of `cfg`. Like `zkServer.sh status`, it uses TLS only if it has to.
+    fn local(cfg: &ZooCfg, tls: Option<&Arc<Tls>>) -> Result<Endpoint, String> {
+        if is_tls_only(cfg) && tls.is_none() {
+            return Err(format!(
+                "the server has no plaintext client port: {NEEDS_CREDENTIALS}"
+            ));
+        }
+        let ip = Some(cfg.client_addr.ip()).filter(|ip| !ip.is_unspecified());
+        let line = cfg.servers.get(&cfg.me);
+        Ok(Endpoint {
+            host: ip.map_or("localhost".to_string(), |ip| ip.to_string()),
+            port: cfg.client_addr.port(),
+            tls: tls.filter(|_| is_tls_only(cfg)).cloned(),
+            member_host: line.map_or("localhost", |line| &line.host).to_string(),
+        })
     }
-    let mut stream = connected?;
-    stream.set_read_timeout(Some(RESPONSE_TIMEOUT))?;
-    stream.write_all(word.as_bytes())?;
-    let mut response = String::new();
-    stream.read_to_string(&mut response)?;
-    Ok(response)
+
+    /// A member, whose port defaults to that of this server.
+    fn of(id: ServerId, member: &Member, cfg: &ZooCfg, tls: Option<&Arc<Tls>>) -> Endpoint {
+        let secure = secure_addr(cfg).filter(|_| tls.is_some());
+        let own = secure.unwrap_or(cfg.client_addr);
+        let mut lines = [member].into_iter().chain(cfg.servers.get(&id));
+        let listed =
+            lines.find_map(|line| secure.map_or(&line.client, |_| &line.secure_client).clone());
+        let (host, port) = listed.unwrap_or((None, own.port()));
+        let is_local = |ip: IpAddr| ip.is_unspecified() || ip.is_loopback();
+        let host = if id == cfg.me && !own.ip().is_unspecified() {
+            Some(own.ip().to_string())
+        } else {
+            host.filter(|host| host != "localhost" && !host.parse().is_ok_and(is_local))
+        };
+        Endpoint {
+            host: host.unwrap_or_else(|| member.host.clone()),
+            port,
+            tls: secure.and(tls).cloned(),
+            member_host: member.host.clone(),
+        }
+    }
+
+    /// Describes a failure. Only the server's own response shows that it is not serving.
+    fn describe(&self, error: &io::Error, cfg: &ZooCfg) -> String {
+        if error.kind() == io::ErrorKind::Other {
+            format!("not serving: {error}")
+        } else if self.tls.is_none() && secure_addr(cfg).is_some() {
+            format!("no response: {error}; {NEEDS_CREDENTIALS}")
+        } else {
+            format!("no response: {error}")
+        }
+    }
+
+    /// Sends a four-letter command to each address of the host, until one accepts the connection.
+    async fn ask(&self, word: &str) -> io::Result<String> {
+        let mut response = Err(io::ErrorKind::HostUnreachable.into());
+        for addr in lookup_host((self.host.as_str(), self.port)).await? {
+            let asked = timeout(RESPONSE_TIMEOUT, self.ask_at(addr, word)).await;
+            response = asked.unwrap_or_else(|elapsed| Err(elapsed.into()));
+            if !response
+                .as_ref()
+                .is_err_and(|error| error.kind() != io::ErrorKind::InvalidData)
+            {
+                break;
+            }
+        }
+        response
+    }
+
+    async fn ask_at(&self, addr: SocketAddr, word: &str) -> io::Result<String> {
+        let runtime = TokioRuntime::with_tls(Encrypted {
+            connect: self.tls.clone(),
+            ..Encrypted::default()
+        });
+        let (mut read, mut write) = runtime.connect(addr).await?;
+        let (kernel, mut names) = (uname()?, vec![&*self.host, &self.member_host]);
+        if addr.ip().is_loopback() || addr.ip().is_unspecified() {
+            names.extend(kernel.nodename().to_str().into_iter().chain(["localhost"]));
+        }
+        TokioRuntime::check_host(&write, &names).map_err(|named| {
+            let error = format!("the certificate names {named}, not {}", self.host);
+            io::Error::new(io::ErrorKind::InvalidData, error)
+        })?;
+        write.write_all(word.as_bytes()).await?;
+        write.flush().await?;
+        let mut response = Vec::new();
+        match read.read_to_end(&mut response).await {
+            // A server may close a TLS connection without a closing alert.
+            Err(error) if error.kind() != io::ErrorKind::UnexpectedEof => Err(error),
+            _ if response.is_empty() => Err(io::ErrorKind::ConnectionAborted.into()),
+            _ => Ok(String::from_utf8_lossy(&response).into_owned()),
+        }
+    }
 }
 
 /// Parses the role and the last zxid.

@@ -4,8 +4,8 @@ use super::flags::Flags;
 use super::kerberos::KerberosCfg;
 use super::keys::{Effect, SUPPORTED, effect};
 use super::{
-    AuditTarget, ClientTls, ConfigError, Diagnostics, FOUR_LETTER_COMMANDS, HttpPort, Result,
-    invalid, jaas, properties,
+    AuditTarget, ClientTls, Commands, ConfigError, Diagnostics, FOUR_LETTER_COMMANDS, HttpPort,
+    Result, invalid, jaas, properties,
 };
 use gamekeeper_core::base::ServerId;
 use gamekeeper_core::base::limits::{FRAME_BYTES_CEILING, FRAME_BYTES_MAX};
@@ -40,6 +40,14 @@ impl File<'_> {
         };
         for (line, key, value) in properties::read(bytes)? {
             let key = key.trim();
+            if key.starts_with("zookeeper.")
+                && (key.ends_with(".skipACL") || key.contains(".super"))
+            {
+                return invalid(format!(
+                    "line {line}: ZooKeeper ignores {key} in this file: remove the line, or remove the \
+                     prefix `zookeeper.` to grant this privilege"
+                ));
+            }
             let key = key.strip_prefix("zookeeper.").unwrap_or(key).to_string();
             let value = value.trim().to_string();
             let Some((earlier, other)) = file.lines.insert(key.clone(), (line, value.clone()))
@@ -60,8 +68,8 @@ impl File<'_> {
             }
             if value.is_none() && matches!(effect(&key, ""), Effect::Supported | Effect::Error(_)) {
                 return invalid(format!(
-                    "the JVM flag for {key} depends on a command or a condition in java.env or \
-                     zookeeper-env.sh, which are not executed: set {key} in this file"
+                    "the JVM flag for {key} depends on a command or a condition in a script such \
+                     as java.env, which is not executed: set {key} in this file"
                 ));
             }
             file.lines
@@ -100,6 +108,10 @@ impl File<'_> {
         } else {
             invalid(errors.join("\n"))
         }
+    }
+
+    pub(crate) fn has(&self, key: &str) -> bool {
+        self.lines.contains_key(key)
     }
 
     pub(crate) fn peek(&self, key: &str) -> Option<(usize, &str)> {
@@ -173,15 +185,15 @@ impl File<'_> {
     }
 
     pub(crate) fn four_letter_commands(&mut self, read_only_mode: bool) -> BTreeSet<String> {
-        let Some((line, list)) = self.lines.remove("4lw.commands.whitelist") else {
-            let mut allowed = BTreeSet::from(["srvr".to_string()]);
-            if read_only_mode {
-                // Clients of a read-only server use `isro` to find a read-write server.
-                allowed.insert("isro".to_string());
-            }
-            return allowed;
-        };
-        let names = list.split(',').map(|word| word.trim().to_string());
+        let listed = self.lines.remove("4lw.commands.whitelist");
+        let (line, list) = listed.unwrap_or_default();
+        // As in ZooKeeper's `FourLetterCommands`: health checks need `srvr`, and the clients of a
+        // read-only server need `isro` to find a read-write server.
+        let always = ["srvr"].into_iter().chain(read_only_mode.then_some("isro"));
+        let names = list
+            .split(',')
+            .chain(always)
+            .map(|word| word.trim().to_string());
         let names: BTreeSet<String> = names.filter(|word| !word.is_empty()).collect();
         if names.contains("*") {
             return FOUR_LETTER_COMMANDS.map(str::to_string).into();
@@ -405,20 +417,23 @@ impl File<'_> {
         // Setting the port or address enables the admin server. ZooKeeper enables it by default, so
         // a file written for ZooKeeper may set these keys without `admin.enableServer`.
         let keys = ["admin.serverPort", "admin.serverAddress"];
+        let is_public = self.flag("gamekeeper.publicAdminServer")?;
         let admin = match self.text("admin.enableServer") {
             Some(value) => value != "false",
-            None => keys.iter().any(|key| self.lines.contains_key(*key)),
+            None => is_public || keys.iter().any(|key| self.lines.contains_key(*key)),
         };
-        let host = self
-            .text("admin.serverAddress")
-            .unwrap_or_else(|| "127.0.0.1".to_string());
+        let (host, commands) = match self.text("admin.serverAddress") {
+            Some(host) => (host, Commands::All),
+            None if is_public => ("0.0.0.0".to_string(), Commands::Public),
+            None => ("127.0.0.1".to_string(), Commands::All),
+        };
         let port = self.property("admin.serverPort", 8080, 0..=u16::MAX);
         let mut ports = Vec::new();
         if admin {
             ports.push(HttpPort {
                 addr: resolve("admin.serverAddress", &host, port)?,
                 key: "admin.serverPort",
-                commands: true,
+                commands,
                 tls: self.admin_tls()?,
             });
         }
@@ -446,7 +461,7 @@ impl File<'_> {
             ports.push(HttpPort {
                 addr: resolve("metricsProvider.httpHost", host, https_port)?,
                 key: "metricsProvider.httpsPort",
-                commands: false,
+                commands: Commands::None,
                 tls: Some(self.metrics_tls()?),
             });
         }
@@ -461,7 +476,7 @@ impl File<'_> {
             ports.push(HttpPort {
                 addr,
                 key: "metricsProvider.httpPort",
-                commands: false,
+                commands: Commands::None,
                 tls: None,
             });
         }

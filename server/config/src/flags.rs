@@ -1,22 +1,23 @@
 //! Settings that ZooKeeper receives as JVM flags (`-Dkey=value`).
 //!
 //! Deployment tools put them into environment variables, or into the shell scripts that ZooKeeper's
-//! `zkEnv.sh` sources. The scripts are parsed and never executed, because `gamekeeper check` may run
-//! with more privileges than their owner.
+//! `zkEnv.sh` or Debian's init script sources. The scripts are parsed and never executed, because
+//! `gamekeeper check` may run with more privileges than their owner.
 //!
 //! An overlooked flag could leave a server without authentication, so any construct that could hide
 //! a flag from the parser is an error.
 
 use super::script::{self, OPAQUE, UNKNOWN, Variables};
-use super::{ConfigError, Result, invalid};
+use super::{ConfigError, Result, invalid, is_same_dir};
 use std::collections::BTreeMap;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::{env, fs, io};
 
 /// The variables with JVM flags, in the order in which the JVM applies them.
-const VARIABLES: [&str; 7] = [
+const VARIABLES: [&str; 8] = [
     "JAVA_TOOL_OPTIONS",
     "JDK_JAVA_OPTIONS",
+    "JAVA_OPTS",
     "SERVER_JVMFLAGS",
     "JVMFLAGS",
     "EXTRA_ARGS",
@@ -30,12 +31,18 @@ const FLAG_FILES: [&str; 3] = ["@", "-XX:Flags=", "-XX:VMOptionsFile="];
 /// The scripts beside `zoo.cfg`, in the order in which ZooKeeper sources them.
 const SCRIPTS: [&str; 2] = ["zookeeper-env.sh", "java.env"];
 
+/// Debian's script beside `zoo.cfg`, and the one that its init script sources afterwards.
+const DEBIAN_SCRIPTS: [&str; 2] = ["environment", "/etc/default/zookeeper"];
+
 /// Prefixes of the settings whose properties do not begin with `zookeeper.`.
-const UNPREFIXED: [&str; 7] = [
+const UNPREFIXED: [&str; 10] = [
     "com.sun.net.ssl.checkRevocation",
     "java.security.auth.login.config",
     "java.security.krb5.conf",
     "java.security.krb5.realm",
+    "java.security.properties",
+    "javax.net.ssl.",
+    "jdk.tls.",
     "jute.",
     "readonlymode.",
     "znode.",
@@ -49,13 +56,46 @@ pub(crate) type Flags = BTreeMap<String, Option<String>>;
 
 /// Reads the flags that apply to the configuration file at `path`.
 pub(crate) fn read(path: &Path) -> Result<Flags> {
+    flags(&evaluate(path, environment())?)
+}
+
+/// One line for each variable from which [`read`] takes settings, with their keys.
+pub(crate) fn describe_sources(path: &Path) -> Vec<String> {
+    let variables = evaluate(path, environment()).unwrap_or_default();
+    let line = |(name, value): (String, String)| {
+        let keys = flags(&[(name.clone(), value)].into()).ok()?.into_keys();
+        let keys = Vec::from_iter(keys).join(", ");
+        (!keys.is_empty()).then(|| format!("note: {name} sets {keys}"))
+    };
+    variables.into_iter().filter_map(line).collect()
+}
+
+fn environment() -> Variables {
     let variables = env::vars_os().filter_map(|(name, value)| {
         Some((name.into_string().ok()?, value.to_string_lossy().into()))
     });
-    let mut variables: Variables = variables.collect();
-    let dir = path.with_file_name(".").display().to_string();
-    variables.entry("ZOOCFGDIR".to_string()).or_insert(dir);
-    for script in SCRIPTS.map(|name| path.with_file_name(name)) {
+    variables.collect()
+}
+
+/// The scripts that apply to a configuration directory, in the order in which they are sourced.
+fn scripts(dir: &Path) -> impl Iterator<Item = PathBuf> {
+    let is_debian = dir.join(DEBIAN_SCRIPTS[0]).is_file();
+    let debian = DEBIAN_SCRIPTS.into_iter().filter(move |_| is_debian);
+    debian.chain(SCRIPTS).map(|name| dir.join(name))
+}
+
+/// Applies the assignments in the scripts of the configuration file at `path`.
+pub(crate) fn evaluate(path: &Path, mut variables: Variables) -> Result<Variables> {
+    let beside = path.with_file_name(".");
+    let named = variables.entry("ZOOCFGDIR".to_string());
+    let named = PathBuf::from(&named.or_insert(beside.display().to_string()));
+    let mut dirs = vec![named, beside];
+    dirs.retain(|dir| !dir.as_os_str().is_empty());
+    dirs.dedup_by(|a, b| is_same_dir(a, b));
+    for script in dirs
+        .iter()
+        .flat_map(|dir| scripts(dir.components().as_path()))
+    {
         match fs::read(&script) {
             Ok(bytes) => script::assign(&String::from_utf8_lossy(&bytes), &mut variables).map_err(
                 |line| {
@@ -74,17 +114,17 @@ pub(crate) fn read(path: &Path) -> Result<Flags> {
             }
         }
     }
-    flags(&variables)
+    Ok(variables)
 }
 
-fn flags(variables: &Variables) -> Result<Flags> {
+pub(crate) fn flags(variables: &Variables) -> Result<Flags> {
     let mut flags = Flags::new();
     for name in VARIABLES {
         let value = variables.get(name).map_or("", String::as_str);
         if value.contains(OPAQUE) {
             return invalid(format!(
-                "{name} depends on a command, function, loop or expansion in java.env or \
-                 zookeeper-env.sh, which are not executed: assign it literal flags, or move its \
+                "{name} depends on a command, function, loop or expansion in a script such as \
+                 java.env, which is not executed: assign it literal flags, or move its \
                  settings to zoo.cfg and remove the statement"
             ));
         }
@@ -140,7 +180,7 @@ fn has_prefix(text: &str, prefixes: &[&str]) -> bool {
 }
 
 /// The setting in a flag, if it has one.
-fn setting(word: &str) -> Option<(String, Option<String>)> {
+pub(crate) fn setting(word: &str) -> Option<(String, Option<String>)> {
     let property = word.strip_prefix("-D")?;
     let (name, value) = property.split_once('=').unwrap_or((property, ""));
     let name = name.trim_end_matches(UNKNOWN);
@@ -177,6 +217,7 @@ mod tests {
                 .unwrap_err()
                 .contains("set skipACL in this file")
         );
+        assert!(parse("zookeeper.skipACL=yes", "nonsense", None).is_err());
         assert!(parse("", "ssl.crl", None).is_err());
         assert_eq!(parse("", "nonsense", None), Ok(false));
     }

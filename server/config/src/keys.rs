@@ -31,6 +31,7 @@ pub(crate) const SUPPORTED: &[&str] = &[
     "gamekeeper.bootstrap",
     "gamekeeper.diskReserveBytes",
     "gamekeeper.memoryBudgetBytes",
+    "gamekeeper.publicAdminServer",
     "gamekeeper.sessionPasswords",
     "gamekeeper.slowRequestMs",
     "gamekeeper.takeover",
@@ -183,7 +184,15 @@ const UNSUPPORTED: &[(&str, &str)] = &[
 ];
 
 /// Prefixes of unsupported keys.
-const UNSUPPORTED_PREFIXES: &[&str] = &["authProvider.", "group.", "ssl.", "weight."];
+const UNSUPPORTED_PREFIXES: &[&str] = &[
+    "authProvider.",
+    "group.",
+    "java.security.properties",
+    "javax.net.ssl.",
+    "jdk.tls.",
+    "ssl.",
+    "weight.",
+];
 
 /// The `authProvider.` classes whose schemes are built in.
 const PROVIDERS: [&str; 4] = [
@@ -245,9 +254,10 @@ const IRRELEVANT_PREFIXES: &[&str] = &[
 ];
 
 /// Supported keys that affect security. A misspelling of one of them prevents the start.
-const SECURITY_KEYS: &[&str] = &[
+pub(crate) const SECURITY_KEYS: &[&str] = &[
     "admin.forceHttps",
     "admin.needClientAuth",
+    "admin.serverAddress",
     "audit.enable",
     "clientPortAddress",
     "enforce.auth.enabled",

@@ -9,6 +9,7 @@
 
 mod file;
 mod flags;
+pub mod inherited;
 mod jaas;
 pub mod kerberos;
 mod keys;
@@ -106,14 +107,24 @@ pub struct HttpTls {
     pub accepts_plaintext: bool,
 }
 
+/// The admin commands that an HTTP port serves.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Commands {
+    /// The port has only metrics and health checks.
+    None,
+    /// The operator has not chosen who can reach the port, so only the super user may list
+    /// sessions. A session's id can be enough to take the session over.
+    Public,
+    All,
+}
+
 /// An HTTP port for operators.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct HttpPort {
     pub addr: SocketAddr,
     /// The key that configures the port.
     pub key: &'static str,
-    /// True for the admin server, which also has commands.
-    pub commands: bool,
+    pub commands: Commands,
     pub tls: Option<HttpTls>,
 }
 
@@ -226,7 +237,8 @@ impl ZooCfg {
         let cfg = cfg.map_err(|ConfigError(errors)| {
             let errors = errors
                 .lines()
-                .map(|error| format!("{shown}: {}", locate(error)));
+                .map(|error| format!("{shown}: {}", locate(error)))
+                .chain(flags::describe_sources(path));
             ConfigError(errors.collect::<Vec<_>>().join("\n"))
         })?;
         let path = Some(path.to_path_buf());
@@ -631,7 +643,7 @@ mod tests {
             let ports = cfg
                 .http
                 .iter()
-                .map(|port| (port.addr.to_string(), port.commands));
+                .map(|port| (port.addr.to_string(), port.commands == Commands::All));
             ports.collect::<Vec<_>>()
         };
         let at = |addr: &str, commands| (addr.to_string(), commands);
@@ -669,7 +681,7 @@ mod tests {
 
     #[test]
     fn sasl_super_users_have_any_suffix() {
-        let lines = format!("{ONE}superUser=a\nzookeeper.superUser.x=b\nsuperUser.2=");
+        let lines = format!("{ONE}superUser=a\nsuperUser.x=b\nsuperUser.2=");
         let users = parse(&lines).unwrap().accounts.sasl_super_users;
         assert_eq!(Vec::from_iter(users), ["a", "b"]);
         assert_eq!(warnings(&lines), [""; 0]);

@@ -32,7 +32,7 @@ pub async fn export(
     config: StoreConfig,
     to: &Path,
     options: ReadOptions,
-    check_quorum: impl FnOnce(&ZooCfg) -> Result<(), String>,
+    check_quorum: impl AsyncFnOnce(&ZooCfg) -> Result<(), String>,
 ) -> Result<String, String> {
     require_data(cfg)?;
     if to == cfg.data_dir {
@@ -50,7 +50,7 @@ pub async fn export(
         ..config
     };
     // Query the server first, so that the copy is at least as recent as its response.
-    let quorum = check_quorum(cfg);
+    let quorum = check_quorum(cfg).await;
     let dirs = StoreDirs::of(cfg);
     let mut data = dirs.read_copy(config, to, EXPORT_COPY, options).await?;
     // Operators compare this zxid between servers, so read it before the code below advances it by
@@ -108,7 +108,8 @@ pub async fn export(
     for reason in find_incompatibilities(&data.database) {
         warn!(
             reason,
-            "Apache ZooKeeper may be unable to start from this export: see \"Rolling back\" in MIGRATING.md"
+            "Apache ZooKeeper may be unable to start from this export: see \"Rolling back\" in \
+             docs/operating/undo-migration.md"
         );
     }
     Ok(format!(

@@ -140,12 +140,18 @@ impl History {
         if !self.accept_loss {
             return Err(format!(
                 "{error}, or accept the loss with `gamekeeper import --accept-loss`. If you use other data or accept \
-                 the loss, import the same files on every server: see \"Accepting a loss\" in MIGRATING.md"
+                 the loss, import the same files on every server: see \"Accepting a loss\" in \
+                 docs/operating/stalled-migration.md"
             ));
         }
         warn!(%error, "importing incomplete data");
         self.is_incomplete.set(true);
         Ok(())
+    }
+
+    /// The time of the last transaction after the snapshot, in Unix ms.
+    pub fn last_time_ms(&self) -> Option<i64> {
+        self.txns.last().map(|txn| txn.header.time_ms)
     }
 
     fn last(&self) -> Zxid {
@@ -196,7 +202,7 @@ impl History {
                     if follows_suspect {
                         self.report_loss(at(path, format!(
                             "the log file before zxid {zxid} is incomplete: use the data of the other voters (see \
-                                 \"If the takeover does not finish\" in MIGRATING.md)"
+                                 docs/operating/stalled-migration.md)"
                         )))?;
                     }
                 }

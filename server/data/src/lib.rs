@@ -37,7 +37,7 @@ use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
-use tracing::{info, warn};
+use tracing::warn;
 
 use history::{History, Replayed, snapshot_end};
 use replay::State;
@@ -48,8 +48,15 @@ pub const APACHE_DIR: &str = "version-2";
 /// The prefix of temporary directories in `dataDir`.
 const SNAPSHOT_COPY: &str = "gamekeeper-snapshot.";
 
-/// The data to import, and its [`origin`].
-type Imported = (Database, Origin);
+/// The data to import.
+struct Imported {
+    database: Database,
+    origin: Origin,
+    /// The last zxid in the source. The database has a later epoch.
+    last: Zxid,
+    /// The time of that transaction in Unix ms, if the source has it.
+    time_ms: Option<i64>,
+}
 
 /// Selects how much of a log is read.
 #[derive(Clone, Copy, Default)]
@@ -159,7 +166,12 @@ pub async fn import(
         let hint = "move it away to replace it";
         return Err(format!("{} already contains data: {hint}", dir.display()));
     }
-    let (mut database, mut origin) = if from.is_file() {
+    let Imported {
+        mut database,
+        mut origin,
+        last,
+        time_ms,
+    } = if from.is_file() {
         read_single(from, options)?
     } else if let Some(dirs) = find_store(from, from_logs)? {
         read_store(cfg, config, &dirs, options).await?
@@ -198,8 +210,9 @@ pub async fn import(
         format!("{error}. The import failed; fix the cause and repeat the command")
     })?;
     let to = dir.display();
+    let time = time_ms.map_or_else(|| "time unknown".into(), until::format_time);
     Ok(format!(
-        "imported {nodes} nodes and {sessions} sessions to {to}"
+        "imported {nodes} nodes and {sessions} sessions up to zxid {last} ({time}) to {to}"
     ))
 }
 
@@ -210,7 +223,8 @@ fn has_other_voter(cfg: &ZooCfg) -> bool {
 
 /// Reads Apache ZooKeeper's directories like [`import`], but only counts the nodes.
 pub fn count_nodes(cfg: &ZooCfg, dir: &Path, log_dir: &Path) -> Result<usize, String> {
-    let (database, _) = read_apache(dir, log_dir, ReadOptions::default(), has_other_voter(cfg))?;
+    let Imported { database, .. } =
+        read_apache(dir, log_dir, ReadOptions::default(), has_other_voter(cfg))?;
     check_sessions(&database)?;
     check_space(cfg, &database)?;
     Ok(database.tree().node_count())
@@ -383,14 +397,14 @@ async fn read_store(
         .read_copy(config, &within, SNAPSHOT_COPY, options)
         .await?;
     let last = data.database.last_zxid();
-    info!(zxid = %last, time = until::format_time(data.time_ms), "read the last transaction");
     let zxid = Zxid::new(epoch_of_import(data.accepted), last.counter());
     let database = database_of(State::from(&data.database), zxid);
-    let (database, current) = (
-        database.map_err(|error| at(&dirs.dir, error))?,
-        data.current,
-    );
-    Ok((database, origin_at(current, last)))
+    Ok(Imported {
+        database: database.map_err(|error| at(&dirs.dir, error))?,
+        origin: origin_at(data.current, last),
+        last,
+        time_ms: Some(data.time_ms),
+    })
 }
 
 fn read_single(file: &Path, options: ReadOptions) -> Result<Imported, String> {
@@ -430,9 +444,6 @@ fn read_apache(
         last,
         checksums,
     } = replayed.map_err(|error| at(log_dir, error))?;
-    if options.until.is_some() {
-        info!(zxid = %last, "read the last transaction");
-    }
     let has_outdated_log = history.has_outdated_log(&state);
     if has_outdated_log && (options.accept_loss || !counts_logs) {
         let hint = "specify the current log directory with dataLogDir or --from-logs, or import the data of another server";
@@ -441,7 +452,11 @@ fn read_apache(
             format!("the log ends before the snapshot begins: {hint}"),
         ))?;
     }
-    let (database, mut origin) = imported(state, last, dir)?;
+    let Imported {
+        database,
+        mut origin,
+        ..
+    } = imported(state, last, dir)?;
     origin.checksums = checksums;
     // Data with a gap may have a high last zxid and still lack writes. Epoch zero makes the
     // bootstrap prefer any complete import.
@@ -462,7 +477,12 @@ fn read_apache(
         );
         origin = Origin::default();
     }
-    Ok((database, origin))
+    Ok(Imported {
+        database,
+        origin,
+        last,
+        time_ms: history.last_time_ms(),
+    })
 }
 
 fn imported(mut state: State<'_>, last: Zxid, from: &Path) -> Result<Imported, String> {
@@ -480,7 +500,12 @@ fn imported(mut state: State<'_>, last: Zxid, from: &Path) -> Result<Imported, S
     let zxid = Zxid::new(epoch_of_import(known), last.counter());
     let database = database_of(state, zxid).map_err(|error| at(from, error))?;
     let current = epoch("currentEpoch").max(last.epoch());
-    Ok((database, origin_at(current, last)))
+    Ok(Imported {
+        database,
+        origin: origin_at(current, last),
+        last,
+        time_ms: None,
+    })
 }
 
 fn origin_at(current: Epoch, last: Zxid) -> Origin {

@@ -9,10 +9,11 @@ mod recover;
 
 use audit::AuditLog;
 use clap::{Parser, Subcommand, ValueEnum};
+use gamekeeper_admin::certificates::Certificates;
 use gamekeeper_admin::environment::{ENVIRONMENT, user};
 use gamekeeper_admin::http::{self, Admin};
 use gamekeeper_admin::{four_letter_commands, log_level, status};
-use gamekeeper_config::{AuditTarget, Diagnostics, ZooCfg, memory, own_dir};
+use gamekeeper_config::{AuditTarget, Commands, Diagnostics, ZooCfg, memory, own_dir};
 use gamekeeper_core::base::event::{Notice, Role};
 use gamekeeper_core::base::limits::{FRAME_BYTES_CEILING, peer_frame_bytes_max};
 use gamekeeper_core::base::{Event, Input, Now, Zxid};
@@ -172,6 +173,13 @@ enum Command {
         /// The configuration file of any member
         #[arg(value_name = "ZOO.CFG")]
         config: PathBuf,
+        /// Print only the mode of this host's server, as `zkServer.sh status` does
+        #[arg(long)]
+        local: bool,
+        /// Connect with TLS, using a client's properties file: zookeeper.client.secure=true,
+        /// zookeeper.ssl.trustStore.location and zookeeper.ssl.keyStore.location
+        #[arg(long, value_name = "FILE")]
+        client_configuration: Option<PathBuf>,
     },
 }
 
@@ -230,6 +238,9 @@ async fn execute(command: &Command) -> Result<ExitCode, String> {
             accept_loss,
         } => {
             let cfg = read(config)?;
+            if from.is_none() {
+                takeover::check_flags(&cfg)?;
+            }
             let own_logs = cfg.log_dir.as_ref().filter(|_| from.is_none());
             let from = from.as_ref().unwrap_or(&cfg.data_dir);
             let from_logs = from_logs.as_ref().or(own_logs).unwrap_or(from);
@@ -272,8 +283,21 @@ async fn execute(command: &Command) -> Result<ExitCode, String> {
             return Ok(ExitCode::from(u8::from(!accept_loss)));
         }
         Command::Dump { file } => data::dump(file, &mut io::stdout().lock())?,
-        Command::Status { config } => {
-            let (text, healthy) = status::status(&read(config)?)?;
+        Command::Status {
+            config,
+            local,
+            client_configuration,
+        } => {
+            let (cfg, file) = (read(config)?, client_configuration.as_deref());
+            let tls = file.map_or(Ok(None), Tls::load_client)?;
+            let (text, healthy) = if *local {
+                match status::local_mode(&cfg, tls).await {
+                    Ok(mode) => (format!("Mode: {mode}"), true),
+                    Err(error) => (format!("Error contacting service: {error}"), false),
+                }
+            } else {
+                status::status(&cfg, tls).await?
+            };
             print_line(text.trim_end());
             return Ok(ExitCode::from(u8::from(!healthy)));
         }
@@ -340,6 +364,13 @@ fn start(arguments: &Arguments) -> Result<ExitCode, String> {
     let mut diagnostics = Diagnostics::default();
     let cfg = match &arguments.config {
         Some(path) => ZooCfg::read(path, &mut diagnostics).map_err(|error| error.to_string())?,
+        None if let Some(dir) = std::env::var_os("ZOOCFGDIR") => {
+            let file = Path::new(&dir).join("zoo.cfg");
+            return Err(format!(
+                "ZOOCFGDIR is set, but no ZOO.CFG is given: pass {}, or unset the variable",
+                file.display()
+            ));
+        }
         None => ZooCfg::without_file(),
     };
     for warning in diagnostics.warnings {
@@ -403,11 +434,16 @@ fn check_data_dir(cfg: &ZooCfg) -> Result<(), String> {
     if cfg.takes_over && apache.exists() {
         return Ok(());
     }
-    if apache.exists() && !data::has_data(cfg) {
+    let logs = cfg.log_dir.as_ref().map(|dir| dir.join(data::APACHE_DIR));
+    let found = [apache].into_iter().chain(logs).find(|dir| dir.exists());
+    if let Some(apache) = found
+        && !data::has_data(cfg)
+    {
         return Err(format!(
             "{} contains Apache ZooKeeper data. If the ensemble has already been migrated and the other servers \
              have a leader, that data is outdated: move this directory away and start the server, so that it \
-             rejoins. If the ensemble has not been migrated yet, set gamekeeper.takeover=true on all servers",
+             rejoins. If the ensemble has not been migrated yet, set gamekeeper.takeover=true on all servers \
+             (ZOO_TAKEOVER=true in a container)",
             apache.display()
         ));
     }
@@ -462,6 +498,7 @@ async fn run(cfg: &ZooCfg, encrypted: Encrypted, operators: &Handle) -> Result<E
         warn!(%error, "cannot raise the open file limit");
         1024
     });
+    let certificates = Certificates::of(&encrypted);
     let runtime = TokioRuntime::with_tls(encrypted);
     let mut settings = server_config(cfg, runtime.now());
     settings.service.accounts.gssapi = cfg.kerberos.as_ref().map(kerberos::start).transpose()?;
@@ -476,6 +513,7 @@ async fn run(cfg: &ZooCfg, encrypted: Encrypted, operators: &Handle) -> Result<E
         queries,
         cfg: Arc::new(cfg.clone()),
         store: server_config(cfg, Now::default()).store,
+        certificates,
         snapshots: Arc::new(Semaphore::new(1)),
         obstacle: watch::Sender::new(None),
     };
@@ -738,7 +776,11 @@ impl Monitor for ProductionMonitor {
             let reach = SocketAddr::new(host, port);
             info!(addr = %clients, data_dir = %data_dir.display(), "serving clients");
             for port in &self.cfg.http {
-                let page = if port.commands { "commands" } else { "metrics" };
+                let page = if port.commands == Commands::None {
+                    "metrics"
+                } else {
+                    "commands"
+                };
                 let scheme = if port.tls.is_some() { "https" } else { "http" };
                 let url = format!("{scheme}://{}/{page}", port.addr);
                 info!(%url, "serving HTTP");

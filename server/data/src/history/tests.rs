@@ -163,13 +163,13 @@ impl Apache {
         let until = until.map(|text| text.parse::<Until>().expect("is valid"));
         let dir = self.dir.path();
         read_apache(dir, dir, ReadOptions { until, accept_loss }, false)
-            .map(|(database, _)| database)
+            .map(|imported| imported.database)
     }
 
     fn checksums(&self) -> Checksums {
         let dir = self.dir.path();
         let imported = read_apache(dir, dir, ReadOptions::default(), false);
-        imported.expect("imports").1.checksums
+        imported.expect("imports").origin.checksums
     }
 
     /// The imported nodes that the test has created, or the error.
@@ -258,7 +258,9 @@ fn a_snapshot_of_another_server_does_not_hide_a_gap_in_the_log() {
     apache.log(2 * EPOCH + 1, &[create("/c")]);
     let dir = apache.dir.path();
     let counts = || {
-        let (_, origin) = read_apache(dir, dir, ReadOptions::default(), true).expect("imports");
+        let origin = read_apache(dir, dir, ReadOptions::default(), true)
+            .expect("imports")
+            .origin;
         origin != Default::default()
     };
     assert!(!counts());
@@ -369,7 +371,7 @@ fn an_import_with_a_gap_ranks_below_an_older_complete_one() {
     let origin = |apache: &Apache| {
         let (dir, until, accept_loss) = (apache.dir.path(), None, true);
         let imported = read_apache(dir, dir, ReadOptions { until, accept_loss }, false);
-        imported.expect("the loss is accepted").1.position
+        imported.expect("the loss is accepted").origin.position
     };
     let mut apache = Apache::new();
     apache.snapshot(0);
@@ -412,7 +414,9 @@ fn a_log_that_ends_before_the_snapshot_is_rejected_or_ranks_last() {
         assert!(apache.names(None, false).contains("before the snapshot"));
         let dir = apache.dir.path();
         fs::write(dir.join("currentEpoch"), "1").expect("writes");
-        let (_, origin) = read_apache(dir, dir, ReadOptions::default(), true).expect("imports");
+        let origin = read_apache(dir, dir, ReadOptions::default(), true)
+            .expect("imports")
+            .origin;
         assert_eq!(origin, Default::default());
     }
 }

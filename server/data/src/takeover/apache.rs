@@ -169,7 +169,7 @@ async fn bind_ports(cfg: &ZooCfg) -> Result<Vec<Listener>, (SocketAddr, io::Erro
 
 /// The id of a process that has one of ZooKeeper's logs open for writing, such as a ZooKeeper
 /// server on other ports. Misses processes whose `/proc` entries this process cannot read.
-fn find_writer(cfg: &ZooCfg) -> Result<Option<String>, String> {
+pub fn find_writer(cfg: &ZooCfg) -> Result<Option<String>, String> {
     let identity = |file: &Metadata| (file.dev(), file.ino());
     let logs = files(&log_dir(cfg), "log")?;
     let logs: BTreeSet<_> = logs.iter().map(|file| identity(&file.metadata)).collect();

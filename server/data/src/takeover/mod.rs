@@ -17,7 +17,7 @@ pub use fence::is_fence;
 
 use crate::APACHE_DIR;
 use fence::{FENCE_FILE, Stage};
-use gamekeeper_config::{ZooCfg, own_dir};
+use gamekeeper_config::{ZooCfg, inherited, own_dir};
 use gamekeeper_core::base::Epoch;
 use gamekeeper_core::base::limits::EPOCHS_AHEAD_MAX;
 use gamekeeper_core::members::Member;
@@ -85,6 +85,9 @@ pub fn is_due(cfg: &ZooCfg) -> Result<bool, String> {
         let hint = "set gamekeeper.takeover=true, or run `gamekeeper undo-takeover ZOO.CFG`";
         return Err(at(&apache, format!("the takeover is unfinished: {hint}")));
     }
+    if is_due {
+        check_flags(cfg)?;
+    }
     if is_due && has_log {
         check_membership(cfg)?;
         manual_import(cfg)?;
@@ -104,7 +107,7 @@ pub fn is_due(cfg: &ZooCfg) -> Result<bool, String> {
             &own,
             "this manual import may lack writes that Apache ZooKeeper has logged here: move the directory \
              `gamekeeper` out of dataDir and dataLogDir. Then import this server's own files. To use the older data anyway, \
-             follow \"Accepting a loss\" in MIGRATING.md on every server",
+             follow \"Accepting a loss\" in docs/operating/stalled-migration.md on every server",
         ));
     }
     Ok(is_due)
@@ -130,6 +133,14 @@ pub fn dry_run(cfg: &ZooCfg) -> Result<String, String> {
         &apache::dir(cfg),
         format!("{nodes} nodes can be taken over"),
     ))
+}
+
+/// Rejects a `zoo.cfg` that lacks a setting from ZooKeeper's JVM flags, as far as they can be found.
+pub fn check_flags(cfg: &ZooCfg) -> Result<(), String> {
+    let running = apache::find_writer(cfg)?;
+    inherited::check_scripts(cfg, inherited::DEBIAN_CFG.as_ref())
+        .and_then(|()| running.map_or(Ok(()), |pid| inherited::check_process(cfg, &pid)))
+        .map_err(|error| error.to_string())
 }
 
 /// Rejects a `zoo.cfg` with which the takeover could not finish, or would miss some of the old
@@ -192,7 +203,7 @@ pub async fn take_over(cfg: &ZooCfg, store: StoreConfig) -> Result<(), String> {
         format!(
             "{error}. The takeover is unfinished: fix the cause and start the server again. If a majority of the \
              voters has intact data, you can instead move this server's log.* files out of {APACHE_DIR}. Otherwise, \
-             see \"If the takeover does not finish\" in MIGRATING.md"
+             see docs/operating/stalled-migration.md"
         )
     })
 }
@@ -425,7 +436,7 @@ fn require_log(cfg: &ZooCfg, accepts_loss: bool) -> Result<(), String> {
         format!(
             "cannot undo the takeover, because {why}. Check zoo.cfg and the mounts. If they are correct, do not count \
              this server among the voters on which the undo succeeded, and see \
-             \"If the takeover does not finish\" in MIGRATING.md"
+             docs/operating/undo-migration.md"
         ),
     ))
 }
@@ -438,7 +449,7 @@ fn cannot_undo(why: &str) -> String {
          * If it succeeds on more than half of all voters: Gamekeeper has committed no write. Repeat the command \
          here with --majority-undone.\n\
          * Otherwise: ZooKeeper's data may be outdated, so do not start ZooKeeper. Follow \"Rolling back\" in \
-         MIGRATING.md"
+         docs/operating/undo-migration.md"
     )
 }
 

@@ -212,7 +212,9 @@ fn the_version_names_the_commit_and_has_the_form_that_collectors_parse() {
 fn command_outside_the_whitelist_is_rejected() {
     let site = Site::new("4lw.commands.whitelist=isro");
     let response = "ruok is not executed because it is not in the whitelist.\n";
-    assert_eq!(site.start().ask("ruok"), response);
+    let server = site.start();
+    assert_eq!(server.ask("ruok"), response);
+    assert!(server.ask("srvr").contains("Mode: standalone"));
 }
 
 #[test]

@@ -256,8 +256,8 @@ async fn every_dashboard_series_changes_under_load() {
         assert!(highest[name] >= 1.0, "{name}");
     }
     // Every metric that the manual lists is exported.
-    let manual = include_str!("../../../../docs/OPERATING.md");
-    let (_, section) = manual.split_once("### Metrics").expect("a section");
+    let manual = include_str!("../../../../docs/operating/monitoring.md");
+    let (_, section) = manual.split_once("## Metrics").expect("a section");
     let (section, _) = section.split_once("\n## ").expect("the next section");
     let rows = section.lines().filter_map(|line| line.strip_prefix("| `"));
     let names = rows.flat_map(|row| {
@@ -281,7 +281,12 @@ async fn every_dashboard_series_changes_under_load() {
     });
     let shown: Vec<&str> = shown.collect();
     assert!(shown.len() > 20, "{shown:?}");
-    for name in names.into_iter().chain(shown) {
+    // ci/e2e/test_chart.py checks the metric that needs TLS. `kube_*` is from kube-state-metrics.
+    let is_expected = |name: &&str| {
+        let needs_linux = name.starts_with("process_") && !cfg!(target_os = "linux");
+        !(name.starts_with("tls_") || name.starts_with("kube_") || needs_linux)
+    };
+    for name in names.into_iter().chain(shown).filter(is_expected) {
         assert!(
             highest.keys().any(|series| series.starts_with(name)),
             "{name}"

@@ -1,6 +1,6 @@
 //! Ensembles whose servers connect with TLS.
 
-use crate::binary::{Site, temp_dir};
+use crate::binary::{Site, run, temp_dir};
 use crate::deployment::{RECONFIG, hosts, kill_all, lines, start_all};
 use crate::free_addr::free_addr;
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair};
@@ -96,4 +96,43 @@ fn a_certificate_for_its_host_lets_a_server_join_only_while_it_is_a_member() {
     assert!(!all[0].serves() && !all[0].stores("after-the-removal"));
     all[3].reconfig(&all[0].line(), "");
     all[0].wait_ready();
+}
+
+#[test]
+fn status_uses_tls_when_it_is_given_credentials() {
+    let dir = temp_dir();
+    let write = |name: &str, text: String| {
+        let path = format!("{}/{name}", dir.path().display());
+        fs::write(&path, text).expect("writes");
+        path
+    };
+    let [(own, client), (_, stranger)] = ["own", "other"].map(|name| {
+        let key = KeyPair::generate().expect("makes a key");
+        let names = CertificateParams::new(["127.0.0.1".to_string()]).expect("is an address");
+        let signed = names.self_signed(&key).expect("signs").pem();
+        let store = write(&format!("{name}.pem"), key.serialize_pem() + &signed);
+        let stores = format!(
+            "zookeeper.ssl.keyStore.location={store}\nzookeeper.ssl.trustStore.location={store}\n"
+        );
+        let client = write(name, format!("{stores}zookeeper.client.secure=true"));
+        (stores, client)
+    });
+    let lines = [1, 2].map(|id| format!("server.{id}={}:1;;{}\n", free_addr(), free_addr()));
+    let lines = format!("{}{own}clientPort=\nclientPortAddress=", lines.concat());
+    let sites = [1, 2].map(|id| Site::member(id, &lines));
+    let mut servers = sites.each_ref().map(Site::spawn);
+    for server in &mut servers {
+        server.logs("ready for connections");
+    }
+    let status = |options: &[&str]| run(&[&["status", &sites[0].cfg()], options].concat());
+    let option = "--client-configuration";
+    assert!(status(&[]).1.contains(option));
+    let (_, text) = status(&[option, &client]);
+    assert!(
+        text.contains(": leader") && text.contains(": follower"),
+        "{text}"
+    );
+    assert_eq!(status(&[option, &client, "--local"]).0, Some(0));
+    let (code, text) = status(&[option, &stranger]);
+    assert!(code == Some(1) && !text.contains("not serving"), "{text}");
 }
