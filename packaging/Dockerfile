@@ -1,15 +1,14 @@
 # docker build -f packaging/Dockerfile -t gamekeeper .
-# docker run -p 2181:2181 -v gamekeeper:/var/lib/gamekeeper gamekeeper
+# docker run -p 2181:2181 -v data:/data -v datalog:/datalog gamekeeper
 #
-# The container runs as any user that can write to the volume. The volume is writable by group 0,
-# as OpenShift requires.
+# The image has the paths, user, ports, variables and commands of the `zookeeper` image.
 #
 # The image also contains the simulator: docker run gamekeeper sim sweep --seeds 0..100 --out /tmp/runs
 # Pass --build-arg REVISION=$(git rev-parse --short=12 HEAD) to record the revision in the simulator's output.
 #
 # The build stage and the base image use the same Debian release, so that the binaries find a
-# matching C library.
-ARG BASE=debian:trixie-slim
+# matching C library. Another BASE needs bash, useradd and setpriv.
+ARG BASE=runtime
 FROM rust:1.95-slim-trixie AS build
 COPY . /src
 ARG REVISION=unknown
@@ -20,20 +19,27 @@ FROM scratch AS binaries
 COPY --from=build /src/target/dist/gamekeeper /src/target/dist/zkcli /src/target/dist/sim \
   /src/target/dist/sim-exec /src/target/dist/zkcheck /src/target/dist/report /
 
+# Health checks for the `zookeeper` image call these tools.
+FROM debian:trixie-slim AS runtime
+RUN apt-get update && apt-get install -y --no-install-recommends curl netcat-openbsd openssl procps wget \
+  && rm -r /var/lib/apt/lists/*
+
 FROM $BASE
-COPY --from=binaries / /tmp/built/
-COPY packaging /tmp/packaging
-# Kubernetes needs a numeric user to verify that it is not root. /data and /datalog are the volumes
-# of the `zookeeper` image.
-RUN useradd --system --uid 999 --home-dir /var/lib/gamekeeper --shell /usr/sbin/nologin gamekeeper \
-  && /tmp/packaging/install.sh /tmp/built \
-  && install -m 755 /tmp/packaging/entrypoint.sh /usr/local/bin/ \
-  && rm -r /etc/gamekeeper/zoo.cfg /tmp/built /tmp/packaging \
-  && install -d -o gamekeeper -g 0 -m 770 /etc/gamekeeper /var/lib/gamekeeper /data /datalog
-USER 999
-VOLUME /var/lib/gamekeeper
-EXPOSE 2181 2888
-# The `ruok` fallback is for ZOO_ADMINSERVER_ENABLED=false.
-HEALTHCHECK CMD ["bash", "-c", "ask() { exec 3<>/dev/tcp/127.0.0.1/$1 && printf \"$2\" >&3 && grep -q \"$3\" <&3; }; ask 8080 'GET /healthz HTTP/1.0\\r\\n\\r\\n' ' 200 ' || ask 2181 ruok ok"]
-ENTRYPOINT ["entrypoint.sh"]
-CMD ["gamekeeper", "/etc/gamekeeper/zoo.cfg"]
+COPY --from=binaries --chmod=755 / /usr/local/bin/
+COPY --chmod=755 packaging/entrypoint.sh /docker-entrypoint.sh
+# The directories are writable by group 0, as OpenShift requires. Health checks also call the
+# scripts by their path in a ZooKeeper release, or relative to the working directory.
+RUN groupadd --gid 1000 zookeeper && useradd --uid 1000 --gid 1000 --no-create-home zookeeper \
+  && install -d -o zookeeper -g 0 -m 775 /conf /data /datalog /logs /var/lib/gamekeeper /opt/gamekeeper \
+  && ln -s /docker-entrypoint.sh /usr/local/bin/zkServer.sh \
+  && ln -s /docker-entrypoint.sh /usr/local/bin/zkCli.sh \
+  && ln -s /usr/local/bin /opt/gamekeeper/bin \
+  && bash -ec 'for home in /apache-zookeeper-3.{8,9}.{0..7}-bin; do ln -s /opt/gamekeeper $home; done'
+ENV ZOO_CONF_DIR=/conf ZOOCFGDIR=/conf ZOO_DATA_DIR=/data ZOO_DATA_LOG_DIR=/datalog ZOO_LOG_DIR=/logs \
+  ZOO_TICK_TIME=2000 ZOO_INIT_LIMIT=5 ZOO_SYNC_LIMIT=2 ZOO_MAX_CLIENT_CNXNS=60 ZOO_AUTOPURGE_PURGEINTERVAL=0 \
+  ZOO_AUTOPURGE_SNAPRETAINCOUNT=3 ZOO_STANDALONE_ENABLED=true ZOO_ADMINSERVER_ENABLED=true
+WORKDIR /opt/gamekeeper
+VOLUME /data /datalog /logs
+EXPOSE 2181 2888 3888 8080
+ENTRYPOINT ["/docker-entrypoint.sh"]
+CMD ["zkServer.sh", "start-foreground"]

@@ -28,7 +28,7 @@ spec:
   template:
     spec:
       restartPolicy: Never
-      securityContext: { fsGroup: 1000 }
+      securityContext: { runAsUser: 1000, fsGroup: 1000 }
       containers:
         - name: sim
           image: gamekeeper

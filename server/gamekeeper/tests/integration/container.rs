@@ -1,7 +1,11 @@
-//! The container's entrypoint script, with its directories relocated.
+//! The container's entrypoint script, with its directories relocated. `ci/e2e/test_image.py` tests
+//! the whole image.
+#![cfg(target_os = "linux")]
 
 use crate::binary::{BINARY, Site, temp_dir};
+use crate::operator::{admin_site, connect, get};
 use std::fs;
+use std::path::Path;
 use std::process::{Command, Stdio};
 
 const SCRIPT: &str = include_str!("../../../../packaging/entrypoint.sh");
@@ -14,36 +18,55 @@ const VARIABLES: [(&str, &str); 8] = [
     ("ZOO_ADMINSERVER_ENABLED", "true"),
     ("ZOO_4LW_COMMANDS_WHITELIST", "srvr, stat"),
     ("ZOO_CFG_EXTRA", "admin.enableServer=false snapCount=9"),
-    ("ZOO_LOG_DIR", "/logs"),
+    ("ZOO_LOG4J_PROP", "INFO"),
 ];
+
+/// The entrypoint, with the configuration and the data in `dir`.
+fn entrypoint(dir: &Path) -> Command {
+    let script = SCRIPT.replace("=/etc/gamekeeper", "=/none/a");
+    let script = script.replace("has_settings /conf", "false");
+    let script = script.replace("=/var/lib/gamekeeper", "=/none/b");
+    let script = script.replace(" in /data /datalog ", " in ");
+    fs::write(dir.join("start"), script).expect("writes");
+    let binaries = Path::new(BINARY).with_file_name("");
+    let mut command = Command::new("bash");
+    command
+        .arg(dir.join("start"))
+        .env_clear()
+        .env("PATH", format!("{}:/usr/bin:/bin", binaries.display()))
+        .envs([("ZOO_CONF_DIR", dir), ("ZOO_DATA_DIR", dir)])
+        .env("ZOO_DATA_LOG_DIR", "");
+    command
+}
 
 #[test]
 fn entrypoint_accepts_the_zookeeper_image_variables_as_any_user() {
     // If the configuration directory is not writable, zoo.cfg goes into the data directory.
-    for (conf, written) in [("etc", "etc"), ("of-another-user", "data")] {
+    for (conf, written) in [
+        ("etc", "etc/zoo.cfg"),
+        ("of-another-user", "data/generated/zoo.cfg"),
+    ] {
         let dir = temp_dir();
         let at = |name: &str| format!("{}/{name}", dir.path().display());
         fs::create_dir(at("etc")).expect("makes a directory");
-        let script = SCRIPT.replace("/etc/gamekeeper", &at(conf));
-        let script = script.replace("/var/lib/gamekeeper", &at("data"));
-        fs::write(at("start"), script).expect("writes");
-        let cfg = format!("{}/zoo.cfg", at(conf));
-        let output = Command::new("sh")
-            .args([&at("start"), BINARY, "check", &cfg])
+        let output = entrypoint(dir.path())
+            .args(["gamekeeper", "check", "/conf/zoo.cfg"])
+            .envs([("ZOO_CONF_DIR", at(conf)), ("ZOO_DATA_DIR", at("data"))])
             .envs(VARIABLES)
             .output()
             .expect("runs");
         let [out, err] =
             [output.stdout, output.stderr].map(|text| String::from_utf8(text).unwrap());
-        let cfg = format!("{}/zoo.cfg", at(written));
+        let cfg = at(written);
         assert_eq!(out, format!("{cfg}: the configuration is valid\n"));
-        assert_eq!(
-            err,
-            format!("{}: ZOO_LOG_DIR has no effect here\n", at("start"))
+        assert!(
+            err.ends_with("gamekeeper: WARN: ZOO_LOG4J_PROP has no effect\n"),
+            "{err}"
         );
         let lines = fs::read_to_string(cfg).expect("is written");
         let expected = format!(
-            "dataDir={}\nclientPort=2181\ntickTime=1000\nmaxClientCnxns=0\n\
+            "dataDir={}\ntickTime=1000\ninitLimit=5\nsyncLimit=2\nautopurge.snapRetainCount=3\n\
+             autopurge.purgeInterval=0\nmaxClientCnxns=0\nstandaloneEnabled=true\n\
              4lw.commands.whitelist=srvr, stat\nserver.1=a:1:2;2181\nserver.2=b:1:2;2181\n\
              admin.enableServer=false\nsnapCount=9\n",
             at("data")
@@ -54,13 +77,11 @@ fn entrypoint_accepts_the_zookeeper_image_variables_as_any_user() {
 
 #[test]
 fn the_takeover_variable_also_applies_to_a_mounted_configuration() {
-    let site = Site::new("");
+    let site = Site::new("admin.enableServer=false");
     let (dir, cfg) = (site.dir(), site.cfg());
-    fs::write(format!("{dir}/start"), SCRIPT).expect("writes");
-    let mut command = Command::new("sh");
+    let mut command = entrypoint(dir.as_ref());
     command
-        .args([&format!("{dir}/start"), BINARY, &cfg])
-        .envs([("ZOO_CONF_DIR", &dir), ("ZOO_DATA_DIR", &dir)])
+        .args(["gamekeeper", &cfg])
         .env("ZOO_TAKEOVER", "true")
         .stderr(Stdio::piped());
     let mut server = site.run(&mut command);
@@ -76,17 +97,39 @@ fn the_server_id_comes_from_the_host_name_in_either_configuration_file() {
     let lines = format!("server.1=192.0.2.1:1:2\nserver.2={}:1:2\n", host.trim());
     let dir = temp_dir();
     let at = |name: &str| format!("{}/{name}", dir.path().display());
-    fs::write(at("start"), SCRIPT).expect("writes");
     fs::write(at("dynamic"), &lines).expect("writes");
     for cfg in [lines, format!("dynamicConfigFile={}\n", at("dynamic"))] {
         fs::write(at("zoo.cfg"), &cfg).expect("writes");
-        let status = Command::new("sh")
-            .args([&at("start"), "true"])
-            .envs([("ZOO_CONF_DIR", dir.path()), ("ZOO_DATA_DIR", dir.path())])
-            .status();
+        let status = entrypoint(dir.path()).arg("true").status();
         assert!(status.expect("runs").success());
         let id = fs::read_to_string(at("myid")).expect("is written");
         assert_eq!(id, "2\n", "{cfg}");
         fs::remove_file(at("myid")).expect("deletes");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_admin_server_reveals_session_ids_only_at_an_address_that_the_operator_chose() {
+    for (address, expected) in [("", 0), ("127.0.0.1", 4)] {
+        let (site, admin) = admin_site(&format!("admin.serverAddress={address}"));
+        let server = site.run(
+            entrypoint(site.dir().as_ref())
+                .arg("gamekeeper")
+                .stderr(Stdio::piped()),
+        );
+        server.wait();
+        let client = connect(&server).await;
+        client.get("/", true).await.expect("reads");
+        let cons = server.ask("cons");
+        let hex = cons
+            .split(',')
+            .find_map(|it| it.strip_prefix("sid=0x"))
+            .expect("is listed");
+        let id = (u64::from_str_radix(hex, 16).expect("is a number") as i64).to_string();
+        let (_, index) = get(admin, "/commands");
+        let pages = index.split('"').filter(|it| it.starts_with("/commands/"));
+        let pages = pages.map(|path| get(admin, path).1);
+        let revealing = pages.filter(|page| page.contains(&id) || page.contains(hex));
+        assert_eq!(revealing.count(), expected);
     }
 }
