@@ -19,7 +19,7 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 
 known="sweeps logless scenarios zab coverage determinism speed criterion crashes changes leaders faults fuzz hostile waits load"
-known+=" imports takeover upgrade disks memory deployments chart kerberos page published porcupine compare rustdoc advisories examples panel mutants"
+known+=" imports takeover upgrade disks memory deployments image chart alerts kerberos page published porcupine compare rustdoc advisories examples panel mutants"
 if [ "$*" = --list ]; then
     tr ' ' '\n' <<<"$known"
     exit
@@ -138,13 +138,13 @@ crashes() {
         part crashes ci/steps/apache.sh "$(scaled 600 30)" "$((first % 30000))"
 }
 
-# NAME: runs the nightly tests in ci/e2e/test_NAME.py against the built server.
+# NAME [WRAPPER…]: runs the nightly tests in ci/e2e/test_NAME.py against the built server.
 e2e() {
     local venv=${CARGO_TARGET_DIR:-target}/clients
     install_packages python3-venv
     python3 -m venv "$venv" &&
         "$venv/bin/pip" install -q --disable-pip-version-check kazoo==2.11.0 pytest==9.2.0 zookeeper-utils==0.0.3 pyyaml==6.0.5 &&
-        PYTHONDONTWRITEBYTECODE=1 "$venv/bin/pytest" -q -s -p no:cacheprovider -m nightly "ci/e2e/test_$1.py"
+        PYTHONDONTWRITEBYTECODE=1 "${@:2}" "$venv/bin/pytest" -q -s -p no:cacheprovider -m nightly "ci/e2e/test_$1.py"
 }
 
 # Runs the procedures in docs/OPERATING.md while a client writes.
@@ -218,12 +218,37 @@ memory() { part memory e2e memory; }
 generated_configurations() { ci/steps/install-kerberos.sh && e2e deployments; }
 deployments() { part deployments generated_configurations; }
 
-# Runs the pods of the Helm chart and of the Compose file in namespaces. Fails without root.
-chart_tests() {
-    install_packages iproute2 bubblewrap default-jre-headless libzookeeper-java
-    ci/steps/install-tools.sh && PATH=$PATH:$(realpath -m "${CARGO_TARGET_DIR:-target}/tools/bin") e2e chart
-}
+# Builds the container image, and uses it in place of the `zookeeper` image. Fails without root.
+image_tests() { install_packages iproute2 && ci/steps/install-clients.sh && ci/steps/image.sh && e2e image; }
+image() { part image image_tests; }
+
+# Runs the Helm chart on the cluster that KUBECONFIG names, with the image IMAGE. Without KUBECONFIG,
+# it builds the image and starts a cluster, which needs root and cgroup v1.
+chart_tests() (
+    install_packages default-jre-headless libzookeeper-java
+    ci/steps/install-tools.sh || exit
+    PATH=$(realpath -m "${CARGO_TARGET_DIR:-target}/tools/bin"):$PATH
+    PYTEST_ADDOPTS="${PYTEST_ADDOPTS:-} --basetemp=$(realpath "$reports")/chart-kept"
+    export PYTEST_ADDOPTS
+    if [ -n "${KUBECONFIG:-}" ]; then
+        e2e chart
+    else
+        image=$(ci/steps/image.sh) && ci/steps/cluster.sh up || exit
+        trap 'ci/steps/cluster.sh down' EXIT
+        ci/steps/cluster.sh load "$image/gamekeeper.tar" && e2e chart ci/steps/cluster.sh run
+    fi
+)
 chart() { part chart chart_tests; }
+
+# Tests the alert rules, and checks the copy that the Helm chart installs.
+alert_tests() {
+    install_packages prometheus
+    promtool test rules packaging/monitoring/alerts.test.yml && ci/steps/install-tools.sh &&
+        PATH=$PATH:${CARGO_TARGET_DIR:-target}/tools/bin helm template packaging/helm/gamekeeper \
+            --values ci/steps/chart-values.yaml --show-only templates/monitoring.yaml |
+        sed -n '/^  groups:/,/^---/p' | promtool check rules /dev/stdin
+}
+alerts() { part alerts alert_tests; }
 
 # Authenticates real clients with a real KDC, and compares their identities with Apache ZooKeeper's.
 kerberos_tests() { ci/steps/install-kerberos.sh && e2e kerberos; }

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Builds the artifacts of a release, for the host's architecture, in target/artifacts.
 #
-#   packaging/release.sh            all steps but `train` and `image`
+#   packaging/release.sh            all steps but `train`, `image` and `push`
 #   packaging/release.sh STEP...    only these steps:
 #
 #   check       verify that Cargo.toml, the chart, the changelog and $TAG (if set) have one version
@@ -10,14 +10,17 @@
 #   build       build static `gamekeeper` and `zkcli` binaries; needs cc and glibc 2.34 or later
 #   archive     pack the binaries with the installer
 #   deb         build a Debian package; needs dpkg-deb
-#   chart       package the Helm chart; needs helm
+#   chart       package the Helm chart and the alert rules; needs helm
 #   checksums   write SHA256SUMS
-#   image       build the image gamekeeper:VERSION; needs docker, podman or buildah
+#   image       build the image REPOSITORY:VERSION; needs docker, podman or buildah
+#   push        push that image
 #
 #   PROFILE=release    the Cargo profile (default: dist)
 #   BINARIES=DIR       pack these binaries. Without it, `image` compiles all binaries in a container.
 #   OUT=DIR            write the artifacts here
 #   ENGINE=podman      the program that builds the image (default: docker)
+#   REPOSITORY=NAME    the name of the image, which becomes the chart's default (default:
+#                      ghcr.io/$GITHUB_REPOSITORY if that variable is set, or else gamekeeper)
 #   BASE=IMAGE         the base image, instead of the Dockerfile's
 #   MAINTAINER=TEXT    the Maintainer field of the Debian package
 set -euo pipefail
@@ -31,6 +34,8 @@ profile=${PROFILE:-dist}
 out=${out:-$target/artifacts}
 binaries=${prebuilt:-$target/$triple/${profile/#dev/debug}}
 version=$(sed -n 's/^version = "\(.*\)"$/\1/p' Cargo.toml)
+repository=${GITHUB_REPOSITORY:+ghcr.io/${GITHUB_REPOSITORY,,}}
+repository=${REPOSITORY:-${repository:-gamekeeper}}
 export GAMEKEEPER_REVISION=${GAMEKEEPER_REVISION:-$(git rev-parse --short=12 HEAD)}
 export SOURCE_DATE_EPOCH=${SOURCE_DATE_EPOCH:-$(git log -1 --format=%ct)}
 PATH=$PATH:$target/tools/bin
@@ -143,15 +148,25 @@ END
   dpkg-deb --root-owner-group -Zgzip --build "$root" "$out"
 }
 
-step_chart() { helm package packaging/helm/gamekeeper --destination "$out"; }
+step_chart() {
+  local runbooks=${GITHUB_REPOSITORY:+https://github.com/$GITHUB_REPOSITORY/blob/v$version/}docs/RUNBOOKS.md
+  cp -rL packaging/helm/gamekeeper "$work/chart"
+  sed -i -e "s|^  repository: .*|  repository: $repository|" -e "s|^  runbookUrl: .*|  runbookUrl: $runbooks|" "$work/chart/values.yaml"
+  helm template "$work/chart" | grep -F "image: \"$repository:$version\"" > /dev/null ||
+    fail "the chart's default image is not $repository:$version"
+  helm package "$work/chart" --destination "$out"
+  sed "s|docs/RUNBOOKS.md|$runbooks|" packaging/monitoring/alerts.yml > "$out/gamekeeper-alerts.yml"
+}
 
 step_checksums() { (cd "$out" && sha256sum gamekeeper* > SHA256SUMS && cat SHA256SUMS); }
 
 step_image() {
   # Buildah's default format has no health check.
-  BUILDAH_FORMAT=docker "${ENGINE:-docker}" build -f packaging/Dockerfile -t "gamekeeper:$version" \
+  BUILDAH_FORMAT=docker "${ENGINE:-docker}" build -f packaging/Dockerfile -t "$repository:$version" \
     --build-arg "REVISION=$GAMEKEEPER_REVISION" ${BASE:+--build-arg "BASE=$BASE"} ${prebuilt:+--build-context "binaries=$prebuilt"} .
 }
+
+step_push() { "${ENGINE:-docker}" push "$repository:$version"; }
 
 [ $# -gt 0 ] || set -- check build archive deb chart checksums
 for step; do

@@ -44,8 +44,8 @@ jobs:
           - parts: hostile
           - parts: crashes faults disks memory
           - parts: changes leaders upgrade
-          - parts: imports takeover compare
-          - parts: deployments kerberos chart
+          - parts: imports takeover image compare
+          - parts: deployments kerberos alerts
             micromamba: true
           - parts: published porcupine page
           - parts: rustdoc advisories
@@ -101,4 +101,39 @@ jobs:
         with:
           name: ${{ matrix.parts }}
           path: reports.tar.gz
+          retention-days: 14
+
+  # kind needs the runner's Docker engine, so this job does not run in a container.
+  kubernetes:
+    name: ${{ matrix.parts }}
+    strategy:
+      matrix:
+        include:
+          - parts: chart
+    runs-on: ubuntu-24.04
+    env:
+      IMAGE: localhost/gamekeeper:test
+      KUBECONFIG: /tmp/kubeconfig
+      NIGHT: runs/chart
+    steps:
+      - uses: actions/checkout@v6
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          micromamba-binary-path: /usr/local/bin/micromamba
+          init-shell: none
+      - run: sudo ci/steps/install-packages.sh default-jre-headless libzookeeper-java python3-venv
+      - name: Build the image
+        run: |
+          rustup default 1.95
+          cargo build --release --locked --bins
+          install -D -t target/binaries target/release/{gamekeeper,zkcli}
+          docker build -f packaging/Dockerfile --build-context binaries=target/binaries -t "$IMAGE" .
+      - run: kind create cluster --wait 10m && kind load docker-image "$IMAGE"
+      - run: ci/nightly.sh ${{ matrix.parts }}
+        timeout-minutes: 240
+      - uses: actions/upload-artifact@v7
+        if: always()
+        with:
+          name: ${{ matrix.parts }}
+          path: runs/**/*.txt
           retention-days: 14

@@ -42,7 +42,7 @@ jobs:
     steps:
       - uses: actions/checkout@v6
       - run: packaging/release.sh check image
-      - run: docker save gamekeeper -o image.tar
+      - run: docker save "ghcr.io/${GITHUB_REPOSITORY,,}" -o image.tar
       - uses: actions/upload-artifact@v7
         with:
           name: image
@@ -70,11 +70,9 @@ jobs:
       - run: packaging/release.sh chart checksums
       - name: Push the image
         run: |
-          image=ghcr.io/${GITHUB_REPOSITORY,,}:${TAG#v}
           docker load -i image.tar
-          docker tag "gamekeeper:${TAG#v}" "$image"
           docker login ghcr.io --username "$GITHUB_ACTOR" --password-stdin <<<"$GH_TOKEN"
-          docker push "$image"
+          packaging/release.sh push
       - name: Draft the release
         run: |
           awk -v version="${TAG#v}" '/^## / { wanted = $2 == version; next } wanted' CHANGELOG.md >notes.md

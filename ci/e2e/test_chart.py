@@ -1,358 +1,382 @@
-"""Runs the pods of the rendered Helm chart, and of the Compose file, in the model in kubelet.py.
+"""Runs the Helm chart, and the commands in docs/kubernetes, on the cluster that KUBECONFIG names.
 
-The procedures are those of docs/KUBERNETES.md. Needs root, Helm, bubblewrap, iproute2, OpenSSL 3,
-PyYAML, ZooKeeper's jars, and `zkcli` beside the server binary.
+The cluster needs volumes for claims without a storage class, and the image that IMAGE names. This host needs kubectl,
+Helm 4, OpenSSL 3, PyYAML and ZooKeeper's jars. Each test has its own namespace, so the tests can run in parallel. Each
+saves its events and server logs to final-state.txt in its temporary directory.
 """
 
 import contextlib
-import ctypes
-import logging
+import json
+import os
 import re
 import shutil
 import socket
 import ssl
+import struct
 import subprocess
-import threading
 import time
 
 import pytest
 import yaml
-from kazoo.client import KazooClient, KazooState
-from kazoo.exceptions import KazooException
-from kazoo.handlers.threading import KazooTimeoutError
+from kazoo.client import KazooClient
+from kazoo.protocol.serialization import Connect, SetData
 
-from .kubelet import CHART, HANG_GUARD, NAMESPACE, SERVICE_ADDRESS, Cluster, Pod, Rejected
+from .helm_release import CHART, HANG_GUARD, SERVERS, Release, Writer, code_blocks, pod_spec, wait
 
 pytestmark = pytest.mark.nightly
 
-logging.getLogger("kazoo").setLevel(logging.ERROR)
-
-CLONE_NEWNET = 0x40000000
-ZOO_CFG = "/etc/gamekeeper/zoo.cfg"
-DOMAIN = f"zk-gamekeeper-headless.{NAMESPACE}.svc.cluster.local"
-QUORUM_TLS = {"tls": {"quorum": {"secretName": "quorum"}}}
+QUORUM_TLS = {"quorum": {"secretName": "quorum"}}
+SEPARATE_LOG = {"log": {"enabled": True}}
+# February 31: only the tests take backups.
+BACKUPS = {"enabled": True, "claimName": "zk-backups", "keep": 2, "schedule": "0 0 31 2 *"}
 
 
 @pytest.fixture
-def cluster(binary, tmp_path):
-    """A cluster in a new network namespace, which this thread and the threads that it starts are in."""
-    libc = ctypes.CDLL(None)
-    with open("/proc/thread-self/ns/net") as original:
-        assert libc.unshare(CLONE_NEWNET) == 0, "cannot create a network namespace: run as root"
-        try:
-            binaries = [binary, binary.with_name("zkcli"), CHART.parents[1] / "entrypoint.sh"]
-            with contextlib.closing(Cluster(tmp_path, binaries)) as created:
-                yield created
-        finally:
-            libc.setns(original.fileno(), CLONE_NEWNET)
+def zk(tmp_path):
+    with contextlib.closing(Release(tmp_path)) as release:
+        yield release
 
 
-@contextlib.contextmanager
-def session(pod=None, port=2181):
-    """A session with one pod, or by default through the client Service."""
-    retry = {"max_tries": -1, "max_delay": 0.2}
-    client = KazooClient(f"{pod.address if pod else SERVICE_ADDRESS}:{port}", timeout=10, connection_retry=retry)
-    client.start(HANG_GUARD)
-    try:
-        yield client
-    finally:
-        client.stop()
-        client.close()
-
-
-class Writer:
-    """One session that keeps creating znodes through the client Service."""
-
-    def __init__(self, cluster, client):
-        self.cluster, self.client = cluster, client
-        self.acknowledged, self.states, self.longest_pause, self.is_stopped = [], [], 0, False
-        client.add_listener(self.states.append)
-        client.create("/writes")
-        client.create("/owner", ephemeral=True)
-        threading.Thread(target=self.write, daemon=True).start()
-
-    def write(self):
-        last = time.monotonic()
-        while not self.is_stopped:
-            with contextlib.suppress(KazooException, KazooTimeoutError):
-                self.acknowledged.append(self.client.create("/writes/", sequence=True).removeprefix("/writes/"))
-                self.longest_pause, last = max(self.longest_pause, time.monotonic() - last), time.monotonic()
-            time.sleep(0.05)
-
-    def check(self, step, voters, observers=0):
-        """Wait for the rollout. Then every server must have the membership, every acknowledged write and the session."""
-        cluster = self.cluster
-        cluster.wait()
-        cluster.wait(lambda: cluster.pods[0].execute("gamekeeper", "status", ZOO_CFG)[0] == 0)
-        goal = len(self.acknowledged) + 2
-        cluster.wait(lambda: len(self.acknowledged) >= goal)
-        for pod in cluster.pods.values():
-            acknowledged = set(self.acknowledged)
-            with session(pod) as client:
-                client.sync("/")
-                assert acknowledged <= set(client.get_children("/writes")), f"{step}: {pod.name} lacks writes"
-                assert client.exists("/owner"), f"{step}: the session has expired"
-                roles = re.findall("participant|observer", client.get("/zookeeper/config")[0].decode())
-                assert roles == ["participant"] * voters + ["observer"] * observers, step
-        assert KazooState.LOST not in self.states, step
-        print(f"\n{step}: {len(self.acknowledged)} writes so far, longest pause {self.longest_pause:.1f} s", end="")
-        self.longest_pause = 0
-
-
-@contextlib.contextmanager
-def installed(cluster, values, offline=False):
-    """Install the chart, and write to the ensemble."""
-    cluster.helm(values, offline)
-    cluster.wait()
-    with session() as client:
-        writer = Writer(cluster, client)
-        try:
-            yield writer
-        finally:
-            writer.is_stopped = True
-
-
-def wait_until_unready(cluster, reason):
-    """Wait until the readiness probe of every pod fails with this reason."""
-    cluster.wait(lambda: all(reason in pod.probe("readinessProbe")[1] for pod in cluster.pods.values()))
-
-
-def restart_all(cluster, values):
-    cluster.helm(values)
-    cluster.delete_pods(*cluster.pods)
-    cluster.wait()
-
-
-def issue(cluster, secret):
-    """Create or renew a TLS Secret, whose CA is created once. Return the certificate."""
-    path = cluster.directory / f"ca-{secret}"
+def issue(zk, secret, days=30):
+    """Create or renew a TLS Secret, whose CA is created once. Return the certificate's expiry in Unix seconds."""
     new = "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes"
-    commands = [] if path.exists() else [f"{new} -subj /CN={secret} -keyout ca.key -out ca.crt"]
-    commands.append(
-        f"{new} -subj /CN=server -keyout tls.key -out tls.crt -CA ca.crt -CAkey ca.key"
-        f" -addext basicConstraints=CA:FALSE -addext subjectAltName=DNS:*.{DOMAIN}"
-    )
-    path.mkdir(exist_ok=True)
-    for command in commands:
-        subprocess.run(command.split(), cwd=path, check=True, capture_output=True)
-    cluster.project(secret, {name: (path / name).read_text() for name in ("tls.crt", "tls.key", "ca.crt")})
-    return ssl.PEM_cert_to_DER_cert((path / "tls.crt").read_text())
+    output = zk.sh(f"""
+        mkdir -p {secret}; cd {secret}
+        [ -e ca.crt ] || {new} -days 365 -subj /CN={secret} -keyout ca.key -out ca.crt
+        {new} -days {days} -subj /CN=server -keyout tls.key -out tls.crt -CA ca.crt -CAkey ca.key \
+            -addext basicConstraints=CA:FALSE \
+            -addext 'subjectAltName=DNS:{zk.name},DNS:*.{zk.name}-headless.{zk.namespace}.svc.cluster.local'
+        kubectl create secret generic {secret} --from-file tls.crt,tls.key,ca.crt --dry-run=client -o json | kubectl apply -f -
+        openssl x509 -in tls.crt -noout -enddate""")
+    return ssl.cert_time_to_seconds(re.search("notAfter=(.*)", output)[1])
 
 
-def test_rolling_update_new_addresses_and_deleted_volume(cluster):
-    values = {"persistence": {"log": {"enabled": True}}, "firstServerId": 0}
-    with installed(cluster, values) as writer:
-        writer.check("first start", 3)
-        old = {pod.address for pod in cluster.pods.values()}
-        cluster.helm({**values, "config": {"jute.maxbuffer": 4_000_000}})
-        writer.check("rolling update", 3)
-        assert old.isdisjoint(pod.address for pod in cluster.pods.values())
-        cluster.delete_pods(0, 1, 2)
-        writer.check("all pods killed", 3)
-        for ordinal in range(3):
-            cluster.delete_pods(ordinal, volumes=True)
-            writer.check(f"volume {ordinal} deleted", 3)
+def metrics(zk):
+    text = zk.execute(0, "curl -s localhost:7000/metrics")
+    return {name: float(value) for name, value in re.findall(r"(?m)^(\w\S*) (\S+)$", text)}
 
 
-@pytest.mark.parametrize("ignores_own_name", [False, True])
-def test_a_rolling_update_waits_while_dns_returns_old_addresses(cluster, ignores_own_name):
-    with installed(cluster, {}) as writer:
-        writer.check("first start", 3)
-        old = dict(cluster.pods)
-        cluster.is_dns_stale = True
-        cluster.helm({"config": {"quorumListenOnAllIPs": ignores_own_name}})
-        cluster.wait(lambda: old[1].is_terminating or "DNS cache" in cluster.pods[2].probe("readinessProbe")[1])
-        assert not old[1].is_terminating, "the second pod was stopped while its peers could not reach the first"
-        cluster.is_dns_stale = False
-        writer.check("rolling update", 3)
+def back_up(zk):
+    """Return the name of a new backup, and its zxid and time as the export prints them."""
+    output = zk.follow("backup", 1)
+    return re.search(r"written: (\S+)", output)[1], re.search(r"zxid \S+ \(\S+\)", output)[0]
 
 
-@pytest.mark.parametrize("tls", [{}, QUORUM_TLS], ids=["plain", "tls"])
+def restore(zk, name, fails=False):
+    zk.env["BACKUP"] = name
+    return zk.follow("restore", fails=fails)
+
+
+def assert_tree(zk, *names):
+    zk.settle()
+    for ordinal in zk.ordinals():
+        assert zk.children(ordinal, "/") == set(names), f"pod {ordinal}"
+
+
+def test_rollout_evictions_and_lost_volumes(zk):
+    zk.install(persistence=SEPARATE_LOG, firstServerId=0)
+    writer, old = Writer(zk), zk.pod_ids()
+    zk.upgrade(config={"jute.maxbuffer": 4_000_000})
+    writer.check()
+    assert old.isdisjoint(zk.pod_ids())
+    old = zk.pod_ids()
+    for ordinal in zk.ordinals():
+        eviction = json.dumps({"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": f"{zk.name}-{ordinal}"}})
+        path = f"/api/v1/namespaces/{zk.namespace}/pods/{zk.name}-{ordinal}/eviction"
+        wait(lambda: zk.run(f"kubectl create --raw {path} -f -", eviction).returncode == 0)
+    wait(lambda: len(zk.pod_ids() - old) == 3)
+    writer.check()
+    zk.sh(f"kubectl delete pod {SERVERS}")
+    writer.check()
+    for ordinal in zk.ordinals():
+        zk.execute(ordinal, "touch /var/lib/gamekeeper/old")
+        zk.replace_volume(ordinal)
+        writer.check()
+        zk.execute(ordinal, "test ! -e /var/lib/gamekeeper/old")
+
+
+def test_invalid_values_change_no_pod(zk):
+    zk.install()
+    writer, old = Writer(zk), zk.pod_ids()
+    zk.sh("kubectl create secret generic garbage --from-literal tls.crt=x --from-literal tls.key=x --from-literal ca.crt=x")
+    for value, error in [
+        ("config.tickTime=2s", "tickTime"),
+        ("tls.quorum.secretName=garbage", "quorum-tls"),
+        ("persistence.directory=other", "cannot change"),
+        ("firstServerId=5", "cannot change"),
+    ]:
+        assert error in zk.helm(f"--set {value}", fails=True)
+    assert zk.pod_ids() == old
+
+    # Without the check, the rollout stops at the last pod, and the others must survive a container restart.
+    zk.helm("--set config.tickTime=2s,checks.upgrade=false")
+    zk.wait_for_log(f"{zk.name}-2", "tickTime")
+    zk.run(f"kubectl exec {zk.name}-0 -- sh -c 'kill 1'")
+    wait(lambda: zk.containers()[0]["restartCount"] and zk.containers()[0]["ready"])
+    assert "tickTime=2000" in zk.execute(0, "cat /etc/gamekeeper/zoo.cfg")
+    zk.execute(0, "zkcli create /served")
+    zk.upgrade()
+    writer.check()
+
+
 @pytest.mark.parametrize("volumes", ["retained", "deleted"])
-def test_scaling(cluster, volumes, tls):
-    issue(cluster, "quorum")
-    # The runs without TLS also render without Helm's lookups. The chart then always allows a bootstrap, so the servers
-    # themselves must avoid creating a second ensemble.
-    offline = not tls
-    with installed(cluster, {"replicas": 1, **tls}, offline) as writer:
-        size = 1
-        for replicas, voters in [(3, 3), (5, 5), (3, 3), (5, 5), (5, 3), (3, 3), (3, 1), (1, 1), (3, 3)]:
-            cluster.helm({"replicas": replicas, "voters": voters % replicas, **tls}, offline)
-            writer.check(f"{size} to {replicas} pods, {voters} voters", voters, replicas - voters)
-            if volumes == "deleted":
-                cluster.delete_volumes(*range(replicas, size))
-            size = replicas
+def test_scaling(zk, volumes):
+    issue(zk, "quorum")
+    # With `bootstrap`, as under Argo CD, the empty servers themselves must avoid creating a second ensemble.
+    zk.install(replicas=1, **({"tls": QUORUM_TLS} if volumes == "retained" else {"bootstrap": True}))
+    writer = Writer(zk)
+    demotion = [(5, 3)] if volumes == "retained" else []
+    for replicas, voters in [(3, 3), (5, 5), *demotion, (3, 3), (3, 1), (1, 1), (3, 3)]:
+        removed = zk.ordinals()[replicas:]
+        zk.values |= {"replicas": replicas, "voters": voters % replicas}
+        zk.follow("scale")
+        writer.check(voters, replicas - voters)
+        if volumes == "deleted":
+            for ordinal in removed:
+                zk.sh(f"kubectl delete pvc data-{zk.name}-{ordinal}")
 
 
-def test_scaling_that_loses_the_quorum_is_rejected_or_reversible(cluster):
-    with installed(cluster, {}) as writer:
-        with pytest.raises(Rejected, match="First upgrade with voters=1"):
-            cluster.helm({"replicas": 1})
-        # The chart must still reject the scale-down while voters=1 has not been rolled out.
-        cluster.helm({"voters": 1})
-        with pytest.raises(Rejected, match="First upgrade with voters=1"):
-            cluster.helm({"replicas": 1})
-        cluster.helm({"replicas": 1}, offline=True)
-        wait_until_unready(cluster, "removes half of the voters")
-        cluster.helm({}, offline=True)
-        writer.check("back to three", 3)
+def test_unsafe_resizing_is_rejected_or_reversible(zk):
+    def apply(options=""):
+        zk.sh(f'helm template zk "$CHART" -f values.yaml --no-hooks {options} | kubectl apply -f -')
+
+    zk.install()
+    writer = Writer(zk)
+    assert "First upgrade with voters=1" in zk.helm("--set replicas=1", fails=True)
+    zk.sh(f"kubectl scale statefulset/{zk.name} --replicas 4")
+    zk.wait_for_log(f"{zk.name}-3", "zoo.cfg does not list server 4")
+    apply("--set replicas=1")
+    zk.wait_until_unready("removes half of the voters")
+    apply()
+    writer.check()
 
 
-def test_pod_that_kubectl_scale_adds_does_not_start(cluster):
-    cluster.helm({})
-    cluster.statefulset["spec"]["replicas"] = 4
-    with pytest.raises(AssertionError, match="zoo.cfg does not list server 4"):
-        cluster.wait()
-
-
-def test_empty_servers_bootstrap_only_until_the_first_upgrade_of_a_running_ensemble(cluster):
+def test_empty_servers_bootstrap_only_until_the_first_upgrade_of_a_running_ensemble(zk):
     # The pods of this installation never start, so an upgrade must be able to repair it.
-    cluster.helm({"nodeSelector": {"disk": "misspelt"}})
-    cluster.helm({})
-    cluster.wait()
-    cluster.helm({})
-    cluster.wait()
-    cluster.delete_pods(0, 1, 2, volumes=True)
-    wait_until_unready(cluster, "gamekeeper.bootstrap=false")
-    cluster.helm({"logLevel": "debug"})
-    cluster.delete_pods(0, 1, 2)
-    wait_until_unready(cluster, "gamekeeper.bootstrap=false")
-    cluster.helm({"bootstrap": True})
-    cluster.wait()
+    zk.helm("--set nodeSelector.disk=misspelt")
+    zk.helm()
+    zk.sh(f"kubectl delete pod {SERVERS}")
+    zk.settle()
+    zk.upgrade()
+    zk.lose_volumes(0, 1, 2)
+    zk.wait_until_unready("gamekeeper.bootstrap=false")
+    zk.helm("--set logLevel=debug")
+    zk.sh(f"kubectl delete pod {SERVERS}")
+    zk.wait_until_unready("gamekeeper.bootstrap=false")
+    zk.helm("--set bootstrap=true")
+    zk.sh(f"kubectl delete pod {SERVERS}")
+    assert_tree(zk)
 
 
-def test_recovery_from_two_deleted_volumes(cluster):
-    cluster.helm({})
-    cluster.wait()
-    with session(cluster.pods[0]) as client:
-        client.create("/kept")
-    cluster.delete_pods(1, 2, volumes=True)
-    wait_until_unready(cluster, "gamekeeper recover")
-    restart_all(cluster, {"maintenance": True})
-    code, output = cluster.pods[0].execute("gamekeeper", "recover", ZOO_CFG, "--accept-loss")
-    assert code == 0, output
-    restart_all(cluster, {})
-    cluster.wait(lambda: cluster.pods[0].execute("gamekeeper", "status", ZOO_CFG)[0] == 0)
-    with session(cluster.pods[2]) as client:
-        assert client.exists("/kept")
+def test_lost_majority(zk):
+    zk.follow("backup")
+    zk.install(backup=BACKUPS)
+    zk.execute(0, "zkcli create /kept")
+    zk.lose_volumes(1, 2)
+    zk.wait_until_unready("gamekeeper recover")
+    zk.sh(f"kubectl create job stale --from cronjob/{zk.name}-backup")
+    zk.wait_for_log("-l job-name=stale", "no backup was taken")
+    zk.sh("kubectl delete job stale")
+    for block in range(3):
+        zk.follow("lost-majority", block)
+    assert_tree(zk, "kept")
 
 
-def test_backup_and_restore(cluster):
-    values = {"backup": {"enabled": True, "claimName": "backups", "keep": 2}, "persistence": {"log": {"enabled": True}}}
-    with installed(cluster, values) as writer:
-        for _ in range(3):
-            goal = len(writer.acknowledged) + 25
-            cluster.wait(lambda: len(writer.acknowledged) >= goal)
-            with session(cluster.pods[0]) as client:
-                acknowledged = set(writer.acknowledged)
-                client.sync("/")
-            code, output = cluster.run_cron_job()
-            assert code == 0, output
-    backups = sorted(cluster.claim("backups").iterdir())
-    assert len(backups) == 2
-    cluster.delete_pods(1, 2, volumes=True)
-    wait_until_unready(cluster, "gamekeeper recover")
-    code, output = cluster.run_cron_job()
-    assert code != 0 and "is not ready: no leader" in output
-    assert sorted(cluster.claim("backups").iterdir()) == backups
+def test_each_restore_imports_the_named_backup(zk):
+    zk.follow("backup")
+    zk.install(backup=BACKUPS, persistence=SEPARATE_LOG)
+    purged, _ = back_up(zk)
+    zk.execute(0, "zkcli create /first")
+    first, position = back_up(zk)
+    zk.execute(0, "zkcli create /discarded")
+    assert position in restore(zk, first)
+    assert_tree(zk, "first")
+    zk.follow("restore", 1)
 
-    restart_all(cluster, {**values, "maintenance": True})
-    move_aside = re.search("sh -c '(.*?)'", (CHART.parents[2] / "docs/KUBERNETES.md").read_text(), re.DOTALL)[1]
-    for pod in cluster.pods.values():
-        assert pod.execute("sh", "-c", move_aside) == (0, "")
-        subprocess.run(["cp", "-a", backups[-1], pod.volume("data") / "restore"], check=True)
-        code, output = pod.execute("gamekeeper", "import", ZOO_CFG, "--from", "/var/lib/gamekeeper/restore", "--end-sessions")
-        assert code == 0, output
-    restart_all(cluster, {**values, "bootstrap": True})
-    with session(cluster.pods[1]) as client:
-        assert acknowledged <= set(client.get_children("/writes"))
+    zk.execute(0, "zkcli create /second")
+    second, position = back_up(zk)
+    old = zk.pod_ids()
+    output = restore(zk, purged, fails=True)
+    assert "there is no backup named" in output and first in output and second in output
+    assert zk.pod_ids() == old
+    zk.lose_volumes(0, 1)
+    zk.wait_until_unready("gamekeeper recover")
+    assert position in restore(zk, second)
+    assert_tree(zk, "first", "second")
 
-
-def test_tls_between_servers_can_be_enabled_in_three_upgrades(cluster):
-    issue(cluster, "quorum")
-    with installed(cluster, {}) as writer:
-        for config in [{"portUnification": True, "sslQuorum": False}, {"portUnification": True}, {}]:
-            cluster.helm({**QUORUM_TLS, "config": config})
-            writer.check(f"TLS with {config}", 3)
+    zk.execute(0, "zkcli create /later")
+    zk.replace_volume(0)
+    assert_tree(zk, "first", "second", "later")
+    # A rollback to the revision that has `restore` stops the servers, but must not restore again.
+    revision = json.loads(zk.sh("helm history zk -o json"))[-3]["revision"]
+    zk.sh(f"helm rollback zk {revision}")
+    wait(lambda: not zk.pods())
+    zk.upgrade()
+    assert_tree(zk, "first", "second", "later")
 
 
-def test_client_tls_with_renewal_and_jaas(cluster):
-    first = issue(cluster, "clients")
+def test_interrupted_and_repeated_restores(zk):
+    zk.follow("backup")
+    zk.install(backup=BACKUPS, replicas=1)
+    zk.execute(0, "zkcli create /kept")
+    name, _ = back_up(zk)
+    zk.execute(0, "zkcli create /discarded")
+    # This wrapper kills the job between moving the data aside and importing the backup.
+    wrapper = '() { if [ -e "$DATA_DIR/.before-restore" ]; then exit 137; fi; command gamekeeper "$@"; }'
+    variables = json.dumps([{"name": "BASH_FUNC_gamekeeper%%", "value": wrapper}])
+    assert "moved" in zk.helm(f"--set restore={name} --set-json 'extraEnv={variables}'", fails=True)
+    zk.helm("--set bootstrap=true")
+    zk.wait_for_log(f"{zk.name}-0", "a restore was interrupted")
+
+    assert f"restored {name}" in zk.helm(f"--set restore={name}")
+    wait(lambda: not zk.pods())
+    zk.sh(f"kubectl scale statefulset/{zk.name} --replicas 1")
+    zk.wait_for_log(f"{zk.name}-0", "upgrade without the value restore")
+    zk.sh(f"kubectl scale statefulset/{zk.name} --replicas 0")
+    restore(zk, name)
+    assert_tree(zk, "kept")
+    zk.execute(0, "grep -rq /discarded /var/lib/gamekeeper/.before-restore")
+
+
+def test_enabling_tls_between_servers(zk):
+    issue(zk, "quorum")
+    zk.install()
+    writer = Writer(zk)
+    zk.values["tls"] = QUORUM_TLS
+    zk.follow("security")
+    writer.check()
+    settings = zk.execute(0, "cat /etc/gamekeeper/zoo.cfg")
+    assert "sslQuorum=true" in settings and "portUnification" not in settings
+
+
+def test_client_tls_with_renewal_and_jaas(zk):
+    expiry = issue(zk, "clients")
     module = "org.apache.zookeeper.server.auth.DigestLoginModule required"
     jaas = f'QuorumServer {{ {module} user_peer="a"; }};\nQuorumLearner {{ {module} username="peer" password="a"; }};'
-    cluster.project("passwords", {"jaas.conf": jaas})
+    zk.sh("kubectl create secret generic passwords --from-file jaas.conf=/dev/stdin", jaas)
     config = {f"quorum.auth.{key}": True for key in ("enableSasl", "learnerRequireSasl", "serverRequireSasl")}
-    cluster.helm({"tls": {"client": {"secretName": "clients"}}, "jaas": {"secretName": "passwords"}, "config": config})
-    cluster.wait()
-    pod, files = cluster.pods[0], shutil.copytree(cluster.directory / "ca-clients", cluster.directory / "client")
-    with pytest.raises(ConnectionRefusedError):
-        socket.create_connection((pod.address, 2181))
-    assert "server.3=" in pod.execute("zkcli", "config")[1]
-    context = ssl.create_default_context(cafile=files / "ca.crt")
-    context.load_cert_chain(files / "tls.crt", files / "tls.key")
+    zk.values |= {"tls": {"client": {"secretName": "clients"}}, "jaas": {"secretName": "passwords"}, "config": config}
+    zk.helm("--wait")
+    zk.follow("security", 1)
+    assert "refused" in zk.sh(f"kubectl exec {zk.name}-0 -- nc -vz {zk.name}-1.{zk.name}-headless 2181", fails=True)
 
-    def presented():
-        connection = socket.create_connection((pod.address, 2281))
-        with context.wrap_socket(connection, server_hostname=f"{pod.name}.{DOMAIN}") as secure:
-            secure.sendall(b"ruok")
-            assert secure.recv(4) == b"imok"
-            return secure.getpeercert(binary_form=True)
-
-    assert presented() == first
-    renewed = issue(cluster, "clients")
-    cluster.wait(lambda: presented() == renewed)
+    series = 'tls_certificate_expiry_timestamp_seconds{store="/run/gamekeeper/client-tls.pem"}'
+    assert metrics(zk)[series] == expiry
+    renewed = issue(zk, "clients", days=60)
+    wait(lambda: metrics(zk)[series] == renewed)
+    zk.execute(0, f"zkcli --server {zk.name}:2281 --client-configuration /run/gamekeeper/client.cfg create /secure")
 
 
-def test_takeover_of_apache_volumes(cluster, tmp_path):
-    (tmp_path / "apache.cfg").write_text(f"dataDir={tmp_path}/apache\nclientPort=2191\nadmin.enableServer=false")
-    java = ["java", "-XX:TieredStopAtLevel=1", "-cp", "/usr/share/java/zookeeper.jar:/usr/share/java/slf4j-nop.jar"]
-    with subprocess.Popen([*java, "org.apache.zookeeper.server.ZooKeeperServerMain", tmp_path / "apache.cfg"]) as apache:
+def test_large_writes_within_a_memory_limit(zk):
+    """32 clients each send 16 writes of 1 MB without waiting, to servers with 256 MiB."""
+    zk.values["resources"]["limits"] = {"memory": "256Mi"}
+    started = time.time()
+    zk.install()
+    zk.execute(0, "zkcli", "".join(f"create /{node}\n" for node in range(8)))
+    frames = {"connect": Connect(0, 0, 600_000, 0, bytes(16), False).serialize()}
+    for node in range(8):
+        frames[node] = struct.pack(">ii", 1, SetData.type) + SetData(f"/{node}", os.urandom(1_000_000), -1).serialize()
+    (zk.directory / "frames").mkdir()
+    for name, frame in frames.items():
+        (zk.directory / f"frames/{name}").write_bytes(struct.pack(">i", len(frame)) + frame)
+    # The clients run in a pod, because `kubectl port-forward` would throttle them.
+    zk.create_pod("load", pod_spec())
+    connect_response_bytes, response_bytes = 41, 88
+    script = f"""
+        for client in $(seq 32); do
+            (
+                cat /tmp/frames/connect >&3; head -c {connect_response_bytes} <&3
+                for _ in $(seq 16); do cat /tmp/frames/$((client % 8)); done >&3
+                head -c {16 * response_bytes} <&3
+            ) 3<> /dev/tcp/{zk.name}/2181 > /dev/null &
+        done
+        wait"""
+    output = zk.sh("kubectl cp frames load:/tmp; kubectl exec -i load -- bash", script)
+    zk.settle()
+    assert [container["restartCount"] for container in zk.containers()] == [0, 0, 0]
+    stats = zk.execute(0, "zkcli", "sync /\n" + "".join(f"stat /{node}\n" for node in range(8)))
+    assert re.findall(r"dataVersion = (\d+)", stats) == ["64"] * 8, output
+    measured = metrics(zk)
+    assert 8_000_000 < measured["process_resident_memory_bytes"] < measured["process_virtual_memory_bytes"]
+    assert measured["process_cpu_seconds_total"] > 0
+    assert measured["process_start_time_seconds"] == pytest.approx(started, abs=HANG_GUARD)
+
+
+def write_apache_data(directory):
+    """Let Apache ZooKeeper create /old in a new dataDir."""
+    with socket.create_server(("", 0)) as probe:
+        port = probe.getsockname()[1]
+    java = ["java", "-Dzookeeper.admin.enableServer=false", "-Dzookeeper.preAllocSize=64", "-XX:TieredStopAtLevel=1"]
+    java += ["-cp", "/usr/share/java/zookeeper.jar:/usr/share/java/slf4j-nop.jar"]
+    with subprocess.Popen([*java, "org.apache.zookeeper.server.ZooKeeperServerMain", str(port), directory]) as apache:
         try:
-            with session(port=2191) as client:
-                client.create("/old", b"from Apache")
+            client = KazooClient(f"127.0.0.1:{port}", connection_retry={"max_tries": -1, "max_delay": 1})
+            client.start(HANG_GUARD)
+            client.create("/old", b"intact")
+            client.stop()
         finally:
             apache.kill()
-    for ordinal in range(3):
-        data = shutil.copytree(tmp_path / "apache", cluster.claim(f"data-zk-zookeeper-{ordinal}") / "data")
-        (data / "myid").write_text(f"{ordinal + 1}\n")
-        # A takeover counts a voter only if it has this file, which a standalone server does not write.
-        (data / "version-2/currentEpoch").write_text("0")
-        subprocess.run(["chown", "-R", "1001:1001", data.parent], check=True)
-    values = {
-        "fullnameOverride": "zk-zookeeper",
-        "persistence": {"name": "data", "directory": "data"},
-        "podSecurityContext": {"runAsUser": 1001, "runAsGroup": 1001, "fsGroup": 1001},
+    # A takeover counts a voter only if it has this file, which a standalone server does not write.
+    (directory / "version-2/currentEpoch").write_text("0")
+
+
+def test_takeover_is_checked_beforehand(zk):
+    """The old release has ZooKeeper's files in idle pods, so that the cluster needs no second image."""
+    zk.values |= yaml.safe_load(code_blocks("kubernetes/takeover.md", "yaml")[0])
+    zk.name = zk.values["fullnameOverride"]
+    zk.sh('helm install zookeeper "$CHART" -f values.yaml --set maintenance=true --wait')
+    write_apache_data(zk.directory / "apache")
+    for ordinal in zk.ordinals():
+        zk.sh(f"kubectl cp apache/version-2 {zk.name}-{ordinal}:/var/lib/gamekeeper/data")
+    old, log = zk.pod_ids(), "/var/lib/gamekeeper/data/version-2/log.1"
+
+    zk.execute(1, f"sed -i s/intact/broken/ {log}")
+    assert re.search(f"{zk.name}-1-takeover-check.*{log}", zk.follow("takeover", fails=True))
+    zk.execute(1, f"sed -i s/broken/intact/ {log}")
+    right = zk.values
+    for wrong, error in [({"persistence": {"directory": "wrong"}}, "persistence.directory"), ({"firstServerId": 0}, "firstServerId")]:
+        zk.values = right | wrong
+        assert error in zk.follow("takeover", fails=True)
+    zk.values = right
+    assert zk.follow("takeover").count("nodes can be taken over") == 3
+    assert zk.pod_ids() == old
+
+    zk.follow("takeover", 1)
+    assert_tree(zk, "old")
+    zk.replace_volume(1)
+    assert_tree(zk, "old")
+    # A restore must also work on volumes that still have ZooKeeper's files.
+    zk.follow("backup")
+    zk.upgrade(takeover=False, backup=BACKUPS)
+    restore(zk, back_up(zk)[0])
+    assert_tree(zk, "old")
+
+
+def test_subchart_with_standard_values(zk):
+    parent = zk.directory / "parent"
+    shutil.copytree(CHART, parent / "charts/gamekeeper")
+    aliases = [{"name": "gamekeeper", "version": "*", "alias": name, "condition": f"{name}.enabled"} for name in "abc"]
+    (parent / "Chart.yaml").write_text(json.dumps({"apiVersion": "v2", "name": "app", "version": "1.0.0", "dependencies": aliases}))
+    common = zk.values | {"enabled": True, "replicas": 1}
+    custom = {
+        "commonLabels": {"team": "storage"},
+        "service": {"type": "NodePort", "port": 12181},
+        "serviceAccount": {"name": "keeper", "annotations": {"role": "none"}},
+        "initContainers": pod_spec("touch /mnt/initialised", volumeMounts=[{"name": "data", "mountPath": "/mnt"}])["containers"],
     }
-    cluster.helm({**values, "takeover": True, "persistence": {"directory": "wrong"}})
-    wait_until_unready(cluster, "takeover")
-    cluster.helm({**values, "takeover": True})
-    cluster.delete_pods(0, 1, 2)
-    cluster.wait()
-    cluster.delete_pods(0, volumes=True)
-    cluster.wait()
-    cluster.helm(values)
-    cluster.wait()
-    for pod in cluster.pods.values():
-        with session(pod) as client:
-            assert client.get("/old")[0] == b"from Apache"
+    zk.values = {"global": {"other": 1}, "a": common | custom, "b": common, "c": {"enabled": False}}
+    zk.env["CHART"], zk.name = str(parent), "zk-a"
+    zk.helm("--wait")
+    zk.upgrade()
+    zk.sh("kubectl rollout status statefulset/zk-b")
+    assert [pod["spec"]["serviceAccountName"] for pod in zk.pods()] == ["keeper", "zk-b"]
+    labelled = zk.sh("kubectl get pods,services,serviceaccounts,statefulsets -l team=storage -o name").split()
+    assert {"pod/zk-a-0", "service/zk-a", "serviceaccount/keeper", "statefulset.apps/zk-a"} <= set(labelled)
+    zk.execute(0, "test -e /var/lib/gamekeeper/initialised")
+    zk.execute(0, "zkcli --server zk-a:12181 --waitforconnection create /a")
+    zk.execute(0, "zkcli --server zk-b --waitforconnection create /b")
+    assert zk.children(0, "/") == {"a"}
 
-
-def test_compose_file(cluster):
-    services = yaml.safe_load((CHART.parents[1] / "compose.yaml").read_text())["services"]
-    for number, service in enumerate(services.values()):
-        volumes = [volume.split(":") for volume in service["volumes"]]
-        container = {
-            "command": ["entrypoint.sh", "gamekeeper", ZOO_CFG],
-            "env": [{"name": name, "value": value} for name, value in service["environment"].items()],
-            "volumeMounts": [{"name": name, "mountPath": path} for name, path in volumes],
-        }
-        spec = {"containers": [container], "securityContext": {"runAsUser": 999, "fsGroup": 999}}
-        cluster.pods[number] = Pod(cluster, service["hostname"], {"spec": spec})
-    with open(cluster.directory / "hosts", "a") as hosts:
-        hosts.writelines(f"{pod.address} {name}\n" for name, pod in zip(services, cluster.pods.values()))
-    for pod in cluster.pods.values():
-        pod.start()
-    for pod in cluster.pods.values():
-        with session(pod) as client:
-            client.create(f"/{pod.name}")
-            assert client.exists("/zk1")
+    digest = "sha256:" + "0" * 64
+    image = f"global.imageRegistry=mirror.example,a.image.repository=ghcr.io/org/app,a.image.tag=v1,a.image.digest={digest}"
+    assert f"mirror.example/org/app:v1@{digest}" in zk.sh(f'helm template zk "$CHART" --set {image}')

@@ -132,7 +132,7 @@ def test_clients_and_servers_require_certificates(ensemble, tmp_path):
 
 
 def test_a_running_ensemble_migrates_to_tls(ensemble, tmp_path):
-    """Follows docs/OPERATING.md: every server restarts three times, and no session ends."""
+    """Follows docs/operating/tls.md: every server restarts three times, and no session ends."""
     plain, both = ["sslQuorum=false"], ["portUnification=true"]
     servers = {number: ensemble(number, "good", settings=plain) for number in (1, 2, 3)}
     ports = {number: PORT + 10 + number for number in servers}

@@ -28,3 +28,11 @@ podLabels: {team: storage}
 extraEnv: [{name: JVMFLAGS, valueFrom: {secretKeyRef: {name: super-user, key: flags}}}]
 extraVolumes: [{name: keytab, secret: {secretName: keytab}}]
 extraVolumeMounts: [{name: keytab, mountPath: /secrets/keytab, readOnly: true}]
+checks: {takeover: true}
+global: {imageRegistry: mirror.example, imagePullSecrets: [{name: mirror}]}
+commonLabels: {owner: platform}
+service: {type: LoadBalancer, nodePort: 32181, loadBalancerSourceRanges: [10.0.0.0/8], labels: {exposed: "true"}}
+serviceAccount: {create: false, name: existing}
+jobs: {podAnnotations: {sidecar.istio.io/inject: "false"}}
+initContainers: [{name: prepare, image: busybox}]
+extraContainers: [{name: agent, image: busybox}]

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Sweeps the system files examples/*/*.toml (docs/EXECUTABLES.md). Each sweep must have the expected
+# Sweeps the system files examples/*/*.toml (docs/EXECUTABLES-REFERENCE.md). Each sweep must have the expected
 # result, and its first seeds must be deterministic. Every file is checked, even if an earlier one failed.
 # examples/known-bugs has its own runner.
 #

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Builds the book, and checks the links in the documentation, the GitHub workflows, the Helm chart,
-# the packaging scripts, and the licences and sources of the dependencies. Compiles nothing.
+# the runbooks, the packaging scripts, and the licences and sources of the dependencies. Compiles nothing.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 ci/steps/install-tools.sh
@@ -19,6 +19,14 @@ shellcheck packaging/*.sh packaging/release/{postinst,prerm} packaging/helm/game
 for values in packaging/helm/gamekeeper/values.yaml ci/steps/chart-values.yaml; do
     helm lint --strict packaging/helm/gamekeeper --values "$values"
     helm template zk packaging/helm/gamekeeper --values "$values" >/dev/null
+done
+helm lint --strict packaging/helm/gamekeeper --values ci/steps/chart-values.yaml --set restore=name,takeover=false,checks.takeover=false
+alerts=packaging/monitoring/alerts.yml
+for linked in "$(sed -n 's/^## //p' docs/RUNBOOKS.md)" "$(sed -n 's/.*RUNBOOKS.md#//p' $alerts)"; do
+    diff -i <(sed -n 's/.*- alert: //p' $alerts) - <<<"$linked" || {
+        echo "repository.sh: each alert (<) needs a runbook_url and a section in docs/RUNBOOKS.md (>), in the same order" >&2
+        exit 1
+    }
 done
 cargo deny --locked check licenses bans sources
 # The fuzz targets are a separate workspace, so no other check notices a stale lock file.

@@ -14,19 +14,63 @@ bootstrap: auto
 takeover: false
 # Run idle containers in place of the servers, for commands that need a stopped server.
 maintenance: false
+# The name of a backup that replaces all data. The servers stay stopped while this is set.
+restore: ""
+
+checks:
+  # Validate the new image, settings and Secrets in a job before an upgrade changes any pod. Turn
+  # this off if the job cannot mount a Secret or an extra volume, such as one that the upgrade creates.
+  upgrade: true
+  # Render jobs that check the volumes of a running ZooKeeper. See docs/kubernetes/takeover.md.
+  takeover: false
 
 image:
+  # In a released chart, this is the image that the release workflow has pushed.
   repository: gamekeeper
   # The default is the chart's appVersion.
   tag: ""
+  # sha256:HASH, which takes precedence over the tag.
+  digest: ""
   pullPolicy: IfNotPresent
   pullSecrets: []
 
-# The name of the StatefulSet and the client Service. The default is RELEASE-gamekeeper.
+# For a parent chart's `condition`. This chart ignores it.
+enabled: true
+global:
+  # Replaces the registry in image.repository.
+  imageRegistry: ""
+  imagePullSecrets: []
+
+# Replaces the chart's name or alias in resource names and labels.
+nameOverride: ""
+# The name of the StatefulSet and the client Service. The default is RELEASE-CHART.
 fullnameOverride: ""
 clusterDomain: cluster.local
 # The server id of the first pod. It cannot be changed after the installation.
 firstServerId: 1
+
+# Labels for all resources and pods.
+commonLabels: {}
+
+# The client Service.
+service:
+  type: ClusterIP
+  port: 2181
+  tlsPort: 2281
+  # With 0, Kubernetes chooses the node port.
+  nodePort: 0
+  tlsNodePort: 0
+  clusterIP: ""
+  externalTrafficPolicy: ""
+  loadBalancerSourceRanges: []
+  labels: {}
+  annotations: {}
+
+# The pods do not use the Kubernetes API, and mount no token.
+serviceAccount:
+  create: true
+  name: ""
+  annotations: {}
 
 # Settings for zoo.cfg, which override the chart's. See docs/CONFIGURATION.md.
 config: {}
@@ -83,6 +127,8 @@ monitoring:
   serviceMonitor: false
   alerts: false
   interval: 30s
+  # The page to which the alerts link.
+  runbookUrl: docs/RUNBOOKS.md
   # The labels by which your Prometheus selects the two resources.
   labels: {}
 
@@ -93,10 +139,19 @@ backup:
   schedule: "17 3 * * *"
   # The number of backups to keep.
   keep: 7
+  # An alert fires when the last backup is older than this.
+  maxAgeHours: 26
   # The ordinal of the pod whose volume is exported.
   ordinal: 0
-  # An export needs as much memory as a server.
+  # The default is jobs.resources.
   resources: {}
+
+# The pods that run checks, backups and restores.
+jobs:
+  # A job that reads the data needs at least as much memory as a server.
+  resources: {}
+  # These override podAnnotations, for example to disable a sidecar that would never exit.
+  podAnnotations: {}
 
 # Whether the servers must (required) or should (preferred) run on different nodes.
 antiAffinity: preferred
@@ -107,7 +162,7 @@ tolerations: []
 topologySpreadConstraints: []
 priorityClassName: ""
 
-# A server keeps all data in memory, and sizes its buffers from limits.memory. See "Sizing memory" in docs/OPERATING.md.
+# A server keeps all data in memory, and sizes its buffers from limits.memory. See "Sizing memory" in docs/operating/sizing.md.
 resources:
   requests:
     cpu: 250m
@@ -136,3 +191,6 @@ podLabels: {}
 extraEnv: []
 extraVolumes: []
 extraVolumeMounts: []
+# Init containers also run before checks and restores, with empty data volumes.
+initContainers: []
+extraContainers: []

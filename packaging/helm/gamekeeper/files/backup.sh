@@ -12,6 +12,9 @@ if [[ $response != HTTP/1.?\ 200\ * ]]; then
 fi
 
 cd /backup
+# A manual job may overlap with a scheduled one.
+exec 4>> .lock
+flock 4
 rm -rf incomplete
 mkdir incomplete
 # The export cannot query the server from this pod, and would warn although the check above has passed.
@@ -21,3 +24,4 @@ mv -T incomplete "$name"
 sync .
 echo "written: $name"
 printf '%s\n' ????-??-??T??-??-??Z | head -n "-$KEEP" | xargs -r rm -r
+echo "available:" ????-??-??T??-??-??Z

@@ -12,6 +12,9 @@ id=$((${POD_NAME##*-} + FIRST_SERVER_ID))
 grep -q "^server\.$id=" /etc/gamekeeper/zoo.cfg ||
   fail "zoo.cfg does not list server $id. Scale with the chart's value \`replicas\`, not with \`kubectl scale\`"
 
+[ ! -e "$DATA_DIR/restoring" ] ||
+  fail "a restore was interrupted: upgrade again with restore=$(cat "$DATA_DIR/restoring")"
+
 mkdir -p "$DATA_DIR"
 if [ -s "$DATA_DIR/myid" ]; then
   stored=$(tr -d '[:space:]' < "$DATA_DIR/myid")
@@ -34,7 +37,14 @@ update_key_stores() {
 }
 if [ -d /secrets/quorum-tls ] || [ -d /secrets/client-tls ]; then
   update_key_stores || fail "cannot read tls.key and tls.crt from a TLS Secret"
-  while sleep 10 && kill -0 $$; do update_key_stores || :; done &
+  while sleep 10 && kill -0 $$; do update_key_stores || :; done > /dev/null &
 fi
+
+# Credentials for `gamekeeper status` and zkcli.
+[ ! -d /secrets/client-tls ] || cat > /run/gamekeeper/client.cfg << END
+zookeeper.client.secure=true
+zookeeper.ssl.keyStore.location=/run/gamekeeper/client-tls.pem
+zookeeper.ssl.trustStore.location=/secrets/client-tls/ca.crt
+END
 
 exec "$@"

@@ -1,5 +1,6 @@
 {{- define "gamekeeper.name" -}}
-{{- $default := ternary .Release.Name (printf "%s-gamekeeper" .Release.Name) (contains "gamekeeper" .Release.Name) -}}
+{{- $chart := .Values.nameOverride | default .Chart.Name -}}
+{{- $default := ternary .Release.Name (printf "%s-%s" .Release.Name $chart) (contains $chart .Release.Name) -}}
 {{- .Values.fullnameOverride | default $default -}}
 {{- end }}
 
@@ -18,11 +19,11 @@
 {{- end }}
 
 {{- define "gamekeeper.releaseLabels" -}}
-app.kubernetes.io/name: gamekeeper
+app.kubernetes.io/name: {{ .Values.nameOverride | default .Chart.Name | quote }}
 app.kubernetes.io/instance: {{ .Release.Name | quote }}
 {{- end }}
 
-{{/* Selects the servers, but not the pods that take backups. */}}
+{{/* Selects the servers, but not the pods of jobs. */}}
 {{- define "gamekeeper.selector" -}}
 {{ include "gamekeeper.releaseLabels" . }}
 app.kubernetes.io/component: server
@@ -32,6 +33,9 @@ app.kubernetes.io/component: server
 {{ include "gamekeeper.releaseLabels" . }}
 app.kubernetes.io/version: {{ .Chart.AppVersion | quote }}
 app.kubernetes.io/managed-by: {{ .Release.Service }}
+{{- with omit .Values.commonLabels "app.kubernetes.io/name" "app.kubernetes.io/instance" "app.kubernetes.io/component" "app.kubernetes.io/version" "app.kubernetes.io/managed-by" }}
+{{ toYaml . }}
+{{- end }}
 {{- end }}
 
 {{/* The metadata of a resource that has the release's name. It ends with the labels. */}}
@@ -40,29 +44,6 @@ name: {{ include "gamekeeper.name" . }}
 namespace: {{ .Release.Namespace | quote }}
 labels:
   {{- include "gamekeeper.labels" . | nindent 2 }}
-{{- end }}
-
-{{/* The fields that the pods of the servers and of the backups have in common. */}}
-{{- define "gamekeeper.pod" -}}
-automountServiceAccountToken: false
-enableServiceLinks: false
-securityContext: {{ toJson .Values.podSecurityContext }}
-{{- with .Values.tolerations }}
-tolerations: {{ toJson . }}
-{{- end }}
-{{- with .Values.image.pullSecrets }}
-imagePullSecrets:
-  {{- range . }}
-  - name: {{ quote . }}
-  {{- end }}
-{{- end }}
-{{- end }}
-
-{{- define "gamekeeper.container" -}}
-image: "{{ .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}"
-imagePullPolicy: {{ .Values.image.pullPolicy }}
-securityContext: {{ toJson .Values.securityContext }}
-terminationMessagePolicy: FallbackToLogsOnError
 {{- end }}
 
 {{/* The persistent volumes of a server, as a JSON array. */}}
@@ -78,11 +59,21 @@ terminationMessagePolicy: FallbackToLogsOnError
 {{ clean (print "/var/lib/gamekeeper/" .Values.persistence.directory) }}
 {{- end }}
 
+{{- define "gamekeeper.logDir" -}}
+{{ ternary (clean (print "/datalog/" .Values.persistence.log.directory)) (include "gamekeeper.dataDir" .) .Values.persistence.log.enabled }}
+{{- end }}
+
 {{- define "gamekeeper.directories" -}}
 dataDir={{ include "gamekeeper.dataDir" . }}
 {{- if .Values.persistence.log.enabled }}
-dataLogDir={{ clean (print "/datalog/" .Values.persistence.log.directory) }}
+dataLogDir={{ include "gamekeeper.logDir" . }}
 {{- end }}
+{{- end }}
+
+{{/* The zoo.cfg for an export or an import. */}}
+{{- define "gamekeeper.offlineCfg" -}}
+{{ include "gamekeeper.directories" . }}
+clientPort=2181
 {{- end }}
 
 {{/*

@@ -2,6 +2,7 @@
 {{- $name := include "gamekeeper.name" . }}
 {{- $pod := printf "%s-%d" $name (int .Values.backup.ordinal) }}
 {{- $volumes := include "gamekeeper.volumes" . | fromJsonArray }}
+{{- $files := dict "export.cfg" (include "gamekeeper.offlineCfg" .) "backup.sh" (.Files.Get "files/backup.sh") }}
 apiVersion: batch/v1
 kind: CronJob
 metadata:
@@ -11,9 +12,12 @@ metadata:
     {{- include "gamekeeper.labels" . | nindent 4 }}
 spec:
   schedule: {{ quote .Values.backup.schedule }}
-  suspend: {{ .Values.maintenance }}
+  suspend: {{ or .Values.maintenance (ne .Values.restore "") }}
   concurrencyPolicy: Forbid
   jobTemplate:
+    metadata:
+      labels:
+        {{- include "gamekeeper.labels" . | nindent 8 }}
     spec:
       backoffLimit: 3
       activeDeadlineSeconds: 3600
@@ -21,20 +25,18 @@ spec:
       ttlSecondsAfterFinished: 3600
       template:
         metadata:
-          labels:
-            {{- $labels := include "gamekeeper.releaseLabels" . | fromYaml }}
-            {{- merge (dict "app.kubernetes.io/component" "backup") $labels .Values.podLabels | toYaml | nindent 12 }}
-          annotations: {{ toJson .Values.podAnnotations }}
+          labels: {{ include "gamekeeper.podLabels" (list . "backup") }}
+          annotations:
+            {{- include "gamekeeper.fileAnnotations" $files | trim | nindent 12 }}
+            {{- with merge (dict) .Values.jobs.podAnnotations .Values.podAnnotations }}
+            {{- toYaml . | nindent 12 }}
+            {{- end }}
         spec:
           {{- include "gamekeeper.pod" . | nindent 10 }}
+          securityContext: {{ toJson .Values.podSecurityContext }}
+          serviceAccountName: {{ include "gamekeeper.serviceAccount" . }}
           restartPolicy: Never
-          # Only pods on one node can share a ReadWriteOnce volume.
-          affinity:
-            podAffinity:
-              requiredDuringSchedulingIgnoredDuringExecution:
-                - topologyKey: kubernetes.io/hostname
-                  labelSelector:
-                    matchLabels: {statefulset.kubernetes.io/pod-name: {{ $pod }}}
+          {{- include "gamekeeper.beside" $pod | nindent 10 }}
           containers:
             - name: backup
               {{- include "gamekeeper.container" . | nindent 14 }}
@@ -42,7 +44,7 @@ spec:
               env:
                 - {name: SERVER_HOST, value: {{ $pod }}.{{ include "gamekeeper.domain" . }}}
                 - {name: KEEP, value: {{ int .Values.backup.keep | quote }}}
-              resources: {{ toJson .Values.backup.resources }}
+              resources: {{ .Values.backup.resources | default .Values.jobs.resources | toJson }}
               volumeMounts:
                 {{- range $volumes }}
                 - {name: {{ quote .name }}, mountPath: {{ .path }}, readOnly: true}
@@ -54,8 +56,7 @@ spec:
             - name: {{ quote .name }}
               persistentVolumeClaim: {claimName: {{ .name }}-{{ $pod }}}
             {{- end }}
-            - name: config
-              configMap: {name: {{ $name }}}
+            {{- include "gamekeeper.fileVolume" $files | nindent 12 }}
             - name: backup
               persistentVolumeClaim: {claimName: {{ quote .Values.backup.claimName }}}
 {{- end }}

@@ -28,8 +28,36 @@
 {{- if and .Values.backup.enabled (ge (int .Values.backup.ordinal) (int .Values.replicas)) }}
 {{- fail "backup.ordinal must be less than replicas" }}
 {{- end }}
+{{- if and .Values.restore (not .Values.backup.claimName) }}
+{{- fail "restore needs backup.claimName, the PersistentVolumeClaim that holds the backup" }}
+{{- end }}
+{{- if and .Values.restore (ge (int .Values.backup.ordinal) (int (include "gamekeeper.voters" .))) }}
+{{- fail "restore needs a backup.ordinal whose pod is a voter" }}
+{{- end }}
+{{- if and .Values.restore .Values.takeover }}
+{{- fail "restore replaces the data that was taken over: remove takeover" }}
+{{- end }}
+{{- if and .Values.checks.takeover (not .Values.takeover) }}
+{{- fail "checks.takeover needs takeover=true" }}
+{{- end }}
 {{- if and .Values.monitoring.alerts (not .Values.monitoring.serviceMonitor) }}
 {{- fail "monitoring.alerts needs monitoring.serviceMonitor, because the alerts select its job" }}
+{{- end }}
+
+{{- /*
+The upgrade check runs without the servers' volumes, so it cannot notice values that no longer match
+them. While no pod is ready, these values may change, so that a wrong installation can be corrected.
+*/}}
+{{- $live := lookup "apps/v1" "StatefulSet" .Release.Namespace $name }}
+{{- if and .Release.IsUpgrade .Values.checks.upgrade (dig "status" "readyReplicas" 0 $live) }}
+{{- $sources := dict "FIRST_SERVER_ID" "firstServerId" "DATA_DIR" "persistence.directory" "LOG_DIR" "persistence.log" }}
+{{- range $old := (first $live.spec.template.spec.containers).env }}
+{{- range include "gamekeeper.env" $ | fromYamlArray }}
+{{- if and (hasKey $sources .name) (eq .name $old.name) (ne .value $old.value) }}
+{{- fail (printf "%s cannot change, because the servers' volumes use %s" (get $sources .name) $old.value) }}
+{{- end }}
+{{- end }}
+{{- end }}
 {{- end }}
 
 {{- /*

@@ -30,5 +30,11 @@ metadata:
     {{- toYaml . | nindent 4 }}
     {{- end }}
 spec:
-  {{- .Files.Get "files/alerts.yml" | replace "job=\"gamekeeper\"" (printf "job=%q" $job) | fromYaml | toYaml | nindent 2 }}
+  {{- .Files.Get "files/alerts.yml"
+    | replace "cronjob=\"gamekeeper-backup\"" (printf "namespace=%q, cronjob=\"%s-backup\"" .Release.Namespace (include "gamekeeper.name" .))
+    | replace "job=\"gamekeeper\"" (printf "job=%q" $job)
+    | replace "{severity:" (printf "{namespace: %q, severity:" .Release.Namespace)
+    | replace "26 * 3600" (printf "%v * 3600" .Values.backup.maxAgeHours)
+    | replace "docs/RUNBOOKS.md" .Values.monitoring.runbookUrl
+    | fromYaml | toYaml | nindent 2 }}
 {{- end }}

@@ -1,12 +1,12 @@
 {{- $name := include "gamekeeper.name" . }}
 {{- $volumes := include "gamekeeper.volumes" . | fromJsonArray }}
-{{- $secrets := dict "quorum-tls" .Values.tls.quorum.secretName "client-tls" .Values.tls.client.secretName "jaas" .Values.jaas.secretName -}}
+{{- $files := dict "zoo.cfg" (include "gamekeeper.zooCfg" .) "start.sh" (.Files.Get "files/start.sh") -}}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   {{- include "gamekeeper.metadata" . | nindent 2 }}
 spec:
-  replicas: {{ .Values.replicas }}
+  replicas: {{ if .Values.restore }}0{{ else }}{{ .Values.replicas }}{{ end }}
   serviceName: {{ $name }}-headless
   # No server is ready without a quorum, so a pod must not wait for the previous one.
   podManagementPolicy: Parallel
@@ -20,11 +20,9 @@ spec:
       {{- include "gamekeeper.selector" . | nindent 6 }}
   template:
     metadata:
-      labels:
-        {{- merge (include "gamekeeper.selector" . | fromYaml) .Values.podLabels | toYaml | nindent 8 }}
+      labels: {{ include "gamekeeper.podLabels" (list . "server") }}
       annotations:
-        # A server reads zoo.cfg only when it starts, so a change must restart the pods.
-        gamekeeper/config: {{ print (include "gamekeeper.zooCfg" .) (.Files.Get "files/start.sh") | sha256sum | quote }}
+        {{- include "gamekeeper.fileAnnotations" $files | trim | nindent 8 }}
         # The next `helm upgrade` looks up these two annotations.
         gamekeeper/voters: {{ include "gamekeeper.voters" . | quote }}
         gamekeeper/bootstrap: {{ include "gamekeeper.bootstrap" . | quote }}
@@ -33,7 +31,9 @@ spec:
         {{- end }}
     spec:
       {{- include "gamekeeper.pod" . | nindent 6 }}
-      {{- range $field := list "nodeSelector" "topologySpreadConstraints" "priorityClassName" "affinity" }}
+      securityContext: {{ toJson .Values.podSecurityContext }}
+      serviceAccountName: {{ include "gamekeeper.serviceAccount" . }}
+      {{- range $field := list "initContainers" "topologySpreadConstraints" "priorityClassName" "affinity" }}
       {{- with get $.Values $field }}
       {{ $field }}: {{ toJson . }}
       {{- end }}
@@ -59,7 +59,10 @@ spec:
         - name: gamekeeper
           {{- include "gamekeeper.container" . | nindent 10 }}
           command: [sh, /etc/gamekeeper/start.sh]
-          {{- if .Values.maintenance }}
+          {{- if .Values.restore }}
+          # After `kubectl scale`, a server would accept writes that the next upgrade discards.
+          args: [sh, -c, "echo 'to start the servers, upgrade without the value restore'; exit 2"]
+          {{- else if .Values.maintenance }}
           args: [sh, -c, "trap exit TERM; sleep infinity & wait"]
           {{- else }}
           args: [gamekeeper, --log-level, {{ .Values.logLevel }}, /etc/gamekeeper/zoo.cfg]
@@ -85,13 +88,7 @@ spec:
             - name: POD_NAME
               valueFrom:
                 fieldRef: {fieldPath: metadata.name}
-            - name: FIRST_SERVER_ID
-              value: {{ .Values.firstServerId | quote }}
-            - name: DATA_DIR
-              value: {{ include "gamekeeper.dataDir" . }}
-            {{- with .Values.extraEnv }}
-            {{- toYaml . | nindent 12 }}
-            {{- end }}
+            {{- include "gamekeeper.env" . | nindent 12 }}
           ports:
             - {name: client, containerPort: 2181}
             {{- if .Values.tls.client.secretName }}
@@ -104,30 +101,13 @@ spec:
             {{- range $volumes }}
             - {name: {{ quote .name }}, mountPath: {{ .path }}}
             {{- end }}
-            - {name: config, mountPath: /etc/gamekeeper, readOnly: true}
-            - {name: run, mountPath: /run/gamekeeper}
-            {{- range $volume, $secret := $secrets }}
-            {{- if $secret }}
-            - {name: {{ $volume }}, mountPath: /secrets/{{ $volume }}, readOnly: true}
-            {{- end }}
-            {{- end }}
-            {{- with .Values.extraVolumeMounts }}
-            {{- toYaml . | nindent 12 }}
-            {{- end }}
+            {{- include "gamekeeper.configMounts" . | nindent 12 }}
+        {{- range .Values.extraContainers }}
+        - {{ toJson . }}
+        {{- end }}
       volumes:
-        - name: config
-          configMap: {name: {{ $name }}}
-        - name: run
-          emptyDir: {medium: Memory}
-        {{- range $volume, $secret := $secrets }}
-        {{- if $secret }}
-        - name: {{ $volume }}
-          secret: {secretName: {{ quote $secret }}}
-        {{- end }}
-        {{- end }}
-        {{- with .Values.extraVolumes }}
-        {{- toYaml . | nindent 8 }}
-        {{- end }}
+        {{- include "gamekeeper.fileVolume" $files | nindent 8 }}
+        {{- include "gamekeeper.configVolumes" . | nindent 8 }}
   volumeClaimTemplates:
     {{- range $volumes }}
     - apiVersion: v1
