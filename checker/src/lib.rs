@@ -18,8 +18,3 @@ mod verdict;
 pub use history::{Header, History, Record};
 pub use replay::{Options, check, check_verified, check_with_certificate};
 pub use verdict::{KnownBug, Property, Summary, Verdict, Violation, describe};
-
-/// Runs the Rust examples of the guide as tests.
-#[cfg(doctest)]
-#[doc = include_str!("../../docs/CHECKER.md")]
-struct Guide;

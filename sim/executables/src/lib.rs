@@ -1,5 +1,5 @@
 //! Runs unmodified Linux executables in the deterministic simulator. `docs/EXECUTABLES.md` is the
-//! user's guide.
+//! tutorial, and `docs/EXECUTABLES-REFERENCE.md` the reference.
 //!
 //! A *system file* names the commands of servers and clients. Each command runs on its own
 //! simulated machine as real processes, whose system calls are handled by a model of the kernel.

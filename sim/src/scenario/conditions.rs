@@ -1,4 +1,4 @@
-//! The timing conditions under which an ensemble stays live, as `docs/OPERATING.md` states them.
+//! The timing conditions under which an ensemble stays live, as `docs/operating/sizing.md` states them.
 
 use super::{Scenario, TIMEOUT_TICKS_MIN};
 use gamekeeper_core::base::limits::LEADER_TIMEOUT_MS_MIN;

@@ -1,4 +1,4 @@
-//! The disk faults, by row of the fault model (section "Disks" of `docs/SIMULATION.md`).
+//! The disk faults, by row of the fault model (section "Fault model" of `docs/SIMULATION.md`).
 
 use bytes::Bytes;
 use gamekeeper_io::{DiskError, DiskLane, DiskOp, DiskRequest, DiskToken, DiskValue, Mono};
