@@ -87,7 +87,6 @@ pub fn server_config(
                     log_bytes: sizes.event_bytes_max,
                     congested_bytes: sizes.congested_event_bytes,
                     unpaced_bytes: narrow(sizes.unpaced_event_bytes),
-                    ..WatchLimits::default()
                 },
                 ..Limits::default()
             },

@@ -24,7 +24,7 @@ impl Forwarder {
     pub fn new(limits: &Limits) -> Forwarder {
         Forwarder {
             next_request: 0,
-            credit: Credit::new(&limits),
+            credit: Credit::new(limits),
             fair_queue: FairQueue::default(),
             syncing: BTreeSet::new(),
         }
