@@ -103,6 +103,8 @@ def test_invalid_values_change_no_pod(zk):
         ("config.tickTime=2s", "tickTime"),
         ("tls.quorum.secretName=garbage", "quorum-tls"),
         ("persistence.directory=other", "cannot change"),
+        ("clusterDomain=other", "cannot change"),
+        ("backup.schedule=nightly", "schedule"),
         ("firstServerId=5", "cannot change"),
     ]:
         assert error in zk.helm(f"--set {value}", fails=True)
@@ -186,6 +188,7 @@ def test_each_restore_imports_the_named_backup(zk):
     zk.follow("backup")
     zk.install(backup=BACKUPS, persistence=SEPARATE_LOG)
     purged, _ = back_up(zk)
+    assert "belongs to no replica" in zk.helm(f"--set restore={purged},restoreRevision=2,replicas=2", fails=True)
     zk.execute(0, "zkcli create /first")
     first, position = back_up(zk)
     zk.execute(0, "zkcli create /discarded")
@@ -211,6 +214,8 @@ def test_each_restore_imports_the_named_backup(zk):
     revision = json.loads(zk.sh("helm history zk -o json"))[-3]["revision"]
     zk.sh(f"helm rollback zk {revision}")
     wait(lambda: not zk.pods())
+    assert "confirm it" in zk.helm("--reuse-values", fails=True)
+    assert "cannot change" in zk.helm("--set persistence.directory=other", fails=True)
     zk.upgrade()
     assert_tree(zk, "first", "second", "later")
 
@@ -224,11 +229,13 @@ def test_interrupted_and_repeated_restores(zk):
     # This wrapper kills the job between moving the data aside and importing the backup.
     wrapper = '() { if [ -e "$DATA_DIR/.before-restore" ]; then exit 137; fi; command gamekeeper "$@"; }'
     variables = json.dumps([{"name": "BASH_FUNC_gamekeeper%%", "value": wrapper}])
-    assert "moved" in zk.helm(f"--set restore={name} --set-json 'extraEnv={variables}'", fails=True)
-    zk.helm("--set bootstrap=true")
+    assert "needs the claim" in zk.helm(f"--set restore={name},restoreRevision=2,replicas=3", fails=True)
+    assert "moved" in zk.helm(f"--set restore={name},restoreRevision=2 --set-json 'extraEnv={variables}'", fails=True)
+    assert "has not finished" in zk.helm("--set bootstrap=true", fails=True)
+    zk.sh("helm rollback zk 1")
     zk.wait_for_log(f"{zk.name}-0", "a restore was interrupted")
 
-    assert f"restored {name}" in zk.helm(f"--set restore={name}")
+    assert f"restored {name}" in zk.helm(f"--set restore={name},restoreRevision=4")
     wait(lambda: not zk.pods())
     zk.sh(f"kubectl scale statefulset/{zk.name} --replicas 1")
     zk.wait_for_log(f"{zk.name}-0", "upgrade without the value restore")

@@ -20,7 +20,8 @@ for values in packaging/helm/gamekeeper/values.yaml ci/steps/chart-values.yaml; 
     helm lint --strict packaging/helm/gamekeeper --values "$values"
     helm template zk packaging/helm/gamekeeper --values "$values" >/dev/null
 done
-helm lint --strict packaging/helm/gamekeeper --values ci/steps/chart-values.yaml --set restore=name,takeover=false,checks.takeover=false
+helm template zk packaging/helm/gamekeeper --values ci/steps/chart-values.yaml \
+    --set restore=name,restoreRevision=1,takeover=false,checks.takeover=false >/dev/null
 alerts=packaging/monitoring/alerts.yml
 for linked in "$(sed -n 's/^## //p' docs/RUNBOOKS.md)" "$(sed -n 's/.*RUNBOOKS.md#//p' $alerts)"; do
     diff -i <(sed -n 's/.*- alert: //p' $alerts) - <<<"$linked" || {

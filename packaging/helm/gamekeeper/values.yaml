@@ -16,6 +16,8 @@ takeover: false
 maintenance: false
 # The name of a backup that replaces all data. The servers stay stopped while this is set.
 restore: ""
+# The number of the revision that performs the restore. Any other revision rejects `restore`.
+restoreRevision: 0
 
 checks:
   # Validate the new image, settings and Secrets in a job before an upgrade changes any pod. Turn

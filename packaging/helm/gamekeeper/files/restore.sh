@@ -14,14 +14,15 @@ if [[ $1 != clear && ! -d /backup/$BACKUP/version-2 ]]; then
 fi
 
 mkdir -p "$DATA_DIR" "$LOG_DIR"
+# While this file exists, start.sh does not start the server, which could bootstrap an empty ensemble
+# or accept writes that this job would discard.
+echo "$BACKUP" > "$DATA_DIR/restoring"
+sync --file-system "$DATA_DIR"
 if [ -d "$DATA_DIR/gamekeeper" ]; then
   exec 3>> "$DATA_DIR/gamekeeper/.lock"
   flock --wait 120 3 || { echo "$POD_NAME is still running: repeat the restore once it has stopped"; exit 2; }
 fi
 
-# While this file exists, start.sh does not start the server, which could bootstrap an empty ensemble.
-echo "$BACKUP" > "$DATA_DIR/restoring"
-sync --file-system "$DATA_DIR"
 aside=.before-restore/$(date -u +%Y-%m-%dT%H-%M-%S.%NZ)
 for old in {"$DATA_DIR","$LOG_DIR"}/{gamekeeper,version-2}; do
   [ -e "$old" ] || continue

@@ -76,7 +76,12 @@ spec:
           command: {{ concat (list "bash" (print "/etc/gamekeeper/" $job.script)) ($job.args | default list) | toJson }}
           env:
             - {name: POD_NAME, value: {{ $pod }}}
+            {{- if eq $job.component "restore" }}
+            {{- /* A rollback deletes this ConfigMap, so that a job that is still pending cannot start. */}}
+            - {name: BACKUP, valueFrom: {configMapKeyRef: {name: {{ $name }}-restore, key: revision-{{ .Release.Revision }}}}}
+            {{- else }}
             - {name: BACKUP, value: {{ quote .Values.restore }}}
+            {{- end }}
             {{- include "gamekeeper.env" . | nindent 12 }}
           resources: {{ toJson .Values.jobs.resources }}
           volumeMounts:

@@ -35,7 +35,7 @@ gamekeeper/{{ $name }}: |
 {{- define "gamekeeper.pod" -}}
 automountServiceAccountToken: false
 enableServiceLinks: false
-{{- range $field := list "nodeSelector" "tolerations" }}
+{{- range $field := list "nodeSelector" "tolerations" "priorityClassName" }}
 {{- with get $.Values $field }}
 {{ $field }}: {{ toJson . }}
 {{- end }}

@@ -49,7 +49,12 @@ The upgrade check runs without the servers' volumes, so it cannot notice values 
 them. While no pod is ready, these values may change, so that a wrong installation can be corrected.
 */}}
 {{- $live := lookup "apps/v1" "StatefulSet" .Release.Namespace $name }}
-{{- if and .Release.IsUpgrade .Values.checks.upgrade (dig "status" "readyReplicas" 0 $live) }}
+{{- if and .Release.IsUpgrade .Values.checks.upgrade (or (dig "status" "readyReplicas" 0 $live) (not (dig "spec" "replicas" 1 $live))) }}
+{{- with dig "spec" "template" "metadata" "annotations" "gamekeeper/zoo.cfg" "" $live }}
+{{- if not (contains (print (include "gamekeeper.domain" $) ":") .) }}
+{{- fail "clusterDomain cannot change, because the servers reach each other in the current one" }}
+{{- end }}
+{{- end }}
 {{- $sources := dict "FIRST_SERVER_ID" "firstServerId" "DATA_DIR" "persistence.directory" "LOG_DIR" "persistence.log" }}
 {{- range $old := (first $live.spec.template.spec.containers).env }}
 {{- range include "gamekeeper.env" $ | fromYamlArray }}

@@ -30,7 +30,8 @@ metadata:
     {{- toYaml . | nindent 4 }}
     {{- end }}
 spec:
-  {{- .Files.Get "files/alerts.yml"
+  {{- /* The chart's servers are never standalone, so the outage alert needs no exception. */}}
+  {{- regexReplaceAll "\n *unless on \\(\\) \\(quorum_size.*" (.Files.Get "files/alerts.yml") ""
     | replace "cronjob=\"gamekeeper-backup\"" (printf "namespace=%q, cronjob=\"%s-backup\"" .Release.Namespace (include "gamekeeper.name" .))
     | replace "job=\"gamekeeper\"" (printf "job=%q" $job)
     | replace "{severity:" (printf "{namespace: %q, severity:" .Release.Namespace)

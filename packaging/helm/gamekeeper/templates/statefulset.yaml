@@ -5,6 +5,7 @@ apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   {{- include "gamekeeper.metadata" . | nindent 2 }}
+  annotations: {gamekeeper/restore: "{{ if .Values.restore }}{{ .Release.Revision }}{{ else }}0{{ end }}"}
 spec:
   replicas: {{ if .Values.restore }}0{{ else }}{{ .Values.replicas }}{{ end }}
   serviceName: {{ $name }}-headless
@@ -33,7 +34,7 @@ spec:
       {{- include "gamekeeper.pod" . | nindent 6 }}
       securityContext: {{ toJson .Values.podSecurityContext }}
       serviceAccountName: {{ include "gamekeeper.serviceAccount" . }}
-      {{- range $field := list "initContainers" "topologySpreadConstraints" "priorityClassName" "affinity" }}
+      {{- range $field := list "initContainers" "topologySpreadConstraints" "affinity" }}
       {{- with get $.Values $field }}
       {{ $field }}: {{ toJson . }}
       {{- end }}
