@@ -7,6 +7,7 @@ use libc::{SIGABRT, SIGBUS, SIGFPE, SIGILL, SIGSEGV, SIGSYS, SIGTRAP};
 use std::collections::VecDeque;
 
 const QUOTED_LINES: usize = 6;
+const STACK_LINES: usize = 12;
 /// For this long, an error message is not replaced by a less severe one. That is enough for the
 /// stack trace and the diagnostics that follow it.
 const ERROR_NS: u64 = 1_000_000_000;
@@ -82,6 +83,9 @@ impl Severity {
 
 struct ErrorLine {
     text: String,
+    /// The lines after a runtime's panic message. Go prints the failing goroutine first, so the last
+    /// lines of its output belong to another one.
+    stack: Vec<String>,
     severity: Severity,
     at_ns: u64,
 }
@@ -108,9 +112,15 @@ impl Output {
         {
             self.error = Some(ErrorLine {
                 text: text.clone(),
+                stack: Vec::new(),
                 severity,
                 at_ns,
             });
+        } else if let Some(error) = &mut self.error
+            && error.severity == Severity::RuntimePanic
+            && error.stack.len() < STACK_LINES
+        {
+            error.stack.push(text.clone());
         }
         self.last_lines.push_back(text);
         if self.last_lines.len() > QUOTED_LINES {
@@ -136,8 +146,9 @@ impl Output {
         let earlier = self
             .error
             .iter()
-            .filter(|error| !self.last_lines.contains(&error.text));
-        let earlier = earlier.map(|error| format!("earlier output: {}", error.text));
+            .flat_map(|error| [&error.text].into_iter().chain(&error.stack))
+            .filter(|line| !self.last_lines.contains(line));
+        let earlier = earlier.map(|line| format!("earlier output: {line}"));
         earlier.chain(self.last_lines.iter().map(|line| format!("output: {line}")))
     }
 
@@ -174,6 +185,15 @@ fn announced_exit(line: &str) -> Option<Status> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_panic_is_quoted_with_the_first_stack() {
+        let mut output = Output::default();
+        output.push("fatal error: fault", 0);
+        output.push("main.culprit()", 0);
+        (0..100).for_each(|_| output.push("main.bystander()", 0));
+        assert!(output.quote().any(|line| line.ends_with("main.culprit()")));
+    }
 
     #[test]
     fn fatal_message_outlasts_its_diagnostics_but_not_a_later_error() {
