@@ -64,7 +64,7 @@ def back_up(zk):
 
 def restore(zk, name, fails=False):
     zk.env["BACKUP"] = name
-    return zk.follow("restore", fails=fails)
+    return zk.follow("restore", fails=fails) + ("" if fails else zk.follow("restore", 1))
 
 
 def assert_tree(zk, *names):
@@ -194,7 +194,7 @@ def test_each_restore_imports_the_named_backup(zk):
     zk.execute(0, "zkcli create /discarded")
     assert position in restore(zk, first)
     assert_tree(zk, "first")
-    zk.follow("restore", 1)
+    zk.follow("restore", 2)
 
     zk.execute(0, "zkcli create /second")
     second, position = back_up(zk)
@@ -215,7 +215,9 @@ def test_each_restore_imports_the_named_backup(zk):
     zk.sh(f"helm rollback zk {revision}")
     wait(lambda: not zk.pods())
     assert "confirm it" in zk.helm("--reuse-values", fails=True)
-    assert "cannot change" in zk.helm("--set persistence.directory=other", fails=True)
+    assert "cannot change" in zk.helm("--set persistence.directory=other,maintenance=true", fails=True)
+    assert "has been replaced" in zk.helm(fails=True)
+    zk.sh("helm rollback zk")
     zk.upgrade()
     assert_tree(zk, "first", "second", "later")
 
@@ -232,10 +234,16 @@ def test_interrupted_and_repeated_restores(zk):
     assert "needs the claim" in zk.helm(f"--set restore={name},restoreRevision=2,replicas=3", fails=True)
     assert "moved" in zk.helm(f"--set restore={name},restoreRevision=2 --set-json 'extraEnv={variables}'", fails=True)
     assert "has not finished" in zk.helm("--set bootstrap=true", fails=True)
+    zk.helm("--set maintenance=true --wait")
+    zk.execute(0, "ls /var/lib/gamekeeper/.before-restore")
+    assert "has not finished" in zk.helm(fails=True)
+    # A job that is still pending needs this ConfigMap, so no rollback may bring it back.
+    zk.sh(f"kubectl get configmap {zk.name}-restore; helm rollback zk 2")
+    zk.sh(f"kubectl get configmap {zk.name}-restore", fails=True)
     zk.sh("helm rollback zk 1")
     zk.wait_for_log(f"{zk.name}-0", "a restore was interrupted")
 
-    assert f"restored {name}" in zk.helm(f"--set restore={name},restoreRevision=4")
+    assert f"restored {name}" in zk.helm(f"--set restore={name},restoreRevision=6")
     wait(lambda: not zk.pods())
     zk.sh(f"kubectl scale statefulset/{zk.name} --replicas 1")
     zk.wait_for_log(f"{zk.name}-0", "upgrade without the value restore")

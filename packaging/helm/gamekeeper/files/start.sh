@@ -12,7 +12,7 @@ id=$((${POD_NAME##*-} + FIRST_SERVER_ID))
 grep -q "^server\.$id=" /etc/gamekeeper/zoo.cfg ||
   fail "zoo.cfg does not list server $id. Scale with the chart's value \`replicas\`, not with \`kubectl scale\`"
 
-[ ! -e "$DATA_DIR/restoring" ] ||
+[ "$1" != gamekeeper ] || [ ! -e "$DATA_DIR/restoring" ] ||
   fail "a restore was interrupted: upgrade again with restore=$(cat "$DATA_DIR/restoring")"
 
 mkdir -p "$DATA_DIR"

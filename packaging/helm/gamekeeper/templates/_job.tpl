@@ -107,3 +107,25 @@ spec:
         {{- include "gamekeeper.configVolumes" . | nindent 8 }}
 {{- end }}
 {{- end }}
+
+{{/* A hook that runs after the jobs, and writes `data` to the ConfigMap with `suffix`. Without data, it deletes the ConfigMap. */}}
+{{- define "gamekeeper.record" }}
+---
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: {{ include "gamekeeper.name" .root }}-{{ .suffix }}
+  namespace: {{ .root.Release.Namespace | quote }}
+  labels:
+    {{- include "gamekeeper.labels" .root | nindent 4 }}
+  annotations:
+    helm.sh/hook: {{ .hook }}
+    helm.sh/hook-weight: "2"
+    helm.sh/hook-delete-policy: before-hook-creation{{ if not .data }},hook-succeeded{{ end }}
+data: {{ .data | default dict | toJson }}
+{{- end }}
+
+{{/* The revision of the restore for which the servers are stopped, or 0. */}}
+{{- define "gamekeeper.begunRestore" -}}
+{{ lookup "apps/v1" "StatefulSet" .Release.Namespace (include "gamekeeper.name" .) | dig "metadata" "annotations" "gamekeeper/restore" 0 }}
+{{- end }}

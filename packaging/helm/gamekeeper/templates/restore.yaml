@@ -6,12 +6,15 @@ Only the server that takes the backups imports one, because the backup volume ma
 the other servers' zones. It goes first, so that an interrupted restore never leaves all servers empty.
 */}}
 {{- $name := include "gamekeeper.name" . }}
-{{- $live := lookup "apps/v1" "StatefulSet" .Release.Namespace $name }}
+{{- $claim := printf "%s-%s-%d" .Values.persistence.name $name (int .Values.backup.ordinal) }}
+{{- $uid := dig "metadata" "uid" "" (lookup "v1" "PersistentVolumeClaim" .Release.Namespace $claim) }}
+{{- include "gamekeeper.record" (dict "root" . "suffix" "restore" "hook" "pre-rollback,pre-delete") }}
+{{- include "gamekeeper.record" (dict "root" . "suffix" "restored" "hook" "pre-delete") }}
 {{- if not .Values.restore }}
-{{- $begun := dig "metadata" "annotations" "gamekeeper/restore" 0 $live }}
-{{- $finished := dig "data" "revision" 0 (lookup "v1" "ConfigMap" .Release.Namespace (print $name "-restored")) }}
-{{- if gt (int $begun) (int $finished) }}
-{{- fail (printf "the restore of revision %s has not finished: repeat it" $begun) }}
+{{- $begun := int (include "gamekeeper.begunRestore" .) }}
+{{- $finished := (lookup "v1" "ConfigMap" .Release.Namespace (print $name "-restored")).data | default dict }}
+{{- if and $begun (not .Values.maintenance) (or (gt $begun (int $finished.revision)) (ne $uid (toString $finished.claim))) }}
+{{- fail (printf "the restore of revision %d has not finished, or %s has been replaced since: repeat the restore. If a rollback led here, roll back to a revision without `restore` instead" $begun $claim) }}
 {{- end }}
 {{- else }}
 {{- if ne (int .Values.restoreRevision) .Release.Revision }}
@@ -46,26 +49,10 @@ the other servers' zones. It goes first, so that an interrupted restore never le
   "args" (list (ternary "import" "clear" $imports)) "readsBackups" $imports
 ) $common) }}
 {{- end }}
----
-apiVersion: v1
-kind: ConfigMap
-metadata:
-  name: {{ $name }}-restore
-  namespace: {{ .Release.Namespace | quote }}
-  labels:
-    {{- include "gamekeeper.labels" . | nindent 4 }}
-data: {revision-{{ .Release.Revision }}: {{ quote .Values.restore }}}
----
-apiVersion: v1
-kind: ConfigMap
-metadata:
-  name: {{ $name }}-restored
-  namespace: {{ .Release.Namespace | quote }}
-  labels:
-    {{- include "gamekeeper.labels" . | nindent 4 }}
-  annotations: {helm.sh/hook: "post-install,post-upgrade", helm.sh/hook-weight: "2"}
-  {{- with $live }}
-  ownerReferences: [{apiVersion: apps/v1, kind: StatefulSet, name: {{ $name }}, uid: {{ quote .metadata.uid }}}]
-  {{- end }}
-data: {revision: {{ quote .Release.Revision }}}
+{{- include "gamekeeper.record" (dict
+  "root" . "suffix" "restore" "hook" "pre-install,pre-upgrade" "data" (dict (print "revision-" .Release.Revision) .Values.restore)
+) }}
+{{- include "gamekeeper.record" (dict
+  "root" . "suffix" "restored" "hook" "post-install,post-upgrade" "data" (dict "revision" (toString .Release.Revision) "claim" $uid)
+) }}
 {{- end }}

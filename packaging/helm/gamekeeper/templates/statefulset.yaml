@@ -5,7 +5,7 @@ apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   {{- include "gamekeeper.metadata" . | nindent 2 }}
-  annotations: {gamekeeper/restore: "{{ if .Values.restore }}{{ .Release.Revision }}{{ else }}0{{ end }}"}
+  annotations: {gamekeeper/restore: "{{ if .Values.restore }}{{ .Release.Revision }}{{ else if .Values.maintenance }}{{ include "gamekeeper.begunRestore" . }}{{ else }}0{{ end }}"}
 spec:
   replicas: {{ if .Values.restore }}0{{ else }}{{ .Values.replicas }}{{ end }}
   serviceName: {{ $name }}-headless
