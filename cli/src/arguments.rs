@@ -85,6 +85,10 @@ pub struct ServiceArguments {
     /// too early; a larger value detects fewer violations.
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u64).range(1..=1_000_000))]
     pub sync_limit: u64,
+    /// Declare that the servers' disks may fill up, so that QuotaExceeded is a valid result of any
+    /// write that grows the data.
+    #[arg(long)]
+    pub low_disk: bool,
 }
 
 #[derive(ValueEnum, Debug, Clone, Copy, PartialEq, Eq)]
@@ -114,6 +118,7 @@ impl ServiceArguments {
             timeout_ms_min: 2 * self.tick_ms,
             timeout_ms_max: 20 * self.tick_ms,
             clock_drift_ppm: CLOCK_DRIFT_PPM,
+            low_disk_until_ns: if self.low_disk { u64::MAX } else { 0 },
             start,
             ..Header::default()
         }

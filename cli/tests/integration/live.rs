@@ -27,6 +27,7 @@ fn service() -> ServiceArguments {
         service: Service::Gamekeeper,
         tick_ms: TICK_MS,
         sync_limit: SYNC_LIMIT,
+        low_disk: false,
     }
 }
 

@@ -44,6 +44,7 @@ impl TestProxy {
                 service: Service::Zookeeper,
                 tick_ms: 2000,
                 sync_limit: 5,
+                low_disk: false,
             },
         };
         TestProxy {

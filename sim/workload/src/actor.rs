@@ -319,7 +319,7 @@ impl<R: Runtime> Actor<R> {
             let low_disk_ns = self.recorder.low_disk_until_ns();
             match self.submit(request.clone()).await {
                 Some(Err(ClientError::Server(ErrorCode::QuotaExceeded)))
-                    if self.recorder.low_disk_until_ns() > low_disk_ns =>
+                    if self.recorder.was_disk_low_since(low_disk_ns) =>
                 {
                     self.think().await
                 }

@@ -132,6 +132,12 @@ impl Recorder {
         self.lock().history.header.low_disk_until_ns
     }
 
+    /// True if a disk may have been low since [`Recorder::low_disk_until_ns`] returned `earlier_ns`.
+    /// A header with `u64::MAX` declares that for the whole recording.
+    pub(crate) fn was_disk_low_since(&self, earlier_ns: u64) -> bool {
+        earlier_ns == u64::MAX || self.low_disk_until_ns() > earlier_ns
+    }
+
     pub(crate) fn take_step_work(&self) -> usize {
         self.step_work.swap(0, Ordering::Relaxed)
     }

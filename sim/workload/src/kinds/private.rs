@@ -102,7 +102,7 @@ pub(super) async fn work<R: Runtime>(actor: &mut Actor<R>) {
             if !is_expected(expected, reply) {
                 // A leader with a low disk may reject a write that the model has already applied.
                 if *reply == Err(ErrorCode::QuotaExceeded)
-                    && actor.recorder.low_disk_until_ns() > low_disk_ns
+                    && actor.recorder.was_disk_low_since(low_disk_ns)
                 {
                     continue 'steps;
                 }
