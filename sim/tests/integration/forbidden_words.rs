@@ -8,16 +8,16 @@ use std::path::{Path, PathBuf};
 
 /// Crates whose code runs in the simulator.
 const INSIDE: [&str; 10] = [
-    "io",
+    "runtime/io",
     "runtime",
     "protocol",
     "core",
     "client",
     "server",
     "sim",
-    "sim/runner",
+    "harness/runner",
     "sim/workload",
-    "sim/world",
+    "harness/world",
 ];
 
 /// The forbidden words, with the reason.

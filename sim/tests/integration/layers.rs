@@ -7,8 +7,8 @@ use std::process::Command;
 
 /// The top-level directories, from the bottom layer to the top layer.
 const LAYERS: [&str; 12] = [
-    "io", "runtime", "protocol", "core", "client", "server", "checker", "reports", "sim", "cli",
-    "bench", "examples",
+    "runtime", "protocol", "core", "client", "server", "checker", "reports", "harness", "sim",
+    "cli", "bench", "examples",
 ];
 
 /// The direct dependencies of each crate, including those of its tests. A crate is identified by
@@ -86,30 +86,30 @@ fn no_dependency_points_upward() {
 
 #[test]
 fn general_simulator_depends_on_no_zookeeper_crate() {
-    let general = ["io", "runtime", "reports", "sim/world"];
-    Workspace::read().assert_uses_only("sim/runner", &general);
+    let general = ["runtime/io", "runtime", "reports", "harness/world"];
+    Workspace::read().assert_uses_only("harness/runner", &general);
 }
 
 #[test]
 fn simulator_of_executables_depends_on_no_zookeeper_crate() {
     let general = [
-        "io",
+        "runtime/io",
         "runtime",
-        "checker/linearizability",
+        "harness/linearizability",
         "reports",
-        "sim/world",
-        "sim/runner",
-        "sim/tracee",
+        "harness/world",
+        "harness/runner",
+        "harness/tracee",
     ];
-    Workspace::read().assert_uses_only("sim/executables", &general);
+    Workspace::read().assert_uses_only("harness/executables", &general);
 }
 
 #[test]
 fn only_the_simulator_of_executables_compiles_ptrace_code() {
     for (user, dependencies) in &Workspace::read().0 {
-        assert!(!dependencies.contains("sim/executables"), "{user}");
-        let is_used = dependencies.contains("sim/tracee");
-        assert_eq!(is_used, user == "sim/executables", "{user}");
+        assert!(!dependencies.contains("harness/executables"), "{user}");
+        let is_used = dependencies.contains("harness/tracee");
+        assert_eq!(is_used, user == "harness/executables", "{user}");
     }
 }
 
@@ -121,8 +121,11 @@ fn examples_depend_on_no_crate_of_the_workspace() {
 #[test]
 fn client_and_tokio_runtime_do_not_depend_on_the_server() {
     let workspace = Workspace::read();
-    workspace.assert_uses_only("client", &["io", "runtime", "runtime/tokio", "protocol"]);
-    workspace.assert_uses_only("runtime/tokio", &["io", "runtime"]);
+    workspace.assert_uses_only(
+        "client",
+        &["runtime/io", "runtime", "runtime/tokio", "protocol"],
+    );
+    workspace.assert_uses_only("runtime/tokio", &["runtime/io", "runtime"]);
 }
 
 #[test]
@@ -143,5 +146,5 @@ fn only_the_server_binary_depends_on_kerberos() {
 fn checker_shares_no_code_with_the_server() {
     let workspace = Workspace::read();
     workspace.assert_uses_only("checker", &[]);
-    workspace.assert_uses_only("checker/linearizability", &[]);
+    workspace.assert_uses_only("harness/linearizability", &[]);
 }

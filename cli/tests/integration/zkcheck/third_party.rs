@@ -1,7 +1,7 @@
 //! Tests the explanations of third-party histories: the reduced file is readable, fails at the same
 //! operation, and is minimal.
 
-#[path = "../../../../checker/linearizability/tests/generate/mod.rs"]
+#[path = "../../../../harness/linearizability/tests/generate/mod.rs"]
 mod generate;
 
 use gamekeeper_checker::explain::{Budget, Reduced};

@@ -1,5 +1,5 @@
 //! Applies the faults of the nemesis to machines. Network and clock faults are passed to the
-//! simulated world (`sim/world`), as for any other system under test.
+//! simulated world (`harness/world`), as for any other system under test.
 
 use crate::machine::Machine;
 use crate::read_error::ReadError;

@@ -10,7 +10,7 @@
 #[path = "../tests/generate/database.rs"]
 mod database;
 #[allow(dead_code, reason = "the tests use the rest")]
-#[path = "../../tests/it/rng/mod.rs"]
+#[path = "../../../checker/tests/it/rng/mod.rs"]
 mod rng;
 
 use database::{Database, Defect, to_edn};

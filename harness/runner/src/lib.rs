@@ -3,7 +3,7 @@
 //! A seed is expanded to a [`scenario`], with a [`plan`] of faults that the [`nemesis`] injects.
 //! [`sweep`] runs many seeds, [`shrink`] minimizes a failing scenario, [`rundir`] saves a run, and
 //! [`cli`] is the command-line interface. A system under test implements [`System`]. Gamekeeper's
-//! own simulator is one implementation; `sim/executables`, for any other binary, is another.
+//! own simulator is one implementation; `harness/executables`, for any other binary, is another.
 
 pub mod cli;
 pub mod nemesis;

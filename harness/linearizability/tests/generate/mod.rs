@@ -6,7 +6,7 @@
 
 #![allow(dead_code)] // Not every test uses all of it.
 
-#[path = "../../../tests/it/rng/mod.rs"]
+#[path = "../../../../checker/tests/it/rng/mod.rs"]
 pub mod rng;
 
 use gamekeeper_linearizability::Operation;
