@@ -70,7 +70,7 @@ pub struct SweepSummary {
     /// For each coverage goal, such as a leader change or a disk fault, the share of runs that
     /// reached it, per mille.
     pub coverage_permille: BTreeMap<String, u64>,
-    pub chaos_s_median: u64,
+    pub faults_s_median: u64,
     pub commits_median: u64,
     /// Inputs processed, over all runs.
     pub events: u64,
@@ -206,7 +206,7 @@ struct Part {
 pub struct Tally {
     parts: Vec<Part>,
     summary: SweepSummary,
-    chaos_ns: Vec<u64>,
+    faults_ns: Vec<u64>,
     commits: Vec<u64>,
     coverage: BTreeMap<String, u64>,
     /// By signature.
@@ -283,7 +283,7 @@ impl Tally {
         (s.assertions_never_held).extend(outcome.unmet_assertions.iter().cloned());
         count_each(&mut self.coverage, &run.coverage);
         s.save_error = run.save_error.clone().or(s.save_error.take());
-        self.chaos_ns.push(outcome.chaos_ns);
+        self.faults_ns.push(outcome.faults_ns);
         self.commits.push(outcome.commits);
         for stop in &outcome.excused {
             let first = || Excused {
@@ -308,7 +308,7 @@ impl Tally {
         let runs = s.runs.max(1);
         let coverage = self.coverage.into_iter();
         s.coverage_permille = coverage.map(|(name, n)| (name, n * 1000 / runs)).collect();
-        s.chaos_s_median = median(&mut self.chaos_ns) / 1_000_000_000;
+        s.faults_s_median = median(&mut self.faults_ns) / 1_000_000_000;
         s.commits_median = median(&mut self.commits);
         let missing = |goals: fn(&Sweep) -> &[String], reached: &BTreeMap<String, u64>| {
             let goals = self.parts.iter().flat_map(|part| goals(&part.sweep));
@@ -560,7 +560,11 @@ impl SweepSummary {
             0 => String::new(),
             commits => format!(", {commits} commits"),
         };
-        writeln!(f, "median run {} s of faults{commits}", self.chaos_s_median)?;
+        writeln!(
+            f,
+            "median run {} s of faults{commits}",
+            self.faults_s_median
+        )?;
         writeln!(f, "faults     {}", counts(&self.faults))?;
         writeln!(f, "skipped    {}", counts(&self.skipped))?;
         if self.operated_runs > 0 {

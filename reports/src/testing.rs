@@ -21,9 +21,9 @@ observers = 0
 tick_ms = 200
 [phases]
 warmup_ms = 1000
-chaos_ms = 2000
-converge_ms_max = 5000
-heal_core_only = false
+faults_ms = 2000
+recovery_ms = 5000
+bare_quorum = false
 [[workloads]]
 kind = "mix"
 clients = 2
@@ -35,7 +35,7 @@ kind = "isolate"
 target = "leader"
 "#;
 
-const OUTCOME: &str = r#"{"seed":5,"verdict":"invalid","property":"P5 monotonic-reads","evidence":[{"text":"went back"},{"cites":{"time":2500000999,"source":"client","process":1,"record":7},"text":"notified of /HOSTILE at 0x200000001"}],"fingerprint":"abc","commits":2,"events":9,"virtual_ns":4000000000,"chaos_ns":1,"elections":2,"crashes":1,"recoveries":1,"faults":{"kill":1},"skipped":{},"ops":{"ok":1,"failed":1,"unknown":1},"probes":{}}
+const OUTCOME: &str = r#"{"seed":5,"verdict":"invalid","property":"P5 monotonic-reads","evidence":[{"text":"went back"},{"cites":{"time":2500000999,"source":"client","process":1,"record":7},"text":"notified of /HOSTILE at 0x200000001"}],"fingerprint":"abc","commits":2,"events":9,"virtual_ns":4000000000,"faults_ns":1,"elections":2,"crashes":1,"recoveries":1,"faults":{"kill":1},"skipped":{},"ops":{"ok":1,"failed":1,"unknown":1},"probes":{}}
 "#;
 
 const HISTORY: &str = r#"{"process":1,"time":100000000,"server":1,"kind":{"Connected":{"session":1}},"text":"connected"}

@@ -223,14 +223,14 @@ impl System for Executables {
         };
         let mut scenario = Scenario::sample(seed, self.smallest_cluster(), settings);
         let (phases, wanted) = (&mut scenario.phases, self.config.phases);
-        (phases.warmup_ms, phases.chaos_ms) = (wanted.warmup_ms, wanted.faults_ms);
-        (phases.converge_ms_max, phases.heal_core_only) = (wanted.recovery_ms, false);
+        (phases.warmup_ms, phases.faults_ms) = (wanted.warmup_ms, wanted.faults_ms);
+        (phases.recovery_ms, phases.bare_quorum) = (wanted.recovery_ms, false);
         scenario
     }
 
     fn adjust(&self, scenario: &mut Scenario<Settings>, is_set: &dyn Fn(&str) -> bool) {
         let is_generated =
-            !is_set("phases.warmup_ms") && !is_set("phases.chaos_ms") && !is_set("plan");
+            !is_set("phases.warmup_ms") && !is_set("phases.faults_ms") && !is_set("plan");
         if is_generated {
             plan::adjust_phases(scenario, &self.config);
         }
@@ -254,9 +254,9 @@ impl System for Executables {
         if !scenario.settings.theme.suits(&self.config) {
             problems.add("theme", "the system file excludes the faults of this theme");
         }
-        if scenario.phases.heal_core_only {
+        if scenario.phases.bare_quorum {
             problems.add(
-                "phases.heal_core_only",
+                "phases.bare_quorum",
                 "all servers of a system file are restarted after the faults",
             );
         }

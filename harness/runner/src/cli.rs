@@ -630,7 +630,7 @@ fn shrink_to<S: System>(
 fn sizes<S>(scenario: &Scenario<S>) -> String {
     let faults = counted(scenario.plan.len() as u64, "fault");
     let servers = counted(scenario.cluster.servers(), "server");
-    let duration = seconds(scenario.phases.chaos_ms * 1_000_000);
+    let duration = seconds(scenario.phases.faults_ms * 1_000_000);
     format!("{faults}, {servers}, a fault phase of {duration}")
 }
 

@@ -193,8 +193,8 @@ impl<S: System> Shrinker<'_, S> {
     fn drop_time(&mut self) {
         for (keep, of) in [(1, 4), (1, 2), (3, 4), (9, 10)] {
             while self.try_with(|s| {
-                s.phases.chaos_ms = s.phases.chaos_ms * keep / of;
-                let end_ms = s.phases.chaos_ms;
+                s.phases.faults_ms = s.phases.faults_ms * keep / of;
+                let end_ms = s.phases.faults_ms;
                 s.plan.retain(|fault| fault.at_ms < end_ms);
             }) {}
         }
@@ -208,7 +208,7 @@ impl<S: System> Shrinker<'_, S> {
                     let gone_ms = (s.plan[at].at_ms - before_ms) / part;
                     s.plan[at..].iter_mut().for_each(|f| f.at_ms -= gone_ms);
                     if shorter {
-                        s.phases.chaos_ms = s.phases.chaos_ms.saturating_sub(gone_ms).max(1);
+                        s.phases.faults_ms = s.phases.faults_ms.saturating_sub(gone_ms).max(1);
                     }
                 });
             }
@@ -238,7 +238,7 @@ impl<S: System> Shrinker<'_, S> {
             s.network.clients.tail_permille = 0;
         });
         self.try_with(|s| (s.disk.write.tail_permille, s.disk.sync.tail_permille) = (0, 0));
-        self.try_with(|s| s.phases.heal_core_only = false);
+        self.try_with(|s| s.phases.bare_quorum = false);
     }
 }
 

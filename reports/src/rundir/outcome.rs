@@ -202,7 +202,7 @@ pub struct Outcome {
     /// Duration in virtual time.
     pub virtual_ns: u64,
     /// Duration of the phase with faults, in virtual time.
-    pub chaos_ns: u64,
+    pub faults_ns: u64,
     pub elections: u64,
     /// Server processes that ended, for any reason: killed by a fault, halted, or stopped.
     pub crashes: u64,

@@ -55,9 +55,9 @@ pub struct Phases {
     /// Time without faults at the beginning.
     pub warmup_ms: u64,
     /// Time with faults. The times in a plan count from the start of this phase.
-    pub chaos_ms: u64,
+    pub faults_ms: u64,
     /// Time allowed after the faults end for the cluster to commit and for all trees to converge.
-    pub converge_ms_max: u64,
+    pub recovery_ms: u64,
     /// When the faults end, keep up to f voters down, so that a bare quorum has to recover alone.
-    pub heal_core_only: bool,
+    pub bare_quorum: bool,
 }

@@ -75,7 +75,7 @@ fn recorded_run(
     outcome.elections = state.invariants.elections();
     outcome.events = state.steps;
     outcome.virtual_ns = world.now_ns();
-    outcome.chaos_ns = scenario.chaos_ns(outcome.virtual_ns);
+    outcome.faults_ns = scenario.faults_ns(outcome.virtual_ns);
     outcome.recoveries = state.recoveries;
     faults.add_to(outcome);
     outcome.actions = state.actions.clone();

@@ -125,14 +125,14 @@ impl Conductor {
         scenario.set_latencies(&world, &servers, &near);
         let drifts = scenario.set_clocks(&world, &servers);
         let number = u32::try_from(clients.len()).expect("there are at most a few hundred clients");
-        let chaos_ns = scenario.phases.warmup_ms * NS_PER_MS;
+        let faults_ns = scenario.phases.warmup_ms * NS_PER_MS;
         let healthy_quorum = Some(HealthyQuorum::new(&scenario));
         let healthy_clients = HealthyClients::new(&scenario);
         let params = Gamekeeper::default().params(&scenario);
         Conductor {
             operator: Operator::new(builder.clone(), servers.clone(), recorder.clone()),
             divergence: DivergencePhase::new(builder.clone(), &servers),
-            nemesis: Nemesis::new(&scenario, &params, number, chaos_ns),
+            nemesis: Nemesis::new(&scenario, &params, number, faults_ns),
             injector: WorldFaultInjector::new(
                 world.clone(),
                 FileFaults::new(state.clone(), triggers),
@@ -171,8 +171,8 @@ impl Conductor {
         for spare in &self.servers[self.scenario.cluster.members().into()..] {
             self.world.crash(*spare);
         }
-        let chaos_end_ns = (phases.warmup_ms + phases.chaos_ms) * NS_PER_MS;
-        self.run_until(chaos_end_ns).await;
+        let faults_end_ns = (phases.warmup_ms + phases.faults_ms) * NS_PER_MS;
+        self.run_until(faults_end_ns).await;
         if self.is_violated() || !self.run_incident().await {
             return;
         }
@@ -221,8 +221,7 @@ impl Conductor {
 
     /// Waits until the operator has finished its steps. Returns false if the run has failed.
     async fn await_operator(&mut self, since: &str) -> bool {
-        let bound_ns =
-            (self.scenario.phases.converge_ms_max + self.operator.waits_ms()) * NS_PER_MS;
+        let bound_ns = (self.scenario.phases.recovery_ms + self.operator.waits_ms()) * NS_PER_MS;
         let deadline_ns = self.world.now_ns() + bound_ns;
         let is_idle = |conductor: &Conductor| !conductor.operator.is_busy();
         let is_done = self.run_until_done(deadline_ns, is_idle).await;
@@ -332,7 +331,7 @@ impl Conductor {
 
     /// The time by which a recovery that begins now must be complete.
     fn converge_deadline(&self) -> u64 {
-        self.world.now_ns() + self.scenario.phases.converge_ms_max * NS_PER_MS
+        self.world.now_ns() + self.scenario.phases.recovery_ms * NS_PER_MS
     }
 
     /// Runs until a point in virtual time, or until an invariant is violated.
@@ -481,7 +480,7 @@ impl Conductor {
     /// Waits until a new write commits, all clients have finished, and all trees are equal.
     async fn converge(&mut self, survivors: &[ServerId]) {
         let deadline_ns = self.converge_deadline();
-        let bound = seconds(self.scenario.phases.converge_ms_max * NS_PER_MS);
+        let bound = seconds(self.scenario.phases.recovery_ms * NS_PER_MS);
         let late = |what: &str| format!("{what} within {bound} after the faults ended");
         let wrote: Arc<Mutex<Option<String>>> = Arc::default();
         let (result, recorder) = (wrote.clone(), self.recorder.clone());

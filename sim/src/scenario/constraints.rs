@@ -171,7 +171,7 @@ pub(crate) fn adjust(scenario: &mut Scenario, is_set: &dyn Fn(&str) -> bool) {
         );
     }
     let phases = &mut scenario.phases;
-    if !is_set("phases.converge_ms_max") {
+    if !is_set("phases.recovery_ms") {
         let elections_ms = election_ms_max(timing).min(ELECTION_MS_MAX) * 3;
         // Allow time for each client to finish its pause and its current step. A client waits up to
         // four session timeouts for each response.
@@ -179,8 +179,8 @@ pub(crate) fn adjust(scenario: &mut Scenario, is_set: &dyn Fn(&str) -> bool) {
         let think_ms = workloads.map(|w| w.think_ms_max).max();
         let finish_ms =
             (timing.session_timeout_ms.saturating_mul(8)).saturating_add(think_ms.unwrap_or(0));
-        phases.converge_ms_max = phases
-            .converge_ms_max
+        phases.recovery_ms = phases
+            .recovery_ms
             .max(elections_ms)
             .max(finish_ms.min(ELECTION_MS_MAX));
     }
@@ -248,10 +248,10 @@ pub(crate) fn check_constraints(scenario: &Scenario, cluster: Cluster, problems:
         let what = format!("with these values an election may take {election_ms} ms");
         wrong("timing", what);
     }
-    let converge_ms_min = follower_timeout_ms.saturating_mul(2).max(CONVERGE_MS_MIN);
-    if scenario.phases.converge_ms_max < converge_ms_min {
-        let what = format!("must be at least {converge_ms_min}, for an election and a write");
-        wrong("phases.converge_ms_max", what);
+    let recovery_ms_min = follower_timeout_ms.saturating_mul(2).max(CONVERGE_MS_MIN);
+    if scenario.phases.recovery_ms < recovery_ms_min {
+        let what = format!("must be at least {recovery_ms_min}, for an election and a write");
+        wrong("phases.recovery_ms", what);
     }
 }
 

@@ -291,10 +291,10 @@ pub(super) fn generate_plan(scenario: &mut Scenario, is_set: &dyn Fn(&str) -> bo
             aim,
         }));
     }
-    let chaos_ms = scenario.phases.chaos_ms.min(MS_MAX);
+    let faults_ms = scenario.phases.faults_ms.min(MS_MAX);
     let mut actions = opening(rng, cluster).into_iter();
     let pause_ms = rng.range(4_000, 20_000);
-    while at_ms < chaos_ms && operator.plan.len() < ACTIONS_MAX {
+    while at_ms < faults_ms && operator.plan.len() < ACTIONS_MAX {
         let action = actions
             .next()
             .unwrap_or_else(|| generate_action(rng, cluster));
@@ -314,13 +314,13 @@ pub(super) fn generate_plan(scenario: &mut Scenario, is_set: &dyn Fn(&str) -> bo
         if !is_set("operator.previous_release") {
             operator.previous_release = upgrades.chance(600);
         }
-        operator.plan.extend(generate_upgrade(upgrades, chaos_ms));
+        operator.plan.extend(generate_upgrade(upgrades, faults_ms));
         operator.plan.sort_by_key(|planned| planned.at_ms);
     }
     // Sometimes add a voter just before the faults end. If a server then cannot find the leader, no
     // later fault causes a failover that would hide the bug.
     if rng.chance(250) {
-        let at_ms = chaos_ms.saturating_sub(500);
+        let at_ms = faults_ms.saturating_sub(500);
         operator.plan.retain(|planned| planned.at_ms <= at_ms);
         let action = Action::Add {
             count: 1,
@@ -408,11 +408,11 @@ fn generate_action(rng: &mut RandomStream, cluster: Cluster) -> Action {
 }
 
 /// Generates upgrades and rollbacks, after which the operator usually raises the feature level.
-fn generate_upgrade(rng: &mut RandomStream, chaos_ms: u64) -> Vec<PlannedAction> {
+fn generate_upgrade(rng: &mut RandomStream, faults_ms: u64) -> Vec<PlannedAction> {
     let mut plan = Vec::new();
     let mut at_ms = 0;
     for index in 0..rng.range(0, 3) {
-        at_ms += rng.range(0, chaos_ms / 6);
+        at_ms += rng.range(0, faults_ms / 6);
         let count = rng.pick(&[1, 2, MACHINES_MAX, MACHINES_MAX]);
         let action = if index % 2 == 0 {
             Action::Upgrade { count }
@@ -423,7 +423,7 @@ fn generate_upgrade(rng: &mut RandomStream, chaos_ms: u64) -> Vec<PlannedAction>
         plan.push(PlannedAction { at_ms, action, aim });
     }
     if rng.chance(800) {
-        at_ms += rng.range(0, chaos_ms / 6);
+        at_ms += rng.range(0, faults_ms / 6);
         let rollbacks = rng.pick(&[0, 1, 2, MACHINES_MAX]);
         let action = Action::RaiseLevel { rollbacks };
         let aim = rng.chance(500).then(|| Aim {

@@ -207,7 +207,7 @@ pub(crate) fn apply(scenario: &mut Scenario, is_set: &dyn Fn(&str) -> bool) {
     }
     meet_conditions(scenario);
     let pace = pace_permille(scenario);
-    scenario.phases.chaos_ms = scenario.phases.chaos_ms * pace / 1000;
+    scenario.phases.faults_ms = scenario.phases.faults_ms * pace / 1000;
     for workload in &mut scenario.settings.workloads {
         for ms in [&mut workload.think_ms_min, &mut workload.think_ms_max] {
             *ms = (*ms * (1000 + pace) / 2000).max(1);
@@ -301,7 +301,7 @@ fn set_values(scenario: &mut Scenario, feature: Feature, rng: &mut RandomStream)
             network.window_bytes = rng.log_range(10 << 10, 32 << 10);
             *sizes = production_sizes();
             // Slow transfers need long timeouts, which must elapse before stability is checked.
-            scenario.phases.chaos_ms *= 2;
+            scenario.phases.faults_ms *= 2;
         }
         Feature::Bursts => {
             sizes.conn_requests_max = sizes.conn_requests_max.max(100);
@@ -336,7 +336,7 @@ fn set_values(scenario: &mut Scenario, feature: Feature, rng: &mut RandomStream)
         }
         Feature::Costly => {
             sizes.step_work = rng.log_range(16 << 10, 64 << 10);
-            scenario.phases.chaos_ms /= 3;
+            scenario.phases.faults_ms /= 3;
             sizes.request_work_max = REQUEST_WORK_MIN;
             sizes.proposal_bytes_max = 32 << 10;
             network.window_bytes = 1 << 18;
@@ -359,10 +359,10 @@ fn set_values(scenario: &mut Scenario, feature: Feature, rng: &mut RandomStream)
             sizes.snapshot_every_txns = 1;
             sizes.snapshot_chunk_bytes = rng.range(64, 128);
             sizes.history_entries_max = 1;
-            scenario.phases.chaos_ms /= 2;
+            scenario.phases.faults_ms /= 2;
         }
         Feature::DoubleFailover => scenario.cluster.voters = 3,
-        Feature::LongFault | Feature::NameOutage => scenario.phases.chaos_ms *= 2,
+        Feature::LongFault | Feature::NameOutage => scenario.phases.faults_ms *= 2,
         Feature::Idle
         | Feature::Busy
         | Feature::EarlyFaults
@@ -378,7 +378,7 @@ fn set_values(scenario: &mut Scenario, feature: Feature, rng: &mut RandomStream)
 
 fn add_clients(scenario: &mut Scenario, rng: &mut RandomStream) {
     let settings = &mut scenario.settings;
-    let chaos_ms = scenario.phases.chaos_ms;
+    let faults_ms = scenario.phases.faults_ms;
     let one = |kind, think_ms: u64, value_bytes_max, pipeline| Workload {
         kind,
         clients: 1,
@@ -391,7 +391,7 @@ fn add_clients(scenario: &mut Scenario, rng: &mut RandomStream) {
     if settings.has(Feature::Idle) {
         settings.workloads.truncate(1);
         let workload = &mut settings.workloads[0];
-        (workload.think_ms_min, workload.think_ms_max) = (chaos_ms / 30, chaos_ms / 4);
+        (workload.think_ms_min, workload.think_ms_max) = (faults_ms / 30, faults_ms / 4);
     } else if settings.has(Feature::Busy) {
         // Keep the pauses short, so that several reads fall between two pings of the leader.
         let think_ms = settings.timing.tick_ms.min(800) / 20;
@@ -402,36 +402,36 @@ fn add_clients(scenario: &mut Scenario, rng: &mut RandomStream) {
         });
     } else if settings.has(Feature::Bursts) {
         let (bytes, depth) = (rng.range(4_000, 8_000), rng.range(100, 400));
-        (settings.workloads).push(one(WorkloadKind::Bursts, chaos_ms / 40, bytes, depth));
-        (settings.workloads).push(one(WorkloadKind::Mix, chaos_ms / 6, 64, depth));
+        (settings.workloads).push(one(WorkloadKind::Bursts, faults_ms / 40, bytes, depth));
+        (settings.workloads).push(one(WorkloadKind::Mix, faults_ms / 6, 64, depth));
         // These bursts fit into the request queue, but their responses exceed the buffer.
         let depth = settings.sizes.conn_requests_max.min(150);
-        (settings.workloads).push(one(WorkloadKind::Bursts, chaos_ms / 20, 3 * bytes, depth));
+        (settings.workloads).push(one(WorkloadKind::Bursts, faults_ms / 20, 3 * bytes, depth));
     } else if settings.has(Feature::FanOut) {
-        let cache = one(WorkloadKind::Caches, chaos_ms / 30, 8, 24);
+        let cache = one(WorkloadKind::Caches, faults_ms / 30, 8, 24);
         settings.workloads.push(Workload {
             clients: 4,
             ..cache
         });
     } else if settings.has(Feature::LargeValues) {
-        (settings.workloads).push(one(WorkloadKind::Bursts, chaos_ms / 16, 1_000_000, 2));
+        (settings.workloads).push(one(WorkloadKind::Bursts, faults_ms / 16, 1_000_000, 2));
     } else if settings.has(Feature::Stalls) {
-        let sessions = one(WorkloadKind::Sessions, chaos_ms / 60, 8, 1);
+        let sessions = one(WorkloadKind::Sessions, faults_ms / 60, 8, 1);
         settings.workloads.extend([sessions.clone(), sessions]);
     } else if settings.has(Feature::Handovers) {
         // Sessions are opened and closed while the leader changes.
-        (settings.workloads).push(one(WorkloadKind::Sessions, chaos_ms / 300, 8, 1));
+        (settings.workloads).push(one(WorkloadKind::Sessions, faults_ms / 300, 8, 1));
     } else if settings.has(Feature::Costly) {
         // Remove the hostile clients, whose requests could exceed this profile's limit on work.
         (settings.workloads).retain(|workload| workload.kind != WorkloadKind::Hostile);
-        (settings.workloads).push(one(WorkloadKind::Costly, chaos_ms / 200, 8, 1));
+        (settings.workloads).push(one(WorkloadKind::Costly, faults_ms / 200, 8, 1));
     }
     if !settings.has(Feature::Idle) && rng.chance(250) {
-        let reader = one(WorkloadKind::SyncReader, chaos_ms / 120, 8, 1);
+        let reader = one(WorkloadKind::SyncReader, faults_ms / 120, 8, 1);
         settings.workloads.extend([reader.clone(), reader]);
     }
     if settings.has(Feature::ReadOnlyMode) {
-        (settings.workloads).push(one(WorkloadKind::ReadOnly, chaos_ms / 200, 8, 1));
+        (settings.workloads).push(one(WorkloadKind::ReadOnly, faults_ms / 200, 8, 1));
     }
 }
 
@@ -534,12 +534,12 @@ fn pace_permille(scenario: &Scenario) -> u64 {
 
 /// Generates the usual faults, scaled to the scenario's timeouts, and the faults of its profile.
 pub(crate) fn plan(scenario: &Scenario, params: &SystemParams) -> Vec<PlannedFault> {
-    let (settings, chaos_ms) = (&scenario.settings, scenario.phases.chaos_ms);
+    let (settings, faults_ms) = (&scenario.settings, scenario.phases.faults_ms);
     let pace = pace_permille(scenario);
     let mut usual = scenario.clone();
-    usual.phases.chaos_ms = chaos_ms * 1000 / pace;
+    usual.phases.faults_ms = faults_ms * 1000 / pace;
     if settings.has(Feature::Calm) {
-        usual.phases.chaos_ms /= 4;
+        usual.phases.faults_ms /= 4;
     }
     let usual_params = SystemParams {
         step_down_ms: params.step_down_ms * 1000 / pace,
@@ -567,7 +567,7 @@ pub(crate) fn plan(scenario: &Scenario, params: &SystemParams) -> Vec<PlannedFau
             plan.extend(faults_of(*feature, scenario, rng));
         }
     }
-    plan.retain(|planned| planned.at_ms < chaos_ms);
+    plan.retain(|planned| planned.at_ms < faults_ms);
     plan.sort_by_key(|planned| planned.at_ms);
     plan
 }
@@ -587,15 +587,15 @@ fn near_a_timeout(scenario: &Scenario, rng: &mut RandomStream) -> u64 {
 }
 
 fn faults_of(feature: Feature, scenario: &Scenario, rng: &mut RandomStream) -> Vec<PlannedFault> {
-    let (chaos_ms, timing) = (scenario.phases.chaos_ms, &scenario.settings.timing);
+    let (faults_ms, timing) = (scenario.phases.faults_ms, &scenario.settings.timing);
     let planned = PlannedFault::new;
-    let start_ms = rng.range(chaos_ms / 20, chaos_ms / 3);
+    let start_ms = rng.range(faults_ms / 20, faults_ms / 3);
     let members = (1..=scenario.cluster.members()).map(Target::Server);
     let lose_leader = |rng: &mut RandomStream, at_ms| {
         let (target, mode) = (Target::Leader, KillMode::Crash);
         let fault = rng.pick(&[0, 1]);
         let fault = [Fault::Terminate { target }, Fault::Kill { target, mode }][fault].clone();
-        planned(at_ms, rng.log_range(100, chaos_ms), fault)
+        planned(at_ms, rng.log_range(100, faults_ms), fault)
     };
     match feature {
         Feature::LongFault => {
@@ -614,23 +614,23 @@ fn faults_of(feature: Feature, scenario: &Scenario, rng: &mut RandomStream) -> V
                 Fault::Isolate { target, way },
             ];
             let fault = faults[rng.weighted(&[5, 1, 1, 1])].clone();
-            let soon_ms = rng.log_range(1, chaos_ms / 8);
+            let soon_ms = rng.log_range(1, faults_ms / 8);
             vec![
-                planned(start_ms, rng.range(chaos_ms / 3, chaos_ms), fault),
+                planned(start_ms, rng.range(faults_ms / 3, faults_ms), fault),
                 lose_leader(rng, start_ms + soon_ms),
             ]
         }
         Feature::NameOutage => {
             let hangs = rng.chance(500);
-            let soon_ms = rng.log_range(1, chaos_ms / 8);
+            let soon_ms = rng.log_range(1, faults_ms / 8);
             vec![
-                planned(start_ms, chaos_ms, Fault::NameOutage { hangs }),
+                planned(start_ms, faults_ms, Fault::NameOutage { hangs }),
                 lose_leader(rng, start_ms + soon_ms),
             ]
         }
         Feature::Restarts => {
-            let pause_ms = timing.restart_ms + rng.log_range(100, chaos_ms / 8);
-            let times = (start_ms..chaos_ms).step_by(pause_ms as usize);
+            let pause_ms = timing.restart_ms + rng.log_range(100, faults_ms / 8);
+            let times = (start_ms..faults_ms).step_by(pause_ms as usize);
             let rounds = members.clone().chain(members);
             let restart = |(at_ms, target)| planned(at_ms, 0, Fault::Terminate { target });
             times.zip(rounds).map(restart).collect()
@@ -644,14 +644,14 @@ fn faults_of(feature: Feature, scenario: &Scenario, rng: &mut RandomStream) -> V
                 } else {
                     Fault::SlowDisk { target, extra_us }
                 };
-                planned(start_ms, chaos_ms, fault)
+                planned(start_ms, faults_ms, fault)
             };
             members.map(slow).collect()
         }
         Feature::Handovers => {
             // Let the ensemble settle between two SIGTERMs, so that the liveness check requires
             // every follower to keep its client connections.
-            let times = (start_ms..chaos_ms).step_by(election_ms_max(timing) as usize);
+            let times = (start_ms..faults_ms).step_by(election_ms_max(timing) as usize);
             let target = Target::Leader;
             let stop = |at_ms| planned(at_ms, 0, Fault::Terminate { target });
             times.map(stop).collect()
@@ -661,13 +661,13 @@ fn faults_of(feature: Feature, scenario: &Scenario, rng: &mut RandomStream) -> V
             // all servers leaves a session to expire behind an open connection.
             let way = Direction::Both;
             let partition = |target| Fault::PartitionClients { target, way };
-            let at_the_end = |fault| planned(chaos_ms * 3 / 4, chaos_ms / 4, fault);
+            let at_the_end = |fault| planned(faults_ms * 3 / 4, faults_ms / 4, fault);
             members.map(partition).map(at_the_end).collect()
         }
         Feature::Stalls if scenario.cluster.voters > 1 => {
             let (leader, limit_ms) = (Target::Leader, timing.tick_ms * timing.sync_limit);
             let mut faults = Vec::new();
-            for at_ms in (start_ms..chaos_ms).step_by(2 * limit_ms as usize) {
+            for at_ms in (start_ms..faults_ms).step_by(2 * limit_ms as usize) {
                 let for_ms = limit_ms * rng.range(60, 105) / 100;
                 faults.push(planned(at_ms, for_ms, Fault::StuckDisk { target: leader }));
                 if rng.chance(500) {
@@ -701,12 +701,12 @@ fn faults_of(feature: Feature, scenario: &Scenario, rng: &mut RandomStream) -> V
                 }
                 faults
             };
-            let times = (start_ms..chaos_ms).step_by(period_ms as usize);
+            let times = (start_ms..faults_ms).step_by(period_ms as usize);
             times.flat_map(lag).collect()
         }
         Feature::DoubleFailover if scenario.cluster.voters > 2 => {
             let timeout_ms = Delays::of(scenario).leader_timeout_ms;
-            let times = (start_ms..chaos_ms).step_by(20 * timeout_ms as usize);
+            let times = (start_ms..faults_ms).step_by(20 * timeout_ms as usize);
             times
                 .flat_map(|at_ms| fail_over_twice(at_ms, timeout_ms, rng))
                 .collect()

@@ -63,7 +63,7 @@ fn partial_file_is_completed() {
     assert_eq!(fixed.settings.workloads[0], Workload::default());
     assert_eq!(fixed.settings.workloads[1].think_ms_max, 5000);
     let plan = "plan = [{ at_ms = 90000, for_ms = 10, fault = { kind = 'kill-all' } }]";
-    assert_eq!(complete(plan).unwrap().phases.chaos_ms, 90_010);
+    assert_eq!(complete(plan).unwrap().phases.faults_ms, 90_010);
     for (text, tick_ms) in [
         ("session_timeout_ms = 320", 160),
         ("session_timeout_ms = 9000", 0),
@@ -148,7 +148,7 @@ fn conflicting_values_are_rejected_with_the_reason() {
             "[disk.sync]\nbase_us = 1500000",
             "a follower responds after",
         ),
-        ("[phases]\nconverge_ms_max = 10", "an election and a write"),
+        ("[phases]\nrecovery_ms = 10", "an election and a write"),
         (
             "plan = [{ at_ms = 1, fault = { kind = 'partition-ring' } }]",
             "`for_ms`",
@@ -159,7 +159,7 @@ fn conflicting_values_are_rejected_with_the_reason() {
         ),
         ("workloads = [{ servers = [0] }]", "no server 0"),
         (
-            "phases = { chaos_ms = 9 }\nplan = [{ at_ms = 9, fault = { kind = 'kill-all' } }]",
+            "phases = { faults_ms = 9 }\nplan = [{ at_ms = 9, fault = { kind = 'kill-all' } }]",
             "must be below 9",
         ),
         (
@@ -203,7 +203,7 @@ fn invalid(property: &str, record: &str) -> Verdict {
 /// left.
 fn verdict(scenario: &Scenario) -> Verdict {
     let has = |kind: &str| scenario.plan.iter().any(|f| f.fault.kind() == kind);
-    match (has("kill"), has("isolate"), scenario.phases.chaos_ms) {
+    match (has("kill"), has("isolate"), scenario.phases.faults_ms) {
         (true, true, 3000..) => invalid("P5", &format!("{} faults", scenario.plan.len())),
         (true, true, _) => Verdict::Valid,
         (true, false, _) => invalid("P6", "another failure"),
@@ -250,7 +250,7 @@ fn shrinking_removes_everything_irrelevant_and_preserves_the_failure() {
         invalid("P5", "2 faults"),
         "the failure must stay the same"
     );
-    assert!((3000..3500).contains(&s.phases.chaos_ms), "{:?}", s.phases);
+    assert!((3000..3500).contains(&s.phases.faults_ms), "{:?}", s.phases);
     assert_eq!((s.cluster.voters, s.cluster.observers), (1, 0));
     assert_eq!(s.settings.workloads.len(), 1);
     let workload = &s.settings.workloads[0];

@@ -112,22 +112,22 @@ fn invalid_scenarios_are_exit_code_2_and_one_line() {
         ("\u{0}\u{1}\u{2}", "line 1"),
         ("", "at least one key"),
         ("# nothing\n", "at least one key"),
-        ("[phases]\nchaos_ms = 99999999999999999999", "line 2"),
+        ("[phases]\nfaults_ms = 99999999999999999999", "line 2"),
         (
-            "[phases]\nchaos_ms = 9223372036854775807",
-            "phases.chaos_ms",
+            "[phases]\nfaults_ms = 9223372036854775807",
+            "phases.faults_ms",
         ),
         ("[sizes]\nread_bytes = -1", "-1"),
         ("[cluster]\nvoters = 0", "cluster.voters"),
         ("[cluster]\nvoters = 1000", "cluster.voters"),
-        ("[phases]\nchaos_ms = 0", "phases.chaos_ms"),
+        ("[phases]\nfaults_ms = 0", "phases.faults_ms"),
         ("workloads = []", "workloads"),
         ("[[workloads]]\nclients = 0", "workloads[0].clients"),
         ("[[workloads]]\nclients = 100000", "workloads[0].clients"),
         ("[[workloads]]\nkind = \"mixx\"", "mixx"),
         ("[[workloads]]\ncolour = 3", "colour"),
         (
-            "[phases]\nchaos_ms = 1000\n[[plan]]\nat_ms = 2000\nfor_ms = 1\n\
+            "[phases]\nfaults_ms = 1000\n[[plan]]\nat_ms = 2000\nfor_ms = 1\n\
              fault = { kind = \"partition-ring\" }",
             "plan[0]",
         ),
@@ -156,7 +156,7 @@ fn missing_run_directory_is_exit_code_2_and_one_line() {
 #[test]
 fn corrupt_run_directory_is_exit_code_2_and_names_the_file() {
     let temp = TempDir::new().unwrap();
-    let short = "plan = []\n[phases]\nwarmup_ms = 1500\nchaos_ms = 200\n";
+    let short = "plan = []\n[phases]\nwarmup_ms = 1500\nfaults_ms = 200\n";
     let scenario = write_in(&temp, "short.toml", short);
     let dir_text = &path_in(&temp, "run");
     let dir = Path::new(dir_text);
@@ -221,7 +221,7 @@ fn failing_run_is_shrunk_to_a_scenario_with_the_same_failure() {
     let text = fs::read_to_string(out).expect("the path was written");
     let file =
         Scenario::from_toml(&Gamekeeper::default(), &text).expect("the scenario is complete");
-    assert!(file.phases.chaos_ms < 24_000, "{printed}");
+    assert!(file.phases.faults_ms < 24_000, "{printed}");
     let again = sim(&["--scenario", out, "--out", &format!("{out}.run")]);
     let ran = String::from_utf8(again.stdout).expect("the text is UTF-8");
     assert_eq!(again.status.code(), Some(1), "{ran}");
@@ -246,7 +246,7 @@ fn violation_is_exit_code_1_if_its_run_cannot_be_written() {
 
 #[test]
 fn slow_disk_needs_only_a_target() {
-    let text = "[cluster]\nvoters = 3\n[phases]\nchaos_ms = 2000\n[[plan]]\nat_ms = 1\nfor_ms = 1\n\
+    let text = "[cluster]\nvoters = 3\n[phases]\nfaults_ms = 2000\n[[plan]]\nat_ms = 1\nfor_ms = 1\n\
                 fault = { kind = \"slow-disk\", target = \"leader\" }";
     let file = ScenarioFile::parse(text).expect("the file is valid TOML");
     file.complete(&Gamekeeper::default(), 1, 1000)
@@ -326,7 +326,7 @@ fn help_is_not_an_error() {
 #[test]
 fn failed_write_of_the_output_is_an_error() {
     let dir = TempDir::new().unwrap();
-    let short = write_in(&dir, "short.toml", "[phases]\nchaos_ms = 3000");
+    let short = write_in(&dir, "short.toml", "[phases]\nfaults_ms = 3000");
     let [sim, report] = [env!("CARGO_BIN_EXE_sim"), env!("CARGO_BIN_EXE_report")];
     for (binary, args) in [
         (sim, &["--help"][..]),

@@ -9,7 +9,7 @@ const SEEDS: std::ops::Range<u64> = 100..103;
 
 /// A short run with many faults.
 fn scenario(seed: u64) -> Scenario {
-    let file = ScenarioFile::parse("[phases]\nchaos_ms = 6000\nwarmup_ms = 2500\n");
+    let file = ScenarioFile::parse("[phases]\nfaults_ms = 6000\nwarmup_ms = 2500\n");
     file.and_then(|file| file.complete(&Gamekeeper::default(), seed, 6000))
         .expect("the file is valid")
 }

@@ -14,11 +14,11 @@ use tempfile::TempDir;
 const SCENARIOS: [(&str, &str); 2] = [
     (
         "valid.toml",
-        "plan = []\n[phases]\nwarmup_ms = 500\nchaos_ms = 100\n",
+        "plan = []\n[phases]\nwarmup_ms = 500\nfaults_ms = 100\n",
     ),
     (
         "vacuous.toml",
-        "cluster = { voters = 1, observers = 0 }\nphases = { warmup_ms = 500, chaos_ms = 100 }\n\
+        "cluster = { voters = 1, observers = 0 }\nphases = { warmup_ms = 500, faults_ms = 100 }\n\
          plan = [{ at_ms = 1, fault = { kind = 'half-open', target = 'leader', other = 'server 1' } }]\n",
     ),
 ];
@@ -138,7 +138,7 @@ fn interrupted_sweep_names_the_run_in_progress() {
     let dir = temp.path();
     fs::create_dir(dir.join("s")).unwrap();
     for (name, ms) in [("a", 1000), ("b", 3_000_000)] {
-        let text = format!("[phases]\nchaos_ms = {ms}");
+        let text = format!("[phases]\nfaults_ms = {ms}");
         fs::write(dir.join(format!("s/{name}.toml")), text).unwrap();
     }
     let mut child = Command::new(env!("CARGO_BIN_EXE_sim"))

@@ -231,7 +231,7 @@ fn environment(
         ("SIM_SERVERS", &servers.join(",")),
         (
             "SIM_FAULTS_END_MS",
-            &(scenario.phases.warmup_ms + scenario.phases.chaos_ms).to_string(),
+            &(scenario.phases.warmup_ms + scenario.phases.faults_ms).to_string(),
         ),
     ];
     let mut env = BTreeMap::from(defaults);

@@ -207,7 +207,7 @@ impl<'a> Conductor<'a> {
         };
         outcome.fingerprint = format!("{:016x}", mix(hash));
         (outcome.events, outcome.virtual_ns) = (self.shared.calls.get(), world.now_ns());
-        outcome.chaos_ns = self.scenario.chaos_ns(outcome.virtual_ns - self.setup_ns);
+        outcome.faults_ns = self.scenario.faults_ns(outcome.virtual_ns - self.setup_ns);
         outcome.setup_ns = self.setup_ns;
         outcome.excused = std::mem::take(&mut self.excused);
         outcome.ops = self.history.ops();
@@ -258,7 +258,7 @@ impl<'a> Conductor<'a> {
         self.nemesis.schedule_plan(&self.scenario.plan, faults_ns);
         self.run_until(faults_ns, |_| false).await?;
         self.has_faults = !self.scenario.plan.is_empty();
-        self.run_until(faults_ns + phases.chaos_ms * NS_PER_MS, |_| false)
+        self.run_until(faults_ns + phases.faults_ms * NS_PER_MS, |_| false)
             .await?;
         self.heal();
         self.finish_action().await?;
@@ -349,7 +349,7 @@ impl<'a> Conductor<'a> {
         }
         self.await_success().await?;
         loop {
-            let recovery_ns = self.scenario.phases.converge_ms_max * NS_PER_MS;
+            let recovery_ns = self.scenario.phases.recovery_ms * NS_PER_MS;
             let end_of = |server: &Member| {
                 let since_ns = if server.has_ended {
                     self.now_ns()

@@ -19,7 +19,7 @@ impl Conductor<'_> {
             return Ok(());
         }
         // Give the workload time to notice the last faults.
-        let least_ms = limit_ms.min(self.scenario.phases.converge_ms_max);
+        let least_ms = limit_ms.min(self.scenario.phases.recovery_ms);
         self.run_until(healed_ns + least_ms * NS_PER_MS, |_| false)
             .await?;
         let is_settled = |it: &Self| {

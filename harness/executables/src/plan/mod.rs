@@ -101,11 +101,11 @@ impl Theme {
 pub fn adjust_phases(scenario: &mut Scenario<Settings>, config: &Config) {
     let phases = &mut scenario.phases;
     match scenario.settings.theme {
-        Theme::Timeouts => phases.chaos_ms = phases.chaos_ms.max(outages::phase_ms(config)),
+        Theme::Timeouts => phases.faults_ms = phases.faults_ms.max(outages::phase_ms(config)),
         Theme::Mixed | Theme::Durability | Theme::RarePaths | Theme::Restarts
             if fork(scenario.seed, "early faults").chance(NO_WARMUP_PERMILLE) =>
         {
-            phases.chaos_ms += phases.warmup_ms - NO_WARMUP_MS;
+            phases.faults_ms += phases.warmup_ms - NO_WARMUP_MS;
             phases.warmup_ms = NO_WARMUP_MS;
         }
         _ => {}
@@ -164,7 +164,7 @@ impl Planner<'_> {
     }
 
     fn end_ms(&self) -> u64 {
-        self.scenario.phases.chaos_ms
+        self.scenario.phases.faults_ms
     }
 
     /// Samples a pause, whose mean is `mean_ms` at the normal intensity.

@@ -109,7 +109,7 @@ fn stalls_and_slow_cpus_end_with_the_fault_phase() {
                 fault = { kind = 'slow-cpu', target = 'server 1', extra_us = 80000000 } }";
     for plan in [&stalls("system-calls", 1_000_000, 10), slow] {
         let mut scenario = planned(&system, plan);
-        scenario.phases.chaos_ms = 2000;
+        scenario.phases.faults_ms = 2000;
         let trace = system.run(&scenario, Keep::Everything).trace;
         let (during, after) = trace.split_once("all faults end").unwrap();
         assert!(during.matches("tick").count() < 5, "{trace}");

@@ -73,7 +73,7 @@ pub struct Nemesis {
     restart_ns: u64,
     /// How long clients are partitioned from a deposed leader.
     deposed_ns: u64,
-    heal_core_only: bool,
+    bare_quorum: bool,
     schedule: BTreeMap<(u64, u64), Action>,
     scheduled: u64,
     corruption_budget: CorruptionBudget,
@@ -167,16 +167,16 @@ enum Action {
 }
 
 impl Nemesis {
-    /// Creates a nemesis. The times of the plan are relative to `chaos_ns`, the virtual time at
+    /// Creates a nemesis. The times of the plan are relative to `faults_start_ns`, the virtual time at
     /// which fault injection begins.
     pub fn new<S>(
         scenario: &Scenario<S>,
         params: &SystemParams,
         clients: u32,
-        chaos_ns: u64,
+        faults_start_ns: u64,
     ) -> Nemesis {
         let mut nemesis = Nemesis::idle(scenario, params, clients);
-        nemesis.schedule_plan(&scenario.plan, chaos_ns);
+        nemesis.schedule_plan(&scenario.plan, faults_start_ns);
         nemesis
     }
 
@@ -192,7 +192,7 @@ impl Nemesis {
             clients,
             restart_ns: params.restart_ms * NS_PER_MS,
             deposed_ns: params.election_timeout_ms.min(params.step_down_ms / 2) * NS_PER_MS,
-            heal_core_only: scenario.phases.heal_core_only,
+            bare_quorum: scenario.phases.bare_quorum,
             schedule: BTreeMap::new(),
             scheduled: 0,
             corruption_budget: CorruptionBudget::new(
@@ -214,10 +214,10 @@ impl Nemesis {
         nemesis
     }
 
-    /// Schedules faults whose times are relative to `chaos_ns`.
-    pub fn schedule_plan(&mut self, plan: &[PlannedFault], chaos_ns: u64) {
+    /// Schedules faults whose times are relative to `faults_start_ns`.
+    pub fn schedule_plan(&mut self, plan: &[PlannedFault], faults_start_ns: u64) {
         for planned in plan {
-            let at_ns = chaos_ns + planned.at_ms * NS_PER_MS;
+            let at_ns = faults_start_ns + planned.at_ms * NS_PER_MS;
             self.schedule_action(at_ns, Action::Inject(planned.clone()));
         }
     }
@@ -370,11 +370,11 @@ impl Nemesis {
         }
     }
 
-    /// Ends all faults and restarts the servers that are down. With `heal_core_only`, some voters
+    /// Ends all faults and restarts the servers that are down. With `bare_quorum`, some voters
     /// are killed or left down instead, but no more than the ensemble can tolerate losing. Returns
     /// the servers that must be available from now on.
     pub fn heal(&mut self, injector: &mut dyn FaultInjector) -> Vec<u16> {
-        self.end_faults(self.heal_core_only, injector)
+        self.end_faults(self.bare_quorum, injector)
     }
 
     /// Ends all faults and starts every server that a fault has killed.

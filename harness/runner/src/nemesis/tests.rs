@@ -70,7 +70,7 @@ fn nemesis(plan: Vec<PlannedFault>) -> Nemesis {
     let mut scenario = TestSystem.generate(1, 0);
     scenario.cluster.voters = 3;
     scenario.cluster.observers = 0;
-    scenario.phases.heal_core_only = false;
+    scenario.phases.bare_quorum = false;
     scenario.plan = plan;
     Nemesis::new(&scenario, &TestSystem.params(&scenario), 2, 0)
 }
@@ -252,11 +252,11 @@ fn armed_crash_point_kills_once() {
 fn no_fault_is_active_after_heal() {
     for seed in 0..100 {
         let mut scenario = TestSystem.generate(seed, 3000);
-        scenario.phases.heal_core_only = seed % 2 == 0;
+        scenario.phases.bare_quorum = seed % 2 == 0;
         let mut n = Nemesis::new(&scenario, &TestSystem.params(&scenario), 4, 0);
         let mut injector = RecordingInjector::default();
         // Heal in the middle of the plan, while many faults are active.
-        n.step(scenario.phases.chaos_ms * MS / 2, &mut injector);
+        n.step(scenario.phases.faults_ms * MS / 2, &mut injector);
         let survivors = n.heal(&mut injector);
         assert!(injector.on.is_empty(), "{:?}", injector.on);
         assert_eq!(n.next_ns(), None);

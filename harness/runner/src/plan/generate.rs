@@ -58,7 +58,7 @@ const PAUSE_MS_MIN: u64 = 200;
 const DURATION_MS: (u64, u64) = (300, 5_000);
 /// Limit for the factor by which intensity lengthens faults.
 const DURATION_PERMILLE_MAX: u64 = 1_500;
-/// The probability that a run with `heal_core_only` has a [`long_outage`], in thousandths.
+/// The probability that a run with `bare_quorum` has a [`long_outage`], in thousandths.
 const ABSENCE_PERMILLE: u64 = 600;
 const ABSENCE_MS_MIN: u64 = 10_000;
 /// The probability that a run has [`overlapping_faults`], in thousandths.
@@ -121,8 +121,8 @@ pub fn generate<S>(scenario: &Scenario<S>, params: &SystemParams) -> Vec<Planned
     };
     let sequences = [&NETWORK_KINDS[..], &MACHINE_KINDS]
         .map(|kinds| (kinds, swarm_weights(&mut swarm, kinds, params)));
-    let chaos_ms = scenario.phases.chaos_ms;
-    let mut plan = generator.basic_faults(&mut swarm, chaos_ms);
+    let faults_ms = scenario.phases.faults_ms;
+    let mut plan = generator.basic_faults(&mut swarm, faults_ms);
     plan.extend(long_outage(scenario));
     plan.extend(overlapping_faults(scenario, params));
     let pause_ms = (PAUSE_MS_MEAN * u64::from(INTENSITY_NORMAL) / intensity).max(PAUSE_MS_MIN);
@@ -131,7 +131,7 @@ pub fn generate<S>(scenario: &Scenario<S>, params: &SystemParams) -> Vec<Planned
             continue;
         }
         let mut at_ms = MARGIN_MS + generator.pause(pause_ms);
-        while at_ms + MARGIN_MS < chaos_ms {
+        while at_ms + MARGIN_MS < faults_ms {
             let kind = kinds[generator.rng.weighted(&weights)].0;
             let planned = generator.planned(kind, at_ms);
             at_ms += planned.for_ms + generator.pause(pause_ms);
@@ -140,7 +140,7 @@ pub fn generate<S>(scenario: &Scenario<S>, params: &SystemParams) -> Vec<Planned
     }
     if params.loses_power_often && fork(scenario.seed, "last").chance(500) {
         let mode = KillMode::PowerLoss;
-        let at_ms = chaos_ms.saturating_sub(1);
+        let at_ms = faults_ms.saturating_sub(1);
         plan.push(PlannedFault::new(at_ms, 1, Fault::KillAll { mode }));
     }
     plan.sort_by_key(|planned| planned.at_ms);
@@ -151,12 +151,12 @@ pub fn generate<S>(scenario: &Scenario<S>, params: &SystemParams) -> Vec<Planned
 /// afterwards, the next election needs this voter, whose log is far behind.
 fn long_outage<S>(scenario: &Scenario<S>) -> Option<PlannedFault> {
     let mut rng = fork(scenario.seed, "absence");
-    let chaos_ms = scenario.phases.chaos_ms;
+    let faults_ms = scenario.phases.faults_ms;
     let wanted =
-        scenario.phases.heal_core_only && chaos_ms > ABSENCE_MS_MIN && rng.chance(ABSENCE_PERMILLE);
-    let for_ms = rng.range(ABSENCE_MS_MIN, chaos_ms.max(ABSENCE_MS_MIN));
+        scenario.phases.bare_quorum && faults_ms > ABSENCE_MS_MIN && rng.chance(ABSENCE_PERMILLE);
+    let for_ms = rng.range(ABSENCE_MS_MIN, faults_ms.max(ABSENCE_MS_MIN));
     wanted.then(|| PlannedFault {
-        at_ms: chaos_ms - for_ms,
+        at_ms: faults_ms - for_ms,
         for_ms,
         fault: Fault::Kill {
             target: Target::Server(rng.range(1, scenario.cluster.voters.into()) as u16),
@@ -170,14 +170,14 @@ fn long_outage<S>(scenario: &Scenario<S>) -> Option<PlannedFault> {
 /// everything that was committed.
 fn overlapping_faults<S>(scenario: &Scenario<S>, params: &SystemParams) -> Vec<PlannedFault> {
     let mut rng = fork(scenario.seed, "coincidence");
-    let chaos_ms = scenario.phases.chaos_ms;
+    let faults_ms = scenario.phases.faults_ms;
     let timeout_ms = params.step_down_ms;
     let all_ms = 4 * timeout_ms + 4_000;
-    let is_possible = scenario.cluster.voters > 1 && chaos_ms > all_ms;
+    let is_possible = scenario.cluster.voters > 1 && faults_ms > all_ms;
     if !is_possible || !rng.chance(COINCIDENCE_PERMILLE) {
         return Vec::new();
     }
-    let at_ms = rng.below(chaos_ms - all_ms);
+    let at_ms = rng.below(faults_ms - all_ms);
     let power_loss = KillMode::PowerLoss;
     let soon_ms = rng.log_range(10, 1_000);
     let point = rng.pick(params.crash_points);
@@ -224,7 +224,7 @@ struct PlanGenerator {
 
 impl PlanGenerator {
     /// The four faults that nearly every plan should have.
-    fn basic_faults(&mut self, swarm: &mut RandomStream, chaos_ms: u64) -> Vec<PlannedFault> {
+    fn basic_faults(&mut self, swarm: &mut RandomStream, faults_ms: u64) -> Vec<PlannedFault> {
         let disk = swarm.pick(&[
             FaultKind::FsyncError,
             FaultKind::WriteError,
@@ -241,8 +241,8 @@ impl PlanGenerator {
         let mut basic_faults = Vec::new();
         for kind in [None, Some(FaultKind::Kill), Some(partition), Some(disk)] {
             let wanted = swarm.chance(BASIC_FAULT_PERMILLE);
-            let span = chaos_ms.saturating_sub(4 * MARGIN_MS).max(1);
-            let at_ms = (MARGIN_MS + self.rng.below(span)).min(chaos_ms.saturating_sub(1));
+            let span = faults_ms.saturating_sub(4 * MARGIN_MS).max(1);
+            let at_ms = (MARGIN_MS + self.rng.below(span)).min(faults_ms.saturating_sub(1));
             let planned = match kind {
                 Some(kind) => self.planned(kind, at_ms),
                 None => self.lost_leader(at_ms),

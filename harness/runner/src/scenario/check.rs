@@ -125,8 +125,8 @@ pub(super) fn check<S>(scenario: &Scenario<S>, problems: &mut Problems) {
         "phases",
         &[
             ("warmup_ms", phases.warmup_ms, 1, MS_MAX),
-            ("chaos_ms", phases.chaos_ms, 1, MS_MAX),
-            ("converge_ms_max", phases.converge_ms_max, 1, MS_MAX),
+            ("faults_ms", phases.faults_ms, 1, MS_MAX),
+            ("recovery_ms", phases.recovery_ms, 1, MS_MAX),
         ],
     );
     for (index, link) in network.links.iter().enumerate() {
@@ -184,7 +184,7 @@ pub(super) fn check_servers<S>(scenario: &Scenario<S>, cluster: Cluster, problem
         let mut within = |name: &str, value: u64, most: u64| {
             problems.check_ranges(&key, &[(name, value, 0, most)])
         };
-        within("at_ms", planned.at_ms, scenario.phases.chaos_ms);
+        within("at_ms", planned.at_ms, scenario.phases.faults_ms);
         within("for_ms", planned.for_ms, MS_MAX);
         match planned.fault {
             Fault::KillAt { times, .. } => within("fault.times", times, 1000),
@@ -234,10 +234,10 @@ pub(super) fn check_effects<S>(
             problems.add(key, "names no server");
         }
     }
-    let end_ms = scenario.phases.chaos_ms;
+    let end_ms = scenario.phases.faults_ms;
     for (index, planned) in scenario.plan.iter().enumerate() {
         if planned.at_ms == end_ms {
-            let what = format!("must be below {end_ms}, when the faults end (`phases.chaos_ms`)");
+            let what = format!("must be below {end_ms}, when the faults end (`phases.faults_ms`)");
             problems.add(format!("plan[{index}].at_ms"), what);
         }
         let (name, value) = match &planned.fault {

@@ -127,9 +127,9 @@ impl ScenarioFile {
         let is_set = |key: &str| self.lines.contains_key(key);
         system.adjust(&mut scenario, &is_set);
         let phases = &mut scenario.phases;
-        if !is_set("phases.chaos_ms") {
+        if !is_set("phases.faults_ms") {
             let ends = (scenario.plan.iter()).map(|p| p.at_ms.saturating_add(p.for_ms.max(1)));
-            phases.chaos_ms = phases.chaos_ms.max(ends.max().unwrap_or(0));
+            phases.faults_ms = phases.faults_ms.max(ends.max().unwrap_or(0));
         }
         // Validate against the smallest cluster that any seed could give this file, so that the
         // file is valid either for all seeds or for none.

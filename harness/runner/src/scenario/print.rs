@@ -51,13 +51,13 @@ impl<S: fmt::Display> fmt::Display for Scenario<S> {
             f,
             "phases     warm-up {} ms, faults {} ms, then restart {}, recovery within {} ms",
             self.phases.warmup_ms,
-            self.phases.chaos_ms,
-            if self.phases.heal_core_only {
+            self.phases.faults_ms,
+            if self.phases.bare_quorum {
                 "only f + 1 voters"
             } else {
                 "all servers"
             },
-            self.phases.converge_ms_max
+            self.phases.recovery_ms
         )?;
         let mut kinds = BTreeMap::new();
         for planned in &self.plan {

@@ -77,8 +77,8 @@ fn clock(rng: &mut RandomStream) -> ClockSkew {
 fn phases(rng: &mut RandomStream) -> Phases {
     Phases {
         warmup_ms: rng.range(3_000, 5_000),
-        chaos_ms: rng.range(60_000, 68_000),
-        converge_ms_max: 60_000,
-        heal_core_only: rng.chance(400),
+        faults_ms: rng.range(60_000, 68_000),
+        recovery_ms: 60_000,
+        bare_quorum: rng.chance(400),
     }
 }

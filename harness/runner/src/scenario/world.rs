@@ -92,9 +92,9 @@ impl<S> Scenario<S> {
     }
 
     /// How long the faults lasted. Shorter than planned if the run ended early.
-    pub fn chaos_ns(&self, virtual_ns: u64) -> u64 {
+    pub fn faults_ns(&self, virtual_ns: u64) -> u64 {
         let begin_ns = self.phases.warmup_ms * NS_PER_MS;
-        let whole_ns = self.phases.chaos_ms * NS_PER_MS;
+        let whole_ns = self.phases.faults_ms * NS_PER_MS;
         virtual_ns.saturating_sub(begin_ns).min(whole_ns)
     }
 }
