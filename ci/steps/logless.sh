@@ -35,7 +35,7 @@ for ((seed = first; seed < first + count; seed++)); do
     [ $code -ne 2 ] || { cat "$work/output" >&2; exit 2; }
     [ $code -eq 0 ] || { echo "seed $seed: not valid with the log either"; bad=$((bad + 1)); continue; }
     history=$work/$seed.jsonl
-    sed -e '1s/,"txns":[0-9]*//' -e '/"f":"lapse"/b' -e '/^{"type":"txn"/d' \
+    sed -e '1s/,"txns":[0-9]*//' -e '/"f":"delete_container"/b' -e '/^{"type":"txn"/d' \
         "$work/run/history.jsonl" >"$history"
     code=0
     { time "$bin/zkcheck" "$history" >"$work/output"; } 2>"$work/time" || code=$?

@@ -10,7 +10,6 @@ pub struct Election {
     pub epoch: u32,
     pub leader: u16,
     /// The leader's process number, which starts at 1 and increases with each restart.
-    #[serde(rename = "incarnation")]
     pub process: u32,
     /// When the leader was established, in nanoseconds.
     pub from: u64,

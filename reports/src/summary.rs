@@ -44,7 +44,6 @@ pub struct ServerSummary {
     pub id: u16,
     pub observer: bool,
     /// The number of times that the server was started.
-    #[serde(rename = "incarnations")]
     pub processes: u32,
     /// Time in each state, in nanoseconds.
     pub states_ns: BTreeMap<&'static str, u64>,
@@ -69,7 +68,6 @@ pub struct ClientSummary {
 pub struct RequestSummary {
     /// A kind of request, or a server and a request class, such as `s1 reads`.
     pub requests: String,
-    #[serde(rename = "answered")]
     pub completed: u64,
     pub median_ns: u64,
     pub p99_ns: u64,

@@ -14,7 +14,6 @@ pub enum Kind {
     /// A request that failed with an error.
     Failed,
     /// A request without a reply.
-    #[serde(rename = "unanswered")]
     Indeterminate,
     /// A notification.
     Notified,
@@ -42,7 +41,6 @@ pub struct Effect {
     /// The request or event, such as `set /a to "x", expecting version 3`.
     pub what: String,
     /// The response, such as `version 4, czxid …`; empty for notifications and events.
-    #[serde(rename = "answer")]
     pub reply: String,
     /// The numbers of the effect's records in the history, counted from 1.
     #[serde(skip_serializing_if = "Vec::is_empty")]

@@ -42,7 +42,6 @@ pub struct Explanation {
     #[serde(skip_serializing_if = "str::is_empty")]
     pub model: &'static str,
     /// The definition of the violated property.
-    #[serde(rename = "demands")]
     pub definition: &'static str,
     pub reason: String,
     /// The requests that contradict each other.

@@ -45,7 +45,7 @@ pub struct Line<'a> {
     zxid: Option<i64>,
     #[serde(borrow)]
     f: Option<Text<'a>>,
-    #[serde(borrow, rename = "answer")]
+    #[serde(borrow)]
     reply: Option<Text<'a>>,
     #[serde(borrow)]
     error: Option<Text<'a>>,
@@ -121,8 +121,8 @@ impl Line<'_> {
                 "open" => TxnKind::Open,
                 "close" => TxnKind::Close,
                 "write" => TxnKind::Write,
-                "refused" => TxnKind::Rejected,
-                "lapse" => TxnKind::DeleteContainer(need(self.path.take(), "path")?),
+                "rejected" => TxnKind::Rejected,
+                "delete_container" => TxnKind::DeleteContainer(need(self.path.take(), "path")?),
                 other => return Err(unknown("f", other)),
             },
         })
@@ -260,7 +260,7 @@ impl Line<'_> {
     fn reply(&mut self) -> Result<Reply, Fault> {
         let stat = self.stat;
         let stat = || need(stat, "stat");
-        Ok(match &*need(self.reply.take(), "answer")? {
+        Ok(match &*need(self.reply.take(), "reply")? {
             "done" => Reply::Done,
             "path" => Reply::Path(need(self.path.take(), "path")?),
             "created" => Reply::Created {
@@ -289,7 +289,7 @@ impl Line<'_> {
                 let results = need(self.results.take(), "results")?.into_iter();
                 Reply::Multi(results.map(result_of).collect::<Result<_, _>>()?)
             }
-            other => return Err(unknown("answer", other)),
+            other => return Err(unknown("reply", other)),
         })
     }
 
@@ -325,7 +325,7 @@ impl Line<'_> {
             "set_watches_done" => SessionEvent::SetWatchesDone {
                 zxid: need(self.zxid, "zxid")?,
             },
-            "watches_left_out" => SessionEvent::WatchesOmitted,
+            "watches_omitted" => SessionEvent::WatchesOmitted,
             "auth" => SessionEvent::Auth {
                 identity: Identity {
                     scheme: need(self.scheme.take(), "scheme")?,

@@ -285,7 +285,7 @@ pub struct Txn {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-#[serde(tag = "f", content = "path", rename_all = "lowercase")]
+#[serde(tag = "f", content = "path", rename_all = "snake_case")]
 pub enum TxnKind {
     /// createSession
     Open,
@@ -294,10 +294,8 @@ pub enum TxnKind {
     /// A write that took effect.
     Write,
     /// A write that was rejected (an error transaction).
-    #[serde(rename = "refused")]
     Rejected,
     /// The servers deleted the container or TTL node at this path.
-    #[serde(rename = "lapse")]
     DeleteContainer(Path),
 }
 
@@ -411,7 +409,6 @@ pub enum SessionEvent {
     },
     /// The client's watches are neither recorded nor checked for the rest of this connection,
     /// because it registers or removes them with requests that the format cannot represent.
-    #[serde(rename = "watches_left_out")]
     WatchesOmitted,
     /// The client sent an auth packet that adds this identity.
     Auth {

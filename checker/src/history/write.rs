@@ -141,7 +141,6 @@ pub fn ops<S: Serializer>(ops: &[Op], serializer: S) -> Result<S::Ok, S::Error> 
 #[serde(untagged)]
 enum Outcome<'r> {
     Ok {
-        #[serde(rename = "answer")]
         reply: &'static str,
         #[serde(flatten)]
         fields: &'r Reply,

@@ -198,7 +198,7 @@ fn log_with_a_missing_line_is_incomplete() {
     let history = sample();
     assert!(history.has_complete_log());
     let text = String::from_utf8(to_bytes(&history)).unwrap();
-    let lines = text.lines().filter(|line| !line.contains("refused"));
+    let lines = text.lines().filter(|line| !line.contains("rejected"));
     let truncated = lines.collect::<Vec<_>>().join("\n");
     assert!(!read(truncated.as_bytes()).unwrap().has_complete_log());
     assert!(!History::default().has_complete_log(), "none was imported");
@@ -306,7 +306,7 @@ fn the_documented_examples_are_read_and_written_as_documented() {
             for key in ["container", "ttl_ms"] {
                 kinds.extend(line.get(key).map(|_| format!("f {key}")));
             }
-            for key in ["type", "f", "answer", "event"] {
+            for key in ["type", "f", "reply", "event"] {
                 kinds.extend(line[key].as_str().map(|name| format!("{key} {name}")));
             }
         }
@@ -322,12 +322,12 @@ fn the_documented_examples_are_read_and_written_as_documented() {
             "create create2 container ttl_ms delete exists get set children children2 get_acl set_acl sync add_watch remove_watches multi close",
         ),
         (
-            "answer",
+            "reply",
             "done path created stat data names names_stat acl multi",
         ),
         (
             "event",
-            "connecting connected disconnected expired abandoned set_watches set_watches_done auth auth_done watches_left_out",
+            "connecting connected disconnected expired abandoned set_watches set_watches_done auth auth_done watches_omitted",
         ),
     ] {
         for name in names.split(' ') {

@@ -30,8 +30,8 @@ const DEFAULT_FAULTS: [&str; 26] = [
     "partition-bridge",
     "isolate",
     "depose",
-    "cut-link",
-    "cut-clients",
+    "partition-link",
+    "partition-clients",
     "latency-spike",
     "clog",
     "break-connections",
@@ -67,7 +67,7 @@ const PEER_FAULTS: [&str; 9] = [
     "partition-bridge",
     "isolate",
     "depose",
-    "cut-link",
+    "partition-link",
     "clog",
     "half-open",
     "corrupt-bytes",
@@ -396,7 +396,7 @@ impl Config {
         (DEFAULT_FAULTS.contains(&kind) || is_in(&self.extra_faults))
             && !is_in(&self.skip_faults)
             && (self.servers().count() > 1 || !PEER_FAULTS.contains(&kind))
-            && (self.clients().count() > 0 || kind != "cut-clients")
+            && (self.clients().count() > 0 || kind != "partition-clients")
     }
 
     /// True if faults of this kind can be injected.

@@ -403,7 +403,8 @@ fn nothing_excuses_a_memory_error() {
     }
 }
 
-const POWER_CUT: &str = "{ at_ms = 1, for_ms = 1, fault = { kind = 'kill', target = 'server 1', death = 'power-cut' } }";
+const POWER_CUT: &str =
+    "{ at_ms = 1, for_ms = 1, fault = { kind = 'kill', target = 'server 1', mode = 'power-cut' } }";
 
 #[test]
 fn workload_that_keeps_trying_must_succeed_within_the_limit() {
@@ -511,17 +512,17 @@ fn closed_connection_occupies_its_port_after_a_crash_but_not_after_a_power_cut()
     let Some((system, _)) = system("time-wait", text) else {
         return;
     };
-    for (death, expected) in [
+    for (mode, expected) in [
         ("crash", "invalid: server cannot start"),
         ("power-cut", "valid"),
     ] {
-        let fault = format!("{{ kind = 'kill', target = 'server 1', death = '{death}' }}");
+        let fault = format!("{{ kind = 'kill', target = 'server 1', mode = '{mode}' }}");
         let run = run(
             &system,
             &format!("{{ at_ms = 1, for_ms = 1, fault = {fault} }}"),
         );
         assert_eq!(run.outcome.verdict.to_string(), expected);
-        assert_eq!(run.trace.contains("TIME_WAIT"), death == "crash");
+        assert_eq!(run.trace.contains("TIME_WAIT"), mode == "crash");
     }
 }
 

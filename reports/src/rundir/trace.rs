@@ -52,7 +52,6 @@ pub enum TraceKind {
     /// The process exited. Number of the process.
     Exit,
     /// The simulator killed the process. Number of the process.
-    #[serde(alias = "crash")]
     Kill,
     /// The machine lost power. Number of the process.
     #[serde(rename = "power-cut")]
@@ -209,7 +208,7 @@ mod tests {
         for line in [
             "",
             "1.000000 s1",
-            "1.5 s1 crash 1 0 0",
+            "1.5 s1 kill 1 0 0",
             "1.000000 s1 fly 1 0 0",
         ] {
             assert!(line.parse::<TraceEvent>().is_err(), "{line}");

@@ -15,7 +15,6 @@ pub enum Event {
         last: Zxid,
         accepted: u32,
         current: u32,
-        #[serde(alias = "fitness")]
         condition: DiskCondition,
     },
     Role(Role),
@@ -243,14 +242,11 @@ impl PeerMessage {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum DiskCondition {
-    #[serde(rename = "whole")]
     Intact,
     Empty,
     /// Transactions that were durable are missing.
-    #[serde(rename = "damaged")]
     Corrupt,
     /// Both epoch records are lost.
-    #[serde(rename = "without_promises", alias = "amnesiac")]
     EpochsLost,
 }
 
@@ -324,7 +320,7 @@ mod tests {
 
     type ServerEvent = rundir::ServerEvent<Event>;
 
-    /// The serialized form must not change: run directories have used it since version 1.
+    /// A change of the serialized form needs a new version of the run directory.
     #[test]
     fn event_round_trips_as_one_json_object() {
         let zxid = Zxid(0x1_0000_0002);
@@ -339,7 +335,7 @@ mod tests {
         for (event, text) in [
             (
                 recovered,
-                r#""recovered","snapshot":"0x0","last":"0x100000002","accepted":1,"current":1,"condition":"without_promises""#,
+                r#""recovered","snapshot":"0x0","last":"0x100000002","accepted":1,"current":1,"condition":"epochs-lost""#,
             ),
             (
                 Event::Role(Role::Following { leader, epoch }),
@@ -386,19 +382,11 @@ mod tests {
     }
 
     #[test]
-    fn old_lines_are_read_and_malformed_lines_are_errors() {
+    fn unknown_events_are_read_and_malformed_lines_are_errors() {
         let read = |rest: &str| {
             let line = format!(r#"{{"time":1,"server":1,"process":1,"event":{rest}}}"#);
             serde_json::from_str::<ServerEvent>(&line).map(|line| line.event)
         };
-        let old = r#""recovered","snapshot":"0x0","last":"0x0","accepted":0,"current":0,"fitness":"amnesiac""#;
-        assert!(matches!(
-            read(old).unwrap(),
-            Event::Recovered {
-                condition: DiskCondition::EpochsLost,
-                ..
-            }
-        ));
         assert!(read(r#""lost","to":2,"message":"SnapEnd""#).is_ok());
         assert_eq!(read(r#""new","x":1"#).unwrap(), Event::Other);
         for (rest, reason) in [

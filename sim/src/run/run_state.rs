@@ -469,21 +469,21 @@ impl RunState {
     }
 
     pub(super) fn sent(&mut self, now_ns: u64, from: ServerId, to: ServerId, message: &Bytes) {
-        let way = self.in_flight.entry((from, to)).or_default();
-        way.push((now_ns, message.clone()));
+        let messages = self.in_flight.entry((from, to)).or_default();
+        messages.push((now_ns, message.clone()));
     }
 
     /// Returns the send time of a message that has just arrived.
     pub(super) fn arrived(&mut self, from: ServerId, to: ServerId, message: &Bytes) -> Option<u64> {
-        let way = self.in_flight.get_mut(&(from, to))?;
-        let at = way.iter().rposition(|(_, sent)| sent == message)?;
-        Some(way.remove(at).0)
+        let messages = self.in_flight.get_mut(&(from, to))?;
+        let at = messages.iter().rposition(|(_, sent)| sent == message)?;
+        Some(messages.remove(at).0)
     }
 
     /// Returns the content of `events.jsonl`, with the messages that never arrived at the end.
     pub(super) fn take_lines(&mut self) -> Vec<u8> {
-        for ((from, to), way) in std::mem::take(&mut self.in_flight) {
-            for (sent, message) in way {
+        for ((from, to), messages) in std::mem::take(&mut self.in_flight) {
+            for (sent, message) in messages {
                 let message = super::server_io::describe_message(&message).unwrap_or_default();
                 let event = stored::Event::Lost { to: to.0, message };
                 self.record(sent, from, self.statuses[&from].process, event);

@@ -606,12 +606,12 @@ fn faults_of(feature: Feature, scenario: &Scenario, rng: &mut RandomStream) -> V
             };
             let last_member = Target::Server(scenario.cluster.members());
             let target = rng.pick(&[Target::Leader, successor, successor, last_member]);
-            let way = rng.pick(&[Direction::Both, Direction::In, Direction::Out]);
+            let direction = rng.pick(&[Direction::Both, Direction::In, Direction::Out]);
             let faults = [
                 Fault::StuckDisk { target },
                 Fault::DiskFull { target },
                 Fault::Pause { target },
-                Fault::Isolate { target, way },
+                Fault::Isolate { target, direction },
             ];
             let fault = faults[rng.weighted(&[5, 1, 1, 1])].clone();
             let soon_ms = rng.log_range(1, faults_ms / 8);
@@ -659,8 +659,8 @@ fn faults_of(feature: Feature, scenario: &Scenario, rng: &mut RandomStream) -> V
         Feature::Calm if fork(scenario.seed, "lost clients").chance(500) => {
             // A client that can reach any server moves its session there, so only a partition from
             // all servers leaves a session to expire behind an open connection.
-            let way = Direction::Both;
-            let partition = |target| Fault::PartitionClients { target, way };
+            let direction = Direction::Both;
+            let partition = |target| Fault::PartitionClients { target, direction };
             let at_the_end = |fault| planned(faults_ms * 3 / 4, faults_ms / 4, fault);
             members.map(partition).map(at_the_end).collect()
         }
@@ -721,8 +721,8 @@ fn faults_of(feature: Feature, scenario: &Scenario, rng: &mut RandomStream) -> V
 fn fail_over_twice(at_ms: u64, timeout_ms: u64, rng: &mut RandomStream) -> Vec<PlannedFault> {
     // Among equal logs, the highest id wins.
     let (leader, low, high) = (Target::Leader, Target::Follower(1), Target::Follower(2));
-    let (planned, way) = (PlannedFault::new, Direction::Both);
-    let partition = |a, b, way| Fault::PartitionLink { a, b, way };
+    let (planned, direction) = (PlannedFault::new, Direction::Both);
+    let partition = |a, b, direction| Fault::PartitionLink { a, b, direction };
     let idle_ms = at_ms + 6 * timeout_ms;
     let first_ms = idle_ms + timeout_ms / 4;
     let held_ms = first_ms + rng.range(timeout_ms / 4, timeout_ms);
@@ -738,12 +738,12 @@ fn fail_over_twice(at_ms: u64, timeout_ms: u64, rng: &mut RandomStream) -> Vec<P
     let mut faults = vec![
         // A restart clears the penalties of earlier leaders, which would delay both elections.
         planned(at_ms, timeout_ms, Fault::KillAll { mode }),
-        planned(first_ms, 5 * timeout_ms, partition(leader, high, way)),
+        planned(first_ms, 5 * timeout_ms, partition(leader, high, direction)),
         planned(held_ms, second_ms - held_ms, held),
         planned(second_ms, 2 * timeout_ms, depose),
     ];
     for target in [low, high] {
-        let (other, idle) = (leader, Fault::PartitionClients { target, way });
+        let (other, idle) = (leader, Fault::PartitionClients { target, direction });
         faults.push(planned(idle_ms, second_ms - idle_ms, idle));
         faults.push(planned(first_ms, 0, Fault::HalfOpen { target, other }));
     }

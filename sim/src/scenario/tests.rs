@@ -110,7 +110,7 @@ fault = { kind = 'flood', target = 'leader' }
 [[plan]]
 at_ms = 5
 for_ms = 7
-fault = { kind = 'isolate', target = 'boss', way = 'up' }
+fault = { kind = 'isolate', target = 'boss', direction = 'up' }
 [[plan]]
 at_ms = 5
 for_ms = 1
@@ -129,7 +129,7 @@ fault.target = 'server 4'
         "line 10: `workloads[0].keys`: must be 1 to 10000, not 0",
         "line 13: `plan[0].fault.kind`: must be one of",
         "line 17: `plan[1].fault.target`: `boss` is not a target",
-        "line 17: `plan[1].fault.way`: must be one of `both`, `out`, `in`, not `up`",
+        "line 17: `plan[1].fault.direction`: must be one of `both`, `out`, `in`, not `up`",
         "line 21: `plan[2].fault`: there is no follower 7; `cluster` has 3 voters",
         "line 22: `plan[3]`: `at_ms` is missing",
     ];

@@ -37,7 +37,6 @@ pub enum WorkloadKind {
     Private,
     /// Malformed, oversized and forbidden requests. Gamekeeper only, and not recorded in the
     /// history.
-    #[serde(alias = "raw")]
     Hostile,
     /// Searches for the most expensive request. Gamekeeper only, and not recorded in the history.
     Costly,

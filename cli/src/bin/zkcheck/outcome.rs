@@ -97,7 +97,7 @@ fn json_of(outcome: &Outcome) -> Value {
                 "verdict": "valid", "world": summary.world,
                 "requests": summary.requests, "transactions": summary.transactions,
                 "reads": summary.reads, "sessions": summary.sessions,
-                "notifications": summary.notifications, "unanswered": summary.indeterminate,
+                "notifications": summary.notifications, "indeterminate": summary.indeterminate,
             });
             // The checker resolves indeterminate requests only in a closed history.
             if summary.world == World::Closed {

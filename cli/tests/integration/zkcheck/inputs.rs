@@ -240,7 +240,7 @@ fn json_has_the_documented_keys() {
     let own = file("json.jsonl", NATIVE);
     let without_zxids = r#"{"type":"header","version":1}
 {"type":"invoke","process":1,"time":1,"session":"0x1","xid":1,"f":"create","path":"/a"}
-{"type":"ok","process":1,"time":2,"xid":1,"zxid":0,"answer":"path","path":"/a"}"#;
+{"type":"ok","process":1,"time":2,"xid":1,"zxid":0,"reply":"path","path":"/a"}"#;
     let without_zxids = file("without-zxids.jsonl", without_zxids);
     let other = file("json.tsv", REGISTERS);
     let undecided = file("undecided.tsv", format!("{REGISTERS}{swap}"));

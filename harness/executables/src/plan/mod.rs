@@ -92,7 +92,7 @@ impl Theme {
                 "bit-rot",
             ]),
             Theme::Timeouts => has_any(&["stuck-disk", "pause", "isolate"]),
-            Theme::Network => has_any(&["isolate", "partition-halves", "cut-link"]),
+            Theme::Network => has_any(&["isolate", "partition-halves", "partition-link"]),
         }
     }
 }

@@ -38,7 +38,7 @@ pub(super) fn generate(planner: &mut Planner) {
             Some(ms) => (Target::Leader, ms * FIRST_PERCENT / 100, 0),
             None => (target, for_ms, 1),
         };
-        let way = rng.pick(&[
+        let direction = rng.pick(&[
             Direction::Both,
             Direction::Both,
             Direction::In,
@@ -49,8 +49,8 @@ pub(super) fn generate(planner: &mut Planner) {
         let faults = [
             (6, Fault::StuckDisk { target }),
             (5, Fault::Pause { target }),
-            (3, Fault::Isolate { target, way }),
-            (milder, Fault::PartitionClients { target, way }),
+            (3, Fault::Isolate { target, direction }),
+            (milder, Fault::PartitionClients { target, direction }),
             (milder, Fault::SlowDisk { target, extra_us }),
             (milder, Fault::LatencySpike { target, extra_us }),
             (3 * milder, Fault::WallJump { target, by_ms }),

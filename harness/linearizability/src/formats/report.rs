@@ -65,7 +65,7 @@ impl Report {
         let mut object = json!({
             "model": self.model,
             "operations": self.operations,
-            "unanswered": self.indeterminate,
+            "indeterminate": self.indeterminate,
             "verdict": self.verdict.word(),
         });
         match &self.verdict {

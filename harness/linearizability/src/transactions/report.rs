@@ -47,7 +47,7 @@ impl Report {
             "model": "list-append",
             "isolation": self.isolation.name(),
             "operations": history.transactions.len(),
-            "unanswered": self.count(Outcome::Indeterminate),
+            "indeterminate": self.count(Outcome::Indeterminate),
             "anomalies": self.anomalies.iter().map(anomaly).collect::<Value>(),
         })
     }

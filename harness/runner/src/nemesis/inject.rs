@@ -223,14 +223,14 @@ impl Nemesis {
     /// Describes a fault in one sentence, and returns the affected server. Returns `None` for
     /// faults that the world already logs as a single event.
     fn describe(&self, planned: &PlannedFault) -> Option<(u16, String)> {
-        let apart = |others: &str, way: &Direction| match way {
+        let apart = |others: &str, direction: &Direction| match direction {
             Direction::Both => format!("partitioned from {others}"),
             Direction::Out => format!("outbound traffic to {others} is blocked"),
             Direction::In => format!("inbound traffic from {others} is blocked"),
         };
         let (server, what) = match &planned.fault {
-            Fault::PartitionHalves { side, way } => {
-                let what = match way {
+            Fault::PartitionHalves { side, direction } => {
+                let what = match direction {
                     Direction::Both => "are partitioned from the rest",
                     Direction::Out => "cannot send to the rest",
                     Direction::In => "cannot receive from the rest",
@@ -243,15 +243,15 @@ impl Nemesis {
                 let what = "is the only bridge between two halves of the other servers";
                 (self.resolve(*centre), what.into())
             }
-            Fault::Isolate { target, way } => {
-                (self.resolve(*target), apart("all other servers", way))
+            Fault::Isolate { target, direction } => {
+                (self.resolve(*target), apart("all other servers", direction))
             }
-            Fault::PartitionLink { a, b, way } => {
+            Fault::PartitionLink { a, b, direction } => {
                 let (a, b) = self.pair(*a, *b).ok()?;
-                (a, apart(&format!("server {b}"), way))
+                (a, apart(&format!("server {b}"), direction))
             }
-            Fault::PartitionClients { target, way } => {
-                (self.resolve(*target), apart("all clients", way))
+            Fault::PartitionClients { target, direction } => {
+                (self.resolve(*target), apart("all clients", direction))
             }
             Fault::Depose {
                 target,
@@ -437,7 +437,7 @@ impl Nemesis {
         let all = self.all();
         let place = |server: &u16| usize::from(server - 1);
         match fault {
-            Fault::PartitionHalves { side, way } => {
+            Fault::PartitionHalves { side, direction } => {
                 // Clients are divided by the parity of their number, so that both sides have some.
                 let inside = |node: Endpoint| match node {
                     Endpoint::Server(id) => side.contains(&id),
@@ -447,7 +447,7 @@ impl Nemesis {
                 let (near, far) = nodes.partition(|node| inside(*node));
                 let mut pairs = pairs_of(near, far);
                 pairs.retain(|pair| !matches!(pair, (Endpoint::Client(_), Endpoint::Client(_))));
-                block(&pairs, *way)
+                block(&pairs, *direction)
             }
             Fault::PartitionRing {} => self.partition_servers_unless(|a, b| {
                 let apart = place(&a).abs_diff(place(&b));
@@ -462,18 +462,21 @@ impl Nemesis {
                     a == centre || b == centre || side(a) == side(b)
                 })
             }
-            Fault::Isolate { target, way } => {
+            Fault::Isolate { target, direction } => {
                 let isolated = self.resolve(*target);
                 let others: Vec<u16> = all.into_iter().filter(|s| *s != isolated).collect();
-                block(&pairs_of(servers(&[isolated]), servers(&others)), *way)
+                block(
+                    &pairs_of(servers(&[isolated]), servers(&others)),
+                    *direction,
+                )
             }
-            Fault::PartitionLink { a, b, way } => match self.pair(*a, *b) {
-                Ok((a, b)) => block(&[(Endpoint::Server(a), Endpoint::Server(b))], *way),
+            Fault::PartitionLink { a, b, direction } => match self.pair(*a, *b) {
+                Ok((a, b)) => block(&[(Endpoint::Server(a), Endpoint::Server(b))], *direction),
                 Err(_) => Vec::new(),
             },
-            Fault::PartitionClients { target, way } => {
+            Fault::PartitionClients { target, direction } => {
                 let server = servers(&[self.resolve(*target)]);
-                block(&pairs_of(server, self.client_endpoints()), *way)
+                block(&pairs_of(server, self.client_endpoints()), *direction)
             }
             other => unreachable!("{} is not a partition", other.kind()),
         }
@@ -504,11 +507,11 @@ fn pairs_of(from: Vec<Endpoint>, to: Vec<Endpoint>) -> Vec<(Endpoint, Endpoint)>
 }
 
 /// The one-way partitions that block these pairs in the given direction.
-fn block(pairs: &[(Endpoint, Endpoint)], way: Direction) -> Vec<Condition> {
+fn block(pairs: &[(Endpoint, Endpoint)], direction: Direction) -> Vec<Condition> {
     let mut blocked = Vec::new();
     for &(a, b) in pairs {
-        blocked.extend((way != Direction::In).then_some(Condition::Partitioned(a, b)));
-        blocked.extend((way != Direction::Out).then_some(Condition::Partitioned(b, a)));
+        blocked.extend((direction != Direction::In).then_some(Condition::Partitioned(a, b)));
+        blocked.extend((direction != Direction::Out).then_some(Condition::Partitioned(b, a)));
     }
     blocked
 }

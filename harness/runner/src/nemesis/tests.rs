@@ -32,7 +32,7 @@ impl FaultInjector for RecordingInjector {
     fn half_open(&mut self, end: Endpoint, other: Endpoint) {
         self.lines.push(format!("half-open {end:?} {other:?}"));
     }
-    fn kill(&mut self, server: u16, _death: KillMode, _random: u64) {
+    fn kill(&mut self, server: u16, _mode: KillMode, _random: u64) {
         assert!(self.down.insert(server), "{server} was down already");
         self.lines.push(format!("kill {server}"));
     }
@@ -87,7 +87,7 @@ const MS: u64 = NS_PER_MS;
 fn link_is_healed_when_the_last_overlapping_partition_ends() {
     let isolate = |target| Fault::Isolate {
         target,
-        way: Direction::Both,
+        direction: Direction::Both,
     };
     let mut n = nemesis(vec![
         PlannedFault::new(0, 100, isolate(Target::Server(1))),

@@ -260,7 +260,7 @@ impl PlanGenerator {
         let fault = match self.rng.below(6) {
             0 => Fault::Isolate {
                 target,
-                way: self.direction(),
+                direction: self.direction(),
             },
             1 => Fault::Pause { target },
             2 | 3 => Fault::Kill {
@@ -343,13 +343,13 @@ impl PlanGenerator {
         match kind {
             FaultKind::Halves => Fault::PartitionHalves {
                 side: self.side(),
-                way: self.direction(),
+                direction: self.direction(),
             },
             FaultKind::Ring => Fault::PartitionRing {},
             FaultKind::Bridge => Fault::PartitionBridge { centre: target },
             FaultKind::Isolate => Fault::Isolate {
                 target,
-                way: self.direction(),
+                direction: self.direction(),
             },
             FaultKind::Depose => Fault::Depose {
                 target: Target::Leader,
@@ -359,11 +359,11 @@ impl PlanGenerator {
             FaultKind::PartitionLink => Fault::PartitionLink {
                 a: target,
                 b: self.other(target),
-                way: self.direction(),
+                direction: self.direction(),
             },
             FaultKind::PartitionClients => Fault::PartitionClients {
                 target,
-                way: self.direction(),
+                direction: self.direction(),
             },
             FaultKind::LatencySpike => Fault::LatencySpike {
                 target,

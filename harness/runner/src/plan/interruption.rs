@@ -68,7 +68,7 @@ impl StepFault {
             StepFault::DiskFull => Fault::DiskFull { target },
             StepFault::Isolate => Fault::Isolate {
                 target,
-                way: Direction::Both,
+                direction: Direction::Both,
             },
         };
         PlannedFault::new(0, rng.log_range(DURATION_MS.0, DURATION_MS.1), fault)

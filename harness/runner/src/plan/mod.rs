@@ -153,7 +153,7 @@ pub enum Fault {
         side: Vec<u16>,
         /// With `out`, `side` can receive from the rest but cannot send to it.
         #[serde(default)]
-        way: Direction,
+        direction: Direction,
     },
     /// Each server reaches only its two neighbours.
     PartitionRing {},
@@ -163,7 +163,7 @@ pub enum Fault {
     Isolate {
         target: Target,
         #[serde(default)]
-        way: Direction,
+        direction: Direction,
     },
     /// Creates a stale leader. The leader and `keeps` other servers are partitioned from the rest.
     /// The rest see their connections break and immediately elect a new leader, whereas the old
@@ -180,21 +180,19 @@ pub enum Fault {
         keeps_clients: bool,
     },
     /// Partitions two servers from each other.
-    #[serde(rename = "cut-link")]
     PartitionLink {
         a: Target,
         b: Target,
         /// `out` is from `a` to `b`.
         #[serde(default)]
-        way: Direction,
+        direction: Direction,
     },
     /// Partitions one server from all clients.
-    #[serde(rename = "cut-clients")]
     PartitionClients {
         target: Target,
         /// `out` is from the server to the clients.
         #[serde(default)]
-        way: Direction,
+        direction: Direction,
     },
     /// Delays all traffic from and to a server.
     LatencySpike {
@@ -216,7 +214,7 @@ pub enum Fault {
     /// Kills a server and restarts it.
     Kill {
         target: Target,
-        #[serde(default, rename = "death")]
+        #[serde(default)]
         mode: KillMode,
     },
     /// Sends SIGTERM to a server, and restarts it after it has exited.
@@ -229,13 +227,13 @@ pub enum Fault {
     },
     /// Kills all servers at the same time and restarts them.
     KillAll {
-        #[serde(default, rename = "death")]
+        #[serde(default)]
         mode: KillMode,
     },
     /// Kills a server repeatedly, each time soon after its start.
     CrashLoop {
         target: Target,
-        #[serde(default, rename = "death")]
+        #[serde(default)]
         mode: KillMode,
         times: u64,
         /// How long the server runs between two kills.
@@ -246,7 +244,7 @@ pub enum Fault {
     KillAt {
         target: Target,
         point: CrashPoint,
-        #[serde(default, rename = "death")]
+        #[serde(default)]
         mode: KillMode,
         /// The number of kills. The crash point is armed again after each restart.
         #[serde(default = "once", skip_serializing_if = "is_once")]
@@ -300,13 +298,10 @@ pub enum Fault {
     /// The disk completes no operation (row D8).
     StuckDisk { target: Target },
     /// Corrupts a log record that a later record proves to have been durable (row D10).
-    #[serde(alias = "rot-log")]
     CorruptLog { target: Target },
     /// Corrupts a snapshot (row D11).
-    #[serde(alias = "rot-snapshot")]
     CorruptSnapshot { target: Target },
     /// Corrupts one of the two epoch copies (row D12).
-    #[serde(alias = "rot-epoch")]
     CorruptEpoch { target: Target },
     /// A misdirected write (row D13): the intended location keeps old data, and another location is
     /// overwritten.
@@ -369,8 +364,8 @@ impl Fault {
             Fault::PartitionBridge { .. } => "partition-bridge",
             Fault::Isolate { .. } => "isolate",
             Fault::Depose { .. } => "depose",
-            Fault::PartitionLink { .. } => "cut-link",
-            Fault::PartitionClients { .. } => "cut-clients",
+            Fault::PartitionLink { .. } => "partition-link",
+            Fault::PartitionClients { .. } => "partition-clients",
             Fault::LatencySpike { .. } => "latency-spike",
             Fault::Clog { .. } => "clog",
             Fault::BreakConnections { .. } => "break-connections",

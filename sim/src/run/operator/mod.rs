@@ -223,7 +223,7 @@ impl Operator {
         let target = Target::Server(server.0);
         let isolate = Fault::Isolate {
             target,
-            way: Direction::Both,
+            direction: Direction::Both,
         };
         self.inject(isolate, aim.for_ms, controls);
         if aim.crash {
