@@ -8,6 +8,7 @@ use crate::lanes::{Lanes, State};
 use crate::read::Run;
 use crate::summary::Summary;
 use crate::timeline;
+use strum::VariantArray;
 
 const STYLE: &str = include_str!("../page/page.css");
 const SCRIPT: &str = concat!(
@@ -90,7 +91,7 @@ fn write_legend(out: &mut String, run: &Run, lanes: &Lanes) {
         legend("cited", "cited by the verdict");
     }
     legend("fault", "fault");
-    for state in State::ALL {
+    for &state in State::VARIANTS {
         let mut spans = lanes.servers.iter().flat_map(|lane| &lane.spans);
         if spans.any(|span| span.state == state) {
             legend(state.name(), state.name());

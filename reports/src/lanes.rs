@@ -29,9 +29,21 @@ pub struct Lanes {
     pub timeline: Vec<usize>,
 }
 
-/// The state of a server, as the report shows it.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize)]
+/// The state of a server, as the report shows it. The legend has the states in this order.
+#[derive(
+    Clone,
+    Copy,
+    PartialEq,
+    Eq,
+    PartialOrd,
+    Ord,
+    Debug,
+    Serialize,
+    strum::IntoStaticStr,
+    strum::VariantArray,
+)]
 #[serde(rename_all = "kebab-case")]
+#[strum(serialize_all = "kebab-case")]
 pub enum State {
     Down,
     /// Running in a system that has no roles, or that reports only the leader role.
@@ -47,30 +59,9 @@ pub enum State {
 }
 
 impl State {
-    /// All states, in the order of the legend.
-    pub const ALL: [State; 8] = [
-        State::Down,
-        State::Running,
-        State::Recovering,
-        State::Looking,
-        State::Following,
-        State::Observing,
-        State::Leading,
-        State::Halted,
-    ];
-
     /// Returns the display name, which is also the name of the state's colour in the stylesheet.
     pub fn name(self) -> &'static str {
-        match self {
-            State::Down => "down",
-            State::Running => "running",
-            State::Recovering => "recovering",
-            State::Looking => "looking",
-            State::Following => "following",
-            State::Observing => "observing",
-            State::Leading => "leading",
-            State::Halted => "halted",
-        }
+        self.into()
     }
 }
 

@@ -8,6 +8,7 @@ use crate::system::{ClientRecord, Completion, Meaning, RecordKind};
 use crate::timeline::{self, TimelineEntry, printable};
 use serde::Serialize;
 use std::collections::BTreeMap;
+use strum::VariantArray;
 
 /// Width of a server's timeline in the text.
 const STRIP_CHARS: u64 = 72;
@@ -194,7 +195,7 @@ impl Summary {
     fn print_servers(&self, out: &mut String) {
         let states: &[State] = match self.outcome.system {
             Some(_) => &[State::Down, State::Running, State::Leading],
-            None => &State::ALL,
+            None => State::VARIANTS,
         };
         let legend = (states.iter()).map(|state| format!("{} {}", letter(*state), state.name()));
         *out += &format!("\nservers     ({})\n", Vec::from_iter(legend).join("  "));

@@ -133,8 +133,9 @@ pub enum RecordKind {
 }
 
 /// The result of an operation.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, strum::IntoStaticStr)]
 #[cfg_attr(test, derive(serde::Deserialize))]
+#[strum(serialize_all = "kebab-case")]
 pub enum Completion {
     Ok,
     Failed,
@@ -144,10 +145,6 @@ pub enum Completion {
 impl Completion {
     /// Returns the display name, which is also the name of the result's colour in the stylesheet.
     pub fn name(self) -> &'static str {
-        match self {
-            Completion::Ok => "ok",
-            Completion::Failed => "failed",
-            Completion::Unknown => "unknown",
-        }
+        self.into()
     }
 }

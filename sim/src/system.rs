@@ -52,6 +52,7 @@ impl System for Gamekeeper {
             voters: scenario::VOTERS_MIN,
             observers: 0,
             spares: 0,
+            has_roles: true,
         }
     }
 
@@ -68,12 +69,6 @@ impl System for Gamekeeper {
 
     fn check(&self, scenario: &Scenario, cluster: Cluster, problems: &mut Problems) {
         scenario::check(scenario, cluster, problems);
-        for (index, planned) in scenario.plan.iter().enumerate() {
-            if planned.fault.needs_executables() {
-                let what = format!("`{}` is available only in sim-exec", planned.fault.kind());
-                problems.add(format!("plan[{index}].fault"), what);
-            }
-        }
     }
 
     fn check_constraints(&self, scenario: &Scenario, cluster: Cluster, problems: &mut Problems) {

@@ -6,6 +6,7 @@ use crate::plan::Theme;
 use gamekeeper_linearizability::formats::ModelName;
 use gamekeeper_linearizability::transactions::Isolation;
 use gamekeeper_reports::rundir::{Outcome, Verdict};
+use gamekeeper_runner::plan::FaultKind;
 use gamekeeper_runner::scenario::ScenarioFile;
 use regex_lite::Regex;
 use serde::de::Error;
@@ -24,53 +25,53 @@ const PLACEHOLDERS: [&str; 5] = ["id", "host", "ip", "dir", "target"];
 const TIMEOUT_MS_MAX: u64 = 1_200_000;
 
 /// The kinds of faults that are generated unless the file skips them.
-const DEFAULT_FAULTS: [&str; 26] = [
-    "partition-halves",
-    "partition-ring",
-    "partition-bridge",
-    "isolate",
-    "depose",
-    "partition-link",
-    "partition-clients",
-    "latency-spike",
-    "clog",
-    "break-connections",
-    "half-open",
-    "refuse-connects",
-    "kill",
-    "terminate",
-    "kill-all",
-    "crash-loop",
-    "kill-at",
-    "pause",
-    "stall",
-    "slow-cpu",
-    "write-error",
-    "disk-full",
-    "slow-disk",
-    "stuck-disk",
-    "wall-jump",
-    "drift",
+const DEFAULT_FAULTS: [FaultKind; 26] = [
+    FaultKind::PartitionHalves,
+    FaultKind::PartitionRing,
+    FaultKind::PartitionBridge,
+    FaultKind::Isolate,
+    FaultKind::Depose,
+    FaultKind::PartitionLink,
+    FaultKind::PartitionClients,
+    FaultKind::LatencySpike,
+    FaultKind::Clog,
+    FaultKind::BreakConnections,
+    FaultKind::HalfOpen,
+    FaultKind::RefuseConnects,
+    FaultKind::Kill,
+    FaultKind::Terminate,
+    FaultKind::KillAll,
+    FaultKind::CrashLoop,
+    FaultKind::KillAt,
+    FaultKind::Pause,
+    FaultKind::Stall,
+    FaultKind::SlowCpu,
+    FaultKind::WriteError,
+    FaultKind::DiskFull,
+    FaultKind::SlowDisk,
+    FaultKind::StuckDisk,
+    FaultKind::WallJump,
+    FaultKind::Drift,
 ];
 /// The kinds that few systems are designed to survive. They are generated only on request.
-const OPTIONAL_FAULTS: [&str; 5] = [
-    "fsync-error",
-    "read-error",
-    "bit-rot",
-    "corrupt-bytes",
-    "replace-disk",
+const OPTIONAL_FAULTS: [FaultKind; 5] = [
+    FaultKind::FsyncError,
+    FaultKind::ReadError,
+    FaultKind::BitRot,
+    FaultKind::CorruptBytes,
+    FaultKind::ReplaceDisk,
 ];
 /// The kinds that need two servers.
-const PEER_FAULTS: [&str; 9] = [
-    "partition-halves",
-    "partition-ring",
-    "partition-bridge",
-    "isolate",
-    "depose",
-    "partition-link",
-    "clog",
-    "half-open",
-    "corrupt-bytes",
+const PEER_FAULTS: [FaultKind; 9] = [
+    FaultKind::PartitionHalves,
+    FaultKind::PartitionRing,
+    FaultKind::PartitionBridge,
+    FaultKind::Isolate,
+    FaultKind::Depose,
+    FaultKind::PartitionLink,
+    FaultKind::Clog,
+    FaultKind::HalfOpen,
+    FaultKind::CorruptBytes,
 ];
 
 #[derive(Deserialize)]
@@ -104,10 +105,10 @@ pub struct Config {
     pub initial_value: Option<Value>,
     #[serde(default)]
     pub disk_model: DiskModel,
-    #[serde(default)]
-    skip_faults: Vec<String>,
-    #[serde(default)]
-    extra_faults: Vec<String>,
+    #[serde(default, deserialize_with = "default_kinds")]
+    skip_faults: Vec<FaultKind>,
+    #[serde(default, deserialize_with = "optional_kinds")]
+    extra_faults: Vec<FaultKind>,
     /// The themes that consecutive seeds take.
     #[serde(default = "default_themes")]
     pub themes: Vec<Theme>,
@@ -157,6 +158,31 @@ fn selective_pattern<'de, D: Deserializer<'de>>(from: D) -> Result<Regex, D::Err
             "`pattern` is not a regular expression: {error}"
         ))),
     }
+}
+
+fn default_kinds<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<FaultKind>, D::Error> {
+    parse_kinds(from, "skip_faults", &DEFAULT_FAULTS)
+}
+
+fn optional_kinds<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<FaultKind>, D::Error> {
+    parse_kinds(from, "extra_faults", &OPTIONAL_FAULTS)
+}
+
+/// Parses the list under `key`, and rejects a kind of fault that is not `allowed`.
+fn parse_kinds<'de, D: Deserializer<'de>>(
+    from: D,
+    key: &str,
+    allowed: &[FaultKind],
+) -> Result<Vec<FaultKind>, D::Error> {
+    let names = Vec::from_iter(allowed.iter().map(FaultKind::to_string));
+    let parse = |name: &String| match names.iter().position(|it| it == name) {
+        Some(index) => Ok(allowed[index]),
+        None => Err(D::Error::custom(format!(
+            "`{key}`: `{name}` is not one of {}",
+            names.join(", ")
+        ))),
+    };
+    Vec::deserialize(from)?.iter().map(parse).collect()
 }
 
 fn default_themes() -> Vec<Theme> {
@@ -391,17 +417,18 @@ impl Config {
     }
 
     /// True if faults of this kind are generated.
-    pub fn generates(&self, kind: &str) -> bool {
-        let is_in = |list: &[String]| list.iter().any(|listed| listed == kind);
-        (DEFAULT_FAULTS.contains(&kind) || is_in(&self.extra_faults))
-            && !is_in(&self.skip_faults)
+    pub fn generates(&self, kind: FaultKind) -> bool {
+        (DEFAULT_FAULTS.contains(&kind) || self.extra_faults.contains(&kind))
+            && !self.skip_faults.contains(&kind)
             && (self.servers().count() > 1 || !PEER_FAULTS.contains(&kind))
-            && (self.clients().count() > 0 || kind != "partition-clients")
+            && (self.clients().count() > 0 || kind != FaultKind::PartitionClients)
     }
 
     /// True if faults of this kind can be injected.
-    pub fn supports(kind: &str) -> bool {
-        DEFAULT_FAULTS.contains(&kind) || OPTIONAL_FAULTS.contains(&kind) || kind == "action"
+    pub fn supports(kind: FaultKind) -> bool {
+        DEFAULT_FAULTS.contains(&kind)
+            || OPTIONAL_FAULTS.contains(&kind)
+            || kind == FaultKind::Action
     }
 
     fn validate_actions(&self) -> Result<(), String> {
@@ -479,17 +506,6 @@ impl Config {
             })?;
             path.file_name()
                 .ok_or_else(|| format!("`copy`: {} must end with a name", path.display()))?;
-        }
-        for (key, kinds, known) in [
-            ("skip_faults", &self.skip_faults, &DEFAULT_FAULTS[..]),
-            ("extra_faults", &self.extra_faults, &OPTIONAL_FAULTS),
-        ] {
-            if let Some(kind) = kinds.iter().find(|kind| !known.contains(&kind.as_str())) {
-                return Err(format!(
-                    "`{key}`: `{kind}` is not one of {}",
-                    known.join(", ")
-                ));
-            }
         }
         if let Some(model) = self
             .model

@@ -201,7 +201,7 @@ impl FaultInjector for Injector {
         corruption == Corruption::Replace
     }
 
-    fn inject_into_executables(
+    fn inject_custom(
         &mut self,
         server: u16,
         planned: &PlannedFault,

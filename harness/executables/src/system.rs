@@ -8,7 +8,7 @@ use crate::history::JsonHistory;
 use crate::plan::{self, Theme};
 use gamekeeper_reports::rundir::{Cluster, SystemFile, Verdict};
 use gamekeeper_reports::system::Interpreter;
-use gamekeeper_runner::plan::{CrashPoint, Fault, PlannedFault, StallPlace};
+use gamekeeper_runner::plan::{CrashPoint, Fault, FaultKind, PlannedFault, StallPlace};
 use gamekeeper_runner::scenario::{Problems, Scenario};
 use gamekeeper_runner::shrink::Shrinker;
 use gamekeeper_runner::{Inspection, Keep, Run, System, SystemParams, panicked};
@@ -224,7 +224,7 @@ impl System for Executables {
         let mut scenario = Scenario::sample(seed, self.smallest_cluster(), settings);
         let (phases, wanted) = (&mut scenario.phases, self.config.phases);
         (phases.warmup_ms, phases.faults_ms) = (wanted.warmup_ms, wanted.faults_ms);
-        (phases.recovery_ms, phases.bare_quorum) = (wanted.recovery_ms, false);
+        phases.recovery_ms = wanted.recovery_ms;
         scenario
     }
 
@@ -237,11 +237,7 @@ impl System for Executables {
     }
 
     fn smallest_cluster(&self) -> Cluster {
-        Cluster {
-            voters: self.config.servers().count() as u16,
-            observers: 0,
-            spares: 0,
-        }
+        Cluster::without_roles(self.config.servers().count() as u16)
     }
 
     fn check(&self, scenario: &Scenario<Settings>, cluster: Cluster, problems: &mut Problems) {
@@ -253,12 +249,6 @@ impl System for Executables {
         }
         if !scenario.settings.theme.suits(&self.config) {
             problems.add("theme", "the system file excludes the faults of this theme");
-        }
-        if scenario.phases.bare_quorum {
-            problems.add(
-                "phases.bare_quorum",
-                "all servers of a system file are restarted after the faults",
-            );
         }
         for (index, planned) in scenario.plan.iter().enumerate() {
             if let Fault::Action {
@@ -288,14 +278,11 @@ impl System for Executables {
                     format!("`{name}` is not a system call; use a name that --strace prints");
                 problems.add(format!("plan[{index}].fault.at"), what);
             }
-            if !Config::supports(planned.fault.kind()) {
-                let what = format!(
-                    "`{}` is not available for executables",
-                    planned.fault.kind()
-                );
-                problems.add(format!("plan[{index}].fault"), what);
-            }
         }
+    }
+
+    fn supports(&self, kind: FaultKind) -> bool {
+        Config::supports(kind)
     }
 
     fn params(&self, scenario: &Scenario<Settings>) -> SystemParams {

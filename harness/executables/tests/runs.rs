@@ -702,6 +702,29 @@ fn replay_exports_a_disk_and_names_changed_files() {
 }
 
 #[test]
+fn generated_scenario_has_servers_without_roles_and_round_trips() {
+    let text = format!("extra_faults = ['read-error', 'bit-rot']\n{IDLE}count = 3");
+    let Some((system, _)) = system("round-trip", &text) else {
+        return;
+    };
+    for seed in 0..100 {
+        let scenario = system.generate(seed, INTENSITY_NORMAL);
+        let text = scenario.to_toml();
+        assert!(text.contains("[cluster]\nservers = 3\n\n"), "{text}");
+        assert!(!text.contains("quorum"), "{text}");
+        assert_eq!(Scenario::from_toml(&system, &text), Ok(scenario));
+    }
+    for text in [
+        "cluster.servers = 2",
+        "cluster.voters = 3",
+        "phases.bare_quorum = true",
+    ] {
+        let file = ScenarioFile::parse(text).unwrap();
+        assert!(file.resolve(&system, None, None).is_err(), "{text}");
+    }
+}
+
+#[test]
 fn invalid_system_file_gives_one_line_that_names_the_problem() {
     let path = Path::new(env!("CARGO_TARGET_TMPDIR")).join("invalid.toml");
     for (text, expected) in [

@@ -238,7 +238,7 @@ impl<S: System> Shrinker<'_, S> {
             s.network.clients.tail_permille = 0;
         });
         self.try_with(|s| (s.disk.write.tail_permille, s.disk.sync.tail_permille) = (0, 0));
-        self.try_with(|s| s.phases.bare_quorum = false);
+        self.try_with(|s| s.phases.bare_quorum = s.phases.bare_quorum.and(Some(false)));
     }
 }
 

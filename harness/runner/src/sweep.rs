@@ -266,7 +266,9 @@ fn run_one(
 fn coverage<S>(scenario: &Scenario<S>, outcome: &Outcome) -> Vec<String> {
     let injected = |family| {
         let mut planned = scenario.plan.iter().map(|planned| &planned.fault);
-        planned.any(|fault| fault.family() == family && outcome.faults.contains_key(fault.kind()))
+        planned.any(|fault| {
+            fault.family() == family && outcome.faults.contains_key(&fault.kind().to_string())
+        })
     };
     let recovered = outcome.crashes > 0 && outcome.recoveries > 0;
     let all = [

@@ -1,6 +1,6 @@
 //! The interface between the runner and the system under test.
 
-use crate::plan::{CrashPoint, PlannedFault, generate};
+use crate::plan::{CrashPoint, FaultKind, PlannedFault, generate};
 use crate::scenario::{Problems, Scenario, binary_name};
 use crate::shrink::Shrinker;
 use gamekeeper_reports::rundir::{Cluster, Evidence, Outcome, Verdict};
@@ -34,6 +34,12 @@ pub trait System: Sync + Sized {
     /// timeout below the network latency. This check is skipped for a scenario from a run
     /// directory, which may predate these rules.
     fn check_constraints(&self, _: &Scenario<Self::Settings>, _: Cluster, _: &mut Problems) {}
+
+    /// True if the system can inject faults of this kind. A scenario with any other kind is
+    /// rejected.
+    fn supports(&self, kind: FaultKind) -> bool {
+        !kind.is_custom()
+    }
 
     /// Returns the timeouts and capabilities to which faults are adapted.
     fn params(&self, scenario: &Scenario<Self::Settings>) -> SystemParams;

@@ -26,6 +26,7 @@ impl System for TestSystem {
             voters: 3 + (seed % 2) as u16 * 2,
             observers: (seed % 3) as u16,
             spares: 0,
+            has_roles: true,
         };
         Scenario::sample(seed, cluster, NoSettings {})
     }
@@ -35,6 +36,7 @@ impl System for TestSystem {
             voters: 3,
             observers: 0,
             spares: 0,
+            has_roles: true,
         }
     }
 

@@ -1,9 +1,6 @@
 //! `trace.log`: the events of the simulated world, one per line, in fixed columns: virtual time in
 //! milliseconds, host, kind, details.
 
-use serde::de::IntoDeserializer;
-use serde::de::value::Error;
-use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::str::FromStr;
 
@@ -44,8 +41,8 @@ impl TraceEvent {
 /// The kind of a trace event. An event has three numbers or a text as its detail. Each variant
 /// lists the meaning of its numbers in order; unused numbers are 0. A side is 0 for the end of a
 /// connection that dialled, and 1 for the end that accepted.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, strum::Display, strum::EnumString)]
+#[strum(serialize_all = "kebab-case")]
 pub enum TraceKind {
     /// A process started. Number of the process on this host, from 1.
     Start,
@@ -54,7 +51,7 @@ pub enum TraceKind {
     /// The simulator killed the process. Number of the process.
     Kill,
     /// The machine lost power. Number of the process.
-    #[serde(rename = "power-cut")]
+    #[strum(serialize = "power-cut")]
     PowerLoss,
     Pause,
     Resume,
@@ -102,12 +99,6 @@ pub enum TraceKind {
     Stop,
 }
 
-impl fmt::Display for TraceKind {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.serialize(f)
-    }
-}
-
 impl fmt::Display for TraceEvent {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (ms, ns) = (self.time / 1_000_000, self.time % 1_000_000);
@@ -137,8 +128,8 @@ impl FromStr for TraceEvent {
         let numbers: Option<Vec<u64>> = rest.split_whitespace().map(|n| n.parse().ok()).collect();
         let numbers = numbers.and_then(|numbers| numbers.try_into().ok());
         let time = millionths(time).ok_or_else(|| format!("invalid time: {time:?}"))?;
-        let kind = TraceKind::deserialize(kind.into_deserializer())
-            .map_err(|error: Error| error.to_string())?;
+        let kind =
+            TraceKind::from_str(kind).map_err(|_| format!("unknown kind of event: {kind:?}"))?;
         let detail = if let Some(numbers) = numbers {
             TraceDetail::Numbers(numbers)
         } else if kind == TraceKind::Network

@@ -202,6 +202,7 @@ impl RunStateHandle {
             voters,
             observers,
             spares,
+            has_roles: true,
         };
         RunStateHandle::of(
             Deployment::new(cluster, Default::default()),

@@ -48,8 +48,11 @@ pub struct Operator {
 }
 
 /// The unsafe operation with which the operator makes the servers diverge at the end of a run.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[derive(
+    Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize, strum::IntoStaticStr,
+)]
 #[serde(rename_all = "kebab-case")]
+#[strum(serialize_all = "kebab-case", prefix = "diverge-by-")]
 pub enum Divergence {
     #[default]
     None,
@@ -62,11 +65,7 @@ pub enum Divergence {
 impl Divergence {
     /// The name in output.
     pub fn kind(self) -> &'static str {
-        match self {
-            Divergence::None => "none",
-            Divergence::Rollback => "diverge-by-rollback",
-            Divergence::Clone => "diverge-by-clone",
-        }
+        self.into()
     }
 }
 
@@ -80,8 +79,9 @@ pub struct PlannedAction {
     pub aim: Option<Aim>,
 }
 
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize, strum::IntoStaticStr)]
 #[serde(tag = "kind", rename_all = "kebab-case", deny_unknown_fields)]
+#[strum(serialize_all = "kebab-case")]
 pub enum Action {
     /// Does nothing. This action exists only to carry an [`Aim`], for example one that targets the
     /// first configuration entry during bootstrap.
@@ -170,25 +170,7 @@ pub struct Aim {
 impl Action {
     /// The name in files and output.
     pub fn kind(&self) -> &'static str {
-        match self {
-            Action::Wait {} => "wait",
-            Action::Add { .. } => "add",
-            Action::Remove { .. } => "remove",
-            Action::ChangeRole { .. } => "change-role",
-            Action::StartRemoved {} => "start-removed",
-            Action::Move { .. } => "move",
-            Action::ReuseAddress { .. } => "reuse-address",
-            Action::MoveAll {} => "move-all",
-            Action::ReplaceDisk { .. } => "replace-disk",
-            Action::Standalone { .. } => "standalone",
-            Action::RestoreCopy {} => "restore-copy",
-            Action::CorruptCandidate {} => "corrupt-candidate",
-            Action::Transfer { .. } => "transfer",
-            Action::LowDisk { .. } => "low-disk",
-            Action::Upgrade { .. } => "upgrade",
-            Action::Rollback { .. } => "rollback",
-            Action::RaiseLevel { .. } => "raise-level",
-        }
+        self.into()
     }
 
     pub fn target(&self) -> Option<Target> {

@@ -46,8 +46,9 @@ const TICK_MS_MAX: u64 = 4_000;
 const USUAL_TICK_MS: (u64, u64) = (100, 700);
 
 /// A way in which a run differs from an ordinary one.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize, strum::Display)]
 #[serde(rename_all = "kebab-case")]
+#[strum(serialize_all = "kebab-case")]
 pub enum Feature {
     /// The default timing and limits of a production server.
     Production,

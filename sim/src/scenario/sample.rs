@@ -56,6 +56,7 @@ fn cluster(rng: &mut RandomStream) -> Cluster {
         voters: if rng.chance(650) { VOTERS_MIN } else { 5 },
         observers: [0, 1, 2][rng.weighted(&[6, 3, 1])],
         spares: 0,
+        has_roles: true,
     }
 }
 

@@ -4,7 +4,7 @@ use super::*;
 use crate::Gamekeeper;
 use gamekeeper_reports::rundir::Verdict;
 use gamekeeper_runner::System;
-use gamekeeper_runner::plan::{Fault, Target};
+use gamekeeper_runner::plan::{Fault, FaultKind, Target};
 use gamekeeper_runner::scenario::Link;
 use gamekeeper_runner::shrink::{RUNS_MAX, Shrunk, shrink};
 
@@ -130,7 +130,7 @@ fault.target = 'server 4'
         "line 13: `plan[0].fault.kind`: must be one of",
         "line 17: `plan[1].fault.target`: `boss` is not a target",
         "line 17: `plan[1].fault.direction`: must be one of `both`, `out`, `in`, not `up`",
-        "line 21: `plan[2].fault`: there is no follower 7; `cluster` has 3 voters",
+        "line 21: `plan[2].fault`: there is no follower 7; `cluster` has 3 servers",
         "line 22: `plan[3]`: `at_ms` is missing",
     ];
     assert_eq!(found.len(), expected.len(), "{found:#?}");
@@ -202,8 +202,12 @@ fn invalid(property: &str, record: &str) -> Verdict {
 /// Fails with P5 while a kill and an isolation are planned, and with P6 when only the kill is
 /// left.
 fn verdict(scenario: &Scenario) -> Verdict {
-    let has = |kind: &str| scenario.plan.iter().any(|f| f.fault.kind() == kind);
-    match (has("kill"), has("isolate"), scenario.phases.faults_ms) {
+    let has = |kind| scenario.plan.iter().any(|f| f.fault.kind() == kind);
+    match (
+        has(FaultKind::Kill),
+        has(FaultKind::Isolate),
+        scenario.phases.faults_ms,
+    ) {
         (true, true, 3000..) => invalid("P5", &format!("{} faults", scenario.plan.len())),
         (true, true, _) => Verdict::Valid,
         (true, false, _) => invalid("P6", "another failure"),
@@ -244,7 +248,7 @@ fn shrinking_removes_everything_irrelevant_and_preserves_the_failure() {
     let s = &shrunk.scenario;
     let mut kinds: Vec<_> = s.plan.iter().map(|f| f.fault.kind()).collect();
     kinds.sort_unstable();
-    assert_eq!(kinds, ["isolate", "kill"]);
+    assert_eq!(kinds, [FaultKind::Isolate, FaultKind::Kill]);
     assert_eq!(
         shrunk.verdict,
         invalid("P5", "2 faults"),

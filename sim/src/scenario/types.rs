@@ -52,7 +52,8 @@ impl fmt::Display for Settings {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (t, s) = (&self.timing, &self.sizes);
         if !self.profile.is_empty() {
-            writeln!(f, "profile    {:?}", self.profile)?;
+            let features = Vec::from_iter(self.profile.iter().map(Feature::to_string));
+            writeln!(f, "profile    {}", features.join(", "))?;
         }
         writeln!(
             f,

@@ -11,14 +11,15 @@ use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
-use std::{fmt, fs, io};
+use std::{fs, io};
 
 /// ext4 commits its journal at this interval.
 const COMMIT_INTERVAL_NS: u64 = 5_000_000_000;
 
 /// The guarantees that the file system gives for changes that were not synced.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize, strum::Display)]
 #[serde(rename_all = "kebab-case")]
+#[strum(serialize_all = "kebab-case")]
 pub enum DiskModel {
     /// ext4 with its default options. Changes of metadata become durable in order, after any sync
     /// or after five seconds. Appended data is written before the new length.
@@ -27,12 +28,6 @@ pub enum DiskModel {
     /// Only what POSIX requires. A name is durable after a sync of its directory, and nothing
     /// becomes durable by waiting.
     Posix,
-}
-
-impl fmt::Display for DiskModel {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.serialize(f)
-    }
 }
 
 /// The position of a change among all changes to a disk.

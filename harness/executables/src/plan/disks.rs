@@ -1,7 +1,7 @@
 //! Generates crash points and disk errors.
 
 use super::{KILL_MODES, NO_WARMUP_MS, Planner};
-use gamekeeper_runner::plan::{CrashPoint, Fault, KillMode, Target};
+use gamekeeper_runner::plan::{CrashPoint, Fault, FaultKind, KillMode, Target};
 
 /// How long a crash point waits for a server that writes regularly.
 const ARMED_MS: u64 = 1_200;
@@ -155,21 +155,21 @@ pub(super) fn errors(planner: &mut Planner) {
     // Bit rot stays on one server, which the others can then repair or outvote.
     let rotting = planner.any_server();
     let kinds = [
-        ("write-error", 1),
-        ("disk-full", 1),
-        ("fsync-error", 2),
-        ("read-error", 4),
-        ("bit-rot", 2),
+        (FaultKind::WriteError, 1),
+        (FaultKind::DiskFull, 1),
+        (FaultKind::FsyncError, 2),
+        (FaultKind::ReadError, 4),
+        (FaultKind::BitRot, 2),
     ];
     let weights = kinds.map(|(kind, weight)| weight * u64::from(planner.config.generates(kind)));
     planner.repeat(PAUSE_MS, |planner, at_ms| {
         let (kind, _) = kinds[planner.rng.weighted(&weights)];
-        let targets = if kind == "bit-rot" {
+        let targets = if kind == FaultKind::BitRot {
             vec![rotting]
         } else {
             planner.one_or_all()
         };
-        if kind == "read-error" && planner.rng.chance(500) {
+        if kind == FaultKind::ReadError && planner.rng.chance(500) {
             return fail_each_file(planner, at_ms, &targets);
         }
         let (for_ms, after) = (
@@ -177,13 +177,14 @@ pub(super) fn errors(planner: &mut Planner) {
             planner.rng.log_range(1, READS_MAX) - 1,
         );
         // Most servers read their files only when they start.
-        let restarts = matches!(kind, "read-error" | "bit-rot") && planner.rng.chance(800);
+        let restarts =
+            matches!(kind, FaultKind::ReadError | FaultKind::BitRot) && planner.rng.chance(800);
         for target in targets {
             match kind {
-                "write-error" => planner.add(at_ms, 0, Fault::WriteError { target }),
-                "disk-full" => planner.add(at_ms, for_ms, Fault::DiskFull { target }),
-                "fsync-error" => planner.add(at_ms, 0, Fault::FsyncError { target }),
-                "read-error" => planner.add(
+                FaultKind::WriteError => planner.add(at_ms, 0, Fault::WriteError { target }),
+                FaultKind::DiskFull => planner.add(at_ms, for_ms, Fault::DiskFull { target }),
+                FaultKind::FsyncError => planner.add(at_ms, 0, Fault::FsyncError { target }),
+                FaultKind::ReadError => planner.add(
                     at_ms,
                     0,
                     Fault::ReadError {
@@ -193,7 +194,8 @@ pub(super) fn errors(planner: &mut Planner) {
                         times: 1,
                     },
                 ),
-                _ => planner.add(at_ms, 0, Fault::BitRot { target }),
+                FaultKind::BitRot => planner.add(at_ms, 0, Fault::BitRot { target }),
+                other => unreachable!("`{other}` has no weight"),
             }
             if restarts {
                 planner.add(

@@ -12,12 +12,11 @@ pub use races::shrink_stalls;
 use crate::config::Config;
 use crate::system::{Settings, params};
 use gamekeeper_runner::plan::{
-    CrashPoint, Family, Fault, KillMode, PlannedFault, Target, generate,
+    CrashPoint, Family, Fault, FaultKind, KillMode, PlannedFault, Target, generate,
 };
 use gamekeeper_runner::scenario::{INTENSITY_NORMAL, Scenario};
 use gamekeeper_world::random::{RandomStream, fork};
 use serde::{Deserialize, Serialize};
-use std::fmt;
 
 /// The warm-up of a run whose faults begin while the servers bootstrap.
 const NO_WARMUP_MS: u64 = 1;
@@ -25,8 +24,9 @@ const NO_WARMUP_PERMILLE: u64 = 400;
 const KILL_MODES: [KillMode; 2] = [KillMode::Crash, KillMode::PowerLoss];
 
 /// The class of bugs at which the faults of a run aim.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize, strum::Display)]
 #[serde(rename_all = "kebab-case")]
+#[strum(serialize_all = "kebab-case")]
 pub enum Theme {
     /// A random subset of all faults.
     #[default]
@@ -45,12 +45,6 @@ pub enum Theme {
     Network,
     /// Stalls of single threads, and slow CPUs.
     Races,
-}
-
-impl fmt::Display for Theme {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.serialize(f)
-    }
 }
 
 impl Theme {
@@ -78,21 +72,27 @@ impl Theme {
 
     /// False if the system file excludes the faults on which the theme depends.
     pub fn suits(self, config: &Config) -> bool {
-        let has_any = |kinds: &[&str]| kinds.iter().any(|kind| config.generates(kind));
+        let has_any = |kinds: &[FaultKind]| kinds.iter().any(|kind| config.generates(*kind));
         match self {
             Theme::Mixed => true,
-            Theme::Races => has_any(&["stall", "slow-cpu"]),
-            Theme::Durability | Theme::RarePaths => has_any(&["kill-at"]),
-            Theme::Restarts => has_any(&["kill", "terminate"]),
+            Theme::Races => has_any(&[FaultKind::Stall, FaultKind::SlowCpu]),
+            Theme::Durability | Theme::RarePaths => has_any(&[FaultKind::KillAt]),
+            Theme::Restarts => has_any(&[FaultKind::Kill, FaultKind::Terminate]),
             Theme::DiskErrors => has_any(&[
-                "write-error",
-                "disk-full",
-                "fsync-error",
-                "read-error",
-                "bit-rot",
+                FaultKind::WriteError,
+                FaultKind::DiskFull,
+                FaultKind::FsyncError,
+                FaultKind::ReadError,
+                FaultKind::BitRot,
             ]),
-            Theme::Timeouts => has_any(&["stuck-disk", "pause", "isolate"]),
-            Theme::Network => has_any(&["isolate", "partition-halves", "partition-link"]),
+            Theme::Timeouts => {
+                has_any(&[FaultKind::StuckDisk, FaultKind::Pause, FaultKind::Isolate])
+            }
+            Theme::Network => has_any(&[
+                FaultKind::Isolate,
+                FaultKind::PartitionHalves,
+                FaultKind::PartitionLink,
+            ]),
         }
     }
 }
@@ -218,7 +218,7 @@ impl Planner<'_> {
                 Fault::Kill {
                     target,
                     mode: KillMode::Crash,
-                } if self.config.generates("terminate") && self.rng.chance(400) => {
+                } if self.config.generates(FaultKind::Terminate) && self.rng.chance(400) => {
                     self.add(planned.at_ms, 0, Fault::Terminate { target });
                 }
                 // This theme has no stalls.

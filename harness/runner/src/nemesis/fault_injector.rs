@@ -100,15 +100,15 @@ pub trait FaultInjector {
     fn fail_next_sync(&mut self, server: u16);
     /// Makes the next write to a server's log fail, possibly after a partial write (D6).
     fn fail_next_write(&mut self, server: u16, random: u64);
-    /// Injects a fault that [needs executables](crate::plan::Fault::needs_executables), or returns why
-    /// it is skipped.
-    fn inject_into_executables(
+    /// Injects a [custom](crate::plan::FaultKind::is_custom) fault that the system
+    /// [supports](crate::System::supports), or returns why it is skipped.
+    fn inject_custom(
         &mut self,
         _server: u16,
         _planned: &PlannedFault,
         _random: u64,
     ) -> Result<(), &'static str> {
-        Err("the system has no executables")
+        Err("the system does not implement this fault")
     }
 
     /// Corrupts durable bytes. Returns false if there was nothing to corrupt.

@@ -173,7 +173,7 @@ impl Nemesis {
             | Fault::Action { target, .. }
             | Fault::Stall { target, .. }
             | Fault::SlowCpu { target, .. } => {
-                injector.inject_into_executables(self.resolve(*target), planned, random)?;
+                injector.inject_custom(self.resolve(*target), planned, random)?;
             }
             Fault::DiskFull { target } => {
                 let server = self.resolve(*target);
@@ -294,7 +294,29 @@ impl Nemesis {
                 return Some((self.resolve(*target), "receives SIGTERM".into()));
             }
             Fault::NameOutage { .. } => (1, "no host name resolves on any server".into()),
-            _ => return None,
+            Fault::Kill { .. }
+            | Fault::KillAll { .. }
+            | Fault::CrashLoop { .. }
+            | Fault::KillAt { .. }
+            | Fault::Pause { .. }
+            | Fault::Stall { .. }
+            | Fault::SlowCpu { .. }
+            | Fault::FsyncError { .. }
+            | Fault::WriteError { .. }
+            | Fault::ReadError { .. }
+            | Fault::BitRot { .. }
+            | Fault::DiskFull { .. }
+            | Fault::SlowDisk { .. }
+            | Fault::StuckDisk { .. }
+            | Fault::CorruptLog { .. }
+            | Fault::CorruptSnapshot { .. }
+            | Fault::CorruptEpoch { .. }
+            | Fault::Misdirect { .. }
+            | Fault::ReplaceDisk { .. }
+            | Fault::WallJump { .. }
+            | Fault::Drift { .. }
+            | Fault::Rollback { .. }
+            | Fault::Action { .. } => return None,
         };
         let duration = seconds(planned.for_ms * NS_PER_MS);
         Some((server, format!("{what}, for {duration}")))

@@ -23,7 +23,7 @@ pub use fault_injector::{Adjustment, Condition, Corruption, Endpoint, FaultInjec
 pub use world::{ServerFaults, WorldFaultInjector};
 
 use crate::SystemParams;
-use crate::plan::{CrashPoint, KillMode, PlannedFault, Target};
+use crate::plan::{CrashPoint, FaultKind, KillMode, PlannedFault, Target};
 use crate::scenario::Scenario;
 use corruption_budget::CorruptionBudget;
 use gamekeeper_reports::rundir::Outcome;
@@ -116,8 +116,8 @@ impl FaultCounts {
         lock(&self.0).injected.is_empty()
     }
 
-    fn inject(&self, kind: &str) {
-        *lock(&self.0).injected.entry(kind.into()).or_default() += 1;
+    fn inject(&self, kind: FaultKind) {
+        *lock(&self.0).injected.entry(kind.to_string()).or_default() += 1;
     }
 }
 
@@ -192,7 +192,7 @@ impl Nemesis {
             clients,
             restart_ns: params.restart_ms * NS_PER_MS,
             deposed_ns: params.election_timeout_ms.min(params.step_down_ms / 2) * NS_PER_MS,
-            bare_quorum: scenario.phases.bare_quorum,
+            bare_quorum: scenario.phases.has_bare_quorum(),
             schedule: BTreeMap::new(),
             scheduled: 0,
             corruption_budget: CorruptionBudget::new(
@@ -356,8 +356,8 @@ impl Nemesis {
         if self.server_mut(server).down {
             return;
         }
-        self.counts.inject("kill-at");
-        let random = self.sample(now_ns / NS_PER_MS, "kill-at");
+        self.counts.inject(FaultKind::KillAt);
+        let random = self.sample(now_ns / NS_PER_MS, FaultKind::KillAt);
         let start_ns = now_ns + self.restart_ns;
         self.kill(server, armed.mode, random, start_ns, injector);
         if armed.times > 1 {
@@ -382,7 +382,7 @@ impl Nemesis {
         self.end_faults(false, injector);
     }
 
-    fn end_faults(&mut self, core_only: bool, injector: &mut dyn FaultInjector) -> Vec<u16> {
+    fn end_faults(&mut self, bare_quorum: bool, injector: &mut dyn FaultInjector) -> Vec<u16> {
         self.schedule.clear();
         for (condition, _) in std::mem::take(&mut self.conditions) {
             injector.set(condition, false);
@@ -391,7 +391,7 @@ impl Nemesis {
             injector.adjust(adjustment, 0);
         }
         let mut rng = gamekeeper_world::random::fork(self.seed, "core");
-        let dead = if core_only {
+        let dead = if bare_quorum {
             self.choose_dead(&mut rng, injector)
         } else {
             Vec::new()
@@ -401,7 +401,7 @@ impl Nemesis {
         let power_fails = !dead.is_empty() && rng.chance(500);
         for server in self.all() {
             if self.server_mut(server).armed.take().is_some() {
-                self.skip("kill-at", NOT_REACHED);
+                self.skip(FaultKind::KillAt, NOT_REACHED);
             }
             let mode = if power_fails {
                 KillMode::PowerLoss
@@ -463,7 +463,7 @@ impl Nemesis {
                 down_ns,
             } => {
                 if !self.server_mut(server).down {
-                    let random = self.sample(now_ns / NS_PER_MS, "crash-loop");
+                    let random = self.sample(now_ns / NS_PER_MS, FaultKind::CrashLoop);
                     self.kill(server, mode, random, now_ns + down_ns, injector);
                 }
                 if left > 0 {
@@ -479,7 +479,7 @@ impl Nemesis {
             }
             Action::Rollback(server) => {
                 if !self.server_mut(server).down {
-                    let random = self.sample(now_ns / NS_PER_MS, "rollback");
+                    let random = self.sample(now_ns / NS_PER_MS, FaultKind::Rollback);
                     let start_ns = now_ns + self.restart_ns;
                     self.kill(server, KillMode::PowerLoss, random, start_ns, injector);
                 }
@@ -498,7 +498,7 @@ impl Nemesis {
                 if self.server_mut(server).armed == Some(armed) {
                     self.server_mut(server).armed = None;
                     self.end(&[Condition::Armed(server, armed.point)], injector);
-                    self.skip("kill-at", NOT_REACHED);
+                    self.skip(FaultKind::KillAt, NOT_REACHED);
                 }
             }
         }
@@ -538,7 +538,10 @@ impl Nemesis {
         tracked.leading = None;
         if let Some(Armed { point, .. }) = tracked.armed.take() {
             self.end(&[Condition::Armed(server, point)], injector);
-            self.skip("kill-at", "killed before it reached the crash point");
+            self.skip(
+                FaultKind::KillAt,
+                "killed before it reached the crash point",
+            );
         }
         let paused = Condition::Paused(server);
         if self.conditions.remove(&paused).is_some() {
@@ -557,7 +560,7 @@ impl Nemesis {
         }
     }
 
-    fn skip(&mut self, kind: &str, reason: &str) {
+    fn skip(&mut self, kind: FaultKind, reason: &str) {
         let name = format!("{kind} ({reason})");
         *lock(&self.counts.0).skipped.entry(name).or_default() += 1;
     }
@@ -569,7 +572,7 @@ impl Nemesis {
 
     /// Returns a random number for a fault, as a function of the seed, time and kind. The label
     /// must not change, or every seed produces a different run.
-    fn sample(&self, at_ms: u64, kind: &str) -> u64 {
+    fn sample(&self, at_ms: u64, kind: FaultKind) -> u64 {
         gamekeeper_world::random::fork(self.seed, &format!("strike {kind} {at_ms}")).word()
     }
 

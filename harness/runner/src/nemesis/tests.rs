@@ -70,7 +70,7 @@ fn nemesis(plan: Vec<PlannedFault>) -> Nemesis {
     let mut scenario = TestSystem.generate(1, 0);
     scenario.cluster.voters = 3;
     scenario.cluster.observers = 0;
-    scenario.phases.bare_quorum = false;
+    scenario.phases.bare_quorum = Some(false);
     scenario.plan = plan;
     Nemesis::new(&scenario, &TestSystem.params(&scenario), 2, 0)
 }
@@ -252,7 +252,7 @@ fn armed_crash_point_kills_once() {
 fn no_fault_is_active_after_heal() {
     for seed in 0..100 {
         let mut scenario = TestSystem.generate(seed, 3000);
-        scenario.phases.bare_quorum = seed % 2 == 0;
+        scenario.phases.bare_quorum = Some(seed % 2 == 0);
         let mut n = Nemesis::new(&scenario, &TestSystem.params(&scenario), 4, 0);
         let mut injector = RecordingInjector::default();
         // Heal in the middle of the plan, while many faults are active.

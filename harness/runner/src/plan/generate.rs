@@ -6,26 +6,26 @@
 //! Network faults and machine faults are generated as two independent sequences with pauses, so
 //! that two faults often overlap and the cluster still has time to commit.
 
-use super::{CrashPoint, Direction, Fault, KillMode, PlannedFault, Target};
+use super::{CrashPoint, Direction, Fault, FaultKind, KillMode, PlannedFault, Target};
 use crate::SystemParams;
 use crate::scenario::{INTENSITY_NORMAL, Scenario};
 use gamekeeper_world::random::{RandomStream, fork};
 
 /// The network faults that can be generated, with their base weights.
 const NETWORK_KINDS: [(FaultKind, u64); 13] = [
-    (FaultKind::Halves, 6),
-    (FaultKind::Ring, 2),
-    (FaultKind::Bridge, 3),
+    (FaultKind::PartitionHalves, 6),
+    (FaultKind::PartitionRing, 2),
+    (FaultKind::PartitionBridge, 3),
     (FaultKind::Isolate, 8),
     (FaultKind::Depose, 6),
     (FaultKind::PartitionLink, 5),
     (FaultKind::PartitionClients, 4),
     (FaultKind::LatencySpike, 4),
     (FaultKind::Clog, 4),
-    (FaultKind::Break, 6),
+    (FaultKind::BreakConnections, 6),
     (FaultKind::HalfOpen, 4),
-    (FaultKind::Refuse, 2),
-    (FaultKind::Corrupt, 3),
+    (FaultKind::RefuseConnects, 2),
+    (FaultKind::CorruptBytes, 3),
 ];
 
 /// The faults of processes, disks and clocks that can be generated, with their base weights.
@@ -70,40 +70,6 @@ const CRASH_POINT_WEIGHT: u64 = 60;
 const CRASH_POINT_KILLS_MAX: u64 = 3;
 /// No fault is generated within this margin of the start and the end of the phase.
 const MARGIN_MS: u64 = 500;
-
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum FaultKind {
-    Halves,
-    Ring,
-    Bridge,
-    Isolate,
-    Depose,
-    PartitionLink,
-    PartitionClients,
-    LatencySpike,
-    Clog,
-    Break,
-    HalfOpen,
-    Refuse,
-    Corrupt,
-    Kill,
-    KillAll,
-    CrashLoop,
-    KillAt,
-    Pause,
-    FsyncError,
-    WriteError,
-    DiskFull,
-    SlowDisk,
-    StuckDisk,
-    CorruptLog,
-    CorruptSnapshot,
-    CorruptEpoch,
-    Misdirect,
-    ReplaceDisk,
-    WallJump,
-    Drift,
-}
 
 /// Generates the plan for a scenario whose other parts are complete.
 pub fn generate<S>(scenario: &Scenario<S>, params: &SystemParams) -> Vec<PlannedFault> {
@@ -152,8 +118,9 @@ pub fn generate<S>(scenario: &Scenario<S>, params: &SystemParams) -> Vec<Planned
 fn long_outage<S>(scenario: &Scenario<S>) -> Option<PlannedFault> {
     let mut rng = fork(scenario.seed, "absence");
     let faults_ms = scenario.phases.faults_ms;
-    let wanted =
-        scenario.phases.bare_quorum && faults_ms > ABSENCE_MS_MIN && rng.chance(ABSENCE_PERMILLE);
+    let wanted = scenario.phases.has_bare_quorum()
+        && faults_ms > ABSENCE_MS_MIN
+        && rng.chance(ABSENCE_PERMILLE);
     let for_ms = rng.range(ABSENCE_MS_MIN, faults_ms.max(ABSENCE_MS_MIN));
     wanted.then(|| PlannedFault {
         at_ms: faults_ms - for_ms,
@@ -233,9 +200,9 @@ impl PlanGenerator {
             FaultKind::CorruptLog,
         ]);
         let partition = swarm.pick(&[
-            FaultKind::Halves,
+            FaultKind::PartitionHalves,
             FaultKind::Isolate,
-            FaultKind::Bridge,
+            FaultKind::PartitionBridge,
             FaultKind::PartitionLink,
         ]);
         let mut basic_faults = Vec::new();
@@ -341,12 +308,12 @@ impl PlanGenerator {
     fn fault(&mut self, kind: FaultKind) -> Fault {
         let target = self.target();
         match kind {
-            FaultKind::Halves => Fault::PartitionHalves {
+            FaultKind::PartitionHalves => Fault::PartitionHalves {
                 side: self.side(),
                 direction: self.direction(),
             },
-            FaultKind::Ring => Fault::PartitionRing {},
-            FaultKind::Bridge => Fault::PartitionBridge { centre: target },
+            FaultKind::PartitionRing => Fault::PartitionRing {},
+            FaultKind::PartitionBridge => Fault::PartitionBridge { centre: target },
             FaultKind::Isolate => Fault::Isolate {
                 target,
                 direction: self.direction(),
@@ -373,13 +340,13 @@ impl PlanGenerator {
                 a: target,
                 b: self.other(target),
             },
-            FaultKind::Break => Fault::BreakConnections { target },
+            FaultKind::BreakConnections => Fault::BreakConnections { target },
             FaultKind::HalfOpen => Fault::HalfOpen {
                 target,
                 other: self.other(target),
             },
-            FaultKind::Refuse => Fault::RefuseConnects { target },
-            FaultKind::Corrupt => Fault::CorruptBytes {
+            FaultKind::RefuseConnects => Fault::RefuseConnects { target },
+            FaultKind::CorruptBytes => Fault::CorruptBytes {
                 from: target,
                 to: self.other(target),
             },
@@ -439,6 +406,14 @@ impl PlanGenerator {
                 target,
                 ppm: self.signed(10, 500),
             },
+            FaultKind::Terminate
+            | FaultKind::NameOutage
+            | FaultKind::Stall
+            | FaultKind::SlowCpu
+            | FaultKind::ReadError
+            | FaultKind::BitRot
+            | FaultKind::Rollback
+            | FaultKind::Action => unreachable!("`{kind}` has no weight"),
         }
     }
 
@@ -518,7 +493,7 @@ mod tests {
     fn all_enabled_kinds_are_generated_and_none_outside_the_fault_model() {
         let plans = plans(INTENSITY_NORMAL);
         let mut faults = plans.iter().flatten().map(|p| &p.fault);
-        let kinds: std::collections::BTreeSet<&str> = faults.clone().map(Fault::kind).collect();
+        let kinds: std::collections::BTreeSet<_> = faults.clone().map(Fault::kind).collect();
         assert_eq!(kinds.len(), NETWORK_KINDS.len() + MACHINE_KINDS.len());
         assert!(!faults.any(Fault::is_outside_fault_model));
     }

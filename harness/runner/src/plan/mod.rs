@@ -119,8 +119,11 @@ pub enum KillMode {
 }
 
 /// A point in the disk operations of a server at which it is killed.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
+#[derive(
+    Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize, strum::Display,
+)]
 #[serde(rename_all = "kebab-case")]
+#[strum(serialize_all = "kebab-case")]
 pub enum CrashPoint {
     /// After a write to the log, before its sync.
     AfterLogWrite,
@@ -145,8 +148,14 @@ pub enum CrashPoint {
     DuringStall,
 }
 
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, strum::EnumDiscriminants)]
 #[serde(tag = "kind", rename_all = "kebab-case", deny_unknown_fields)]
+#[strum_discriminants(
+    name(FaultKind),
+    doc = "A fault without its parameters. It is displayed as the `kind` of a scenario file.",
+    derive(PartialOrd, Ord, strum::Display, strum::EnumIter),
+    strum(serialize_all = "kebab-case")
+)]
 pub enum Fault {
     /// Partitions these servers and the even-numbered clients from the rest.
     PartitionHalves {
@@ -252,7 +261,7 @@ pub enum Fault {
     },
     /// Pauses a process and resumes it later.
     Pause { target: Target },
-    /// Repeatedly stalls single threads while the others run. Only for executables.
+    /// Repeatedly stalls single threads while the others run.
     Stall {
         target: Target,
         at: StallPlace,
@@ -261,7 +270,7 @@ pub enum Fault {
         /// The mean time between two stalls in a process.
         every_ms: u64,
     },
-    /// Slows down the threads of a server, some more than others. Only for executables.
+    /// Slows down the threads of a server, some more than others.
     SlowCpu {
         target: Target,
         /// The additional time per system call of the slowest threads.
@@ -271,7 +280,7 @@ pub enum Fault {
     FsyncError { target: Target },
     /// The next write to the log fails, possibly after a partial write (row D6).
     WriteError { target: Target },
-    /// A read fails with `EIO`, even if the server restarts first. Only for executables.
+    /// A read fails with `EIO`, even if the server restarts first.
     ReadError {
         target: Target,
         /// The number of files that are spared, in the order in which they are first read.
@@ -284,7 +293,7 @@ pub enum Fault {
         #[serde(default = "once", skip_serializing_if = "is_once")]
         times: u64,
     },
-    /// Flips a durable bit in one of the server's files. Only for executables.
+    /// Flips a durable bit in one of the server's files.
     BitRot { target: Target },
     /// The disk is full (row D7).
     DiskFull { target: Target },
@@ -323,7 +332,7 @@ pub enum Fault {
     /// Rolls a disk back (row D16), for negative scenarios only. At the end of the duration the
     /// machine loses power and restarts with the disk as it was at the start of the fault.
     Rollback { target: Target },
-    /// An operator action of the system file. Only for executables.
+    /// An operator action that the system defines.
     Action {
         name: String,
         target: Target,
@@ -355,49 +364,56 @@ pub enum Family {
     Clock,
 }
 
-impl Fault {
-    /// The name in files and output.
-    pub fn kind(&self) -> &'static str {
+impl FaultKind {
+    /// True if the nemesis leaves the implementation of this kind to
+    /// [`FaultInjector::inject_custom`](crate::nemesis::FaultInjector::inject_custom).
+    pub fn is_custom(self) -> bool {
         match self {
-            Fault::PartitionHalves { .. } => "partition-halves",
-            Fault::PartitionRing {} => "partition-ring",
-            Fault::PartitionBridge { .. } => "partition-bridge",
-            Fault::Isolate { .. } => "isolate",
-            Fault::Depose { .. } => "depose",
-            Fault::PartitionLink { .. } => "partition-link",
-            Fault::PartitionClients { .. } => "partition-clients",
-            Fault::LatencySpike { .. } => "latency-spike",
-            Fault::Clog { .. } => "clog",
-            Fault::BreakConnections { .. } => "break-connections",
-            Fault::HalfOpen { .. } => "half-open",
-            Fault::RefuseConnects { .. } => "refuse-connects",
-            Fault::CorruptBytes { .. } => "corrupt-bytes",
-            Fault::Kill { .. } => "kill",
-            Fault::Terminate { .. } => "terminate",
-            Fault::NameOutage { .. } => "name-outage",
-            Fault::KillAll { .. } => "kill-all",
-            Fault::CrashLoop { .. } => "crash-loop",
-            Fault::KillAt { .. } => "kill-at",
-            Fault::Pause { .. } => "pause",
-            Fault::Stall { .. } => "stall",
-            Fault::SlowCpu { .. } => "slow-cpu",
-            Fault::FsyncError { .. } => "fsync-error",
-            Fault::WriteError { .. } => "write-error",
-            Fault::ReadError { .. } => "read-error",
-            Fault::BitRot { .. } => "bit-rot",
-            Fault::DiskFull { .. } => "disk-full",
-            Fault::SlowDisk { .. } => "slow-disk",
-            Fault::StuckDisk { .. } => "stuck-disk",
-            Fault::CorruptLog { .. } => "corrupt-log",
-            Fault::CorruptSnapshot { .. } => "corrupt-snapshot",
-            Fault::CorruptEpoch { .. } => "corrupt-epoch",
-            Fault::Misdirect { .. } => "misdirect",
-            Fault::ReplaceDisk { .. } => "replace-disk",
-            Fault::WallJump { .. } => "wall-jump",
-            Fault::Drift { .. } => "drift",
-            Fault::Rollback { .. } => "rollback",
-            Fault::Action { .. } => "action",
+            FaultKind::ReadError
+            | FaultKind::BitRot
+            | FaultKind::Action
+            | FaultKind::Stall
+            | FaultKind::SlowCpu => true,
+            FaultKind::PartitionHalves
+            | FaultKind::PartitionRing
+            | FaultKind::PartitionBridge
+            | FaultKind::Isolate
+            | FaultKind::Depose
+            | FaultKind::PartitionLink
+            | FaultKind::PartitionClients
+            | FaultKind::LatencySpike
+            | FaultKind::Clog
+            | FaultKind::BreakConnections
+            | FaultKind::HalfOpen
+            | FaultKind::RefuseConnects
+            | FaultKind::CorruptBytes
+            | FaultKind::Kill
+            | FaultKind::Terminate
+            | FaultKind::NameOutage
+            | FaultKind::KillAll
+            | FaultKind::CrashLoop
+            | FaultKind::KillAt
+            | FaultKind::Pause
+            | FaultKind::FsyncError
+            | FaultKind::WriteError
+            | FaultKind::DiskFull
+            | FaultKind::SlowDisk
+            | FaultKind::StuckDisk
+            | FaultKind::CorruptLog
+            | FaultKind::CorruptSnapshot
+            | FaultKind::CorruptEpoch
+            | FaultKind::Misdirect
+            | FaultKind::ReplaceDisk
+            | FaultKind::WallJump
+            | FaultKind::Drift
+            | FaultKind::Rollback => false,
         }
+    }
+}
+
+impl Fault {
+    pub fn kind(&self) -> FaultKind {
+        self.into()
     }
 
     pub fn family(&self) -> Family {
@@ -462,18 +478,6 @@ impl Fault {
         matches!(self, Fault::Rollback { .. })
     }
 
-    /// True for the faults that only the simulator of executables injects.
-    pub fn needs_executables(&self) -> bool {
-        matches!(
-            self,
-            Fault::ReadError { .. }
-                | Fault::BitRot { .. }
-                | Fault::Action { .. }
-                | Fault::Stall { .. }
-                | Fault::SlowCpu { .. }
-        )
-    }
-
     pub fn targets(&self) -> Vec<Target> {
         match self {
             Fault::PartitionHalves { side, .. } => {
@@ -522,6 +526,7 @@ impl Fault {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use strum::IntoEnumIterator;
 
     #[test]
     fn target_round_trips_through_its_text() {
@@ -534,12 +539,9 @@ mod tests {
     }
 
     #[test]
-    fn fault_kind_matches_its_serialised_tag() {
-        let fault = Fault::CorruptLog {
-            target: Target::Leader,
-        };
-        let text = serde_json::to_string(&fault).unwrap();
-        assert_eq!(text, r#"{"kind":"corrupt-log","target":"leader"}"#);
-        assert_eq!(fault.kind(), "corrupt-log");
+    fn every_kind_is_displayed_as_it_is_parsed() {
+        let error = toml::from_str::<Fault>("kind = 'flood'").unwrap_err();
+        let names = Vec::from_iter(FaultKind::iter().map(|kind| format!("`{kind}`")));
+        assert!(error.message().contains(&names.join(", ")), "{error}");
     }
 }

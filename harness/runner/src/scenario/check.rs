@@ -2,10 +2,12 @@
 //! no effect.
 
 use super::types::{INTENSITY_PERMILLE_MAX, Scenario};
-use crate::plan::{CrashPoint, Fault, Target};
+use crate::System;
+use crate::plan::{CrashPoint, Fault, FaultKind, Target};
 use gamekeeper_reports::rundir::Cluster;
 use std::collections::BTreeSet;
 use std::fmt;
+use strum::IntoEnumIterator;
 
 /// Limit for voters, and for observers.
 const SERVERS_MAX: u64 = 9;
@@ -15,6 +17,8 @@ pub const MS_MAX: u64 = 86_400_000;
 /// Default limit for sizes.
 pub const SIZE_MAX: u64 = 1 << 30;
 const FAULTS_MAX: u64 = 10_000;
+/// The maximum number of kills by one fault.
+const KILLS_MAX: u64 = 1_000;
 /// The maximum jump of a wall clock: ten years.
 const WALL_JUMP_MS_MAX: u64 = 315_360_000_000;
 /// The maximum round-trip time of a link, which exceeds that between any two places on Earth.
@@ -80,10 +84,15 @@ impl Problems {
 pub(super) fn check<S>(scenario: &Scenario<S>, problems: &mut Problems) {
     let cluster = scenario.cluster;
     let (voters, observers) = (cluster.voters.into(), cluster.observers.into());
+    let voters_key = if cluster.has_roles {
+        "voters"
+    } else {
+        "servers"
+    };
     problems.check_ranges(
         "cluster",
         &[
-            ("voters", voters, 1, SERVERS_MAX),
+            (voters_key, voters, 1, SERVERS_MAX),
             ("observers", observers, 0, SERVERS_MAX),
             ("spares", cluster.spares.into(), 0, SERVERS_MAX),
         ],
@@ -186,44 +195,103 @@ pub(super) fn check_servers<S>(scenario: &Scenario<S>, cluster: Cluster, problem
         };
         within("at_ms", planned.at_ms, scenario.phases.faults_ms);
         within("for_ms", planned.for_ms, MS_MAX);
-        match planned.fault {
-            Fault::KillAt { times, .. } => within("fault.times", times, 1000),
-            Fault::CrashLoop { times, up_ms, .. } => {
-                within("fault.times", times, 1000);
-                within("fault.up_ms", up_ms, MS_MAX);
-            }
-            Fault::LatencySpike { extra_us, .. }
-            | Fault::SlowDisk { extra_us, .. }
-            | Fault::SlowCpu { extra_us, .. } => {
-                within("fault.extra_us", extra_us, MS_MAX);
-            }
-            Fault::Stall {
-                stall_ms, every_ms, ..
-            } => problems.check_ranges(
-                &key,
-                &[
-                    ("fault.stall_ms", stall_ms, 1, MS_MAX),
-                    ("fault.every_ms", every_ms, 1, MS_MAX),
-                ],
-            ),
-            Fault::WallJump { by_ms, .. } => {
-                within("fault.by_ms", by_ms.unsigned_abs(), WALL_JUMP_MS_MAX);
-            }
-            Fault::Drift { ppm, .. } => {
-                within("fault.ppm", ppm.unsigned_abs(), DRIFT_PPM_MAX);
-            }
-            _ => {}
-        }
+        check_parameters(&format!("{key}.fault"), &planned.fault, problems);
     }
 }
 
-/// Reports every fault and link that would have no effect.
-pub(super) fn check_effects<S>(
-    scenario: &Scenario<S>,
-    cluster: Cluster,
+/// Reports every number of a fault that is out of range.
+fn check_parameters(key: &str, fault: &Fault, problems: &mut Problems) {
+    let mut within = |name: &str, value: u64, min: u64, max: u64| {
+        if value == 0 && min > 0 {
+            problems.add(format!("{key}.{name}"), "must not be 0");
+        } else {
+            problems.check_ranges(key, &[(name, value, min, max)]);
+        }
+    };
+    match *fault {
+        Fault::KillAt { times, .. } => within("times", times, 1, KILLS_MAX),
+        Fault::CrashLoop { times, up_ms, .. } => {
+            within("times", times, 1, KILLS_MAX);
+            within("up_ms", up_ms, 0, MS_MAX);
+        }
+        Fault::ReadError { times, .. } => within("times", times, 1, u64::MAX),
+        Fault::LatencySpike { extra_us, .. }
+        | Fault::SlowDisk { extra_us, .. }
+        | Fault::SlowCpu { extra_us, .. } => within("extra_us", extra_us, 1, MS_MAX),
+        Fault::Stall {
+            stall_ms, every_ms, ..
+        } => {
+            within("stall_ms", stall_ms, 1, MS_MAX);
+            within("every_ms", every_ms, 1, MS_MAX);
+        }
+        Fault::WallJump { by_ms, .. } => within("by_ms", by_ms.unsigned_abs(), 1, WALL_JUMP_MS_MAX),
+        Fault::Drift { ppm, .. } => within("ppm", ppm.unsigned_abs(), 1, DRIFT_PPM_MAX),
+        Fault::PartitionHalves { .. }
+        | Fault::PartitionRing {}
+        | Fault::PartitionBridge { .. }
+        | Fault::Isolate { .. }
+        | Fault::Depose { .. }
+        | Fault::PartitionLink { .. }
+        | Fault::PartitionClients { .. }
+        | Fault::Clog { .. }
+        | Fault::BreakConnections { .. }
+        | Fault::HalfOpen { .. }
+        | Fault::RefuseConnects { .. }
+        | Fault::CorruptBytes { .. }
+        | Fault::Kill { .. }
+        | Fault::Terminate { .. }
+        | Fault::NameOutage { .. }
+        | Fault::KillAll { .. }
+        | Fault::Pause { .. }
+        | Fault::FsyncError { .. }
+        | Fault::WriteError { .. }
+        | Fault::BitRot { .. }
+        | Fault::DiskFull { .. }
+        | Fault::StuckDisk { .. }
+        | Fault::CorruptLog { .. }
+        | Fault::CorruptSnapshot { .. }
+        | Fault::CorruptEpoch { .. }
+        | Fault::Misdirect { .. }
+        | Fault::ReplaceDisk { .. }
+        | Fault::Rollback { .. }
+        | Fault::Action { .. } => {}
+    }
+}
+
+/// Reports every kind of fault and every crash point in a scenario file that the system does not
+/// support. It reads the untyped file, so that the error for a misspelt name also offers only the
+/// supported names.
+pub(super) fn check_support(
+    system: &impl System,
     crash_points: &[CrashPoint],
-    problems: &mut Problems,
-) {
+    file: &toml::Table,
+) -> Vec<Problem> {
+    let kinds = FaultKind::iter().filter(|kind| system.supports(*kind));
+    let kinds = Vec::from_iter(kinds.map(|kind| kind.to_string()));
+    let points = Vec::from_iter(crash_points.iter().map(CrashPoint::to_string));
+    let plan = file.get("plan").and_then(toml::Value::as_array);
+    let mut problems = Vec::new();
+    for (index, planned) in plan.into_iter().flatten().enumerate() {
+        for (key, supported) in [("kind", &kinds), ("point", &points)] {
+            let name = planned
+                .get("fault")
+                .and_then(|fault| fault.get(key)?.as_str());
+            if let Some(name) = name
+                && !supported.iter().any(|it| it == name)
+            {
+                let what = format!(
+                    "must be one of `{}` for this system, not `{name}`",
+                    supported.join("`, `")
+                );
+                problems.push(Problem::new(format!("plan[{index}].fault.{key}"), what));
+            }
+        }
+    }
+    problems
+}
+
+/// Reports every fault and link that would have no effect.
+pub(super) fn check_effects<S>(scenario: &Scenario<S>, cluster: Cluster, problems: &mut Problems) {
     for (index, link) in scenario.network.links.iter().enumerate() {
         let key = format!("network.links[{index}].servers");
         let mut named = BTreeSet::new();
@@ -240,35 +308,16 @@ pub(super) fn check_effects<S>(
             let what = format!("must be below {end_ms}, when the faults end (`phases.faults_ms`)");
             problems.add(format!("plan[{index}].at_ms"), what);
         }
-        let (name, value) = match &planned.fault {
-            Fault::KillAt { times, .. } | Fault::CrashLoop { times, .. } => ("times", *times),
-            Fault::LatencySpike { extra_us, .. }
-            | Fault::SlowDisk { extra_us, .. }
-            | Fault::SlowCpu { extra_us, .. } => ("extra_us", *extra_us),
-            Fault::WallJump { by_ms, .. } => ("by_ms", by_ms.unsigned_abs()),
-            Fault::Drift { ppm, .. } => ("ppm", ppm.unsigned_abs()),
-            Fault::ReadError { times, .. } => ("times", *times),
-            _ => ("", 1),
-        };
-        if value == 0 {
-            problems.add(format!("plan[{index}].fault.{name}"), "must not be 0");
-        }
         for target in planned.fault.targets() {
             if let Target::Follower(nth) = target
                 && nth >= cluster.voters
             {
                 let what = format!(
-                    "there is no {target}; {}, and one voter is the leader",
+                    "there is no {target}; {}, including the leader",
                     size_of(cluster)
                 );
                 problems.add(format!("plan[{index}].fault"), what);
             }
-        }
-        if let Fault::KillAt { point, .. } = &planned.fault
-            && !crash_points.contains(point)
-        {
-            let what = format!("this system has only the crash points {crash_points:?}");
-            problems.add(format!("plan[{index}].fault.point"), what);
         }
         if planned.for_ms == 0 && needs_duration(&planned.fault) {
             let what = format!("`{}` needs a duration, `for_ms`", planned.fault.kind());
@@ -279,31 +328,48 @@ pub(super) fn check_effects<S>(
 
 /// True for faults that have no effect if their duration is zero.
 fn needs_duration(fault: &Fault) -> bool {
-    !matches!(
-        fault,
+    match fault {
         Fault::BreakConnections { .. }
-            | Fault::HalfOpen { .. }
-            | Fault::Kill { .. }
-            | Fault::Terminate { .. }
-            | Fault::Action { .. }
-            | Fault::KillAll { .. }
-            | Fault::CrashLoop { .. }
-            | Fault::FsyncError { .. }
-            | Fault::WriteError { .. }
-            | Fault::ReadError { .. }
-            | Fault::BitRot { .. }
-            | Fault::CorruptLog { .. }
-            | Fault::CorruptSnapshot { .. }
-            | Fault::CorruptEpoch { .. }
-            | Fault::Misdirect { .. }
-            | Fault::ReplaceDisk { .. }
-            | Fault::WallJump { .. }
-    )
+        | Fault::HalfOpen { .. }
+        | Fault::Kill { .. }
+        | Fault::Terminate { .. }
+        | Fault::Action { .. }
+        | Fault::KillAll { .. }
+        | Fault::CrashLoop { .. }
+        | Fault::FsyncError { .. }
+        | Fault::WriteError { .. }
+        | Fault::ReadError { .. }
+        | Fault::BitRot { .. }
+        | Fault::CorruptLog { .. }
+        | Fault::CorruptSnapshot { .. }
+        | Fault::CorruptEpoch { .. }
+        | Fault::Misdirect { .. }
+        | Fault::ReplaceDisk { .. }
+        | Fault::WallJump { .. } => false,
+        Fault::PartitionHalves { .. }
+        | Fault::PartitionRing {}
+        | Fault::PartitionBridge { .. }
+        | Fault::Isolate { .. }
+        | Fault::Depose { .. }
+        | Fault::PartitionLink { .. }
+        | Fault::PartitionClients { .. }
+        | Fault::LatencySpike { .. }
+        | Fault::Clog { .. }
+        | Fault::RefuseConnects { .. }
+        | Fault::CorruptBytes { .. }
+        | Fault::NameOutage { .. }
+        | Fault::KillAt { .. }
+        | Fault::Pause { .. }
+        | Fault::Stall { .. }
+        | Fault::SlowCpu { .. }
+        | Fault::DiskFull { .. }
+        | Fault::SlowDisk { .. }
+        | Fault::StuckDisk { .. }
+        | Fault::Drift { .. }
+        | Fault::Rollback { .. } => true,
+    }
 }
 
 fn size_of(cluster: Cluster) -> String {
-    let Cluster {
-        voters, observers, ..
-    } = cluster;
-    format!("`cluster` has {voters} voters and {observers} observers")
+    format!("`cluster` has {}", cluster.describe())
 }

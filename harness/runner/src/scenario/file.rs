@@ -3,7 +3,7 @@
 //! All errors in a file are reported together, each with its line number. A file written by
 //! [`Scenario::to_toml`] reads back as an equal scenario.
 
-use super::check::{Problem, Problems, check, check_effects, check_servers};
+use super::check::{Problem, Problems, check, check_effects, check_servers, check_support};
 use super::types::{INTENSITY_NORMAL, Scenario};
 use crate::System;
 use gamekeeper_reports::rundir::Cluster;
@@ -134,7 +134,7 @@ impl ScenarioFile {
         // Validate against the smallest cluster that any seed could give this file, so that the
         // file is valid either for all seeds or for none.
         let mut cluster = system.smallest_cluster();
-        if is_set("cluster.voters") {
+        if is_set("cluster.voters") || is_set("cluster.servers") {
             cluster.voters = scenario.cluster.voters;
         }
         if is_set("cluster.spares") {
@@ -148,8 +148,7 @@ impl ScenarioFile {
             cluster = scenario.cluster;
         }
         check_all(system, &scenario, cluster, &mut problems);
-        let crash_points = system.params(&scenario).crash_points;
-        check_effects(&scenario, cluster, crash_points, &mut problems);
+        check_effects(&scenario, cluster, &mut problems);
         system.check_constraints(&scenario, cluster, &mut problems);
         if !problems.0.is_empty() {
             return Err(self.error(&problems.0));
@@ -169,12 +168,15 @@ impl ScenarioFile {
         seed: u64,
         intensity_permille: u32,
     ) -> Result<(Scenario<S::Settings>, Problems), ScenarioError> {
-        let generated = table_of(&system.sample(seed));
-        let mut problems = Vec::new();
+        let sampled = system.sample(seed);
+        let generated = table_of(&sampled);
+        let mut problems = check_support(system, system.params(&sampled).crash_points, &self.table);
         let mut scenario = match overlay(&generated, &self.table) {
             Ok(scenario) => scenario,
             Err(error) => {
-                problems = find_errors::<S::Settings>(&generated, &self.table);
+                let mut errors = find_errors::<S::Settings>(&generated, &self.table);
+                errors.retain(|error| problems.iter().all(|known| known.key != error.key));
+                problems.extend(errors);
                 if problems.is_empty() {
                     return Err(ScenarioError(vec![in_toml_terms(error.message())]));
                 }
@@ -436,6 +438,59 @@ fn find_lines(text: &str, path: &str, table: &DeTable<'_>, lines: &mut BTreeMap<
                 }
             }
             _ => {}
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::TestSystem;
+
+    fn error_of(text: &str) -> Option<String> {
+        let file = ScenarioFile::parse(text).unwrap();
+        let error = file.resolve(&TestSystem, None, None).err()?;
+        Some(error.to_string())
+    }
+
+    fn plan(fields: &str) -> String {
+        format!("plan = [{{ at_ms = 1, for_ms = 1, fault = {{ target = 'leader', {fields} }} }}]")
+    }
+
+    #[test]
+    fn error_offers_only_crash_points_that_are_accepted() {
+        let error_at = |point| error_of(&plan(&format!("kind = 'kill-at', point = '{point}'")));
+        for point in ["during-sync", "AfterLogWrite"] {
+            let expected = format!(
+                "line 1: `plan[0].fault.point`: must be one of `after-log-write`, \
+                 `among-disk-operations` for this system, not `{point}`"
+            );
+            assert_eq!(error_at(point), Some(expected));
+        }
+        assert_eq!(error_at("after-log-write"), None);
+    }
+
+    #[test]
+    fn error_offers_only_supported_kinds() {
+        for kind in ["bit-rot", "rot-log"] {
+            let error = error_of(&plan(&format!("kind = '{kind}'"))).unwrap();
+            assert!(error.contains("`corrupt-log`"), "{error}");
+            assert!(!error.contains("`slow-cpu`"), "{error}");
+        }
+    }
+
+    #[test]
+    fn error_for_a_former_key_offers_the_current_one() {
+        for (text, current) in [
+            ("phases.chaos_ms = 1".into(), "`faults_ms`"),
+            (plan("kind = 'kill', death = 'crash'"), "`mode`"),
+            (plan("kind = 'isolate', way = 'in'"), "`direction`"),
+        ] {
+            let error = error_of(&text).unwrap();
+            assert!(
+                error.contains("unknown key") && error.contains(current),
+                "{error}"
+            );
         }
     }
 }

@@ -52,7 +52,7 @@ impl<S: fmt::Display> fmt::Display for Scenario<S> {
             "phases     warm-up {} ms, faults {} ms, then restart {}, recovery within {} ms",
             self.phases.warmup_ms,
             self.phases.faults_ms,
-            if self.phases.bare_quorum {
+            if self.phases.has_bare_quorum() {
                 "only f + 1 voters"
             } else {
                 "all servers"

@@ -16,7 +16,7 @@ impl<S> Scenario<S> {
             network: network(&mut fork(seed, "network")),
             disk: disk(&mut fork(seed, "disk")),
             clock: clock(&mut fork(seed, "clock")),
-            phases: phases(&mut fork(seed, "phases")),
+            phases: phases(&mut fork(seed, "phases"), cluster),
             plan: Vec::new(),
         }
     }
@@ -74,11 +74,11 @@ fn clock(rng: &mut RandomStream) -> ClockSkew {
     }
 }
 
-fn phases(rng: &mut RandomStream) -> Phases {
+fn phases(rng: &mut RandomStream, cluster: Cluster) -> Phases {
     Phases {
         warmup_ms: rng.range(3_000, 5_000),
         faults_ms: rng.range(60_000, 68_000),
         recovery_ms: 60_000,
-        bare_quorum: rng.chance(400),
+        bare_quorum: cluster.has_roles.then(|| rng.chance(400)),
     }
 }
