@@ -47,7 +47,9 @@ fn git(args: &[&str]) -> Option<String> {
 
 /// Formats a Unix time as in `2024-02-12 22:16 UTC`.
 fn date(seconds: u64) -> String {
-    let (mut year, mut month, mut days) = (1970_u64, 1, seconds / 86_400);
+    let mut year = 1970_u64;
+    let mut month = 1;
+    let mut days = seconds / 86_400;
     loop {
         let is_leap =
             year.is_multiple_of(4) && (!year.is_multiple_of(100) || year.is_multiple_of(400));
@@ -60,8 +62,11 @@ fn date(seconds: u64) -> String {
             break;
         }
         days -= length;
-        (year, month) = (year + month / 12, month % 12 + 1);
+        year = year + month / 12;
+        month = month % 12 + 1;
     }
-    let (day, hour, minute) = (days + 1, seconds / 3_600 % 24, seconds / 60 % 60);
+    let day = days + 1;
+    let hour = seconds / 3_600 % 24;
+    let minute = seconds / 60 % 60;
     format!("{year}-{month:02}-{day:02} {hour:02}:{minute:02} UTC")
 }

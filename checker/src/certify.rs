@@ -37,7 +37,9 @@ pub struct Rejection {
 
 impl std::fmt::Display for Rejection {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let (rule, line, reason) = (self.rule, self.record + 1, &self.reason);
+        let rule = self.rule;
+        let line = self.record + 1;
+        let reason = &self.reason;
         write!(f, "{rule} fails at record {line}: {reason}")
     }
 }
@@ -68,7 +70,8 @@ pub fn certify(history: &History, order: &[Step]) -> Result<(), Rejection> {
     let reads = (0..requests.len()).filter(|&number| is_read(&requests[number]));
     let mut reads: Vec<usize> = reads.collect();
     reads.sort_by_key(|&number| requests[number].zxid());
-    let (mut check, mut reads) = (Check::new(history), reads.into_iter().peekable());
+    let mut check = Check::new(history);
+    let mut reads = reads.into_iter().peekable();
     let mut placed = vec![false; requests.len()];
     for step in order {
         while let Some(number) = reads.next_if(|&number| requests[number].zxid() < step.zxid) {
@@ -232,7 +235,8 @@ impl ReadOrder {
     /// false if a read that was sent later has a smaller zxid.
     fn follows(&mut self, at: i64, number: usize) -> bool {
         if at > self.at {
-            (self.at, self.before) = (at, self.before.max(self.latest));
+            self.at = at;
+            self.before = self.before.max(self.latest);
         }
         self.latest = self.latest.max(number);
         number >= self.before
@@ -468,7 +472,8 @@ impl Tree {
 
     fn put(&mut self, path: &str, node: Option<Node>) {
         let owner = |node: &Option<Node>| node.as_ref().map_or(0, |node| node.owner);
-        let (exists, owned) = (node.is_some(), owner(&node));
+        let exists = node.is_some();
+        let owned = owner(&node);
         let old = match node {
             Some(node) => self.nodes.insert(path.into(), node),
             None => self.nodes.remove(path),
@@ -511,7 +516,8 @@ impl Tree {
             self.change(
                 split(path).map_or("/", |(parent_path, _)| parent_path),
                 |parent| {
-                    (parent.children, parent.pzxid) = (parent.children - 1, zxid);
+                    parent.children = parent.children - 1;
+                    parent.pzxid = zxid;
                 },
             );
         }
@@ -562,7 +568,8 @@ impl Tree {
                 self.put(&path, Some(created));
                 self.change(parent_path, |parent| {
                     parent.creates = parent.creates.wrapping_add(1);
-                    (parent.children, parent.pzxid) = (parent.children + 1, zxid);
+                    parent.children = parent.children + 1;
+                    parent.pzxid = zxid;
                 });
                 return Ok(path);
             }
@@ -578,7 +585,8 @@ impl Tree {
                 expect(*version, self.get(path)?.version)?;
                 self.change(path, |node| {
                     node.version = node.version.wrapping_add(1);
-                    (node.mzxid, node.mtime) = (zxid, None);
+                    node.mzxid = zxid;
+                    node.mtime = None;
                     node.data.clone_from(data);
                 });
             }

@@ -342,11 +342,10 @@ impl<'h> PartialChecker<'_, 'h> {
             let upto = |zxid: i64| changes.partition_point(|&change| change <= zxid);
             (upto(zxid) - upto(before)) as i64
         };
-        let (wrote, children) = (old.mzxid != new.mzxid, old.pzxid != new.pzxid);
-        let (sets, changes) = (
-            grown(new.version, old.version),
-            grown(new.cversion, old.cversion),
-        );
+        let wrote = old.mzxid != new.mzxid;
+        let children = old.pzxid != new.pzxid;
+        let sets = grown(new.version, old.version);
+        let changes = grown(new.cversion, old.cversion);
         if sets < recorded(&self.sets) || changes < recorded(&self.children) {
             return Some(
                 "since it was last seen, its version or cversion has grown by less than the number of recorded changes",

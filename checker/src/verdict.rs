@@ -87,7 +87,8 @@ pub struct Violation {
 
 impl std::fmt::Display for Violation {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let (code, name) = (self.property.code(), self.property.name());
+        let code = self.property.code();
+        let name = self.property.name();
         write!(f, "{code} {name}: {}", plain(&self.reason))?;
         for (index, words) in &self.records {
             write!(f, "\n  record {}: {words}", index + 1)?;
@@ -182,7 +183,9 @@ impl Verdict {
 
 impl std::fmt::Display for Summary {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let (writes, reads, sessions) = (self.transactions, self.reads, self.sessions);
+        let writes = self.transactions;
+        let reads = self.reads;
+        let sessions = self.sessions;
         match (self.world, self.indeterminate, self.resolved) {
             (World::Open, ..) => write!(
                 f,
@@ -203,7 +206,8 @@ impl std::fmt::Display for Summary {
                 1 => "once".to_string(),
                 count => format!("{count} times"),
             };
-            let (code, cause) = (bug.first.property.code(), bug.cause);
+            let code = bug.first.property.code();
+            let cause = bug.cause;
             write!(
                 f,
                 "\n  known bug of Apache ZooKeeper, {times}: {code}, {cause}"

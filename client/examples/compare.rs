@@ -87,7 +87,8 @@ fn normalise(response: &mut Response, sessions: &[SessionId]) {
         for zxid in [&mut stat.czxid, &mut stat.mzxid, &mut stat.pzxid] {
             *zxid = Zxid(zxid.counter().into());
         }
-        (stat.ctime, stat.mtime) = (0, 0);
+        stat.ctime = 0;
+        stat.mtime = 0;
         let owner = sessions.iter().position(|session| *session == stat.owner);
         stat.owner = SessionId(owner.map_or(-1, |at| at as i64 + 1));
     };

@@ -18,7 +18,8 @@ pub trait Address<R: Runtime>: Debug + Send + 'static {
 
 impl<R: Runtime> Address<R> for SocketAddr {
     fn dial(&self, rt: &R) -> Dial<R> {
-        let (rt, addr) = (rt.clone(), *self);
+        let rt = rt.clone();
+        let addr = *self;
         Box::pin(async move { rt.connect(addr).await })
     }
 }

@@ -136,7 +136,8 @@ impl Client {
         secret: impl Into<Bytes>,
     ) -> Result<(), ClientError> {
         let (reply, receiver) = oneshot::channel();
-        let (scheme, secret) = (scheme.to_owned(), secret.into());
+        let scheme = scheme.to_owned();
+        let secret = secret.into();
         let command = Command::AddAuth {
             scheme,
             secret,

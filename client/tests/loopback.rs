@@ -32,7 +32,8 @@ async fn serve(listener: TcpListener) {
 async fn connection(mut stream: TcpStream) {
     let mut frame_decoder = FrameDecoder::default();
     let mut bytes = BytesMut::with_capacity(4096);
-    let (mut connected, mut zxid) = (false, 10);
+    let mut connected = false;
+    let mut zxid = 10;
     loop {
         while let Some(frame) = frame_decoder.next_frame().expect("a length") {
             zxid += 1;

@@ -105,7 +105,8 @@ async fn run_server(id: u64, waits_for_recovery: bool) -> Result<(), Box<dyn Err
         snapshot_policy: SnapshotPolicy::Never,
         ..openraft::Config::default()
     };
-    let (log, value) = (LogStore::open()?, Value::default());
+    let log = LogStore::open()?;
+    let value = Value::default();
     let raft = Raft::new(
         id,
         Arc::new(config.validate()?),

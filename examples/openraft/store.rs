@@ -54,7 +54,8 @@ impl LogStore {
             .open("log")?;
         let mut bytes = Vec::new();
         file.read_to_end(&mut bytes)?;
-        let (mut memory, mut end) = (Memory::default(), 0);
+        let mut memory = Memory::default();
+        let mut end = 0;
         // A record is a length, a checksum and JSON. Anything after the last intact record was
         // never synced.
         while let Some(head) = bytes.get(end..end + 8) {

@@ -61,7 +61,8 @@ fn record(kind: &str, f: &str, value: u64) {
 
 fn commit(database: &Database, number: u64) -> Result<()> {
     let deletes = number.is_multiple_of(COMPACTION_PERIOD);
-    let (first, count) = (number * 7, if deletes { 0 } else { number % 5 + 1 });
+    let first = number * 7;
+    let count = if deletes { 0 } else { number % 5 + 1 };
     let bytes = vec![number as u8; (number * number % 9) as usize * 16_000];
     let transaction = database.begin_write()?;
     {
@@ -85,7 +86,8 @@ fn verify_last(database: &Database) -> Result<u64> {
         last => last?,
     };
     let (number, count) = last.get(())?.ok_or("the table `last` is empty")?.value();
-    let (mut found, mut is_intact) = (0, true);
+    let mut found = 0;
+    let mut is_intact = true;
     for entry in transaction.open_table(VALUES)?.iter()? {
         let (_, value) = entry?;
         let (writer, bytes) = value.value();

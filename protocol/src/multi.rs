@@ -101,7 +101,9 @@ struct MultiHeader {
 
 impl MultiHeader {
     fn read(from: &mut Reader<'_>) -> Result<MultiHeader, JuteError> {
-        let (op, done, _err) = (from.int()?, from.bool()?, from.int()?);
+        let op = from.int()?;
+        let done = from.bool()?;
+        let _err = from.int()?;
         Ok(MultiHeader { op, done })
     }
 }

@@ -482,7 +482,8 @@ impl Request {
     }
 
     pub fn set_data(path: &str, data: Bytes, version: i32) -> Request {
-        let (path, data) = (path.into(), Some(data));
+        let path = path.into();
+        let data = Some(data);
         WriteRequest::SetData(SetDataRequest {
             path,
             data,
@@ -492,7 +493,8 @@ impl Request {
     }
 
     pub fn set_acl(path: &str, acl: Vec<Acl>, version: i32) -> Request {
-        let (path, acl) = (path.into(), Some(acl));
+        let path = path.into();
+        let acl = Some(acl);
         WriteRequest::SetAcl(SetAclRequest { path, acl, version }).into()
     }
 }

@@ -126,7 +126,8 @@ async fn handle_link<R: Runtime>(
     let Ok(_slot) = free_slots.try_acquire() else {
         return too_many();
     };
-    let (peer, (control, permit)) = (hello.from, permit(shared.config.read_ahead_bytes));
+    let peer = hello.from;
+    let (control, permit) = permit(shared.config.read_ahead_bytes);
     let up = IoEvent::LinkUp {
         link,
         peer,
@@ -155,7 +156,8 @@ async fn exchange_hellos<R: Runtime>(
     hello.check_dialled(config.me)?;
     let addresses = shared.peers().get(&hello.from).cloned();
     check_certificate::<R>(write, hello.from, &addresses.unwrap_or_default())?;
-    let (auth, failures) = (config.peer_auth.as_ref(), &shared.auth_failures);
+    let auth = config.peer_auth.as_ref();
+    let failures = &shared.auth_failures;
     let clock = || shared.runtime.now();
     let keys = peer_auth::accept(read, write, hello, auth, failures, addr.ip(), clock).await?;
     Ok((hello, keys))

@@ -98,7 +98,8 @@ impl ClientSlots {
         addr: IpAddr,
         config: &HostConfig,
     ) -> Result<Arc<ClientSlot>, Limit> {
-        let (max, max_per_addr) = (slots_max(config), config.clients_per_addr_max);
+        let max = slots_max(config);
+        let max_per_addr = config.clients_per_addr_max;
         if self.groups.len() > self.groups_kept + GROUPS_ADDED_MAX {
             self.groups.retain(|_, slots| taken(slots) > 0);
             self.groups_kept = self.groups.len();
@@ -185,8 +186,10 @@ mod tests {
         per_addr_max: usize,
         other: &str,
     ) -> bool {
-        let (mut slots, mut config) = (ClientSlots::default(), config());
-        (config.clients_max, config.clients_per_addr_max) = (300, per_addr_max);
+        let mut slots = ClientSlots::default();
+        let mut config = config();
+        config.clients_max = 300;
+        config.clients_per_addr_max = per_addr_max;
         let mut held = Vec::new();
         for addr in greedy {
             held.extend(std::iter::from_fn(|| slots.take(addr, &config).ok()));
@@ -218,8 +221,10 @@ mod tests {
             (65_536, usize::MAX, 16_128, true),
             (65_536, 20_000, 20_000, false),
         ] {
-            let (mut slots, mut config) = (ClientSlots::default(), config());
-            (config.files_max, config.clients_max) = (files_max, clients_max);
+            let mut slots = ClientSlots::default();
+            let mut config = config();
+            config.files_max = files_max;
+            config.clients_max = clients_max;
             let mut take = |last| slots.take([10, 0, 0, last].into(), &config).ok();
             let held: Vec<_> = std::iter::from_fn(|| take(1)).collect();
             assert_eq!((held.len(), take(2).is_some()), (expected, admits_other));
@@ -228,14 +233,16 @@ mod tests {
 
     #[test]
     fn one_address_can_use_only_half_of_the_memory() {
-        let (mut slots, mut config) = (ClientSlots::default(), config());
+        let mut slots = ClientSlots::default();
+        let mut config = config();
         config.clients_backlog_bytes_max = 1000;
         let mut take = |last| {
             slots
                 .take([10, 0, 0, last].into(), &config)
                 .expect("is free")
         };
-        let (greedy, other): (Vec<_>, _) = ((0..100).map(|_| take(1)).collect(), take(2));
+        let greedy: Vec<_> = (0..100).map(|_| take(1)).collect();
+        let other = take(2);
         for slot in greedy.iter().cycle().take(1000) {
             if slot.has_capacity() {
                 slot.set_unread(slot.unread.load(Relaxed) + 10);

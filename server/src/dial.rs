@@ -67,7 +67,8 @@ pub(crate) async fn dial<R: Runtime>(
         let task = refresh_address(shared.clone(), peer, name.clone());
         shared.runtime.spawn("resolve", task);
     };
-    let (runtime, known) = (&shared.runtime, &shared.known_addresses);
+    let runtime = &shared.runtime;
+    let known = &shared.known_addresses;
     let connecting = connect(runtime, &shared.config, known, hello, &name, refresh);
     let (read, write, keys) = match race(permit.closed(), connecting).await {
         Either::First(()) => return,
@@ -141,7 +142,8 @@ async fn look_up<R: Runtime>(
 /// this, slow DNS would make every dial use a cached address, at which a server of another
 /// deployment may be listening by now.
 async fn refresh_address<R: Runtime>(shared: Arc<Shared<R>>, peer: ServerId, name: Arc<str>) {
-    let (runtime, known) = (&shared.runtime, &shared.known_addresses);
+    let runtime = &shared.runtime;
+    let known = &shared.known_addresses;
     let addrs = look_up(runtime, &shared.config, &name).await;
     let addrs = addrs.unwrap_or_default();
     let cached = known.get(peer, &name);

@@ -274,7 +274,8 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
             }
             now = self.shared.runtime.now();
             if serves_clients && client_ms >= budget_ms + CLIENT_MS_PER_ROUND {
-                let (limit, progress_at) = (now.mono.plus_ms(client_ms), now.mono);
+                let limit = now.mono.plus_ms(client_ms);
+                let progress_at = now.mono;
                 self.link_priority = Some(LinkPriority { limit, progress_at });
             }
             more |=
@@ -434,7 +435,8 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
         }
         let mut now = self.shared.runtime.now();
         let round_ends = now.mono.plus_ms(CLIENT_MS_PER_ROUND);
-        let (mut left, mut blocked) = (self.awaiting_capacity.len(), Vec::new());
+        let mut left = self.awaiting_capacity.len();
+        let mut blocked = Vec::new();
         while left > 0 && now.mono < round_ends {
             left -= 1;
             let conn = self.awaiting_capacity.take_next().expect("just counted");

@@ -176,8 +176,10 @@ impl Hello {
             _ => return Err(HelloError::Magic),
         }
         let newest = input.get_u16();
-        let (kind, direction) = (input.get_u8(), input.get_u8());
-        let (from, to) = (ServerId(input.get_u16()), ServerId(input.get_u16()));
+        let kind = input.get_u8();
+        let direction = input.get_u8();
+        let from = ServerId(input.get_u16());
+        let to = ServerId(input.get_u16());
         let method = input.get_u8();
         // Builds from before version negotiation send zero here, and speak only one version.
         let oldest = Some(input.get_u16()).filter(|oldest| *oldest != 0);
@@ -320,7 +322,8 @@ mod tests {
     #[test]
     fn only_another_server_that_addresses_this_one_is_accepted() {
         let check = |hello: Hello| hello.check_dialled(ME);
-        let (to, me) = (ServerId(3), ME);
+        let to = ServerId(3);
+        let me = ME;
         for (received, expected) in [
             (hello(), Ok(())),
             (hello().reply(), Err(HelloError::Direction)),

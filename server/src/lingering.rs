@@ -69,7 +69,8 @@ impl<W: AsyncWrite + Unpin> Lingering<W> {
     pub(crate) fn expire(&mut self, now: Mono) {
         while let Some(mut closed) = self.sockets.pop_front_if(|closed| closed.until <= now) {
             if closed.has_progressed || closed.needs_chunk() {
-                (closed.until, closed.has_progressed) = (now.plus_ms(self.timeout_ms), false);
+                closed.until = now.plus_ms(self.timeout_ms);
+                closed.has_progressed = false;
                 self.sockets.push_back(closed);
             }
         }

@@ -71,7 +71,8 @@ impl RateLimiter {
                 let count = *lines - MESSAGES_PER_MINUTE_MAX;
                 info!(%kind, count, "suppressed repeated log messages");
             }
-            (*since, *lines) = (now.mono, 0);
+            *since = now.mono;
+            *lines = 0;
         }
         *lines += 1;
         *lines <= MESSAGES_PER_MINUTE_MAX
@@ -299,7 +300,8 @@ pub(crate) fn log(now: Now, event: &Event, limiter: &mut RateLimiter) {
                 let members = members.iter();
                 id_list(members.filter_map(|(id, member)| member.incarnation.map(|_| id)))
             };
-            let (zxid, ensemble) = (configuration.zxid, configuration.ensemble);
+            let zxid = configuration.zxid;
+            let ensemble = configuration.ensemble;
             let feature_level = configuration.level.0;
             let new = voters(&configuration.members);
             match configuration.outgoing.as_ref().map(voters) {
@@ -328,7 +330,8 @@ mod tests {
     #[test]
     fn connection_error_is_logged_once_until_a_connection_succeeds() {
         let mut log = LinkLog::default();
-        let (one, two) = (ServerId(1), ServerId(2));
+        let one = ServerId(1);
+        let two = ServerId(2);
         assert!(log.is_new(one, "reset") && log.is_new(two, "reset"));
         assert!(log.is_new(one, "timed out") && !log.is_new(one, "reset"));
         log.connected(one);

@@ -54,7 +54,9 @@ impl Overflow {
         }
         let (waiting, evicted) = oneshot::channel();
         self.waiting.push_back(waiting);
-        let (runtime, shared, commands) = (&shared.runtime, shared.clone(), self.commands.clone());
+        let runtime = &shared.runtime;
+        let shared = shared.clone();
+        let commands = self.commands.clone();
         runtime.spawn("overflow", async move {
             let deadline = shared.runtime.now().mono.plus_ms(COMMAND_MS_MAX);
             let ended = race(evicted, shared.runtime.sleep_until(deadline));

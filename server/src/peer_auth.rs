@@ -319,7 +319,8 @@ pub(crate) async fn accept(
     let nonce = auth.nonces.generate(clock());
     send(write, &[&reply.encode(), &nonce]).await?;
     let dialler_nonce = receive(read).await?;
-    let (user, proof): (Block, Block) = (receive(read).await?, receive(read).await?);
+    let user: Block = receive(read).await?;
+    let proof: Block = receive(read).await?;
     let transcript = failures.throttle(source, clock().mono, || {
         let login = auth.accepted.get(&user);
         let login = login.ok_or(AuthError::UnknownUser(peer))?;

@@ -74,8 +74,9 @@ impl PendingLinks {
             .iter()
             .filter_map(|(id, names)| Some((id, names.first()?)))
         {
-            let (runtime, name, members) =
-                (shared.runtime.clone(), name.clone(), self.members.clone());
+            let runtime = shared.runtime.clone();
+            let name = name.clone();
+            let members = self.members.clone();
             shared.runtime.spawn("resolve", async move {
                 if let Ok(addrs) = runtime.resolve(&name).await {
                     lock(&members).insert(member, addrs);

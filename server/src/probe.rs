@@ -50,8 +50,10 @@ pub async fn probe_accepted<R: Runtime>(
         read.read_exact(&mut bytes).await?;
         let hello = Hello::decode(&bytes)?;
         hello.check_dialled(config.me)?;
-        let (auth, failures) = (config.peer_auth.as_ref(), &Failures::default());
-        let (ip, clock) = (addr.ip(), || runtime.now());
+        let auth = config.peer_auth.as_ref();
+        let failures = &Failures::default();
+        let ip = addr.ip();
+        let clock = || runtime.now();
         let keys =
             peer_auth::accept(&mut read, &mut write, hello, auth, failures, ip, clock).await?;
         read_status::<R>(config, read, keys).await

@@ -92,7 +92,9 @@ impl<R: AsyncRead + Unpin, F: Framing> FrameReader<R, F> {
     }
 
     async fn fill(&mut self) -> Result<usize, ReadEnd> {
-        let (permit, read, buffer) = (&self.permit, &mut self.read, &mut self.buffer);
+        let permit = &self.permit;
+        let read = &mut self.read;
+        let buffer = &mut self.buffer;
         let count = poll_fn(|cx| {
             if !ready!(permit.poll_may_read(cx)) {
                 return Poll::Ready(Err(ReadEnd::ClosedLocally));
@@ -137,7 +139,8 @@ pub(crate) async fn read_client<R: Runtime>(
 /// a request arrived at a closed socket, the kernel would reset the connection and discard the
 /// responses that it has not sent yet (RFC 9112, section 9.6).
 async fn wait_for_client_close<R: Runtime>(shared: &Shared<R>, read: R::Read) {
-    let (runtime, config) = (&shared.runtime, &shared.config);
+    let runtime = &shared.runtime;
+    let config = &shared.config;
     let deadline = runtime.now().mono.plus_ms(config.half_closed_ms_max);
     // Read only a limited amount, because this work bypasses fair queueing.
     let mut input = read.take(config.read_ahead_bytes as u64);

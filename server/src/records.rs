@@ -72,7 +72,8 @@ impl RecordCipher {
             return Ok(None);
         }
         received.advance(LENGTH_BYTES);
-        let (mut text, mut tag) = (received.split_to(length), Tag::default());
+        let mut text = received.split_to(length);
+        let mut tag = Tag::default();
         received.copy_to_slice(&mut tag);
         let nonce = self.next_nonce();
         let verified =
@@ -156,7 +157,8 @@ mod tests {
         let (mut near, far) = duplex(7);
         let writing = async move { drop(near.write_all(stream).await) };
         let reading = async move {
-            let (mut text, cipher) = (Vec::new(), RecordCipher::new([1; 32]));
+            let mut text = Vec::new();
+            let cipher = RecordCipher::new([1; 32]);
             let mut reader = RecordReader::new(far, Some(cipher));
             let _failed = reader.read_to_end(&mut text).await;
             text

@@ -110,7 +110,8 @@ fn is_ping_barrier(frame: &Bytes) -> bool {
 /// Removes the pings that precede the first barrier in a batch, and returns their number. The other
 /// frames are copied, so that they do not keep a read buffer full of pings in memory.
 pub(crate) fn remove_pings(batch: &mut Bytes, has_barrier: &mut bool) -> usize {
-    let (mut rest, mut pings) = (Vec::with_capacity(batch.len()), 0);
+    let mut rest = Vec::with_capacity(batch.len());
+    let mut pings = 0;
     while let Some(frame) = take_client_frame(batch) {
         *has_barrier |= is_ping_barrier(&frame);
         if !*has_barrier && has_op(&frame, OpCode::Ping) {
@@ -156,7 +157,9 @@ impl Framing for PeerFraming {
                 let next = Ok(PEER_HEADER_BYTES);
                 return WholeFrames { whole, next };
             };
-            let (length, complement, crc) = (header.get_u32(), header.get_u32(), header.get_u32());
+            let length = header.get_u32();
+            let complement = header.get_u32();
+            let crc = header.get_u32();
             if length != !complement {
                 let sequence = self.sequence;
                 let next = Err(FrameError::Checksum { sequence });

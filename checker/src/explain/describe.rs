@@ -15,7 +15,8 @@ const PARTS_SHOWN_MAX: usize = 6;
 
 /// Describes a record: `process 4 at 2.500000 s: session 0x11 sends get /a (xid 7)`.
 pub fn record(record: &Record) -> String {
-    let (time, body) = (time(record.time), body(&record.body));
+    let time = time(record.time);
+    let body = body(&record.body);
     format!("process {} at {time}: {body}", record.process)
 }
 
@@ -45,7 +46,8 @@ pub fn body(body: &Body) -> String {
 
 /// Formats nanoseconds as seconds with six decimal places: `2.500000 s`.
 pub fn time(time: u64) -> String {
-    let (seconds, micros) = (time / 1_000_000_000, time % 1_000_000_000 / 1000);
+    let seconds = time / 1_000_000_000;
+    let micros = time % 1_000_000_000 / 1000;
     format!("{seconds}.{micros:06} s")
 }
 
@@ -130,8 +132,11 @@ pub fn reply(reply: &Reply) -> String {
 
 /// Describes a Stat, omitting fields that have their usual value of zero.
 pub fn stat(stat: &Stat) -> String {
-    let (version, czxid, mzxid) = (stat.version, stat.czxid, stat.mzxid);
-    let (cversion, pzxid) = (stat.cversion, stat.pzxid);
+    let version = stat.version;
+    let czxid = stat.czxid;
+    let mzxid = stat.mzxid;
+    let cversion = stat.cversion;
+    let pzxid = stat.pzxid;
     let mut words = format!("version {version}, czxid {czxid:#x}, mzxid {mzxid:#x}");
     if stat.num_children != 0 || cversion != 0 {
         let children = count(stat.num_children, "child", "children");
@@ -165,7 +170,8 @@ pub fn path(path: &str) -> String {
 
 /// Describes a node of a start state: `/a = "x", version 3, …`.
 pub fn node(node: &StartNode) -> String {
-    let (path, stat) = (path(&node.path), stat(&node.stat));
+    let path = path(&node.path);
+    let stat = stat(&node.stat);
     format!("{path} = {}, {stat}", value(&node.data))
 }
 
@@ -267,7 +273,8 @@ fn session(event: &SessionEvent) -> String {
         }
         SessionEvent::WatchesOmitted => "has its watches omitted from the history".into(),
         SessionEvent::Auth { identity } => {
-            let (scheme, id) = (path(&identity.scheme), path(&identity.id));
+            let scheme = path(&identity.scheme);
+            let id = path(&identity.id);
             format!("authenticates as {scheme}:{id}")
         }
         SessionEvent::AuthDone { ok } => {

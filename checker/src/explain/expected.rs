@@ -81,7 +81,8 @@ fn reply_of(op: &Op, nodes: &[StartNode]) -> Option<Result<Reply, ErrorCode>> {
     let Ok(at) = nodes.binary_search_by(|node| node.path.cmp(path)) else {
         return Some(Err(ErrorCode::NO_NODE));
     };
-    let (data, stat) = (nodes[at].data.clone(), nodes[at].stat);
+    let data = nodes[at].data.clone();
+    let stat = nodes[at].stat;
     let child_of = |node: &StartNode| {
         let name = node.path.strip_prefix(path.trim_end_matches('/'))?;
         let name = name.strip_prefix('/')?;

@@ -151,7 +151,8 @@ fn reduced(reduction: &Reduction, all: usize) -> Reduced {
     let mut file = Vec::new();
     history::write(&mut file, history).expect("writing to a Vec cannot fail");
     let units = Unit::all(history);
-    let (left, checks) = (history.records.len(), reduction.checks);
+    let left = history.records.len();
+    let checks = reduction.checks;
     Reduced {
         summary: summary(left, all, "records", checks, reduction.spent),
         minimal: reduction.spent.is_none(),

@@ -200,8 +200,8 @@ impl Line<'_> {
                     container: self.container,
                     ttl_ms: self.ttl_ms,
                 };
-                let (ephemeral, server_deletion) =
-                    (self.ephemeral.unwrap_or(false), keys.server_deletion(1)?);
+                let ephemeral = self.ephemeral.unwrap_or(false);
+                let server_deletion = keys.server_deletion(1)?;
                 if ephemeral && server_deletion.is_some() {
                     let reason = "a container or TTL node is not ephemeral";
                     return Err(("ephemeral", reason.into()));

@@ -208,7 +208,9 @@ fn holds_too_many_objects(line: &str) -> bool {
     if line.len() <= OBJECTS_MAX {
         return false;
     }
-    let (mut objects, mut quoted, mut escaped) = (0, false, false);
+    let mut objects = 0;
+    let mut quoted = false;
+    let mut escaped = false;
     for byte in line.bytes() {
         match byte {
             _ if escaped => escaped = false,

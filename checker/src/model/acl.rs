@@ -200,7 +200,8 @@ impl AclTable {
         {
             return OPEN;
         }
-        let (mut list, mut uncertain) = (Vec::new(), false);
+        let mut list = Vec::new();
+        let mut uncertain = false;
         for entry in acl {
             if &*entry.identity.scheme == "auth" {
                 uncertain |= identities.certain != identities.possible;

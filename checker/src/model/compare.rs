@@ -56,7 +56,8 @@ impl Tree<'_> {
                 (&mut node.aversion, seen.aversion),
             ] {
                 if (*known, seen) == (-1, 0) {
-                    (*known, self.skips_minus_one) = (0, true);
+                    *known = 0;
+                    self.skips_minus_one = true;
                 }
             }
             let differing = self.field_differs(id, seen);
@@ -93,7 +94,8 @@ impl Tree<'_> {
         };
         // The number of children ever created, computed from the reported cversion.
         let created = seen.cversion.wrapping_add(seen.num_children) / 2;
-        let (children, length) = (node.children, node.data_length());
+        let children = node.children;
+        let length = node.data_length();
         let fields = [
             ("czxid", node.czxid, seen.czxid),
             ("mzxid", node.mzxid, seen.mzxid),
@@ -176,7 +178,8 @@ impl Tree<'_> {
     }
 
     pub fn describe(&self, id: PathId) -> String {
-        let (path, node) = (self.paths.name(id), self.node(id));
+        let path = self.paths.name(id);
+        let node = self.node(id);
         if !node.exists {
             return format!("{path} does not exist");
         }

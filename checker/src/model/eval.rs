@@ -20,7 +20,8 @@ pub struct CompletedRequest<'h> {
 
 impl CompletedRequest<'_> {
     fn caller(&self, lenient: bool) -> Caller {
-        let (session, identities) = (self.session, self.identities);
+        let session = self.session;
+        let identities = self.identities;
         Caller {
             session,
             identities,
@@ -233,7 +234,8 @@ impl Tree<'_> {
         if results.iter().any(Result::is_err) {
             return Err(Diff::MultiForm);
         }
-        let (mut index, mut first) = (0, None);
+        let mut index = 0;
+        let mut first = None;
         let compare = |tree: &mut Self, path| {
             if let (None, Ok(reply)) = (&first, &results[index]) {
                 first = tree.check_written(&ops[index], path, reply).err();
@@ -350,7 +352,8 @@ impl Tree<'_> {
         node: &Node,
         was_allowed: bool,
     ) -> Result<(), Diff> {
-        let (path, wanted) = (request.path, request.read_permissions());
+        let path = request.path;
+        let wanted = request.read_permissions();
         match (
             self.acls.access(node.acl, wanted, request.identities),
             was_allowed,

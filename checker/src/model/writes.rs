@@ -188,7 +188,9 @@ impl Tree<'_> {
             return Err(ErrorCode::NO_CHILDREN_FOR_EPHEMERALS);
         }
         self.permit_quota(id, QuotaWrite::Create(&new_node), caller)?;
-        let (zxid, owner, acl) = (self.zxid, new_node.owner, new_node.acl);
+        let zxid = self.zxid;
+        let owner = new_node.owner;
+        let acl = new_node.acl;
         self.touch(id);
         self.nodes[id as usize] = Node {
             czxid: zxid,
@@ -233,7 +235,9 @@ impl Tree<'_> {
     }
 
     fn remove(&mut self, id: PathId) {
-        let (zxid, parent, acl) = (self.zxid, self.paths.parent(id), self.node(id).acl);
+        let zxid = self.zxid;
+        let parent = self.paths.parent(id);
+        let acl = self.node(id).acl;
         self.touch(id);
         self.nodes[id as usize].exists = false;
         self.touch(parent);

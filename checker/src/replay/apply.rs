@@ -244,7 +244,8 @@ impl<'c, 'h> Replay<'c, 'h> {
 
     fn apply_candidate(&mut self, number: CandidateIndex, place: i64) -> Result<(), Option<Diff>> {
         let candidate = &self.candidates.list[number as usize];
-        let (session, request) = (candidate.session, candidate.request);
+        let session = candidate.session;
+        let request = candidate.request;
         self.tree.begin(place);
         if let Some(path) = candidate.removed {
             let unused = self.prepared.history.header.container_unused_ms > 0;

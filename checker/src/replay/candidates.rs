@@ -154,7 +154,8 @@ pub fn collect<'h>(
         removals.extend(removable.map(|(name, since)| (name, known_before(since), i64::MAX)));
     }
     for (name, low, high) in removals {
-        let (number, path) = (candidates.list.len() as CandidateIndex, paths.id(name));
+        let number = candidates.list.len() as CandidateIndex;
+        let path = paths.id(name);
         let changes = [
             Change::Deleted(path),
             Change::ChildDeleted(paths.parent(path)),
@@ -218,7 +219,8 @@ fn ttl_ns(prepared: &PreparedHistory<'_>, ttl_ms: u64) -> u64 {
 /// Returns the earliest time at which the servers may have deleted the TTL node at `path`: one TTL
 /// after the last completed write to it before `zxid`. For other nodes the TTL counts as 0.
 fn live_until(prepared: &PreparedHistory<'_>, path: &str, zxid: i64) -> u64 {
-    let (mut ttl_ms, mut changed) = (0, 0);
+    let mut ttl_ms = 0;
+    let mut changed = 0;
     let writes = prepared.with_role(Role::Transaction);
     for request in writes.filter(|request| request.zxid < zxid) {
         for (op, reply) in each_part(request) {

@@ -29,7 +29,8 @@ pub fn collect(replay: &Replay<'_, '_>, bugs: &mut Vec<KnownBug>) {
 }
 
 fn describe(replay: &Replay<'_, '_>, bug: &BugOccurrence) -> (&'static str, Property, String) {
-    let (path, missed) = (replay.tree.paths.name(bug.path), bug.missed);
+    let path = replay.tree.paths.name(bug.path);
+    let missed = bug.missed;
     match bug.kind {
         BugKind::OldAcl => (
             "a write soon after a setACL is checked against the old ACL",

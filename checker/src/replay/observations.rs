@@ -107,7 +107,9 @@ pub fn each_part<'h>(request: &Request<'h>) -> Vec<(&'h Op, &'h Reply)> {
 
 impl<'h> Collector<'h> {
     fn stat(&mut self, record: u32, path: PathId, stat: &'h Stat, data: Option<Option<&'h Value>>) {
-        let (czxid, mzxid, pzxid) = (stat.czxid, stat.mzxid, stat.pzxid);
+        let czxid = stat.czxid;
+        let mzxid = stat.mzxid;
+        let pzxid = stat.pzxid;
         let seen = Observation {
             events: &[EventType::NodeDataChanged, EventType::NodeCreated],
             path,

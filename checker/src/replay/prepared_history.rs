@@ -93,7 +93,8 @@ impl Session {
         {
             self.unconfirmed.pop_front();
             if self.completed.is_none_or(|known| first >= known) {
-                (self.completed, self.reply_record) = (Some(first), proof);
+                self.completed = Some(first);
+                self.reply_record = proof;
             }
         }
         self.unconfirmed.push_back((sent, time, record));
@@ -216,7 +217,8 @@ impl<'h> Builder<'h> {
     fn take(&mut self, index: u32) -> Result<(), String> {
         let history: &'h History = self.prepared.history;
         let record = &history.records[index as usize];
-        let (process, time) = (record.process, record.time);
+        let process = record.process;
+        let time = record.time;
         let client = self.clients.entry(process).or_default();
         if time < client.last_time {
             return Err(format!("time runs backwards in process {process}"));
@@ -338,7 +340,9 @@ impl<'h> Builder<'h> {
         }
         request.identities = request.identities.until(client.credentials.identities());
         let Some(result) = result else { return Ok(()) };
-        (request.ret, request.zxid, request.reply) = (time, zxid, Some(result));
+        request.ret = time;
+        request.zxid = zxid;
+        request.reply = Some(result);
         request.role = role(request.op, zxid, result);
         if let Some(last) = client.last_returned
             && last > number
@@ -347,7 +351,9 @@ impl<'h> Builder<'h> {
             self.prepared.reordered_replies = Some((last, number));
         }
         client.last_returned = client.last_returned.max(Some(number));
-        let (call, role, invoke) = (request.call, request.role, request.invoke);
+        let call = request.call;
+        let role = request.role;
+        let invoke = request.invoke;
         let rejection = request.rejection().map(|(_, code)| code);
         if let Some(session) = self.prepared.sessions.get_mut(request.session as usize) {
             if rejection == Some(ErrorCode::SESSION_EXPIRED) {
@@ -365,7 +371,8 @@ impl<'h> Builder<'h> {
                 Role::Read | Role::Irrelevant | Role::Indeterminate => false,
             };
             if reached_leader && session.renewed.is_none_or(|known| call >= known) {
-                (session.renewed, session.renewed_record) = (Some(call), invoke);
+                session.renewed = Some(call);
+                session.renewed_record = invoke;
             }
             if role != Role::Irrelevant {
                 let lag = lag_ns(&self.prepared.history.header);
@@ -398,7 +405,8 @@ impl<'h> Builder<'h> {
                 } else if let (None, Some((sent, record))) = (known.completed, client.connecting) {
                     // The leader created the session after the client's connect request, so the
                     // timeout cannot have started earlier.
-                    (known.completed, known.reply_record) = (Some(sent), record);
+                    known.completed = Some(sent);
+                    known.reply_record = record;
                 }
                 let timeout_ns = timeout_ms.saturating_mul(1_000_000);
                 known.timeout_ns_min = match known.timeout_ns {
@@ -438,7 +446,8 @@ impl<'h> Builder<'h> {
                         .get_or_insert((time, index));
                 }
                 let client = self.clients.entry(process).or_default();
-                (client.session, client.connected) = (None, false);
+                client.session = None;
+                client.connected = false;
             }
             SessionEvent::SetWatches { .. }
             | SessionEvent::SetWatchesDone { .. }

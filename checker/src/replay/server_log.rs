@@ -226,7 +226,8 @@ fn check_window(
     candidate: &Candidate,
     zxid: i64,
 ) -> Result<(), Box<Violation>> {
-    let (low, high) = (candidate.low, candidate.high);
+    let low = candidate.low;
+    let high = candidate.high;
     if candidate.fits(zxid) {
         return Ok(());
     }

@@ -191,7 +191,8 @@ fn check_sessions(
             Role::Transaction => {
                 check_transaction(prepared, seen, request)?;
                 if request.zxid > seen.write_zxid {
-                    (seen.write, seen.write_zxid) = (Some(index as u32), request.zxid);
+                    seen.write = Some(index as u32);
+                    seen.write_zxid = request.zxid;
                 }
             }
             Role::Read | Role::Sync => {
@@ -201,11 +202,13 @@ fn check_sessions(
                     // Of two syncs that require the same write, keep the later one: it is less
                     // likely to have been served by a deposed leader.
                     if floor.map(|step| step.zxid) >= seen.sync_floor.map(|step| step.zxid) {
-                        (seen.sync, seen.sync_floor) = (Some(index as u32), floor);
+                        seen.sync = Some(index as u32);
+                        seen.sync_floor = floor;
                     }
                 }
                 if request.zxid > seen.read_zxid {
-                    (seen.read, seen.read_zxid) = (Some(index as u32), request.zxid);
+                    seen.read = Some(index as u32);
+                    seen.read_zxid = request.zxid;
                 }
             }
             Role::Indeterminate | Role::Irrelevant => {}
@@ -289,7 +292,8 @@ fn check_synced(
         return Ok(());
     }
     let sync = prepared.request(sync);
-    let (old, new) = (request.zxid >> 32, floor.zxid >> 32);
+    let old = request.zxid >> 32;
+    let new = floor.zxid >> 32;
     let two_leaders = old < new && sync.call <= times.old_leader_until(prepared, old, request);
     let leaders = match prepared.history.header.sync {
         SyncGuarantee::None => return Ok(()),
@@ -374,7 +378,8 @@ fn check_connects(prepared: &PreparedHistory<'_>) -> Result<(), Box<Violation>> 
 
 /// Checks P1 and P7: a write that is sent after a client has seen a zxid must get a greater zxid.
 fn check_real_time(prepared: &PreparedHistory<'_>, times: &Times) -> Result<(), Box<Violation>> {
-    let (mut transactions, mut anything) = (0, 0);
+    let mut transactions = 0;
+    let mut anything = 0;
     for &index in &prepared.order {
         let record = &prepared.history.records[index as usize];
         let Body::Invoke { .. } = record.body else {

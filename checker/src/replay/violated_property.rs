@@ -61,8 +61,9 @@ pub fn of_mismatch(
                     expected,
                     got,
                 } => {
-                    let (name, got, expected) =
-                        (name(path), number(field, got), number(field, expected));
+                    let name = name(path);
+                    let got = number(field, got);
+                    let expected = number(field, expected);
                     format!(
                         "left {field} of {name} at {got}, but according to all other writes it is {expected}"
                     )
@@ -271,7 +272,9 @@ fn finding_of(
             expected,
             got,
         } => {
-            let (name, found, wanted) = (name(path), number(field, got), number(field, expected));
+            let name = name(path);
+            let found = number(field, got);
+            let wanted = number(field, expected);
             let source = if is_read { "the read" } else { "the server" };
             let reason = format!(
                 "{source} returned {field} {found} for {name}, expected {wanted} (as of zxid {zxid:#x})"
@@ -342,7 +345,8 @@ fn finding_of(
             let part = part.map_or(String::new(), |at| format!(" (part {} of a multi)", at + 1));
             let [expected, got] =
                 [expected, got].map(|code| code.map_or("success".into(), |code| code.to_string()));
-            let (op, name) = (op.name(), name(path));
+            let op = op.name();
+            let name = name(path);
             let reason = format!(
                 "the {op} of {name} at {zxid:#x}{part} returned {got}, expected {expected}"
             );
@@ -367,7 +371,8 @@ fn form_of_multi(replay: &Replay<'_, '_>, request: RequestIndex) -> String {
         return "the response is not a multi response".into();
     };
     if ops.len() != results.len() {
-        let (parts, results) = (ops.len(), results.len());
+        let parts = ops.len();
+        let results = results.len();
         return format!("a multi of {parts} parts has {results} results");
     }
     let failed = results
@@ -423,7 +428,8 @@ fn extra(replay: &Replay<'_, '_>, path: PathId) -> (Property, Vec<u32>) {
 
 /// Returns the zxids at which the sessions that ever owned an ephemeral node at `path` ended.
 fn ends_of_owners(replay: &Replay<'_, '_>, path: PathId) -> impl Iterator<Item = i64> {
-    let (tree, sessions) = (&replay.tree, 0..replay.prepared.sessions.len() as u32);
+    let tree = &replay.tree;
+    let sessions = 0..replay.prepared.sessions.len() as u32;
     let owners =
         sessions.filter(move |&session| tree.ephemerals_ever(session).any(|at| at == path));
     owners.filter_map(move |session| tree.ended(session))

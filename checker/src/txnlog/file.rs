@@ -59,7 +59,9 @@ pub fn read_log(mut input: impl Read) -> Result<Vec<Txn>, LogError> {
     if fields.bytes(4) != Some(MAGIC) || fields.int() != Some(VERSION) {
         return Err(LogError::UnknownFormat);
     }
-    let (mut txns, mut offset, mut payload) = (Vec::new(), header.len() as u64, Vec::new());
+    let mut txns = Vec::new();
+    let mut offset = header.len() as u64;
+    let mut payload = Vec::new();
     loop {
         let corrupt = |reason| LogError::Corrupt { offset, reason };
         let mut head = Vec::new();
@@ -89,7 +91,9 @@ pub fn read_log(mut input: impl Read) -> Result<Vec<Txn>, LogError> {
 
 fn txn_of(payload: &[u8]) -> Option<Txn> {
     let mut fields = Fields(payload.get(..PAYLOAD_HEADER)?);
-    let (session, xid, zxid) = (fields.long()?, fields.int()?, fields.long()?);
+    let session = fields.long()?;
+    let xid = fields.int()?;
+    let zxid = fields.long()?;
     fields.long()?;
     let kind = fields.int()?;
     let mut body = Fields(&payload[PAYLOAD_HEADER..]);

@@ -69,7 +69,8 @@ impl Order {
             let known = order.txns.partition_point(|txn| txn.zxid <= from);
             &order.txns[known..]
         };
-        let (own, others) = (later(self), later(other));
+        let own = later(self);
+        let others = later(other);
         let both = own
             .iter()
             .zip(others)

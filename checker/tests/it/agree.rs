@@ -33,7 +33,8 @@ fn disagreement(history: &History) -> Option<String> {
 }
 
 fn compare(seeds: std::ops::Range<u64>, history: impl Fn(u64) -> History) {
-    let (mut valid, mut wrong) = (0, 0);
+    let mut valid = 0;
+    let mut wrong = 0;
     let count = seeds.end - seeds.start;
     for seed in seeds {
         let history = history(seed);
@@ -106,7 +107,9 @@ fn has_write_after_end(history: &History) -> bool {
 /// If several requests have the same xid, the servers' log is used only where it is unambiguous.
 #[test]
 fn log_with_reused_xids_never_causes_a_wrong_verdict() {
-    let (mut valid, mut invalid, mut unknown) = (0, 0, 0);
+    let mut valid = 0;
+    let mut invalid = 0;
+    let mut unknown = 0;
     for seed in rng::seeds("AGREE_SEEDS", 0..600) {
         let mut whole = renumbered(small::valid(seed, REQUESTS_MAX));
         whole.header.txns = Some(whole.txns.len() as u64);

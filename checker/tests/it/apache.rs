@@ -114,7 +114,8 @@ fn mass_session_expiry_is_ordered_by_reads_of_ephemeral_nodes() {
     for gone in 1..=MANY {
         stat.mzxid += 2;
         stat.version += 1;
-        (stat.ctime, stat.mtime) = (5000, 5000 + stat.mzxid);
+        stat.ctime = 5000;
+        stat.mtime = 5000 + stat.mzxid;
         builder.set(1000, "/r", stat);
         builder.names(1000, "/q", &names(gone + 1, MANY + 1), stat.mzxid);
     }
@@ -136,7 +137,8 @@ fn close_is_ordered_after_preceding_unacked_creates() {
     builder.create(2, "/q", !EPHEMERAL, 1);
     builder.create(1, "/q/e0", EPHEMERAL, 2);
     let create = |path: &str| create_with(path, true, false);
-    let (session, ops) = (1, [create("/q/e1"), create("/q/e2"), Op::Close]);
+    let session = 1;
+    let ops = [create("/q/e1"), create("/q/e2"), Op::Close];
     for (xid, op) in (100..).zip(ops) {
         builder.push(1, Body::Invoke { session, xid, op });
     }
@@ -267,7 +269,8 @@ fn a_watch_may_still_fire_once_its_session_is_closed() {
         builder.ask(1, Op::Close, 8, Ok(Reply::Done));
         builder.create(2, "/new", !EPHEMERAL, 9);
         builder.create(2, "/other", !EPHEMERAL, 10);
-        let (path, event) = (path.into(), EventType::NodeCreated);
+        let path = path.into();
+        let event = EventType::NodeCreated;
         builder.push(1, Body::Notify { zxid, event, path });
         builder.push(1, Body::Session(SessionEvent::Disconnected));
         builder
@@ -290,8 +293,10 @@ fn notifications_without_a_zxid_are_matched_in_order() {
         let mut stat = run_stat();
         let data = Some(Value::from(""));
         builder.ask(1, op, 7, Ok(Reply::Data { data, stat }));
-        (stat.mzxid, stat.version) = (8, 1);
-        (stat.ctime, stat.mtime) = (0, 9);
+        stat.mzxid = 8;
+        stat.version = 1;
+        stat.ctime = 0;
+        stat.mtime = 9;
         builder.set(1, "/run", stat);
         // Insert the notification before the set's response, or before its request.
         let path = "/run".into();
@@ -352,7 +357,9 @@ fn check_against_a_just_replaced_acl_is_a_known_bug() {
         let set_acl = op::set_acl("/run", &after, -1);
         builder.ask(1, set_acl, 9, Ok(Reply::Stat(stat)));
         builder.time += pause_ms * 1_000_000;
-        (stat.mzxid, stat.version, stat.mtime) = (10, 1, 7);
+        stat.mzxid = 10;
+        stat.version = 1;
+        stat.mtime = 7;
         (builder, stat)
     };
     let write = |builder: &mut Builder, reply| {

@@ -255,7 +255,8 @@ fn read_sent_before_a_sync_may_be_stale() {
         }
         verify(&history)
     };
-    let (read, sync) = ((2, invoke(2, 1, get(1))), (3, invoke(2, 2, sync)));
+    let read = (2, invoke(2, 1, get(1)));
+    let sync = (3, invoke(2, 2, sync));
     let verdict = reported(read.clone(), sync.clone());
     assert_eq!(verdict.word(), "valid", "{verdict}");
     let verdict = reported(sync, read);

@@ -131,7 +131,8 @@ fn reductions_are_small() {
         .collect();
     assert!(sizes.len() > 60, "only {} were reduced", sizes.len());
     sizes.sort_unstable();
-    let (median, most) = (sizes[sizes.len() / 2], sizes[sizes.len() * 9 / 10]);
+    let median = sizes[sizes.len() / 2];
+    let most = sizes[sizes.len() * 9 / 10];
     assert!(
         median <= 6 && most <= 24,
         "median {median}, p90 {most}: {sizes:?}"

@@ -88,7 +88,9 @@ fn sample() -> History {
         path: path.clone(),
         stat,
     };
-    let (data, names, acl) = (Some("x".into()), vec!["b".into()], Acl::open().to_vec());
+    let data = Some("x".into());
+    let names = vec!["b".into()];
+    let acl = Acl::open().to_vec();
     let bodies = vec![
         Body::Session(SessionEvent::Connecting {
             session: 0,

@@ -3,32 +3,40 @@
 use gamekeeper_checker::history::{Acl, Op, Path, WatchKind, WatchMode};
 
 pub fn get(path: impl Into<Path>) -> Op {
-    let (path, watch) = (path.into(), false);
+    let path = path.into();
+    let watch = false;
     Op::Get { path, watch }
 }
 
 pub fn get_watching(path: impl Into<Path>) -> Op {
-    let (path, watch) = (path.into(), true);
+    let path = path.into();
+    let watch = true;
     Op::Get { path, watch }
 }
 
 pub fn exists(path: impl Into<Path>) -> Op {
-    let (path, watch) = (path.into(), false);
+    let path = path.into();
+    let watch = false;
     Op::Exists { path, watch }
 }
 
 pub fn exists_watching(path: impl Into<Path>) -> Op {
-    let (path, watch) = (path.into(), true);
+    let path = path.into();
+    let watch = true;
     Op::Exists { path, watch }
 }
 
 pub fn children(path: impl Into<Path>) -> Op {
-    let (path, watch, stat) = (path.into(), false, false);
+    let path = path.into();
+    let watch = false;
+    let stat = false;
     Op::Children { path, watch, stat }
 }
 
 pub fn children2(path: impl Into<Path>) -> Op {
-    let (path, watch, stat) = (path.into(), false, true);
+    let path = path.into();
+    let watch = false;
+    let stat = true;
     Op::Children { path, watch, stat }
 }
 
@@ -63,7 +71,8 @@ pub fn check(path: impl Into<Path>, version: i32) -> Op {
 }
 
 pub fn set_acl(path: impl Into<Path>, acl: &[Acl], version: i32) -> Op {
-    let (path, acl) = (path.into(), acl.into());
+    let path = path.into();
+    let acl = acl.into();
     Op::SetAcl { path, acl, version }
 }
 

@@ -134,8 +134,11 @@ fn p9_node_that_exists_before_and_after_exists_in_between() {
 fn p13_an_ephemeral_of_a_closed_session_is_gone() {
     let mut client = RecordedClient::new();
     client.0.push(2, 2, session(7));
-    let (session, xid) = (7, 1);
-    let (op, zxid, result) = (Op::Close, 15, Ok(Reply::Done));
+    let session = 7;
+    let xid = 1;
+    let op = Op::Close;
+    let zxid = 15;
+    let result = Ok(Reply::Done);
     client.0.push(2, 3, Body::Invoke { session, xid, op });
     client.0.push(2, 4, Body::Return { xid, zxid, result });
     let owned = Stat {
@@ -197,8 +200,11 @@ fn p18_reads_at_the_same_zxid_see_the_same_state() {
 fn p19_two_writes_cannot_share_a_zxid() {
     let mut client = RecordedClient::new().create("/p/a", 25);
     client.0.push(2, 5, session(8));
-    let (session, xid, op) = (8, 1, op::create("/p/b", "x"));
-    let (zxid, result) = (25, Ok(Reply::Path("/p/b".into())));
+    let session = 8;
+    let xid = 1;
+    let op = op::create("/p/b", "x");
+    let zxid = 25;
+    let result = Ok(Reply::Path("/p/b".into()));
     client.0.push(2, 10, Body::Invoke { session, xid, op });
     client.0.push(2, 15, Body::Return { xid, zxid, result });
     client.violates(Property::ZxidSanity);
@@ -216,7 +222,8 @@ fn p16_a_multi_fails_as_a_whole() {
         let ops = vec![op::check("/p/a", 1); 3];
         RecordedClient::new().ask(Op::Multi { ops }, 20, Ok(Reply::Multi(results)))
     };
-    let (bad, ok) = (ErrorCode::BAD_VERSION, ErrorCode::OK);
+    let bad = ErrorCode::BAD_VERSION;
+    let ok = ErrorCode::OK;
     let rest = ErrorCode::RUNTIME_INCONSISTENCY;
     multi(vec![Err(ok), Err(bad), Err(rest)]).valid();
     multi(vec![Ok(Reply::Done), Ok(Reply::Done), Ok(Reply::Done)]).valid();

@@ -298,7 +298,8 @@ fn checker_agrees_with_a_naive_server_on_intact_and_corrupted_histories() {
         let mut service = ReferenceService::new(seed, workload);
         (0..workload.steps).for_each(|_| service.step());
         service.finish();
-        let (events, mut history) = (service.events(), service.history);
+        let events = service.events();
+        let mut history = service.history;
         let mut rng = Rng(!seed);
         let how = if rng.one_in(2) {
             corrupt(&mut history, &mut rng).unwrap_or("unchanged")

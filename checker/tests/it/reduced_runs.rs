@@ -38,7 +38,8 @@ fn every_violation_reduces_to_a_few_records() {
     let input =
         std::fs::File::open(&file).unwrap_or_else(|error| panic!("{}: {error}", file.display()));
     let whole = history::read(std::io::BufReader::new(input)).unwrap();
-    let (run, options) = (Run::of(&whole), Options::default());
+    let run = Run::of(&whole);
+    let options = Options::default();
     let mut sizes: BTreeMap<(Property, &str), Vec<usize>> = BTreeMap::new();
     for (property, name, mutator) in MUTATORS {
         for seed in 0..tries {

@@ -189,7 +189,8 @@ fn indeterminate_writes_without_a_delete_cannot_explain_a_missing_node() {
 #[test]
 fn version_restarts_when_a_multi_recreates_a_node() {
     let unacked = |session, op| indeterminate(session, (3, 10), op);
-    let (make, set) = (create_with("/q/n", false, false), op::set("/q/n", "", -1));
+    let make = create_with("/q/n", false, false);
+    let set = op::set("/q/n", "", -1);
     let delete = op::delete("/q/n", -1);
     let made = Ok(Reply::Path("/q/n".into()));
     let was_set = |version| Ok(Reply::Stat(stat(5, 5, version, "")));

@@ -10,7 +10,8 @@ use std::collections::BTreeSet;
 /// Returns one request of every kind that is valid in the start state.
 fn requests() -> Vec<Op> {
     let path = || Path::from("/a");
-    let (version, acl) = (0, Acl::open());
+    let version = 0;
+    let acl = Acl::open();
     let writes = vec![
         create_with("/m", false, false),
         create_with("/m", true, false),
@@ -75,7 +76,8 @@ fn scenario(op: &Op, result: Result<Reply, ErrorCode>) -> Vec<Line> {
 fn accepted(header: Header) -> Vec<String> {
     let mut accepted = Vec::new();
     for code in (-130..=0).rev().map(ErrorCode) {
-        let (mut names, mut wrong) = (BTreeSet::new(), 0);
+        let mut names = BTreeSet::new();
+        let mut wrong = 0;
         for op in requests() {
             let mut replies = vec![("", Err(code))];
             if matches!(op, Op::Multi { .. }) {
@@ -152,7 +154,8 @@ fn assert_wrong(property: Property, lines: &[Line]) {
 fn a_session_has_moved_only_if_it_was_attached_again() {
     let op = op::set("/a", "1", -1);
     let moved = |time| completed((time, time + 1), &op, Err(ErrorCode::SESSION_MOVED));
-    let (begin, again) = (connected(1, 0, 4000), connecting(1, 5));
+    let begin = connected(1, 0, 4000);
+    let again = connecting(1, 5);
     assert_wrong(Property::LinearizableWrites, &[begin.clone(), moved(3)]);
     assert_valid(&[begin, again, moved(6)]);
     // Nothing is known about a session whose start was not recorded.

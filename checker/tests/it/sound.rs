@@ -24,7 +24,10 @@ fn assert_valid(count: u64, change: impl Fn(&mut Workload)) {
 
 #[test]
 fn histories_without_losses_are_valid() {
-    assert_valid(300, |workload| (workload.losses, workload.watches) = (0, 0));
+    assert_valid(300, |workload| {
+        workload.losses = 0;
+        workload.watches = 0;
+    });
 }
 
 #[test]
@@ -50,11 +53,13 @@ fn histories_with_persistent_watches_are_valid() {
     {
         assert_valid(200, |workload| {
             workload.persistent_one_in = persistent_one_in;
-            (workload.notify_zxid, workload.losses) = (notify_zxid, losses);
+            workload.notify_zxid = notify_zxid;
+            workload.losses = losses;
         });
     }
     assert_valid(20, |workload| {
-        (workload.persistent_one_in, workload.acls) = (3, true)
+        workload.persistent_one_in = 3;
+        workload.acls = true;
     });
 }
 
@@ -84,7 +89,8 @@ fn shuffled(mut history: History) -> History {
 fn simulator_runs_are_valid_with_degraded_recordings() {
     for (file, run) in mutate::runs() {
         let mut logless = run.clone();
-        (logless.txns, logless.header.txns) = (Vec::new(), None);
+        logless.txns = Vec::new();
+        logless.header.txns = None;
         for (which, history) in [
             ("without notification zxids", without_zxids(run.clone())),
             ("shuffled", shuffled(run)),

@@ -135,7 +135,8 @@ fn ends(order: &[Txn]) -> Vec<i64> {
 /// epoch.
 #[test]
 fn servers_that_were_down_yield_the_same_order() {
-    let (second, third) = (2 * EPOCH, 3 * EPOCH);
+    let second = 2 * EPOCH;
+    let third = 3 * EPOCH;
     let servers = [
         server(
             &[

@@ -125,8 +125,10 @@ fn aversion_and_final_acl_reveal_unacked_acl_changes() {
             .map(|op| unacked(1, op))
             .into();
         lines.push(set(2, (4000, 4001), "/y", "1", stat(3, 20, 1, "1")));
-        let (acl, stat) = (vec![acl(perms)], Stat { aversion, ..A0 });
-        let (op, reply) = (Op::GetAcl { path: "/a".into() }, Reply::Acl { acl, stat });
+        let acl = vec![acl(perms)];
+        let stat = Stat { aversion, ..A0 };
+        let op = Op::GetAcl { path: "/a".into() };
+        let reply = Reply::Acl { acl, stat };
         lines.push(request(9, (5000, 5001), op, 20, Ok(reply)));
         verdict(&lines)
     };
@@ -155,7 +157,8 @@ fn indeterminate_write_gets_a_later_zxid_if_other_writes_need_the_earlier_ones()
 
 /// A completed create of an ephemeral node at `zxid`.
 fn made(session: i64, time: u64, path: &str, zxid: i64) -> Line {
-    let (op, reply) = (create_with(path, true, false), Reply::Path(path.into()));
+    let op = create_with(path, true, false);
+    let reply = Reply::Path(path.into());
     request(session, (time, time + 1), op, zxid, Ok(reply))
 }
 
@@ -171,7 +174,8 @@ fn deleted(session: i64, time: u64, path: &str, zxid: i64) -> Line {
 fn indeterminate_creates_and_session_end_together_explain_the_parent_stat() {
     let mut lines = Vec::new();
     for session in 20..60 {
-        let (zxid, path) = (4 * session, format!("/q/own-{session}"));
+        let zxid = 4 * session;
+        let path = format!("/q/own-{session}");
         let time = 10 * session as u64;
         lines.push(made(session, time, &path, zxid));
         lines.push(deleted(session, time + 2, &path, zxid + 2));
@@ -213,7 +217,8 @@ fn rejected_delete_implies_the_end_of_the_owning_session() {
         set(4, (4000, 4001), "/x", "1", stat(2, 10, 1, "1")),
     ];
     for session in 20..30 {
-        let (time, op) = ((4100, 4200), create_with("/q/e", true, false));
+        let time = (4100, 4200);
+        let op = create_with("/q/e", true, false);
         lines.push(Indeterminate { session, time, op });
     }
     let op = op::delete("/q/e", -1);
@@ -238,12 +243,14 @@ fn pipelined_sets_are_placed_where_all_of_them_fit() {
         set(1, (104, 105), "/x", "1", stat(2, 10, 1, "1")),
     ];
     for session in [5, 6] {
-        let (time, ops) = ((90, 91), sets(&["/x", "/y"]));
+        let time = (90, 91);
+        let ops = sets(&["/x", "/y"]);
         let op = Op::Multi { ops };
         lines.push(Indeterminate { session, time, op });
     }
     for op in sets(&["/x", "/x", "/y", "/x", "/y", "/x", "/x", "/x", "/y"]) {
-        let (session, time) = (1, (200, 300));
+        let session = 1;
+        let time = (200, 300);
         lines.push(Indeterminate { session, time, op });
     }
     lines.push(indeterminate(3, (200, 300), op::delete("/q/e", -1)));
@@ -260,7 +267,8 @@ fn pipelined_sets_fill_the_gaps_between_other_writes() {
     let mut lines = Vec::new();
     for turn in 0..16 {
         let op = op::set(["/x", "/y"][turn % 2], &format!("lost {turn}"), -1);
-        let (session, time) = (1, (200, 300));
+        let session = 1;
+        let time = (200, 300);
         lines.push(Indeterminate { session, time, op });
     }
     for turn in 0..16_u64 {

@@ -21,7 +21,8 @@ fn with_some_clients(whole: &History, rng: &mut Rng) -> History {
     }
     let mut history = whole.clone();
     history.header.world = World::Open;
-    (history.header.txns, history.txns) = (None, Vec::new());
+    history.header.txns = None;
+    history.txns = Vec::new();
     history
         .records
         .retain(|record| kept.contains(&record.process));
@@ -97,7 +98,8 @@ struct Tally {
 /// open history.
 #[test]
 fn violations_that_unrecorded_clients_cannot_explain_are_identified() {
-    let (mut tallies, mut runs_seen) = (BTreeMap::<(Property, &str), Tally>::new(), 0);
+    let mut tallies = BTreeMap::<(Property, &str), Tally>::new();
+    let mut runs_seen = 0;
     let more: [(Property, &str, mutate::Mutator); 2] = [
         (
             Property::WatchBeforeData,

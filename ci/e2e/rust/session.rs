@@ -104,7 +104,8 @@ async fn run(hosts: &str, root: &str) -> Result<(), Error> {
     assert_eq!(writer.commit().await.unwrap().len(), 4);
     writer.add_set_data(&a, b"lost", None)?;
     writer.add_delete(&b, None)?;
-    let (index, source) = (1, Error::NoNode);
+    let index = 1;
+    let source = Error::NoNode;
     let rejected = MultiWriteError::OperationFailed { index, source };
     assert_eq!(writer.commit().await.unwrap_err(), rejected);
     let mut reader = client.new_multi_reader();

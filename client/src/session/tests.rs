@@ -174,7 +174,8 @@ fn delete(path: &str) -> Request {
 }
 
 fn data() -> Response {
-    let (data, stat) = (None, Stat::default());
+    let data = None;
+    let stat = Stat::default();
     Response::GetData { data, stat }
 }
 
@@ -302,7 +303,8 @@ fn lagging_servers_are_skipped_with_a_backoff_after_the_last() {
 fn reconnect_sends_credentials_then_watches_at_one_zxid_then_requests() {
     let mut client = TestSession::attached();
     let id = RequestId(100);
-    let (scheme, secret) = ("digest".into(), Bytes::from_static(b"ann:owl"));
+    let scheme = "digest".into();
+    let secret = Bytes::from_static(b"ann:owl");
     client.step(Input::AddAuth { id, scheme, secret });
     client.bare_reply(xid::AUTH, 0, ErrorCode::Ok);
     assert_eq!(
@@ -353,10 +355,12 @@ fn fired_watches_are_not_registered_again_but_persistent_ones_are() {
     client.reply(1, 5, data());
     client.bare_reply(2, 5, ErrorCode::NoNode);
     client.bare_reply(3, 5, ErrorCode::NoNode);
-    let (path, mode) = ("/a".into(), AddWatchMode::Persistent);
+    let path = "/a".into();
+    let mode = AddWatchMode::Persistent;
     client.submit(Request::Read(ReadRequest::AddWatch { path, mode }));
     client.reply(4, 5, Response::AddWatch);
-    let (kind, path) = (EventType::NodeDataChanged, "/a".into());
+    let kind = EventType::NodeDataChanged;
+    let path = "/a".into();
     client.step(Input::Frame(WatcherEvent { kind, path }.frame(6)));
     assert_eq!(client.outputs().pop().unwrap(), "NodeDataChanged /a");
     client.step(Input::Disconnected);
@@ -383,14 +387,17 @@ fn only_replies_to_requests_raise_last_zxid_seen() {
     let seen = |client: &TestSession| client.session.last_zxid_seen.0;
     client.step(Input::Timer);
     client.bare_reply(xid::PING, 70, ErrorCode::Ok);
-    let (kind, path) = (EventType::NodeCreated, "/a".into());
+    let kind = EventType::NodeCreated;
+    let path = "/a".into();
     client.step(Input::Frame(WatcherEvent { kind, path }.frame(80)));
     assert_eq!(seen(&client), 0);
     client.submit(delete("/a"));
     client.bare_reply(1, 9, ErrorCode::NoNode);
     assert_eq!(seen(&client), 9, "an error reply counts too");
     client.submit(delete("/a"));
-    let (xid, zxid, err) = (2, -1, 0);
+    let xid = 2;
+    let zxid = -1;
+    let err = 0;
     client.frame(&ReplyHeader { xid, zxid, err });
     assert_eq!(seen(&client), 9);
 }
@@ -528,7 +535,8 @@ fn a_rejected_credential_makes_the_session_unusable() {
     let mut client = TestSession::attached();
     client.submit(delete("/a"));
     let id = RequestId(100);
-    let (scheme, secret) = ("nonsense".into(), Bytes::new());
+    let scheme = "nonsense".into();
+    let secret = Bytes::new();
     client.step(Input::AddAuth { id, scheme, secret });
     client.outputs();
     client.bare_reply(xid::AUTH, 0, ErrorCode::AuthFailed);

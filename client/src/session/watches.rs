@@ -126,7 +126,8 @@ impl ActiveWatches {
         self.data.iter().for_each(|p| add(p, |l| &mut l.data));
         self.exist.iter().for_each(|p| add(p, |l| &mut l.exist));
         self.child.iter().for_each(|p| add(p, |l| &mut l.child));
-        let (persistent, recursive) = (self.persistent.iter(), self.recursive.iter());
+        let persistent = self.persistent.iter();
+        let recursive = self.recursive.iter();
         persistent.for_each(|p| add(p, |l| &mut l.persistent));
         recursive.for_each(|p| add(p, |l| &mut l.recursive));
         if !current.is_empty() {

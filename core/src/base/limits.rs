@@ -68,7 +68,8 @@ impl Limits {
     ///
     /// Every queue admits one item of any size, so the shares do not depend on the frame size.
     pub fn within(budget_bytes: usize) -> Limits {
-        let (quarter, eighth) = (budget_bytes / 4, budget_bytes / 8);
+        let quarter = budget_bytes / 4;
+        let eighth = budget_bytes / 8;
         Limits {
             budget_bytes,
             proposals: 4096,

@@ -141,7 +141,8 @@ impl Configuration {
             .iter()
             .filter(|(id, _)| self.was_removed(**id))
         {
-            let (observes, line) = (true, member.line.clone());
+            let observes = true;
+            let line = member.line.clone();
             next.members.entry(*id).or_insert(MemberEntry {
                 observes,
                 incarnation: None,
@@ -308,12 +309,14 @@ impl Configuration {
         if flags & !(IS_JOINT | HAS_REMOVED | HAS_LEVEL | HAS_DEPLOYMENT) != 0 {
             return Err(JuteError::BadValue(flags.into(), "configuration flags"));
         }
-        let (is_joint, has_removed) = (flags & IS_JOINT != 0, flags & HAS_REMOVED != 0);
+        let is_joint = flags & IS_JOINT != 0;
+        let has_removed = flags & HAS_REMOVED != 0;
         let deployment = (flags & HAS_DEPLOYMENT != 0)
             .then(|| from.long())
             .transpose()?;
         let read_former = |from: &mut Reader<'_>| {
-            let (server, line) = (ServerId::read(from)?, read_line(from)?);
+            let server = ServerId::read(from)?;
+            let line = read_line(from)?;
             Ok(FormerMember { server, line })
         };
         Ok(Configuration {

@@ -67,7 +67,8 @@ impl Member {
                 port.parse().ok()?,
             )))
         };
-        let (client, secure_client) = (address()?, address()?);
+        let client = address()?;
+        let secure_client = address()?;
         Some(Member {
             host,
             port,
@@ -292,7 +293,8 @@ impl Members {
 
     /// The servers whose line uses a host and port twice, or shares one with another line.
     pub fn conflicts(&self) -> BTreeSet<ServerId> {
-        let (mut owners, mut conflicts) = (BTreeMap::new(), BTreeSet::new());
+        let mut owners = BTreeMap::new();
+        let mut conflicts = BTreeSet::new();
         for (id, member) in &self.0 {
             for endpoint in member.endpoints() {
                 conflicts.extend(

@@ -424,7 +424,8 @@ impl Replication {
     /// Starts Zab from the recovered state. The service does not start while that state is
     /// unrepaired, so that read-only mode never serves it.
     fn recover(&mut self, now: Now, found: Recovered, lineage: Lineage) {
-        let (condition, is_unrepaired) = (found.condition, found.unrepaired);
+        let condition = found.condition;
+        let is_unrepaired = found.unrepaired;
         let emptied = Recovered {
             epochs: EpochRecord::default(),
             snapshot: found.snapshot.clone(),
@@ -458,7 +459,8 @@ impl Replication {
         if let Err(error) = boot.check(&self.config) {
             return self.halt(error.to_string());
         }
-        let (config, out) = (self.config.clone(), &mut self.outputs);
+        let config = self.config.clone();
+        let out = &mut self.outputs;
         match &mut self.zab {
             Some(zab) => zab.reboot(config, boot, now, out),
             None => self.zab = Some(Zab::new(config, boot, now, out)),
@@ -533,7 +535,8 @@ impl Replication {
                 let loaded = incoming
                     .loaded
                     .expect("a snapshot is loaded before it is installed");
-                let (zxid, digest) = (*zxid, loaded.digest);
+                let zxid = *zxid;
+                let digest = loaded.digest;
                 if let Some(zab) = &mut self.zab {
                     zab.loaded(loaded.lineage);
                 }

@@ -127,7 +127,8 @@ mod tests {
             payload: Bytes::from(vec![0; record]),
         };
         schedule.loaded(tree as usize);
-        let (mut longest, mut snapshots) = (0, 0);
+        let mut longest = 0;
+        let mut snapshots = 0;
         for _ in 0..records {
             schedule.committed(&entry);
             longest = longest.max(schedule.log_bytes);

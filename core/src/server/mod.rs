@@ -66,7 +66,8 @@ pub struct Server {
 impl Server {
     /// A server that has not read its disk yet; [`Machine::start`] does that.
     pub fn new(config: ServerConfig) -> Server {
-        let (zab, mut service) = (&config.zab, config.service.clone());
+        let zab = &config.zab;
+        let mut service = config.service.clone();
         service.members.may_change = zab.file.reconfig_enabled;
         service.members.is_standalone = zab.file.is_standalone();
         Server {
@@ -149,7 +150,8 @@ impl Server {
     /// The bound on the work of the next step. There is none while this server recovers or has no
     /// leader, because loading a snapshot and replaying the log take time in proportion to the data.
     pub fn step_work_max(&self) -> Option<usize> {
-        let (tree, conns) = (self.database().tree(), self.clients().conns().len());
+        let tree = self.database().tree();
+        let conns = self.clients().conns().len();
         let limits = self.service.limits();
         let work_max = work::step_max(limits, conns, tree.node_count(), tree.data_bytes());
         self.role().serves().then_some(work_max)
@@ -230,8 +232,10 @@ impl Machine for Server {
         if self.halted {
             return;
         }
-        let (before, is_timer) = (out.len(), matches!(input, Input::Timer));
-        let (replication, service) = (&mut self.replication, &mut self.service);
+        let before = out.len();
+        let is_timer = matches!(input, Input::Timer);
+        let replication = &mut self.replication;
+        let service = &mut self.service;
         service.begin_step(now, out);
         match input {
             Input::Timer => {

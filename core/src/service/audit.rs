@@ -60,7 +60,8 @@ impl Audit {
         }
         for request in conn.queue.passed() {
             if let Waiting::Write(write) = &request.waiting {
-                let (addr, write) = (conn.addr.ip(), write.clone());
+                let addr = conn.addr.ip();
+                let write = write.clone();
                 let orphans = self.orphans.entry(conn.session).or_default();
                 orphans.push_back(Orphan { addr, write });
             }
@@ -263,7 +264,8 @@ fn line<'a>(operation: &str, path: &'a str, more: &str, done: bool) -> Line<'a> 
         "setData" => path,
         _ => path::parent(path).unwrap_or(path),
     };
-    let (path, result) = (sanitise(path), if done { "success" } else { "failure" });
+    let path = sanitise(path);
+    let result = if done { "success" } else { "failure" };
     let text = format!("operation={operation}\tznode={path}{more}\tresult={result}");
     (guard, text)
 }

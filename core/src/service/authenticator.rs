@@ -46,7 +46,8 @@ pub struct Denial {
 
 impl Denial {
     fn unauthenticated(c: &Conn, code: ErrorCode) -> Denial {
-        let (addr, reason) = (c.addr, "the client is not authenticated");
+        let addr = c.addr;
+        let reason = "the client is not authenticated";
         Denial {
             code: Some(code),
             notice: Notice::ClientRejected { addr, reason },

@@ -286,7 +286,8 @@ impl ClientConnections {
         self.pace_writers(out);
         self.watches.clean_up();
         self.throttle_timer(out);
-        let (now, outbox) = (out.now, &mut *out.outbox);
+        let now = out.now;
+        let outbox = &mut *out.outbox;
         if self.leader_wait.take_release(now.mono) {
             self.close_all(outbox);
         }

@@ -200,7 +200,8 @@ mod tests {
 
     #[test]
     fn mismatch_lasts_until_a_later_state_is_equal() {
-        let (leader, mut learner) = (replica(250, None), replica(250, Some(250)));
+        let leader = replica(250, None);
+        let mut learner = replica(250, Some(250));
         (0..3).for_each(|_| learner.compare_with(&leader, 0));
         assert_eq!((learner.check.mismatch_count(), learner.out.len()), (3, 1));
         learner.compare_with(&leader, 1);
@@ -211,7 +212,8 @@ mod tests {
 
     #[test]
     fn checkpoints_of_a_replaced_database_are_not_compared() {
-        let (mut leader, mut learner) = (replica(250, None), replica(250, Some(1)));
+        let mut leader = replica(250, None);
+        let mut learner = replica(250, Some(1));
         learner.compare_with(&leader, 0);
         learner.database = leader.database.clone();
         learner.check.reset();

@@ -352,7 +352,9 @@ impl ForwardedWrite {
 
     fn decode(r: &mut Reader<'_>) -> Result<ForwardedWrite, JuteError> {
         let bytes = r.left();
-        let (id, session, cxid) = (request_id(r)?, session(r)?, r.int()?);
+        let id = request_id(r)?;
+        let session = session(r)?;
+        let cxid = r.int()?;
         let count = r.int()?.clamp(0, IDENTITIES_MAX as i32);
         let identities = (0..count).map(|_| Id::read(r));
         let identities = identities.collect::<Result<Identities, JuteError>>()?;

@@ -451,7 +451,8 @@ impl Service {
             }
             Update::Synced { synced, excluded } => {
                 if let (_, Leader::This(proposer), mut context) = self.parts(now, out) {
-                    (proposer.reconfigs.synced, proposer.reconfigs.excluded) = (synced, excluded);
+                    proposer.reconfigs.synced = synced;
+                    proposer.reconfigs.excluded = excluded;
                     if proposer.reconfigs.deadline().is_some() {
                         proposer.process_backlog(&mut context);
                     }
@@ -511,7 +512,8 @@ impl Service {
     }
 
     fn apply(&mut self, now: Now, entry: &Entry, out: &mut Outbox) -> Result<(), CommitError> {
-        let (zxid, previous) = (entry.zxid, self.database.last_zxid());
+        let zxid = entry.zxid;
+        let previous = self.database.last_zxid();
         let proposed = match &mut self.leader {
             Leader::This(proposer) => proposer.committed(),
             Leader::None | Leader::Other(_) => None,

@@ -66,7 +66,8 @@ fn normalise_acl(
     acl: Option<&[Acl]>,
     requester: &ForwardedWrite,
 ) -> Result<Vec<Acl>, ErrorCode> {
-    let (acl, identities) = (acl.unwrap_or_default(), &requester.identities);
+    let acl = acl.unwrap_or_default();
+    let identities = &requester.identities;
     draft.spend(auth::normalised_bytes_max(acl, identities) * work::ACL_BYTE)?;
     auth::normalise(acl, identities).map_err(|error| match error {
         AclError::Invalid => ErrorCode::InvalidAcl,
@@ -106,7 +107,8 @@ pub fn delete_container(draft: &mut Draft<'_>, path: &Arc<str>) {
 /// transaction deletes only the first batch, and the request must be prepared again. (In ZooKeeper,
 /// the oversized transaction brings servers down: ZOOKEEPER-4306.)
 fn close_session(draft: &mut Draft<'_>, session: SessionId) -> Txn {
-    let (mut bytes, bytes_max) = (0, draft.budget.min(CLOSE_BYTES_MAX));
+    let mut bytes = 0;
+    let bytes_max = draft.budget.min(CLOSE_BYTES_MAX);
     let has_capacity = |path: &&Arc<str>| {
         let is_first = bytes == 0;
         // The parent changes, too.

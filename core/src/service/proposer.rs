@@ -571,7 +571,8 @@ impl Proposer {
     /// if its session is closing or owned by another connection: a closing session gets no further
     /// transaction (ZOOKEEPER-1208).
     fn write(&mut self, origin: ServerId, write: &ForwardedWrite, context: &mut StepContext<'_>) {
-        let (id, session) = (write.id, write.session);
+        let id = write.id;
+        let session = write.session;
         let is_allowed = id == RequestId::LEADER
             || self.tracker.check(session, owner(origin, id)) == SessionCheck::Ok;
         if is_allowed && id != RequestId::LEADER && write.request == WriteRequest::CloseSession {
@@ -611,7 +612,8 @@ impl Proposer {
         request: &ReconfigRequest,
         context: &mut StepContext<'_>,
     ) {
-        let (tree, applied) = (context.database.tree(), context.database.configuration());
+        let tree = context.database.tree();
+        let applied = context.database.configuration();
         tree.meter()
             .charge(write.bytes.min(RECONFIG_BYTES_MAX) * work::RECONFIG_BYTE);
         let acl = tree.get(CONFIG).expect("the node always exists").acl();

@@ -229,7 +229,9 @@ fn multi_read(
 ) -> Result<(), ReadError> {
     let tree = context.database.tree();
     let end = tree.meter().spent() + context.work_max;
-    let (mut results, mut bytes, mut children) = (Vec::new(), 0, 0);
+    let mut results = Vec::new();
+    let mut bytes = 0;
+    let mut children = 0;
     for op in ops {
         tree.meter().charge(work::FRAME);
         let node = readable(tree, op.path(), perms::READ, context.identities);

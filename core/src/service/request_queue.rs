@@ -375,7 +375,8 @@ impl RequestQueue {
         if request.is_long_read() {
             self.reserved_long_reads += 1;
             if request.response_bytes == 0 || self.reserved_long_reads > OVERTAKEN_LONG_READS_MAX {
-                (request.response_bytes, self.reserved_long_reads) = (0, 0);
+                request.response_bytes = 0;
+                self.reserved_long_reads = 0;
             }
         }
         if request.is_write() {
@@ -561,12 +562,14 @@ impl RequestQueue {
     /// committed it, so it follows everything that was committed before them. Returns false if
     /// there is no such sync.
     pub fn confirm_syncs_before(&mut self, cxid: i32) -> bool {
-        let (start, mut is_confirmed) = (self.next_to_evaluate(), false);
+        let start = self.next_to_evaluate();
+        let mut is_confirmed = false;
         let write = (start..self.writes_end).find(|at| self.requests[*at].is_write());
         let end = write.filter(|at| self.requests[*at].xid == cxid);
         for request in self.requests.range_mut(start..end.unwrap_or(start)) {
             if let Waiting::Sync { upto, .. } = &mut request.waiting {
-                (*upto, is_confirmed) = (Some(Zxid::ZERO), true);
+                *upto = Some(Zxid::ZERO);
+                is_confirmed = true;
             }
         }
         is_confirmed
@@ -607,8 +610,12 @@ impl RequestQueue {
     /// Marks all requests as not forwarded, so that the writes and syncs that have no result yet
     /// are resent to a new leader.
     pub fn rewind(&mut self) {
-        (self.reserved_work, self.syncs_end, self.writes_end) = (0, 0, 0);
-        (self.passed, self.barrier, self.reserved_bytes) = (0, 0, 0);
+        self.reserved_work = 0;
+        self.syncs_end = 0;
+        self.writes_end = 0;
+        self.passed = 0;
+        self.barrier = 0;
+        self.reserved_bytes = 0;
     }
 
     /// Marks a write that the leader rejected, and all later requests, as rejected, so that the
@@ -630,10 +637,15 @@ impl RequestQueue {
     pub fn retain_writes(&mut self) {
         let passed = self.requests.iter().take(self.passed);
         self.passed = passed.filter(|request| request.is_write()).count();
-        (self.barrier, self.reserved_bytes, self.needs_capacity) = (0, 0, false);
-        (self.reserved_work, self.awaits_notifications) = (0, false);
-        (self.syncs_end, self.writes_end) = (0, self.passed);
-        (self.encoded, self.evaluated_bytes) = (0, 0);
+        self.barrier = 0;
+        self.reserved_bytes = 0;
+        self.needs_capacity = false;
+        self.reserved_work = 0;
+        self.awaits_notifications = false;
+        self.syncs_end = 0;
+        self.writes_end = self.passed;
+        self.encoded = 0;
+        self.evaluated_bytes = 0;
         self.requests.retain(PendingRequest::is_write);
         self.bytes = self.requests.iter().map(|request| request.bytes).sum();
     }
@@ -669,7 +681,8 @@ mod tests {
     }
 
     fn read(response_bytes: usize) -> PendingRequest {
-        let (path, watch) = ("/a".into(), false);
+        let path = "/a".into();
+        let watch = false;
         let request = ReadRequest::GetData(WatchRequest { path, watch });
         pending(response_bytes, Waiting::Read(request))
     }
@@ -749,7 +762,9 @@ mod tests {
 
     #[test]
     fn close_session_does_not_overtake_a_sync() {
-        let (id, path, upto) = (id(1), "/".into(), None);
+        let id = id(1);
+        let path = "/".into();
+        let upto = None;
         let mut queue = queue_of([pending(0, Waiting::Sync { id, path, upto }), write(2)]);
         assert_eq!(forward_all(&mut queue), 1);
         queue.pop();

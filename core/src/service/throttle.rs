@@ -221,7 +221,8 @@ mod tests {
 
     #[test]
     fn throttle_state_is_bounded_and_keeps_the_most_throttled_address() {
-        let (mut throttle, now) = (Throttle::new(1), Mono(0));
+        let mut throttle = Throttle::new(1);
+        let now = Mono(0);
         let guesser = IpAddr::from([192, 0, 2, 1]);
         for n in 0..1000_u32 {
             let credential = throttle.hash(b"user", &n.to_be_bytes());

@@ -475,7 +475,8 @@ fn set_watches2_has_two_more_lists() {
 
 #[test]
 fn records_of_older_and_newer_logs_are_read() {
-    let (header, create) = (database::header(1, 1), database::create("/a"));
+    let header = database::header(1, 1);
+    let create = database::create("/a");
     let bytes = txn::encode(&header, &create);
     // Version 0 of the record lacks the last field, the parent's cversion.
     assert_eq!(

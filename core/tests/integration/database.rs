@@ -45,7 +45,9 @@ impl Model {
                 ..ModelNode::default()
             };
             if path == "/zookeeper/config" {
-                (node.acl, node.version, node.aversion) = (Acl::read_only(), -1, -1);
+                node.acl = Acl::read_only();
+                node.version = -1;
+                node.aversion = -1;
             }
             model.nodes.insert(path.to_owned(), node);
         }
@@ -247,7 +249,9 @@ impl Pair {
                 let node = self.model.nodes.get_mut(path)?;
                 node.acl = acl(*kind);
                 node.aversion += 1;
-                let (path, acl, version) = (path.into(), acl(*kind), node.aversion);
+                let path = path.into();
+                let acl = acl(*kind);
+                let version = node.aversion;
                 Some((1, Txn::SetAcl { path, acl, version }))
             }
             Step::Open(session) => {

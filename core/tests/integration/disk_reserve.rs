@@ -17,7 +17,8 @@ fn cluster(voters: u8, small: &[u16], log_capacity: Option<u64>) -> Cluster {
     });
     for id in small {
         let disk = c.disk(ServerId(*id));
-        (disk.capacity, disk.log_capacity) = (Some(CAPACITY), log_capacity);
+        disk.capacity = Some(CAPACITY);
+        disk.log_capacity = log_capacity;
     }
     c.run(2000);
     c
@@ -198,7 +199,8 @@ fn the_estimate_of_a_snapshot_is_a_close_upper_bound() {
         c.expect_ok(ONE, conn, 1, &WriteRequest::Create(request).into());
     }
     let mut database = c.server(ONE).database().clone();
-    let (estimate, id) = (database.snapshot_bytes(), database.snapshot_begin());
+    let estimate = database.snapshot_bytes();
+    let id = database.snapshot_begin();
     let mut bytes = 0;
     while database.snapshots_open() > 0 {
         bytes += database.snapshot_next(id, 1 << 20).0.len() as u64;

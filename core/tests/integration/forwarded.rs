@@ -58,7 +58,8 @@ impl Leader {
     }
 
     fn receive(&mut self, request: &ForwardedRequest) {
-        let (from, message) = (ServerId(2), request.encode());
+        let from = ServerId(2);
+        let message = request.encode();
         self.update(Update::Message { from, message });
     }
 
@@ -107,7 +108,8 @@ fn create(path: &str, flags: i32) -> CreateRequest {
 }
 
 fn delete(path: &str) -> DeleteRequest {
-    let (path, version) = (path.into(), -1);
+    let path = path.into();
+    let version = -1;
     DeleteRequest { path, version }
 }
 

@@ -212,7 +212,8 @@ fn an_unauthenticated_client_may_only_authenticate() {
     let mut c = Cluster::configured(1, |config| {
         config.service.accounts.required_schemes = vec!["digest".to_string()];
     });
-    let (server, rejected) = (ONE, ErrorCode::SessionClosedRequireSaslAuth);
+    let server = ONE;
+    let rejected = ErrorCode::SessionClosedRequireSaslAuth;
     let write = || create_node("/a");
     for request in [write(), Request::exists("/", false), Request::Ping, CLOSE] {
         let (conn, _, _) = c.connect(server);

@@ -151,7 +151,8 @@ fn an_inner_quota_that_came_first_does_not_lift_the_outer_one() {
 #[test]
 fn only_an_administrator_of_the_root_can_lock_a_quota() {
     let mut t = Tenants::new();
-    let (dir, limits) = ("/zookeeper/quota/b", "/zookeeper/quota/b/zookeeper_limits");
+    let dir = "/zookeeper/quota/b";
+    let limits = "/zookeeper/quota/b/zookeeper_limits";
     t.expect(t.eve, 0, &[create("/b"), create(dir)]);
     let locks = [
         create_with(limits, Acl::creator_all()),

@@ -50,7 +50,8 @@ fn remove_with_paused_disk(c: &mut Cluster, leader: ServerId) -> ConnId {
 fn a_removed_server_does_not_keep_clients_waiting() {
     for index in 0..2 {
         let (mut c, servers) = start();
-        let (leaving, staying) = (servers[index], servers[1 - index]);
+        let leaving = servers[index];
+        let staying = servers[1 - index];
         c.connect(staying);
         let (conn, ..) = c.connect(leaving);
         c.expect_ok(leaving, conn, 1, &remove(leaving));
@@ -71,7 +72,8 @@ fn a_removed_server_sends_queued_notifications_and_responses_before_it_disconnec
         let (conn, ..) = c.connect(leaving);
         c.expect_ok(leaving, conn, 1, &create_node("/large", 0));
         c.expect_ok(leaving, conn, 2, &set("/large", &"x".repeat(1_000_000)));
-        let (path, mode) = ("/".into(), AddWatchMode::PersistentRecursive);
+        let path = "/".into();
+        let mode = AddWatchMode::PersistentRecursive;
         let watch = Request::from(ReadRequest::AddWatch { path, mode });
         let watchers = Vec::from_iter((0..300).map(|_| c.connect(leaving).0));
         for watcher in &watchers {

@@ -304,7 +304,8 @@ fn a_close_after_a_sync_waits_for_the_sync_response() {
         led_at,
     };
     clients.leader_replied(&begun, &mut out);
-    let (conn, session) = (ConnId(1), SessionId(7));
+    let conn = ConnId(1);
+    let session = SessionId(7);
     clients.opened(Now::default(), conn, "10.0.0.9:5000".parse().unwrap());
     let connect = ConnectRequest {
         session,
@@ -498,7 +499,8 @@ fn the_less_common_reads_return_their_results() {
         panic!("every client has an identity");
     };
     assert_eq!(ids[0].scheme, "ip");
-    let (kind, mode) = (WatcherType::Any, AddWatchMode::Persistent);
+    let kind = WatcherType::Any;
+    let mode = AddWatchMode::Persistent;
     let add = ReadRequest::AddWatch { path: path(), mode };
     let check = ReadRequest::CheckWatches { path: path(), kind };
     let remove = ReadRequest::RemoveWatches { path: path(), kind };
@@ -566,7 +568,8 @@ fn a_slow_request_is_reported_with_its_path() {
     let conn = c.connect(leader).0;
     for (xid, path, delay_ms) in [(1, "/fast", 299), (2, "/slow", 300)] {
         c.others(leader).into_iter().for_each(|id| c.pause(id));
-        let (frame, received) = (create_node(path, 0).frame(xid), c.now().mono);
+        let frame = create_node(path, 0).frame(xid);
+        let received = c.now().mono;
         c.input(
             leader,
             Input::ClientFrame {

@@ -481,7 +481,8 @@ impl SlowLeader {
 
     fn connect(&mut self, request: &ConnectRequest) -> ConnId {
         self.conns += 1;
-        let (conn, addr) = (ConnId(self.conns), "127.0.0.1:5000".parse().unwrap());
+        let conn = ConnId(self.conns);
+        let addr = "127.0.0.1:5000".parse().unwrap();
         self.service.client_opened(self.now, conn, addr);
         self.send(conn, request.to_bytes());
         conn
@@ -665,7 +666,8 @@ fn a_paused_connection_keeps_its_lease_only_while_its_responses_wait_for_notific
         ..Limits::default()
     });
     let conn = leader.open_session(2_000);
-    let (path, mode) = ("/".into(), AddWatchMode::PersistentRecursive);
+    let path = "/".into();
+    let mode = AddWatchMode::PersistentRecursive;
     let watch = Request::from(ReadRequest::AddWatch { path, mode });
     leader.send(conn, watch.frame(1));
     leader.update(Update::Pinged);
@@ -696,9 +698,11 @@ fn close_during_a_continuous_flood(read: &Request, timeout_ms: i32, events: usiz
         step_work: 64 << 10,
         ..Limits::default()
     });
-    let (path, mode) = ("/".into(), AddWatchMode::PersistentRecursive);
+    let path = "/".into();
+    let mode = AddWatchMode::PersistentRecursive;
     let watch = Request::from(ReadRequest::AddWatch { path, mode });
-    let (writer, closing) = (leader.open_session(20_000), leader.open_session(timeout_ms));
+    let writer = leader.open_session(20_000);
+    let closing = leader.open_session(timeout_ms);
     leader.send(closing, watch.frame(1));
     for _ in 0..30 {
         let conn = leader.open_session(20_000);
@@ -708,7 +712,8 @@ fn close_during_a_continuous_flood(read: &Request, timeout_ms: i32, events: usiz
         leader.create_ephemerals(writer, if step == 0 { 1_000 } else { events });
         leader.wait(100);
         leader.commit(1);
-        let (at, committed) = (leader.now.mono, leader.service.database().last_zxid());
+        let at = leader.now.mono;
+        let committed = leader.service.database().last_zxid();
         leader.update(Update::HeartbeatAcked { at, committed });
         if step == 0 {
             leader.out.clear();
@@ -738,7 +743,8 @@ fn a_read_is_served_although_other_watchers_stay_behind() {
 
 /// A read that cannot be evaluated until its connection has caught up.
 fn check_watches() -> Request {
-    let (path, kind) = ("/".into(), WatcherType::Any);
+    let path = "/".into();
+    let kind = WatcherType::Any;
     ReadRequest::CheckWatches { path, kind }.into()
 }
 
@@ -748,7 +754,8 @@ fn a_reader_that_is_far_behind_does_not_block_the_next_reader() {
         step_work: 16 << 10,
         ..Limits::default()
     });
-    let (path, mode) = ("/".into(), AddWatchMode::PersistentRecursive);
+    let path = "/".into();
+    let mode = AddWatchMode::PersistentRecursive;
     let watch = Request::from(ReadRequest::AddWatch { path, mode });
     let writer = leader.open_session(20_000);
     let watchers = Vec::from_iter((0..100).map(|_| leader.open_session(20_000)));
@@ -839,7 +846,8 @@ fn cluster_with_default_tick() -> (Cluster, ServerId) {
 #[test]
 fn a_server_that_notices_a_crash_immediately_waits_for_a_voter_that_needs_a_timeout() {
     let (mut c, leader) = cluster_with_default_tick();
-    let (early, late) = (c.others(leader)[0], c.others(leader)[1]);
+    let early = c.others(leader)[0];
+    let late = c.others(leader)[1];
     let (conn, ..) = c.connect(early);
     c.pause(late);
     c.crash(leader);

@@ -55,7 +55,8 @@ fn a_reconfig_sent_to_the_successor_during_a_leadership_transfer_succeeds() {
     });
     c.run(2000);
     let leader = c.leader().expect("a leader");
-    let (to, leaving) = (c.others(leader)[0], c.others(leader)[1]);
+    let to = c.others(leader)[0];
+    let leaving = c.others(leader)[1];
     let (conn, ..) = c.connect(to);
     c.input(leader, Input::TransferLeadership(to));
     assert!(c.run_until(|c| c.leader().is_none()));
@@ -72,7 +73,8 @@ fn a_reconfig_sent_to_the_successor_during_a_leadership_transfer_succeeds() {
 #[test]
 fn a_transfer_to_a_server_that_lags_is_abandoned() {
     let (mut c, leader) = Cluster::with_leader(3);
-    let (slow, (conn, ..)) = (c.others(leader)[0], c.connect(leader));
+    let slow = c.others(leader)[0];
+    let (conn, ..) = c.connect(leader);
     let role = c.server(leader).role();
     c.pause(slow);
     c.expect_ok(leader, conn, 1, &create_node("/a", 0));
@@ -104,7 +106,8 @@ fn a_successor_that_freezes_only_delays_the_election() {
 #[test]
 fn a_transfer_needs_the_leader_and_a_member() {
     let (c, leader) = Cluster::with_leader(3);
-    let (follower, stranger) = (c.others(leader)[0], ServerId(9));
+    let follower = c.others(leader)[0];
+    let stranger = ServerId(9);
     assert_eq!(
         check(&c, follower, follower),
         Err(TransferError::NotLeader(leader))

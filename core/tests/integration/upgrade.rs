@@ -99,7 +99,8 @@ fn a_compact_stat_round_trips_with_every_combination_of_fields() {
         let mut out = Writer::new();
         stat.write_compact(&mut out);
         let bytes = out.finish();
-        let (longs, ints) = ((changed & 15).count_ones(), (changed >> 4).count_ones());
+        let longs = (changed & 15).count_ones();
+        let ints = (changed >> 4).count_ones();
         assert_eq!(bytes.len() as u32, 17 + 8 * longs + 4 * ints);
         assert_eq!(StoredStat::read_compact(&mut Reader::new(&bytes)), Ok(stat));
     }

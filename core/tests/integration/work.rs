@@ -34,7 +34,9 @@ fn multi(ops: impl IntoIterator<Item = MultiOp>) -> Request {
 }
 
 fn set_op(path: &str) -> MultiOp {
-    let (path, data, version) = (path.into(), None, -1);
+    let path = path.into();
+    let data = None;
+    let version = -1;
     MultiOp::SetData(SetDataRequest {
         path,
         data,
@@ -86,7 +88,8 @@ fn watched_node(c: &mut Cluster, server: ServerId) -> (ConnId, Vec<ConnId>) {
     let ids = (0..199).map(padded).chain([Id::new("ip", "10.0.0.0/8")]);
     let acl = ids.map(|id| Acl::new(perms::ALL, id)).collect();
     c.expect_ok(server, writer, 1, &create_with("/p", acl));
-    let (path, mode) = ("/p".into(), AddWatchMode::PersistentRecursive);
+    let path = "/p".into();
+    let mode = AddWatchMode::PersistentRecursive;
     let watch = ReadRequest::AddWatch { path, mode }.into();
     let watcher = |_| {
         let (conn, ..) = c.connect(server);
@@ -102,7 +105,8 @@ fn flood() -> Request {
 
 #[test]
 fn a_flood_of_notifications_delays_only_the_responses_of_its_watchers() {
-    let (mut c, server) = (cluster(1), ONE);
+    let mut c = cluster(1);
+    let server = ONE;
     let (writer, watchers) = watched_node(&mut c, server);
     let (other, ..) = c.connect(server);
     c.expect_ok(server, other, 1, &get("/", true));
@@ -211,7 +215,8 @@ fn a_multi_that_forces_repeated_quota_recounts_is_rejected() {
     c.expect_ok(ONE, conn, 1, &create_node("/q", 0));
     c.expect_ok(ONE, conn, 1, &create_node("/zookeeper/quota/q", 0));
     let stats = "/zookeeper/quota/q/zookeeper_stats";
-    let (path, version) = (stats.into(), -1);
+    let path = stats.into();
+    let version = -1;
     let toggle = [
         MultiOp::Create(create(stats, 0)),
         MultiOp::Delete(DeleteRequest { path, version }),
@@ -303,7 +308,8 @@ fn a_multi_is_limited_by_the_acl_entries_that_it_frees() {
         c.expect_ok(ONE, conn, 1, &create_with(&format!("/{node}"), acl));
     }
     let delete = |node| {
-        let (path, version) = (format!("/{node}").into(), -1);
+        let path = format!("/{node}").into();
+        let version = -1;
         MultiOp::Delete(DeleteRequest { path, version })
     };
     assert!(is_rejected(&mut c, conn, &multi((0..150).map(delete))));
@@ -442,7 +448,8 @@ fn with_event_log(servers: u8, bytes: u64) -> Cluster {
 fn events_wait_for_full_sockets_and_only_the_slowest_reader_is_closed() {
     let mut c = with_event_log(1, 700_000);
     let (writer, watchers) = watched_node(&mut c, ONE);
-    let (slowest, slow) = (watchers[0], watchers[1]);
+    let slowest = watchers[0];
+    let slow = watchers[1];
     let fill = |conn, is_full| Input::ClientSocketFull { conn, is_full };
     for conn in [slowest, slow] {
         c.input(ONE, fill(conn, true));

@@ -85,7 +85,8 @@ fn create(file: &str) -> DiskOp {
 }
 
 fn write(file: &str, offset: u64, data: &str) -> DiskOp {
-    let (file, data) = (file.to_string(), Bytes::copy_from_slice(data.as_bytes()));
+    let file = file.to_string();
+    let data = Bytes::copy_from_slice(data.as_bytes());
     DiskOp::Write { file, offset, data }
 }
 
@@ -105,7 +106,8 @@ fn truncate(file: &str, len: u64) -> DiskOp {
 }
 
 fn rename(from: &str, to: &str) -> DiskOp {
-    let (from, to) = (from.to_string(), to.to_string());
+    let from = from.to_string();
+    let to = to.to_string();
     DiskOp::Rename { from, to }
 }
 
@@ -240,7 +242,8 @@ pub async fn name_means_the_same_file_to_both_lanes<R: Runtime>(runtime: &R, dir
 /// Operations take effect and complete in lane order, even if some fail.
 pub async fn lane_completes_in_order<R: Runtime>(runtime: &R, dir: &str) {
     let mut disk = TestDisk::open(runtime, dir, "order");
-    let (mut log, mut snapshot) = (Vec::new(), Vec::new());
+    let mut log = Vec::new();
+    let mut snapshot = Vec::new();
     log.push(disk.submit(DiskLane::Log, create("log")));
     snapshot.push(disk.submit(DiskLane::Snapshot, create("snap")));
     for round in 0..20 {
@@ -254,7 +257,8 @@ pub async fn lane_completes_in_order<R: Runtime>(runtime: &R, dir: &str) {
         }
         snapshot.push(disk.submit(DiskLane::Snapshot, write("snap", round, "y")));
     }
-    let (mut log, mut snapshot) = (log.into_iter().peekable(), snapshot.into_iter().peekable());
+    let mut log = log.into_iter().peekable();
+    let mut snapshot = snapshot.into_iter().peekable();
     let mut lengths = Vec::new();
     while log.peek().is_some() || snapshot.peek().is_some() {
         let done = disk.done().await;

@@ -14,8 +14,10 @@ use std::task::Poll;
 
 /// Waits for both futures and polls the left one first.
 async fn both<A: Future, B: Future>(left: A, right: B) -> (A::Output, B::Output) {
-    let (mut left, mut right) = (pin!(left), pin!(right));
-    let (mut left_value, mut right_value) = (None, None);
+    let mut left = pin!(left);
+    let mut right = pin!(right);
+    let mut left_value = None;
+    let mut right_value = None;
     poll_fn(move |cx| {
         if left_value.is_none()
             && let Poll::Ready(value) = left.as_mut().poll(cx)
@@ -30,7 +32,8 @@ async fn both<A: Future, B: Future>(left: A, right: B) -> (A::Output, B::Output)
         match (left_value.take(), right_value.take()) {
             (Some(left), Some(right)) => Poll::Ready((left, right)),
             (left, right) => {
-                (left_value, right_value) = (left, right);
+                left_value = left;
+                right_value = right;
                 Poll::Pending
             }
         }

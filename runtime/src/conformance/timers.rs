@@ -59,7 +59,8 @@ pub async fn timer_fires_once_and_not_early<R: Runtime>(runtime: &R) {
 /// A timer fires at the earliest time that was set, whether that was set first or last.
 pub async fn timer_fires_at_the_earliest_time_set<R: Runtime>(runtime: &R) {
     let mut timer = runtime.timer();
-    let (soon, late) = (20, 3_600_000);
+    let soon = 20;
+    let late = 3_600_000;
     for order in [[late, soon], [soon, late]] {
         let now = runtime.now().mono;
         for ms in order {

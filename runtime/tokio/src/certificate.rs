@@ -137,7 +137,8 @@ fn address(bytes: &[u8]) -> Option<IpAddr> {
 
 /// Whether a name in a certificate matches this host. A `*` matches any characters except dots.
 pub(crate) fn matches_host(name: &str, host: &str) -> bool {
-    let (name, host) = (name.to_lowercase(), host.trim_matches(['[', ']']));
+    let name = name.to_lowercase();
+    let host = host.trim_matches(['[', ']']);
     if let Ok(ip) = host.parse::<IpAddr>() {
         return name == ip.to_string();
     }

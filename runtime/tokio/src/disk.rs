@@ -298,7 +298,9 @@ impl Lane {
         done: &mpsc::UnboundedSender<DiskDone>,
     ) -> io::Result<Lane> {
         let (queue, requests) = queue::channel::<DiskRequest>();
-        let (directory, stop, done) = (directory.clone(), stop.clone(), done.clone());
+        let directory = directory.clone();
+        let stop = stop.clone();
+        let done = done.clone();
         let work = move || {
             while let Ok(request) = requests.recv() {
                 // Report a write together with the next operation, usually its sync, so that the
@@ -705,7 +707,8 @@ mod tests {
     fn a_file_with_another_link_is_never_shortened() {
         let dir = tempfile::tempdir().expect("makes a directory");
         let directory = Directory::open(dir.path(), None).expect("opens");
-        let (backup, len) = (dir.path().join("backup"), 2 * FREED_BYTES);
+        let backup = dir.path().join("backup");
+        let len = 2 * FREED_BYTES;
         directory.create("log.1").expect("creates");
         directory.write("log.1", len - 1, b"x").expect("writes");
         fs::hard_link(dir.path().join("log.1"), &backup).expect("links");

@@ -50,7 +50,8 @@ pub(crate) static PROVIDER: LazyLock<CryptoProvider> = LazyLock::new(|| {
             &[&P521_SHA512, &P384_SHA512, &P256_SHA512],
         ),
     ];
-    let (mut all, mut mapping) = (ring.all.to_vec(), ring.mapping.to_vec());
+    let mut all = ring.all.to_vec();
+    let mut mapping = ring.mapping.to_vec();
     for (scheme, algorithms) in added {
         all.extend(algorithms);
         match mapping.iter_mut().find(|(known, _)| *known == scheme) {

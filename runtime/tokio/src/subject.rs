@@ -110,7 +110,9 @@ mod tests {
     /// The expected strings are what Java 17 prints.
     #[test]
     fn names_are_formatted_as_in_java() {
-        let (cn, o, title): (&[u8], &[u8], &[u8]) = (&[85, 4, 3], &[85, 4, 10], &[85, 4, 12]);
+        let cn: &[u8] = &[85, 4, 3];
+        let o: &[u8] = &[85, 4, 10];
+        let title: &[u8] = &[85, 4, 12];
         let email: &[u8] = &[42, 134, 72, 134, 247, 13, 1, 9, 1];
         let uid: &[u8] = &[9, 146, 38, 137, 147, 242, 44, 100, 1, 1];
         let long = "x".repeat(130);

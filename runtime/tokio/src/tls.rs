@@ -171,7 +171,8 @@ impl Tls {
             .keys
             .as_ref()
             .map(|store| Watched::new(store, |store, source| parse_key(&files, store, source)));
-        let (trust, key) = (trust.transpose()?, key.transpose()?);
+        let trust = trust.transpose()?;
+        let key = key.transpose()?;
         let loaded = configure(&files, trust.as_ref(), key.as_ref())?;
         let stores = Mutex::new(Stores { trust, key, loaded });
         Ok(Tls { files, stores })
@@ -232,7 +233,8 @@ impl Tls {
 
     fn current(&self) -> Loaded {
         let mut stores = self.stores.lock().unwrap_or_else(PoisonError::into_inner);
-        let (Stores { trust, key, loaded }, files) = (&mut *stores, &self.files);
+        let Stores { trust, key, loaded } = &mut *stores;
+        let files = &self.files;
         // A reload accepts an empty trust store, so that the operator can revoke the last
         // certificate.
         let has_new_trust = trust.as_mut().is_some_and(|trust| {

@@ -184,7 +184,8 @@ fn check_issuers(path: &VerifiedPath<'_>) -> Result<(), webpki::Error> {
 /// Repeated subjects multiply the possible certification paths, so a peer could use them to make
 /// one handshake verify a hundred signatures.
 fn without_repeated_subjects<'a>(chain: &'a [CertificateDer<'_>]) -> Vec<CertificateDer<'a>> {
-    let (mut subjects, mut may_repeat) = (BTreeSet::new(), true);
+    let mut subjects = BTreeSet::new();
+    let mut may_repeat = true;
     let kept = chain.iter().filter(|certificate| {
         webpki::anchor_from_trusted_cert(certificate).is_ok_and(|parsed| {
             subjects.insert(parsed.subject.to_vec()) || std::mem::take(&mut may_repeat)

@@ -52,7 +52,8 @@ async fn a_log_directory_contains_the_log() {
     let ops = creates.into_iter().chain([DiskOp::SyncDir, DiskOp::List]);
     let mut listed = Vec::new();
     for (op, token) in ops.zip(0..) {
-        let (token, lane) = (DiskToken(token), DiskLane::Log);
+        let token = DiskToken(token);
+        let lane = DiskLane::Log;
         disk.submit(DiskRequest { token, lane, op });
         let done = std::future::poll_fn(|cx| disk.poll_done(cx)).await;
         if let DiskValue::Listing(files) = done.result.expect("works") {

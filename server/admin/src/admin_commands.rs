@@ -248,7 +248,8 @@ fn setting(line: &str, name: impl Fn(&str) -> String) -> Option<(String, Value)>
 }
 
 fn connection(conn: &Conn, brief: bool, now: Now) -> Value {
-    let (all, last) = (&conn.traffic.all, conn.traffic.last);
+    let all = &conn.traffic.all;
+    let last = conn.traffic.last;
     let mut info = json!({
         "remote_socket_address": conn.addr.to_string(),
         "interest_ops": i32::from(!conn.paused),
@@ -349,7 +350,8 @@ fn zabstate(cfg: &ZooCfg, server: &Server) -> Value {
         return json!({"voting": false, "zabstate": ""});
     }
     let me = server.config().zab.me;
-    let (last, member) = (server.database().last_zxid(), cfg.member(me));
+    let last = server.database().last_zxid();
+    let member = cfg.member(me);
     json!({
         "myid": me.0,
         "is_leader": leader(server) == Some(me),

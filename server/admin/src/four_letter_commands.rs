@@ -157,7 +157,9 @@ fn totals(server: &Server) -> String {
 fn write_totals(out: &mut String, server: &Server) -> Written {
     let traffic = &server.clients().traffic().all;
     let latency = &traffic.latency;
-    let (min, mean, max) = (ms(latency.min_ns), mean_ms(latency), ms(latency.max_ns));
+    let min = ms(latency.min_ns);
+    let mean = mean_ms(latency);
+    let max = ms(latency.max_ns);
     writeln!(out, "Latency min/avg/max: {min}/{mean:?}/{max}")?;
     writeln!(out, "Received: {}", traffic.received)?;
     writeln!(out, "Sent: {}", traffic.sent)?;
@@ -185,7 +187,9 @@ fn connection(out: &mut String, conn: &Conn, brief: bool) -> Written {
     )?;
     write!(out, ",recved={},sent={}", all.received, all.sent)?;
     if !brief && conn.session != SessionId::NONE {
-        let (session, timeout, opened) = (conn.session, conn.timeout_ms, conn.traffic.opened_ms);
+        let session = conn.session;
+        let timeout = conn.timeout_ms;
+        let opened = conn.traffic.opened_ms;
         let last = conn.traffic.last;
         let op = last.map_or("SESS", |last| op_name(last.op));
         write!(out, ",sid={session},lop={op},est={opened},to={timeout}")?;
@@ -193,11 +197,13 @@ fn connection(out: &mut String, conn: &Conn, brief: bool) -> Written {
             if last.xid >= 0 {
                 write!(out, ",lcxid={:#x}", last.xid)?;
             }
-            let (at, latency) = (ms(last.at.0), ms(last.latency_ns));
+            let at = ms(last.at.0);
+            let latency = ms(last.latency_ns);
             write!(out, ",lzxid={},lresp={at},llat={latency}", last.zxid)?;
         }
         let latency = &all.latency;
-        let (min, max) = (ms(latency.min_ns), ms(latency.max_ns));
+        let min = ms(latency.min_ns);
+        let max = ms(latency.max_ns);
         let mean = mean_ms(latency) as u64;
         write!(out, ",minlat={min},avglat={mean},maxlat={max}")?;
     }
@@ -222,18 +228,19 @@ pub fn date(at: Mono, now: Now) -> String {
     let since_1970 = u64::try_from(unix_ms(at, now)).unwrap_or(0);
     let at = fmt_http_date(UNIX_EPOCH + Duration::from_millis(since_1970.min(MS_MAX)));
     // "Sun, 06 Nov 1994 08:49:37 GMT"
-    let (weekday, day, month, year, time) =
-        (&at[..3], &at[5..7], &at[8..11], &at[12..16], &at[17..25]);
+    let weekday = &at[..3];
+    let day = &at[5..7];
+    let month = &at[8..11];
+    let year = &at[12..16];
+    let time = &at[17..25];
     format!("{weekday} {month} {day} {time} UTC {year}")
 }
 
 fn dump(server: &Server) -> Vec<Part> {
     let (heading, sessions) = match server.proposer() {
         Some(proposer) => {
-            let (sets, count) = (
-                proposer.sessions().bucket_count(),
-                proposer.sessions().len(),
-            );
+            let sets = proposer.sessions().bucket_count();
+            let count = proposer.sessions().len();
             (
                 format!("Session Sets ({sets})/({count})"),
                 listing::expiries(Format::Lines(":")),

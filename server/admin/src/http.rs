@@ -115,7 +115,8 @@ fn whole(bytes: impl Into<Bytes>) -> Content {
 impl Admin {
     /// Opens a port and serves it as long as the process runs.
     pub async fn listen(&self, port: &HttpPort) -> Result<(), String> {
-        let (addr, commands) = (port.addr, port.commands);
+        let addr = port.addr;
+        let commands = port.commands;
         let encryption = encryption(port)?;
         self.certificates.add(&encryption);
         let listener = TcpListener::bind(addr).await.map_err(|error| {
@@ -139,7 +140,8 @@ impl Admin {
                 {
                     oldest.abort();
                 }
-                let (admin, download) = (admin.clone(), Download::default());
+                let admin = admin.clone();
+                let download = Download::default();
                 let stream = wrap(stream, &encryption);
                 let shared = Arc::clone(&download);
                 let task = tokio::spawn(async move {
@@ -304,7 +306,9 @@ impl Admin {
             return rejected(StatusCode::TOO_MANY_REQUESTS, why);
         };
         let _first = download.set(permit);
-        let (cfg, store, runtime) = (Arc::clone(&self.cfg), self.store, Handle::current());
+        let cfg = Arc::clone(&self.cfg);
+        let store = self.store;
+        let runtime = Handle::current();
         let ready = self.ask(|server, now| (readiness(server, now), None));
         let is_ready = ready.await.ok_or_else(not_responding)?.is_ok();
         let until_done = Arc::clone(download);
@@ -346,7 +350,8 @@ impl Admin {
         if rest.is_none() {
             return Some(whole(first));
         }
-        let (admin, (chunks, body)) = (self.clone(), mpsc::channel(1));
+        let admin = self.clone();
+        let (chunks, body) = mpsc::channel(1);
         chunks
             .try_send(Ok(Frame::data(first)))
             .expect("the channel is empty");
@@ -367,7 +372,8 @@ impl Admin {
     /// Returns the next chunk and the rest of the listing. Every chunk but the last has at least
     /// [`CHUNK_BYTES`].
     async fn next_chunk(&self, listing: Listing) -> Option<(Bytes, Option<Listing>)> {
-        let (mut bytes, mut rest) = (Vec::new(), Some(listing));
+        let mut bytes = Vec::new();
+        let mut rest = Some(listing);
         while let Some(mut listing) = rest.take_if(|_| bytes.len() < CHUNK_BYTES) {
             let written = self.ask(move |server, now| {
                 let has_more = listing.write_chunk(server, now, &mut bytes);
@@ -422,7 +428,8 @@ fn wrap(stream: TcpStream, encryption: &Encryption) -> Box<dyn Stream> {
     match encryption {
         Encryption::Plain => Box::new(stream),
         Encryption::Tls(tls) | Encryption::Both(tls) => {
-            let (tls, here) = (Arc::clone(tls), Handle::current());
+            let tls = Arc::clone(tls);
+            let here = Handle::current();
             Box::new(Connection::accepted(stream, tls, accepts_plaintext, here))
         }
     }

@@ -55,7 +55,8 @@ impl Listing {
 
 impl Report for Listing {
     fn write_chunk(&mut self, server: &Server, now: Now, out: &mut Vec<u8>) -> bool {
-        let (end, mut visits) = (out.len() + CHUNK_BYTES, 0);
+        let end = out.len() + CHUNK_BYTES;
+        let mut visits = 0;
         while out.len() < end
             && visits < VISITS_MAX
             && let Some(part) = self.0.pop_front()
@@ -190,7 +191,8 @@ impl<T: FnMut(&Server) -> Option<Option<Row>> + Send + 'static> Cursor for T {}
 
 /// Lists rows under their headings.
 fn grouped(format: Format, mut cursor: impl Cursor) -> Part {
-    let (mut group, mut has_ended) = (None, false);
+    let mut group = None;
+    let mut has_ended = false;
     Part::Entries(Box::new(move |server, now| {
         if has_ended {
             return None;
@@ -208,12 +210,16 @@ fn grouped(format: Format, mut cursor: impl Cursor) -> Part {
 
 /// Visits the watches by session. With `is_first_only`, returns one row per session.
 fn session_watches(is_first_only: bool) -> impl Cursor {
-    let (mut session, mut conn, mut path) = (None, None, None);
+    let mut session = None;
+    let mut conn = None;
+    let mut path = None;
     move |server: &Server| {
         let clients = server.clients();
         let Some(watch) = conn.and_then(|conn| clients.watches().watch_of(conn, path)) else {
             let (next, its_conn) = clients.session_after(session)?;
-            (session, conn, path) = (Some(next), Some(its_conn), None);
+            session = Some(next);
+            conn = Some(its_conn);
+            path = None;
             return Some(None);
         };
         path = Some(watch.id);
@@ -256,8 +262,10 @@ pub struct WatchCounts {
 }
 
 pub fn watch_counts(format: fn(WatchCounts) -> String) -> Part {
-    let (mut by_session, mut by_path) = (Some(session_watches(true)), Some(path_watches()));
-    let (mut counts, mut path) = (WatchCounts::default(), None);
+    let mut by_session = Some(session_watches(true));
+    let mut by_path = Some(path_watches());
+    let mut counts = WatchCounts::default();
+    let mut path = None;
     Part::Entries(Box::new(move |server, _| {
         if let Some(cursor) = &mut by_session {
             match cursor(server) {
@@ -317,7 +325,8 @@ pub fn connections(
     separator: &'static str,
     format: impl Fn(&Conn, Now) -> String + Send + 'static,
 ) -> Part {
-    let (mut last, mut before) = (None, "");
+    let mut last = None;
+    let mut before = "";
     Part::Entries(Box::new(move |server, now| {
         let (id, conn) = server.clients().conn_after(last)?;
         last = Some(id);

@@ -116,8 +116,11 @@ pub enum Metric<'a> {
 }
 
 pub fn metrics(server: &Server, now: Now) -> Vec<(String, Metric<'_>)> {
-    let (clients, database, measured) = (server.clients(), server.database(), server.statistics());
-    let (traffic, tree) = (clients.traffic(), database.tree());
+    let clients = server.clients();
+    let database = server.database();
+    let measured = server.statistics();
+    let traffic = clients.traffic();
+    let tree = database.tree();
     let latency = &traffic.all.latency;
     let configuration = server.zab().and_then(|zab| zab.configuration());
     let level = configuration.map(|last| last.level).unwrap_or_default();
@@ -381,7 +384,8 @@ pub fn prometheus(server: &Server, now: Now) -> String {
                 ("summary", lines.collect::<Vec<_>>().join("\n"))
             }
             Metric::Summary(times) => {
-                let (count, total_ms) = (times.all.count, times.all.total_ns as f64 / 1e6);
+                let count = times.all.count;
+                let total_ms = times.all.total_ns as f64 / 1e6;
                 let quantiles = [0.5, 0.9, 0.99].map(|quantile| {
                     let ms = times.quantile_ms(quantile);
                     format!("{name}{{quantile=\"{quantile}\"}} {ms}\n")

@@ -231,7 +231,8 @@ mod tests {
     fn server_with_a_full_disk_is_not_ready_and_reports_why() {
         let members = Members::default();
         let mut server = Server::new(ServerConfig::new(ServerId(1), members, 1000, 1));
-        let (now, mut out) = (Now::default(), Outbox::new());
+        let now = Now::default();
+        let mut out = Outbox::new();
         server.start(now, &mut out);
         while let Some(output) = out.pop() {
             if let Output::Disk(DiskRequest { token, op, .. }) = output {

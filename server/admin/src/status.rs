@@ -49,7 +49,8 @@ pub async fn status(cfg: &ZooCfg, tls: Option<Arc<Tls>>) -> Result<(String, bool
     let mut servers = current.map_or_else(|| cfg.members().0, |members| members.0);
     let mut problems = Vec::new();
     if !cfg.may_reconfigure && !cfg.is_standalone() {
-        let (file, ensemble) = (cfg.members().roles(), Members(servers.clone()).roles());
+        let file = cfg.members().roles();
+        let ensemble = Members(servers.clone()).roles();
         if file != ensemble {
             problems.push((
                 "this file".to_string(),
@@ -232,7 +233,8 @@ impl Endpoint {
             ..Encrypted::default()
         });
         let (mut read, mut write) = runtime.connect(addr).await?;
-        let (kernel, mut names) = (uname()?, vec![&*self.host, &self.member_host]);
+        let kernel = uname()?;
+        let mut names = vec![&*self.host, &self.member_host];
         if addr.ip().is_loopback() || addr.ip().is_unspecified() {
             names.extend(kernel.nodename().to_str().into_iter().chain(["localhost"]));
         }

@@ -147,7 +147,9 @@ pub(crate) fn flags(variables: &Variables) -> Result<Flags> {
 
 /// Splits at whitespace. If `has_quotes` is set, quotes protect whitespace and are removed.
 fn split(value: &str, has_quotes: bool) -> Vec<String> {
-    let (mut words, mut word, mut quote) = (Vec::new(), String::new(), None);
+    let mut words = Vec::new();
+    let mut word = String::new();
+    let mut quote = None;
     for char in value.chars() {
         match quote {
             Some(open) if open == char => quote = None,

@@ -53,7 +53,8 @@ fn check(cfg: &ZooCfg, mut theirs: Flags, source: &str) -> Result<()> {
     let Some(path) = &cfg.path else {
         return Ok(());
     };
-    let (shown, mut diagnostics) = (path.display(), Diagnostics::default());
+    let shown = path.display();
+    let mut diagnostics = Diagnostics::default();
     let text =
         fs::read(path).map_err(|error| ConfigError(format!("cannot read {shown}: {error}")))?;
     let ours = File::parse(&text, flags::read(path)?, &mut diagnostics)?;

@@ -114,7 +114,8 @@ fn include(path: &Path, depth: usize, options: &mut Options) -> Result<()> {
         ));
     }
     let bytes = fs::read(path).map_err(|error| unreadable(path, error))?;
-    let (mut is_in_section, mut braces) = (false, 0usize);
+    let mut is_in_section = false;
+    let mut braces = 0usize;
     for line in String::from_utf8_lossy(&bytes).lines().map(str::trim) {
         if line.starts_with(['#', ';']) {
             continue;
@@ -126,7 +127,8 @@ fn include(path: &Path, depth: usize, options: &mut Options) -> Result<()> {
                 include(&other, depth + 1, options)?;
             }
         } else if line.starts_with('[') {
-            (is_in_section, braces) = (line.starts_with("[libdefaults]"), 0);
+            is_in_section = line.starts_with("[libdefaults]");
+            braces = 0;
         } else if line.ends_with('{') {
             braces += 1;
         } else if line.starts_with('}') {

@@ -298,7 +298,8 @@ impl ZooCfg {
             0 => Ok(default),
             ticks => Ok(ticks.min(1_000_000) as u64),
         };
-        let (init_limit, sync_limit) = (limit("initLimit", 10)?, limit("syncLimit", 5)?);
+        let init_limit = limit("initLimit", 10)?;
+        let sync_limit = limit("syncLimit", 5)?;
         Ok(ZooCfg {
             path: None,
             me,

@@ -41,7 +41,8 @@ pub(crate) fn without(bytes: &[u8], unwanted: impl Fn(&str) -> bool) -> Result<V
     let properties = read(bytes)?.into_iter();
     let starts = properties.filter_map(|(number, key, _)| unwanted(key.trim()).then_some(number));
     let starts: Vec<usize> = starts.collect();
-    let (mut kept, mut is_dropping) = (Vec::new(), false);
+    let mut kept = Vec::new();
+    let mut is_dropping = false;
     for (number, line) in (1..).zip(decode(bytes).lines()) {
         is_dropping |= starts.contains(&number);
         if !is_dropping {

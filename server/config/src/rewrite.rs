@@ -31,7 +31,8 @@ pub fn rewrite(
         ));
     }
     let path = std::path::absolute(path)?;
-    let (old, like) = (fs::read(&path)?, fs::metadata(&path)?);
+    let old = fs::read(&path)?;
+    let like = fs::metadata(&path)?;
     // Do not replace a read-only file. The rename below would succeed, because it needs write
     // permission only on the directory.
     if like.permissions().readonly() {
@@ -98,7 +99,8 @@ mod tests {
                 .unwrap()
                 .members()
         };
-        let (first, second) = (read(), Members::numbered(3, 1));
+        let first = read();
+        let second = Members::numbered(3, 1);
         rewrite(&path, &first, &second, Zxid(0xa)).unwrap();
         assert_eq!(read(), second);
         assert!(

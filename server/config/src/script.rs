@@ -173,7 +173,8 @@ impl Script<'_> {
     /// Assigns a variable, or appends to it if `name` ends with `+`. After a conditional assignment,
     /// a word is known only if it occurs in both the old and the new value.
     fn set(&mut self, name: &str, value: &str) {
-        let (appends, name) = (name.ends_with('+'), name.trim_end_matches('+'));
+        let appends = name.ends_with('+');
+        let name = name.trim_end_matches('+');
         if self.pinned.contains(name) || self.blocks.iter().any(|block| *block != Block::Branch) {
             return self.forget(name);
         }
@@ -210,7 +211,8 @@ impl Script<'_> {
 
     /// Reads up to an unquoted character that `ends` the word. Removes quotes and expands variables.
     fn word(&mut self, ends: fn(char) -> bool) -> Option<String> {
-        let (mut word, mut is_quoted) = (String::new(), false);
+        let mut word = String::new();
+        let mut is_quoted = false;
         while let Some(char) = self.chars.next_if(|char| is_quoted || !ends(*char)) {
             match char {
                 '"' => is_quoted = !is_quoted,

@@ -255,10 +255,8 @@ mod tests {
 
     #[test]
     fn protocols_and_suites_are_intersected() {
-        let (new, old) = (
-            "TLS_AES_128_GCM_SHA256",
-            "TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256",
-        );
+        let new = "TLS_AES_128_GCM_SHA256";
+        let old = "TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256";
         let weak = "TLS_RSA_WITH_AES_128_CBC_SHA";
         for (line, expected, warning) in [
             ("", vec![old, new], weak),

@@ -194,7 +194,8 @@ impl StoreDirs {
                 let is_wanted = prefixes
                     .iter()
                     .any(|it| file.to_string_lossy().starts_with(it));
-                let (original, link) = (dir.join(&file), to.join(&file));
+                let original = dir.join(&file);
+                let link = to.join(&file);
                 // The link exists if dataLogDir is another name for dataDir.
                 if is_wanted && !original.is_dir() && !link.exists() {
                     fs::hard_link(original, link)?;
@@ -326,7 +327,8 @@ impl StoreDirs {
 /// Copies a file from its start, with zeroes in place of unreadable sectors. Returns the number of
 /// unreadable bytes.
 fn copy_sectors(from: &mut (impl Read + Seek), to: &mut (impl Write + Seek)) -> io::Result<u64> {
-    let (length, mut unreadable) = (from.seek(SeekFrom::End(0))?, 0);
+    let length = from.seek(SeekFrom::End(0))?;
+    let mut unreadable = 0;
     let mut buffer = [0; SECTOR_BYTES as usize];
     to.rewind()?;
     for start in (0..length).step_by(buffer.len()) {

@@ -283,7 +283,9 @@ mod tests {
 
     #[test]
     fn keys_keep_their_names_and_order() {
-        let (path, acl, version) = ("/a".into(), Acl::open(), 2);
+        let path = "/a".into();
+        let acl = Acl::open();
+        let version = 2;
         let multi = Txn::Multi(vec![Txn::SetAcl { path, acl, version }]);
         assert_eq!(
             serde_json::to_string(&body(&multi)).unwrap(),

@@ -83,7 +83,8 @@ pub async fn export(
     write_dir(&dir, &files).map_err(|error| at(&dir, error))?;
     let nodes = data.database.tree().node_count();
     let sessions = data.database.sessions().len();
-    let (dir, time) = (dir.display(), format_time(data.time_ms));
+    let dir = dir.display();
+    let time = format_time(data.time_ms);
     if let Err(reason) = quorum
         && !data.is_sole_voter
         && !matches!(options.until, Some(Until::Zxid(_)))
@@ -129,7 +130,8 @@ fn has_ttl_nodes(database: &Database) -> bool {
 
 /// Describes any data that makes ZooKeeper fail even if it runs with the [`required_flags`].
 fn find_incompatibilities(database: &Database) -> Vec<&'static str> {
-    let (tree, mut found) = (database.tree(), Vec::new());
+    let tree = database.tree();
+    let mut found = Vec::new();
     let highest_id = database
         .configuration()
         .and_then(|last| last.members.keys().max());
@@ -158,7 +160,8 @@ fn required_flags(database: &Database) -> Vec<String> {
     const DEFAULT_MAX_BUFFER: usize = 0xf_ffff;
     /// Covers the header and the fixed fields of a transaction.
     const HEADER_BYTES: usize = 1024;
-    let (tree, mut flags) = (database.tree(), Vec::new());
+    let tree = database.tree();
+    let mut flags = Vec::new();
     let nodes = tree.nodes();
     if has_ttl_nodes(database) {
         flags.push("-Dzookeeper.extendedTypesEnabled=true".into());
@@ -183,10 +186,8 @@ fn required_flags(database: &Database) -> Vec<String> {
 /// a quorum.
 pub fn describe_staleness(time_ms: i64) -> String {
     let age_ms = Timestamp::now().as_millisecond().saturating_sub(time_ms);
-    let (age, time) = (
-        SignedDuration::from_secs(age_ms.max(0) / 1000),
-        format_time(time_ms),
-    );
+    let age = SignedDuration::from_secs(age_ms.max(0) / 1000);
+    let time = format_time(time_ms);
     format!(
         "the export may be up to {age:#} old: this server is not known to have a quorum, so it may lack every \
          write since {time}"
@@ -241,7 +242,8 @@ pub async fn snapshot(cfg: &ZooCfg, config: StoreConfig) -> Result<Download, Str
             let _removed = fs::remove_dir_all(left.path());
         }
     }
-    let (dirs, options) = (StoreDirs::of(cfg), ReadOptions::default());
+    let dirs = StoreDirs::of(cfg);
+    let options = ReadOptions::default();
     let read = || dirs.read_copy(config, &cfg.data_dir, SNAPSHOT_COPY, options);
     let mut data = match read().await {
         Ok(data) => data,

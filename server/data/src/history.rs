@@ -42,7 +42,8 @@ pub struct Replayed<'a> {
 impl History {
     pub fn read(dir: &Path, log_dir: &Path, options: ReadOptions) -> Result<History, String> {
         let files = |dir, prefix| zookeeper::files(dir, prefix).map_err(|error| at(dir, error));
-        let (snapshots, logs) = (files(dir, "snapshot")?, files(log_dir, "log")?);
+        let snapshots = files(dir, "snapshot")?;
+        let logs = files(log_dir, "log")?;
         let headers = || {
             let mut headers = Vec::new();
             for (named, path) in &logs {
@@ -178,7 +179,8 @@ impl History {
             let end = log.txns.last().map(|txn| txn.header.zxid);
             self.log_end = self.log_end.max(end.unwrap_or(*named));
             for txn in log.txns {
-                let (last, zxid) = (self.last(), txn.header.zxid);
+                let last = self.last();
+                let zxid = txn.header.zxid;
                 let follows_suspect = std::mem::take(&mut is_suspect);
                 // The snapshot already has this transaction. Gaps up to the snapshot's zxid are
                 // normal on a server that received the snapshot from a leader.
@@ -246,7 +248,8 @@ impl History {
         let logged = logged.flat_map(|zxid| epoch_start(zxid).into_iter().chain([zxid]));
         let start = Some(self.start).filter(|start| start.counter() > 0);
         let newest_first = start.into_iter().chain(logged).rev();
-        let (mut chosen, mut multiples) = (BTreeSet::new(), [0_u64; u32::BITS as usize + 1]);
+        let mut chosen = BTreeSet::new();
+        let mut multiples = [0_u64; u32::BITS as usize + 1];
         for zxid in newest_first.take_while(|zxid| *zxid >= first) {
             let exponent = zxid.counter().trailing_zeros() as usize;
             multiples[..=exponent]
@@ -316,7 +319,8 @@ impl History {
         }
         // A fuzzy snapshot may contain some of the transactions applied while it was written. The
         // log must contain the rest.
-        let (last, newest) = (self.last(), snapshot_end(&self.snapshot, &state));
+        let last = self.last();
+        let newest = snapshot_end(&self.snapshot, &state);
         if newest > last {
             let hint = "specify the newest dataLogDir with --from-logs, or import the data of another server";
             self.report_loss(format!(

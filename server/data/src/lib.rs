@@ -90,7 +90,8 @@ pub fn has_data(cfg: &ZooCfg) -> bool {
 
 /// Checks that every file that recovery needs is present and has a known format. Changes nothing.
 pub fn check_files(cfg: &ZooCfg) -> Result<(), String> {
-    let (dir, log_dir) = (own_dir(&cfg.data_dir), cfg.log_dir.as_deref().map(own_dir));
+    let dir = own_dir(&cfg.data_dir);
+    let log_dir = cfg.log_dir.as_deref().map(own_dir);
     if TokioDisk::has_incomplete_import(&dir) {
         return require_data(cfg);
     }
@@ -133,7 +134,8 @@ pub fn become_owner(cfg: &ZooCfg) -> Result<(), String> {
     let Ok(dir) = own.or_else(|_| cfg.data_dir.metadata()) else {
         return Ok(());
     };
-    let (user, group) = (Uid::from_raw(dir.uid()), Gid::from_raw(dir.gid()));
+    let user = Uid::from_raw(dir.uid());
+    let group = Gid::from_raw(dir.gid());
     if user.is_root() || !Uid::effective().is_root() {
         return Ok(());
     }
@@ -161,7 +163,8 @@ pub async fn import(
     purpose: Purpose,
     options: ReadOptions,
 ) -> Result<String, String> {
-    let (dir, log_dir) = (own_dir(&cfg.data_dir), cfg.log_dir.as_deref().map(own_dir));
+    let dir = own_dir(&cfg.data_dir);
+    let log_dir = cfg.log_dir.as_deref().map(own_dir);
     if has_data(cfg) && !TokioDisk::has_incomplete_import(&dir) {
         let hint = "move it away to replace it";
         return Err(format!("{} already contains data: {hint}", dir.display()));
@@ -192,7 +195,8 @@ pub async fn import(
         close_sessions(&mut database, 0);
     }
     check_sessions(&database)?;
-    let (nodes, sessions) = (database.tree().node_count(), database.sessions().len());
+    let nodes = database.tree().node_count();
+    let sessions = database.sessions().len();
     match check_space(cfg, &database) {
         // Fail a takeover now, while it can still be undone. By the time the server rejects writes,
         // an undo is no longer possible.
@@ -284,7 +288,8 @@ fn check_space(cfg: &ZooCfg, database: &Database) -> Result<(), String> {
         };
         let needed = import_bytes(cfg.disk_reserve_bytes, volume, size);
         if cfg.disk_reserve_bytes > 0 && volume.free_bytes < needed {
-            let (free, needed) = (volume.free_bytes >> 20, needed.div_ceil(1 << 20));
+            let free = volume.free_bytes >> 20;
+            let needed = needed.div_ceil(1 << 20);
             return Err(at(
                 dir,
                 format!(
@@ -304,7 +309,8 @@ pub async fn replace(
     database: Database,
     record: EpochRecord,
 ) -> Result<(), String> {
-    let (dir, log_dir) = (own_dir(&cfg.data_dir), cfg.log_dir.as_deref().map(own_dir));
+    let dir = own_dir(&cfg.data_dir);
+    let log_dir = cfg.log_dir.as_deref().map(own_dir);
     let disk = TokioDisk::open(&dir, log_dir.as_deref());
     store::write(&dir, disk, config, database, record).await
 }
@@ -314,7 +320,8 @@ pub async fn read_stopped(
     cfg: &ZooCfg,
     config: StoreConfig,
 ) -> Result<(DirectoryLock, ServerData), String> {
-    let (dir, log_dir) = (own_dir(&cfg.data_dir), cfg.log_dir.as_deref().map(own_dir));
+    let dir = own_dir(&cfg.data_dir);
+    let log_dir = cfg.log_dir.as_deref().map(own_dir);
     require_data(cfg)?;
     become_owner(cfg)?;
     let lock = TokioDisk::lock(&dir, log_dir.as_deref());
@@ -362,7 +369,8 @@ fn find_store(from: &Path, from_logs: &Path) -> Result<Option<StoreDirs>, String
     };
     let apache = from.join(APACHE_DIR);
     if apache.exists() {
-        let (own, apache) = (dir.display(), apache.display());
+        let own = dir.display();
+        let apache = apache.display();
         return Err(format!(
             "both {own} and {apache} contain data, and one may be outdated: specify one of them with --from"
         ));
@@ -537,7 +545,8 @@ fn database_of(state: State<'_>, last: Zxid) -> Result<Database, String> {
     // The new binding shortens the lifetime of the state to that of `initial`.
     let mut state: State<'_> = state;
     for node in initial.nodes() {
-        let (path, new) = (node.path(), StoredNode::from(node));
+        let path = node.path();
+        let new = StoredNode::from(node);
         match state.system_node(path) {
             // Old ZooKeeper versions lack some of the system nodes.
             None => state.insert(path, new),

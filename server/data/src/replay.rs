@@ -353,7 +353,9 @@ mod tests {
         let acl = vec![Acl::new(rng.random_range(1..32), Id::anyone())];
         let parent = tree.get(path::parent(path).expect("has a parent"));
         let parent = parent.filter(|parent| !parent.is_ephemeral());
-        let (node, path, choice) = (tree.get(path), path.into(), rng.random_range(0..4));
+        let node = tree.get(path);
+        let path = path.into();
+        let choice = rng.random_range(0..4);
         match (node, parent) {
             (None, Some(parent)) => Txn::Create(CreateTxn {
                 op: match choice {
@@ -383,7 +385,8 @@ mod tests {
 
     /// Generates a log, and the database before and after each of its transactions.
     fn generate_history(rng: &mut StdRng) -> (Vec<(TxnHeader, Txn)>, Vec<Database>) {
-        let (mut log, mut databases) = (Vec::new(), vec![Database::new()]);
+        let mut log = Vec::new();
+        let mut databases = vec![Database::new()];
         let mut sessions = [1, 2].map(SessionId);
         for counter in 1..=50 {
             let mut database = databases[log.len()].clone();
@@ -407,7 +410,8 @@ mod tests {
                     Txn::CloseSession { paths }
                 }
                 1 => {
-                    let (first, mut between) = (generate_change(rng, tree, true), tree.clone());
+                    let first = generate_change(rng, tree, true);
+                    let mut between = tree.clone();
                     between.apply(&header, &first).expect("is valid");
                     let parts = vec![first, generate_change(rng, &between, true)];
                     let error = parts.iter().find(|part| matches!(part, Txn::Error { .. }));
@@ -434,7 +438,8 @@ mod tests {
             now = (now + rng.random_range(0..6)).min(databases.len() - 1);
             &databases[now]
         };
-        let (sessions, mut nodes) = (advance().sessions(), Vec::new());
+        let sessions = advance().sessions();
+        let mut nodes = Vec::new();
         let known = advance().tree().nodes();
         let mut left = vec![path::ROOT.to_string()];
         while let Some(path) = left.pop() {

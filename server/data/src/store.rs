@@ -80,7 +80,8 @@ pub async fn read(
     let is_wanted = |entry: &Entry| bound.is_none_or(|bound| entry.zxid <= bound);
     let log = &recovered.tail[..recovered.tail.partition_point(is_wanted)];
     let database = replay(snapshot, log, accept_loss)?;
-    let (epochs, last) = (recovered.epochs, database.last_zxid());
+    let epochs = recovered.epochs;
+    let last = database.last_zxid();
     let entry = log.iter().rfind(|entry| entry.zxid == last);
     let time_ms = match entry.map(|entry| txn::decode(&entry.payload)) {
         Some(Ok((header, _))) => header.time_ms,

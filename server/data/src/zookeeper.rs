@@ -210,7 +210,8 @@ fn read_digest(trailer: &[u8], sum: u32) -> Option<Digest> {
     let mut from = Reader::new(trailer);
     from.long().and_then(|_| from.slice()).ok()?;
     let zxid = Zxid::from_wire(from.long().ok()?);
-    let (version, value) = (from.int().ok()?, from.long().ok()? as u64);
+    let version = from.int().ok()?;
+    let value = from.long().ok()? as u64;
     let mut sum = adler2::Adler32::from_checksum(sum);
     sum.write_slice(&trailer[..trailer.len() - from.left()]);
     let is_intact = from.long() == Ok(sum.checksum().into());
@@ -300,7 +301,8 @@ pub fn snapshot_of(database: &Database) -> Bytes {
     trailer.long(database.last_zxid().to_wire());
     trailer.int(DIGEST_VERSION);
     trailer.long(digest as i64);
-    let (body, trailer) = (out.finish(), trailer.finish());
+    let body = out.finish();
+    let trailer = trailer.finish();
     let mut file = Vec::with_capacity(body.len() + 64);
     let mut sum = adler2::Adler32::new();
     for section in [body, trailer] {
@@ -409,7 +411,9 @@ fn decode(payload: &[u8]) -> Result<LoggedTxn, TxnError> {
         Some(u64::from_be_bytes(value.try_into().ok()?))
     };
     let mut from = Reader::new(payload);
-    let (start, kind, body) = (from.take(KIND_AT)?, from.int()?, from.rest());
+    let start = from.take(KIND_AT)?;
+    let kind = from.int()?;
+    let body = from.rest();
     let (header, txn) = match OpCode::from_wire(kind) {
         // A reconfiguration is logged as a change of the data of `/zookeeper/config`.
         Some(OpCode::Reconfig) => {
@@ -503,7 +507,8 @@ mod tests {
         let nodes = nodes.map(|node| (node.path(), StoredNode::from(node)));
         assert!(snapshot.nodes().eq(nodes));
         // This is the digest that ZooKeeper reports for an empty tree.
-        let (zxid, value) = (Zxid(1), 1_371_985_504);
+        let zxid = Zxid(1);
+        let value = 1_371_985_504;
         assert_eq!(snapshot.digest, Some(Digest { zxid, value }));
         let trailer = bytes.len() - TRAILER_BYTES;
         let corrupt = |at: usize| {

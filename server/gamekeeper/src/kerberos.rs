@@ -34,7 +34,8 @@ pub fn start(cfg: &KerberosCfg) -> Result<SharedAcceptor, String> {
     let now_ms = now.as_millis() as i64;
     let acceptor = Acceptor::new(cfg.settings.clone(), keytab.clone(), rand::random(), now_ms);
     let shared = Shared(Arc::new(Mutex::new(acceptor)));
-    let (cfg, reloaded) = (cfg.clone(), shared.clone());
+    let cfg = cfg.clone();
+    let reloaded = shared.clone();
     let thread = thread::Builder::new().name("keytab".to_string());
     let started = thread.spawn(move || reload(&cfg, &reloaded, keytab));
     started.map_err(|error| format!("cannot start a thread: {error}"))?;

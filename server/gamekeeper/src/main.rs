@@ -244,7 +244,8 @@ async fn execute(command: &Command) -> Result<ExitCode, String> {
             let own_logs = cfg.log_dir.as_ref().filter(|_| from.is_none());
             let from = from.as_ref().unwrap_or(&cfg.data_dir);
             let from_logs = from_logs.as_ref().or(own_logs).unwrap_or(from);
-            let (until, accept_loss) = (*until, *accept_loss);
+            let until = *until;
+            let accept_loss = *accept_loss;
             let options = ReadOptions { until, accept_loss };
             let purpose = data::Purpose::Manual {
                 ends_sessions: *end_sessions,
@@ -269,7 +270,8 @@ async fn execute(command: &Command) -> Result<ExitCode, String> {
         } => {
             let cfg = read(config)?;
             let to = to.as_ref().unwrap_or(&cfg.data_dir);
-            let (until, accept_loss) = (*until, *accept_loss);
+            let until = *until;
+            let accept_loss = *accept_loss;
             let options = ReadOptions { until, accept_loss };
             print_line(&data::export(&cfg, store(&cfg), to, options, status::check_quorum).await?);
         }
@@ -288,7 +290,8 @@ async fn execute(command: &Command) -> Result<ExitCode, String> {
             local,
             client_configuration,
         } => {
-            let (cfg, file) = (read(config)?, client_configuration.as_deref());
+            let cfg = read(config)?;
+            let file = client_configuration.as_deref();
             let tls = file.map_or(Ok(None), Tls::load_client)?;
             let (text, healthy) = if *local {
                 match status::local_mode(&cfg, tls).await {
@@ -518,12 +521,14 @@ async fn run(cfg: &ZooCfg, encrypted: Encrypted, operators: &Handle) -> Result<E
         obstacle: watch::Sender::new(None),
     };
     for port in &cfg.http {
-        let (admin, port) = (admin.clone(), port.clone());
+        let admin = admin.clone();
+        let port = port.clone();
         let listening = operators.spawn(async move { admin.listen(&port).await });
         listening.await.map_err(|error| error.to_string())??;
     }
     let audit = AuditLog::open(cfg)?;
-    let (reopened, file) = (audit.clone(), Arc::clone(&admin.cfg));
+    let reopened = audit.clone();
+    let file = Arc::clone(&admin.cfg);
     tokio::spawn(async move {
         while hangup.recv().await.is_some() {
             reopened.reopen(&file);
@@ -767,7 +772,8 @@ impl Monitor for ProductionMonitor {
         {
             let data_dir = path::absolute(&self.cfg.data_dir).unwrap_or_default();
             notify_systemd();
-            let (ip, port) = (clients.ip(), clients.port());
+            let ip = clients.ip();
+            let port = clients.port();
             let host = if ip.is_unspecified() {
                 [127, 0, 0, 1].into()
             } else {

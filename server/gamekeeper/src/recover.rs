@@ -112,7 +112,8 @@ async fn survey(
     let mut file = ServerFile::new(cfg.me, cfg.members());
     file.reconfig_enabled = cfg.may_reconfigure;
     file.look_up(known);
-    let (mut addresses, host) = (file.addresses(Some(old)), host_config(cfg));
+    let mut addresses = file.addresses(Some(old));
+    let host = host_config(cfg);
     let mut survey = Survey::new();
     while let Some((server, candidates)) = addresses.pop_first() {
         for address in candidates.iter().filter(|_| server != cfg.me) {
@@ -179,7 +180,8 @@ async fn check_inbound(
         let mut surveyed = survey.values().flatten();
         status.ensemble == Some(old) && !surveyed.any(|known| known.process == status.process)
     };
-    let (end, mut probes) = (Instant::now() + wait, JoinSet::new());
+    let end = Instant::now() + wait;
+    let mut probes = JoinSet::new();
     loop {
         let (ip, probed) = tokio::select! {
             () = sleep_until(end) => return Ok(()),
@@ -187,7 +189,8 @@ async fn check_inbound(
             accepted = listener.accept() => {
                 let accepted = accepted.map_err(failed)?;
                 let ip = accepted.2.ip().to_canonical();
-                let (runtime, host) = (runtime.clone(), host_config(cfg));
+                let runtime = runtime.clone();
+                let host = host_config(cfg);
                 probes.spawn(async move { (ip, probe_accepted(&runtime, &host, accepted).await) });
                 continue;
             }
@@ -238,7 +241,8 @@ fn last_imported(status: &Status) -> Option<Zxid> {
 }
 
 fn report(data: &ServerData, old: &Configuration, survey: &Survey) {
-    let (last, tree) = (data.database.last_zxid(), data.database.tree());
+    let last = data.database.last_zxid();
+    let tree = data.database.tree();
     let own = position(data);
     print_line(&format!("Ensemble {} has {}.", old.ensemble, old.roles()));
     print_line(&format!(

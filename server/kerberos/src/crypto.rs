@@ -175,7 +175,8 @@ impl Key {
             Purpose::Encryption => self.kind.key_bytes(),
             Purpose::Checksum | Purpose::Integrity => self.kind.checksum_bytes(),
         };
-        let (counter, bits) = (1u32.to_be_bytes(), (8 * length as u32).to_be_bytes());
+        let counter = 1u32.to_be_bytes();
+        let bits = (8 * length as u32).to_be_bytes();
         let mut key = (self.kind).hmac(&self.bytes, &[&counter, &constant, &[0], &bits]);
         key.truncate(length);
         key

@@ -35,7 +35,9 @@ pub struct Keytab {
 impl Keytab {
     /// Reads the keys of `service` from the content of a keytab file.
     pub fn parse(file: &[u8], service: &Principal) -> Result<Keytab, KeytabError> {
-        let (mut keys, mut others, mut is_listed) = (Vec::new(), BTreeSet::new(), false);
+        let mut keys = Vec::new();
+        let mut others = BTreeSet::new();
+        let mut is_listed = false;
         for entry in entries(file).ok_or(KeytabError::Malformed)? {
             match entry.principal {
                 Some(principal) if principal.is_same_service(service) => {
@@ -62,7 +64,8 @@ impl Keytab {
 
     /// Decrypts the encrypted part of a ticket for this service.
     pub(crate) fn open(&self, ticket: &Ticket<'_>) -> Result<Vec<u8>, Rejection> {
-        let (service, own) = (ticket.service.in_realm(ticket.realm)?, &self.service);
+        let service = ticket.service.in_realm(ticket.realm)?;
+        let own = &self.service;
         if !service.is_same_service(own) {
             return Err(Reason::WrongService.because(format!(
                 "the ticket is for {service}, but this server is {own}: check the host name that \

@@ -117,7 +117,8 @@ impl Default for Rules {
 impl Rules {
     /// Parses a sequence of `DEFAULT` and `RULE:[n:format](regex)s/from/to/g`.
     pub fn parse(text: &str) -> Result<Rules, RuleError> {
-        let (mut rules, mut rest) = (Vec::new(), text.trim());
+        let mut rules = Vec::new();
+        let mut rest = text.trim();
         while !rest.is_empty() {
             let start = rest;
             rules.push(Rule::parse(&mut rest).map_err(|why| RuleError {
@@ -228,7 +229,9 @@ impl Eq for Pattern {}
 /// is rejected, because a rule that matches more than it does in Java would grant identities.
 fn compile(pattern: &str) -> Result<Pattern, String> {
     let unsupported = |what: &str| format!("{what} is not supported: simplify the expression");
-    let (mut chars, mut in_class, mut previous) = (pattern.chars(), false, ' ');
+    let mut chars = pattern.chars();
+    let mut in_class = false;
+    let mut previous = ' ';
     while let Some(mut next) = chars.next() {
         match next {
             '\\' => match chars.next() {
@@ -263,7 +266,9 @@ impl Substitution {
     /// Replaces matches as Java does. Unlike in `Regex::replace_all`, an empty match may directly
     /// follow another match.
     fn apply(&self, text: &str) -> String {
-        let (mut result, mut copied, mut start) = (String::new(), 0, 0);
+        let mut result = String::new();
+        let mut copied = 0;
+        let mut start = 0;
         while let Some(groups) = self.from.0.captures_at(text, start) {
             let found = groups.get(0).expect("group 0 is the whole match");
             result += &text[copied..found.start()];
@@ -312,7 +317,8 @@ impl Template {
 
     /// Parses a replacement, in which `$n` and `${name}` are groups and a backslash escapes.
     fn replacement(mut text: &str, from: &Regex) -> Result<Template, String> {
-        let (mut pieces, last) = (Vec::new(), from.captures_len() - 1);
+        let mut pieces = Vec::new();
+        let last = from.captures_len() - 1;
         let expected = || format!("expected $0 to ${last} or a group's name in the replacement");
         while let Some(next) = take_char(&mut text) {
             pieces.push(match next {

@@ -138,7 +138,8 @@ impl Client {
             edit(part, &mut bytes);
             bytes
         };
-        let (session_key, subkey) = (key(self.kind, 0xf0), key(self.kind, 0xf1));
+        let session_key = key(self.kind, 0xf0);
+        let subkey = key(self.kind, 0xf1);
         let ticket = edited(Part::Ticket, self.ticket(&session_key)?);
         let authenticator = edited(Part::Authenticator, self.authenticator(&subkey)?);
         let request = self.request(&ticket, &authenticator, &session_key)?;
@@ -160,7 +161,8 @@ impl Client {
             let part = (ApRep::parse(reply)?.encrypted).decrypt(&session_key, Usage::Reply);
             let part = part.expect("the AP-REP is encrypted with the session key");
             let part = EncApRepPart::parse(&part)?;
-            (key.key, key.is_acceptor_subkey) = (part.subkey.to_key()?, true);
+            key.key = part.subkey.to_key()?;
+            key.is_acceptor_subkey = true;
             sequence = part.sequence;
             let Step::Challenge(offer) = send(b"")? else {
                 panic!("authenticated after the empty token");

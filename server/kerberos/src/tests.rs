@@ -37,7 +37,12 @@ fn every_encryption_type_authenticates_the_name_in_the_ticket() {
 #[test]
 fn ticket_validation_has_exact_limits_and_reports_each_rejection_reason() {
     let long = "x".repeat(256).leak();
-    let transited = |flags| client(|c| (c.transited, c.ticket_flags) = ("B", flags));
+    let transited = |flags| {
+        client(|c| {
+            c.transited = "B";
+            c.ticket_flags = flags;
+        })
+    };
     let named = |components: &[&'static str]| client(|c| c.components = components.to_vec());
     for (client, expected) in [
         (client(|c| c.clock_s = 300), Ok("hbase")),
@@ -98,7 +103,8 @@ fn ticket_validation_has_exact_limits_and_reports_each_rejection_reason() {
 #[test]
 fn a_recorded_exchange_fails_before_and_after_a_restart() {
     for (is_mutual, after_restart) in [(false, Reason::PossibleReplay), (true, Reason::Integrity)] {
-        let (mut first, mut tokens) = (acceptor(LONG_AGO_S), Vec::new());
+        let mut first = acceptor(LONG_AGO_S);
+        let mut tokens = Vec::new();
         let recorded = client(|c| c.is_mutual = is_mutual).authenticate(
             &mut first,
             |part, token| match part {
@@ -164,7 +170,10 @@ fn keytab_rotation_keeps_the_listed_key_versions_and_the_replay_cache() {
     let mut acceptor = acceptor(LONG_AGO_S);
     let mut run_with = |versions: &[u32], key_version, clock_s| {
         acceptor.set_keytab(Keytab::parse(&keytab_file(versions, &[18]), &service()).unwrap());
-        let client = client(|c| (c.key_version, c.clock_s) = (key_version, clock_s));
+        let client = client(|c| {
+            c.key_version = key_version;
+            c.clock_s = clock_s;
+        });
         run(&mut acceptor, &client).err()
     };
     assert_eq!(run_with(&[1], 1, 0), None);
@@ -178,7 +187,8 @@ fn keytab_rotation_keeps_the_listed_key_versions_and_the_replay_cache() {
 fn a_keytab_needs_an_aes_key_of_the_service() {
     let file = keytab_file(&[300], &[23, 17]);
     let versions = |file: &[u8], service| Keytab::parse(file, service).map(|it| it.versions());
-    let (service, other) = (service(), Principal::parse("other", "A").unwrap());
+    let service = service();
+    let other = Principal::parse("other", "A").unwrap();
     assert_eq!(versions(&file, &service), Ok([300].into()));
     let truncated = versions(&file[..file.len() - 1], &service);
     assert_eq!(truncated, Err(KeytabError::Malformed));

@@ -121,7 +121,8 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
     }
 
     fn send_link(&mut self, now: Now, link: LinkId, message: &[u8]) {
-        let (config, bytes) = (&self.shared.config, message.len());
+        let config = &self.shared.config;
+        let bytes = message.len();
         assert!(
             bytes <= config.peer_frame_bytes_max,
             "a message of {bytes} bytes exceeds the peer's frame size limit"

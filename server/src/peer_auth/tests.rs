@@ -18,7 +18,8 @@ const HELLO: Hello = Hello {
 const MESSAGE_BYTES: [usize; 4] = [HELLO_BYTES, HELLO_BYTES + 32, 96, 32];
 
 fn login(user: &str, password: &str) -> Login {
-    let (user, key) = (user.into(), hash_of(password));
+    let user = user.into();
+    let key = hash_of(password);
     Login { user, key }
 }
 
@@ -53,7 +54,8 @@ async fn relayed_from(
     acceptor: Option<&PeerAuth>,
     mut change: impl FnMut(usize, &mut Vec<u8>),
 ) -> Outcome {
-    let ((near, relay_near), (far, relay_far)) = (duplex(256), duplex(256));
+    let (near, relay_near) = duplex(256);
+    let (far, relay_far) = duplex(256);
     let dialling = async {
         let (mut read, mut write) = split(near);
         let hello = Hello {
@@ -66,7 +68,8 @@ async fn relayed_from(
     let accepting = async {
         let (mut read, mut write) = split(far);
         let hello = Hello::decode(&receive(&mut read).await?)?;
-        let (failures, source) = (Failures::default(), [10, 0, 0, 1].into());
+        let failures = Failures::default();
+        let source = [10, 0, 0, 1].into();
         accept(
             &mut read,
             &mut write,
@@ -133,7 +136,8 @@ async fn adjacent_steps_of_the_quorum_auth_rollout_connect_without_a_downgrade()
 
 #[tokio::test]
 async fn a_wrong_login_gets_no_proof_even_if_authentication_is_optional() {
-    let (peer, user) = (HELLO.from, "zk".to_string());
+    let peer = HELLO.from;
+    let user = "zk".to_string();
     for (wrong, expected) in [
         (
             login("zk", "before"),
@@ -152,7 +156,8 @@ async fn a_wrong_login_gets_no_proof_even_if_authentication_is_optional() {
 
 #[tokio::test]
 async fn recorded_messages_cannot_be_replayed_to_either_end() {
-    let (one, two) = (at_step(3, 1), at_step(3, 2));
+    let one = at_step(3, 1);
+    let two = at_step(3, 2);
     let recorded = handshake(one.as_ref(), two.as_ref()).await.messages;
     let replay = |side| {
         let recorded = &recorded;
@@ -182,7 +187,8 @@ async fn the_diallers_proof_cannot_be_reflected() {
 
 #[tokio::test]
 async fn a_relay_cannot_change_the_servers_or_the_kind_of_a_link() {
-    let (other, kind) = (ServerId(3), LinkKind::Election);
+    let other = ServerId(3);
+    let kind = LinkKind::Election;
     let sent = Hello {
         authenticates: true,
         ..HELLO
@@ -218,8 +224,10 @@ const NEXT_RELEASE: Versions = Versions {
 #[tokio::test]
 async fn a_later_release_connects_if_it_has_a_version_in_common() {
     for step in [0, 3] {
-        let (dialler, acceptor) = (at_step(step, 1), at_step(step, 2));
-        let (dialler, acceptor) = (dialler.as_ref(), acceptor.as_ref());
+        let dialler = at_step(step, 1);
+        let acceptor = at_step(step, 2);
+        let dialler = dialler.as_ref();
+        let acceptor = acceptor.as_ref();
         let done = relayed_from(NEXT_RELEASE, dialler, acceptor, |_, _| ()).await;
         assert!(done.dialler.is_ok() && done.acceptor.is_ok());
         let too_new = Versions {
@@ -244,7 +252,8 @@ async fn a_relay_cannot_change_the_versions_in_either_hello() {
                 *bytes = Hello { versions, ..sent }.encode();
             }
         };
-        let (dialler, acceptor) = (at_step(3, 1), at_step(3, 2));
+        let dialler = at_step(3, 1);
+        let acceptor = at_step(3, 2);
         let done = relayed_from(NEXT_RELEASE, dialler.as_ref(), acceptor.as_ref(), forge).await;
         let error = auth_error(done.acceptor);
         assert!(matches!(error, AuthError::WrongPassword { .. }), "{error}");
@@ -253,11 +262,13 @@ async fn a_relay_cannot_change_the_versions_in_either_hello() {
 
 #[tokio::test]
 async fn a_record_is_valid_only_in_its_own_direction_of_its_own_link() {
-    let (one, two) = (at_step(3, 1), at_step(3, 2));
+    let one = at_step(3, 1);
+    let two = at_step(3, 2);
     for (sender, is_valid) in [("dialler", true), ("acceptor", false), ("earlier", false)] {
         let earlier = handshake(one.as_ref(), two.as_ref()).await.dialler.unwrap();
         let done = handshake(one.as_ref(), two.as_ref()).await;
-        let (dialler, acceptor) = (done.dialler.unwrap(), done.acceptor.unwrap());
+        let dialler = done.dialler.unwrap();
+        let acceptor = done.acceptor.unwrap();
         let cipher = match sender {
             "dialler" => dialler.send,
             "acceptor" => acceptor.send,
@@ -273,7 +284,8 @@ async fn a_record_is_valid_only_in_its_own_direction_of_its_own_link() {
 
 #[test]
 fn authentication_failures_are_throttled_per_address() {
-    let (failures, wrong) = (Failures::default(), AuthError::UnknownUser(HELLO.from));
+    let failures = Failures::default();
+    let wrong = AuthError::UnknownUser(HELLO.from);
     let attempt = |host, ms, result: Result<(), AuthError>| {
         let in_one_subnet = [0xfd00_u16, 0, 0, 0, 0, 0, 0, host].into();
         failures.throttle(in_one_subnet, Mono(0).plus_ms(ms), || result)

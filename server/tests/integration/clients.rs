@@ -159,7 +159,8 @@ async fn only_pings_overtake_the_requests_of_a_paused_client() {
     let mut other = server.client(2).await;
     client.expect_echo().await;
     // A ping does not overtake an invalid request, such as `echo 1`.
-    let (ping, read) = ("xid.\0\0\0\x0b", "xid.\0\0\0\x04");
+    let ping = "xid.\0\0\0\x0b";
+    let read = "xid.\0\0\0\x04";
     client
         .send(&["pause", read, ping, "echo 1", ping].map(framed).concat())
         .await;
@@ -253,7 +254,8 @@ async fn a_halted_server_can_be_started_again() {
     client.expect_text("echo last").await;
     client.expect_closed().await;
     idle.expect_closed().await;
-    (config.client_addr, config.peer_addr) = (server.client_addr, server.peer_addr);
+    config.client_addr = server.client_addr;
+    config.peer_addr = server.peer_addr;
     let halted = (&mut server.end).await.expect("no panic").expect("it ran");
     assert_eq!(halted.reason.as_deref(), Some("the disk is gone"));
     assert!(server.rest_of_notes().await.is_empty());
@@ -306,7 +308,8 @@ async fn start_error(config: HostConfig) -> String {
 
 #[tokio::test]
 async fn an_address_or_directory_in_use_is_an_error() {
-    let (dir, other) = (TempDir::new(), TempDir::new());
+    let dir = TempDir::new();
+    let other = TempDir::new();
     let server = Server::start(config(1, &dir)).await;
     let mut in_use = config(2, &dir);
     in_use.lock_ms_max = 100;
@@ -344,7 +347,8 @@ async fn connections_per_address_are_limited() {
 #[tokio::test]
 async fn half_closed_client_keeps_its_slot_until_it_has_read_all_responses() {
     let mut server = Server::with(|config| {
-        (config.clients_per_addr_max, config.linger_ms_max) = (2, 3_600_000);
+        config.clients_per_addr_max = 2;
+        config.linger_ms_max = 3_600_000;
     })
     .await;
     let mut first = server.client(1).await;
@@ -394,10 +398,12 @@ async fn large_responses_wait_until_their_address_has_read_earlier_ones() {
 #[tokio::test]
 async fn an_aborted_connection_releases_its_memory_before_the_client_closes() {
     let mut server = Server::with(|config| {
-        (config.clients_backlog_bytes_max, config.half_closed_ms_max) = (500_000, 3_600_000);
+        config.clients_backlog_bytes_max = 500_000;
+        config.half_closed_ms_max = 3_600_000;
     })
     .await;
-    let (mut aborted, mut other) = (server.client(1).await, server.client(2).await);
+    let mut aborted = server.client(1).await;
+    let mut other = server.client(2).await;
     aborted.send_text("events 400").await;
     server.expect_note("closed 1").await;
     other.send_text("long 1000").await;
@@ -419,7 +425,8 @@ async fn read_progress_of_a_slow_client_is_reported() {
 #[tokio::test]
 async fn server_stops_on_request() {
     let dir = TempDir::new();
-    let (machine, stop) = (ScriptedMachine::default(), std::future::ready(()));
+    let machine = ScriptedMachine::default();
+    let stop = std::future::ready(());
     let server = serve(TokioRuntime::new(), config(1, &dir), machine, (), stop);
     assert_eq!(server.await.expect("it opens").reason, None);
 }

@@ -157,7 +157,8 @@ async fn invalid_hello_is_closed_without_a_reply() {
     next_version[5] += 1;
     let mut corrupt = hello().encode();
     corrupt[23] ^= 1;
-    let (mut misaddressed, mut from_itself) = (hello(), hello());
+    let mut misaddressed = hello();
+    let mut from_itself = hello();
     misaddressed.to = ServerId(3);
     from_itself.from = ServerId(1);
     for (what, bytes) in [

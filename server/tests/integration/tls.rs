@@ -49,7 +49,8 @@ impl CertificateAuthority {
     fn new() -> CertificateAuthority {
         let dir = TempDir::new();
         fs::create_dir_all(dir.dir()).expect("makes a directory");
-        let (ca, key) = (as_ca(certificate("ca", &[], &[])), key());
+        let ca = as_ca(certificate("ca", &[], &[]));
+        let key = key();
         let trusted = ca.self_signed(&key).expect("signs").pem();
         fs::write(format!("{}/trust.pem", dir.dir()), trusted).expect("writes");
         let issuer = Issuer::new(ca, key);
@@ -90,7 +91,8 @@ impl CertificateAuthority {
         let leaf = |usage| self.sign(using(usage, two()));
         let through = |usage| self.sign_through(using(usage, issuer("intermediate")), two());
         let netscape = |types| {
-            let (mut certificate, oid) = (two(), [2, 16, 840, 1, 113_730, 1, 1]);
+            let mut certificate = two();
+            let oid = [2, 16, 840, 1, 113_730, 1, 1];
             let extension = CustomExtension::from_oid_content(&oid, vec![3, 2, 6, types]);
             certificate.custom_extensions.push(extension);
             self.sign(certificate)
@@ -163,7 +165,8 @@ impl CertificateAuthority {
 
     /// Certificates presented as those of server 2 at 127.0.0.1, and whether each must be accepted.
     fn certificates(&self) -> Vec<(&'static str, Arc<Tls>, bool)> {
-        let (two, both) = (&["server.2"], &[ClientAuth, ServerAuth]);
+        let two = &["server.2"];
+        let both = &[ClientAuth, ServerAuth];
         let sign =
             |owner, hosts: &[&str], usages: &[_]| self.sign(certificate(owner, hosts, usages));
         let ca = || as_ca(certificate("x", two, both));
@@ -228,7 +231,8 @@ async fn server_1(ca: &CertificateAuthority, dir: &TempDir, two: SocketAddr) -> 
 
 #[tokio::test]
 async fn member_is_accepted_only_with_its_own_certificate() {
-    let (ca, dir) = (CertificateAuthority::new(), TempDir::new());
+    let ca = CertificateAuthority::new();
+    let dir = TempDir::new();
     let mut server = server_1(&ca, &dir, loopback(1)).await;
     let addr = server.peer_addr.expect("it has a peer");
     for (what, tls, good) in ca.certificates() {
@@ -255,7 +259,8 @@ async fn member_is_accepted_only_with_its_own_certificate() {
 
 #[tokio::test]
 async fn member_sends_its_hello_only_to_the_verified_peer() {
-    let (ca, dir) = (CertificateAuthority::new(), TempDir::new());
+    let ca = CertificateAuthority::new();
+    let dir = TempDir::new();
     let addr = free_addr();
     let mut server = server_1(&ca, &dir, addr).await;
     let mut client = server.client(1).await;
@@ -314,7 +319,8 @@ async fn client_verifies_the_server_host_name() {
 async fn trust_is_withdrawn_even_while_the_key_store_is_unusable() {
     let ca = CertificateAuthority::new();
     let keys = ca.sign(certificate("x", &["zk1"], &[]));
-    let (tls, addr) = (ca.load(keys.clone()), free_addr());
+    let tls = ca.load(keys.clone());
+    let addr = free_addr();
     let mut server = runtime(addr, &tls).listen(addr).await.expect("listens");
     tokio::spawn(async move {
         while let Ok((mut read, ..)) = server.accept().await {

@@ -324,7 +324,10 @@ mod tests {
     #[test]
     fn event_round_trips_as_one_json_object() {
         let zxid = Zxid(0x1_0000_0002);
-        let (epoch, leader, digest, hash) = (1, 2, 3, 4);
+        let epoch = 1;
+        let leader = 2;
+        let digest = 3;
+        let hash = 4;
         let recovered = Event::Recovered {
             snapshot: Zxid(0),
             last: zxid,

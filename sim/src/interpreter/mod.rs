@@ -165,8 +165,10 @@ mod tests {
     #[test]
     fn records_have_the_text_that_a_verdict_cites() {
         let records = read(HISTORY).unwrap();
-        let (id, completion) = (1, Completion::Failed);
-        let (name, class) = ("exists".into(), "reads".into());
+        let id = 1;
+        let completion = Completion::Failed;
+        let name = "exists".into();
+        let class = "reads".into();
         assert_eq!(records[0].kind, RecordKind::Invoke { id, name, class });
         assert_eq!(records[1].kind, RecordKind::Complete { id, completion });
         let history = history::read(HISTORY.as_bytes()).unwrap();

@@ -83,9 +83,14 @@ impl ServerState {
             Event::Logged { zxid } => self.written = *zxid,
             Event::Acked { zxid } => self.acknowledged = *zxid,
             Event::Delivered { zxid, .. } => self.delivered = *zxid,
-            Event::Truncated { zxid } => (self.memory, self.written) = (*zxid, *zxid),
+            Event::Truncated { zxid } => {
+                self.memory = *zxid;
+                self.written = *zxid;
+            }
             Event::SnapshotInstalled { zxid, .. } => {
-                (self.memory, self.written, self.delivered) = (*zxid, *zxid, *zxid);
+                self.memory = *zxid;
+                self.written = *zxid;
+                self.delivered = *zxid;
             }
             Event::Received { message, from, .. } => match message.class {
                 MessageClass::Propose(zxid) => self.memory = zxid,
@@ -143,7 +148,9 @@ mod tests {
     }
 
     fn received(class: MessageClass) -> ServerEvent<Event> {
-        let (from, sent, text) = (1, 0, String::new());
+        let from = 1;
+        let sent = 0;
+        let text = String::new();
         let message = PeerMessage { text, class };
         at(
             2,

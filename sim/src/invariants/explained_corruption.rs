@@ -30,7 +30,8 @@ impl ExplainedCorruption {
 
 impl Invariant for ExplainedCorruption {
     fn recovered(&mut self, by: EventSource, found: Recovery) -> Result<(), Violation> {
-        let (server, last) = (by.server, found.last);
+        let server = by.server;
+        let last = found.last;
         let what = match found.condition {
             DiskCondition::Intact | DiskCondition::Empty => return Ok(()),
             DiskCondition::Corrupt { mark } => format!("its log previously reached zxid {mark}"),

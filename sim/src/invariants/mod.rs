@@ -55,7 +55,8 @@ pub struct EventSource {
 impl EventSource {
     /// Cites the event. `what` is a sentence without its subject, the server.
     pub fn cite(self, what: impl Into<Evidence>) -> Evidence {
-        let (id, process) = (self.server.0, Some(self.process));
+        let id = self.server.0;
+        let process = Some(self.process);
         Evidence::at(self.at_ns, Source::Server { id, process }, what)
     }
 }

@@ -228,7 +228,10 @@ mod tests {
     }
 
     fn recover(quorums: &mut Quorums, server: u16, incarnation: u64) {
-        let (snapshot, last, accepted, current) = (Zxid::ZERO, z(0, 1), Epoch(1), Epoch(1));
+        let snapshot = Zxid::ZERO;
+        let last = z(0, 1);
+        let accepted = Epoch(1);
+        let current = Epoch(1);
         let condition = DiskCondition::Intact;
         let found = Recovery {
             snapshot,
@@ -277,7 +280,8 @@ mod tests {
             (&[1, 2], [1, 2], NO_QUORUM),
             (&[1], [1, 3], Err("ConfigurationInLog")),
         ] {
-            let (mut quorums, next) = (ensemble(), voters(&[1, 3, 4]));
+            let mut quorums = ensemble();
+            let next = voters(&[1, 3, 4]);
             quorums.proposed(by(1), z(1, 1), 0).unwrap();
             for server in reconfigured {
                 quorums.configured(by(*server), z(1, 1), &next).unwrap();

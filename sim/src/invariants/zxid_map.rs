@@ -69,7 +69,8 @@ impl<T> ZxidMap<T> {
 
     /// Returns the greatest zxid in `range` for which the map has a value.
     pub fn last_of(&self, range: RangeInclusive<Zxid>) -> Option<Zxid> {
-        let (first, last) = (*range.start(), *range.end());
+        let first = *range.start();
+        let last = *range.end();
         if first > last {
             return None;
         }
@@ -123,7 +124,8 @@ mod tests {
             inserted in prop::collection::vec(place(), 0..60),
             ranges in prop::collection::vec((place(), place()), 20),
         ) {
-            let (mut zxid_map, mut map) = (ZxidMap::default(), BTreeMap::new());
+            let mut zxid_map = ZxidMap::default();
+            let mut map = BTreeMap::new();
             for (n, (epoch, counter)) in inserted.into_iter().enumerate() {
                 let zxid = z(epoch, counter);
                 let expected = *map.entry(zxid).or_insert(n);
@@ -131,7 +133,8 @@ mod tests {
             }
             prop_assert_eq!(zxid_map.count(), map.len() as u64);
             for ((e1, c1), (e2, c2)) in ranges {
-                let (from, to) = (z(e1, c1), z(e2, c2));
+                let from = z(e1, c1);
+                let to = z(e2, c2);
                 prop_assert_eq!(zxid_map.get(from), map.get(&from));
                 let last = (from <= to)
                     .then(|| map.range(from..=to).next_back().map(|(zxid, _)| *zxid))

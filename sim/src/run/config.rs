@@ -44,7 +44,8 @@ pub fn server_config(
     file: &ServerFile,
     label: &str,
 ) -> ServerConfig {
-    let (timing, sizes) = (&scenario.settings.timing, &scenario.settings.sizes);
+    let timing = &scenario.settings.timing;
+    let sizes = &scenario.settings.sizes;
     let mut rng = fork(scenario.seed, &format!("process {label}"));
     let mut server_file = zab::ServerFile::new(me, members(file));
     server_file.reconfig_enabled = file.reconfig_enabled;
@@ -197,7 +198,8 @@ pub fn peer_auth(scenario: &Scenario, label: &str) -> Option<PeerAuth> {
         key: key_of(&mut run),
     };
     let mut auth = PeerAuth::new([login.clone()], key_of(&mut process));
-    (auth.login, auth.is_required) = ((step >= 2).then_some(login), step == 3);
+    auth.login = (step >= 2).then_some(login);
+    auth.is_required = step == 3;
     (step >= 1).then_some(auth)
 }
 

@@ -193,7 +193,8 @@ impl Cpu {
 pub async fn compute<F: Future>(runtime: &SimRuntime, work_ns: WorkNs, server: F) -> F::Output {
     let mut server = pin!(server);
     let mut timer = runtime.timer();
-    let (mut done_ns, mut is_busy) = (0, false);
+    let mut done_ns = 0;
+    let mut is_busy = false;
     poll_fn(|cx| {
         if is_busy && timer.poll_due(cx).is_pending() {
             return Poll::Pending;
@@ -255,7 +256,8 @@ mod tests {
         assert!(is_delayed(40, |_| ()));
         assert!(!is_delayed(60, |_| ()), "90 ms were left");
         let outputs = |outputs: &[Output]| is_delayed(0, |cpu| cpu.outputs(outputs));
-        let (conn, pause) = (OTHER, false);
+        let conn = OTHER;
+        let pause = false;
         assert!(!outputs(&[Output::ClientPause { conn, pause }]));
         let frame = Bytes::from(vec![0; SENT_BYTES_MAX + 1]);
         assert!(!outputs(&[Output::ClientSend { conn, frame }]));
@@ -272,7 +274,8 @@ mod tests {
                     let ms = runtime.true_ns() / 1_000_000;
                     noted.lock().unwrap().push(ms);
                 };
-                let (reader, reads) = (runtime.clone(), note.clone());
+                let reader = runtime.clone();
+                let reads = note.clone();
                 runtime.spawn("reader", async move {
                     reader.sleep_until(reader.now().mono.plus_ms(10)).await;
                     reads(&reader);

@@ -70,12 +70,16 @@ impl DeliveryCheck {
 
     pub fn record_event(&mut self, event: &Event) {
         match *event {
-            Event::Acked { zxid } => (self.durable, self.is_due) = (zxid, true),
+            Event::Acked { zxid } => {
+                self.durable = zxid;
+                self.is_due = true;
+            }
             Event::Truncated { zxid } => self.durable = self.durable.min(zxid),
             Event::Delivered { zxid, .. }
             | Event::SnapshotInstalled { zxid, .. }
             | Event::Recovered { snapshot: zxid, .. } => {
-                (self.delivered, self.is_due) = (zxid, false)
+                self.delivered = zxid;
+                self.is_due = false;
             }
             _ => {}
         }

@@ -157,7 +157,8 @@ impl DivergencePhase {
         trees: &BTreeMap<ServerId, Inspection>,
         has_logged_in_time: impl Fn(ServerId) -> bool,
     ) -> Result<(), Obstacle> {
-        let (expected, state) = (&trees[&leader], &self.builder.state);
+        let expected = &trees[&leader];
+        let state = &self.builder.state;
         let mut outcome = Err("no divergent tree is served");
         for (id, tree) in trees {
             let both = format!("and leader {leader}, at zxid {},", tree.zxid);
@@ -225,7 +226,8 @@ impl DivergencePhase {
     /// Returns the leader, and the data of all serving servers at one zxid.
     async fn inspect(&self) -> Result<(ServerId, BTreeMap<ServerId, Inspection>), Obstacle> {
         let inspected = self.wait(|state| {
-            let (leader, zxid) = (state.leader()?, applied_by_leader(state)?);
+            let leader = state.leader()?;
+            let zxid = applied_by_leader(state)?;
             let serving = self.machines.keys().copied();
             let serving: Vec<ServerId> = serving
                 .filter(|id| state.serves(*id) && !state.statuses[id].is_exiting)
@@ -253,7 +255,8 @@ impl DivergencePhase {
 
     /// Starts a client that is not recorded, because the history has ended.
     fn start_client(&mut self, path: &str, version: i32, until: Option<Zxid>) -> HostId {
-        let (state, path) = (self.builder.state.clone(), path.to_string());
+        let state = self.builder.state.clone();
+        let path = path.to_string();
         let servers = (self.machines.values()).map(|(_, ip)| SocketAddr::new(*ip, CLIENT_PORT));
         let timeout_ms = config::narrow(self.builder.scenario.settings.timing.session_timeout_ms);
         let config = ClientConfig {
@@ -261,7 +264,9 @@ impl DivergencePhase {
             ..ClientConfig::new(servers.collect(), timeout_ms)
         };
         let main = move |runtime: SimRuntime| {
-            let (state, path, config) = (state.clone(), path.clone(), config.clone());
+            let state = state.clone();
+            let path = path.clone();
+            let config = config.clone();
             async move {
                 loop {
                     let pause = || runtime.sleep_until(runtime.now().mono.plus_ms(THINK_MS));
@@ -279,7 +284,8 @@ impl DivergencePhase {
             }
         };
         self.clients += 1;
-        let (world, number) = (&self.builder.world, self.clients);
+        let world = &self.builder.world;
+        let number = self.clients;
         let host = world.host(
             &format!("writer{number}"),
             IpAddr::from([10, 4, 1, number]),

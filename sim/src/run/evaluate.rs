@@ -247,7 +247,9 @@ mod tests {
     #[test]
     fn transaction_description_includes_the_request_and_its_path() {
         let mut history = History::default();
-        let (session, xid, zxid) = (0x11, 7, 1 << 32 | 5);
+        let session = 0x11;
+        let xid = 7;
+        let zxid = 1 << 32 | 5;
         let op = Op::Delete {
             path: "/a".into(),
             version: -1,
@@ -290,7 +292,9 @@ mod tests {
                 let op = Op::Close;
                 history.push(1, 0, Body::Invoke { session, xid, op });
             }
-            let (xid, zxid, result) = (1, 0, Err(history::ErrorCode::BAD_ARGUMENTS));
+            let xid = 1;
+            let zxid = 0;
+            let result = Err(history::ErrorCode::BAD_ARGUMENTS);
             history.push(1, 0, Body::Return { xid, zxid, result });
             history.push(1, 0, Body::Indeterminate { xid: 2 });
             let txn = |xid: &i32| Txn {
@@ -324,7 +328,8 @@ mod tests {
             let session = 0x11;
             let mut ask = |xid, op, reply| {
                 history.push(1, 0, Body::Invoke { session, xid, op });
-                let (zxid, result) = (1, Ok(reply));
+                let zxid = 1;
+                let result = Ok(reply);
                 history.push(1, 0, Body::Return { xid, zxid, result });
                 if xid == 2 {
                     history.push(0, 0, Body::Final);
@@ -340,11 +345,14 @@ mod tests {
                     sequential: false,
                     stat: true,
                 };
-                let (path, stat) = ("/c".into(), stat(xid.into(), 0, 0, 0));
+                let path = "/c".into();
+                let stat = stat(xid.into(), 0, 0, 0);
                 ask(xid, op, Reply::Created { path, stat });
             }
-            let (path, watch) = ("/c".into(), false);
-            let (data, stat) = (None, read);
+            let path = "/c".into();
+            let watch = false;
+            let data = None;
+            let stat = read;
             ask(3, Op::Get { path, watch }, Reply::Data { data, stat });
             find_overdue_node(&history).is_some()
         };

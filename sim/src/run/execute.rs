@@ -39,7 +39,8 @@ fn run_here(scenario: &Scenario, client_main: &ClientMain, keep: Keep) -> Run {
     let ran = world::run_here(config, async |world: World| {
         let mut conductor = Conductor::new(world.clone(), scenario, client_main, keep);
         let recorder = conductor.recorder.clone();
-        let (state, faults) = (conductor.state.clone(), conductor.nemesis.counts());
+        let state = conductor.state.clone();
+        let faults = conductor.nemesis.counts();
         *before_panic.borrow_mut() = Some((world.clone(), state, faults, recorder));
         conductor.run().await;
         finished_run(&world, scenario, &conductor, keep)
@@ -114,7 +115,8 @@ fn finished_run(world: &World, scenario: &Scenario, conductor: &Conductor, keep:
     let mut run = recorded_run(scenario, world, &mut state, &faults, &history, keep);
     let outcome = &mut run.outcome;
     outcome.messages = conductor.message_counts.counts();
-    let (liveness_failure, planned) = (conductor.liveness_failure.as_ref(), scenario.plan.len());
+    let liveness_failure = conductor.liveness_failure.as_ref();
+    let planned = scenario.plan.len();
     let before_ns = cpu_ns();
     outcome.verdict = verdict_of(&state, liveness_failure, &history, planned, outcome);
     if let Some(error) = conductor.recorder.protocol_error()

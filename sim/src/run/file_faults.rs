@@ -133,7 +133,8 @@ impl FileFaults {
             let bytes = disk.durable_bytes(&file).unwrap_or_default();
             let records = Segment::read(&bytes).corruptible();
             for pair in records.windows(2) {
-                let (to, from) = (&pair[0], &pair[1]);
+                let to = &pair[0];
+                let from = &pair[1];
                 let fits = to.end - to.start >= from.end - from.start;
                 // Corrupting both records is within the fault model, because a record after them
                 // proves both durable.

@@ -259,7 +259,8 @@ impl HealthyClients {
     fn update_health(&mut self, now_ns: u64, observed: &Observed<'_>, state: &RunState) {
         let mut is_stable = true;
         for (id, health) in observed.cluster_health {
-            let (server, deployment) = (ServerId(*id), &state.deployment);
+            let server = ServerId(*id);
+            let deployment = &state.deployment;
             let history = self.servers.entry(server).or_default();
             let is_broken = std::mem::replace(&mut history.breaks, health.breaks) != health.breaks;
             let is_faultless = (health.works || health.is_stopping)
@@ -302,7 +303,8 @@ impl HealthyClients {
             (observed.is_operator_busy, Exemption::OperatorAction),
             (!is_stable, Exemption::RecentFault),
         ]) {
-            (self.stable_since_ns, self.disturbance) = (now_ns, disturbance);
+            self.stable_since_ns = now_ns;
+            self.disturbance = disturbance;
         }
     }
 
@@ -385,7 +387,8 @@ impl HealthyClients {
                 .take()
                 .is_some_and(|end| end + renewal_ns < now_ns)
             {
-                (outage.start, outage.exemption) = (now_ns, None);
+                outage.start = now_ns;
+                outage.exemption = None;
             }
             let is_member = state.deployment.desired.contains(*server);
             let own = first_of([
@@ -550,7 +553,8 @@ fn first_of<const N: usize>(cases: [(bool, Exemption); N]) -> Option<Exemption> 
 }
 
 fn describe_lost(lost: &LostConnection) -> Vec<Evidence> {
-    let (client, server) = (lost.process, lost.server);
+    let client = lost.process;
+    let server = lost.server;
     let what = match lost.until - lost.since {
         0 => format!("server {server} closed the connection of client process {client}"),
         ns => format!(
@@ -585,7 +589,8 @@ mod tests {
     /// applies `observe`. Returns true if they find a violation.
     fn finds(change: impl Fn(&mut ClusterHealth), observe: impl Fn(&mut Observed<'_>)) -> bool {
         let state = bootstrapped();
-        let (leader, epoch) = (ServerId(1), Epoch(1));
+        let leader = ServerId(1);
+        let epoch = Epoch(1);
         for (id, role) in [
             (1, Role::Leading { epoch }),
             (2, Role::Following { leader, epoch }),

@@ -79,7 +79,9 @@ impl HealthyQuorum {
             return None;
         }
         let members: Vec<String> = self.members.keys().map(ServerId::to_string).collect();
-        let (from, to, members) = (seconds(since_ns), seconds(now_ns), members.join(", "));
+        let from = seconds(since_ns);
+        let to = seconds(now_ns);
+        let members = members.join(", ");
         let what = format!(
             "from {from} to {to} nothing was committed, although the voters [{members}] were a \
              healthy quorum"
@@ -271,7 +273,8 @@ pub mod tests {
     fn leader_that_does_not_commit_is_found() {
         let state = bootstrapped();
         let by = source(1, state.begin(ServerId(1)));
-        let (epoch, hash) = (Epoch(1), 0);
+        let epoch = Epoch(1);
+        let hash = 0;
         state.event(by, &Event::Role(Role::Leading { epoch }));
         let leader = by.server;
         state.lock().status(ServerId(2)).role = Some(Role::Following { leader, epoch });

@@ -14,9 +14,11 @@ const HINDRANCES: usize = 11;
 /// Each hindrance, and whether the server has it.
 #[rustfmt::skip]
 fn hindrances(server: &Server) -> [(&'static str, bool); HINDRANCES] {
-    let (clients, serves) = (server.clients(), server.role().serves());
+    let clients = server.clients();
+    let serves = server.role().serves();
     let leader = |holds: fn(&Proposer) -> bool| server.proposer().is_some_and(holds);
-    let (is_paused, waits_for_quota) = (leader(|it| it.is_paused), leader(Proposer::waits_for_quota));
+    let is_paused = leader(|it| it.is_paused);
+    let waits_for_quota = leader(Proposer::waits_for_quota);
     let is_blocked = server.proposer().is_some_and(|it| !it.may_propose(server.database()));
     [
         ("without a leader", !serves),
@@ -116,7 +118,8 @@ impl HindranceMonitor {
                     Output::Event(Event::Probe(probe)) => Some(probe.to_string()),
                     _ => None,
                 });
-                let (input, probes) = (input.cloned(), probes.collect());
+                let input = input.cloned();
+                let probes = probes.collect();
                 current.push((
                     name,
                     Onset {

@@ -103,8 +103,10 @@ impl WorldBuilder {
 
     pub fn server(&self, machine: Machine) -> HostId {
         let alias = self.state.lock().deployment.hosts[&machine.server].clone();
-        let (name, ip) = (machine.name.clone(), machine.ip);
-        let (builder, machine) = (self.clone(), Arc::new(machine));
+        let name = machine.name.clone();
+        let ip = machine.ip;
+        let builder = self.clone();
+        let machine = Arc::new(machine);
         let boot = move |runtime| builder.clone().run_server(machine.clone(), runtime);
         let host = self.world.host(&name, ip, boot);
         self.world.set_alias(&alias, Some(host));
@@ -121,7 +123,8 @@ impl WorldBuilder {
             server_log,
             recorder,
         } = self;
-        let (server, host) = (machine.server, runtime.host());
+        let server = machine.server;
+        let host = runtime.host();
         let file = state.lock().deployment.files[&server].clone();
         let context = Arc::new(ServerContext {
             world: world.clone(),
@@ -139,11 +142,13 @@ impl WorldBuilder {
         let work_ns = WorkNs::new((recovery_ms * NS_PER_MS).into());
         let mut server_config = config::server_config(&scenario, server, &file, &label);
         let level_max = state.lock().deployment.releases.level_max(server);
-        (server_config.zab.level_max, server_config.store.level_max) = (level_max, level_max);
+        server_config.zab.level_max = level_max;
+        server_config.store.level_max = level_max;
         let mut host_config = config::host_config(&scenario, server, &file, machine.ip);
         host_config.peer_auth = config::peer_auth(&scenario, &label);
         if state.lock().deployment.recovering == Some(server) {
-            let (dir, id) = (&host_config.data_dir, server_config.zab.new_ensemble);
+            let dir = &host_config.data_dir;
+            let id = server_config.zab.new_ensemble;
             offline::recover(&runtime, dir, server_config.store, server, id).await;
             return state.lock().invariants.replace_main(id);
         }
@@ -209,7 +214,9 @@ impl WorldBuilder {
         let mut clients = Vec::new();
         for (number, client) in config::clients_of(&self.scenario).into_iter().enumerate() {
             let number = number as u32;
-            let (recorder, stop, results) = (self.recorder.clone(), stop.clone(), results.clone());
+            let recorder = self.recorder.clone();
+            let stop = stop.clone();
+            let results = results.clone();
             let client_main = client_main.clone();
             let boot = move |runtime: SimRuntime| {
                 let work = client_main(ClientTask {

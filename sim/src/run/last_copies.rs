@@ -50,7 +50,8 @@ impl LastCopies {
             let moved = self.disks[&server].inspect_visible(from, |bytes| self.found_in(bytes));
             lost = &lost - &moved.unwrap_or_default();
         }
-        let (first, count) = (lost.first()?, lost.len());
+        let first = lost.first()?;
+        let count = lost.len();
         Some(format!(
             "{verb} {file}, which has the last intact copy of {count} committed transactions, from zxid {first}"
         ))

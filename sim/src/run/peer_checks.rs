@@ -64,7 +64,9 @@ impl PeerChecks {
     pub fn input(&mut self, input: &Input) {
         match input {
             Input::LinkUp { link, peer, .. } => {
-                let (peer, accepted, syncs) = (*peer, Epoch::ZERO, BTreeMap::new());
+                let peer = *peer;
+                let accepted = Epoch::ZERO;
+                let syncs = BTreeMap::new();
                 self.links.insert(
                     *link,
                     Link {
@@ -221,7 +223,8 @@ impl PeerChecks {
                 let Ok(LeaderReply::Synced { id, .. }) = LeaderReply::decode(&reply) else {
                     return None;
                 };
-                let (peer, round) = (*peer, syncs.remove(&id)?);
+                let peer = *peer;
+                let round = syncs.remove(&id)?;
                 let has_confirmed = |id| self.pongs.get(&id).is_some_and(|pong| *pong > round);
                 (!self.is_quorum(server, has_confirmed)).then(|| {
                     let what = format!("replies to a sync from server {peer}, but no quorum has acknowledged a ping since the sync arrived");

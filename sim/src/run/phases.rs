@@ -116,7 +116,8 @@ impl Conductor {
         };
         let triggers: Vec<Trigger> = (0..shape.servers()).map(|_| Trigger::default()).collect();
         let servers = builder.servers(&triggers);
-        let (stop, client_results) = (Stop::new(), Arc::default());
+        let stop = Stop::new();
+        let client_results = Arc::default();
         let clients = builder.clients(client_main, &stop, &client_results);
         let setups = config::clients_of(&scenario).into_iter();
         let near: Vec<_> = (clients.iter().copied())
@@ -226,7 +227,8 @@ impl Conductor {
         let is_idle = |conductor: &Conductor| !conductor.operator.is_busy();
         let is_done = self.run_until_done(deadline_ns, is_idle).await;
         if !is_done {
-            let (bound, waits) = (seconds(bound_ns), self.operator.describe());
+            let bound = seconds(bound_ns);
+            let waits = self.operator.describe();
             self.fail_liveness(format!("{bound} after {since}, the operator still {waits}"));
         }
         is_done
@@ -483,11 +485,14 @@ impl Conductor {
         let bound = seconds(self.scenario.phases.recovery_ms * NS_PER_MS);
         let late = |what: &str| format!("{what} within {bound} after the faults ended");
         let wrote: Arc<Mutex<Option<String>>> = Arc::default();
-        let (result, recorder) = (wrote.clone(), self.recorder.clone());
+        let result = wrote.clone();
+        let recorder = self.recorder.clone();
         let servers = self.addresses_of(survivors);
         let timeout_ms = self.timeout_ms();
         let writer = self.run_client("writer", WRITER_IP, move |runtime| {
-            let (result, recorder, servers) = (result.clone(), recorder.clone(), servers.clone());
+            let result = result.clone();
+            let recorder = recorder.clone();
+            let servers = servers.clone();
             async move {
                 let (_client, path) =
                     write_until_done(&runtime, servers, recorder, timeout_ms).await;
@@ -574,7 +579,8 @@ impl Conductor {
 
     async fn do_final_reads(&mut self, survivors: &[ServerId]) {
         let read: Arc<Mutex<Option<FinalReads>>> = Arc::default();
-        let (result, recorder) = (read.clone(), self.recorder.clone());
+        let result = read.clone();
+        let recorder = self.recorder.clone();
         let mut servers = self.addresses_of(survivors);
         servers.retain(|server| self.accepts_clients(server.id));
         let omits_leader = servers.len() < survivors.len();
@@ -586,7 +592,9 @@ impl Conductor {
         let read_ms_max = READ_MS_MAX + 10 * Delays::of(&self.scenario).commit_ms();
         let reads_ms_max = read_ms_max * (servers.len() as u64 + 1);
         self.run_client("reader", READER_IP, move |runtime| {
-            let (result, recorder, servers) = (result.clone(), recorder.clone(), servers.clone());
+            let result = result.clone();
+            let recorder = recorder.clone();
+            let servers = servers.clone();
             async move {
                 let reads =
                     final_reads(&runtime, &servers, &recorder, timeout_ms, read_ms_max).await;
@@ -605,7 +613,8 @@ impl Conductor {
             Some(reads) if reads.missed.is_empty() => {}
             Some(reads) => {
                 let missed: Vec<String> = reads.missed.iter().map(u32::to_string).collect();
-                let (bound, missed) = (seconds(read_ms_max * NS_PER_MS), missed.join(", "));
+                let bound = seconds(read_ms_max * NS_PER_MS);
+                let missed = missed.join(", ");
                 self.fail_liveness(format!("servers {missed} could not be read within {bound}"));
             }
             None => {

@@ -197,7 +197,8 @@ pub struct RunStateHandle {
 impl RunStateHandle {
     #[cfg(test)]
     pub fn new(servers: u16, voters: u16, keep_events: bool) -> RunStateHandle {
-        let (observers, spares) = (servers - voters, 0);
+        let observers = servers - voters;
+        let spares = 0;
         let cluster = rundir::Cluster {
             voters,
             observers,
@@ -440,7 +441,8 @@ impl RunState {
             });
         }
         if self.delivered < self.proposed {
-            let (proposed, delivered) = (self.proposed, self.delivered);
+            let proposed = self.proposed;
+            let delivered = self.delivered;
             lines.push(
                 format!("last proposed zxid {proposed}, last committed zxid {delivered}").into(),
             );
@@ -537,7 +539,8 @@ impl RunState {
                     status.chosen = Some(*leader);
                 }
                 if role.serves() {
-                    (status.halted, status.has_served) = (None, true);
+                    status.halted = None;
+                    status.has_served = true;
                 }
                 return Some(Signal::Role(by.server, *role));
             }
@@ -575,12 +578,14 @@ impl RunState {
             }
             Event::Proposed { zxid, .. } => self.propose(by, zxid.epoch(), *zxid),
             Event::Delivered { zxid, .. } if *zxid > self.delivered => {
-                (self.delivered, self.progress_ns) = (*zxid, by.at_ns);
+                self.delivered = *zxid;
+                self.progress_ns = by.at_ns;
             }
             // `Signal::Halted` is sent later, when the server's main task returns.
             Event::Halted { reason } => {
                 let status = self.status(by.server);
-                (status.halted, status.is_exiting) = (Some(reason.clone()), true);
+                status.halted = Some(reason.clone());
+                status.is_exiting = true;
             }
             Event::Notice(Notice::DigestMismatch(_)) => {
                 self.status(by.server).has_logged_mismatch = true;
@@ -595,7 +600,8 @@ impl RunState {
             }
             Event::Configuration(last) => {
                 let status = self.status(by.server);
-                (status.level, status.configured_at) = (last.level, last.zxid);
+                status.level = last.level;
+                status.configured_at = last.zxid;
                 status.configured_ns = by.at_ns;
                 status.is_member = last.member(by.server).is_some();
             }

@@ -230,7 +230,8 @@ fn describe_request(request: &ForwardedRequest) -> Option<String> {
                 .into()
         }
         ForwardedRequest::Write(write) => {
-            let (session, xid) = (write.session, write.cxid);
+            let session = write.session;
+            let xid = write.cxid;
             format!("Request: write of session {session} (xid {xid})")
         }
         ForwardedRequest::OpenSession {
@@ -269,7 +270,8 @@ fn change(payload: &Bytes) -> String {
     let Ok((header, txn)) = txn::decode(payload) else {
         return "(cannot be decoded)".into();
     };
-    let (session, xid) = (header.session, header.cxid);
+    let session = header.session;
+    let xid = header.cxid;
     format!("{} (session {session}, xid {xid})", describe_txn(&txn))
 }
 

@@ -164,11 +164,10 @@ mod tests {
     fn only_delivered_transactions_are_in_the_log() {
         let server_log = ServerLog::default();
         let delete = Body::Delete { path: "/a".into() };
-        let (first, second) = (Zxid::new(Epoch(1), 1), Zxid::new(Epoch(1), 2));
-        let (one, other) = (
-            payload(first, &delete),
-            payload(first, &Body::Error { code: -4 }),
-        );
+        let first = Zxid::new(Epoch(1), 1);
+        let second = Zxid::new(Epoch(1), 2);
+        let one = payload(first, &delete);
+        let other = payload(first, &Body::Error { code: -4 });
         server_log.propose(first, one.clone());
         server_log.propose(first, other.clone());
         server_log.propose(second, payload(second, &delete));
@@ -189,7 +188,8 @@ mod tests {
     #[test]
     fn unseen_proposal_is_a_gap() {
         let server_log = ServerLog::default();
-        let (first, second) = (Zxid::new(Epoch(1), 1), Zxid::new(Epoch(1), 2));
+        let first = Zxid::new(Epoch(1), 1);
+        let second = Zxid::new(Epoch(1), 2);
         let close = payload(first, &Body::CloseSession { paths: None });
         let hash = crc32fast::hash(&close);
         server_log.propose(first, close);

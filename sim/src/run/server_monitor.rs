@@ -263,7 +263,8 @@ impl ServerMonitor {
     }
 
     fn disk_at(&mut self, point: CrashPoint, request: &DiskRequest) -> bool {
-        let (file, progress) = (file_of(&request.op), &mut self.progress);
+        let file = file_of(&request.op);
+        let progress = &mut self.progress;
         match point {
             CrashPoint::AfterLogWrite => {
                 request.lane == DiskLane::Log
@@ -406,7 +407,8 @@ impl Monitor for ServerMonitor {
             return Poll::Ready(Box::new(|_, _| Some(input)));
         }
         if std::mem::take(&mut self.state.lock().status(self.server).needs_inspection) {
-            let (state, id) = (self.state.clone(), self.server);
+            let state = self.state.clone();
+            let id = self.server;
             return Poll::Ready(Box::new(move |server, _| {
                 state.lock().status(id).inspection = Some(Inspection::of(server));
                 None
@@ -434,7 +436,8 @@ impl Monitor for ServerMonitor {
             }
             if let Some(zxid) = self.log_writes.wrote(file, *offset, data) {
                 let zxid = stored::Zxid(zxid.0);
-                let (now_ns, event) = (self.context.now_ns(), stored::Event::Logged { zxid });
+                let now_ns = self.context.now_ns();
+                let event = stored::Event::Logged { zxid };
                 (self.state.lock()).record(now_ns, self.server, self.process, event);
             }
         }
@@ -521,7 +524,8 @@ mod tests {
             Entry { zxid, payload }
         });
         let message = Message::Propose(entries.to_vec());
-        let (link, message) = (LinkId(1), wire::encode(&message));
+        let link = LinkId(1);
+        let message = wire::encode(&message);
         monitor.before(Now::default(), &Output::LinkSend { link, message });
         for Entry { zxid, payload } in entries {
             let hash = crc32fast::hash(&payload);

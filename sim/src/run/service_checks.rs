@@ -92,7 +92,8 @@ impl Ledger {
             }
             Txn::Create(create) => {
                 if let CreateOp::CreateTtl { ttl_ms } = create.op {
-                    let (ttl_ms, written_ns) = (ttl_ms as u64, now_ns);
+                    let ttl_ms = ttl_ms as u64;
+                    let written_ns = now_ns;
                     let node = TtlNode { ttl_ms, written_ns };
                     self.ttl_nodes.insert(create.path.clone(), node);
                 }
@@ -504,7 +505,8 @@ impl ServiceChecks {
         let given = Password::given(request.password.as_deref());
         let open = state.ledger.sessions.get(&request.session);
         if self.is_checked(&state) && open == Some(&given) {
-            let (by, session) = (state.source(self.server, now_ns), request.session.0);
+            let by = state.source(self.server, now_ns);
+            let session = request.session.0;
             drop(state);
             let what = format!(
                 "reported session {session:#x} as expired, but the expiry is not committed"
@@ -616,10 +618,8 @@ impl ServiceChecks {
     ) -> Option<(&'static str, String)> {
         let config = server.config();
         let txns = self.txns_since_snapshot;
-        let (store, is_limited) = (
-            server.replication().store(),
-            self.free_bytes < FREE_BYTES_AMPLE,
-        );
+        let store = server.replication().store();
+        let is_limited = self.free_bytes < FREE_BYTES_AMPLE;
         if store.is_low() && !is_limited && self.snapshot_ops.is_empty() {
             let what = format!(
                 "reports low disk space although {} bytes are free",
@@ -659,7 +659,8 @@ fn check_staleness(
     server: &Server,
     session: SessionId,
 ) -> Option<(&'static str, String)> {
-    let (applied, config) = (server.database().last_zxid(), &server.config().zab);
+    let applied = server.database().last_zxid();
+    let config = &server.config().zab;
     let (missing, committed_ns) = state.ledger.next_commit(applied)?;
     let behind_ms = (now_ns - committed_ns) / NS_PER_MS;
     // The server's clock may run slow by the tolerated drift.

@@ -82,7 +82,8 @@ impl SessionTimeouts {
             session.confirm_heartbeats(now_ns);
             session.heartbeats.retain(|(at, _)| prompt.contains(at));
         }
-        (self.prompt, self.report_ns) = (prompt, report_ns);
+        self.prompt = prompt;
+        self.report_ns = report_ns;
     }
 
     pub fn establish(&mut self, now_ns: u64, epoch: Epoch) {
@@ -189,7 +190,8 @@ impl SessionTimeouts {
                 seconds(session.timeout_ns),
                 seconds(start_ns)
             );
-            let (id, process) = (leader.0, None);
+            let id = leader.0;
+            let process = None;
             Evidence::at(now_ns, Source::Server { id, process }, what)
         });
         session.decisions.insert(epoch, violation);

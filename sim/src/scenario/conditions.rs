@@ -39,7 +39,8 @@ fn tail_ms(latencies: [Latency; 2]) -> u64 {
 
 impl Delays {
     pub fn of(scenario: &Scenario) -> Delays {
-        let (network, disk) = (&scenario.network, scenario.disk);
+        let network = &scenario.network;
+        let disk = scenario.disk;
         let timing = &scenario.settings.timing;
         let far_ms = network.links.iter().map(|link| link.round_trip_ms).max();
         let round_trip_ms = 2 * usual_ms(network.peers) + far_ms.unwrap_or(0);
@@ -94,6 +95,7 @@ impl Delays {
 
 /// True if the ensemble of this scenario has to be stable while there is no fault.
 pub fn meets_conditions(scenario: &Scenario) -> bool {
-    let (delays, timing) = (Delays::of(scenario), &scenario.settings.timing);
+    let delays = Delays::of(scenario);
+    let timing = &scenario.settings.timing;
     delays.fit_leader_timeout() && delays.sync_limit_ms_min() <= timing.tick_ms * timing.sync_limit
 }

@@ -32,7 +32,8 @@ const CONVERGE_MS_MIN: u64 = 5_000;
 
 /// How long a leader usually waits for a follower's acknowledgement.
 fn follower_response_ms(scenario: &Scenario) -> u64 {
-    let (peers, disk) = (scenario.network.peers, scenario.disk);
+    let peers = scenario.network.peers;
+    let disk = scenario.disk;
     let disk_us = disk.write.usual_us().saturating_add(disk.sync.usual_us());
     // The write may queue behind earlier writes.
     let near_us = (peers.usual_us().saturating_mul(2)).saturating_add(disk_us.saturating_mul(3));
@@ -89,7 +90,8 @@ pub(crate) fn needs_large_limits(scenario: &Scenario) -> bool {
 pub(crate) fn adjust(scenario: &mut Scenario, is_set: &dyn Fn(&str) -> bool) {
     let follower_timeout_ms_min = follower_response_ms(scenario).saturating_mul(2);
     if needs_large_limits(scenario) {
-        let (sizes, network) = (&mut scenario.settings.sizes, &mut scenario.network);
+        let sizes = &mut scenario.settings.sizes;
+        let network = &mut scenario.network;
         let raise = |key: &str, size: &mut u64, size_min: u64| {
             if !is_set(key) {
                 *size = (*size).max(size_min);

@@ -17,7 +17,8 @@ pub(super) const REQUEST_WORK_MIN: u64 = 512 << 10;
 /// cluster.
 pub(crate) fn check(scenario: &Scenario, cluster: Cluster, problems: &mut Problems) {
     let settings = &scenario.settings;
-    let (day, most) = (MS_MAX, SIZE_MAX);
+    let day = MS_MAX;
+    let most = SIZE_MAX;
     let start = settings.start;
     let counter_max = if start.epoch == 0 { 0 } else { u32::MAX };
     problems.check_ranges(

@@ -353,8 +353,11 @@ fn generate_action(rng: &mut RandomStream, cluster: Cluster) -> Action {
         _ => Target::Server(rng.range(1, cluster.servers().max(1).into()) as u16),
     };
     let count = rng.pick(&[1, 1, 2]);
-    let (absentee, stop_first, restored) = (rng.chance(250), rng.chance(400), rng.chance(600));
-    let (starts, wipe) = (rng.log_range(1, 12) as u16, rng.chance(750));
+    let absentee = rng.chance(250);
+    let stop_first = rng.chance(400);
+    let restored = rng.chance(600);
+    let starts = rng.log_range(1, 12) as u16;
+    let wipe = rng.chance(750);
     let remove = Action::Remove {
         target,
         count,

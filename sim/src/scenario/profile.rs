@@ -254,13 +254,16 @@ pub(crate) fn fit_cluster(scenario: &mut Scenario, is_set: &dyn Fn(&str) -> bool
 }
 
 fn set_values(scenario: &mut Scenario, feature: Feature, rng: &mut RandomStream) {
-    let (timing, sizes) = (&mut scenario.settings.timing, &mut scenario.settings.sizes);
-    let (network, disk) = (&mut scenario.network, &mut scenario.disk);
+    let timing = &mut scenario.settings.timing;
+    let sizes = &mut scenario.settings.sizes;
+    let network = &mut scenario.network;
+    let disk = &mut scenario.disk;
     match feature {
         Feature::Production => {
             let defaults = production().zab;
             timing.tick_ms = defaults.tick_ms;
-            (timing.init_limit, timing.sync_limit) = (defaults.init_limit, defaults.sync_limit);
+            timing.init_limit = defaults.init_limit;
+            timing.sync_limit = defaults.sync_limit;
             timing.finalize_wait_ms = defaults.finalize_wait_ms;
             (timing.notify_wait_ms_min, timing.notify_wait_ms_max) = defaults.redial_wait_ms;
             timing.session_timeout_ms = rng.log_range(4_000, 40_000);
@@ -321,7 +324,8 @@ fn set_values(scenario: &mut Scenario, feature: Feature, rng: &mut RandomStream)
             }
         }
         Feature::SingleServer => {
-            (scenario.cluster.voters, scenario.cluster.observers) = (1, 0);
+            scenario.cluster.voters = 1;
+            scenario.cluster.observers = 0;
             scenario.settings.workloads[0].kind = WorkloadKind::Sessions;
             scenario.settings.workloads[0].pipeline = 1;
         }
@@ -392,7 +396,8 @@ fn add_clients(scenario: &mut Scenario, rng: &mut RandomStream) {
     if settings.has(Feature::Idle) {
         settings.workloads.truncate(1);
         let workload = &mut settings.workloads[0];
-        (workload.think_ms_min, workload.think_ms_max) = (faults_ms / 30, faults_ms / 4);
+        workload.think_ms_min = faults_ms / 30;
+        workload.think_ms_max = faults_ms / 4;
     } else if settings.has(Feature::Busy) {
         // Keep the pauses short, so that several reads fall between two pings of the leader.
         let think_ms = settings.timing.tick_ms.min(800) / 20;
@@ -402,7 +407,8 @@ fn add_clients(scenario: &mut Scenario, rng: &mut RandomStream) {
             ..reader
         });
     } else if settings.has(Feature::Bursts) {
-        let (bytes, depth) = (rng.range(4_000, 8_000), rng.range(100, 400));
+        let bytes = rng.range(4_000, 8_000);
+        let depth = rng.range(100, 400);
         (settings.workloads).push(one(WorkloadKind::Bursts, faults_ms / 40, bytes, depth));
         (settings.workloads).push(one(WorkloadKind::Mix, faults_ms / 6, 64, depth));
         // These bursts fit into the request queue, but their responses exceed the buffer.
@@ -535,7 +541,8 @@ fn pace_permille(scenario: &Scenario) -> u64 {
 
 /// Generates the usual faults, scaled to the scenario's timeouts, and the faults of its profile.
 pub(crate) fn plan(scenario: &Scenario, params: &SystemParams) -> Vec<PlannedFault> {
-    let (settings, faults_ms) = (&scenario.settings, scenario.phases.faults_ms);
+    let settings = &scenario.settings;
+    let faults_ms = scenario.phases.faults_ms;
     let pace = pace_permille(scenario);
     let mut usual = scenario.clone();
     usual.phases.faults_ms = faults_ms * 1000 / pace;
@@ -588,12 +595,14 @@ fn near_a_timeout(scenario: &Scenario, rng: &mut RandomStream) -> u64 {
 }
 
 fn faults_of(feature: Feature, scenario: &Scenario, rng: &mut RandomStream) -> Vec<PlannedFault> {
-    let (faults_ms, timing) = (scenario.phases.faults_ms, &scenario.settings.timing);
+    let faults_ms = scenario.phases.faults_ms;
+    let timing = &scenario.settings.timing;
     let planned = PlannedFault::new;
     let start_ms = rng.range(faults_ms / 20, faults_ms / 3);
     let members = (1..=scenario.cluster.members()).map(Target::Server);
     let lose_leader = |rng: &mut RandomStream, at_ms| {
-        let (target, mode) = (Target::Leader, KillMode::Crash);
+        let target = Target::Leader;
+        let mode = KillMode::Crash;
         let fault = rng.pick(&[0, 1]);
         let fault = [Fault::Terminate { target }, Fault::Kill { target, mode }][fault].clone();
         planned(at_ms, rng.log_range(100, faults_ms), fault)
@@ -666,14 +675,16 @@ fn faults_of(feature: Feature, scenario: &Scenario, rng: &mut RandomStream) -> V
             members.map(partition).map(at_the_end).collect()
         }
         Feature::Stalls if scenario.cluster.voters > 1 => {
-            let (leader, limit_ms) = (Target::Leader, timing.tick_ms * timing.sync_limit);
+            let leader = Target::Leader;
+            let limit_ms = timing.tick_ms * timing.sync_limit;
             let mut faults = Vec::new();
             for at_ms in (start_ms..faults_ms).step_by(2 * limit_ms as usize) {
                 let for_ms = limit_ms * rng.range(60, 105) / 100;
                 faults.push(planned(at_ms, for_ms, Fault::StuckDisk { target: leader }));
                 if rng.chance(500) {
                     // A follower rejoins the leader while its requests are queued there.
-                    let (target, other) = (Target::Follower(1), leader);
+                    let target = Target::Follower(1);
+                    let other = leader;
                     let at_ms = at_ms + rng.below(for_ms);
                     faults.push(planned(at_ms, 0, Fault::HalfOpen { target, other }));
                 }
@@ -681,7 +692,8 @@ fn faults_of(feature: Feature, scenario: &Scenario, rng: &mut RandomStream) -> V
             faults
         }
         Feature::Snapshots if scenario.cluster.voters > 1 => {
-            let (target, other) = (Target::Follower(1), Target::Leader);
+            let target = Target::Follower(1);
+            let other = Target::Leader;
             let period_ms = timing.tick_ms * timing.init_limit;
             let lag = |at_ms| {
                 let extra_us = rng.range(20_000, 80_000);
@@ -721,8 +733,11 @@ fn faults_of(feature: Feature, scenario: &Scenario, rng: &mut RandomStream) -> V
 /// recent log. `timeout_ms` is the leader timeout.
 fn fail_over_twice(at_ms: u64, timeout_ms: u64, rng: &mut RandomStream) -> Vec<PlannedFault> {
     // Among equal logs, the highest id wins.
-    let (leader, low, high) = (Target::Leader, Target::Follower(1), Target::Follower(2));
-    let (planned, direction) = (PlannedFault::new, Direction::Both);
+    let leader = Target::Leader;
+    let low = Target::Follower(1);
+    let high = Target::Follower(2);
+    let planned = PlannedFault::new;
+    let direction = Direction::Both;
     let partition = |a, b, direction| Fault::PartitionLink { a, b, direction };
     let idle_ms = at_ms + 6 * timeout_ms;
     let first_ms = idle_ms + timeout_ms / 4;
@@ -744,7 +759,8 @@ fn fail_over_twice(at_ms: u64, timeout_ms: u64, rng: &mut RandomStream) -> Vec<P
         planned(second_ms, 2 * timeout_ms, depose),
     ];
     for target in [low, high] {
-        let (other, idle) = (leader, Fault::PartitionClients { target, direction });
+        let other = leader;
+        let idle = Fault::PartitionClients { target, direction };
         faults.push(planned(idle_ms, second_ms - idle_ms, idle));
         faults.push(planned(first_ms, 0, Fault::HalfOpen { target, other }));
     }

@@ -50,7 +50,8 @@ impl Settings {
 
 impl fmt::Display for Settings {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (t, s) = (&self.timing, &self.sizes);
+        let t = &self.timing;
+        let s = &self.sizes;
         if !self.profile.is_empty() {
             let features = Vec::from_iter(self.profile.iter().map(Feature::to_string));
             writeln!(f, "profile    {}", features.join(", "))?;
@@ -61,7 +62,8 @@ impl fmt::Display for Settings {
             t.tick_ms, t.init_limit, t.sync_limit, t.session_timeout_ms, t.restart_ms
         )?;
         if self.start.epoch > 0 {
-            let (epoch, counter) = (self.start.epoch, self.start.counter);
+            let epoch = self.start.epoch;
+            let counter = self.start.counter;
             writeln!(f, "start      epoch {epoch}, counter {counter}")?;
         }
         writeln!(

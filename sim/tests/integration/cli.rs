@@ -194,7 +194,8 @@ fn corrupt_run_directory_is_exit_code_2_and_names_the_file() {
 #[test]
 fn failing_run_is_shrunk_to_a_scenario_with_the_same_failure() {
     let temp = TempDir::new().unwrap();
-    let (dir, out) = (temp.path(), &path_in(&temp, "shrunk.toml"));
+    let dir = temp.path();
+    let out = &path_in(&temp, "shrunk.toml");
     let args = ["shrink", "--seed", "2", "--scenario", ROLLBACK];
     let shrunk = sim_in(dir, &[&args[..], &["--runs", "12", "--out", out]].concat());
     let printed = String::from_utf8(shrunk.stdout).expect("the text is UTF-8");
@@ -263,7 +264,8 @@ fn invalid_history_is_explained_and_reduced() {
     let text = String::from_utf8(ran.stdout).expect("the text is UTF-8");
     assert_eq!(ran.status.code(), Some(1), "{text}");
     let file = |name: &str| fs::read(out.join(name)).expect("the path was written");
-    let (explanation, reduced) = (file("explanation.txt"), file("reduced.jsonl"));
+    let explanation = file("explanation.txt");
+    let reduced = file("reduced.jsonl");
     assert!(explanation.starts_with(b"invalid: P"), "{text}");
     for name in ["explanation.txt", "reduced.jsonl"] {
         assert!(text.contains(&format!("{out_text}/{name}")), "{text}");
@@ -273,7 +275,8 @@ fn invalid_history_is_explained_and_reduced() {
         let verdict = gamekeeper_checker::check(&history, &gamekeeper_checker::Options::default());
         (history.records.len(), verdict.property())
     };
-    let (whole, small) = (checked(&file("history.jsonl")), checked(&reduced));
+    let whole = checked(&file("history.jsonl"));
+    let small = checked(&reduced);
     assert!(small.0 * 10 < whole.0, "{small:?} of {whole:?}");
     assert!(small.1.is_some());
     assert_eq!(small.1, whole.1);

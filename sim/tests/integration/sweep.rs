@@ -47,10 +47,13 @@ fn results(dir: &Path) -> (Vec<SweepRun>, SweepSummary) {
         .collect();
     runs.sort_by_key(|run| (run.outcome.seed, run.scenario.clone()));
     for run in &mut runs {
-        (run.outcome.cpu_ns, run.outcome.checker_ns, run.dir) = (0, 0, None);
+        run.outcome.cpu_ns = 0;
+        run.outcome.checker_ns = 0;
+        run.dir = None;
     }
     let mut summary = merge(&[dir], |_| ()).expect("the sweep has results");
-    (summary.cpu_ns, summary.checker_ns) = (0, 0);
+    summary.cpu_ns = 0;
+    summary.checker_ns = 0;
     for kept in summary.failures.iter_mut().flat_map(|f| &mut f.kept) {
         *kept = kept.replace(&dir.display().to_string(), "");
     }

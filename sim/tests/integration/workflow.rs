@@ -88,7 +88,8 @@ fn last_script() -> String {
 #[test]
 fn nightly_runs_fail_until_a_failure_is_fixed_or_listed_as_known() {
     let runner = Runner(TempDir::new().unwrap());
-    let (fails, valid) = ([false, true], [true, true]);
+    let fails = [false, true];
+    let valid = [true, true];
     let expect = |number, runs: &[bool], listed, code, text: &str| {
         let (was, summary) = runner.nightly_run(number, runs, listed);
         assert_eq!(was, code, "nightly run {number}: {summary}");

@@ -155,7 +155,8 @@ impl<R: Runtime> Actor<R> {
     /// Pauses, and sometimes moves the session to another server, which must not show older data
     /// than the last one.
     pub(crate) async fn think(&mut self) {
-        let (low, high) = (self.spec.think_ms_min, self.spec.think_ms_max);
+        let low = self.spec.think_ms_min;
+        let high = self.spec.think_ms_max;
         // Sample the pause in microseconds, so that actors do not act at the same time.
         let us = self
             .rng

@@ -331,7 +331,8 @@ impl SessionRecorder {
             Reason::ReadTimeout | Reason::ConnectTimeout => self.last_received,
             _ => return,
         };
-        let (process, server) = (self.process, self.servers[self.server]);
+        let process = self.process;
+        let server = self.servers[self.server];
         let mut recording = self.recorder.lock();
         recording.lost_connections.push(LostConnection {
             process,
@@ -550,7 +551,8 @@ impl Tap for SessionRecorder {
             Output::Drop { reason, .. } => {
                 self.lost(*reason);
                 if let Reason::Malformed | Reason::OutOfOrder = reason {
-                    let (client, server) = (self.process, self.servers[self.server]);
+                    let client = self.process;
+                    let server = self.servers[self.server];
                     let what = match reason {
                         Reason::Malformed => "a reply that cannot be decoded",
                         _ => "a reply that does not belong to its oldest request",

@@ -58,7 +58,8 @@ pub(crate) fn create2(path: &str, data: Bytes, mode: Mode) -> Request {
 
 /// Creates a container, which the leader deletes once its last child is gone.
 pub(crate) fn create_container(path: &str, data: Bytes) -> Request {
-    let (op, mode) = (CreateOp::CreateContainer, Mode::Persistent);
+    let op = CreateOp::CreateContainer;
+    let mode = Mode::Persistent;
     WriteRequest::Create(creation(op, path, data, mode, Acl::open())).into()
 }
 
@@ -66,7 +67,8 @@ pub(crate) fn create_container(path: &str, data: Bytes) -> Request {
 /// `ttl_ms`.
 pub(crate) fn create_ttl(path: &str, data: Bytes, ttl_ms: i64) -> Request {
     const PERSISTENT_WITH_TTL: i32 = 5;
-    let (op, mode) = (CreateOp::CreateTtl { ttl_ms }, Mode::Persistent);
+    let op = CreateOp::CreateTtl { ttl_ms };
+    let mode = Mode::Persistent;
     let mut request = creation(op, path, data, mode, Acl::open());
     request.flags = PERSISTENT_WITH_TTL;
     WriteRequest::Create(request).into()
@@ -142,7 +144,8 @@ pub(crate) fn op_delete(path: &str, version: i32) -> MultiOp {
 }
 
 pub(crate) fn op_set(path: &str, data: Bytes, version: i32) -> MultiOp {
-    let (path, data) = (path.into(), Some(data));
+    let path = path.into();
+    let data = Some(data);
     MultiOp::SetData(SetDataRequest {
         path,
         data,

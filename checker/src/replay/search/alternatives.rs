@@ -85,7 +85,8 @@ impl Search<'_, '_, '_> {
             }
             return;
         }
-        let (low, high) = (candidate.low, candidate.high.min(bound));
+        let low = candidate.low;
+        let high = candidate.high.min(bound);
         let (after, before) = self.among_siblings(number);
         if after > low || before < high {
             blockers.extend(self.placed_siblings(number));

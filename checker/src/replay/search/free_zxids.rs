@@ -37,7 +37,8 @@ pub struct FreeZxids {
 
 impl FreeZxids {
     pub fn of(replay: &Replay<'_, '_>) -> Self {
-        let (prepared, unattributed) = (replay.prepared, &replay.unattributed);
+        let prepared = replay.prepared;
+        let unattributed = &replay.unattributed;
         let mut taken: Vec<i64> = unattributed.iter().map(|(zxid, _)| *zxid).collect();
         let mut epochs = BTreeMap::new();
         let mut note = |zxid: i64| {
@@ -83,7 +84,8 @@ impl FreeZxids {
     ) -> bool {
         let first = self.epochs.keys().next().map_or(0, |epoch| epoch << 32);
         let low = window.low.max(first);
-        let (mut bound, mut places) = (window.high, 0);
+        let mut bound = window.high;
+        let mut places = 0;
         while let Some(place) = self.untaken_between(bound, low) {
             let edge = last_below(window.marks, place).max(low);
             if let Some(&holder) = assigned.get(&place) {
@@ -143,7 +145,8 @@ impl FreeZxids {
 
     /// Counts the free zxids in the window, stopping at `enough`.
     pub fn count_free(&self, window: &Window<'_>, assigned: &Placements, enough: usize) -> usize {
-        let (mut bound, mut count) = (window.high, 0);
+        let mut bound = window.high;
+        let mut count = 0;
         while count < enough
             && let Some(place) = self.untaken_between(bound, window.low)
         {

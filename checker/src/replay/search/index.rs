@@ -65,7 +65,8 @@ fn neighbours(
 }
 
 fn marks(replay: &mut Replay<'_, '_>) -> FxHashMap<Aspect, Vec<i64>> {
-    let (prepared, paths) = (replay.prepared, &mut replay.tree.paths);
+    let prepared = replay.prepared;
+    let paths = &mut replay.tree.paths;
     let ephemerals = requested_ephemerals(prepared, paths);
     let mut marks: FxHashMap<Aspect, Vec<i64>> = FxHashMap::default();
     let mut concerned: Vec<Aspect> = Vec::new();

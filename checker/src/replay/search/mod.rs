@@ -371,7 +371,8 @@ impl Search<'_, '_, '_> {
     /// Returns what a mismatch depends on. A decision that affects none of this cannot resolve the
     /// mismatch.
     fn conflict(&mut self, item: ItemKind, why: &Mismatch) -> Conflict {
-        let (mut relevant, mut holders) = (Vec::new(), Vec::new());
+        let mut relevant = Vec::new();
+        let mut holders = Vec::new();
         let prepared = self.replay.prepared;
         let op = |request: u32| prepared.request(request).op;
         let paths = &mut self.replay.tree.paths;

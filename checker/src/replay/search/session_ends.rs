@@ -60,7 +60,8 @@ pub fn narrow<'h>(
                 listed.clear();
                 listed.extend(names.iter().map(|name| paths.child(request.path, name)));
                 for path in below {
-                    let (each, there) = (&ephemerals[path], listed.contains(path));
+                    let each = &ephemerals[path];
+                    let there = listed.contains(path);
                     if there || is_gone(each) {
                         see(each.session, there);
                     }
@@ -78,9 +79,11 @@ pub fn narrow<'h>(
     }
     for (&end, (low, high)) in candidates.end_of.iter().zip(bounds) {
         let end = &mut candidates.list[end as usize];
-        let (low, high) = (end.low.max(low), end.high.min(high));
+        let low = end.low.max(low);
+        let high = end.high.min(high);
         if high.saturating_sub(low) > 1 {
-            (end.low, end.high) = (low, high);
+            end.low = low;
+            end.high = high;
         }
     }
 }
@@ -97,8 +100,10 @@ fn ephemerals<'h>(
         for (op, reply) in each_part(request) {
             match (op, reply.created_path()) {
                 (Op::Create { ephemeral, .. }, Some(path)) => {
-                    let (path, session) = (paths.id(path), request.session);
-                    let (from, until) = (request.zxid, i64::MAX);
+                    let path = paths.id(path);
+                    let session = request.session;
+                    let from = request.zxid;
+                    let until = i64::MAX;
                     let one = Ephemeral {
                         session,
                         from,

@@ -242,7 +242,8 @@ impl<'c, 'h> Watcher<'c, 'h> {
         process: u32,
         request: &Request<'h>,
     ) -> Result<(), Box<Violation>> {
-        let (zxid, role) = (request.zxid, request.role);
+        let zxid = request.zxid;
+        let role = request.role;
         let shows_state = matches!(role, Role::Transaction | Role::Read | Role::Sync);
         if !shows_state || request.done != index {
             return Ok(());

@@ -123,7 +123,8 @@ impl<'h> Watcher<'_, 'h> {
             node: NodeExistence::default(),
         };
         // The events that the server must have reported, and those that it may have reported.
-        let (mut due, mut possible) = (Vec::new(), Vec::new());
+        let mut due = Vec::new();
+        let mut possible = Vec::new();
         for (key, for_creation) in entries(data, exist, child) {
             let order = self.order;
             let Some(order) = order.filter(|order| !events::is_ambiguous(order, key.1)) else {

@@ -389,7 +389,8 @@ mod tests {
     /// Registers a watch at zxid 4. Each trigger is a zxid, a path, and whether it must be
     /// notified.
     fn registration(triggers: &[(i64, PathId, bool)]) -> Registration {
-        let (event, acl) = (EventType::NodeDataChanged, None);
+        let event = EventType::NodeDataChanged;
+        let acl = None;
         let triggers = triggers.iter().map(|&(zxid, path, must)| Trigger {
             zxid,
             event,
@@ -397,7 +398,8 @@ mod tests {
             acl,
             must,
         });
-        let (zxid, certain) = (4, true);
+        let zxid = 4;
+        let certain = true;
         let origin = Origin {
             zxid,
             certain,

@@ -128,7 +128,8 @@ pub fn history(header: Header, lines: &[Line]) -> History {
                 result,
             } => {
                 events.push((time.0 * MS, *session, invoke(*session, op)));
-                let (zxid, result) = (*zxid, result.clone());
+                let zxid = *zxid;
+                let result = result.clone();
                 events.push((time.1 * MS, *session, Body::Return { xid, zxid, result }));
             }
             Indeterminate { session, time, op } => {
@@ -206,7 +207,8 @@ pub fn get_watching(
     zxid: i64,
     watch: bool,
 ) -> Line {
-    let (path, data) = (path.into(), Some(data.into()));
+    let path = path.into();
+    let data = Some(data.into());
     let reply = Reply::Data { data, stat };
     request(session, time, Op::Get { path, watch }, zxid, Ok(reply))
 }

@@ -284,7 +284,8 @@ impl<'h> Run<'h> {
         let mut requests: Vec<Invocation<'h>> = Vec::new();
         let mut open: BTreeMap<(u32, i32), usize> = BTreeMap::new();
         for (index, record) in history.records.iter().enumerate() {
-            let (process, time) = (record.process, record.time);
+            let process = record.process;
+            let time = record.time;
             match &record.body {
                 Body::Invoke { session, xid, op } => {
                     open.insert((process, *xid), requests.len());
@@ -302,7 +303,9 @@ impl<'h> Run<'h> {
                 }
                 Body::Return { xid, zxid, result } => {
                     let request = &mut requests[open[&(process, *xid)]];
-                    (request.done, request.ret, request.zxid) = (index, time, *zxid);
+                    request.done = index;
+                    request.ret = time;
+                    request.zxid = *zxid;
                     request.result = Some(result);
                 }
                 _ => {}
@@ -393,7 +396,8 @@ impl<'h> Run<'h> {
             ..
         } = &mut history.records[request.done].body
         {
-            (*place, *result) = (zxid, response.clone());
+            *place = zxid;
+            *result = response.clone();
         }
         history
     }

@@ -72,7 +72,8 @@ pub fn gone_early(run: &Run<'_>, rng: &mut Rng) -> Option<History> {
 
 /// P15: a sequential node gets the preceding number, which another create has already returned.
 pub fn duplicate_number(run: &Run<'_>, rng: &mut Rng) -> Option<History> {
-    let (mut targets, mut returned) = (Vec::new(), BTreeSet::new());
+    let mut targets = Vec::new();
+    let mut returned = BTreeSet::new();
     for request in run.select(|request| request.is_write() && run.is_unambiguous(request.path())) {
         let (
             Op::Create {

@@ -20,7 +20,8 @@ pub fn sent_too_late(run: &Run<'_>, rng: &mut Rng) -> Option<History> {
     let writes: Vec<&Invocation<'_>> = writes_by_zxid(run).collect();
     let mut targets = Vec::new();
     for pair in writes.windows(2) {
-        let (early, late) = (pair[0], pair[1]);
+        let early = pair[0];
+        let late = pair[1];
         if early.process != late.process && early.call <= late.ret && can_be_delayed(run, early) {
             targets.push((early, late.ret - early.call + 1));
         }
@@ -54,7 +55,8 @@ pub fn out_of_order(run: &Run<'_>, rng: &mut Rng) -> Option<History> {
     let mut targets = Vec::new();
     for list in run.sessions.values() {
         for pair in list.windows(2) {
-            let (first, second) = (&run.requests[pair[0]], &run.requests[pair[1]]);
+            let first = &run.requests[pair[0]];
+            let second = &run.requests[pair[1]];
             let closing = matches!(second.op, Op::Close);
             if first.is_write() && second.is_write() && second.call < first.ret && !closing {
                 targets.push((first, second));
@@ -70,7 +72,8 @@ pub fn out_of_order(run: &Run<'_>, rng: &mut Rng) -> Option<History> {
         if let (Body::Return { zxid, result, .. }, Some(response)) =
             (&mut history.records[to.done].body, from.result)
         {
-            (*zxid, *result) = (from.zxid, response.clone());
+            *zxid = from.zxid;
+            *result = response.clone();
         }
     }
     Some(history)
@@ -83,7 +86,8 @@ fn right_after<'a, 'h>(run: &'a Run<'h>, write: bool) -> Vec<(&'a Invocation<'h>
     let mut targets = Vec::new();
     for list in run.sessions.values() {
         for pair in list.windows(2) {
-            let (before, read) = (&run.requests[pair[0]], &run.requests[pair[1]]);
+            let before = &run.requests[pair[0]];
+            let read = &run.requests[pair[1]];
             let fits = if write {
                 before.is_write()
             } else {
@@ -153,7 +157,8 @@ pub fn stale_after_sync(run: &Run<'_>, rng: &mut Rng) -> Option<History> {
     let mut targets = Vec::new();
     for (&session, list) in &run.sessions {
         for (index, pair) in list.windows(2).enumerate() {
-            let (sync, read) = (&run.requests[pair[0]], &run.requests[pair[1]]);
+            let sync = &run.requests[pair[0]];
+            let read = &run.requests[pair[1]];
             let synced = sync.is_sync() && sync.result.is_some_and(Result::is_ok);
             let Some(newest) = read.newest().filter(|_| synced && read.is_read()) else {
                 continue;
@@ -189,7 +194,8 @@ pub fn duplicate_zxid(run: &Run<'_>, rng: &mut Rng) -> Option<History> {
     let writes: Vec<&Invocation<'_>> = writes_by_zxid(run).collect();
     let mut targets = Vec::new();
     for pair in writes.windows(2) {
-        let (first, second) = (pair[0], pair[1]);
+        let first = pair[0];
+        let second = pair[1];
         let together = first.call <= second.ret && second.call <= first.ret;
         // If the session of `second` had already seen the zxid of `first`, the violation would be
         // P3.

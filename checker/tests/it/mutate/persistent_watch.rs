@@ -49,7 +49,8 @@ fn notified_with_parent_flag<'h>(run: &Run<'h>) -> Vec<(Notified<'h>, bool)> {
             }
             Body::Session(_) => own.clear(),
             Body::Notify { zxid, event, path } => {
-                let (process, path): (u32, &'h str) = (*process, path);
+                let process: u32 = *process;
+                let path: &'h str = path;
                 let seen = own.iter().any(|stays| sees(stays, *event, path));
                 let parent = path.rsplit_once('/').map_or("", |(parent, _)| parent);
                 let listed = own.contains(&(parent, WatchMode::Persistent))
@@ -57,7 +58,8 @@ fn notified_with_parent_flag<'h>(run: &Run<'h>) -> Vec<(Notified<'h>, bool)> {
                     || once.contains(&(process, parent));
                 let alone = seen && !once.contains(&(process, path));
                 if alone && run.writes.contains_key(zxid) && run.is_unambiguous(path) {
-                    let (zxid, event) = (*zxid, *event);
+                    let zxid = *zxid;
+                    let event = *event;
                     let notified = Notified {
                         at,
                         zxid,

@@ -37,7 +37,9 @@ fn notified<'h>(run: &Run<'h>) -> Vec<Notified<'h>> {
             Body::Notify { zxid, event, path } => {
                 let is_watched = waiting.remove(&(*process, &**path)).is_some();
                 if is_watched && run.writes.contains_key(zxid) && run.is_unambiguous(path) {
-                    let (zxid, event, process) = (*zxid, *event, *process);
+                    let zxid = *zxid;
+                    let event = *event;
+                    let process = *process;
                     found.push(Notified {
                         at,
                         zxid,

@@ -60,11 +60,13 @@ fn pair_requests(history: &History) -> Vec<Invocation<'_>> {
     let mut requests: Vec<Invocation<'_>> = Vec::new();
     let mut open: BTreeMap<(u32, i32), usize> = BTreeMap::new();
     for record in &history.records {
-        let (process, time) = (&record.process, &record.time);
+        let process = &record.process;
+        let time = &record.time;
         match &record.body {
             Body::Invoke { session, xid, op } => {
                 open.insert((*process, *xid), requests.len());
-                let (session, call) = (*session, *time);
+                let session = *session;
+                let call = *time;
                 requests.push(Invocation {
                     session,
                     call,
@@ -76,7 +78,9 @@ fn pair_requests(history: &History) -> Vec<Invocation<'_>> {
             }
             Body::Return { xid, zxid, result } => {
                 let request = &mut requests[open[&(*process, *xid)]];
-                (request.ret, request.zxid, request.reply) = (Some(*time), *zxid, Some(result));
+                request.ret = Some(*time);
+                request.zxid = *zxid;
+                request.reply = Some(result);
             }
             _ => {}
         }

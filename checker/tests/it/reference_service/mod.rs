@@ -281,7 +281,8 @@ impl ReferenceService {
             return;
         };
         pending.completed = true;
-        let (xid, op) = (pending.xid, pending.op.clone());
+        let xid = pending.xid;
+        let op = pending.op.clone();
         let (zxid, result) = if op.is_transaction() {
             me.unacked_writes.clear();
             let (zxid, result) = self.write(client, xid, &op);
@@ -369,7 +370,9 @@ impl ReferenceService {
             let paths: Vec<String> = self.log[self.head()].tree.keys().cloned().collect();
             for path in paths.iter().filter(|path| !path.starts_with("/zookeeper")) {
                 self.now += 1_000_000;
-                let (path, watch, stat) = (Path::from(path.as_str()), false, true);
+                let path = Path::from(path.as_str());
+                let watch = false;
+                let stat = true;
                 let get = Op::Get {
                     path: path.clone(),
                     watch,
@@ -393,7 +396,8 @@ impl ReferenceService {
     /// The client's server applies transactions up to an index of the log, firing watches.
     fn advance(&mut self, client: usize, to: usize) {
         for index in self.clients[client].position + 1..=to {
-            let (events, zxid) = (self.log[index].events.clone(), self.log[index].zxid);
+            let events = self.log[index].events.clone();
+            let zxid = self.log[index].zxid;
             let me = &mut self.clients[client];
             me.position = index;
             for (event, path, only) in events {

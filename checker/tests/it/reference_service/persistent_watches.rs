@@ -99,7 +99,8 @@ impl Client {
             Op::RemoveWatches { path, watches } => (&**path, *watches),
             _ => unreachable!("only addWatch and removeWatches are passed here"),
         };
-        let (mut data, mut child) = (false, false);
+        let mut data = false;
+        let mut child = false;
         if matches!(kind, WatchKind::Any | WatchKind::Data) {
             data |= self.data_watches.remove(path);
         }

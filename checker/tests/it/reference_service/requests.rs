@@ -36,10 +36,8 @@ impl ReferenceService {
         };
         match self.rng.below(if inside { 8 } else { 9 }) {
             0..=2 => {
-                let (ephemeral, sequential) = (
-                    self.rng.one_in(3),
-                    self.workload.sequential && self.rng.one_in(3),
-                );
+                let ephemeral = self.rng.one_in(3);
+                let sequential = self.workload.sequential && self.rng.one_in(3);
                 let path = if sequential {
                     format!("{path}/s-").as_str().into()
                 } else {
@@ -136,7 +134,8 @@ impl ReferenceService {
         me.xid += 1;
         me.closing = op == Op::Close;
         me.last_sent = self.now;
-        let (session, xid) = (me.session, me.xid);
+        let session = me.session;
+        let xid = me.xid;
         me.pending.push_back(Pending {
             xid,
             op: op.clone(),

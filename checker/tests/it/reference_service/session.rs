@@ -18,7 +18,8 @@ impl ReferenceService {
         self.next_session += 1;
         self.record_connecting(client, 0, 0);
         // Creating a session is a transaction that does not change the tree.
-        let (zxid, tree) = (self.zxid(), self.log[self.head()].tree.clone());
+        let zxid = self.zxid();
+        let tree = self.log[self.head()].tree.clone();
         self.append(zxid, tree, Vec::new());
         self.now += 1000;
         let head = self.head();
@@ -139,7 +140,9 @@ impl ReferenceService {
                 .map(|path| path.as_str().into())
                 .collect::<Vec<Path>>()
         };
-        let (data, exist, child) = (list(&me.my_data), list(&me.my_exist), list(&me.my_child));
+        let data = list(&me.my_data);
+        let exist = list(&me.my_exist);
+        let child = list(&me.my_child);
         let persistent = WatchMode::join(
             list(&me.my_persistent.persistent),
             list(&me.my_persistent.recursive),
@@ -148,10 +151,8 @@ impl ReferenceService {
         if once + persistent.len() == 0 {
             return;
         }
-        let (tree, at) = (
-            self.log[me.position].tree.clone(),
-            self.log[me.position].zxid,
-        );
+        let tree = self.log[me.position].tree.clone();
+        let at = self.log[me.position].zxid;
         let me = &mut self.clients[client];
         let report = |me: &mut Client, event, path: &Path| {
             me.inbox.push_back(Message::Notify {

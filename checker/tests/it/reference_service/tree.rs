@@ -97,7 +97,8 @@ impl ReferenceService {
         let mut events = Vec::new();
         let result = match op {
             Op::Multi { ops } => {
-                let (mut trial, mut fired) = (tree.clone(), Vec::new());
+                let mut trial = tree.clone();
+                let mut fired = Vec::new();
                 let mut results = Vec::new();
                 for op in ops {
                     match self.apply(client, op, zxid, &mut trial, &mut fired) {
@@ -111,7 +112,8 @@ impl ReferenceService {
                     }
                 }
                 if results.iter().all(Result::is_ok) {
-                    (tree, events) = (trial, fired);
+                    tree = trial;
+                    events = fired;
                 }
                 Ok(Reply::Multi(results))
             }
@@ -216,7 +218,8 @@ impl ReferenceService {
                     creates: 0,
                     only: only.clone(),
                 };
-                let (created, stat) = (path.as_str().into(), shown(&made));
+                let created = path.as_str().into();
+                let stat = shown(&made);
                 let reply = if *with_stat {
                     Reply::Created {
                         path: created,

@@ -76,7 +76,8 @@ fn swap_zxids(history: &mut History, left: usize, right: usize) {
         Body::Return { zxid, .. } => zxid,
         _ => 0,
     };
-    let (first, second) = (zxid_of(history, left), zxid_of(history, right));
+    let first = zxid_of(history, left);
+    let second = zxid_of(history, right);
     for (at, new) in [(left, second), (right, first)] {
         if let Body::Return { zxid, .. } = &mut history.records[at].body {
             *zxid = new;
@@ -195,7 +196,8 @@ fn other_request(history: &mut History, rng: &mut Rng) {
 /// Merges two sessions. The clients stay separate, because the times of one client must not run
 /// backwards.
 fn other_session(history: &mut History, rng: &mut Rng) {
-    let (from, to) = (1 + rng.below(4) as i64, 1 + rng.below(4) as i64);
+    let from = 1 + rng.below(4) as i64;
+    let to = 1 + rng.below(4) as i64;
     for record in &mut history.records {
         if let Body::Invoke { session, .. } = &mut record.body
             && *session == from

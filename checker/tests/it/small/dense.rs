@@ -132,13 +132,15 @@ impl Dense {
         self.seen.insert(session, at);
         let xid = self.invoke(session, &op);
         let (zxid, state) = &self.log[at];
-        let (zxid, result) = (*zxid, model::read(state, &op));
+        let zxid = *zxid;
+        let result = model::read(state, &op);
         self.reply(session, xid, zxid, result);
     }
 
     fn invoke(&mut self, session: i64, op: &Op) -> i32 {
         self.xid += 1;
-        let (xid, op) = (self.xid, op.clone());
+        let xid = self.xid;
+        let op = op.clone();
         self.report(session, Body::Invoke { session, xid, op });
         xid
     }

@@ -103,7 +103,8 @@ impl World {
         }
         let op = self.op();
         self.xid += 1;
-        let (xid, session) = (self.xid, self.clients[client].session);
+        let xid = self.xid;
+        let session = self.clients[client].session;
         self.clients[client].pending.push_back(Pending {
             xid,
             op: op.clone(),
@@ -199,11 +200,9 @@ impl World {
         let Some(number) = me.pending.iter().position(|pending| pending.done.is_none()) else {
             return;
         };
-        let (xid, op, session) = (
-            me.pending[number].xid,
-            me.pending[number].op.clone(),
-            me.session,
-        );
+        let xid = me.pending[number].xid;
+        let op = me.pending[number].op.clone();
+        let session = me.session;
         let done = if op.is_transaction() {
             // Requests sent on an older connection are rejected from here on.
             me.unacked_writes.clear();
@@ -271,7 +270,8 @@ impl World {
         let before = &self.log[self.log.len() - 1].1;
         let state = model::end(before, session, zxid);
         self.log.push((zxid, state));
-        let (xid, kind) = (0, TxnKind::Close);
+        let xid = 0;
+        let kind = TxnKind::Close;
         self.history.txns.push(Txn {
             zxid,
             session,
@@ -302,7 +302,8 @@ pub fn shrunk(mut history: History, disagree: impl Fn(&History) -> bool) -> Hist
         let mut less = history.clone();
         corrupt::forget_at(&mut less, index);
         if less.records.len() < history.records.len() && disagree(&less) {
-            (history, index) = (less, 0);
+            history = less;
+            index = 0;
         } else {
             index += 1;
         }

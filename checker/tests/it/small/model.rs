@@ -140,7 +140,8 @@ fn single(state: &mut State, op: &Op, session: i64, zxid: i64) -> Result<Reply, 
                 data_length: data.as_ref().map_or(0, |data| data.bytes().len() as i32),
                 ..Stat::default()
             };
-            let (data, creates) = (data.clone(), 0);
+            let data = data.clone();
+            let creates = 0;
             let leaf = Leaf {
                 data,
                 stat,

@@ -306,7 +306,8 @@ mod tests {
 
     #[test]
     fn the_newer_valid_copy_wins() {
-        let (old, new) = (Some(copy(1)), Some(copy(2)));
+        let old = Some(copy(1));
+        let new = Some(copy(2));
         assert_eq!(newest(old, new), new);
         assert_eq!(newest(new, old), new);
         assert_eq!(newest(None, old), old);

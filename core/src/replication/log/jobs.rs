@@ -276,7 +276,8 @@ mod tests {
 
     #[test]
     fn a_file_gets_its_name_only_after_its_sync_returned() {
-        let (mut jobs, mut out) = (Jobs::default(), StoreOut::default());
+        let mut jobs = Jobs::default();
+        let mut out = StoreOut::default();
         let steps = replace_file("x", "x.tmp".into(), bytes::Bytes::from_static(b"1"));
         jobs.start(DiskLane::Log, steps, &mut out);
         assert_eq!(out.disk.len(), 3);
@@ -290,7 +291,8 @@ mod tests {
 
     #[test]
     fn a_failed_step_ends_the_job_with_its_worst_error() {
-        let (mut jobs, mut out) = (Jobs::default(), StoreOut::default());
+        let mut jobs = Jobs::default();
+        let mut out = StoreOut::default();
         let steps = replace_file("x", "x.tmp".into(), bytes::Bytes::from_static(b"1"));
         jobs.start(DiskLane::Log, steps, &mut out);
         let errors = [(1, DiskError::NoSpace), (2, DiskError::Io)];
@@ -304,7 +306,8 @@ mod tests {
 
     #[test]
     fn a_best_effort_step_cannot_fail() {
-        let (mut jobs, mut out) = (Jobs::default(), StoreOut::default());
+        let mut jobs = Jobs::default();
+        let mut out = StoreOut::default();
         jobs.start(DiskLane::Log, vec![delete_files(["gone".into()])], &mut out);
         let errors = [(0, DiskError::NotFound)];
         assert_eq!(

@@ -33,7 +33,9 @@ pub fn check_complete(
     files: &[String],
     read: impl Fn(&str, usize) -> Vec<u8>,
 ) -> Result<(), MissingFile> {
-    let (mut headers, mut snapshots, mut has_records) = (BTreeMap::new(), Vec::new(), false);
+    let mut headers = BTreeMap::new();
+    let mut snapshots = Vec::new();
+    let mut has_records = false;
     for file in files {
         match names::parse(file) {
             FileKind::Segment(id) => {

@@ -81,7 +81,8 @@ impl FileReader {
                 }
                 self.failures += 1;
                 if self.failures == FAILURES_MAX {
-                    (self.unreadable_end, self.len) = (self.len, at);
+                    self.unreadable_end = self.len;
+                    self.len = at;
                 } else if self.failures.is_multiple_of(ATTEMPTS_MAX) {
                     self.bytes.resize((at + next_len) as usize, 0);
                     self.unreadable_end = at + next_len;
@@ -113,7 +114,8 @@ mod tests {
     fn read_all(file: &[u8], bad: std::ops::Range<u64>, chunk_bytes: u64) -> (Bytes, u64) {
         let mut reader = FileReader::new("f".into(), file.len() as u64, chunk_bytes);
         while let Some(DiskOp::Read { offset, len, .. }) = reader.op() {
-            let (from, to) = (offset as usize, (offset + len) as usize);
+            let from = offset as usize;
+            let to = (offset + len) as usize;
             let hit = bad.start < offset + len && offset < bad.end;
             reader.completed(if hit {
                 Err(DiskError::Io)

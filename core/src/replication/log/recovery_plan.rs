@@ -413,11 +413,13 @@ impl DiskContents {
 
     fn closed_upto(&self, follows: LogPosition) -> Vec<Closed> {
         let chain = self.chain();
-        let (first, mut closed) = (chain[0].header, Vec::new());
+        let first = chain[0].header;
+        let mut closed = Vec::new();
         // An unreadable header hides the earlier segments. The error may be transient, so they are
         // retained until no snapshot needs them.
         if self.segments.get(&first.follows.segment) == Some(&None) {
-            let (hidden, base) = (self.segments.range(..=first.follows.segment), first.base);
+            let hidden = self.segments.range(..=first.follows.segment);
+            let base = first.base;
             closed.extend(hidden.map(|(&id, _)| Closed { id, base, end: 0 }));
         }
         for segment in chain {

@@ -366,7 +366,8 @@ impl Snapshots {
             .map(|(g, z)| names::snapshot(*g, *z))
             .collect();
         self.files.insert((install.generation, install.zxid));
-        (self.newest_bytes, self.is_confirmed) = (Some(install.offset), true);
+        self.newest_bytes = Some(install.offset);
+        self.is_confirmed = true;
         if !obsolete.is_empty() {
             jobs.start(DiskLane::Snapshot, vec![delete_files(obsolete)], out);
         }
@@ -418,12 +419,15 @@ impl Snapshots {
         if writer.stage != SnapshotStage::Named {
             return Some(Ok(SnapshotProgress::None));
         }
-        let (generation, zxid, bytes) = (writer.generation, writer.zxid, writer.offset);
+        let generation = writer.generation;
+        let zxid = writer.zxid;
+        let bytes = writer.offset;
         if !local {
             return Some(Ok(SnapshotProgress::InstallDurable(generation)));
         }
         self.files.insert((generation, zxid));
-        (self.newest_bytes, self.is_confirmed) = (Some(bytes), true);
+        self.newest_bytes = Some(bytes);
+        self.is_confirmed = true;
         self.local = None;
         Some(Ok(SnapshotProgress::LocalDurable(zxid)))
     }
@@ -552,7 +556,8 @@ mod tests {
     fn a_confirmation_is_retried_on_a_full_disk() {
         let files = BTreeSet::from([(0, Zxid(1)), (0, Zxid(2))]);
         let mut snapshots = Snapshots::new(3, 1, files, 1, 0);
-        let (mut jobs, mut out) = (Jobs::default(), StoreOut::default());
+        let mut jobs = Jobs::default();
+        let mut out = StoreOut::default();
         for error in [Some(DiskError::NoSpace), Some(DiskError::NotFound), None] {
             snapshots.confirm_newest(Zxid::ZERO, &mut jobs, &mut out);
             let (job, serial) = snapshots.confirming.expect("a job");

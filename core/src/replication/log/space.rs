@@ -103,7 +103,8 @@ pub(super) struct SpaceMonitor {
 
 impl SpaceMonitor {
     pub fn configure(&mut self, reserve_bytes: u64, state: SnapshotSize) {
-        (self.reserve_bytes, self.state) = (reserve_bytes, state);
+        self.reserve_bytes = reserve_bytes;
+        self.state = state;
     }
 
     /// When the next measurement is due.
@@ -136,7 +137,8 @@ impl SpaceMonitor {
             Ok(_) | Err(_) => None,
         };
         self.tight_checks = self.tight_checks.saturating_sub(1);
-        (self.due, self.is_stale) = (now.plus_ms(SPACE_CHECK_MS), false);
+        self.due = now.plus_ms(SPACE_CHECK_MS);
+        self.is_stale = false;
         true
     }
 
@@ -154,7 +156,8 @@ impl SpaceMonitor {
     fn headroom(&self, usage: Usage) -> Option<[Headroom; 2]> {
         let (space, then) = self.measured?;
         let wide = i128::from;
-        let (logged, queued) = (wide(usage.logged - then.logged), wide(usage.queued));
+        let logged = wide(usage.logged - then.logged);
+        let queued = wide(usage.queued);
         let needed = self
             .state
             .expected
@@ -294,7 +297,8 @@ mod tests {
 
     fn monitor(sizes: [u64; 3], free_bytes: u64, log: Option<Volume>) -> SpaceMonitor {
         let [least, expected, most] = sizes;
-        let (mut monitor, data) = (SpaceMonitor::default(), volume(free_bytes));
+        let mut monitor = SpaceMonitor::default();
+        let data = volume(free_bytes);
         monitor.configure(
             1000,
             SnapshotSize {

@@ -220,7 +220,8 @@ impl Store {
     pub fn wants_snapshot(&self, zxid: Zxid) -> bool {
         let running = self.running().filter(|running| running.space.is_tight());
         running.is_some_and(|running| {
-            let (log_bytes, count) = (running.log.covered_bytes(zxid), running.snapshots.count());
+            let log_bytes = running.log.covered_bytes(zxid);
+            let count = running.snapshots.count();
             (running.space).wants_snapshot(running.usage(), log_bytes, count as u64)
         })
     }

@@ -212,7 +212,8 @@ impl LogWriter {
     pub fn command(&mut self, command: LogCommand) {
         match &command {
             LogCommand::Append(entry) => {
-                let (last, next) = (self.last, entry.zxid);
+                let last = self.last;
+                let next = entry.zxid;
                 assert!(last.precedes(next), "{next:?} appended after {last:?}");
                 self.last = next;
                 self.queued_bytes += record::span(entry.payload.len());
@@ -424,7 +425,8 @@ impl LogWriter {
 
     fn begin_batch(&mut self, jobs: &mut Jobs, out: &mut StoreOut) {
         let start = self.layout.active_end;
-        let (mut bytes, mut entries) = (0, Vec::new());
+        let mut bytes = 0;
+        let mut entries = Vec::new();
         while bytes < self.config.batch_bytes_max {
             let Some(LogCommand::Append(entry)) = self
                 .queue

@@ -136,7 +136,9 @@ pub(super) fn initial_voters(local: &LocalState, now: Mono) -> Result<Vec<Initia
     let differs = |other: Roles| {
         other.voters != roles.voters || other.observers != roles.observers && !is_import
     };
-    let (mut voters, mut missing, mut differing) = (Vec::new(), Vec::new(), Vec::new());
+    let mut voters = Vec::new();
+    let mut missing = Vec::new();
+    let mut differing = Vec::new();
     for &server in &roles.voters {
         let peer = local.links.peer(server);
         match peer.map(|peer| (peer, peer.state)) {

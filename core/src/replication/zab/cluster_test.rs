@@ -66,7 +66,8 @@ impl RandomRun {
         cluster.config.history_entries_max = [0, 2, 8, 1000][rng.below(4)];
         cluster.config.limits.window_bytes = [1, 100, 1 << 20][rng.below(3)];
         cluster.config.limits.sync_backlog_bytes = [1, 100, 1 << 20][rng.below(3)];
-        (cluster.logging, cluster.printing) = (logging, logging);
+        cluster.logging = logging;
+        cluster.printing = logging;
         cluster.reconfig_enabled = rng.one_in(2);
         cluster.identifies_peers = seed % 2 == 1;
         // Recovery must not depend on this timeout, which operators raise for large snapshots.
@@ -295,7 +296,8 @@ impl RandomRun {
         {
             return;
         }
-        let (kind, keep) = (self.rng.below(3), self.rng.next() as usize);
+        let kind = self.rng.below(3);
+        let keep = self.rng.next() as usize;
         self.cluster
             .log_line(|| format!("s{id} loses data, kind {kind}"));
         self.cluster.corrupt(id, |disk| match kind {
@@ -402,7 +404,9 @@ fn random_runs_are_safe_and_recover() {
         run_seed(seed.parse().expect("a number"), true);
         return;
     }
-    let (mut delivered, mut established, mut failed) = (0, 0, Vec::new());
+    let mut delivered = 0;
+    let mut established = 0;
+    let mut failed = Vec::new();
     let mut probes = std::collections::BTreeMap::new();
     for seed in seeds() {
         match std::panic::catch_unwind(|| run_seed(seed, false)) {
@@ -428,7 +432,8 @@ fn random_runs_are_safe_and_recover() {
 
 /// Opens a link to server 3 as server 1, and sends a message on it.
 fn forge(cluster: &mut TestCluster, kind: LinkKind, message: Message) {
-    let (to, peer) = (ServerId(3), ServerId(1));
+    let to = ServerId(3);
+    let peer = ServerId(1);
     let link = LinkId(1 << 40 | u64::from(kind == LinkKind::Learner));
     cluster.link_up(to, link, peer, kind);
     cluster.step(to, ZabInput::Message { link, message });
@@ -450,7 +455,8 @@ fn no_server_can_exhaust_the_epochs() {
             server: ServerId(server),
             incarnation: Incarnation::new(0x10 | u64::from(server)),
         };
-        let (process, file) = (ProcessId::new(1), cluster.files[&ServerId(1)].clone());
+        let process = ProcessId::new(1);
+        let file = cluster.files[&ServerId(1)].clone();
         let vote = |sequence, leader, current| {
             let status = Status {
                 level: crate::base::FeatureLevel::FIRST,
@@ -509,7 +515,9 @@ fn no_server_can_exhaust_the_epochs() {
 
 #[test]
 fn the_leader_timeout_applies_directly_after_synchronisation() {
-    let (mut cluster, follower, leader) = (TestCluster::new(3, 0), ServerId(1), ServerId(3));
+    let mut cluster = TestCluster::new(3, 0);
+    let follower = ServerId(1);
+    let leader = ServerId(3);
     cluster.start_all();
     cluster.wait(1_000);
     cluster.crash(follower, 0, 0);
@@ -522,7 +530,9 @@ fn the_leader_timeout_applies_directly_after_synchronisation() {
 
 #[test]
 fn a_synchronising_learner_leaves_a_deposed_leader_without_waiting_for_a_timeout() {
-    let (mut cluster, learner, leader) = (TestCluster::new(5, 0), ServerId(1), ServerId(5));
+    let mut cluster = TestCluster::new(5, 0);
+    let learner = ServerId(1);
+    let leader = ServerId(5);
     cluster.config.init_limit = 1_000;
     cluster.start_all();
     cluster.wait(1_000);
@@ -548,7 +558,8 @@ fn empty_servers_with_stale_files_do_not_bootstrap_once_their_ensemble_has_reach
         cluster.reconfig_enabled = true;
         cluster.start_all();
         cluster.wait(1_000);
-        let (wiped, survivor) = ((1..=listed).map(ServerId), ServerId(listed + 1));
+        let wiped = (1..=listed).map(ServerId);
+        let survivor = ServerId(listed + 1);
         for id in wiped.clone() {
             cluster.crash(id, 0, 0);
             cluster.corrupt(id, |disk| *disk = Disk::default());

@@ -220,7 +220,8 @@ impl State {
 
     fn fingerprint(&self) -> u64 {
         let mut text = HashedText(DefaultHasher::new());
-        let (servers, invariants) = (&self.cluster.servers, self.cluster.invariants.history());
+        let servers = &self.cluster.servers;
+        let invariants = self.cluster.invariants.history();
         let left = (self.proposals, self.crashes, &self.request);
         write!(text, "{left:?} {servers:?} {invariants:?}").expect("hashing never fails");
         text.0.finish()
@@ -286,7 +287,8 @@ impl Search {
             path.len()
         );
         let mut state = self.start.clone();
-        (state.cluster.logging, state.cluster.printing) = (true, true);
+        state.cluster.logging = true;
+        state.cluster.printing = true;
         path.into_iter().rev().for_each(|step| state.take(step));
         unreachable!("the same steps lead to the same violation");
     }
@@ -502,7 +504,8 @@ fn all_restart_after_one_missed_its_removal_and_one_crashes() {
 /// Server 4 leads, but is missing from both the `zoo.cfg` and the log of server 1.
 #[test]
 fn a_server_that_missed_the_addition_of_the_leader_returns() {
-    let (mut cluster, fourth) = (one_missed_a_transaction(8), ServerId(4));
+    let mut cluster = one_missed_a_transaction(8);
+    let fourth = ServerId(4);
     cluster.add_server(fourth);
     cluster.start(fourth);
     cluster.run_until(1_000, "it is caught up", TestCluster::is_serving);

@@ -68,7 +68,8 @@ fn the_most_recent_data_wins_whichever_server_imported_it() {
         for winner in 0..3 {
             for third in [older, NO_LOG] {
                 let mut origins = [older; 3];
-                (origins[winner], origins[(winner + 1) % 3]) = (recent, third);
+                origins[winner] = recent;
+                origins[(winner + 1) % 3] = third;
                 must_serve(takeover(origins, ServerId(winner as u16 + 1)));
             }
         }
@@ -118,7 +119,8 @@ fn an_import_from_an_outdated_log_does_not_count_toward_the_majority() {
 
 #[test]
 fn a_higher_current_epoch_beats_a_longer_log_only_if_a_majority_has_it() {
-    let (joined, longer) = (Some((2, 1, 5)), Some((1, 1, 9)));
+    let joined = Some((2, 1, 5));
+    let longer = Some((1, 1, 9));
     // Epoch 2 was established without the last four proposals.
     must_serve(takeover([joined, joined, longer], ServerId(2)));
     // Server 3 may have stored epoch 2 before it had logged that epoch's history.
@@ -136,7 +138,8 @@ fn mark_manual(mut cluster: TestCluster, ids: &[u16]) -> TestCluster {
 
 #[test]
 fn a_manual_import_does_not_count_as_an_independent_voter() {
-    let (joined, longer) = (Some((2, 1, 5)), Some((1, 1, 9)));
+    let joined = Some((2, 1, 5));
+    let longer = Some((1, 1, 9));
     let incomplete = Some((0, 1, 20));
     for (origins, manual) in [
         ([joined, longer, joined], &[1, 2, 3][..]),
@@ -158,7 +161,8 @@ fn a_manual_import_does_not_count_as_an_independent_voter() {
 
 #[test]
 fn a_manual_import_can_replace_a_lost_voter() {
-    let (recent, older) = (Some((2, 2, 9)), Some((2, 2, 5)));
+    let recent = Some((2, 2, 9));
+    let older = Some((2, 2, 5));
     for copy in [older, Some((0, 2, 5))] {
         must_serve(mark_manual(
             takeover([recent, older, copy], ServerId(1)),

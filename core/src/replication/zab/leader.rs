@@ -422,7 +422,8 @@ impl Leader {
                 Transition::None
             }
             (Message::Pong { round, sent }, _) => {
-                (learner.pong, learner.ping_sent_at) = (round, sent);
+                learner.pong = round;
+                learner.ping_sent_at = sent;
                 self.count_pongs(local, now, out);
                 Transition::None
             }

@@ -154,7 +154,8 @@ impl Learner {
     /// still be needed.
     pub(super) fn state(&self, local: &LocalState) -> PeerState {
         if self.is_connecting() {
-            let (position, vote) = (local.position(), Some(self.leader));
+            let position = local.position();
+            let vote = Some(self.leader);
             return PeerState::Looking { position, vote };
         }
         let leader = self.leader.server;
@@ -573,7 +574,8 @@ impl Learner {
         {
             self.stage = LearnerStage::Serving;
             local.is_changed = true;
-            let (leader, epoch) = (self.leader(), self.epoch);
+            let leader = self.leader();
+            let epoch = self.epoch;
             out.push(Update::Follow { leader, epoch }.into());
         }
     }

@@ -155,7 +155,8 @@ impl Links {
 
     /// Sets this server's ensemble, and the addresses from its file and its log.
     pub fn configure(&mut self, ensemble: Option<EnsembleId>, addresses: Addresses) {
-        (self.ensemble, self.configured) = (ensemble, addresses);
+        self.ensemble = ensemble;
+        self.configured = addresses;
     }
 
     // --- peer statuses ------------------------------------------------------------------------
@@ -281,7 +282,9 @@ impl Links {
         let Some(link) = self.links.get_mut(&id) else {
             return false;
         };
-        (link.is_up, link.source, link.last_contact) = (true, source, now);
+        link.is_up = true;
+        link.source = source;
+        link.last_contact = now;
         true
     }
 
@@ -375,14 +378,16 @@ impl Links {
         let is_undecided =
             !retires && !self.shares_address(&status) && !status.recognised.contains(&self.process);
         let link = self.links.get_mut(&id).expect("the link is open");
-        let (server, process) = (link.peer, status.process);
+        let server = link.peer;
+        let process = status.process;
         let has_data = status.ensemble.is_some();
         // Keep the link open if the sender is the sole voter of another ensemble. Such a server
         // stops serving when it sees that this ensemble lists it as a member, but it may resume
         // when the link closes (see `LocalState::check_peers`).
         let may_redial = status.voters.len() > 1 || self.peers.contains_key(&server);
         let is_first = link.status.replace(status).is_none();
-        (link.last_contact, link.rejects) = (now, false);
+        link.last_contact = now;
+        link.rejects = false;
         let was_trusted = link.trust == Trust::Trusted;
         let is_overdue = link.opened_at.plus_ms(self.verify_ms) <= now;
         let dialler = self.diallers.get_mut(&server);
@@ -436,7 +441,9 @@ impl Links {
     /// Records that the other end of an election link considers this process a duplicate.
     pub fn rejected(&mut self, id: LinkId, now: Mono) {
         let link = self.links.get_mut(&id).expect("the link is open");
-        (link.status, link.last_contact, link.rejects) = (None, now, true);
+        link.status = None;
+        link.last_contact = now;
+        link.rejects = true;
     }
 
     /// Keeps a learner's first message until [`Links::take_learners`].
@@ -674,7 +681,8 @@ impl Links {
     /// immediately with the first address.
     fn redial(&mut self, server: ServerId, now: Mono, out: &mut Vec<ZabOutput>) {
         let dialler = self.diallers.get_mut(&server).expect("it has an address");
-        (dialler.failures, dialler.dial_at) = (0, now);
+        dialler.failures = 0;
+        dialler.dial_at = now;
         if let Some((link, _)) = dialler.link.take() {
             self.close(link, now, out);
         }

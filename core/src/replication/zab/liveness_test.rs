@@ -73,7 +73,9 @@ fn learners_elect_another_leader_if_theirs_vanishes_while_all_are_synchronising(
 #[test]
 fn a_follower_leaves_a_leader_that_cannot_commit_only_if_another_quorum_exists() {
     for has_other_quorum in [true, false] {
-        let (mut cluster, slow, leader) = (TestCluster::new(5, 0), ServerId(1), ServerId(5));
+        let mut cluster = TestCluster::new(5, 0);
+        let slow = ServerId(1);
+        let leader = ServerId(5);
         cluster.config.init_limit = 1_000;
         cluster.start_all();
         cluster.wait(1_000);
@@ -146,8 +148,9 @@ fn a_leader_that_receives_no_pongs_is_not_elected_again() {
 #[test]
 fn a_stalled_voter_does_not_count_toward_a_new_configuration() {
     for (stalled, is_disk_hung) in [(1, true), (1, false), (3, true)] {
-        let (mut cluster, stalled, leader) =
-            (TestCluster::new(3, 0), ServerId(stalled), ServerId(3));
+        let mut cluster = TestCluster::new(3, 0);
+        let stalled = ServerId(stalled);
+        let leader = ServerId(3);
         cluster.config.tick_ms = 2_000;
         cluster.start_all();
         cluster.wait(20_500);
@@ -168,7 +171,8 @@ fn a_stalled_voter_does_not_count_toward_a_new_configuration() {
 
 #[test]
 fn a_former_leader_does_not_defer_to_a_frozen_follower() {
-    let (mut cluster, leader) = (TestCluster::new(3, 0), ServerId(3));
+    let mut cluster = TestCluster::new(3, 0);
+    let leader = ServerId(3);
     cluster.config.tick_ms = 2_000;
     cluster.start_all();
     cluster.wait(20_500);
@@ -222,7 +226,8 @@ fn a_voter_that_froze_after_acknowledging_the_trial_does_not_count() {
 
 #[test]
 fn a_former_leader_defers_before_it_has_the_status_of_a_distant_follower() {
-    let (mut cluster, leader) = (TestCluster::new(3, 0), ServerId(3));
+    let mut cluster = TestCluster::new(3, 0);
+    let leader = ServerId(3);
     cluster.config.tick_ms = 2_000;
     cluster.start_all();
     cluster.wait(20_500);
@@ -255,7 +260,8 @@ fn a_former_leader_defers_only_briefly_to_peers_that_cannot_elect_one_another() 
 /// committed within `ms_max`.
 fn commit_large_write(cluster: &mut TestCluster, healthy: &[ServerId], ms_max: u64) -> bool {
     let ids = cluster.ids();
-    let (start, mut first) = (cluster.now, None);
+    let start = cluster.now;
+    let mut first = None;
     while cluster.now.ms_since(start) <= ms_max {
         for (&id, &leader) in healthy
             .iter()
@@ -328,7 +334,8 @@ fn a_healthy_majority_commits_although_a_minority_drops_large_packets() {
 
 #[test]
 fn a_leadership_transfer_does_not_pause_writes_for_a_hung_disk() {
-    let (mut cluster, [hung, healthy, leader]) = (TestCluster::new(3, 0), [1, 2, 3].map(ServerId));
+    let mut cluster = TestCluster::new(3, 0);
+    let [hung, healthy, leader] = [1, 2, 3].map(ServerId);
     cluster.config.tick_ms = 2_000;
     cluster.start_all();
     cluster.wait(20_500);
@@ -345,7 +352,8 @@ fn a_leadership_transfer_does_not_pause_writes_for_a_hung_disk() {
 #[test]
 fn a_leader_that_keeps_failing_eventually_waits_for_followers_with_slow_disks() {
     for busy_ms in [1_000, 2_500] {
-        let (mut cluster, faulty) = (TestCluster::new(3, 0), ServerId(3));
+        let mut cluster = TestCluster::new(3, 0);
+        let faulty = ServerId(3);
         cluster.config.tick_ms = 2_000;
         cluster.start_all();
         cluster.wait(20_500);
@@ -390,7 +398,8 @@ fn a_failed_leader_loses_the_next_election_even_if_all_voters_have_penalties() {
     cluster.is_blocked =
         |end| matches!(end.inbox.front(), Some(Item::Message(Message::Pong { .. })));
     for _ in 0..15 {
-        let (old, epochs) = (cluster.leader(), cluster.invariants.established.len());
+        let old = cluster.leader();
+        let epochs = cluster.invariants.established.len();
         cluster.run_until(6_000, "a new epoch", |cluster| {
             cluster.invariants.established.len() > epochs
         });
@@ -404,12 +413,15 @@ fn a_failed_leader_loses_the_next_election_even_if_all_voters_have_penalties() {
 fn a_voter_that_abandons_a_stalled_leader_does_not_elect_the_same_quorum_again() {
     for (voters, failures) in [(5, 2), (7, 0), (7, 2), (9, 0)] {
         let mut cluster = TestCluster::new(voters, 0);
-        (cluster.config.tick_ms, cluster.config.init_limit) = (2_000, 1_000);
+        cluster.config.tick_ms = 2_000;
+        cluster.config.init_limit = 1_000;
         cluster.start_all();
         cluster.wait(20_500);
         let ids = cluster.ids();
         let middle = ids.len() / 2;
-        let (shared, slow, leader) = (ids[middle], ids[middle + 1], ids[ids.len() - 1]);
+        let shared = ids[middle];
+        let slow = ids[middle + 1];
+        let leader = ids[ids.len() - 1];
         for _ in 0..failures {
             transfer(&mut cluster, shared);
             cluster.is_blocked =
@@ -443,7 +455,9 @@ fn transfer(cluster: &mut TestCluster, to: ServerId) {
 
 #[test]
 fn a_voter_without_an_election_link_does_not_count_toward_a_new_configuration() {
-    let (mut cluster, voter, leader) = (TestCluster::new(3, 0), ServerId(1), ServerId(3));
+    let mut cluster = TestCluster::new(3, 0);
+    let voter = ServerId(1);
+    let leader = ServerId(3);
     cluster.start_all();
     cluster.wait(1_000);
     cluster.is_blocked = |end| end.peer == ServerId(1) && end.kind == LinkKind::Election;

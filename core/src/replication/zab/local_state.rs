@@ -150,8 +150,8 @@ impl LocalState {
         };
         local.save(
             |record| {
-                (record.server, record.incarnation) =
-                    (Some(boot.replica.server), Some(boot.replica.incarnation))
+                record.server = Some(boot.replica.server);
+                record.incarnation = Some(boot.replica.incarnation);
             },
             out,
         );
@@ -257,7 +257,9 @@ impl LocalState {
     /// ensemble has replaced its ensemble. It is claimed if it is a sole voter and another ensemble
     /// lists it as a member.
     pub(super) fn check_peers(&mut self, out: &mut Vec<ZabOutput>) {
-        let (mut is_retired, mut is_claimed, mut has_claimant) = (false, false, false);
+        let mut is_retired = false;
+        let mut is_claimed = false;
+        let mut has_claimant = false;
         for (peer, has_dialled) in self.links.other_ensemble_peers() {
             let is_excluded = self.links.excluded.contains(&peer.replica.server);
             if is_excluded && self.config.file.identifies_peers {
@@ -329,7 +331,8 @@ impl LocalState {
     }
 
     fn configure_removals(&mut self) {
-        let (file, last) = (&self.config.file, self.configuration());
+        let file = &self.config.file;
+        let last = self.configuration();
         let members = last.into_iter().flat_map(Configuration::sides).flatten();
         let members: BTreeSet<ServerId> = members.map(|(id, _)| *id).collect();
         let removed = self.committed_configuration().into_iter();
@@ -371,7 +374,8 @@ impl LocalState {
     /// addresses. A sole voter must first commit the voters in that file, or a restart would end its
     /// wait for them. Called only while this server serves.
     pub(super) fn record_file(&mut self, out: &mut Vec<ZabOutput>) {
-        let (file, mut known) = (&self.config.file, self.newest_record().files);
+        let file = &self.config.file;
+        let mut known = self.newest_record().files;
         let Some(last) = self.delivered_configuration() else {
             return;
         };
@@ -393,7 +397,8 @@ impl LocalState {
             return;
         }
         let file = &self.config.file;
-        let (lines, version) = (file.view(last), last.version);
+        let lines = file.view(last);
+        let version = last.version;
         let mut known = self.newest_record().files;
         if file.reconfig_enabled && file.trusts(last) && lines != self.wanted_lines {
             let own = lines.0.get(&self.me());
@@ -402,7 +407,8 @@ impl LocalState {
             }
             known.add_rewrite(file.fingerprint_of(file.members()));
             known.add_rewrite(file.fingerprint_of(&lines));
-            (self.wanted_lines, self.is_rewrite_pending) = (lines, true);
+            self.wanted_lines = lines;
+            self.is_rewrite_pending = true;
         }
         if self.is_rewrite_pending && !known.is_disputed && known == self.epochs.files {
             self.is_rewrite_pending = false;
@@ -411,7 +417,10 @@ impl LocalState {
         }
         self.has_served_as_member = true;
         self.save(
-            |record| (record.was_member, record.files) = (true, known),
+            |record| {
+                record.was_member = true;
+                record.files = known;
+            },
             out,
         );
     }
@@ -455,7 +464,8 @@ impl LocalState {
     }
 
     pub(super) fn status(&self, state: PeerState, sequence: u64) -> Status {
-        let (file, configuration) = (&self.config.file, self.configuration());
+        let file = &self.config.file;
+        let configuration = self.configuration();
         let members = || {
             configuration
                 .into_iter()
@@ -640,7 +650,8 @@ impl LocalState {
     /// Replaces the log and the configuration with the leader's snapshot.
     pub(super) fn reset(&mut self, zxid: Zxid, lineage: Lineage, out: &mut Vec<ZabOutput>) {
         self.log.reset(zxid);
-        (self.durable, self.recovered_commit) = (zxid, zxid);
+        self.durable = zxid;
+        self.recovered_commit = zxid;
         self.delivered = lineage;
         self.undelivered.clear();
         self.configuration_changed(out);
@@ -653,7 +664,8 @@ impl LocalState {
         let upto = committed.min(self.durable);
         let mut last = self.log.delivered();
         self.log.deliver(upto, needed, |entry| {
-            let (zxid, hash) = (entry.zxid, crc32fast::hash(&entry.payload));
+            let zxid = entry.zxid;
+            let hash = crc32fast::hash(&entry.payload);
             self.delivered
                 .advance(std::mem::replace(&mut last, zxid), zxid);
             out.push(Event::Delivered { zxid, hash }.into());
@@ -677,9 +689,11 @@ impl LocalState {
         let Some(delivered) = &self.delivered.configuration else {
             return;
         };
-        let (ensemble, is_sole_voter) = (delivered.ensemble, delivered.is_sole_voter(self.replica));
+        let ensemble = delivered.ensemble;
+        let is_sole_voter = delivered.is_sole_voter(self.replica);
         let change = |record: &mut EpochRecord| {
-            (record.ensemble, record.is_sole_voter) = (Some(ensemble), is_sole_voter);
+            record.ensemble = Some(ensemble);
+            record.is_sole_voter = is_sole_voter;
         };
         self.save(change, out);
     }

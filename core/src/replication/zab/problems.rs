@@ -16,7 +16,8 @@ pub(super) fn diagnose(local: &LocalState, role: Role, now: Mono) -> Vec<Problem
     if local.is_claimed() {
         problems.push(Problem::Claimed);
     }
-    let (level, level_max) = (local.level(), local.config.level_max);
+    let level = local.level();
+    let level_max = local.config.level_max;
     let highest = links.peers().map(|peer| peer.level).max();
     let unsupported = highest.filter(|highest| *highest > level_max && !role.serves());
     problems.extend(unsupported.map(|level| Problem::ReleaseTooOld { level, level_max }));
@@ -56,7 +57,8 @@ pub(super) fn diagnose(local: &LocalState, role: Role, now: Mono) -> Vec<Problem
     if waits_for_listed_voters(local, configuration) {
         problems.push(Problem::SoleVoterWaits(file.roles()));
     } else if !file.reconfig_enabled && file.roles() != configuration.roles() {
-        let (file, ensemble) = (file.roles(), configuration.roles());
+        let file = file.roles();
+        let ensemble = configuration.roles();
         problems.push(Problem::MembershipDiffers { file, ensemble });
     } else if local.epochs.files.is_disputed && local.trusts_addresses() {
         problems.extend(

@@ -21,7 +21,8 @@ fn zab(cluster: &TestCluster, id: ServerId) -> &Zab {
 
 fn four_voters(identifies_peers: bool) -> TestCluster {
     let mut cluster = TestCluster::new(4, 0);
-    (cluster.reconfig_enabled, cluster.identifies_peers) = (true, identifies_peers);
+    cluster.reconfig_enabled = true;
+    cluster.identifies_peers = identifies_peers;
     cluster.start_all();
     cluster.wait(1_000);
     cluster
@@ -172,7 +173,8 @@ fn with_certificates_observer_promotion_waits_until_it_knows_of_a_re_added_serve
     let observer = ServerId(5);
     let mut cluster = TestCluster::new(4, 1);
     cluster.config.sync_limit = 50;
-    (cluster.reconfig_enabled, cluster.identifies_peers) = (true, true);
+    cluster.reconfig_enabled = true;
+    cluster.identifies_peers = true;
     cluster.start_all();
     cluster.wait(1_000);
     let change = |cluster: &mut TestCluster, voters: &[u16]| {
@@ -221,7 +223,8 @@ fn a_voter_that_was_never_admitted_is_not_reported_as_missing_or_lost() {
 #[test]
 fn a_crashed_voter_that_blocks_the_admission_of_re_added_servers_can_be_removed() {
     let mut cluster = TestCluster::new(5, 0);
-    (cluster.reconfig_enabled, cluster.identifies_peers) = (true, true);
+    cluster.reconfig_enabled = true;
+    cluster.identifies_peers = true;
     cluster.start_all();
     cluster.wait(1_000);
     reconfigure(&mut cluster, &[1, 2, 3]);
@@ -296,7 +299,8 @@ fn without_reconfig_a_removed_server_rejoins_by_a_restart_unless_there_are_certi
 
 /// Passes inputs to a copy of a server, and returns the copy and its outputs.
 fn try_inputs(cluster: &TestCluster, id: ServerId, inputs: Vec<ZabInput>) -> (Zab, Vec<ZabOutput>) {
-    let (mut copy, mut out) = (zab(cluster, id).clone(), Vec::new());
+    let mut copy = zab(cluster, id).clone();
+    let mut out = Vec::new();
     for input in inputs {
         copy.step(cluster.clock(), input, &mut out);
     }

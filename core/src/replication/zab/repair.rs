@@ -39,7 +39,8 @@ mod tests {
 
     #[test]
     fn an_unrepaired_server_records_its_retirement_even_if_the_peer_has_left() {
-        let (me, peer) = (ServerId(1), ServerId(2));
+        let me = ServerId(1);
+        let peer = ServerId(2);
         let mut cluster = TestCluster::new(3, 0);
         cluster.start_all();
         cluster.wait(1_000);
@@ -65,13 +66,15 @@ mod tests {
             is_unrepaired: true,
             ..intact.clone()
         };
-        let (now, mut out) = (cluster.clock(), Vec::new());
+        let now = cluster.clock();
+        let mut out = Vec::new();
         let mut zab = Zab::new(config.clone(), unreadable, now, &mut out);
         let link = out.iter().find_map(|output| match output {
             ZabOutput::Out(Output::Dial { link, to, .. }) if *to == peer => Some(*link),
             _ => None,
         });
-        let (link, kind) = (link.expect("it dials"), LinkKind::Election);
+        let link = link.expect("it dials");
+        let kind = LinkKind::Election;
         let message = Message::Status(retires.into());
         zab.step(
             now,

@@ -250,7 +250,8 @@ impl Zab {
             }
             ZabInput::Log(event) => self.log_event(event, now, out),
             ZabInput::DiskLow(is_low) => {
-                (self.local.is_disk_low, self.local.is_changed) = (is_low, true);
+                self.local.is_disk_low = is_low;
+                self.local.is_changed = true;
                 Transition::None
             }
             ZabInput::Transfer(to) => {
@@ -457,7 +458,8 @@ impl Zab {
         now: Now,
         out: &mut Vec<ZabOutput>,
     ) {
-        let (local, peer) = (&mut self.local, status.replica.server);
+        let local = &mut self.local;
+        let peer = status.replica.server;
         let is_other_ensemble = status.is_outside_of(local.ensemble());
         if !is_other_ensemble && !local.is_epoch_plausible(peer, status.state.epoch(), now, out) {
             return;
@@ -520,7 +522,8 @@ impl Zab {
             }
         }
         local.links.broadcast(&self.status, out);
-        let (problems, before) = (self.problems(now), take(&mut self.reported));
+        let problems = self.problems(now);
+        let before = take(&mut self.reported);
         for problem in problems {
             let recent = before
                 .iter()
@@ -694,7 +697,8 @@ impl Zab {
     /// The voters that this server has reached but that have not connected to it. They could not
     /// follow this server.
     pub fn one_way_voters(&self) -> impl Iterator<Item = ServerId> {
-        let (links, configuration) = (&self.local.links, self.configuration());
+        let links = &self.local.links;
+        let configuration = self.configuration();
         let is_one_way = move |peer: &&Status| {
             configuration.is_some_and(|last| last.is_voter(peer.replica))
                 && !links.is_dialled_by(peer)
@@ -715,7 +719,8 @@ impl Zab {
                 leader: self.local.me(),
             },
             RoleState::Learning(learner) if learner.is_serving() => {
-                let (leader, epoch) = (learner.leader(), learner.epoch());
+                let leader = learner.leader();
+                let epoch = learner.epoch();
                 if self.local.is_settled_voter() {
                     Role::Following { leader, epoch }
                 } else {

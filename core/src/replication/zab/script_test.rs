@@ -35,7 +35,8 @@ fn ensemble(words: &[&str]) -> TestCluster {
     let number = |i: usize| -> u8 { words[i].parse().expect("a number") };
     let mut cluster = TestCluster::new(number(0), number(1));
     cluster.config.history_entries_max = usize::from(number(2));
-    (cluster.logging, cluster.terse) = (true, true);
+    cluster.logging = true;
+    cluster.terse = true;
     cluster
 }
 
@@ -62,7 +63,8 @@ fn run_command(cluster: &mut TestCluster, command: &str, words: &[&str]) {
             }
         }
         "disconnect" => {
-            let (a, b) = (ids(words)[0], ids(words)[1]);
+            let a = ids(words)[0];
+            let b = ids(words)[1];
             cluster.partitions.extend([(a, b), (b, a)]);
         }
         "mute" => drop(cluster.partitions.insert((ids(words)[1], ids(words)[0]))),
@@ -76,7 +78,8 @@ fn run_command(cluster: &mut TestCluster, command: &str, words: &[&str]) {
             );
         }
         "break" | "break-election" => {
-            let (a, b) = (ids(words)[0], ids(words)[1]);
+            let a = ids(words)[0];
+            let b = ids(words)[1];
             for (link, end) in cluster.servers[&a].ends.clone() {
                 if end.peer == b && (command == "break" || end.kind == LinkKind::Election) {
                     cluster.break_link(a, link, (0, 0));
@@ -88,7 +91,8 @@ fn run_command(cluster: &mut TestCluster, command: &str, words: &[&str]) {
         "logs" => {
             for id in cluster.ids() {
                 let disk = &cluster.servers[&id].disk;
-                let (log, epochs) = (disk.logged(), disk.epochs.unwrap_or_default());
+                let log = disk.logged();
+                let epochs = disk.epochs.unwrap_or_default();
                 let log: Vec<_> = log.iter().map(|entry| entry.zxid).collect();
                 cluster.log_line(|| {
                     format!("s{id} {:?}/{:?} {log:?}", epochs.accepted, epochs.current)

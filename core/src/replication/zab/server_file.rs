@@ -114,7 +114,8 @@ impl ServerFile {
     /// may decide. A wildcard host agrees with every host.
     pub(super) fn conflicts(&self, configuration: &Configuration) -> Vec<ServerId> {
         let conflicts = configuration.members.iter().filter_map(|(id, member)| {
-            let (listed, stored) = (self.members.0.get(id)?, member.line.as_ref()?);
+            let listed = self.members.0.get(id)?;
+            let stored = member.line.as_ref()?;
             let is_moved = if listed.is_wildcard() || stored.is_wildcard() {
                 member.is_requested && listed.port != stored.port
             } else {
@@ -167,7 +168,8 @@ impl ServerFile {
         }
         let mut all = Addresses::new();
         for (id, line) in sources.into_iter().flatten() {
-            let (addresses, address) = (all.entry(*id).or_default(), line.name().into());
+            let addresses = all.entry(*id).or_default();
+            let address = line.name().into();
             if !addresses.contains(&address) {
                 addresses.push(address);
             }
@@ -220,7 +222,8 @@ mod tests {
             file.bind_to(ProcessId::new(process));
             file.fingerprint_of(&file.members)
         };
-        let (generic, named) = ("server.1=0.0.0.0:2888:3888", "server.1=zk1:2888:3888");
+        let generic = "server.1=0.0.0.0:2888:3888";
+        let named = "server.1=zk1:2888:3888";
         assert_ne!(fingerprint(generic, 1), fingerprint(generic, 2));
         assert_eq!(fingerprint(named, 1), fingerprint(named, 2));
     }

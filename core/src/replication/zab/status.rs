@@ -254,7 +254,8 @@ fn read_origin(from: &mut Reader<'_>) -> Result<Option<Origin>, JuteError> {
         kind @ 1..=4 => kind - 1,
         other => return Err(JuteError::BadValue(other.into(), "kind of origin")),
     };
-    let (is_manual, has_checksums) = (flags & 1 != 0, flags & 2 != 0);
+    let is_manual = flags & 1 != 0;
+    let has_checksums = flags & 2 != 0;
     let position = read_position(from)?;
     let checksums = if has_checksums {
         read_list(from, |from| {

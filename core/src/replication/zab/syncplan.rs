@@ -129,7 +129,8 @@ mod tests {
         /// Checks the plan against an entry-by-entry comparison of the two logs.
         #[test]
         fn agrees_with_comparing_whole_logs(logs in logs(), floor in 0_usize..6) {
-            let (learner, leader) = (&logs[0], &logs[1]);
+            let learner = &logs[0];
+            let leader = &logs[1];
             let shared = learner.iter().zip(leader).take_while(|(a, b)| a == b).count();
             let point = if shared == 0 { ZERO } else { learner[shared - 1] };
             let last = learner.last().copied().unwrap_or(ZERO);

@@ -224,13 +224,16 @@ impl TestCluster {
         let server = self.server(id);
         let mut boot = server.disk.recover(id, Incarnation::new(random));
         if boot.is_unused(&config) {
-            (server.disk.epochs, server.disk.log) = (Some(EpochRecord::default()), Vec::new());
+            server.disk.epochs = Some(EpochRecord::default());
+            server.disk.log = Vec::new();
             boot = server.disk.recover(id, Incarnation::new(random));
         }
         boot.check(&config).expect("it may run on its disk");
         server.state = server.disk.snapshot.clone();
         let mut out = Vec::new();
-        let (replica, snapshot, last) = (boot.replica, boot.snapshot, boot.last());
+        let replica = boot.replica;
+        let snapshot = boot.snapshot;
+        let last = boot.last();
         server.zab = Some(Zab::new(config, boot, clock, &mut out));
         self.log_line(|| format!("{replica:?} starts, snapshot {snapshot:?}, last {last:?}"));
         self.execute_all(id, out);
@@ -365,7 +368,8 @@ impl TestCluster {
         let Some(end) = server.ends.get_mut(&link) else {
             return;
         };
-        let (peer, kind) = (end.peer, end.kind);
+        let peer = end.peer;
+        let kind = end.kind;
         let Some(item) = end.inbox.pop_front() else {
             return;
         };

@@ -156,7 +156,8 @@ impl InvariantChecker {
                 if record.current > server.disk.epochs.unwrap_or_default().current =>
             {
                 // The leader stores the epoch first, so its log defines the epoch's history.
-                let (epoch, disk) = (record.current, &server.disk);
+                let epoch = record.current;
+                let disk = &server.disk;
                 let last = *self.histories.entry(epoch).or_insert(disk.durable_last());
                 assert!(
                     disk.holds(last),
@@ -282,7 +283,8 @@ impl InvariantChecker {
     }
 
     fn delivered(&mut self, id: ServerId, entry: &Entry, server: &Server) {
-        let (zxid, at) = (entry.zxid, server.state.len());
+        let zxid = entry.zxid;
+        let at = server.state.len();
         let summary = (zxid, crc32fast::hash(&entry.payload));
         assert_eq!(
             self.proposed.get(&zxid),

@@ -114,7 +114,8 @@ fn a_server_too_old_for_the_feature_level_gets_no_data_and_reports_why() {
         assert_eq!(epoch, Epoch(1), "the leader was not disturbed");
         assert_eq!(cluster.servers[&ONE].disk.logged(), before);
         let problem = |id| zab(&cluster, id).problems(cluster.clock()).remove(0);
-        let (level, level_max) = (NEW, OLD);
+        let level = NEW;
+        let level_max = OLD;
         assert_eq!(problem(ONE), Problem::ReleaseTooOld { level, level_max });
         assert_eq!(problem(LEADER), Problem::PeersTooOld(vec![ONE], NEW));
         restart_as(&mut cluster, ONE, NEW);
@@ -151,7 +152,8 @@ fn a_leader_disconnects_a_learner_that_is_too_old() {
     });
     let link = LinkId(1_000);
     cluster.link_up(LEADER, link, ONE, LinkKind::Learner);
-    let (mut leader, mut out) = (zab(&cluster, LEADER).clone(), Vec::new());
+    let mut leader = zab(&cluster, LEADER).clone();
+    let mut out = Vec::new();
     let input = ZabInput::Message { link, message };
     leader.step(cluster.clock(), input, &mut out);
     assert!(out.contains(&Output::LinkClose { link }.into()), "{out:?}");
@@ -164,14 +166,16 @@ fn a_proposed_configuration_of_a_later_release_only_closes_the_link() {
         .configuration()
         .expect("it has one")
         .clone();
-    (later.zxid, later.level) = (Zxid::new(Epoch(1), 1), FeatureLevel(3));
+    later.zxid = Zxid::new(Epoch(1), 1);
+    later.level = FeatureLevel(3);
     let whole = Entry::of_configuration(later, 0);
     let malformed = Entry {
         payload: whole.payload.slice(..whole.payload.len() - 1),
         ..whole.clone()
     };
     for entry in [whole, malformed] {
-        let (mut follower, mut out) = (zab(&cluster, ONE).clone(), Vec::new());
+        let mut follower = zab(&cluster, ONE).clone();
+        let mut out = Vec::new();
         let zxid = Zxid::new(Epoch(2), 1);
         let link = follower.app_link(LEADER).expect("it follows");
         let message = Message::Propose(vec![Entry { zxid, ..entry }]);

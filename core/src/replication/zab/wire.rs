@@ -296,7 +296,8 @@ mod tests {
 
     fn status() -> impl Strategy<Value = Status> {
         (0_usize..6, any::<[u64; 4]>()).prop_map(|(state, [a, b, c, d])| {
-            let (server, epoch) = (ServerId(a as u16), Epoch(b as u32));
+            let server = ServerId(a as u16);
+            let epoch = Epoch(b as u32);
             let replica = ReplicaId {
                 server,
                 incarnation: Incarnation::new(c),

@@ -27,7 +27,8 @@ impl Network {
         let hosts = u128::MAX.checked_shr(128 - width + bits).unwrap_or(0);
         let [first, last] = match addr {
             IpAddr::V4(addr) => {
-                let (addr, hosts) = (addr.to_bits(), hosts as u32);
+                let addr = addr.to_bits();
+                let hosts = hosts as u32;
                 [addr & !hosts, addr | hosts].map(|end| IpAddr::V4(end.into()))
             }
             IpAddr::V6(addr) => {

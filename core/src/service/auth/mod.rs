@@ -415,7 +415,8 @@ mod tests {
 
     #[test]
     fn an_identity_has_the_permissions_of_all_its_entries_and_no_others() {
-        let (ids, me) = (digest("u:p"), digest_id(b"u:p"));
+        let ids = digest("u:p");
+        let me = digest_id(b"u:p");
         let acl = [
             Acl::new(perms::READ, Id::new("digest", &me)),
             Acl::new(perms::ADMIN, Id::new("sasl", &me)),

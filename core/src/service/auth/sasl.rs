@@ -37,8 +37,10 @@ pub fn verify(passwords: &Passwords, nonce: &str, response: &[u8]) -> Option<(St
     let field = |name: &str| fields.get(name).map(String::as_str);
     let user = field("username")?;
     let password = passwords.get(user)?;
-    let (realm, uri) = (field("realm").unwrap_or_default(), field("digest-uri")?);
-    let (count, client_nonce) = (field("nc")?, field("cnonce")?);
+    let realm = field("realm").unwrap_or_default();
+    let uri = field("digest-uri")?;
+    let count = field("nc")?;
+    let client_nonce = field("cnonce")?;
     let authzid = field("authzid").filter(|authzid| !authzid.is_empty());
     let is_ours = field("nonce") == Some(nonce)
         && field("qop").is_none_or(|qop| qop == "auth")

@@ -75,7 +75,8 @@ impl ClientConnections {
         frame: Bytes,
         out: &mut StepContext<'_>,
     ) {
-        let (addr, now) = (self.conns[&conn].addr, out.now.mono);
+        let addr = self.conns[&conn].addr;
+        let now = out.now.mono;
         self.dispatch(conn, frame, out);
         let is_connected = self.conns.contains_key(&conn);
         if let Some(reason) = self

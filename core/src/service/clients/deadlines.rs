@@ -23,7 +23,8 @@ impl Deadlines {
     }
 
     pub fn of(&self, c: &Conn, wait: &LeaderWait, is_read_only: bool) -> (Mono, &'static str) {
-        let (lease, freshness) = (c.lease.expires_at(), self.freshness.expires_at());
+        let lease = c.lease.expires_at();
+        let freshness = self.freshness.expires_at();
         if !c.has_session() {
             let end = c
                 .opened_at

@@ -36,7 +36,8 @@ impl ClientConnections {
         if self.role.serves_writes() && !self.forwarder.has_credit() {
             // Report the session as active, so that it does not expire while its client waits for
             // credit. Heartbeats need no credit.
-            let (sessions, session) = (out.database.sessions(), request.session);
+            let sessions = out.database.sessions();
+            let session = request.session;
             let given = Password::given(request.password.as_deref());
             if sessions.contains(session) && sessions.password(session) == given {
                 self.heartbeats.record(session);

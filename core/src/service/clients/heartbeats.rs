@@ -39,7 +39,8 @@ impl Heartbeats {
         while is_due || active.len() > 0 {
             let sessions = active.by_ref().take(TOUCH_MAX).collect();
             requests.push(ForwardedRequest::Touch { sessions, at });
-            (self.due_at, is_due) = (next, false);
+            self.due_at = next;
+            is_due = false;
         }
     }
 }
@@ -50,7 +51,8 @@ mod tests {
 
     #[test]
     fn long_reports_are_split_and_empty_ones_are_periodic() {
-        let (mut heartbeats, mut requests) = (Heartbeats::default(), Vec::new());
+        let mut heartbeats = Heartbeats::default();
+        let mut requests = Vec::new();
         (0..=TOUCH_MAX).for_each(|id| heartbeats.record(SessionId(id as _)));
         for (at, has_sessions, sent) in [(0, true, 2), (9, true, 2), (10, true, 3), (20, false, 3)]
         {

@@ -46,7 +46,8 @@ impl LeaderWait {
 
     /// Records that a new leader has renewed the leases.
     pub fn record_renewal(&mut self) {
-        (self.since, self.established_at) = (None, None);
+        self.since = None;
+        self.established_at = None;
     }
 
     pub fn set_prospect(&mut self, prospect: LeaderProspect, now: Mono) {
@@ -111,7 +112,9 @@ impl LeaderWait {
             let later = now.plus_ms(leader_wait_ms(self.tick_ms));
             self.read_only_at = self.release_at.or(Some(later));
         } else {
-            (self.release_at, self.since, self.established_at) = (None, None, None);
+            self.release_at = None;
+            self.since = None;
+            self.established_at = None;
         }
         !has_sessions
     }

@@ -47,7 +47,8 @@ impl ClientConnections {
 
     /// Reports the active sessions to the leader.
     pub fn report_activity(&mut self, out: &mut StepContext<'_>) {
-        let (now, has_sessions) = (out.now.mono, !self.conns.sessions().is_empty());
+        let now = out.now.mono;
+        let has_sessions = !self.conns.sessions().is_empty();
         let next = self.deadlines.freshness().next_check(now);
         self.heartbeats
             .report(now, next, has_sessions, out.requests);

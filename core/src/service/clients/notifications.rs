@@ -32,7 +32,8 @@ impl ClientConnections {
         if bytes == 0 && !self.watches.has_events() {
             return;
         }
-        let (session, bytes_max) = (applied.header.session, self.limits.watches.unpaced_bytes);
+        let session = applied.header.session;
+        let bytes_max = self.limits.watches.unpaced_bytes;
         if self.watches.is_congested() && self.pacer.charge(session, bytes, bytes_max, out.now.mono)
         {
             if self.conns.sessions().contains_key(&session) {

@@ -93,7 +93,8 @@ mod tests {
 
     #[test]
     fn a_connection_gets_one_write_per_interval_for_a_second() {
-        let (mut pacer, conn) = (Pacer::default(), ConnId(1));
+        let mut pacer = Pacer::default();
+        let conn = ConnId(1);
         assert!(pacer.pace(conn, Mono(0)));
         let all = (0..2000).flat_map(|ms| pacer.take_allowances(Mono(0).plus_ms(ms)));
         assert!(all.eq([Some(1), Some(1), Some(1), None].map(|writes| (conn, writes))));

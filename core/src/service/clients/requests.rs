@@ -96,7 +96,8 @@ impl ClientConnections {
                 self.write(conn, header, bytes, write, out);
             }
             Request::Sync { path } => {
-                let (id, upto) = (self.forwarder.next_id(conn), None);
+                let id = self.forwarder.next_id(conn);
+                let upto = None;
                 self.enqueue(conn, header, bytes, Waiting::Sync { id, path, upto }, out);
                 self.send_waiting(conn, out);
             }
@@ -257,7 +258,8 @@ impl ClientConnections {
         };
         let c = self.conns.get_mut(&conn).expect("a known connection");
         c.queue.set_reserved_work_max(share);
-        let (tree, growth) = (out.database.tree(), c.queue.growth());
+        let tree = out.database.tree();
+        let growth = c.queue.growth();
         let check_work = acl_check_work(&c.identities);
         let response_bytes = match &waiting {
             // A read at the front of the queue needs no reservation: it either completes before the

@@ -190,7 +190,8 @@ impl ClientConnections {
             .tree()
             .get(CONFIG)
             .expect("the node always exists");
-        let (data, stat) = (node.data().map(Bytes::copy_from_slice), node.stat());
+        let data = node.data().map(Bytes::copy_from_slice);
+        let stat = node.stat();
         let response = Response::GetData { data, stat };
         let mut completed = Vec::new();
         for (conn, c) in self.conns.iter_mut() {
@@ -208,10 +209,8 @@ impl ClientConnections {
 
     /// Sends the responses to the ready requests at the front of a connection's queue.
     pub(super) fn advance(&mut self, conn: ConnId, out: &mut StepContext<'_>) {
-        let (capacity, budget) = (
-            self.immediate_capacity(conn),
-            self.notification_budget(conn),
-        );
+        let capacity = self.immediate_capacity(conn);
+        let budget = self.notification_budget(conn);
         self.respond_within(conn, capacity, budget, out);
     }
 
@@ -642,7 +641,8 @@ impl ClientConnections {
 
 /// True if a long read has a weight of at most `max` in the current state.
 fn is_within(c: &Conn, request: &PendingRequest, max: usize, out: &StepContext<'_>) -> bool {
-    let (tree, check_work) = (out.database.tree(), acl_check_work(&c.identities));
+    let tree = out.database.tree();
+    let check_work = acl_check_work(&c.identities);
     matches!(&request.waiting, Waiting::Read(read)
         if read_weight::weigh(tree, read, check_work, Growth::default(), max).is_some())
 }

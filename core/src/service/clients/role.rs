@@ -95,7 +95,8 @@ mod tests {
 
     #[test]
     fn serves_once_the_last_proposal_is_applied() {
-        let (mut role, last) = (Role::new(), Zxid::from_wire(5));
+        let mut role = Role::new();
+        let last = Zxid::from_wire(5);
         assert!(!role.try_serve(last));
         role.begin(last);
         assert!(!role.try_serve(Zxid::ZERO));

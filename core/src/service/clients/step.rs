@@ -51,7 +51,8 @@ mod tests {
 
     #[test]
     fn work_lapses_with_its_step() {
-        let (mut step, mut tally) = (StepWork::default(), (0, 1));
+        let mut step = StepWork::default();
+        let mut tally = (0, 1);
         step.record(3, true);
         step.record(4, false);
         step.add_to_tally(&mut tally, 7);

@@ -129,8 +129,10 @@ mod tests {
     fn removal_keeps_the_newer_connection_of_a_session() {
         use crate::base::{Mono, Now};
         use crate::service::request_queue::RequestQueue;
-        let (mut table, mono) = (ConnTable::default(), Mono(0));
-        let (addr, now) = (([127, 0, 0, 1], 1).into(), Now { mono, wall_ms: 0 });
+        let mut table = ConnTable::default();
+        let mono = Mono(0);
+        let addr = ([127, 0, 0, 1], 1).into();
+        let now = Now { mono, wall_ms: 0 };
         for conn in [ConnId(1), ConnId(2)] {
             table.insert(conn, Conn::new(addr, now, RequestQueue::new(100)));
             table.bind(table[&conn].session, Some(conn));

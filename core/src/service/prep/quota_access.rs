@@ -62,7 +62,8 @@ pub(super) fn check_write(
         if let Some(node) = draft.record(limited) {
             return check_acl(draft, &node.acl, needed, requester);
         }
-        (limited, needed) = (path::parent(limited).unwrap_or(path::ROOT), perms::CREATE);
+        limited = path::parent(limited).unwrap_or(path::ROOT);
+        needed = perms::CREATE;
     }
 }
 

@@ -213,7 +213,8 @@ impl DataTree {
             1 => 1,
             len => len + 1,
         };
-        let (mut names, mut bytes) = (Vec::with_capacity(node.child_count()), 0);
+        let mut names = Vec::with_capacity(node.child_count());
+        let mut bytes = 0;
         for child in self.nodes.children(node) {
             let name = &child.path_bytes()[start..];
             self.meter().charge(work::LOOKUP);
@@ -418,7 +419,8 @@ impl TxnApplier<'_> {
             Txn::CreateSession { .. } | Txn::Error { .. } => {}
             Txn::CloseSession { paths } => self.close_session(paths.as_deref())?,
             Txn::Create(create) => {
-                let (path, stat) = (create.path.clone(), self.create(create)?);
+                let path = create.path.clone();
+                let stat = self.create(create)?;
                 return Ok(match create.op {
                     CreateOp::Create => Response::Create { path },
                     CreateOp::Create2 | CreateOp::CreateContainer | CreateOp::CreateTtl { .. } => {
@@ -495,7 +497,8 @@ impl TxnApplier<'_> {
             ..StoredStat::default()
         };
         let node = Node::new(path, create.data.as_deref(), Arc::clone(&acl), stat);
-        let (stat, usage) = (node.stat(), Usage::of(&node));
+        let stat = node.stat();
+        let usage = Usage::of(&node);
         let inserted = self.tree.insert(node);
         let n = inserted.ok_or_else(|| self.error("the node exists", path))?;
         self.tree.nodes.link(above, n);
@@ -550,7 +553,8 @@ impl TxnApplier<'_> {
             node.stat.version = version;
             node.stat.mzxid = header.zxid;
             node.stat.mtime = header.time_ms;
-            let (new, acl) = (Usage::of(node), Arc::clone(node.acl()));
+            let new = Usage::of(node);
+            let acl = Arc::clone(node.acl());
             Ok((old, new, acl, node.stat()))
         });
         let (old, new, acl, stat) = changed.map_err(|what| self.error(what, path))?;

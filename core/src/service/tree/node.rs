@@ -149,14 +149,18 @@ impl StoredStat {
     /// # Errors
     /// If the bytes are malformed.
     pub fn read_compact(from: &mut Reader<'_>) -> Result<StoredStat, JuteError> {
-        let (czxid, ctime, present) = (from.long()?, from.long()?, from.byte()?);
+        let czxid = from.long()?;
+        let ctime = from.long()?;
+        let present = from.byte()?;
         if present >> 7 != 0 {
             return Err(JuteError::BadValue(present.into(), "fields of a stat"));
         }
         let has = |bit: u8| present >> bit & 1 == 1;
         let mut long = |bit, initial| if has(bit) { from.long() } else { Ok(initial) };
-        let (mzxid, mtime) = (long(0, czxid)?, long(1, ctime)?);
-        let (ephemeral_owner, pzxid) = (long(2, 0)?, long(3, czxid)?);
+        let mzxid = long(0, czxid)?;
+        let mtime = long(1, ctime)?;
+        let ephemeral_owner = long(2, 0)?;
+        let pzxid = long(3, czxid)?;
         let mut int = |bit| if has(bit) { from.int() } else { Ok(0) };
         Ok(StoredStat {
             czxid: Zxid::from_wire(czxid),

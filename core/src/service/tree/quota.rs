@@ -93,7 +93,8 @@ impl Limits {
             count: i64::MAX,
             bytes: i64::MAX,
         };
-        let (mut soft, mut hard) = (unlimited, unlimited);
+        let mut soft = unlimited;
+        let mut hard = unlimited;
         for entry in String::from_utf8_lossy(text).split([',', ';']) {
             let mut parts = entry.split('=');
             let limit = match parts.next() {

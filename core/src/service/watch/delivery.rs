@@ -273,7 +273,8 @@ impl WatchTable {
             cursors,
             offset: log.published_bytes,
         };
-        let (number, bytes) = (log.end(), logged.bytes());
+        let number = log.end();
+        let bytes = logged.bytes();
         for id in logged.ids() {
             log.index.entry(id).or_default().push_back(number);
         }
@@ -292,14 +293,17 @@ impl WatchTable {
     /// have a recursive watch.
     fn resolve(&self, path: &str, is_recursive: bool) -> (PathId, Vec<PathId>) {
         self.meter.charge(work::LOOKUP + path.len());
-        let (mut above, mut hasher, mut read) = (Vec::new(), self.hasher.clone(), 0);
+        let mut above = Vec::new();
+        let mut hasher = self.hasher.clone();
+        let mut read = 0;
         let mut len = if is_recursive { 1 } else { path.len() };
         while let Some(&(shortest, ..)) = self.recursive.range((len, 0, ConnId(0))..).next()
             && let Some(end) = ancestor_end(path, shortest)
         {
             self.meter.charge(work::LEVEL);
             hasher.push(&path[read..end]);
-            (read, len) = (end, end + 1);
+            read = end;
+            len = end + 1;
             let id = hasher.id();
             above.extend(self.paths.contains_key(&id).then_some(id));
         }
@@ -323,7 +327,8 @@ impl WatchTable {
         let Some(watched) = self.paths.get(&id) else {
             return 0;
         };
-        let (next, before) = (log.end(), log.behind.len());
+        let next = log.end();
+        let before = log.behind.len();
         let mark = |conn| {
             log.behind.insert(conn, Cursor { next, misses: 0 });
             if !log.full.contains(&conn) {
@@ -381,7 +386,8 @@ impl WatchTable {
     pub fn pass_event(&mut self, conn: ConnId) -> Option<Notification> {
         let Cursor { next: at, misses } = *self.log.behind.get(&conn)?;
         let logged = self.log.event(at);
-        let (id, fires) = (logged.id, fired_by(logged.event.kind));
+        let id = logged.id;
+        let fires = fired_by(logged.event.kind);
         let mut lookups = 1;
         let modes = self.modes(conn, id);
         let is_fired = modes.has(fires)
@@ -400,12 +406,15 @@ impl WatchTable {
             self.take(id, conn, one_shot);
         }
         let logged = self.log.event_mut(at);
-        let (TreeEvent { kind, path, acl }, zxid) = (&logged.event, logged.zxid);
+        let TreeEvent { kind, path, acl } = &logged.event;
+        let zxid = logged.zxid;
         let frame = logged.frame.get_or_insert_with(|| {
-            let (kind, path) = (*kind, path.clone());
+            let kind = *kind;
+            let path = path.clone();
             WatcherEvent { kind, path }.frame(zxid.to_wire())
         });
-        let (frame, acl) = (frame.clone(), acl.clone());
+        let frame = frame.clone();
+        let acl = acl.clone();
         let next = at + 1;
         self.advance(conn, at, Cursor { next, misses: 0 });
         Some(Notification { frame, acl })
@@ -429,7 +438,8 @@ impl WatchTable {
     /// Returns a cursor at the first event from `next` on that concerns one of the connection's
     /// paths, or at the end of the log.
     fn search(&self, conn: ConnId, next: u64) -> Cursor {
-        let (paths, index) = (&self.clients[&conn].paths, &self.log.index);
+        let paths = &self.clients[&conn].paths;
+        let index = &self.log.index;
         self.meter.charge(self.search_lookups(conn) * work::LOOKUP);
         let next_in = |numbers: &VecDeque<u64>| {
             let at = numbers.partition_point(|number| *number < next);
@@ -550,7 +560,8 @@ mod tests {
     }
 
     fn event(kind: EventType, path: &str) -> TreeEvent {
-        let (path, acl) = (path.into(), Arc::new(AclList::new(&[])));
+        let path = path.into();
+        let acl = Arc::new(AclList::new(&[]));
         TreeEvent { kind, path, acl }
     }
 
@@ -581,7 +592,9 @@ mod tests {
             let mut expected = vec![Vec::new(); CONNS as usize];
             let mut received = expected.clone();
             for (zxid, (action, at, path, choice)) in (1..).zip(steps) {
-                let (conn, at, path) = (ConnId(at), at as usize, PATHS[path]);
+                let conn = ConnId(at);
+                let at = at as usize;
+                let path = PATHS[path];
                 match action {
                     0 | 1 => {
                         table.insert(conn, path, MODES[choice]).unwrap();
@@ -611,7 +624,9 @@ mod tests {
     #[test]
     fn only_connections_far_behind_are_closed_when_the_log_is_full() {
         let mut table = table();
-        let (slow, other, unserved) = (ConnId(1), ConnId(2), ConnId(3));
+        let slow = ConnId(1);
+        let other = ConnId(2);
+        let unserved = ConnId(3);
         table.insert(unserved, "/other", Modes::DATA).unwrap();
         table.insert(slow, "/", Modes::RECURSIVE).unwrap();
         table.insert(other, "/other", Modes::DATA).unwrap();
@@ -631,7 +646,8 @@ mod tests {
 
     #[test]
     fn a_slow_reader_causes_neither_work_nor_congestion() {
-        let (mut table, conn) = (table(), ConnId(1));
+        let mut table = table();
+        let conn = ConnId(1);
         table.limits.congested_bytes = 10_000;
         table.insert(conn, "/", Modes::RECURSIVE).unwrap();
         let created = event(EventType::NodeCreated, "/a");

@@ -219,7 +219,8 @@ impl WatchTable {
 
     /// Registers a connection, so that it can set watches.
     pub fn add_conn(&mut self, conn: ConnId, addr: IpAddr) {
-        let (paths, bytes) = (BTreeSet::new(), 0);
+        let paths = BTreeSet::new();
+        let bytes = 0;
         self.clients.insert(conn, Client { addr, paths, bytes });
     }
 
@@ -317,7 +318,8 @@ impl WatchTable {
         let Ok(at) = watchers.binary_search_by_key(&conn, |watcher| watcher.conn) else {
             return false;
         };
-        let (len, path_bytes) = (path.len(), path_bytes(path));
+        let len = path.len();
+        let path_bytes = path_bytes(path);
         let before = watchers[at].modes;
         let after = Modes(before.0 & !modes.0);
         watchers[at].modes = after;
@@ -538,7 +540,8 @@ mod tests {
     impl WatchTable {
         /// Publishes and delivers an event. Returns the connections that are notified.
         fn trigger(&mut self, kind: EventType, path: &str) -> Vec<ConnId> {
-            let (path, acl) = (path.into(), Arc::new(AclList::new(&[])));
+            let path = path.into();
+            let acl = Arc::new(AclList::new(&[]));
             self.publish(&TreeEvent { kind, path, acl }, Zxid(2), Zxid(1));
             let notified = |conn: &ConnId| self.pass_event(*conn).is_some();
             [A, B, C].into_iter().filter(notified).collect()
@@ -613,7 +616,8 @@ mod tests {
         lists: &SetWatches,
         lookup: impl Fn(&str) -> Option<NodeZxids>,
     ) -> Vec<WatcherEvent> {
-        let (mut progress, mut missed) = (SetWatchesProgress::default(), Vec::new());
+        let mut progress = SetWatchesProgress::default();
+        let mut missed = Vec::new();
         while let Some(events) = w.set_watches(A, lists, &mut progress, &lookup).unwrap() {
             missed.extend(events);
         }
@@ -649,7 +653,8 @@ mod tests {
     #[test]
     fn one_address_cannot_exhaust_the_watch_memory() {
         let one = path_bytes("/00") + WATCH_BYTES;
-        let (conn_bytes, bytes) = (8 * one, 20 * one);
+        let conn_bytes = 8 * one;
+        let bytes = 20 * one;
         let mut w = table(WatchLimits {
             conn_bytes,
             bytes,

@@ -64,10 +64,8 @@ impl MemDisk {
         let files = &mut self.files;
         match op {
             DiskOp::Space => {
-                let (data, log) = (
-                    self.volume("snap."),
-                    self.log_capacity.map(|_| self.volume("log.")),
-                );
+                let data = self.volume("snap.");
+                let log = self.log_capacity.map(|_| self.volume("log."));
                 return Ok(DiskValue::Space(DiskSpace { data, log }));
             }
             DiskOp::Create { file } => {
@@ -309,7 +307,8 @@ impl Cluster {
     /// Sets the highest feature level that a server supports from its next start.
     pub fn install(&mut self, id: ServerId, level_max: FeatureLevel) {
         let config = &mut self.host(id).config;
-        (config.zab.level_max, config.store.level_max) = (level_max, level_max);
+        config.zab.level_max = level_max;
+        config.store.level_max = level_max;
     }
 
     pub fn files(&self, id: ServerId) -> BTreeMap<String, Vec<u8>> {

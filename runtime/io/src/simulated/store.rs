@@ -43,7 +43,8 @@ pub(super) fn put(bytes: &mut Vec<u8>, offset: u64, data: &[u8]) {
     if data.is_empty() {
         return;
     }
-    let (start, end) = (offset as usize, offset as usize + data.len());
+    let start = offset as usize;
+    let end = offset as usize + data.len();
     if start == bytes.len() {
         bytes.extend_from_slice(data);
         return;
@@ -331,7 +332,8 @@ impl Store {
         change(&mut file.durable[start..end]);
         let visible = end.min(file.live.len());
         if start < visible {
-            let (live, durable) = (&mut file.live, &file.durable);
+            let live = &mut file.live;
+            let durable = &file.durable;
             live[start..visible].copy_from_slice(&durable[start..visible]);
             // Reapply the pending changes, which must stay visible because they will overwrite the
             // corrupted bytes.

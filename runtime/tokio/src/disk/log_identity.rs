@@ -124,7 +124,8 @@ pub(super) fn has_incomplete_import(dir: &Path) -> bool {
 /// Checks that the log, if there is one, belongs to the data directory `dir`, and that the files
 /// match the manifest. A mismatch has the kind `InvalidData`.
 pub(super) fn check_owner(dir: &Path, log: &Path) -> io::Result<()> {
-    let (shown_dir, shown_log) = (dir.display(), log.display());
+    let shown_dir = dir.display();
+    let shown_log = log.display();
     if log != dir && has_file(dir, is_log)? {
         return Err(io::Error::other(format!(
             "the log is in {shown_dir}: remove dataLogDir or, if {shown_log} contains no log, move log.*, mark \
@@ -179,7 +180,8 @@ pub(super) fn check_owner(dir: &Path, log: &Path) -> io::Result<()> {
 /// Checks that a server may start with these directories. Changes nothing.
 pub(super) fn check(dir: &Path, log: &Path) -> io::Result<()> {
     check_owner(dir, log)?;
-    let (shown_dir, shown_log) = (dir.display(), log.display());
+    let shown_dir = dir.display();
+    let shown_log = log.display();
     let stage = stage(dir)?;
     if stage == Stage::Importing {
         return Err(io::Error::other(format!(
@@ -264,7 +266,8 @@ impl Claim {
     }
 
     fn release_with(self, list: impl FnOnce(&Path, &Path) -> io::Result<Vec<String>>) {
-        let (dir, log) = (&self.dir, &self.log);
+        let dir = &self.dir;
+        let log = &self.log;
         let renewed = Expected::read_matching(dir, log).and_then(|expected| match expected {
             Some(expected) if expected.id == self.id => {
                 let stage = stage(dir)?;
@@ -311,7 +314,8 @@ fn plan_renewal<'a>(
             name: EXPECTED_FILE,
             content: format!("{id}\n{}\n{}\n{manifest}", stage.name(), log.display()),
         };
-        let (both, single) = (format!("{id}\n{id}"), format!("{id}\n"));
+        let both = format!("{id}\n{id}");
+        let single = format!("{id}\n");
         [expected, write_ids(both), write_ids(single)]
     };
     let new = format!("{:016x}", RandomState::new().hash_one(SystemTime::now()));
@@ -386,7 +390,8 @@ pub(super) fn with_remedy(problem: &str, dir: &Path, log: &Path) -> io::Result<S
             it.log.display()
         )
     });
-    let (shown_dir, shown_log) = (dir.display(), log.display());
+    let shown_dir = dir.display();
+    let shown_log = log.display();
     let both = if log == dir {
         shown_dir.to_string()
     } else {
@@ -524,8 +529,11 @@ mod tests {
     #[test]
     fn a_moved_log_is_accepted_only_if_it_is_complete_and_belongs_to_this_server() {
         for (from, to) in [(0, 1), (1, 0), (1, 2)] {
-            let (all, [other, aside]) = (dirs::<3>(), dirs());
-            let (dir, from, to) = (&all[0], &all[from], &all[to]);
+            let all = dirs::<3>();
+            let [other, aside] = dirs();
+            let dir = &all[0];
+            let from = &all[from];
+            let to = &all[to];
             create(dir, from);
             create(&other, &other);
             move_files(&LOG, from, &aside);
@@ -570,7 +578,8 @@ mod tests {
     fn interrupt_renewal(dir: &Path, log: &Path, last: usize, bytes: usize) {
         let steps = plan_renewal(dir, log, Stage::Used, &[]).expect("reads");
         for (index, step) in steps.iter().enumerate().take(last + 1) {
-            let (path, content) = (step.dir.join(step.name), step.content.as_bytes());
+            let path = step.dir.join(step.name);
+            let content = step.content.as_bytes();
             let file = OpenOptions::new().write(true).open(path).expect("opens");
             file.set_len(content.len() as u64).expect("truncates");
             let length = if index == last { bytes } else { usize::MAX };

@@ -168,7 +168,8 @@ impl Algorithm {
         let given: Derivation = self.parameters()?.decode_as()?;
         let hash = given.hash.as_ref().map_or(Ok(SHA1), Algorithm::hash)?;
         let mut key = vec![0; given.key_bytes.map_or(key_bytes, usize::from)];
-        let (salt, password) = (given.salt.as_bytes(), secret.utf8.as_bytes());
+        let salt = given.salt.as_bytes();
+        let password = secret.utf8.as_bytes();
         pbkdf2::derive(
             *hash.pbkdf2,
             bounded(given.iterations)?,
@@ -188,7 +189,8 @@ impl Algorithm {
         }
         let cipher = self.cipher(&OLD_SCHEMES)?;
         let given: Derivation = self.parameters()?.decode_as()?;
-        let (salt, iterations) = (given.salt.as_bytes(), bounded(given.iterations)?);
+        let salt = given.salt.as_bytes();
+        let iterations = bounded(given.iterations)?;
         let derive = |purpose, bytes| derive_pkcs12(SHA1, secret, salt, iterations, purpose, bytes);
         let key = derive(Purpose::Key, cipher.key_bytes());
         cipher.decrypt(&key, &derive(Purpose::Iv, 8), data)
@@ -209,7 +211,8 @@ pub(super) fn verify_mac(
         let key = scheme.derivation.derive(secret, expected.len())?;
         hmac::Key::new(*scheme.function.hash()?.hmac, &key)
     } else {
-        let (hash, iterations) = (mac.algorithm.hash()?, bounded(iterations)?);
+        let hash = mac.algorithm.hash()?;
+        let iterations = bounded(iterations)?;
         let bytes = hash.hmac.digest_algorithm().output_len();
         let key = derive_pkcs12(hash, secret, salt, iterations, Purpose::Mac, bytes);
         hmac::Key::new(*hash.hmac, &key)

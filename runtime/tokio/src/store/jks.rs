@@ -36,7 +36,9 @@ pub(super) fn read(bytes: &[u8], password: &str) -> Result<Contents> {
     };
     let mut contents = Contents::default();
     for _ in 0..reader.number(4)? {
-        let (kind, _alias, _created) = (reader.number(4)?, reader.field(2)?, reader.take(8)?);
+        let kind = reader.number(4)?;
+        let _alias = reader.field(2)?;
+        let _created = reader.take(8)?;
         match kind {
             KEY_ENTRY => {
                 contents.keys.push(decrypt(reader.field(4)?, &password));

@@ -246,7 +246,8 @@ type Parsed<'a> = (&'a CertificateDer<'static>, Certificate);
 
 /// The certificate `own`, followed by its direct and indirect issuers among `all`.
 fn chain(own: &Parsed<'_>, all: &[Parsed<'_>]) -> Vec<CertificateDer<'static>> {
-    let (mut chain, mut next) = (vec![own], 0);
+    let mut chain = vec![own];
+    let mut next = 0;
     while let Some(&(_, issued)) = chain.get(next).as_ref() {
         let issuers = all.iter().filter(|(_, other)| issued.names_issuer(other));
         for issuer in issuers {

@@ -73,7 +73,8 @@ pub(super) fn read(bytes: &[u8], password: &str) -> Result<Contents> {
             iterations,
         }) = &pfx.mac
         {
-            let (salt, iterations) = (salt.as_bytes(), iterations.unwrap_or(1));
+            let salt = salt.as_bytes();
+            let iterations = iterations.unwrap_or(1);
             verify_mac(digest, salt, iterations, secret, groups.as_bytes())?;
         }
         read_groups(groups.as_bytes(), secret)

@@ -242,7 +242,9 @@ fn the_log_must_reach_the_end_of_a_fuzzy_snapshot() {
     let mut apache = Apache::new();
     apache.log(1, &[create("/a")]);
     // This transaction changes an ACL, so no node's stat records its zxid.
-    let (path, acl, version) = ("/a".into(), Acl::read_only(), 1);
+    let path = "/a".into();
+    let acl = Acl::read_only();
+    let version = 1;
     apache.log(2, &[Txn::SetAcl { path, acl, version }]);
     apache.snapshot(1);
     assert_eq!(apache.names(None, false), "a");
@@ -304,7 +306,9 @@ fn import_keeps_the_acl_of_the_config_node_but_not_its_data() {
         data: Some("server.1=old:1:2".into()),
         version: -1,
     };
-    let (path, acl, version) = (path::CONFIG.into(), Acl::open(), 0);
+    let path = path::CONFIG.into();
+    let acl = Acl::open();
+    let version = 0;
     apache.log(1, &[set_data, Txn::SetAcl { path, acl, version }]);
     let database = apache.import(None, false).expect("imports");
     let config = database.tree().get(path::CONFIG).expect("always exists");
@@ -369,7 +373,9 @@ fn a_restore_does_not_skip_what_only_a_leaders_snapshot_contains() {
 #[test]
 fn an_import_with_a_gap_ranks_below_an_older_complete_one() {
     let origin = |apache: &Apache| {
-        let (dir, until, accept_loss) = (apache.dir.path(), None, true);
+        let dir = apache.dir.path();
+        let until = None;
+        let accept_loss = true;
         let imported = read_apache(dir, dir, ReadOptions { until, accept_loss }, false);
         imported.expect("the loss is accepted").origin.position
     };
@@ -386,7 +392,8 @@ fn an_import_with_a_gap_ranks_below_an_older_complete_one() {
 
 #[test]
 fn a_torn_log_before_a_new_epoch_is_rejected_even_if_the_digests_match() {
-    let (whole, next) = (log(&[1, 2]), (EPOCH + 1, log(&[EPOCH + 1])));
+    let whole = log(&[1, 2]);
+    let next = (EPOCH + 1, log(&[EPOCH + 1]));
     for length in [0, whole.len() - 70] {
         let error = error_of(0, &[], &[(1, whole[..length].to_vec()), next.clone()]);
         assert!(error.contains("is incomplete"), "{error}");
@@ -461,7 +468,8 @@ fn checksums_reveal_the_losses_that_digests_miss() {
         apache.log(EPOCH + 1, &[create("/a")]);
         apache.log(EPOCH + 2, &[lost]);
         apache.log(2 * EPOCH + 1, &[later]);
-        let (intact, last) = (apache.checksums(), Zxid(2 * EPOCH + 1));
+        let intact = apache.checksums();
+        let last = Zxid(2 * EPOCH + 1);
         fs::remove_file(apache.file("log", EPOCH + 2)).expect("deletes");
         assert_ne!(apache.checksums()[&last], intact[&last]);
     }
@@ -490,7 +498,9 @@ fn voters_with_different_snapshots_and_logs_share_a_recent_checksum() {
 #[test]
 fn a_fuzzy_snapshot_without_a_digest_yields_no_wrong_checksum() {
     let mut apache = Apache::new();
-    let (path, acl, version) = ("/a".into(), Acl::read_only(), 1);
+    let path = "/a".into();
+    let acl = Acl::read_only();
+    let version = 1;
     apache.log(1, &[create("/a"), Txn::SetAcl { path, acl, version }]);
     let exact = apache.checksums();
     apache.snapshot(1);

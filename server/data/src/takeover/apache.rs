@@ -129,7 +129,8 @@ fn compute_checksum(path: &Path) -> io::Result<u32> {
 /// Returns the bound ports.
 pub async fn wait_until_stopped(cfg: &ZooCfg) -> Result<Vec<Listener>, String> {
     let timeout = Duration::from_millis(cfg.sync_limit * u64::from(cfg.tick_ms));
-    let (deadline, mut is_logged) = (Instant::now() + timeout, false);
+    let deadline = Instant::now() + timeout;
+    let mut is_logged = false;
     loop {
         let reason = match bind_ports(cfg).await {
             Ok(ports) => match find_writer(cfg)? {
@@ -160,7 +161,8 @@ async fn bind_ports(cfg: &ZooCfg) -> Result<Vec<Listener>, (SocketAddr, io::Erro
         let election = SocketAddr::new(cfg.peer_addr.ip(), line.election_port);
         addrs.extend([cfg.peer_addr, election]);
     }
-    let (runtime, mut ports) = (TokioRuntime::new(), Vec::new());
+    let runtime = TokioRuntime::new();
+    let mut ports = Vec::new();
     for addr in addrs {
         ports.push(runtime.listen(addr).await.map_err(|error| (addr, error))?);
     }

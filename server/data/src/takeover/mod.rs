@@ -411,7 +411,8 @@ pub fn undo_after_majority(cfg: &ZooCfg, accepts_loss: bool) -> Result<String, S
 /// elect a leader that lacks acknowledged writes. The fence must therefore stay, and the operator
 /// must not count this server among those on which the undo succeeded.
 fn require_log(cfg: &ZooCfg, accepts_loss: bool) -> Result<(), String> {
-    let (dir, log_dir) = (apache::dir(cfg), apache::log_dir(cfg));
+    let dir = apache::dir(cfg);
+    let log_dir = apache::log_dir(cfg);
     let (path, why) = if cfg.has_several_voters() && !dir.join("currentEpoch").exists() {
         (
             &dir,
@@ -456,7 +457,8 @@ fn cannot_undo(why: &str) -> String {
 const JOINED: &str = "this server has joined an epoch";
 
 fn lock(cfg: &ZooCfg) -> Result<DirectoryLock, String> {
-    let (dir, log_dir) = (own_dir(&cfg.data_dir), cfg.log_dir.as_deref().map(own_dir));
+    let dir = own_dir(&cfg.data_dir);
+    let log_dir = cfg.log_dir.as_deref().map(own_dir);
     let lock = DirectoryLock::acquire(&dir, log_dir.as_deref());
     lock.map_err(|error| match error.kind() {
         io::ErrorKind::ResourceBusy => format!("{error}: stop it first"),

@@ -51,8 +51,10 @@ pub struct Site {
 
 impl Site {
     pub fn new(lines: &str) -> Site {
-        let (dir, clients) = (temp_dir(), free_addr());
-        let (path, port) = (dir.path().display(), clients.port());
+        let dir = temp_dir();
+        let clients = free_addr();
+        let path = dir.path().display();
+        let port = clients.port();
         let cfg = format!(
             "dataDir={path}/data\nclientPort={port}\nclientPortAddress=127.0.0.1\ntickTime=200\n\
              4lw.commands.whitelist=*\n{lines}\n"
@@ -194,7 +196,8 @@ fn server_responds_to_four_letter_commands() {
 
 #[test]
 fn the_version_names_the_commit_and_has_the_form_that_collectors_parse() {
-    let (number, commit) = (env!("CARGO_PKG_VERSION"), env!("GAMEKEEPER_REVISION"));
+    let number = env!("CARGO_PKG_VERSION");
+    let commit = env!("GAMEKEEPER_REVISION");
     let printed = format!("gamekeeper {number} (commit {commit})\n");
     assert_eq!(run(&["--version"]), (Some(0), printed));
     let (site, http) = crate::operator::admin_site("");

@@ -78,7 +78,8 @@ fn entrypoint_accepts_the_zookeeper_image_variables_as_any_user() {
 #[test]
 fn the_takeover_variable_also_applies_to_a_mounted_configuration() {
     let site = Site::new("admin.enableServer=false");
-    let (dir, cfg) = (site.dir(), site.cfg());
+    let dir = site.dir();
+    let cfg = site.cfg();
     let mut command = entrypoint(dir.as_ref());
     command
         .args(["gamekeeper", &cfg])

@@ -39,7 +39,8 @@ async fn the_leadership_is_transferred_to_a_voter_only() {
     let leader = command(sites[0].1, "leader")["leader_id"]
         .as_u64()
         .expect("an id") as usize;
-    let (follower, http) = (3 - leader, sites[leader - 1].1);
+    let follower = 3 - leader;
+    let http = sites[leader - 1].1;
     let transfer = |to: &str| format!("transfer_leadership?server={to}");
     let to_follower = transfer(&follower.to_string());
     assert_eq!(post(http, &to_follower, "guess").0, 403);

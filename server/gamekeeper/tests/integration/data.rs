@@ -54,7 +54,8 @@ async fn a_server_does_not_start_while_files_are_missing() {
     let site = Site::new("");
     assert_eq!(run(&["import", &site.cfg(), "--from", &backup]).0, Some(0));
     assert_eq!(site.start().signal("-TERM"), Some(0));
-    let (dir, before) = (format!("{}/data/gamekeeper", site.dir()), files(&site));
+    let dir = format!("{}/data/gamekeeper", site.dir());
+    let before = files(&site);
     let kinds = ["epoch.", "snap.", "log.", "mark"];
     for subset in 1..1 << kinds.len() {
         let mut missing = before.clone();
@@ -93,7 +94,8 @@ async fn a_log_without_its_id_is_exported_only_if_loss_is_accepted() {
     create(&connect(&server).await, "/data").await;
     assert_eq!(server.signal("-TERM"), Some(0));
     fs::remove_file(format!("{}/data/gamekeeper/log-id", site.dir())).expect("deletes");
-    let (cfg, to) = (site.cfg(), format!("{}/saved", site.dir()));
+    let cfg = site.cfg();
+    let to = format!("{}/saved", site.dir());
     let export = ["export", &cfg, "--to", &to, "--accept-loss"];
     let (code, text) = run(&export[..4]);
     assert!(code == Some(2) && text.contains("--accept-loss"), "{text}");

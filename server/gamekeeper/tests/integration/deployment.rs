@@ -129,14 +129,17 @@ impl Host {
 
     /// This server's line, in the form that `/zookeeper/config` has.
     pub fn line(&self) -> String {
-        let (id, quorum, clients) = (self.id, self.quorum, self.clients);
+        let id = self.id;
+        let quorum = self.quorum;
+        let clients = self.clients;
         let election = self.election.port();
         format!("server.{id}={quorum}:{election}:participant;{clients}")
     }
 
     /// Writes `zoo.cfg`. Without server lines the server is standalone.
     pub fn configure(&self, lines: &str, settings: &str) {
-        let (data, admin) = (self.path("data"), self.admin.port());
+        let data = self.path("data");
+        let admin = self.admin.port();
         let mut text = format!(
             "dataDir={}\ntickTime=100\ninitLimit=100\nsyncLimit=20\nmaxSessionTimeout=60000\n\
              4lw.commands.whitelist=*\nadmin.serverPort={admin}\n{settings}\n{lines}\n",
@@ -157,7 +160,8 @@ impl Host {
 
     /// Restores a copy of another host's disk.
     pub fn copy_disk_of(&self, other: &Host) {
-        let (from, to) = (other.path("data/gamekeeper"), self.path("data"));
+        let from = other.path("data/gamekeeper");
+        let to = self.path("data");
         let copied = Command::new("cp").arg("-R").args([from, to]).status();
         assert!(copied.expect("runs").success());
     }
@@ -244,7 +248,8 @@ impl Host {
 
     /// The value of a metric in `mntr`, if the server reports it.
     pub fn metric(&self, name: &str) -> Option<u64> {
-        let (mntr, prefix) = (self.ask("mntr"), format!("zk_{name}\t"));
+        let mntr = self.ask("mntr");
+        let prefix = format!("zk_{name}\t");
         let value = mntr.lines().find_map(|line| line.strip_prefix(&prefix));
         value.map(|value| value.parse().expect("a number"))
     }

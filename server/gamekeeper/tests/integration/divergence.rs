@@ -10,7 +10,8 @@ const COUNT: &str = "digest_mismatches_count";
 /// Rolls back servers 2 and 3, so that they reuse the zxid at which server 1 created `/a`. Returns
 /// `None` if an additional election has given them another epoch.
 fn diverged_ensemble() -> Option<[Host; 3]> {
-    let (all, backups) = (hosts::<3>(), hosts::<2>());
+    let all = hosts::<3>();
+    let backups = hosts::<2>();
     bootstrap(&all, "");
     kill_all(&all);
     for (host, backup) in all[1..].iter().zip(&backups) {

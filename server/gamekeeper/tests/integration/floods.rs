@@ -31,7 +31,8 @@ async fn listings_are_complete_and_escape_paths() {
             .map(|line| line.trim_start().replace(escaped, forged))
             .collect()
     };
-    let (wchc, wchp) = (server.ask("wchc"), server.ask("wchp"));
+    let wchc = server.ask("wchc");
+    let wchp = server.ask("wchp");
     assert_eq!(
         (lines(&wchc, "0x").len(), wchc.lines().count()),
         (2, 2 * 603 + 1)

@@ -194,7 +194,8 @@ fn standalone_servers_that_no_client_has_used_form_an_ensemble() {
 #[test]
 fn restored_copies_never_contact_the_original_ensemble() {
     for settings in ["", RECONFIG] {
-        let (production, staging) = (hosts::<3>(), hosts::<3>());
+        let production = hosts::<3>();
+        let staging = hosts::<3>();
         bootstrap(&production, settings);
         kill_all(&production);
         for (copy, original) in staging.iter().zip(&production) {
@@ -229,7 +230,8 @@ fn restored_copies_never_contact_the_original_ensemble() {
 
 #[test]
 fn a_second_process_with_a_copied_disk_is_rejected() {
-    let (all, copy) = (hosts::<3>(), Host::new(3));
+    let all = hosts::<3>();
+    let copy = Host::new(3);
     bootstrap(&all, "");
     all[2].signal("-STOP");
     copy.copy_disk_of(&all[2]);

@@ -178,7 +178,8 @@ fn a_server_finds_a_leader_that_joined_while_it_was_down() {
 fn a_new_server_finds_a_leader_that_its_file_does_not_name() {
     let all = hosts::<4>();
     bootstrap(&all[..3], RECONFIG);
-    let (leader, new) = (leader(&all[..3]), &all[3]);
+    let leader = leader(&all[..3]);
+    let new = &all[3];
     new.configure(&lines(&all).replace(&leader.line(), ""), RECONFIG);
     new.start();
     leader.reconfig(&new.line(), "");

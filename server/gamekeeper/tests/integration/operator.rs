@@ -145,7 +145,8 @@ async fn every_dashboard_series_changes_under_load() {
     servers.iter().for_each(|server| server.wait());
     let leads = |server: &&Server<'_>| server.ask("srvr").contains("Mode: leader");
     let leader = servers.iter().position(leads).expect("one leads");
-    let (server, http) = (servers[leader], sites[leader].1);
+    let server = servers[leader];
+    let http = sites[leader].1;
     assert_eq!(get(http, "/readyz").0, 200);
     let follower = sites[(leader + 1) % 3].1;
     assert_eq!(command(follower, "lead")["leader_ip"], "127.0.0.1");

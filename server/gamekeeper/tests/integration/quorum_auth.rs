@@ -24,7 +24,8 @@ fn configure(host: &Host, lines: &str, steps: usize, password: &str) {
 #[test]
 fn quorum_auth_rollout_keeps_availability_and_then_rejects_unauthenticated_peers() {
     let all = hosts::<4>();
-    let (members, stranger) = (&all[..3], &all[3]);
+    let members = &all[..3];
+    let stranger = &all[3];
     bootstrap(members, "");
     let mut nodes = vec!["data".to_string()];
     for steps in 1..=STEPS.len() {

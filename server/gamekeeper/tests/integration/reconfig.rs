@@ -112,7 +112,8 @@ fn a_running_server_moves_to_its_new_ports() {
     let moved = usize::from(leader(&all).id - 1);
     let other = (moved + 1) % 3;
     let old = [all[moved].clients, all[moved].quorum];
-    (all[moved].clients, all[moved].quorum) = (free_addr(), free_addr());
+    all[moved].clients = free_addr();
+    all[moved].quorum = free_addr();
     all[other].reconfig(&all[moved].line(), "");
     wait_until("the new client port", || all[moved].serves());
     for addr in old {

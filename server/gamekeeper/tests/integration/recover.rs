@@ -33,7 +33,8 @@ fn recovery_is_rejected_while_a_quorum_is_reachable() {
 
 #[test]
 fn recovery_is_rejected_if_the_file_hides_a_running_majority() {
-    let (all, replacements) = (hosts::<3>(), hosts::<3>());
+    let all = hosts::<3>();
+    let replacements = hosts::<3>();
     bootstrap(&all, "");
     all[0].kill();
     let before = all[0].files();
@@ -117,7 +118,8 @@ fn empty_servers_join_a_recovered_server_and_an_old_server_stops() {
 
 #[test]
 fn old_servers_stop_although_they_have_no_address_in_common_with_the_recovered_one() {
-    let (all, replacements) = (hosts::<3>(), hosts::<3>());
+    let all = hosts::<3>();
+    let replacements = hosts::<3>();
     bootstrap(&all, "");
     kill_all(&all);
     let own = all[0].line().replacen("127.0.0.1", "localhost", 1);
@@ -225,7 +227,10 @@ fn a_restore_can_end_the_sessions_in_the_backup() {
     host.wait_ready();
     // A ConnectRequest with a timeout of 60 s and no session.
     let mut connect = [0; 48];
-    (connect[3], connect[18], connect[19], connect[31]) = (44, 0xea, 0x60, 16);
+    connect[3] = 44;
+    connect[18] = 0xea;
+    connect[19] = 0x60;
+    connect[31] = 16;
     let mut client = TcpStream::connect(host.clients).expect("connects");
     client.write_all(&connect).expect("sends");
     client.read_exact(&mut [0; 4]).expect("gets a session");

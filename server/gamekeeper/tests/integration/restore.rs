@@ -45,7 +45,8 @@ async fn a_restore_stops_at_any_retained_zxid_or_time() {
         stats.push(client.get(&path, false).await.expect("reads").1);
     }
     assert_eq!(server.signal("-TERM"), Some(0));
-    let (from, before) = (format!("{}/data", site.dir()), files(&site));
+    let from = format!("{}/data", site.dir());
+    let before = files(&site);
     let until = |point: &str| restore(&["--from", &from, "--until", point]);
     for index in [0, stats.len() / 2, stats.len() - 1] {
         let Stat { czxid, ctime, .. } = stats[index];
@@ -66,7 +67,8 @@ async fn a_restore_stops_at_any_retained_zxid_or_time() {
         let error = until(point).expect_err(point);
         assert!(error.contains(expected), "{error}");
     }
-    let (to, first) = (format!("{}/backup", site.dir()), stats[0].czxid.to_string());
+    let to = format!("{}/backup", site.dir());
+    let first = stats[0].czxid.to_string();
     let (code, text) = run(&["export", &site.cfg(), "--to", &to, "--until", &first]);
     assert_eq!(code, Some(0), "{text}");
     assert_eq!(count_nodes(&restore(&["--from", &to]).expect("imports")), 1);
@@ -118,7 +120,8 @@ async fn an_export_without_a_quorum_says_how_old_it_may_be() {
     let mut servers = start_all(&sites);
     create(&connect(&servers[0]).await, "/data").await;
     let warns = |name: &str| {
-        let (cfg, to) = (sites[0].0.cfg(), format!("{}/{name}", sites[0].0.dir()));
+        let cfg = sites[0].0.cfg();
+        let to = format!("{}/{name}", sites[0].0.dir());
         let (code, text) = run(&["export", &cfg, "--to", &to]);
         assert_eq!(code, Some(0), "{text}");
         text.contains("the export may be up to")

@@ -81,7 +81,9 @@ fn a_recovered_server_keeps_the_records_after_a_corrupt_one() {
 
 #[test]
 fn a_backup_of_hard_links_stays_unchanged_and_can_be_imported() {
-    let (live, [backup], restored) = (hosts::<1>(), hosts(), hosts::<1>());
+    let live = hosts::<1>();
+    let [backup] = hosts();
+    let restored = hosts::<1>();
     bootstrap(&live, "");
     live[0].signal("-TERM");
     live[0].wait_exit();

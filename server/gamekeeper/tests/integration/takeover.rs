@@ -123,7 +123,8 @@ async fn the_most_recent_data_is_taken_over_once() {
 
 #[tokio::test]
 async fn a_server_without_files_delays_the_takeover_but_rejoins_later() {
-    let (source, sites) = (source().await, ensemble(TAKEOVER));
+    let source = source().await;
+    let sites = ensemble(TAKEOVER);
     install(&source, "new", &sites[0]);
     install(&source, "new", &sites[1]);
     let [mut first, _second, third] = sites.each_ref().map(Site::spawn);
@@ -155,7 +156,8 @@ async fn the_most_recent_data_wins_after_manual_imports() {
 async fn undo_restores_both_directories() {
     let [site, ..] = ensemble(TAKEOVER);
     install(&source().await, "new", &site);
-    let (log, logs) = (apache_log(&site), data(&site, "logs/version-2"));
+    let log = apache_log(&site);
+    let logs = data(&site, "logs/version-2");
     fs::create_dir_all(&logs).expect("makes a directory");
     fs::rename(&log, logs.join(log.file_name().expect("has a name"))).expect("moves");
     let dirs = ["", "version-2", "logs", "logs/version-2"];
@@ -182,7 +184,8 @@ async fn undo_restores_both_directories() {
 async fn a_crash_before_the_epoch_files_are_created_does_not_prevent_the_takeover() {
     let [site, ..] = ensemble(TAKEOVER);
     install(&source().await, "new", &site);
-    let (log, aside) = (apache_log(&site), data(&site, "aside"));
+    let log = apache_log(&site);
+    let aside = data(&site, "aside");
     fs::rename(&log, &aside).expect("moves");
     let mut server = site.spawn();
     while !data(&site, "gamekeeper/epoch.b").exists() {
@@ -219,7 +222,8 @@ async fn nothing_changes_while_zookeeper_may_be_running() {
 
 #[tokio::test]
 async fn an_import_is_repeated_if_zookeeper_wrote_afterwards() {
-    let (source, [site, ..]) = (source().await, ensemble(TAKEOVER));
+    let source = source().await;
+    let [site, ..] = ensemble(TAKEOVER);
     install(&source, "old", &site);
     let origin = || {
         run_alone(&site);
@@ -235,7 +239,8 @@ async fn an_import_is_repeated_if_zookeeper_wrote_afterwards() {
 
 #[tokio::test]
 async fn a_second_takeover_does_not_serve_the_data_of_the_first() {
-    let (source, site) = (source().await, Site::new(TAKEOVER));
+    let source = source().await;
+    let site = Site::new(TAKEOVER);
     install(&source, "old", &site);
     for _ in 0..2 {
         assert!(has_node(&site.spawn(), "/old").await);
@@ -288,10 +293,12 @@ async fn undo_with_the_majority_undone_flag_keeps_all_files() {
 
 #[tokio::test]
 async fn export_and_import_reject_imported_data_that_never_joined_an_ensemble() {
-    let ([site, ..], other) = (ensemble(TAKEOVER), Site::new(""));
+    let [site, ..] = ensemble(TAKEOVER);
+    let other = Site::new("");
     install(&source().await, "new", &site);
     run_alone(&site);
-    let (cfg, to) = (site.cfg(), format!("{}/back", site.dir()));
+    let cfg = site.cfg();
+    let to = format!("{}/back", site.dir());
     let from = data(&site, "gamekeeper").display().to_string();
     must_fail(&["export", &cfg, "--to", &to], "never joined");
     must_fail(&["import", &other.cfg(), "--from", &from], "never joined");
@@ -340,7 +347,8 @@ async fn a_failed_import_is_discarded_once_the_logs_are_moved_away() {
 async fn the_fence_in_the_log_directory_outlives_the_data_directory() {
     let site = Site::new(TAKEOVER);
     install(&source().await, "new", &site);
-    let (log, logs) = (apache_log(&site), data(&site, "logs/version-2"));
+    let log = apache_log(&site);
+    let logs = data(&site, "logs/version-2");
     fs::create_dir_all(&logs).expect("makes a directory");
     fs::rename(&log, logs.join(log.file_name().expect("has a name"))).expect("moves");
     add_line(&site, &format!("dataLogDir={}/data/logs", site.dir()));
@@ -357,7 +365,8 @@ async fn the_fence_in_the_log_directory_outlives_the_data_directory() {
 async fn a_voter_that_ran_without_its_log_cannot_undo_after_losing_its_data() {
     let [site, ..] = ensemble(TAKEOVER);
     install(&source().await, "new", &site);
-    let (log, aside) = (apache_log(&site), data(&site, "aside"));
+    let log = apache_log(&site);
+    let aside = data(&site, "aside");
     fs::rename(&log, &aside).expect("moves");
     run_alone(&site);
     fs::remove_dir_all(data(&site, "gamekeeper")).expect("deletes");
@@ -370,7 +379,8 @@ async fn a_voter_that_ran_without_its_log_cannot_undo_after_losing_its_data() {
 
 #[tokio::test]
 async fn a_sole_voter_does_not_take_over_an_outdated_log() {
-    let (source, quorum) = (source().await, free_addr());
+    let source = source().await;
+    let quorum = free_addr();
     let line = format!("server.1={quorum}:{}", free_addr().port());
     let site = Site::member(1, &format!("{line}\nstandaloneEnabled=false\n{TAKEOVER}"));
     install(&source, "new", &site);
@@ -387,7 +397,8 @@ async fn a_sole_voter_does_not_take_over_an_outdated_log() {
 
 #[tokio::test]
 async fn a_voter_whose_epoch_files_were_lost_cannot_undo() {
-    let (source, [grafted, repaired, _]) = (source().await, ensemble(TAKEOVER));
+    let source = source().await;
+    let [grafted, repaired, _] = ensemble(TAKEOVER);
     for site in [&grafted, &repaired] {
         install(&source, "new", site);
         // Kill the server. After a clean stop, it would reject the files that this test changes

@@ -63,9 +63,11 @@ fn a_certificate_for_its_host_lets_a_server_join_only_while_it_is_a_member() {
     let ca = CertifiedIssuer::self_signed(ca, key()).expect("signs");
     let all = hosts::<4>();
     for host in &all {
-        let (key, names) = (key(), CertificateParams::new(["127.0.0.1".to_string()]));
+        let key = key();
+        let names = CertificateParams::new(["127.0.0.1".to_string()]);
         let signed = names.expect("is an address").signed_by(&key, &ca);
-        let (own, trusted) = (host.path("own.pem"), host.path("trusted.pem"));
+        let own = host.path("own.pem");
+        let trusted = host.path("trusted.pem");
         fs::write(&own, key.serialize_pem() + &signed.expect("signs").pem()).expect("writes");
         fs::write(&trusted, ca.pem()).expect("writes");
         let settings = format!(

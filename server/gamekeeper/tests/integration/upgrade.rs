@@ -84,7 +84,8 @@ fn super_user_raises_the_feature_level_on_the_leader_once_all_members_are_in_syn
 /// fixtures, so its format must not change.
 fn listing(host: &Host) -> String {
     let listed = host.request(async |client| {
-        let (mut text, mut paths) = (String::new(), BTreeSet::from(["/fixture".to_string()]));
+        let mut text = String::new();
+        let mut paths = BTreeSet::from(["/fixture".to_string()]);
         while let Some(path) = paths.pop_first() {
             let (data, s) = client.get(&path, false).await?;
             let data = String::from_utf8_lossy(data.as_deref().unwrap_or_default());
@@ -137,7 +138,8 @@ async fn populate(host: &Host, root: &str) -> Result<(), ClientError> {
     let (client, _events) = Client::open(&TokioRuntime::new(), config, ());
     let path = |name: &str| format!("{root}{name}");
     for name in ["", "/unchanged", "/set", "/acl", "/deleted"] {
-        let (path, mode) = (path(name), CreateMode::default());
+        let path = path(name);
+        let mode = CreateMode::default();
         client
             .create(&path, path.clone(), mode, Acl::open())
             .await?;

@@ -166,7 +166,8 @@ impl ScriptedMachine {
             },
         ];
         for (op, token) in ops.into_iter().zip(0..) {
-            let (token, lane) = (DiskToken(token), DiskLane::Log);
+            let token = DiskToken(token);
+            let lane = DiskLane::Log;
             out.push(Output::Disk(DiskRequest { token, lane, op }));
         }
     }

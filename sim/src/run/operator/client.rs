@@ -99,7 +99,8 @@ fn parse(data: Option<Bytes>) -> Option<(Roster, i64)> {
     if data.as_ref().is_none_or(Bytes::is_empty) {
         return Some((Roster::default(), -1));
     }
-    let (mut roster, mut version) = (Roster::default(), None);
+    let mut roster = Roster::default();
+    let mut version = None;
     for line in std::str::from_utf8(&data?).ok()?.lines() {
         let (key, value) = line.split_once('=')?;
         match key.strip_prefix("server.") {
@@ -131,7 +132,8 @@ impl Reconfig {
         loop {
             // Use a different server each time, because the last one may have been removed.
             self.servers.rotate_left(1);
-            let (servers, timeout_ms) = (&self.servers, self.timeout_ms);
+            let servers = &self.servers;
+            let timeout_ms = self.timeout_ms;
             let client = (self.recorder).open_client(&runtime, servers, timeout_ms, BACKOFF_MS);
             if let State::Connected { .. } = client.ready().await {
                 let is_done = self.attempt(&client).await == Ok(true);
@@ -230,7 +232,8 @@ impl Operator {
     /// Publishes the current host names, which takes a request with `reconfigEnabled`.
     pub(super) fn start_publishing(&mut self) {
         let deployment = self.state().deployment.clone();
-        let (settings, desired) = (&deployment.settings, &deployment.desired);
+        let settings = &deployment.settings;
+        let desired = &deployment.desired;
         if settings.reconfig_enabled && (desired.voters.len() > 1 || !settings.standalone_enabled) {
             self.start_reconfig(Change::new(desired, desired, &deployment.hosts, false));
         }
@@ -256,7 +259,8 @@ impl Operator {
         let timeout_ms = self.timeout_ms();
         self.start_client(move |runtime| async move {
             let (client, _) = Client::open(&runtime, client_config(vec![addr], timeout_ms), ());
-            let (path, mode) = ("/standalone", CreateMode::default());
+            let path = "/standalone";
+            let mode = CreateMode::default();
             let _created = client.create(path, Bytes::new(), mode, Acl::open()).await;
         });
     }
@@ -271,7 +275,9 @@ impl Operator {
         );
         let state = self.builder.state.clone();
         self.start_client(move |runtime| {
-            let (config, path, state) = (config.clone(), path.clone(), state.clone());
+            let config = config.clone();
+            let path = path.clone();
+            let state = state.clone();
             async move {
                 loop {
                     let (client, _) = Client::open(&runtime, config.clone(), ());
@@ -303,7 +309,8 @@ impl Operator {
     {
         self.stop_client();
         self.serial += 1;
-        let (world, [high, low]) = (&self.builder.world, self.serial.to_be_bytes());
+        let world = &self.builder.world;
+        let [high, low] = self.serial.to_be_bytes();
         let name = format!("operator{}", self.serial);
         let host = world.host(&name, IpAddr::from([10, 3, high, low]), main);
         world.start(host);

@@ -228,7 +228,8 @@ impl Operator {
         self.inject(isolate, aim.for_ms, controls);
         if aim.crash {
             // Delay the kill, so that the entry can reach the disk.
-            let (now_ns, mode) = (self.now_ns(), KillMode::Crash);
+            let now_ns = self.now_ns();
+            let mode = KillMode::Crash;
             let kill = Fault::Kill { target, mode };
             let kill = PlannedFault::new(now_ns / NS_PER_MS, aim.for_ms, kill);
             (controls.nemesis).schedule_fault(now_ns + 20 * NS_PER_MS, kill);
@@ -325,7 +326,8 @@ impl Operator {
         let Controls { nemesis, injector } = controls;
         match step {
             Step::Stop(server) => {
-                let (world, host) = (&self.builder.world, self.host(*server));
+                let world = &self.builder.world;
+                let host = self.host(*server);
                 if world.is_up(host) {
                     world.log_line(
                         host,
@@ -440,7 +442,8 @@ impl Operator {
             } => {
                 self.serial += 1;
                 let disk = restored.then(|| self.host(*server));
-                let (builder, serial) = (&self.builder, self.serial);
+                let builder = &self.builder;
+                let serial = self.serial;
                 let copy =
                     RestoredCopy::start_at_reused_address(builder, *server, disk, old_name, serial);
                 self.copy = Some(copy);
@@ -485,7 +488,8 @@ impl Operator {
 
     fn rename(&mut self, server: ServerId) {
         self.serial += 1;
-        let (name, world) = (format!("zk{server}-{}", self.serial), &self.builder.world);
+        let name = format!("zk{server}-{}", self.serial);
+        let world = &self.builder.world;
         world.set_alias(&name, Some(self.host(server)));
         let old = self.state().deployment.hosts.insert(server, name);
         world.set_alias(&old.expect("every machine has a name"), None);
@@ -504,7 +508,8 @@ impl Operator {
         let leader = self.state().leader();
         let voters = self.state().deployment.desired.voters.clone();
         for voter in voters.into_iter().filter(|id| !untouched.contains(id)) {
-            let (target, mode) = (Target::Server(voter.0), KillMode::Crash);
+            let target = Target::Server(voter.0);
+            let mode = KillMode::Crash;
             if Some(voter) == leader {
                 self.inject(Fault::CorruptLog { target }, 1, controls);
             } else {

@@ -348,7 +348,8 @@ impl Trial {
     }
 
     fn attack(&self) -> Vec<Request> {
-        let (count, parent) = (self.shape.size(Size::Operations), self.parent());
+        let count = self.shape.size(Size::Operations);
+        let parent = self.parent();
         let set = |path: &str| requests::op_set(path, Bytes::new(), ANY);
         let toggle = |path: String, times: usize| {
             let create = creation(&path, vec![own_acl()], false);
@@ -430,7 +431,8 @@ async fn send<R: Runtime>(
     connection: &mut Connection<R>,
     requests: &[Request],
 ) -> Checked<()> {
-    let (server, bytes) = (connection.server, encode(requests));
+    let server = connection.server;
+    let bytes = encode(requests);
     let write = async {
         // Ignore a write error, because the read fails as well.
         let _ = connection.write.write_all(&bytes).await;
@@ -440,7 +442,8 @@ async fn send<R: Runtime>(
         while let Some(frame) = next_frame(&mut connection.read).await? {
             let (header, _) =
                 ReplyHeader::split(&frame).map_err(|e| format!("sent a malformed reply: {e}"))?;
-            let (zxid, seen) = (header.zxid, connection.last_zxid);
+            let zxid = header.zxid;
+            let seen = connection.last_zxid;
             if header.xid != xid::NOTIFICATION {
                 connection.last_zxid = seen.max(zxid);
             } else if (0..=seen).contains(&zxid) {

@@ -307,11 +307,15 @@ impl<R: Runtime> Connection<R> {
     ) {
         let mut body = Writer::new();
         request.encode(&mut body);
-        let (mut op, mut body) = (request.op().to_wire(), body.finish());
+        let mut op = request.op().to_wire();
+        let mut body = body.finish();
         let is_auth = matches!(request, Request::Auth(_));
         if !codes.is_empty() && !is_auth && *request != Request::Write(WriteRequest::CloseSession) {
             match actor.rng.random_range(0..20) {
-                0 => (op, codes) = (*pick(actor, &UNKNOWN_OPS), &[ErrorCode::Unimplemented]),
+                0 => {
+                    op = *pick(actor, &UNKNOWN_OPS);
+                    codes = &[ErrorCode::Unimplemented];
+                }
                 1 if !body.is_empty() => {
                     body.truncate(actor.rng.random_range(0..body.len()));
                     codes = &[ErrorCode::MarshallingError];
@@ -345,7 +349,8 @@ impl<R: Runtime> Connection<R> {
     fn append_copies(&mut self, request: &Request, copies: i32, bytes: &mut Vec<u8>) {
         let mut body = Writer::new();
         request.encode(&mut body);
-        let (op, body) = (request.op().to_wire(), body.finish());
+        let op = request.op().to_wire();
+        let body = body.finish();
         for xid in 1..=copies {
             self.append(xid, op, body.clone(), &[ErrorCode::Ok], bytes);
         }
@@ -380,9 +385,11 @@ impl<R: Runtime> Connection<R> {
         limit: &mut TimeLimit<R>,
         bytes: &[u8],
     ) -> Checked<bool> {
-        let (read, write) = (&mut self.read, &mut self.write);
-        let (in_flight, last_zxid, stats) =
-            (&mut self.in_flight, &mut self.last_zxid, &mut actor.stats);
+        let read = &mut self.read;
+        let write = &mut self.write;
+        let in_flight = &mut self.in_flight;
+        let last_zxid = &mut self.last_zxid;
+        let stats = &mut actor.stats;
         let send = async {
             // Ignore a write error, because the read fails as well.
             let _ = write.write_all(bytes).await;
@@ -394,8 +401,14 @@ impl<R: Runtime> Connection<R> {
                     return Ok(false);
                 };
                 match completed(in_flight, &frame)? {
-                    Some((zxid, true)) => (*last_zxid, stats.ok) = (zxid, stats.ok + 1),
-                    Some((zxid, false)) => (*last_zxid, stats.failed) = (zxid, stats.failed + 1),
+                    Some((zxid, true)) => {
+                        *last_zxid = zxid;
+                        stats.ok = stats.ok + 1;
+                    }
+                    Some((zxid, false)) => {
+                        *last_zxid = zxid;
+                        stats.failed = stats.failed + 1;
+                    }
                     None => {}
                 }
             }

@@ -56,7 +56,8 @@ fn generate<R: Runtime>(
     version: i32,
     numbered: &mut VecDeque<String>,
 ) -> Vec<Request> {
-    let (x, y) = (format!("{ROOT}/x{key}"), format!("{ROOT}/y{key}"));
+    let x = format!("{ROOT}/x{key}");
+    let y = format!("{ROOT}/y{key}");
     let next = format!("{NUMBERED}/n-");
     let value = actor.value();
     if numbered.len() > NUMBERED_MAX {

@@ -63,10 +63,8 @@ enum Expected {
 }
 
 pub(super) async fn work<R: Runtime>(actor: &mut Actor<R>) {
-    let (mut root, quota) = (
-        format!("{ROOT}/{}", actor.index),
-        format!("{QUOTAS}/{}", actor.index),
-    );
+    let mut root = format!("{ROOT}/{}", actor.index);
+    let quota = format!("{QUOTAS}/{}", actor.index);
     let [limits, usage] = ["limits", "stats"].map(|name| format!("{quota}/zookeeper_{name}"));
     let all = [ROOT, &root, QUOTAS, &quota, &limits, &usage].map(String::from);
     actor.ensure_exist(&all).await;

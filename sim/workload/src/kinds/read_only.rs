@@ -33,7 +33,8 @@ pub(super) async fn work<R: Runtime>(actor: &mut Actor<R>) {
 }
 
 async fn use_session<R: Runtime>(actor: &mut Actor<R>, client: &Client) -> Result<(), String> {
-    let (mut last_zxid, mut last_pzxid) = (Zxid::ZERO, Zxid::ZERO);
+    let mut last_zxid = Zxid::ZERO;
+    let mut last_pzxid = Zxid::ZERO;
     while actor.should_continue() && !client.state().is_over() {
         actor.think().await;
         match client.submit(Request::exists("/", false)).await {
@@ -43,7 +44,8 @@ async fn use_session<R: Runtime>(actor: &mut Actor<R>, client: &Client) -> Resul
                         "returned {stat:?} at zxid {zxid}, after zxid {last_zxid}"
                     ));
                 }
-                (last_zxid, last_pzxid) = (zxid, stat.pzxid);
+                last_zxid = zxid;
+                last_pzxid = stat.pzxid;
             }
             other @ (Ok(_) | Err(ClientError::Server(_))) => {
                 return Err(format!("responded to a read of the root with {other:?}"));

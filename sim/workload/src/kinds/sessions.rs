@@ -50,7 +50,8 @@ pub(super) async fn work<R: Runtime>(actor: &mut Actor<R>) {
 
 /// One to three ephemeral nodes, some of them sequential.
 fn ephemerals<R: Runtime>(actor: &mut Actor<R>) -> (Vec<Request>, Vec<String>) {
-    let (mut requests, mut paths) = (Vec::new(), Vec::new());
+    let mut requests = Vec::new();
+    let mut paths = Vec::new();
     for _ in 0..actor.rng.random_range(1..=3) {
         let serial = actor.serial();
         let path = format!("{ROOT}/e{}-{serial}", actor.index);

@@ -66,7 +66,8 @@ impl Cluster {
         self.processes += 1;
         let dir = self.dir.path().join(me.to_string());
         let dir = dir.to_str().expect("a plain name").to_owned();
-        let (client, peer) = (self.clients[&me], self.peers[&me]);
+        let client = self.clients[&me];
+        let peer = self.peers[&me];
         let host_config = HostConfig::new(me, client, Some(peer), dir);
         let lines = self
             .peers
@@ -75,7 +76,8 @@ impl Cluster {
         let lines: Vec<String> = lines.collect();
         let members = Members::parse(lines.iter().map(String::as_str)).expect("valid lines");
         let peer = Server::new(config(me, members, self.processes << 20));
-        let (rt, monitor) = (self.rt.clone(), RoleMonitor(me, self.roles.clone()));
+        let rt = self.rt.clone();
+        let monitor = RoleMonitor(me, self.roles.clone());
         let task = tokio::spawn(async move {
             let end = serve(rt, host_config, peer, monitor, pending()).await;
             // Exit the process, because a panic would end only this task, and the test would wait

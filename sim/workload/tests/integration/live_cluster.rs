@@ -12,7 +12,8 @@ use std::time::Duration;
 async fn register_stays_consistent_when_the_leader_is_killed() {
     let mut cluster = Cluster::new(3);
     cluster.leader().await;
-    let (rt, servers) = (TokioRuntime::new(), numbered(cluster.clients()));
+    let rt = TokioRuntime::new();
+    let servers = numbered(cluster.clients());
     let recorder = recorder(&rt);
     let stop = Stop::new();
     let spec = WorkloadSpec {

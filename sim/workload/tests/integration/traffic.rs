@@ -53,7 +53,8 @@ struct Fixture {
 
 impl Fixture {
     async fn new(faults: ConnectionFaults) -> Fixture {
-        let (rt, cluster) = (TokioRuntime::new(), Cluster::new(1));
+        let rt = TokioRuntime::new();
+        let cluster = Cluster::new(1);
         cluster.leader().await;
         Fixture {
             servers: numbered(faulty_proxy::start(3, cluster.clients()[0], faults).await),
@@ -64,8 +65,10 @@ impl Fixture {
     }
 
     async fn run(&self, spec: &WorkloadSpec) -> Stats {
-        let (rt, servers) = (self.rt.clone(), self.servers.clone());
-        let (recorder, stop) = (self.recorder.clone(), Stop::new());
+        let rt = self.rt.clone();
+        let servers = self.servers.clone();
+        let recorder = self.recorder.clone();
+        let stop = Stop::new();
         run(rt, spec.clone(), servers, [7; 32], recorder, stop).await
     }
 }
@@ -234,7 +237,8 @@ async fn client_stops_without_servers() {
     fixture.servers.truncate(1);
     fixture.servers[0].addr = free_addr();
     let stop = Stop::new();
-    let (rt, recorder) = (fixture.rt.clone(), fixture.recorder.clone());
+    let rt = fixture.rt.clone();
+    let recorder = fixture.recorder.clone();
     let rng = gamekeeper_workload::client_stream([7; 32], 0);
     let client = run_client(ClientTask {
         rt,

@@ -131,7 +131,8 @@ fn truncated_records_are_removed_from_the_disk() {
         let mut fixture = StoreFixture::new(1);
         fixture.run_script(&[Epochs, Append(30), RunUntilIdle]);
         fixture.complete(&[Truncate(append)]);
-        let (end, last) = (fixture.disk.listing(), fixture.state().last());
+        let end = fixture.disk.listing();
+        let last = fixture.state().last();
         fixture.disk.lose_power(PowerLoss::Drop);
         assert_eq!(fixture.disk.listing(), end, "a deletion was not durable");
         for (file, _) in fixture.disk.listing() {
@@ -187,7 +188,8 @@ fn records_that_arrive_together_share_one_sync() {
     let mut syncs = 0;
     while let Some(request) = out.disk.pop() {
         syncs += usize::from(matches!(request.op, DiskOp::Sync { .. }));
-        let (token, result) = (request.token, Ok(DiskValue::Done));
+        let token = request.token;
+        let result = Ok(DiskValue::Done);
         let done = DiskDone { token, result };
         fixture.store.step(fixture.now, done, &mut out);
     }

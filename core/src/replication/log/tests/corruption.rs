@@ -98,7 +98,8 @@ fn check_recovery(mut fixture: StoreFixture, what: &str) -> DiskCondition {
 #[test]
 fn any_flipped_byte_is_harmless_or_detected() {
     let fixture = fixture_with_mark();
-    let (mut harmless, mut detected) = (0, 0);
+    let mut harmless = 0;
+    let mut detected = 0;
     for (file, len) in files(&fixture) {
         for at in (0..len).step_by(3) {
             let mut corrupt = fixture.clone();
@@ -518,7 +519,8 @@ fn intact_file_of_a_later_version_stops_recovery_and_nothing_changes() {
 fn read_errors_of_any_length_cost_neither_data_nor_the_incarnation() {
     for last_command in [StoreCommand::RetryReads, StoreCommand::Repair] {
         let mut fixture = fixture_with_mark();
-        let (before, promise) = (contents(&fixture), fixture.recovered_promise());
+        let before = contents(&fixture);
+        let promise = fixture.recovered_promise();
         fixture.disk.fails_reads = true;
         fixture.restart_without_leader(None);
         assert!(fixture.run_recovery().unrepaired);
@@ -543,7 +545,8 @@ fn interrupted_repairs_keep_every_intact_record_until_the_server_has_caught_up()
         for at in [20, len / 2] {
             let mut corrupt = intact.clone();
             flip(&mut corrupt, &file, at, 1);
-            let (before, expected) = (contents(&corrupt), records(&corrupt));
+            let before = contents(&corrupt);
+            let expected = records(&corrupt);
             corrupt.restart_without_leader(None);
             if !corrupt.run_recovery().unrepaired {
                 continue;

@@ -24,7 +24,8 @@ fn check_all_durable(fixture: &mut StoreFixture, n: u64) {
 
 #[test]
 fn a_failed_operation_stops_the_store_or_is_harmless() {
-    let (mut stopped, mut continued) = (0, 0);
+    let mut stopped = 0;
+    let mut continued = 0;
     for n in 0..operations_of_the_script() {
         let (mut fixture, end) = run_with_fault(n, Fault::Io);
         match end {

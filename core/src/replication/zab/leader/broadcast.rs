@@ -68,7 +68,8 @@ impl Leader {
             let after = local.log.after(learner.sent);
             let mut next = after.take_while(|entry| entry.zxid <= last).peekable();
             while next.peek().is_some() && learner.has_capacity(window_bytes) {
-                let (mut entries, mut bytes) = (Vec::new(), 0);
+                let mut entries = Vec::new();
+                let mut bytes = 0;
                 while bytes < PROPOSE_BYTES.min(window_bytes)
                     && let Some(entry) = next.next()
                 {
@@ -81,7 +82,8 @@ impl Leader {
             }
             if learner.stage == SyncStage::Syncing && learner.sent >= last {
                 learner.stage = SyncStage::NewLeaderSent;
-                let (epoch, last) = (self.epoch, learner.sent);
+                let epoch = self.epoch;
+                let last = learner.sent;
                 local.send(link, Message::NewLeader { epoch, last }, out);
             }
         }

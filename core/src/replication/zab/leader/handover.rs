@@ -125,7 +125,8 @@ impl Leader {
         let timeout_ms = local.config.leader_timeout_ms();
         let elapsed_ms = now.mono.ms_since(handover.began_at);
         let successor = self.learner(handover.successor);
-        let (last, voters) = (local.log.last(), local.voters());
+        let last = local.log.last();
+        let voters = local.voters();
         let Some(successor) =
             successor.filter(|it| elapsed_ms < timeout_ms && voters.is_settled_voter(it.replica))
         else {

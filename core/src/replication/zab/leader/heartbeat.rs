@@ -50,7 +50,8 @@ impl Leader {
 
     pub fn ping(&mut self, now: Now, out: &mut Vec<ZabOutput>) {
         self.round += 1;
-        let (round, sent) = (self.round, now.mono);
+        let round = self.round;
+        let sent = now.mono;
         for &link in self.learners.keys() {
             let message = Message::Ping { round, sent };
             out.push(ZabOutput::Send { link, message });
@@ -201,7 +202,8 @@ impl Leader {
             out.push(Update::Confirmed { committed }.into());
         }
         if self.serves {
-            let (at, committed) = (confirmed_at, self.committed);
+            let at = confirmed_at;
+            let committed = self.committed;
             out.push(Update::HeartbeatAcked { at, committed }.into());
         }
     }

@@ -181,7 +181,8 @@ impl Leader {
         out: &mut Vec<ZabOutput>,
     ) {
         self.serves = true;
-        let (epoch, elected_at) = (self.epoch, self.elected_at);
+        let epoch = self.epoch;
+        let elected_at = self.elected_at;
         out.push(
             Update::Lead {
                 epoch,
