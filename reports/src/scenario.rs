@@ -2,6 +2,7 @@
 //! because older directories may contain kinds that the simulator no longer supports.
 
 use crate::rundir::{Cluster, Phases};
+use gamekeeper_io::time::NS_PER_MS;
 use serde::Deserialize;
 
 #[derive(Clone, PartialEq, Debug, Deserialize)]
@@ -57,7 +58,6 @@ impl PlannedFault {
 
     /// Planned start and end, in nanoseconds since the start of the run.
     pub fn span(&self, phases: Phases) -> (u64, u64) {
-        const NS_PER_MS: u64 = 1_000_000;
         let from = phases.warmup_ms.saturating_add(self.at_ms);
         let until = from.saturating_add(self.for_ms);
         (

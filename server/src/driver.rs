@@ -33,6 +33,7 @@ use crate::wire::{FrameError, take_peer_frame};
 use crate::write_buffer::WriteBuffer;
 use bytes::Bytes;
 use gamekeeper_core::base::fair_queue::FairQueue;
+use gamekeeper_core::base::time::NS_PER_MS;
 use gamekeeper_core::base::{ConnId, Event, Limit, LinkId, Mono, Now, Offender, ServerId, earlier};
 use gamekeeper_core::members::Member;
 use gamekeeper_core::server::{Input, Machine, Outbox, Output};
@@ -389,7 +390,7 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
     /// Passes a client's requests to the state machine until the time slice ends, the state machine
     /// pauses or closes the connection, or the queue is empty. Returns the bytes handled.
     fn serve_client(&mut self, now: &mut Now, conn: ConnId) -> usize {
-        let share_ns = CLIENT_MS_PER_ROUND * 1_000_000 / (self.ready_clients.len() as u64 + 1);
+        let share_ns = CLIENT_MS_PER_ROUND * NS_PER_MS / (self.ready_clients.len() as u64 + 1);
         let slice_ns = share_ns.clamp(*TIME_SLICE_NS.start(), *TIME_SLICE_NS.end());
         let slice_ends = Mono(now.mono.0 + slice_ns);
         let mut bytes = 0;

@@ -5,6 +5,7 @@
 use crate::hello::LinkError;
 use gamekeeper_core::base::event::{DiskCondition, Notice, Role};
 use gamekeeper_core::base::text::escape;
+use gamekeeper_core::base::time::NS_PER_MS;
 use gamekeeper_core::base::{Event, Limit, Mono, Now, Offender, Problem, ServerId};
 use gamekeeper_core::members::{MemberEntries, id_list};
 use std::collections::{BTreeMap, BTreeSet};
@@ -251,7 +252,7 @@ pub(crate) fn log(now: Now, event: &Event, limiter: &mut RateLimiter) {
             condition,
             ..
         } => {
-            let elapsed_ms = now.mono.0 / 1_000_000;
+            let elapsed_ms = now.mono.0 / NS_PER_MS;
             info!(%snapshot, last_zxid = %last, epoch = %current, elapsed_ms, "recovery complete");
             match condition {
                 DiskCondition::Empty if last.0 > 0 => warn!(

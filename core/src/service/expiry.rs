@@ -7,6 +7,7 @@
 //! In ZooKeeper: `ContainerManager`.
 
 use crate::base::limits::{EXPIRY_CHECKS_MAX, EXPIRY_PAUSE_MS, FRAME_BYTES_MAX};
+use crate::base::time::NS_PER_MS;
 use crate::base::{Mono, Zxid};
 use crate::service::tree::DataTree;
 use std::collections::BTreeMap;
@@ -58,7 +59,7 @@ impl Expiry {
             if seen.0 != mzxid {
                 *seen = (mzxid, now);
             }
-            if node.is_expired((now.0 - seen.1.0) / 1_000_000) {
+            if node.is_expired((now.0 - seen.1.0) / NS_PER_MS) {
                 expired.push(path.clone());
             }
         }

@@ -24,6 +24,7 @@ use crate::base::limits::{
     COUNTABLE_NODES_MAX, COUNTABLE_NODES_PER_MS, Limits, RECONFIG_BYTES_MAX, outstanding_work,
     txn_bytes_max,
 };
+use crate::base::time::NS_PER_MS;
 use crate::base::{
     Epoch, Event, Mono, Now, Output, Probe, ServerId, SessionId, SessionOwner, Zxid, earlier, work,
 };
@@ -742,7 +743,7 @@ impl Proposer {
         let tree = context.database.tree();
         let mut draft = self.outstanding.draft(tree, zxid, budget);
         let now = context.now.mono;
-        let rest_ms = (now.0 - self.node_budget.0.0) / 1_000_000;
+        let rest_ms = (now.0 - self.node_budget.0.0) / NS_PER_MS;
         let more = usize::try_from(rest_ms).unwrap_or(usize::MAX);
         let more = more.saturating_mul(COUNTABLE_NODES_PER_MS);
         draft.node_budget = COUNTABLE_NODES_MAX.min(self.node_budget.1.saturating_add(more));

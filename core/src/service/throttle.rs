@@ -16,6 +16,7 @@
 mod queue;
 
 use crate::base::fair_queue::client_key;
+use crate::base::time::NS_PER_MS;
 use crate::base::{ConnId, Mono, earlier};
 use crate::service::tree::PathHasher;
 use queue::{AttemptQueue, User};
@@ -64,7 +65,7 @@ struct Address {
 impl Address {
     /// When the next attempt may be checked.
     fn opens_at(&self) -> Mono {
-        Mono(self.paid_at.0.saturating_sub(BURST_MS * 1_000_000))
+        Mono(self.paid_at.0.saturating_sub(BURST_MS * NS_PER_MS))
     }
 
     fn remember(&mut self, credential: Credential) {

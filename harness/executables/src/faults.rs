@@ -4,6 +4,7 @@
 use crate::machine::Machine;
 use crate::read_error::ReadError;
 use crate::stalls::{Slowdown, Stalls};
+use gamekeeper_io::time::NS_PER_MS;
 use gamekeeper_reports::rundir::seconds;
 use gamekeeper_runner::nemesis::{
     Adjustment, Condition, Corruption, Endpoint, FaultInjector, ServerFaults, WorldFaultInjector,
@@ -208,7 +209,7 @@ impl FaultInjector for Injector {
         random: u64,
     ) -> Result<(), &'static str> {
         let machine = self.servers.get(server);
-        let until_ns = machine.true_ns() + planned.for_ms * 1_000_000;
+        let until_ns = machine.true_ns() + planned.for_ms * NS_PER_MS;
         match &planned.fault {
             Fault::Action { .. } if self.action.is_some() => {
                 return Err("another action is in progress");

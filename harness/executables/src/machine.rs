@@ -9,6 +9,7 @@ use crate::kernel::{Event, Kernel, Segments, SyscallFilter, TimeWait, Unimplemen
 use crate::read_error::ReadError;
 use crate::stalls::CpuFaults;
 use gamekeeper_io::simulated::mix;
+use gamekeeper_io::time::NS_PER_MS;
 use gamekeeper_reports::rundir::TraceKind;
 use gamekeeper_runner::plan::{CrashPoint, StallPlace};
 use gamekeeper_runner::scenario::Latency;
@@ -190,7 +191,7 @@ impl Machine {
         runtime: SimRuntime,
         conductor: Waker,
     ) -> Result<(Rc<Kernel>, Rc<FileSystem>), String> {
-        let wall_ns = (runtime.now().wall_ms + self.wall_offset_ms()).max(0) as u64 * 1_000_000;
+        let wall_ns = (runtime.now().wall_ms + self.wall_offset_ms()).max(0) as u64 * NS_PER_MS;
         let mount = || {
             self.image
                 .mount(

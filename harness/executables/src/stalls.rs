@@ -5,13 +5,13 @@
 //! stalls. A rare path is thus as likely to be stalled as a hot loop, and costs as few breakpoints.
 
 use gamekeeper_io::simulated::mix;
+use gamekeeper_io::time::NS_PER_MS;
 use gamekeeper_runner::plan::StallPlace;
 use gamekeeper_tracee::Site;
 use gamekeeper_world::random::{RandomStream, fork};
 use std::collections::{BTreeMap, BTreeSet};
 use syscalls::Sysno;
 
-const NS_PER_MS: u64 = 1_000_000;
 /// The approximate number of breakpoints in one file. Other seeds sample other parts of a large file.
 const SITES_MAX: u64 = 20_000;
 /// A process gets its breakpoints after this time, which most commands of a script do not reach.

@@ -2,6 +2,7 @@
 //!
 //! The monotonic clock never goes backwards, whatever faults are injected. The wall clock may.
 
+use gamekeeper_io::time::NS_PER_MS;
 use gamekeeper_io::{Mono, Now};
 
 const MILLION: i64 = 1_000_000;
@@ -45,7 +46,7 @@ impl HostClock {
 
     pub(super) fn now(&self, true_ns: u64) -> Now {
         let mono = self.mono(true_ns);
-        let passed_ms = (mono.0 - EPOCH_MONO_NS) / 1_000_000;
+        let passed_ms = (mono.0 - EPOCH_MONO_NS) / NS_PER_MS;
         Now {
             mono,
             wall_ms: EPOCH_WALL_MS + passed_ms as i64 + self.wall_offset_ms,

@@ -11,6 +11,7 @@ use super::state::{Boot, Host, HostMain, Inner, Process, Shared, State, WorldCon
 use super::timers::Timers;
 use crate::trace::Trace;
 use gamekeeper_io::simulated::Key;
+use gamekeeper_io::time::NS_PER_MS;
 use gamekeeper_reports::rundir::TraceKind;
 use madsim::runtime::Handle;
 use std::fmt;
@@ -237,7 +238,7 @@ impl World {
     }
 
     pub async fn sleep_ms(&self, ms: u64) {
-        self.sleep_ns(ms.saturating_mul(1_000_000)).await;
+        self.sleep_ns(ms.saturating_mul(NS_PER_MS)).await;
     }
 
     /// Adds a text event to the trace, and thus to the fingerprint.

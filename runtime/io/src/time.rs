@@ -3,18 +3,23 @@
 use std::fmt;
 use std::ops::Add;
 
+pub const NS_PER_US: u64 = 1_000;
+pub const NS_PER_MS: u64 = 1_000_000;
+pub const NS_PER_S: u64 = 1_000_000_000;
+pub const US_PER_S: u64 = 1_000_000;
+
 /// Monotonic nanoseconds since an origin chosen by the host. Meaningless after a restart.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Hash)]
 pub struct Mono(pub u64);
 
 impl Mono {
     pub const fn plus_ms(self, ms: u64) -> Mono {
-        Mono(self.0.saturating_add(ms.saturating_mul(1_000_000)))
+        Mono(self.0.saturating_add(ms.saturating_mul(NS_PER_MS)))
     }
 
     /// Whole milliseconds since `earlier`, 0 when `earlier` is later.
     pub const fn ms_since(self, earlier: Mono) -> u64 {
-        self.0.saturating_sub(earlier.0) / 1_000_000
+        self.0.saturating_sub(earlier.0) / NS_PER_MS
     }
 }
 
@@ -40,7 +45,7 @@ impl Add<std::time::Duration> for Mono {
 
 impl fmt::Debug for Mono {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}.{:06}ms", self.0 / 1_000_000, self.0 % 1_000_000)
+        write!(f, "{}.{:06}ms", self.0 / NS_PER_MS, self.0 % NS_PER_MS)
     }
 }
 

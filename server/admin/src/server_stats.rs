@@ -2,6 +2,7 @@
 
 use gamekeeper_config::{ZooCfg, own_dir};
 use gamekeeper_core::base::event::Role;
+use gamekeeper_core::base::time::NS_PER_MS;
 use gamekeeper_core::base::{Mono, Now, Problem};
 use gamekeeper_core::proto::OpCode;
 use gamekeeper_core::server::Server;
@@ -140,7 +141,7 @@ pub fn readiness(server: &Server, now: Now) -> Result<(), String> {
 }
 
 pub fn ms(ns: u64) -> u64 {
-    ns / 1_000_000
+    ns / NS_PER_MS
 }
 
 /// Converts a monotonic time to Unix time, in ms.

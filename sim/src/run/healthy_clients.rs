@@ -20,11 +20,11 @@ use crate::exemption::Exemption;
 use crate::scenario::{Delays, Scenario, election_ms_max, meets_conditions};
 use gamekeeper_core::base::event::Role;
 use gamekeeper_core::base::{Epoch, Probe, ServerId, SessionId};
+use gamekeeper_io::time::NS_PER_MS;
 use gamekeeper_reports::rundir::{Evidence, Source, seconds};
 use gamekeeper_workload::{LostConnection, Outstanding};
 use std::collections::{BTreeMap, BTreeSet};
 
-const NS_PER_MS: u64 = 1_000_000;
 /// After a partition, held data is retransmitted within this time.
 const RETRANSMIT_MS: u64 = 500;
 /// How long a busy server may need for a response even if network and disk are fast.

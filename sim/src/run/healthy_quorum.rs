@@ -14,12 +14,12 @@ use crate::exemption::Exemption;
 use crate::scenario::{Scenario, election_ms_max};
 use gamekeeper_core::base::ServerId;
 use gamekeeper_core::base::event::Role;
+use gamekeeper_io::time::NS_PER_MS;
 use gamekeeper_reports::rundir::{Evidence, seconds};
 use gamekeeper_runner::nemesis::{Health, LinkFault};
 use std::collections::BTreeMap;
 use std::mem::take;
 
-const NS_PER_MS: u64 = 1_000_000;
 pub const CHECK_NS: u64 = 1_000 * NS_PER_MS;
 
 /// The effect of faults on each server, by server id.

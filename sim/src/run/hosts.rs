@@ -18,6 +18,7 @@ use super::{config, offline};
 use crate::scenario::Scenario;
 use gamekeeper_core::base::{ServerId, Zxid};
 use gamekeeper_core::replication::log::check_complete;
+use gamekeeper_io::time::NS_PER_MS;
 use gamekeeper_runner::Keep;
 use gamekeeper_runtime::Runtime;
 use gamekeeper_server::serve;
@@ -29,8 +30,6 @@ use std::future::Future;
 use std::net::IpAddr;
 use std::pin::Pin;
 use std::sync::{Arc, Mutex};
-
-const NS_PER_MS: u64 = 1_000_000;
 
 /// The code that each client runs, as a function of its task context.
 pub type ClientMain = Arc<

@@ -7,10 +7,9 @@ use crate::scenario::TIMEOUT_TICKS_MAX;
 use gamekeeper_core::base::limits::SESSIONLESS_CONN_MS_MAX;
 use gamekeeper_core::base::{ConnId, Inventory, Owner, ServerId};
 use gamekeeper_core::server::{Input, Server};
+use gamekeeper_io::time::NS_PER_MS;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
-
-const NS_PER_MS: u64 = 1_000_000;
 
 /// The check of one process.
 pub struct LeakCheck {

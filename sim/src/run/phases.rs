@@ -29,6 +29,7 @@ use gamekeeper_core::base::event::Role;
 use gamekeeper_core::base::limits::SESSIONLESS_CONN_MS_MAX;
 use gamekeeper_core::base::{ServerId, SessionId};
 use gamekeeper_core::proto::{Acl, CreateMode};
+use gamekeeper_io::time::NS_PER_MS;
 use gamekeeper_reports::rundir::{Evidence, seconds};
 use gamekeeper_runner::nemesis::{LinkFault, Nemesis, WorldFaultInjector};
 use gamekeeper_runner::{Keep, System};
@@ -42,7 +43,6 @@ use std::future::{Future, pending};
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex};
 
-const NS_PER_MS: u64 = 1_000_000;
 /// How often the conductor checks whether all trees are equal.
 const TREE_CHECK_MS: u64 = 20;
 /// Timeout for the final reads of one server.

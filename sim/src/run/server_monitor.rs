@@ -16,6 +16,7 @@ use gamekeeper_core::members::Members;
 use gamekeeper_core::replication::zab::message::Message;
 use gamekeeper_core::replication::zab::wire;
 use gamekeeper_core::server::{Input, Output};
+use gamekeeper_io::time::NS_PER_S;
 use gamekeeper_runner::plan::CrashPoint;
 use gamekeeper_server::{Flow, Monitor, Query};
 use gamekeeper_world::DiskControl;
@@ -464,7 +465,7 @@ impl Monitor for ServerMonitor {
     }
 
     fn stepped(&mut self, count: u64) -> Flow {
-        let second = self.context.now_ns() / 1_000_000_000;
+        let second = self.context.now_ns() / NS_PER_S;
         self.state.stepped(self.server, second, count)
     }
 }

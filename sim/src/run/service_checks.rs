@@ -41,11 +41,11 @@ use gamekeeper_core::service::auth;
 use gamekeeper_core::service::conn::Conn;
 use gamekeeper_core::service::request_queue::Waiting;
 use gamekeeper_core::txn::{Txn, TxnHeader};
+use gamekeeper_io::time::NS_PER_MS;
 use gamekeeper_reports::rundir::seconds;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
-const NS_PER_MS: u64 = 1_000_000;
 const NOTIFICATION_XID: i32 = -1;
 /// How often a server's waiting requests are described for liveness reports.
 const DESCRIBE_NS: u64 = 250 * NS_PER_MS;

@@ -15,11 +15,10 @@ use gamekeeper_core::base::{Epoch, Mono, ServerId, SessionId, event::Role};
 use gamekeeper_core::replication::zab::{message::Message, wire};
 use gamekeeper_core::server::{Input, Server};
 use gamekeeper_core::service::forwarding::ForwardedRequest;
+use gamekeeper_io::time::NS_PER_MS;
 use gamekeeper_reports::rundir::{Evidence, Source, seconds};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Range;
-
-const NS_PER_MS: u64 = 1_000_000;
 
 #[derive(Debug, Default)]
 struct Session {

@@ -3,6 +3,7 @@
 use super::ClientConnections;
 use crate::base::event::{Notice, SlowRequest};
 use crate::base::limits::{FRAME_BYTES_MAX, immediate_response_bytes, unread_bytes};
+use crate::base::time::NS_PER_MS;
 use crate::base::{ConnId, Event, Limit, Mono, Offender, Outbox, Output, Probe, Zxid, work};
 use crate::members::{CONFIG, Configuration};
 use crate::proto::{ErrorCode, OpCode, ReadRequest, Response, WriteRequest, xid};
@@ -568,7 +569,7 @@ impl ClientConnections {
         };
         let was_write = matches!(done.waiting, Waiting::Written(_));
         c.traffic.completed(last, was_write, &mut self.traffic);
-        let latency_ms = last.latency_ns / 1_000_000;
+        let latency_ms = last.latency_ns / NS_PER_MS;
         if self
             .settings
             .slow_request_ms

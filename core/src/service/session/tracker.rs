@@ -11,6 +11,7 @@
 //! In ZooKeeper: `SessionTrackerImpl`, `ExpiryQueue`, `LeaderSessionTracker`.
 
 use crate::base::limits::EXPIRED_PER_STEP;
+use crate::base::time::NS_PER_MS;
 use crate::base::{Inventory, Owner};
 use crate::base::{Mono, SessionId, SessionOwner};
 use crate::proto::Password;
@@ -53,7 +54,7 @@ impl SessionTracker {
     pub fn new(tick_ms: u64, now: Mono) -> SessionTracker {
         assert!(tick_ms > 0, "the tick must be positive");
         SessionTracker {
-            tick_ns: tick_ms * 1_000_000,
+            tick_ns: tick_ms * NS_PER_MS,
             last_step_at: now,
             sessions: BTreeMap::new(),
             buckets: BTreeMap::new(),

@@ -3,9 +3,10 @@
 use super::members::{Member, Part, Service};
 use super::operator::ACTION_FAILED;
 use super::output::{Ending, Output};
-use super::{Action, Checked, Conductor, NS_PER_MS, OUT_OF_MEMORY, SETUP_FAILED};
+use super::{Action, Checked, Conductor, OUT_OF_MEMORY, SETUP_FAILED};
 use crate::kernel::{Event, Job, ProcessName, Status};
 use crate::sanitizer;
+use gamekeeper_io::time::NS_PER_MS;
 use gamekeeper_reports::rundir::{
     self, Evidence, ExcusedStop, Role, ServerEvent, TraceKind, Verdict,
 };

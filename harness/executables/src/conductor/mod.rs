@@ -22,6 +22,7 @@ use crate::sanitizer;
 use crate::system::{Settings, params};
 use budget::{Budget, Overrun};
 use gamekeeper_io::simulated::mix;
+use gamekeeper_io::time::NS_PER_MS;
 use gamekeeper_reports::rundir::{
     self, Evidence, ExcusedStop, Role, ServerEvent, TraceKind, Verdict,
 };
@@ -42,7 +43,6 @@ use std::sync::mpsc::Sender;
 use std::sync::{Arc, Mutex};
 use std::task::{Poll, Waker};
 
-const NS_PER_MS: u64 = 1_000_000;
 const OUT_OF_MEMORY: &str = "out of memory";
 const SETUP_FAILED: &str = "setup failed";
 /// The delay before the command of `[setup]` is retried, because the servers may still be starting.

@@ -3,12 +3,13 @@
 
 use super::members::{Member, Part, Service};
 use super::output::Ending;
-use super::{Action, Checked, Conductor, NS_PER_MS};
+use super::{Action, Checked, Conductor};
 use crate::action::{Command, Machines, OperatorAction, Step, Work};
 use crate::config::expand;
 use crate::faults::ActionRequest;
 use crate::image::install_text;
 use crate::kernel::{Job, Kernel, ProcessName, Status};
+use gamekeeper_io::time::NS_PER_MS;
 use gamekeeper_reports::rundir::{Evidence, TraceKind, Verdict};
 use std::collections::{BTreeMap, VecDeque};
 use std::path::Path;

@@ -2,7 +2,8 @@
 //! the workload keeps trying.
 
 use super::members::{Member, Part};
-use super::{Checked, Conductor, NS_PER_MS};
+use super::{Checked, Conductor};
+use gamekeeper_io::time::NS_PER_MS;
 use gamekeeper_reports::rundir::{Evidence, Verdict, seconds};
 
 pub const RECOVERY: &str = "recovery";

@@ -2,6 +2,7 @@
 
 use super::contents::biased;
 use super::{Inode, InodeId, Kind, Name, Volume};
+use gamekeeper_io::time::NS_PER_MS;
 use gamekeeper_world::random::RandomStream;
 use serde::{Deserialize, Serialize};
 use std::cell::{Cell, RefCell};
@@ -125,7 +126,7 @@ impl Disk {
             true_ns,
         };
         let mut recent = self.recent.borrow_mut();
-        recent.pop_if(|last| last.true_ns / 1_000_000 == true_ns / 1_000_000);
+        recent.pop_if(|last| last.true_ns / NS_PER_MS == true_ns / NS_PER_MS);
         recent.push(stamp);
         stamp
     }

@@ -16,6 +16,7 @@ pub use disk::{Disk, DiskModel};
 pub use sectors::SECTOR_BYTES;
 
 use disk::{Edit, Stamp};
+use gamekeeper_io::time::NS_PER_S;
 use nix::errno::Errno;
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -377,7 +378,7 @@ impl FileSystem {
         } else {
             0
         };
-        inode.touch((seconds.max(0) as u64).saturating_mul(1_000_000_000));
+        inode.touch((seconds.max(0) as u64).saturating_mul(NS_PER_S));
         Some(inode)
     }
 

@@ -1,12 +1,13 @@
 //! The table of system calls. A call is simulated, fails as on a kernel without the feature, or ends
 //! the run. No call is silently ignored, except for hints that a kernel is free to ignore.
 
-use super::abi::{Capabilities, NS_PER_S, TimeValue, Timespec, Timeval, Timezone};
+use super::abi::{Capabilities, TimeValue, Timespec, Timeval, Timezone};
 use super::descriptors::{Buffers, Object};
 use super::paths::At;
 use super::scheduling::priorities;
 use super::task::Task;
 use super::{Result, USER, fail, unsupported};
+use gamekeeper_io::time::NS_PER_S;
 use libc::{
     AT_EMPTY_PATH, AT_REMOVEDIR, AT_SYMLINK_NOFOLLOW, CLOCK_MONOTONIC, CLONE_VFORK, CLONE_VM,
     O_CREAT, O_RDWR, O_TRUNC, O_WRONLY, SIGCHLD,

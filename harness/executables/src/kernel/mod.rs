@@ -54,6 +54,7 @@ pub use unimplemented::Unimplemented;
 use crate::fs::{FileSystem, InodeId, Time};
 use crate::machine::Machine;
 use executor::{Executor, WaitQueue};
+use gamekeeper_io::time::NS_PER_MS;
 use gamekeeper_reports::rundir::Evidence;
 use gamekeeper_runtime::Runtime;
 use gamekeeper_world::SimRuntime;
@@ -219,8 +220,8 @@ impl Kernel {
     fn clocks(&self) -> (u64, u64) {
         let now = self.runtime.now();
         let offset_ms =
-            now.wall_ms + self.machine.wall_offset_ms() - (now.mono.0 / 1_000_000) as i64;
-        let offset_ns = offset_ms.saturating_mul(1_000_000) as u64;
+            now.wall_ms + self.machine.wall_offset_ms() - (now.mono.0 / NS_PER_MS) as i64;
+        let offset_ns = offset_ms.saturating_mul(NS_PER_MS as i64) as u64;
         (now.mono.0.max(self.last_observed_ns.get()), offset_ns)
     }
 

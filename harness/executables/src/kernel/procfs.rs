@@ -6,6 +6,7 @@ use super::process::Process;
 use super::task::Task;
 use super::{CPUS, Kernel, USER};
 use crate::fs::{Device, Inode, Kind, Volume, without_trailing_slash};
+use gamekeeper_io::time::NS_PER_S;
 use gamekeeper_tracee::Region;
 use std::path::Path;
 use std::rc::Rc;
@@ -36,7 +37,7 @@ impl Kernel {
             "stat" => {
                 let (times, boot_s) = (
                     " 0".repeat(10),
-                    self.wall_ns().saturating_sub(self.monotonic_ns()) / 1_000_000_000,
+                    self.wall_ns().saturating_sub(self.monotonic_ns()) / NS_PER_S,
                 );
                 let cpus = String::from_iter((0..CPUS).map(|cpu| format!("cpu{cpu}{times}\n")));
                 format!(

@@ -4,6 +4,7 @@ use super::abi::{IpcPerm, ShmidDs};
 use super::task::Task;
 use super::{Kernel, MEMORY_BYTES, Result, USER, fail, unsupported};
 use crate::fs::{Inode, Kind, Volume};
+use gamekeeper_io::time::NS_PER_S;
 use libc::*;
 use nix::errno::Errno;
 use std::cell::RefMut;
@@ -68,7 +69,7 @@ impl Kernel {
                 } else {
                     &mut segment.detached_s
                 };
-                (*time_s, segment.last_user) = (self.wall_ns() / 1_000_000_000, process);
+                (*time_s, segment.last_user) = (self.wall_ns() / NS_PER_S, process);
             }
             segment.mode & SHM_DEST == 0 || count > 0
         });
@@ -96,7 +97,7 @@ impl Task {
             mode: flags as u32 & 0o777,
             len,
             creator: self.process.id,
-            created_s: self.kernel.wall_ns() / 1_000_000_000,
+            created_s: self.kernel.wall_ns() / NS_PER_S,
             attachments: 0,
             attached_s: 0,
             detached_s: 0,

@@ -1,6 +1,6 @@
 //! Socket options, and the network interfaces of a machine.
 
-use super::abi::{self, Ifconf, Ifreq, Linger, TcpInfo, TimeValue, Timeval, US_PER_S, Ucred};
+use super::abi::{self, Ifconf, Ifreq, Linger, TcpInfo, TimeValue, Timeval, Ucred};
 use super::descriptors::OpenFile;
 use super::netlink::{Interface, MTU, NETMASK};
 use super::socket::{Address, BUFFER_BYTES, Socket, State};
@@ -8,6 +8,7 @@ use super::task::Task;
 use super::time::Deadline;
 use super::unimplemented::socket_option;
 use super::{Result, USER, fail};
+use gamekeeper_io::time::US_PER_S;
 use libc::*;
 use nix::errno::Errno;
 use std::mem::offset_of;

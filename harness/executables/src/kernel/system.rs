@@ -1,9 +1,10 @@
 //! What a process can learn about its machine and its resources.
 
-use super::abi::{self, NS_PER_S, Rlimit, Rusage, Sysinfo, TimeValue, Timeval, Tms, Utsname};
+use super::abi::{self, Rlimit, Rusage, Sysinfo, TimeValue, Timeval, Tms, Utsname};
 use super::process::{THREADS_MAX, ThreadState};
 use super::task::Task;
 use super::{Result, fail, unimplemented, unsupported};
+use gamekeeper_io::time::NS_PER_S;
 use libc::*;
 use nix::errno::Errno;
 

@@ -7,6 +7,7 @@ use super::ports::choose_receiver;
 use super::socket::{Address, Endpoint, Socket, State};
 use super::{Kernel, Result, fail};
 use gamekeeper_io::Mono;
+use gamekeeper_io::time::{NS_PER_MS, NS_PER_S};
 use gamekeeper_runtime::{Listener, Runtime, Timer};
 use gamekeeper_world::{PeerState, SimRead, SimTimer, SimWrite};
 use libc::*;
@@ -252,11 +253,11 @@ impl Connection {
             let probe_ns = (socket.option(SOL_SOCKET, SO_KEEPALIVE) != 0).then(|| {
                 let seconds = tcp(TCP_KEEPIDLE).max(1) + self.failed_probes * tcp(TCP_KEEPINTVL);
                 self.alive_ns
-                    .saturating_add(seconds.saturating_mul(1_000_000_000))
+                    .saturating_add(seconds.saturating_mul(NS_PER_S))
             });
             let expiry_ns = self.unacknowledged_ns.map(|since_ns| {
                 let timeout_ms = Some(tcp(TCP_USER_TIMEOUT)).filter(|ms| *ms > 0);
-                since_ns + timeout_ms.unwrap_or(RETRANSMISSION_MS) * 1_000_000
+                since_ns + timeout_ms.unwrap_or(RETRANSMISSION_MS) * NS_PER_MS
             });
             let Some(due_ns) = probe_ns.into_iter().chain(expiry_ns).min() else {
                 return Ok(());

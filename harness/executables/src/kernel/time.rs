@@ -1,12 +1,13 @@
 //! Clocks, sleeps and timers.
 
-use super::abi::{Itimer, NS_PER_S, Sigevent, TimeValue, Timespec, Timeval};
+use super::abi::{Itimer, Sigevent, TimeValue, Timespec, Timeval};
 use super::descriptors::{Counter, Object};
 use super::executor::TaskId;
 use super::signal::SignalInfo;
 use super::task::{Task, Wait, zero_at_deadline};
 use super::{CPUS, Failure, Kernel, Result, check_flags, fail, unsupported};
 use gamekeeper_io::Mono;
+use gamekeeper_io::time::{NS_PER_MS, NS_PER_S};
 use gamekeeper_runtime::{Runtime, Timer};
 use libc::*;
 use nix::errno::Errno;
@@ -293,7 +294,7 @@ impl Task {
     /// Converts a timeout in milliseconds. A negative one means no timeout.
     pub(super) fn deadline_after_ms(&self, ms: i32) -> Deadline {
         u64::try_from(ms).map_or(Deadline::Never, |ms| {
-            self.kernel.deadline_in(ms * 1_000_000)
+            self.kernel.deadline_in(ms * NS_PER_MS)
         })
     }
 

@@ -1,9 +1,8 @@
 //! Implements each kind of fault: resolves its targets and injects it.
 
-use super::{
-    Action, Adjustment, Armed, Condition, Corruption, Endpoint, FaultInjector, NS_PER_MS, Nemesis,
-};
+use super::{Action, Adjustment, Armed, Condition, Corruption, Endpoint, FaultInjector, Nemesis};
 use crate::plan::{Direction, Fault, KillMode, PlannedFault, Target};
+use gamekeeper_io::time::NS_PER_MS;
 use gamekeeper_reports::rundir::seconds;
 
 /// Why a fault was not injected.

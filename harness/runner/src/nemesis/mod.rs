@@ -26,13 +26,13 @@ use crate::SystemParams;
 use crate::plan::{CrashPoint, FaultKind, KillMode, PlannedFault, Target};
 use crate::scenario::Scenario;
 use corruption_budget::CorruptionBudget;
+use gamekeeper_io::time::NS_PER_MS;
 use gamekeeper_reports::rundir::Outcome;
 use gamekeeper_world::lock;
 use gamekeeper_world::random::RandomStream;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 
-const NS_PER_MS: u64 = 1_000_000;
 const NOT_REACHED: &str = "the server did not reach the crash point";
 /// For a fault that kills a server repeatedly at a crash point: how long the crash point stays
 /// armed after each restart, at least.

@@ -2,11 +2,11 @@
 
 use super::types::{Latency, Scenario};
 use crate::Keep;
+use gamekeeper_io::time::NS_PER_MS;
 use gamekeeper_world::random::fork;
 use gamekeeper_world::trace::LogDetail;
 use gamekeeper_world::{DiskConfig, HostId, LatencyModel, NetConfig, World, WorldConfig};
 
-const NS_PER_MS: u64 = 1_000_000;
 const LOG_LINES_MAX: usize = 200_000;
 /// The probability that a write to a connection accepts only part of the data, in thousandths.
 const SHORT_WRITE_PERMILLE: u64 = 20;

@@ -1,6 +1,7 @@
 //! The disk faults, by row of the fault model (section "Fault model" of `docs/SIMULATION.md`).
 
 use bytes::Bytes;
+use gamekeeper_io::time::NS_PER_MS;
 use gamekeeper_io::{DiskError, DiskLane, DiskOp, DiskRequest, DiskToken, DiskValue, Mono};
 use gamekeeper_runtime::{Disk, Runtime};
 use gamekeeper_world::{
@@ -12,7 +13,7 @@ use std::future::poll_fn;
 use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll, Waker};
 
-const MS: u64 = 1_000_000;
+const MS: u64 = NS_PER_MS;
 
 /// A host whose disk is used by the test, one operation at a time.
 struct Bench {

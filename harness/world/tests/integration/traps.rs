@@ -1,6 +1,7 @@
 //! Known pitfalls of simulations like this one; see section "Traps" of `docs/SIMULATION.md`.
 
 use gamekeeper_io::Mono;
+use gamekeeper_io::time::NS_PER_MS;
 use gamekeeper_runtime::{Listener, Runtime, Timer};
 use gamekeeper_world::{
     self as world, HostId, LatencyModel, SimRead, SimRuntime, SimWrite, World, WorldConfig,
@@ -11,7 +12,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::{Arc, Mutex};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-const MS: u64 = 1_000_000;
+const MS: u64 = NS_PER_MS;
 const PORT: u16 = 2181;
 
 /// Messages recorded by the hosts, with their true times.

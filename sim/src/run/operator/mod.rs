@@ -18,6 +18,7 @@ use crate::exemption::Exemption;
 use crate::scenario::{Aim, PlannedAction, election_ms_max};
 use copy::RestoredCopy;
 use gamekeeper_core::base::{FeatureLevel, Input, ServerId};
+use gamekeeper_io::time::NS_PER_MS;
 use gamekeeper_reports::rundir::TraceKind;
 use gamekeeper_runner::nemesis::{FaultInjector, Nemesis};
 use gamekeeper_runner::plan::{Direction, Fault, KillMode, PlannedFault, Target};
@@ -26,7 +27,6 @@ use gamekeeper_world::HostId;
 use std::collections::VecDeque;
 use std::sync::MutexGuard;
 
-const NS_PER_MS: u64 = 1_000_000;
 /// How often the operator checks a condition that it waits for.
 const POLL_MS: u64 = 50;
 /// How long an action may be postponed.

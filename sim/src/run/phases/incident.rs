@@ -2,11 +2,12 @@
 //! fault model. The clients keep running, and all safety invariants still apply. The ensemble must
 //! recover if the errors were transient, or if they spared a majority of the voters.
 
-use super::{Conductor, NS_PER_MS};
+use super::Conductor;
 use crate::exemption::Exemption;
 use crate::run::disk_corruption::{LOG_PREFIX, SNAPSHOT_PREFIX};
 use crate::scenario::{Feature, election_ms_max};
 use gamekeeper_core::base::ServerId;
+use gamekeeper_io::time::NS_PER_MS;
 use gamekeeper_runner::plan::{Fault, KillMode, PlannedFault, Target};
 use gamekeeper_world::random::{RandomStream, fork};
 use gamekeeper_world::{DiskControl, DiskFault};

@@ -1,11 +1,8 @@
 //! Times and timers.
 
 use bytemuck::{Pod, Zeroable};
+use gamekeeper_io::time::{NS_PER_S, NS_PER_US, US_PER_S};
 use nix::errno::Errno;
-
-pub const NS_PER_S: u64 = 1_000_000_000;
-pub const US_PER_S: u64 = 1_000_000;
-const NS_PER_US: u64 = 1_000;
 
 structures! {
     struct Timespec = libc::timespec {
