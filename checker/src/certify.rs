@@ -113,6 +113,14 @@ pub fn certify(history: &History, order: &[Step]) -> Result<(), Rejection> {
     require(record.is_none(), "form", record.unwrap_or_default(), why)
 }
 
+/// The reply to a request.
+#[derive(Clone, Copy)]
+struct Completion<'h> {
+    time: u64,
+    zxid: i64,
+    result: &'h SubReply,
+}
+
 /// A request and its reply.
 struct Invocation<'h> {
     invoke: usize,
@@ -120,8 +128,7 @@ struct Invocation<'h> {
     session: i64,
     call: u64,
     op: &'h Op,
-    /// The time, zxid and result of the reply.
-    reply: Option<(u64, i64, &'h SubReply)>,
+    reply: Option<Completion<'h>>,
     /// The send time of the session's last sync that completed before this request, or 0 if there
     /// is none.
     synced: u64,
@@ -129,12 +136,12 @@ struct Invocation<'h> {
 
 impl Invocation<'_> {
     fn zxid(&self) -> i64 {
-        self.reply.map_or(0, |(_, zxid, _)| zxid)
+        self.reply.map_or(0, |reply| reply.zxid)
     }
 
     /// True if the response depends on the tree.
     fn depends_on_tree(&self) -> bool {
-        let Some((_, zxid, result)) = self.reply else {
+        let Some(Completion { zxid, result, .. }) = self.reply else {
             return false;
         };
         let decided = result.as_ref().err().is_none_or(is_decided_by_tree);
@@ -192,7 +199,11 @@ fn pair_requests(history: &History) -> Vec<Invocation<'_>> {
                     continue;
                 };
                 let request = &mut requests[number];
-                request.reply = Some((record.time, *zxid, result));
+                request.reply = Some(Completion {
+                    time: record.time,
+                    zxid: *zxid,
+                    result,
+                });
                 let sync = syncs.entry(request.session).or_default();
                 if sync.0 < number {
                     request.synced = sync.1;
@@ -318,10 +329,10 @@ impl Check {
             require(follows, "W2", record, why)?;
             session.written = number + 1;
         }
-        if let Some((ret, reply_zxid, _)) = request.reply {
+        if let Some(reply) = request.reply {
             let why = "the reply has a different zxid";
-            require(reply_zxid == zxid, "form", record, why)?;
-            let ret = ret.saturating_add(self.tolerance);
+            require(reply.zxid == zxid, "form", record, why)?;
+            let ret = reply.time.saturating_add(self.tolerance);
             let why = "the write completed before a write ordered earlier was invoked";
             require(ret >= self.last_invoked, "W1", record, why)?;
             let seen = session.reads.latest.max(session.reads.before);
@@ -334,7 +345,7 @@ impl Check {
             require(is_exempt || ret >= synced, "R4", read, why)?;
         }
         self.last_invoked = self.last_invoked.max(request.call);
-        let Some((.., result)) = request.reply else {
+        let Some(Completion { result, .. }) = request.reply else {
             // An indeterminate write may have failed without effect.
             let _ = self.tree.attempt(request.op, request.session, zxid);
             return Ok(());
@@ -350,7 +361,15 @@ impl Check {
 
     fn read(&mut self, request: &Invocation<'_>, number: usize) -> Result<(), Rejection> {
         let record = request.invoke;
-        let (ret, zxid, result) = request.reply.unwrap_or((0, 0, &Ok(Reply::Done)));
+        let Completion {
+            time: ret,
+            zxid,
+            result,
+        } = request.reply.unwrap_or(Completion {
+            time: 0,
+            zxid: 0,
+            result: &Ok(Reply::Done),
+        });
         let why = "the read completed before a write that it saw was invoked";
         let last_invoked = ret.saturating_add(self.tolerance) >= self.last_invoked;
         require(last_invoked, "R3", record, why)?;

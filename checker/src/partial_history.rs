@@ -43,11 +43,20 @@ struct Seen<'h> {
     node: NodeSeen<'h>,
 }
 
-/// A child list that a client read: the zxid, the request and the names of the children.
-type Listing<'h> = (i64, RequestIndex, FxHashSet<&'h str>);
+/// A child list that a client read.
+struct Listing<'h> {
+    zxid: i64,
+    by: RequestIndex,
+    names: FxHashSet<&'h str>,
+}
 
-/// The violated property, the other request involved, and the reason.
-type Finding = (Property, Option<RequestIndex>, String);
+/// A violation by the request that is being checked.
+struct Finding {
+    property: Property,
+    /// The other request involved.
+    other: Option<RequestIndex>,
+    reason: String,
+}
 
 struct PartialChecker<'c, 'h> {
     prepared: &'c PreparedHistory<'h>,
@@ -145,15 +154,12 @@ fn is_atomic_result(results: &[SubReply], parts: usize) -> bool {
 }
 
 impl<'h> PartialChecker<'_, 'h> {
-    fn violation(
-        &self,
-        number: RequestIndex,
-        (property, other, reason): Finding,
-    ) -> Box<Violation> {
+    fn violation(&self, number: RequestIndex, finding: Finding) -> Box<Violation> {
         let of = |number| self.prepared.request(number).records();
-        let mut indices: Vec<u32> = other.into_iter().flat_map(of).collect();
+        let mut indices: Vec<u32> = finding.other.into_iter().flat_map(of).collect();
         indices.extend(of(number));
-        self.prepared.violation(property, &indices, reason)
+        self.prepared
+            .violation(finding.property, &indices, finding.reason)
     }
 
     /// Records the effect of a write.
@@ -163,13 +169,21 @@ impl<'h> PartialChecker<'_, 'h> {
             let reason = format!(
                 "{zxid:#x} is the start of an epoch and cannot be the zxid of a transaction"
             );
-            return Err((Property::ZxidSanity, None, reason));
+            return Err(Finding {
+                property: Property::ZxidSanity,
+                other: None,
+                reason,
+            });
         }
         if let (Op::Multi { ops }, Some(Ok(Reply::Multi(results)))) = (request.op, request.reply)
             && !is_atomic_result(results, ops.len())
         {
             let reason = "a multi was partially applied".to_string();
-            return Err((Property::MultiAtomic, None, reason));
+            return Err(Finding {
+                property: Property::MultiAtomic,
+                other: None,
+                reason,
+            });
         }
         let session = self.prepared.sessions.get(request.session as usize);
         let session = session.map_or(0, |session| session.id);
@@ -177,7 +191,11 @@ impl<'h> PartialChecker<'_, 'h> {
         if let Some(&(close, by)) = self.closed.get(&session).filter(|_| !close_op) {
             let reason =
                 format!("session {session:#x} was closed at {close:#x} and wrote at {zxid:#x}");
-            return Err((Property::EphemeralsEnd, Some(by), reason));
+            return Err(Finding {
+                property: Property::EphemeralsEnd,
+                other: Some(by),
+                reason,
+            });
         }
         if close_op && session != 0 && matches!(request.reply, Some(Ok(_))) {
             self.closed.insert(session, (zxid, number));
@@ -200,7 +218,11 @@ impl<'h> PartialChecker<'_, 'h> {
                         let left = stat.version;
                         let reason =
                             format!("a set of {path} at version {version} returned version {left}");
-                        return Err((Property::ConditionalWrites, None, reason));
+                        return Err(Finding {
+                            property: Property::ConditionalWrites,
+                            other: None,
+                            reason,
+                        });
                     }
                 }
                 _ => {}
@@ -213,7 +235,11 @@ impl<'h> PartialChecker<'_, 'h> {
             {
                 let reason =
                     format!("{path} was written at {zxid:#x}, but its Stat says {written:#x}");
-                return Err((Property::StatArithmetic, None, reason));
+                return Err(Finding {
+                    property: Property::StatArithmetic,
+                    other: None,
+                    reason,
+                });
             }
             let set_later = |op: &Op| matches!(op, Op::Set { path: set, .. } if **set == *path);
             if let (Op::Create { data, .. }, Ok(Reply::Path(_))) = part
@@ -225,7 +251,11 @@ impl<'h> PartialChecker<'_, 'h> {
         match self.wrote.insert(zxid, (number, wrote)) {
             Some((other, _)) => {
                 let reason = format!("two requests completed with the same zxid {zxid:#x}");
-                Err((Property::ZxidSanity, Some(other), reason))
+                Err(Finding {
+                    property: Property::ZxidSanity,
+                    other: Some(other),
+                    reason,
+                })
             }
             None => Ok(()),
         }
@@ -240,7 +270,14 @@ impl<'h> PartialChecker<'_, 'h> {
         ) = (request.op, request.reply)
         {
             let names = names.iter().map(|name: &Path| &**name).collect();
-            self.listed.insert(path, (zxid, number, names));
+            self.listed.insert(
+                path,
+                Listing {
+                    zxid,
+                    by: number,
+                    names,
+                },
+            );
         }
         let shown = nodes_shown_by(zxid, parts(request));
         shown
@@ -256,7 +293,11 @@ impl<'h> PartialChecker<'_, 'h> {
     ) -> Result<(), Finding> {
         let NodeSeen { path, stat, data } = node;
         let wrong = |property, other, why: &str| {
-            Err((property, other, format!("{path} at {zxid:#x}: {why}")))
+            Err(Finding {
+                property,
+                other,
+                reason: format!("{path} at {zxid:#x}: {why}"),
+            })
         };
         let before = self.seen.insert(path, Seen { zxid, by, node });
         if let Some(before) = before.as_ref().filter(|before| before.zxid == zxid) {
@@ -302,12 +343,12 @@ impl<'h> PartialChecker<'_, 'h> {
         }
         let listing = parent(path).and_then(|parent| self.listed.get(parent));
         let name = path.rsplit('/').next().unwrap_or_default();
-        if let Some((listed, other, names)) = listing
-            && stat.czxid <= *listed
-            && !names.contains(name)
+        if let Some(listing) = listing
+            && stat.czxid <= listing.zxid
+            && !listing.names.contains(name)
         {
             let why = "it is missing from a child list that was read after its creation";
-            return wrong(Property::Durability, Some(*other), why);
+            return wrong(Property::Durability, Some(listing.by), why);
         }
         let Some(before) = before else { return Ok(()) };
         let Some(old) = before.node.stat else {

@@ -87,14 +87,22 @@ pub trait Runtime: Clone + Send + Sync + 'static {
     fn disk(&self, dir: &str, log_dir: Option<&str>) -> io::Result<Self::Disk>;
 }
 
+/// A connection that a [`Listener`] has accepted.
+pub struct Accepted<R, W> {
+    pub read: R,
+    pub write: W,
+    /// The address of the other side.
+    pub addr: SocketAddr,
+}
+
 pub trait Listener: Send + 'static {
     type Read;
     type Write;
 
-    /// The next connection and the address of its other side.
+    /// Waits for the next connection.
     fn accept(
         &mut self,
-    ) -> impl Future<Output = io::Result<(Self::Read, Self::Write, SocketAddr)>> + Send;
+    ) -> impl Future<Output = io::Result<Accepted<Self::Read, Self::Write>>> + Send;
 
     fn local_addr(&self) -> io::Result<SocketAddr>;
 }

@@ -16,7 +16,7 @@ use crate::reader::{read_client, read_link};
 use crate::records::RecordReader;
 use crate::shared::{IoEvent, Shared};
 use gamekeeper_core::base::{ConnId, Limit, LinkId, Offender};
-use gamekeeper_runtime::{Either, Runtime, race};
+use gamekeeper_runtime::{Accepted, Either, Runtime, race};
 use std::convert::Infallible;
 use std::fmt::Display;
 use std::net::SocketAddr;
@@ -32,7 +32,7 @@ pub(crate) async fn clients<R: Runtime>(shared: Arc<Shared<R>>, mut port: Port<R
     let mut limiter = RateLimiter::default();
     let mut overflow = Overflow::new();
     let mut accepted = 0;
-    while let Some((read, write, addr)) = port.accept(&shared).await {
+    while let Some(Accepted { read, write, addr }) = port.accept(&shared).await {
         accepted += 1;
         let conn = ConnId(accepted);
         let slot = match slots.take(addr.ip(), &shared.config) {
@@ -66,7 +66,7 @@ pub(crate) async fn links<R: Runtime>(shared: Arc<Shared<R>>, mut port: Port<R>)
     let free_slots = Arc::new(Semaphore::new(shared.config.links_accepted_max));
     let mut pending = PendingLinks::default();
     let mut accepted = 0;
-    while let Some((read, write, addr)) = port.accept(&shared).await {
+    while let Some(Accepted { read, write, addr }) = port.accept(&shared).await {
         accepted += 1;
         let link = LinkId(accepted);
         assert!(

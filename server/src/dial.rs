@@ -70,7 +70,7 @@ pub(crate) async fn dial<R: Runtime>(
     let runtime = &shared.runtime;
     let known = &shared.known_addresses;
     let connecting = connect(runtime, &shared.config, known, hello, &name, refresh);
-    let (read, write, keys) = match race(permit.closed(), connecting).await {
+    let Established { read, write, keys } = match race(permit.closed(), connecting).await {
         Either::First(()) => return,
         Either::Second(Ok(halves)) => halves,
         Either::Second(Err((addr, error))) => {
@@ -152,6 +152,13 @@ async fn refresh_address<R: Runtime>(shared: Arc<Shared<R>>, peer: ServerId, nam
     }
 }
 
+/// A link whose handshake has succeeded.
+pub(crate) struct Established<R: Runtime> {
+    pub read: R::Read,
+    pub write: R::Write,
+    pub keys: LinkKeys,
+}
+
 /// Connects to one of the addresses of `name`. If the name does not resolve promptly, its cached
 /// addresses are tried meanwhile, so an ensemble survives a DNS outage. `refresh` is called if a
 /// cached address connects while the lookup is still pending. An error includes the address that
@@ -163,7 +170,7 @@ pub(crate) async fn connect<R: Runtime>(
     hello: Hello,
     name: &Arc<str>,
     refresh: impl FnOnce(),
-) -> Result<(R::Read, R::Write, LinkKeys), (String, LinkError)> {
+) -> Result<Established<R>, (String, LinkError)> {
     let mut resolve = pin!(look_up(runtime, config, name));
     let mut resolved = None;
     let mut cached = known.get(hello.to, name);
@@ -200,7 +207,7 @@ async fn connect_to_any<R: Runtime>(
     hello: Hello,
     name: &Arc<str>,
     addrs: &mut [SocketAddr],
-) -> Result<(R::Read, R::Write, LinkKeys), (String, LinkError)> {
+) -> Result<Established<R>, (String, LinkError)> {
     let mut left = addrs.to_vec();
     let mut failure = (
         name.to_string(),
@@ -256,10 +263,10 @@ async fn handshake<R: Runtime>(
     hello: Hello,
     name: &Arc<str>,
     (mut read, mut write): (R::Read, R::Write),
-) -> Result<(R::Read, R::Write, LinkKeys), LinkError> {
+) -> Result<Established<R>, LinkError> {
     check_certificate::<R>(&write, hello.to, std::slice::from_ref(name))?;
     let auth = config.peer_auth.as_ref();
     let handshake = peer_auth::dial(&mut read, &mut write, hello, auth, runtime.now());
     let keys = within(runtime, config.hello_ms_max, handshake).await?;
-    Ok((read, write, keys))
+    Ok(Established { read, write, keys })
 }

@@ -2,7 +2,7 @@
 
 use crate::shared::{IoEvent, Shared};
 use gamekeeper_core::members::{Member, join_host};
-use gamekeeper_runtime::{Either, Listener, Runtime, race};
+use gamekeeper_runtime::{Accepted, Either, Listener, Runtime, race};
 use std::io;
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 use tokio::sync::mpsc;
@@ -39,7 +39,7 @@ impl<R: Runtime> Port<R> {
     pub(crate) async fn accept(
         &mut self,
         shared: &Shared<R>,
-    ) -> Option<(R::Read, R::Write, SocketAddr)> {
+    ) -> Option<Accepted<R::Read, R::Write>> {
         loop {
             let next = race(self.own_line.recv(), self.listener.accept());
             match race(shared.link_events.closed(), next).await {

@@ -1,7 +1,7 @@
 //! Reads the status of other servers, without taking part in their election.
 
 use crate::config::HostConfig;
-use crate::dial::{KnownAddresses, connect, within};
+use crate::dial::{Established, KnownAddresses, connect, within};
 use crate::hello::{HELLO_BYTES, Hello, HelloError, LinkError};
 use crate::peer_auth::{self, Failures, LinkKeys};
 use crate::records::RecordReader;
@@ -9,9 +9,8 @@ use crate::wire::PEER_HEADER_BYTES;
 use bytes::Buf;
 use gamekeeper_core::base::{LinkKind, ServerId};
 use gamekeeper_core::replication::zab::{message::Message, status::Status, wire};
-use gamekeeper_runtime::Runtime;
+use gamekeeper_runtime::{Accepted, Runtime};
 use std::io;
-use std::net::SocketAddr;
 use std::sync::Arc;
 use tokio::io::AsyncReadExt;
 
@@ -28,7 +27,11 @@ pub async fn probe<R: Runtime>(
     let hello = config.hello(to, LinkKind::Election);
     let known = KnownAddresses::default();
     let connected = connect(runtime, config, &known, hello, address, || ()).await;
-    let (read, _write, keys) = connected.map_err(|(_, error)| error.to_string())?;
+    let Established {
+        read,
+        write: _write,
+        keys,
+    } = connected.map_err(|(_, error)| error.to_string())?;
     let status = read_status::<R>(config, read, keys);
     let status = within(runtime, config.hello_ms_max, status).await;
     status.map_err(|error| error.to_string())
@@ -43,7 +46,11 @@ pub async fn probe<R: Runtime>(
 pub async fn probe_accepted<R: Runtime>(
     runtime: &R,
     config: &HostConfig,
-    (mut read, mut write, addr): (R::Read, R::Write, SocketAddr),
+    Accepted {
+        mut read,
+        mut write,
+        addr,
+    }: Accepted<R::Read, R::Write>,
 ) -> Result<Option<Arc<Status>>, String> {
     let status = async {
         let mut bytes = [0; HELLO_BYTES];

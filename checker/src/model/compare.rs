@@ -8,6 +8,7 @@
 //! See P17 in `docs/CHECKER.md`.
 
 use super::acl::OPEN;
+use super::eval::Diff;
 use super::paths::PathId;
 use super::tree::{CONFIG, NO_SESSION, Node, TIME_UNKNOWN, Tree};
 use crate::explain::describe;
@@ -43,9 +44,9 @@ impl Node {
 }
 
 impl Tree<'_> {
-    /// Returns the first field in which a Stat differs, as name, expected value and reported value.
+    /// Returns the first field in which a Stat differs, as a [`Diff::Stat`].
     /// If the node's ctime or mtime is not known yet, copies it from the Stat.
-    pub fn stat_differs(&mut self, id: PathId, seen: &Stat) -> Option<(&'static str, i64, i64)> {
+    pub fn stat_differs(&mut self, id: PathId, seen: &Stat) -> Option<Diff> {
         if !self.nodes[id as usize].matches_stat(seen) {
             let node = &mut self.nodes[id as usize];
             if node.opaque {
@@ -73,7 +74,12 @@ impl Tree<'_> {
             if *known == TIME_UNKNOWN {
                 *known = got;
             } else if *known != got {
-                return Some((field, *known, got));
+                return Some(Diff::Stat {
+                    path: id,
+                    field,
+                    expected: *known,
+                    got,
+                });
             }
         }
         None
@@ -81,7 +87,7 @@ impl Tree<'_> {
 
     /// Like [`Tree::stat_differs`], but ignores times.
     #[inline(never)]
-    fn field_differs(&self, id: PathId, seen: &Stat) -> Option<(&'static str, i64, i64)> {
+    fn field_differs(&self, id: PathId, seen: &Stat) -> Option<Diff> {
         let node = self.node(id);
         let owner = self.session_ids.get(node.owner as usize);
         // For containers and TTL nodes, ClickHouse Keeper reports its internal encoding of the
@@ -109,7 +115,13 @@ impl Tree<'_> {
             ("dataLength", length.into(), seen.data_length.into()),
         ];
         let mut fields = fields.into_iter();
-        fields.find(|(_, expected, got)| expected != got)
+        let (field, expected, got) = fields.find(|(_, expected, got)| expected != got)?;
+        Some(Diff::Stat {
+            path: id,
+            field,
+            expected,
+            got,
+        })
     }
 
     /// Clears all marks, before a new child list is compared.

@@ -442,15 +442,7 @@ impl Tree<'_> {
     }
 
     fn same_stat(&mut self, path: PathId, stat: &Stat) -> Result<(), Diff> {
-        match self.stat_differs(path, stat) {
-            None => Ok(()),
-            Some((field, expected, got)) => Err(Diff::Stat {
-                path,
-                field,
-                expected,
-                got,
-            }),
-        }
+        self.stat_differs(path, stat).map_or(Ok(()), Err)
     }
 }
 

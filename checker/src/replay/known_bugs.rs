@@ -17,7 +17,11 @@ pub fn collect(replay: &Replay<'_, '_>, bugs: &mut Vec<KnownBug>) {
         if bug.kind == BugKind::OldAcl && replay.could_have_acl(bug.path) {
             continue;
         }
-        let (cause, property, reason) = describe(replay, bug);
+        let Description {
+            cause,
+            property,
+            reason,
+        } = describe(replay, bug);
         let missed = replay.transaction_at(bug.missed);
         let requests = missed.into_iter().chain([request]);
         let records: Vec<u32> = requests
@@ -28,21 +32,30 @@ pub fn collect(replay: &Replay<'_, '_>, bugs: &mut Vec<KnownBug>) {
     }
 }
 
-fn describe(replay: &Replay<'_, '_>, bug: &BugOccurrence) -> (&'static str, Property, String) {
+struct Description {
+    /// The bug, in the same words for all its occurrences.
+    cause: &'static str,
+    property: Property,
+    reason: String,
+}
+
+fn describe(replay: &Replay<'_, '_>, bug: &BugOccurrence) -> Description {
     let path = replay.tree.paths.name(bug.path);
     let missed = bug.missed;
     match bug.kind {
-        BugKind::OldAcl => (
-            "a write soon after a setACL is checked against the old ACL",
-            Property::AccessControl,
-            format!("a write was checked against the ACL that {path} had before {missed:#x}"),
-        ),
-        BugKind::StaleChildCount => (
-            "a delete is rejected with NotEmpty soon after the last child was deleted with its session",
-            Property::LinearizableWrites,
-            format!(
+        BugKind::OldAcl => Description {
+            cause: "a write soon after a setACL is checked against the old ACL",
+            property: Property::AccessControl,
+            reason: format!(
+                "a write was checked against the ACL that {path} had before {missed:#x}"
+            ),
+        },
+        BugKind::StaleChildCount => Description {
+            cause: "a delete is rejected with NotEmpty soon after the last child was deleted with its session",
+            property: Property::LinearizableWrites,
+            reason: format!(
                 "the delete of {path} failed because of a child that was deleted at {missed:#x}"
             ),
-        ),
+        },
     }
 }

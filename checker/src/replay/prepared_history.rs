@@ -55,6 +55,14 @@ pub enum Role {
     Irrelevant,
 }
 
+/// A completed request, which shows that its session was alive.
+#[derive(Debug, Clone, Copy)]
+struct Activity {
+    sent: u64,
+    replied: u64,
+    record: u32,
+}
+
 #[derive(Debug, Clone, Default)]
 pub struct Session {
     pub id: i64,
@@ -80,24 +88,27 @@ pub struct Session {
     pub completed: Option<u64>,
     /// The record of the request that determines `completed`.
     pub reply_record: u32,
-    /// Completed requests that the server has possibly not yet reported to the leader: send time,
-    /// reply time, record.
-    unconfirmed: VecDeque<(u64, u64, u32)>,
+    /// Completed requests that the server has possibly not yet reported to the leader.
+    unconfirmed: VecDeque<Activity>,
 }
 
 impl Session {
     /// Records that a request sent at `sent` completed at `time`.
     fn reply(&mut self, sent: u64, time: u64, record: u32, lag: u64) {
-        while let Some((first, reported, proof)) = self.unconfirmed.front().copied()
-            && reported.saturating_add(lag) <= sent
+        while let Some(first) = self.unconfirmed.front().copied()
+            && first.replied.saturating_add(lag) <= sent
         {
             self.unconfirmed.pop_front();
-            if self.completed.is_none_or(|known| first >= known) {
-                self.completed = Some(first);
-                self.reply_record = proof;
+            if self.completed.is_none_or(|known| first.sent >= known) {
+                self.completed = Some(first.sent);
+                self.reply_record = first.record;
             }
         }
-        self.unconfirmed.push_back((sent, time, record));
+        self.unconfirmed.push_back(Activity {
+            sent,
+            replied: time,
+            record,
+        });
     }
 }
 
@@ -140,6 +151,13 @@ pub struct PreparedHistory<'h> {
     pub reordered_replies: Option<(RequestIndex, RequestIndex)>,
 }
 
+/// A request that awaits its response.
+struct PendingRequest {
+    xid: i32,
+    number: RequestIndex,
+    connection: u32,
+}
+
 #[derive(Default)]
 struct Client {
     session: Option<SessionIndex>,
@@ -148,8 +166,8 @@ struct Client {
     last_time: u64,
     /// The time of the client's last connect request, and the index of that record.
     connecting: Option<(u64, u32)>,
-    /// The pending requests, each as its xid, its index and its connection.
-    open: VecDeque<(i32, RequestIndex, u32)>,
+    /// The pending requests.
+    open: VecDeque<PendingRequest>,
     /// Requests sent before the session was established.
     before_session: Vec<RequestIndex>,
     last_returned: Option<RequestIndex>,
@@ -274,7 +292,7 @@ impl<'h> Builder<'h> {
             .path()
             .map_or(NO_PATH, |path| self.prepared.paths.id(path));
         let client = self.clients.entry(process).or_default();
-        if client.open.iter().any(|(open, _, _)| *open == xid) {
+        if client.open.iter().any(|open| open.xid == xid) {
             return Err(format!(
                 "xid {xid} is reused while its first request is pending"
             ));
@@ -284,7 +302,11 @@ impl<'h> Builder<'h> {
         } else {
             u32::MAX
         };
-        client.open.push_back((xid, request, connection));
+        client.open.push_back(PendingRequest {
+            xid,
+            number: request,
+            connection,
+        });
         if known.is_none() {
             client.before_session.push(request);
         }
@@ -325,8 +347,10 @@ impl<'h> Builder<'h> {
         result: Option<&'h Result<Reply, ErrorCode>>,
     ) -> Result<(), String> {
         let client = self.clients.entry(process).or_default();
-        let place = client.open.iter().position(|(open, _, _)| *open == xid);
-        let (_, number, connection) = place
+        let place = client.open.iter().position(|open| open.xid == xid);
+        let PendingRequest {
+            number, connection, ..
+        } = place
             .and_then(|place| client.open.remove(place))
             .ok_or_else(|| {
                 format!("xid {xid} of process {process} has a response but no request")

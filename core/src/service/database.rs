@@ -16,10 +16,10 @@ use crate::base::work::{self, Meter};
 use crate::base::{SessionId, SessionOwner, Zxid};
 use crate::committed_log::Lineage;
 use crate::members::Configuration;
-use crate::proto::{Acl, ErrorCode, OpCode, Response};
+use crate::proto::{ErrorCode, OpCode, Response};
 use crate::service::session::SessionTable;
 use crate::service::tree::point_in_time::LoadError;
-use crate::service::tree::{ApplyError, DataTree, StoredStat, TreeEvent};
+use crate::service::tree::{ApplyError, DataTree, ImportedNode, TreeEvent};
 use crate::txn::{self, Txn, TxnError, TxnHeader};
 use bytes::Bytes;
 use std::collections::BTreeMap;
@@ -95,7 +95,7 @@ impl Database {
     /// Describes the first invalid node.
     pub fn of_nodes<'a>(
         zxid: Zxid,
-        nodes: impl IntoIterator<Item = (&'a str, Option<&'a [u8]>, &'a [Acl], StoredStat)>,
+        nodes: impl IntoIterator<Item = ImportedNode<'a>>,
         sessions: SessionTable,
     ) -> Result<Database, LoadError> {
         let tree = DataTree::of_nodes(zxid, nodes)?;

@@ -264,7 +264,11 @@ impl Service {
         } else {
             Vec::new()
         };
-        let (clients, leader, mut context) = self.parts(now, out);
+        let Parts {
+            clients,
+            leader,
+            mut context,
+        } = self.parts(now, out);
         if let Leader::This(proposer) = leader {
             proposer.delete_expired(expired, &mut context);
             if due(proposer.deadline()) {
@@ -293,8 +297,10 @@ impl Service {
         received: Mono,
         out: &mut Outbox,
     ) {
-        let (clients, _, mut context) = self.parts(now, out);
-        clients.frame(conn, frame, received, &mut context);
+        let mut parts = self.parts(now, out);
+        parts
+            .clients
+            .frame(conn, frame, received, &mut parts.context);
         self.settle(now, out);
     }
 
@@ -305,8 +311,8 @@ impl Service {
         has_capacity: bool,
         out: &mut Outbox,
     ) {
-        let (clients, _, mut context) = self.parts(now, out);
-        clients.resume(conn, has_capacity, &mut context);
+        let mut parts = self.parts(now, out);
+        parts.clients.resume(conn, has_capacity, &mut parts.context);
         self.settle(now, out);
     }
 
@@ -324,8 +330,8 @@ impl Service {
     }
 
     pub fn client_closed(&mut self, now: Now, conn: ConnId, out: &mut Outbox) {
-        let (clients, _, mut context) = self.parts(now, out);
-        clients.closed(conn, &mut context);
+        let mut parts = self.parts(now, out);
+        parts.clients.closed(conn, &mut parts.context);
         self.settle(now, out);
     }
 
@@ -411,21 +417,30 @@ impl Service {
                 proposer.reconfigs.synced = synced;
                 self.leader = Leader::This(Box::new(proposer));
                 self.digest_check.lead();
-                let (clients, leader, mut context) = self.parts(now, out);
+                let Parts {
+                    clients,
+                    leader,
+                    mut context,
+                } = self.parts(now, out);
                 if let (Leader::This(proposer), Some(draft)) = (leader, configuration) {
                     proposer.configure(draft, &mut context);
                 }
                 clients.leader_found(true, &mut context);
             }
             Update::Configure(draft) => {
-                if let (_, Leader::This(proposer), mut context) = self.parts(now, out) {
+                if let Parts {
+                    leader: Leader::This(proposer),
+                    mut context,
+                    ..
+                } = self.parts(now, out)
+                {
                     proposer.configure(draft, &mut context);
                 }
             }
             Update::Follow { leader, .. } => {
                 self.leader = Leader::Other(leader);
-                let (clients, _, mut context) = self.parts(now, out);
-                clients.leader_found(false, &mut context);
+                let mut parts = self.parts(now, out);
+                parts.clients.leader_found(false, &mut parts.context);
                 self.request_digests(now);
             }
             Update::Stop => {
@@ -446,11 +461,16 @@ impl Service {
                 }
             }
             Update::Prospect(prospect) => {
-                let (clients, _, mut context) = self.parts(now, out);
-                clients.set_prospect(prospect, &mut context);
+                let mut parts = self.parts(now, out);
+                parts.clients.set_prospect(prospect, &mut parts.context);
             }
             Update::Synced { synced, excluded } => {
-                if let (_, Leader::This(proposer), mut context) = self.parts(now, out) {
+                if let Parts {
+                    leader: Leader::This(proposer),
+                    mut context,
+                    ..
+                } = self.parts(now, out)
+                {
                     proposer.reconfigs.synced = synced;
                     proposer.reconfigs.excluded = excluded;
                     if proposer.reconfigs.deadline().is_some() {
@@ -460,7 +480,12 @@ impl Service {
             }
             Update::Deployment(id) => self.clients.deployment = id,
             Update::Pause(is_paused) => {
-                if let (_, Leader::This(proposer), mut context) = self.parts(now, out) {
+                if let Parts {
+                    leader: Leader::This(proposer),
+                    mut context,
+                    ..
+                } = self.parts(now, out)
+                {
                     proposer.is_paused = is_paused;
                     proposer.process_backlog(&mut context);
                 }
@@ -472,7 +497,11 @@ impl Service {
                 }
             }
             Update::Pinged => {
-                let (clients, leader, mut context) = self.parts(now, out);
+                let Parts {
+                    clients,
+                    leader,
+                    mut context,
+                } = self.parts(now, out);
                 if !matches!(leader, Leader::None) {
                     clients.report_activity(&mut context);
                 }
@@ -523,8 +552,10 @@ impl Service {
         let applied = decoded
             .map_err(DatabaseError::from)
             .and_then(|(header, txn)| {
-                let (clients, _, mut context) = self.parts(now, out);
-                clients.before_apply(&header, &txn, &mut context);
+                let mut parts = self.parts(now, out);
+                parts
+                    .clients
+                    .before_apply(&header, &txn, &mut parts.context);
                 self.clients.count_writes(&txn);
                 self.digest_check.advance(header.time_ms, &self.database);
                 self.database.apply_txn(zxid, header, txn)
@@ -532,7 +563,11 @@ impl Service {
         let applied = applied.map_err(|error| CommitError { zxid, error })?;
         let digest = self.database.digest();
         out.push(Output::Event(Event::Applied { zxid, digest }));
-        let (clients, leader, mut context) = self.parts(now, out);
+        let Parts {
+            clients,
+            leader,
+            mut context,
+        } = self.parts(now, out);
         clients.applied(previous, &applied, &mut context);
         if let Leader::This(proposer) = leader {
             proposer.applied(entry, applied.closed_session);
@@ -607,8 +642,8 @@ impl Service {
 
     fn reply(&mut self, now: Now, to: ServerId, reply: &LeaderReply, out: &mut Outbox) {
         if to == self.me {
-            let (clients, _, mut context) = self.parts(now, out);
-            clients.leader_replied(reply, &mut context);
+            let mut parts = self.parts(now, out);
+            parts.clients.leader_replied(reply, &mut parts.context);
         } else {
             let message = reply.encode();
             self.commands.push(Command::Send { to, message });
@@ -616,7 +651,11 @@ impl Service {
     }
 
     fn request(&mut self, now: Now, origin: ServerId, request: ForwardedRequest, out: &mut Outbox) {
-        let (_, leader, mut context) = self.parts(now, out);
+        let Parts {
+            leader,
+            mut context,
+            ..
+        } = self.parts(now, out);
         match leader {
             Leader::This(proposer) => proposer.request(origin, request, &mut context),
             Leader::Other(_) | Leader::None => self.send_to_leader(&request),
@@ -630,11 +669,7 @@ impl Service {
         }
     }
 
-    fn parts<'a>(
-        &'a mut self,
-        now: Now,
-        outbox: &'a mut Outbox,
-    ) -> (&'a mut ClientConnections, &'a mut Leader, StepContext<'a>) {
+    fn parts<'a>(&'a mut self, now: Now, outbox: &'a mut Outbox) -> Parts<'a> {
         let context = StepContext {
             now,
             database: &self.database,
@@ -643,8 +678,19 @@ impl Service {
             requests: &mut self.requests,
             replies: &mut self.replies,
         };
-        (&mut self.clients, &mut self.leader, context)
+        Parts {
+            clients: &mut self.clients,
+            leader: &mut self.leader,
+            context,
+        }
     }
+}
+
+/// Disjoint borrows of the service for one step.
+struct Parts<'a> {
+    clients: &'a mut ClientConnections,
+    leader: &'a mut Leader,
+    context: StepContext<'a>,
 }
 
 /// Replaces `list` with `emptied` to reuse that allocation, unless `list` has new items.

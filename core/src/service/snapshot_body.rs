@@ -87,12 +87,12 @@ impl BodyWriter {
                 configuration.write(out);
             }
         });
-        for (session, timeout_ms, password) in sessions.stored() {
+        for session in sessions.stored() {
             out.framed(|out| {
                 out.byte(TAG_SESSION);
-                out.long(session.0);
-                out.int(timeout_ms as i32);
-                Password::write(password, out);
+                out.long(session.id.0);
+                out.int(session.timeout_ms as i32);
+                Password::write(session.password, out);
             });
         }
         BodyWriter {

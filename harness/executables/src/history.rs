@@ -102,12 +102,21 @@ pub fn shortened(text: &str) -> String {
         .collect()
 }
 
+/// What identifies a history process.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct ProcessName {
+    host: String,
+    /// The machine's start count.
+    start: u64,
+    /// The `process` value that the process prints.
+    printed: String,
+}
+
 #[derive(Default)]
 pub struct History {
     events: Vec<Event>,
-    /// The number of each history process, keyed by its machine, that machine's start count, and
-    /// the `process` value that it prints.
-    processes: BTreeMap<(String, u64, String), usize>,
+    /// The number of each history process.
+    processes: BTreeMap<ProcessName, usize>,
     /// The processes with an operation in flight, and the time of its invocation.
     pending: BTreeMap<usize, u64>,
     /// By the name of the machine.
@@ -174,7 +183,11 @@ impl History {
             };
             for mut event in events {
                 let (name, next) = (
-                    (host.to_string(), start, event.process.to_string()),
+                    ProcessName {
+                        host: host.to_string(),
+                        start,
+                        printed: event.process.to_string(),
+                    },
                     self.processes.len(),
                 );
                 let process = *self.processes.entry(name).or_insert(next);

@@ -60,7 +60,13 @@ impl<const W: usize> Configuration<W> {
 }
 
 /// The fields that determine whether two configurations are equal.
-type Identity<const W: usize> = (u32, bool, Slots<W>, Slots<W>);
+#[derive(PartialEq, Eq, Hash)]
+struct Identity<const W: usize> {
+    state: u32,
+    unseen: bool,
+    applied: Slots<W>,
+    either: Slots<W>,
+}
 
 /// The Pareto front. If the caller modifies entries in place, it must clear the front before the
 /// next insert.
@@ -141,8 +147,12 @@ impl<const W: usize> ParetoFront<W> {
     pub(super) fn insert(&mut self, new: Configuration<W>, kinds: &Kinds<W>) -> bool {
         self.compared = 0;
         if self.entries.len() > COMPARED_MAX {
-            let identity =
-                |one: &Configuration<W>| (one.state, one.unseen, one.applied, one.either);
+            let identity = |one: &Configuration<W>| Identity {
+                state: one.state,
+                unseen: one.unseen,
+                applied: one.applied,
+                either: one.either,
+            };
             if self.known.is_empty() {
                 self.known.extend(self.entries.iter().map(identity));
             }

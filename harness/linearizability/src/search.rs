@@ -32,9 +32,13 @@ use super::{Budget, Class, Model, OperationOf};
 /// Examining this many 64-bit words of slot sets is charged to the budget as one configuration.
 const WORDS_PER_VISIT: usize = 256;
 
-/// A call or a return: time, whether it is a return, and the operation. Intervals are closed, so
-/// calls come first at equal times.
-type Event = (i64, bool, u32);
+/// The call or the return of an operation. In the derived order, calls come first at equal times.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+struct Event {
+    time: i64,
+    returns: bool,
+    op: u32,
+}
 
 /// The parts of an operation that do not depend on the type of the model.
 struct Span {
@@ -65,13 +69,21 @@ fn search_object(states: &mut dyn Object, history: &[Span], budget: &Budget) -> 
     for (index, operation) in (0..).zip(history) {
         // An indeterminate read-only operation cannot explain any outcome.
         if operation.ret.is_some() || operation.class != Class::ReadOnly {
-            events.push((operation.call, false, index));
-            events.extend(operation.ret.map(|ret| (ret, true, index)));
+            events.push(Event {
+                time: operation.call,
+                returns: false,
+                op: index,
+            });
+            events.extend(operation.ret.map(|ret| Event {
+                time: ret,
+                returns: true,
+                op: index,
+            }));
         }
     }
     events.sort_unstable();
     let (mut in_flight, mut width) = (0, 0);
-    for (_, returns, _) in &events {
+    for Event { returns, .. } in &events {
         in_flight = if *returns {
             in_flight - 1
         } else {
@@ -172,7 +184,7 @@ impl<'a, const W: usize> Search<'a, W> {
         budget: &Budget,
     ) -> (Verdict, u64) {
         let mut search = Self::new(states, history, width);
-        for (number, (_, returns, op)) in events.iter().enumerate() {
+        for (number, Event { returns, op, .. }) in events.iter().enumerate() {
             if !returns {
                 search.call(*op);
                 continue;
@@ -180,7 +192,10 @@ impl<'a, const W: usize> Search<'a, W> {
             match search.ret(*op, budget) {
                 Ok(true) => {}
                 Ok(false) => {
-                    let returned = events[..number].iter().filter(|event| event.1).count();
+                    let returned = events[..number]
+                        .iter()
+                        .filter(|event| event.returns)
+                        .count();
                     let violation = search.violation(*op, returned);
                     return (Verdict::Invalid(Box::new(violation)), search.visited);
                 }

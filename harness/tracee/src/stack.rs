@@ -94,8 +94,16 @@ impl Process {
 
     fn find_caller(&self, frame: Frame, location: &Location) -> Option<Frame> {
         // Go and most JIT compilers have no call frame information, but keep a frame pointer.
-        let by_pointer = (frame.base.wrapping_add(16), Some(-8), Some(-16));
-        let (stack, code_at, base_at) = find_layout(frame, location).unwrap_or(by_pointer);
+        let by_pointer = Layout {
+            stack: frame.base.wrapping_add(16),
+            code_at: Some(-8),
+            base_at: Some(-16),
+        };
+        let Layout {
+            stack,
+            code_at,
+            base_at,
+        } = find_layout(frame, location).unwrap_or(by_pointer);
         let code = self.read_word(stack, code_at?)?;
         if self.read(code, RESTORER.len()).ok()? == RESTORER {
             let saved =
@@ -115,9 +123,18 @@ impl Process {
     }
 }
 
-/// Returns the caller's stack pointer, and the offsets from it at which the return address and the
-/// frame pointer are saved.
-fn find_layout(frame: Frame, location: &Location) -> Option<(u64, Option<i64>, Option<i64>)> {
+/// Where a function has saved its caller's registers.
+struct Layout {
+    /// The caller's stack pointer.
+    stack: u64,
+    /// The offset of the return address from `stack`.
+    code_at: Option<i64>,
+    /// The offset of the frame pointer from `stack`.
+    base_at: Option<i64>,
+}
+
+/// Looks up the layout of a frame in the call frame information.
+fn find_layout(frame: Frame, location: &Location) -> Option<Layout> {
     let symbols = &location.file.as_ref()?.1;
     let (address, data) = symbols.call_frames.as_ref()?;
     let (frames, mut context) = (EhFrame::new(data, LittleEndian), UnwindContext::new());
@@ -147,11 +164,11 @@ fn find_layout(frame: Frame, location: &Location) -> Option<(u64, Option<i64>, O
         RegisterRule::Offset(offset) => Some(offset),
         _ => None,
     };
-    Some((
-        start.checked_add_signed(offset)?,
-        saved(X86_64::RA),
-        saved(X86_64::RBP),
-    ))
+    Some(Layout {
+        stack: start.checked_add_signed(offset)?,
+        code_at: saved(X86_64::RA),
+        base_at: saved(X86_64::RBP),
+    })
 }
 
 impl Thread {

@@ -42,16 +42,22 @@ thread_local! {
 /// The CPU of each live tracer in this process.
 static CPUS_IN_USE: Mutex<Vec<usize>> = Mutex::new(Vec::new());
 
-/// The device, inode and modification time of a file.
-pub(crate) type FileVersion = (u64, u64, i64, i64);
+/// Identifies the contents of a file without reading them.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(crate) struct FileVersion {
+    device: u64,
+    inode: u64,
+    modified_s: i64,
+    modified_ns: i64,
+}
 
 pub(crate) fn version_of(status: &Metadata) -> Option<FileVersion> {
-    Some((
-        status.dev(),
-        status.ino(),
-        status.mtime(),
-        status.mtime_nsec(),
-    ))
+    Some(FileVersion {
+        device: status.dev(),
+        inode: status.ino(),
+        modified_s: status.mtime(),
+        modified_ns: status.mtime_nsec(),
+    })
 }
 
 /// The page from which traced processes read the time. The code in `stub` depends on this layout.

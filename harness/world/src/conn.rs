@@ -151,6 +151,13 @@ pub(super) struct Net {
     serials: u64,
 }
 
+/// An open connection, and the parts of the network that its operations read.
+struct Usable<'a> {
+    conn: &'a mut Conn,
+    routes: &'a Routes,
+    machines: &'a [Machine],
+}
+
 impl Net {
     pub(super) fn new(config: NetConfig, key: Key) -> Net {
         assert!(
@@ -193,13 +200,17 @@ impl Net {
     }
 
     /// Returns the connection if the process that holds the reference is still running.
-    fn usable(&mut self, me: ConnRef) -> Option<(&mut Conn, &Routes, &[Machine])> {
+    fn usable(&mut self, me: ConnRef) -> Option<Usable<'_>> {
         let conn = self.conns.get_mut(me.slot)?.as_mut()?;
         let side = &conn.sides[me.side];
         let runs = conn.serial == me.serial
             && side.state == SideState::Open
             && self.machines[side.host.index()].runs(side.pid);
-        runs.then_some((conn, &self.routes, &self.machines))
+        runs.then_some(Usable {
+            conn,
+            routes: &self.routes,
+            machines: &self.machines,
+        })
     }
 
     pub(super) fn poll_read(
@@ -210,7 +221,7 @@ impl Net {
         into: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
         let now_ns = env.now_ns;
-        let Some((conn, routes, _)) = self.usable(me) else {
+        let Some(Usable { conn, routes, .. }) = self.usable(me) else {
             return Poll::Pending;
         };
         if into.remaining() == 0 {
@@ -249,7 +260,12 @@ impl Net {
     ) -> Poll<io::Result<usize>> {
         let now_ns = env.now_ns;
         let config = self.config;
-        let Some((conn, routes, machines)) = self.usable(me) else {
+        let Some(Usable {
+            conn,
+            routes,
+            machines,
+        }) = self.usable(me)
+        else {
             return Poll::Pending;
         };
         let broken_ns = conn.sides[me.side].broken_ns;
@@ -281,7 +297,12 @@ impl Net {
     }
 
     pub(super) fn peer_state(&mut self, now_ns: u64, me: ConnRef) -> PeerState {
-        let Some((conn, routes, machines)) = self.usable(me) else {
+        let Some(Usable {
+            conn,
+            routes,
+            machines,
+        }) = self.usable(me)
+        else {
             return PeerState::Unreachable;
         };
         let [a, b] = [0, 1].map(|side| conn.sides[side].host);
@@ -299,7 +320,7 @@ impl Net {
         me: ConnRef,
         cx: &Context<'_>,
     ) -> Poll<()> {
-        let Some((conn, ..)) = self.usable(me) else {
+        let Some(Usable { conn, .. }) = self.usable(me) else {
             return Poll::Pending;
         };
         let broken_ns = conn.sides[me.side].broken_ns;
@@ -312,7 +333,7 @@ impl Net {
 
     /// Sends a reset instead of the end of the stream, if the peer can still be reached.
     pub(super) fn reset(&mut self, env: &mut Env<'_>, me: ConnRef) {
-        if let Some((conn, routes, _)) = self.usable(me)
+        if let Some(Usable { conn, routes, .. }) = self.usable(me)
             && !conn.pipes[me.side].is_severed()
         {
             let unread = conn.pipes[me.side].unread();
@@ -322,13 +343,13 @@ impl Net {
     }
 
     pub(super) fn shut(&mut self, env: &mut Env<'_>, me: ConnRef) {
-        if let Some((conn, routes, _)) = self.usable(me) {
+        if let Some(Usable { conn, routes, .. }) = self.usable(me) {
             conn.shut(env, routes, me.side);
         }
     }
 
     pub(super) fn drop_half(&mut self, env: &mut Env<'_>, me: ConnRef, half: Half) {
-        let Some((conn, routes, _)) = self.usable(me) else {
+        let Some(Usable { conn, routes, .. }) = self.usable(me) else {
             return;
         };
         match half {

@@ -17,10 +17,19 @@ use std::task::{Context, Poll};
 /// Maximum number of connections that wait for `accept` on one listener.
 const BACKLOG_MAX: usize = 128;
 
+/// A connection in an accept queue.
+#[derive(Debug)]
+struct Incoming {
+    /// The time from which the connection can be accepted.
+    ready_ns: u64,
+    conn: ConnRef,
+    from: SocketAddr,
+}
+
 /// A listener with the connections that wait for `accept`.
 pub(super) struct Backlog {
     serial: u64,
-    waiting: VecDeque<(u64, ConnRef, SocketAddr)>,
+    waiting: VecDeque<Incoming>,
     waiter: Waiter,
     /// Set while the listening process reports that its accept queue is full.
     is_full: bool,
@@ -84,7 +93,7 @@ impl Net {
             return;
         }
         let backlog = self.listeners.remove(&(host, port));
-        for (_, conn, _) in backlog.into_iter().flat_map(|backlog| backlog.waiting) {
+        for Incoming { conn, .. } in backlog.into_iter().flat_map(|backlog| backlog.waiting) {
             self.drop_half(env, conn, Half::Read);
             self.drop_half(env, conn, Half::Write);
         }
@@ -103,18 +112,23 @@ impl Net {
     pub(super) fn poll_accept(
         &mut self,
         env: &mut Env<'_>,
-        (host, port, serial): (HostId, u16, u64),
+        host: HostId,
+        port: u16,
+        serial: u64,
         cx: &mut Context<'_>,
     ) -> Poll<(ConnRef, SocketAddr)> {
         let ours = self.listeners.get_mut(&(host, port));
         let Some(backlog) = ours.filter(|backlog| backlog.serial == serial) else {
             return Poll::Pending;
         };
-        let is_ready = |(ready_ns, ..): &mut (u64, _, _)| *ready_ns <= env.now_ns;
-        if let Some((_, conn, from)) = backlog.waiting.pop_front_if(is_ready) {
+        let is_ready = |first: &mut Incoming| first.ready_ns <= env.now_ns;
+        if let Some(Incoming { conn, from, .. }) = backlog.waiting.pop_front_if(is_ready) {
             return Poll::Ready((conn, from));
         }
-        let at_ns = backlog.waiting.front().map_or(NEVER, |(ns, ..)| *ns);
+        let at_ns = backlog
+            .waiting
+            .front()
+            .map_or(NEVER, |first| first.ready_ns);
         backlog.waiter.wait(env.timers, cx, env.now_ns, at_ns);
         Poll::Pending
     }
@@ -165,8 +179,15 @@ impl Net {
         }
         let accepted = ConnRef { side: 1, ..conn };
         // Latencies differ, so a later request may be ready earlier.
-        let place = (backlog.waiting).partition_point(|(ready_ns, ..)| *ready_ns <= at_ns);
-        (backlog.waiting).insert(place, (at_ns, accepted, dial.from_addr));
+        let place = (backlog.waiting).partition_point(|other| other.ready_ns <= at_ns);
+        (backlog.waiting).insert(
+            place,
+            Incoming {
+                ready_ns: at_ns,
+                conn: accepted,
+                from: dial.from_addr,
+            },
+        );
         (backlog.waiter).wake_at(env.timers, now_ns, at_ns);
         (env.trace).numbers(now_ns, dial.from.0, TraceKind::Connect, numbers);
         DialResult::Connected(conn, at_ns)

@@ -9,7 +9,7 @@ use super::dial::{Dial, DialResult};
 use super::host_id::HostId;
 use super::state::Process;
 use gamekeeper_reports::rundir::TraceKind;
-use gamekeeper_runtime::Listener;
+use gamekeeper_runtime::{Accepted, Listener};
 use std::future::{pending, poll_fn};
 use std::io;
 use std::net::SocketAddr;
@@ -154,16 +154,22 @@ impl Listener for SimListener {
     type Read = SimRead;
     type Write = SimWrite;
 
-    async fn accept(&mut self) -> io::Result<(SimRead, SimWrite, SocketAddr)> {
-        let at = (self.process.host, self.addr.port(), self.serial);
+    async fn accept(&mut self) -> io::Result<Accepted<SimRead, SimWrite>> {
+        let host = self.process.host;
+        let port = self.addr.port();
+        let serial = self.serial;
         let accepted = poll_fn(|cx| {
             (self.process)
-                .act(|state, env| state.net.poll_accept(env, at, cx))
+                .act(|state, env| state.net.poll_accept(env, host, port, serial, cx))
                 .unwrap_or(Poll::Pending)
         });
         let (conn, from) = accepted.await;
         let (read, write) = halves(&self.process, conn);
-        Ok((read, write, from))
+        Ok(Accepted {
+            read,
+            write,
+            addr: from,
+        })
     }
 
     fn local_addr(&self) -> io::Result<SocketAddr> {

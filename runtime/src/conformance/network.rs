@@ -2,7 +2,7 @@
 //! simulation. `addr` belongs to the listener and may have port 0.
 
 use super::both;
-use crate::{Listener, Runtime};
+use crate::{Accepted, Listener, Runtime};
 use std::future::poll_fn;
 use std::net::SocketAddr;
 use std::pin::Pin;
@@ -32,7 +32,7 @@ async fn pair<R: Runtime>(listener: &R, dialler: &R, addr: SocketAddr) -> (Halve
     let mut listening = listener.listen(addr).await.expect("listens");
     let addr = listening.local_addr().expect("has an address");
     let (accepted, dialled) = both(listening.accept(), dialler.connect(addr)).await;
-    let (read, write, _from) = accepted.expect("accepts");
+    let Accepted { read, write, .. } = accepted.expect("accepts");
     ((read, write), dialled.expect("connects"))
 }
 
@@ -72,7 +72,11 @@ pub async fn connections_are_independent<R: Runtime>(listener: &R, dialler: &R, 
     let addr = listening.local_addr().expect("has an address");
     for message in [*b"one", *b"two"] {
         let (accepted, dialled) = both(listening.accept(), dialler.connect(addr)).await;
-        let (mut read, _write, _from) = accepted.expect("accepts");
+        let Accepted {
+            mut read,
+            write: _write,
+            ..
+        } = accepted.expect("accepts");
         let (_back, mut out) = dialled.expect("connects");
         let mut arrived = [0; 3];
         let (sent, received) = both(out.write_all(&message), read.read_exact(&mut arrived)).await;

@@ -19,7 +19,7 @@ use crate::disk::TokioDisk;
 use crate::tls::{Connection, Tls};
 use crate::trust::Identity;
 use gamekeeper_io::{Mono, Now};
-use gamekeeper_runtime::{Listener, Runtime, Timer};
+use gamekeeper_runtime::{Accepted, Listener, Runtime, Timer};
 use std::collections::BTreeMap;
 use std::future::{Future, poll_fn};
 use std::io;
@@ -334,7 +334,7 @@ impl Listener for TokioListener {
     type Read = TokioRead;
     type Write = TokioWrite;
 
-    async fn accept(&mut self) -> io::Result<(TokioRead, TokioWrite, SocketAddr)> {
+    async fn accept(&mut self) -> io::Result<Accepted<TokioRead, TokioWrite>> {
         let (at, accepted) = poll_fn(|cx| self.poll_accept(cx)).await;
         let (stream, mut addr) = accepted?;
         stream.set_nodelay(true)?;
@@ -354,7 +354,7 @@ impl Listener for TokioListener {
                 ))
             }
         };
-        Ok((read, write, addr))
+        Ok(Accepted { read, write, addr })
     }
 
     fn local_addr(&self) -> io::Result<SocketAddr> {

@@ -87,8 +87,12 @@ pub struct Admin {
 /// Holds the permit of the snapshot that a connection downloads.
 type Download = Arc<OnceLock<OwnedSemaphorePermit>>;
 
-/// The status, content type and body of a response.
-type Page = (StatusCode, &'static str, Content);
+/// A response whose only header is its content type.
+struct Page {
+    status: StatusCode,
+    content_type: &'static str,
+    body: Content,
+}
 
 type Content = Either<Full<Bytes>, Chunks>;
 
@@ -175,11 +179,11 @@ impl Admin {
                 }
                 _ => Err(self.page(&request, client, offered).await),
             };
-            let response = page.unwrap_or_else(|(status, kind, body)| {
+            let response = page.unwrap_or_else(|page| {
                 let response = Response::builder()
-                    .status(status)
-                    .header(CONTENT_TYPE, kind);
-                let response = response.body(body);
+                    .status(page.status)
+                    .header(CONTENT_TYPE, page.content_type);
+                let response = response.body(page.body);
                 response.expect("status and header are valid")
             });
             Ok::<_, Infallible>(response)
@@ -226,9 +230,17 @@ impl Admin {
                 };
                 let certificates = self.certificates.clone();
                 body.extend(spawn_blocking(move || certificates.prometheus()).await);
-                (StatusCode::OK, kind, whole(body))
+                Page {
+                    status: StatusCode::OK,
+                    content_type: kind,
+                    body: whole(body),
+                }
             }
-            "/commands" if commands => (StatusCode::OK, "text/html; charset=utf-8", whole(links())),
+            "/commands" if commands => Page {
+                status: StatusCode::OK,
+                content_type: "text/html; charset=utf-8",
+                body: whole(links()),
+            },
             _ => match path.strip_prefix("/commands/").filter(|_| commands) {
                 Some(name) => {
                     let action = "run this command, unless admin.serverAddress is set";
@@ -340,7 +352,11 @@ impl Admin {
         let response =
             self.ask(move |server, now| admin_commands::respond(&name, &cfg, server, now));
         let body = async { self.content(response.await?).await };
-        let page = |body| (StatusCode::OK, "application/json", body);
+        let page = |body| Page {
+            status: StatusCode::OK,
+            content_type: "application/json",
+            body,
+        };
         body.await.map_or_else(not_responding, page)
     }
 
@@ -437,11 +453,11 @@ fn wrap(stream: TcpStream, encryption: &Encryption) -> Box<dyn Stream> {
 
 /// A plain-text page with one line.
 fn text(status: StatusCode, line: &str) -> Page {
-    (
+    Page {
         status,
-        "text/plain; charset=utf-8",
-        whole(format!("{line}\n")),
-    )
+        content_type: "text/plain; charset=utf-8",
+        body: whole(format!("{line}\n")),
+    }
 }
 
 fn not_responding() -> Page {

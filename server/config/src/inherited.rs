@@ -22,15 +22,15 @@ pub fn check_scripts(cfg: &ZooCfg, other: &Path) -> Result<()> {
     let named = variables.as_ref().ok().and_then(|all| all.get("ZOOCFG"));
     let other = named.map_or(other.to_path_buf(), |name| other.with_file_name(name));
     let lines = properties::read(&fs::read(&other).unwrap_or_default()).unwrap_or_default();
-    let dir = lines.iter().rfind(|(_, key, _)| key == "dataDir");
-    if !dir.is_some_and(|(_, _, dir)| is_same_dir(dir.trim().as_ref(), &cfg.data_dir)) {
+    let dir = lines.iter().rfind(|line| line.key == "dataDir");
+    if !dir.is_some_and(|dir| is_same_dir(dir.value.trim().as_ref(), &cfg.data_dir)) {
         return Ok(());
     }
     let mut theirs = flags::flags(&variables?)?;
     let security = lines
         .into_iter()
-        .filter(|(_, key, _)| SECURITY_KEYS.contains(&key.as_str()));
-    theirs.extend(security.map(|(_, key, value)| (key, Some(value))));
+        .filter(|line| SECURITY_KEYS.contains(&line.key.as_str()));
+    theirs.extend(security.map(|line| (line.key, Some(line.value))));
     check(
         cfg,
         theirs,

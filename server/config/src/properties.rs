@@ -5,8 +5,13 @@ use super::{Result, invalid};
 
 const BLANKS: [char; 3] = [' ', '\t', '\x0c'];
 
-/// Line number, key and value.
-pub(crate) type Property = (usize, String, String);
+#[derive(Debug)]
+pub(crate) struct Property {
+    /// The number of the line on which the property starts.
+    pub line: usize,
+    pub key: String,
+    pub value: String,
+}
 
 /// Parses a Latin-1 file into its properties, in file order. A line that ends with a backslash
 /// continues on the next one.
@@ -31,7 +36,11 @@ pub(crate) fn read(bytes: &[u8]) -> Result<Vec<Property>> {
                  is written \\\\"
             ));
         };
-        properties.push((number, key, value));
+        properties.push(Property {
+            line: number,
+            key,
+            value,
+        });
     }
     Ok(properties)
 }
@@ -39,7 +48,7 @@ pub(crate) fn read(bytes: &[u8]) -> Result<Vec<Property>> {
 /// The file without the properties whose keys are `unwanted`. Every other line stays as it is.
 pub(crate) fn without(bytes: &[u8], unwanted: impl Fn(&str) -> bool) -> Result<Vec<u8>> {
     let properties = read(bytes)?.into_iter();
-    let starts = properties.filter_map(|(number, key, _)| unwanted(key.trim()).then_some(number));
+    let starts = properties.filter_map(|it| unwanted(it.key.trim()).then_some(it.line));
     let starts: Vec<usize> = starts.collect();
     let mut kept = Vec::new();
     let mut is_dropping = false;
@@ -126,7 +135,7 @@ mod tests {
         let read = read(text).unwrap();
         let read: Vec<String> = read
             .iter()
-            .map(|(line, key, value)| format!("{line} {key:?} {value:?}"))
+            .map(|Property { line, key, value }| format!("{line} {key:?} {value:?}"))
             .collect();
         let expected = [
             r#"3 "a" "1""#,

@@ -28,7 +28,7 @@ use gamekeeper_core::replication::log::{EpochRecord, StoreConfig, import_bytes};
 use gamekeeper_core::replication::zab::status::{Origin, Position};
 use gamekeeper_core::server::recover::close_sessions;
 use gamekeeper_core::service::database::Database;
-use gamekeeper_core::service::tree::{DataTree, Owner, StoredStat, path};
+use gamekeeper_core::service::tree::{DataTree, ImportedNode, Owner, StoredStat, path};
 use gamekeeper_tokio::disk::{DirectoryLock, TokioDisk, volume_of};
 use nix::unistd::{Gid, Uid, setgid, setuid};
 use std::fmt::Display;
@@ -569,7 +569,12 @@ fn database_of(state: State<'_>, last: Zxid) -> Result<Database, String> {
         return Err(format!("the ACL of {path:?} is missing: {hint}"));
     }
     let nodes = state.nodes();
-    let nodes = nodes.map(|(path, node)| (path, node.data, node.acl, node.stat));
+    let nodes = nodes.map(|(path, node)| ImportedNode {
+        path,
+        data: node.data,
+        acl: node.acl,
+        stat: node.stat,
+    });
     let database = Database::of_nodes(last, nodes, state.sessions.clone());
     database.map_err(|error| format!("{error}: {hint}"))
 }

@@ -188,7 +188,7 @@ async fn check_inbound(
             Some(ended) = probes.join_next() => ended.expect("a probe does not panic"),
             accepted = listener.accept() => {
                 let accepted = accepted.map_err(failed)?;
-                let ip = accepted.2.ip().to_canonical();
+                let ip = accepted.addr.ip().to_canonical();
                 let runtime = runtime.clone();
                 let host = host_config(cfg);
                 probes.spawn(async move { (ip, probe_accepted(&runtime, &host, accepted).await) });

@@ -4,7 +4,7 @@ use crate::common::{Server, TestConnection, loopback, sleep_ms};
 use gamekeeper_core::base::ServerId;
 use gamekeeper_core::base::limits::PEER_FRAME_BYTES_MAX;
 use gamekeeper_core::replication::zab::LinkKind;
-use gamekeeper_runtime::{Either, Listener, Runtime, race};
+use gamekeeper_runtime::{Accepted, Either, Listener, Runtime, race};
 use gamekeeper_server::HostConfig;
 use gamekeeper_server::hello::{HELLO_BYTES, Hello, Versions};
 use gamekeeper_server::wire::put_peer_frame;
@@ -219,7 +219,11 @@ async fn a_failed_dial_is_reported_as_link_down() {
     drop(unresponsive);
 
     client.send_text("dial 2").await;
-    let (mut read, mut write, _) = fake.accept().await.expect("is dialled");
+    let Accepted {
+        mut read,
+        mut write,
+        ..
+    } = fake.accept().await.expect("is dialled");
     let mut bytes = [0; HELLO_BYTES];
     read.read_exact(&mut bytes).await.expect("receives a hello");
     let dialled = Hello::decode(&bytes).expect("it is one");
@@ -242,7 +246,11 @@ async fn a_link_closed_while_it_is_dialled_is_not_reported() {
     let mut fake = runtime.listen(loopback(0)).await.expect("listens");
     let addr = fake.local_addr().expect("has an address");
     let (mut server, mut client) = start_dialling(addr).await;
-    let (mut read, _write, _) = fake.accept().await.expect("is dialled");
+    let Accepted {
+        mut read,
+        write: _write,
+        ..
+    } = fake.accept().await.expect("is dialled");
     client.send_text("hangup").await;
     let mut received = Vec::new();
     read.read_to_end(&mut received).await.expect("is closed");

@@ -4,7 +4,7 @@ use crate::common::{Server, TempDir, config, loopback};
 use crate::free_addr::free_addr;
 use gamekeeper_core::base::ServerId;
 use gamekeeper_core::replication::zab::LinkKind;
-use gamekeeper_runtime::{Listener, Runtime};
+use gamekeeper_runtime::{Accepted, Listener, Runtime};
 use gamekeeper_server::hello::{HELLO_BYTES, Hello, Versions};
 use gamekeeper_tokio::TokioRuntime;
 use gamekeeper_tokio::tls::{ClientNames, Store, Tls, TlsFiles};
@@ -267,7 +267,11 @@ async fn member_sends_its_hello_only_to_the_verified_peer() {
     for (what, tls, good) in ca.certificates() {
         let mut two = runtime(addr, &tls).listen(addr).await.expect("listens");
         client.send_text("dial 2").await;
-        let (mut read, _write, _) = two.accept().await.expect("is dialled");
+        let Accepted {
+            mut read,
+            write: _write,
+            ..
+        } = two.accept().await.expect("is dialled");
         let introduced = read.read_exact(&mut [0; HELLO_BYTES]).await.is_ok();
         assert_eq!(introduced, good, "{what}");
         drop((read, _write));
@@ -283,7 +287,9 @@ async fn dropping_the_write_half_ends_the_stream() {
     let runtime = runtime(addr, &tls);
     let mut server = runtime.listen(addr).await.expect("listens");
     tokio::spawn(async move {
-        let (mut read, write, _) = server.accept().await.expect("accepts");
+        let Accepted {
+            mut read, write, ..
+        } = server.accept().await.expect("accepts");
         read.read_u8().await.expect("reads");
         drop(write);
         let _closed = read.read_u8().await;
@@ -301,7 +307,7 @@ async fn client_verifies_the_server_host_name() {
     let addr = free_addr();
     let mut server = runtime(addr, &tls).listen(addr).await.expect("listens");
     tokio::spawn(async move {
-        while let Ok((mut read, ..)) = server.accept().await {
+        while let Ok(Accepted { mut read, .. }) = server.accept().await {
             let _ = read.read_u8().await;
         }
     });
@@ -323,7 +329,7 @@ async fn trust_is_withdrawn_even_while_the_key_store_is_unusable() {
     let addr = free_addr();
     let mut server = runtime(addr, &tls).listen(addr).await.expect("listens");
     tokio::spawn(async move {
-        while let Ok((mut read, ..)) = server.accept().await {
+        while let Ok(Accepted { mut read, .. }) = server.accept().await {
             let _ = read.read_u8().await;
         }
     });

@@ -8,6 +8,15 @@ use crate::history::{EventType, WatchKind};
 use crate::model::ClientIdentities;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
+/// A notification that arrived while a setWatches was in flight.
+#[derive(Clone, Copy)]
+pub struct EarlyNotification<'h> {
+    pub event: EventType,
+    pub path: &'h str,
+    /// The record of the notification, or `None` if a registered watch already explains it.
+    pub unexplained: Option<u32>,
+}
+
 #[derive(Default)]
 pub struct Connection<'h> {
     /// Whether the history contains the start of the connection. If not, the connection may have
@@ -32,9 +41,7 @@ pub struct Connection<'h> {
     pub set_watches_pending: VecDeque<u32>,
     /// The record of the last reply to a setWatches.
     pub set_watches_done: u32,
-    /// Notifications that arrived while a setWatches was in flight. The last field is the record of
-    /// the notification, or None if a registered watch already explains it.
-    pub during_set_watches: Vec<(EventType, &'h str, Option<u32>)>,
+    pub during_set_watches: Vec<EarlyNotification<'h>>,
     /// The zxid of the last notification.
     pub last_zxid: i64,
     /// The greatest zxid in any reply, and the record of that reply.

@@ -3,6 +3,7 @@
 //!
 //! See P10 to P12 and P20 in `docs/CHECKER.md`.
 
+use super::connection::EarlyNotification;
 use super::registration::{NodeExistence, Notification, Trigger, Unexpected, keys_seeing};
 use super::{Watcher, events};
 use crate::history::EventType;
@@ -61,14 +62,22 @@ impl<'h> Watcher<'_, 'h> {
         match cause {
             Cause::Watch(record, of) => {
                 if again {
-                    connection.during_set_watches.push((event, path, None));
+                    connection.during_set_watches.push(EarlyNotification {
+                        event,
+                        path,
+                        unexplained: None,
+                    });
                 }
                 self.check_order(index, process, zxid, (record, of))
             }
             Cause::PossibleWatch => Ok(()),
             Cause::None if again => {
                 let unexplained = (!is_for_restored_watch).then_some(index);
-                (connection.during_set_watches).push((event, path, unexplained));
+                (connection.during_set_watches).push(EarlyNotification {
+                    event,
+                    path,
+                    unexplained,
+                });
                 Ok(())
             }
             Cause::None => self.unexplained(index, process, notified, path),

@@ -2,7 +2,7 @@
 //!
 //! See P10 and P12 in `docs/CHECKER.md`.
 
-use super::connection::Connection;
+use super::connection::{Connection, EarlyNotification};
 use super::registration::{NodeExistence, Origin, Scope, WatchKey, keys_seeing};
 use super::{Watcher, events};
 use crate::history::{Body, EventType, Path, SessionEvent, WatchMode};
@@ -147,7 +147,7 @@ impl<'h> Watcher<'_, 'h> {
         let mut notified = std::mem::take(&mut connection.during_set_watches);
         let is_notified = |(event, path): &&(EventType, &str)| {
             let mut notified = notified.iter();
-            notified.any(|(seen, at, _)| (seen, at) == (event, path))
+            notified.any(|seen| seen.event == *event && seen.path == *path)
         };
         if let Some((event, path)) = due.iter().find(|due| !is_notified(due)) {
             let reason = format!(
@@ -156,19 +156,25 @@ impl<'h> Watcher<'_, 'h> {
             );
             return Err(self.violation(Property::WatchBeforeData, &[sent, index], reason));
         }
-        notified.retain(|&(event, path, record)| {
-            let mut keys = keys_seeing(event, path);
-            let may_be = keys.any(|key| {
-                let created = event == EventType::NodeCreated;
-                possible.contains(&(key, created))
-            });
-            record.is_none() || !may_be && !due.contains(&(event, path))
-        });
+        notified.retain(
+            |&EarlyNotification {
+                 event,
+                 path,
+                 unexplained,
+             }| {
+                let mut keys = keys_seeing(event, path);
+                let may_be = keys.any(|key| {
+                    let created = event == EventType::NodeCreated;
+                    possible.contains(&(key, created))
+                });
+                unexplained.is_none() || !may_be && !due.contains(&(event, path))
+            },
+        );
         // The remaining notifications violate P12, unless another setWatches is still in flight and
         // may explain them.
         let is_known = self.order.is_some() || connection.beginning_recorded;
         let mut left = notified.iter();
-        match left.find_map(|&(event, path, record)| Some((event, path, record?))) {
+        match left.find_map(|left| Some((left.event, left.path, left.unexplained?))) {
             Some((event, path, record))
                 if connection.set_watches_pending.is_empty() && is_known =>
             {

@@ -25,7 +25,7 @@ use super::jobs::{JobStep, delete_files, replace_file};
 use super::names::{self, FileKind, MARK};
 use super::record::LogPosition;
 use super::recovery_plan::{DiskContents, RecoveryPlan};
-use super::segment::SegmentHeader;
+use super::segment::{EncodedSegment, SegmentHeader};
 use super::writer::{Indexed, LogLayout, open_steps, truncate_file};
 use crate::base::disk::DiskOp;
 use crate::base::ids::{Epoch, Zxid};
@@ -69,7 +69,7 @@ pub(super) fn plan_repair(
         base: plan.base,
         sealed: 0,
     };
-    let (header, data, ends) = header.encode_with(&plan.carried);
+    let EncodedSegment { header, data, ends } = header.encode_with(&plan.carried);
     let before = contents.mark.unwrap_or_default();
     let mark = HighWaterMark {
         seq: before.seq + 1,

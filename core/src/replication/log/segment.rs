@@ -53,10 +53,18 @@ pub(super) struct SegmentHeader {
     pub sealed: u64,
 }
 
+/// The initial contents of a segment file.
+pub struct EncodedSegment {
+    pub header: SegmentHeader,
+    pub data: Bytes,
+    /// The end offset of each record.
+    pub ends: Vec<u64>,
+}
+
 impl SegmentHeader {
     /// Encodes a new segment: this header with `sealed` filled in, followed by the `carried`
-    /// records. Also returns the end offset of each record.
-    pub fn encode_with(mut self, carried: &[Entry]) -> (SegmentHeader, Bytes, Vec<u64>) {
+    /// records.
+    pub fn encode_with(mut self, carried: &[Entry]) -> EncodedSegment {
         let mut records = BytesMut::new();
         let mut ends = Vec::with_capacity(carried.len());
         for entry in carried {
@@ -82,7 +90,11 @@ impl SegmentHeader {
         buf.put_u32_le(crc);
         buf.put_bytes(0, HEADER_BYTES as usize - buf.len());
         buf.put_slice(&records);
-        (self, buf.freeze(), ends)
+        EncodedSegment {
+            header: self,
+            data: buf.freeze(),
+            ends,
+        }
     }
 
     /// Reads the header of segment `id`. Returns `None` if it is corrupt or belongs to another
@@ -216,7 +228,11 @@ mod tests {
 
     #[test]
     fn header_round_trips_and_every_flipped_bit_is_detected() {
-        let (written, bytes, _) = header().encode_with(&[]);
+        let EncodedSegment {
+            header: written,
+            data: bytes,
+            ..
+        } = header().encode_with(&[]);
         assert_eq!(SegmentHeader::decode(&bytes, 5), Some(written));
         assert_eq!(SegmentHeader::decode(&bytes, 6), None);
         assert_eq!(SegmentHeader::decode(&bytes[..95], 5), None);
@@ -230,7 +246,9 @@ mod tests {
     #[test]
     fn scan_finds_valid_records_before_and_after_a_corrupt_one() {
         let carried = [entry(11, 40), entry(12, 40), entry(13, 3)];
-        let (_, bytes, ends) = header().encode_with(&carried);
+        let EncodedSegment {
+            data: bytes, ends, ..
+        } = header().encode_with(&carried);
         let mut bad = bytes.to_vec();
         bad[ends[0] as usize + 2] ^= 1;
         let scan = scan(&Bytes::from(bad), 5, u64::MAX, 0);
@@ -242,7 +260,7 @@ mod tests {
 
     #[test]
     fn scan_uses_the_intact_header_of_a_record_with_a_corrupt_payload() {
-        let mut buf = BytesMut::from(&header().encode_with(&[]).1[..]);
+        let mut buf = BytesMut::from(&header().encode_with(&[]).data[..]);
         let position = LogPosition {
             segment: 5,
             offset: HEADER_BYTES,

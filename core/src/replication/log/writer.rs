@@ -15,7 +15,7 @@
 use super::jobs::{JobId, JobResult, JobStep, Jobs, delete_files, replace_file};
 use super::names;
 use super::record::{self, LogPosition};
-use super::segment::{HEADER_BYTES, SegmentHeader};
+use super::segment::{EncodedSegment, HEADER_BYTES, SegmentHeader};
 use super::{Entry, LogCommand, LogEvent, StoreConfig, StoreError, StoreOut};
 use crate::base::disk::{DiskLane, DiskOp};
 use crate::base::ids::Zxid;
@@ -549,7 +549,7 @@ impl LogWriter {
             base,
             sealed: 0,
         };
-        let (header, data, _) = header.encode_with(&[]);
+        let EncodedSegment { header, data, .. } = header.encode_with(&[]);
         let mut steps = Vec::new();
         if reason == OpenReason::AfterFullDisk {
             // The bytes of the failed batch are obsolete. Removing them may free enough space.

@@ -37,6 +37,7 @@ pub use upgrade::RaiseError;
 pub use handover::TransferError;
 
 use super::ZabOutput;
+use super::links::WaitingLearner;
 use super::local_state::{LocalState, Transition};
 use super::message::{LearnerInfo, Message};
 use super::status::{PeerState, Status};
@@ -165,7 +166,7 @@ impl Leader {
             .epochs
             .has_met_peers
             .then(|| local.links.take_learners());
-        for (link, server, info) in learners.into_iter().flatten() {
+        for WaitingLearner { link, server, info } in learners.into_iter().flatten() {
             let next = self.admit(local, link, server, info, now, out);
             if next != Transition::None {
                 return next;

@@ -84,6 +84,13 @@ struct Dialler {
     has_data: bool,
 }
 
+/// A learner whose first message has been held back.
+pub struct WaitingLearner {
+    pub link: LinkId,
+    pub server: ServerId,
+    pub info: LearnerInfo,
+}
+
 #[derive(Clone, Debug)]
 pub struct Links {
     me: ServerId,
@@ -453,12 +460,16 @@ impl Links {
 
     /// Removes and returns each waiting learner whose process is the one that this server trusts
     /// for the learner's server id.
-    pub fn take_learners(&mut self) -> Vec<(LinkId, ServerId, LearnerInfo)> {
+    pub fn take_learners(&mut self) -> Vec<WaitingLearner> {
         let mut learners = Vec::new();
         for (id, link) in &mut self.links {
             let trusted = self.peers.get(&link.peer).map(|status| status.process);
             let info = link.waiting.take_if(|info| Some(info.process) == trusted);
-            learners.extend(info.map(|info| (*id, link.peer, info)));
+            learners.extend(info.map(|info| WaitingLearner {
+                link: *id,
+                server: link.peer,
+                info,
+            }));
         }
         learners
     }

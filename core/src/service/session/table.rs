@@ -13,6 +13,13 @@ struct OpenSession {
     password: Option<Password>,
 }
 
+/// A session as a snapshot stores it.
+pub struct StoredSession {
+    pub id: SessionId,
+    pub timeout_ms: u32,
+    pub password: Option<Password>,
+}
+
 /// The open sessions. Only committed transactions change it, so it is equal on every server at the
 /// same zxid.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -54,7 +61,7 @@ impl SessionTable {
     /// Every session with its timeout in ms, in order of the ids.
     pub fn iter(&self) -> impl Iterator<Item = (SessionId, u32)> + '_ {
         self.stored()
-            .map(|(session, timeout_ms, _)| (session, timeout_ms))
+            .map(|session| (session.id, session.timeout_ms))
     }
 
     /// The entry of [`SessionTable::iter`] that follows `after`, or the first one.
@@ -67,9 +74,13 @@ impl SessionTable {
     }
 
     /// Like [`SessionTable::iter`], with the stored passwords.
-    pub fn stored(&self) -> impl Iterator<Item = (SessionId, u32, Option<Password>)> + '_ {
+    pub fn stored(&self) -> impl Iterator<Item = StoredSession> + '_ {
         let sessions = self.sessions.iter();
-        sessions.map(|(session, open)| (*session, open.timeout_ms, open.password))
+        sessions.map(|(session, open)| StoredSession {
+            id: *session,
+            timeout_ms: open.timeout_ms,
+            password: open.password,
+        })
     }
 
     pub fn len(&self) -> usize {

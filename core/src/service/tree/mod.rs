@@ -23,7 +23,7 @@ pub use acl::AclList;
 pub use gamekeeper_protocol::path;
 pub use node::{Node, Owner, StoredStat, next_version};
 pub use nodes::PathHasher;
-pub use point_in_time::{SnapshotId, TreeLoader};
+pub use point_in_time::{ImportedNode, SnapshotId, TreeLoader};
 
 use crate::base::limits::{SORTED_CHILDREN_MAX, SORTED_NAME_BYTES_MAX};
 use crate::base::work::{self, Meter};

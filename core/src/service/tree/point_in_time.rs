@@ -75,6 +75,14 @@ impl OpenSnapshots {
     }
 }
 
+/// A node for [`DataTree::of_nodes`].
+pub struct ImportedNode<'a> {
+    pub path: &'a str,
+    pub data: Option<&'a [u8]>,
+    pub acl: &'a [Acl],
+    pub stat: StoredStat,
+}
+
 impl DataTree {
     /// Opens a snapshot of the current tree.
     ///
@@ -135,12 +143,18 @@ impl DataTree {
     /// Builds a tree from all its nodes, of which the root must be the first.
     pub fn of_nodes<'a>(
         zxid: Zxid,
-        nodes: impl IntoIterator<Item = (&'a str, Option<&'a [u8]>, &'a [Acl], StoredStat)>,
+        nodes: impl IntoIterator<Item = ImportedNode<'a>>,
     ) -> Result<DataTree, LoadError> {
         let mut tree = DataTree::empty(zxid, 0);
         // Nodes share ACL slices. Cache the slices by address, so that each is read only once.
         let mut interned = BTreeMap::new();
-        for (path, data, acl, stat) in nodes {
+        for ImportedNode {
+            path,
+            data,
+            acl,
+            stat,
+        } in nodes
+        {
             if path::validate(path).is_err() {
                 return Err(misplaced("the path is invalid", path));
             }

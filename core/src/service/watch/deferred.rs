@@ -6,34 +6,55 @@ use super::{Modes, PathId};
 use crate::base::{ConnId, Inventory, Owner};
 use std::collections::{BTreeMap, BTreeSet};
 
+/// A key that orders a connection's watches by start.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+struct ByStart {
+    conn: ConnId,
+    start: u64,
+    id: PathId,
+}
+
+/// A key that orders a connection's watches by path.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+struct ByPath {
+    conn: ConnId,
+    id: PathId,
+    start: u64,
+}
+
 #[derive(Clone, Debug, Default)]
 pub(super) struct DeferredWatches {
-    by_start: BTreeMap<(ConnId, u64, PathId), Modes>,
-    by_path: BTreeSet<(ConnId, PathId, u64)>,
+    by_start: BTreeMap<ByStart, Modes>,
+    by_path: BTreeSet<ByPath>,
 }
 
 impl DeferredWatches {
     pub fn push(&mut self, conn: ConnId, start: u64, id: PathId, modes: Modes) {
-        self.by_start.entry((conn, start, id)).or_insert(modes).0 |= modes.0;
-        self.by_path.insert((conn, id, start));
+        self.by_start
+            .entry(ByStart { conn, start, id })
+            .or_insert(modes)
+            .0 |= modes.0;
+        self.by_path.insert(ByPath { conn, id, start });
     }
 
     /// Removes a watch that starts at the event `next` or earlier.
     pub fn pop(&mut self, conn: ConnId, next: u64) -> Option<(PathId, Modes)> {
-        let due = (conn, 0, 0)..=(conn, next, PathId::MAX);
-        let (&(_, start, id), &modes) = self.by_start.range(due).next()?;
-        self.by_start.remove(&(conn, start, id));
-        self.by_path.remove(&(conn, id, start));
+        let key = |start, id| ByStart { conn, start, id };
+        let due = key(0, 0)..=key(next, PathId::MAX);
+        let (&ByStart { start, id, .. }, &modes) = self.by_start.range(due).next()?;
+        self.by_start.remove(&ByStart { conn, start, id });
+        self.by_path.remove(&ByPath { conn, id, start });
         Some((id, modes))
     }
 
     pub fn contains(&self, conn: ConnId, id: PathId) -> bool {
-        let starts = (conn, id, 0)..=(conn, id, u64::MAX);
+        let key = |start| ByPath { conn, id, start };
+        let starts = key(0)..=key(u64::MAX);
         self.by_path.range(starts).next().is_some()
     }
 
     pub fn add_to(&self, inventory: &mut Inventory) {
-        let owner = |(conn, _, _)| Owner::Conn(conn);
+        let owner = |key: ByPath| Owner::Conn(key.conn);
         inventory.add("watches.deferred", owner, &self.by_path);
     }
 }

@@ -19,7 +19,7 @@
 //! * Skipping a run of events that do not concern a connection takes time proportional to the
 //!   number of paths that it watches or the number of paths in the log, whichever is smaller.
 
-use super::{Modes, PathId, WatchTable};
+use super::{Modes, PathId, RecursiveWatch, WatchTable};
 use crate::base::{ConnId, Zxid, work};
 use crate::base::{Inventory, Owner};
 use crate::proto::{EventType, WatcherEvent};
@@ -297,8 +297,13 @@ impl WatchTable {
         let mut hasher = self.hasher.clone();
         let mut read = 0;
         let mut len = if is_recursive { 1 } else { path.len() };
-        while let Some(&(shortest, ..)) = self.recursive.range((len, 0, ConnId(0))..).next()
-            && let Some(end) = ancestor_end(path, shortest)
+        let first_of = |path_len| RecursiveWatch {
+            path_len,
+            id: 0,
+            conn: ConnId(0),
+        };
+        while let Some(shortest) = self.recursive.range(first_of(len)..).next()
+            && let Some(end) = ancestor_end(path, shortest.path_len)
         {
             self.meter.charge(work::LEVEL);
             hasher.push(&path[read..end]);

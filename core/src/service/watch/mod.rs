@@ -152,6 +152,13 @@ struct Client {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct TooManyWatches;
 
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+struct RecursiveWatch {
+    path_len: usize,
+    id: PathId,
+    conn: ConnId,
+}
+
 #[derive(Clone, Debug)]
 pub struct WatchTable {
     limits: WatchLimits,
@@ -159,7 +166,7 @@ pub struct WatchTable {
     paths: BTreeMap<PathId, WatchedPath>,
     /// The recursive watches, ordered by path length. An event checks only those ancestors of its
     /// path that have one of these lengths.
-    recursive: BTreeSet<(usize, PathId, ConnId)>,
+    recursive: BTreeSet<RecursiveWatch>,
     clients: BTreeMap<ConnId, Client>,
     /// Closed connections whose watches are to be removed.
     closed: Vec<ConnId>,
@@ -295,7 +302,11 @@ impl WatchTable {
             self.len += watchers[at].add(modes);
         }
         if modes == Modes::RECURSIVE {
-            self.recursive.insert((path.len(), id, conn));
+            self.recursive.insert(RecursiveWatch {
+                path_len: path.len(),
+                id,
+                conn,
+            });
         }
         Ok(())
     }
@@ -325,7 +336,11 @@ impl WatchTable {
         watchers[at].modes = after;
         self.len -= before.tables() - after.tables();
         if before.has(Modes::RECURSIVE) && !after.has(Modes::RECURSIVE) {
-            self.recursive.remove(&(len, id, conn));
+            self.recursive.remove(&RecursiveWatch {
+                path_len: len,
+                id,
+                conn,
+            });
         }
         if after == Modes(0) && !self.deferred.contains(conn, id) {
             self.meter.charge(work::CHANGE);
@@ -500,7 +515,7 @@ impl WatchTable {
         }
         inventory.add(
             "watches.recursive",
-            |(_, _, conn)| Owner::Conn(conn),
+            |watch: RecursiveWatch| Owner::Conn(watch.conn),
             recursive,
         );
         inventory.add("watches.clients", Owner::Conn, clients.keys());

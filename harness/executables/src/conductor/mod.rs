@@ -82,6 +82,15 @@ enum Action {
 
 type Checked = Result<(), Verdict>;
 
+/// An action that is due at a later time.
+struct ScheduledAction {
+    at_ns: u64,
+    server: u16,
+    /// The server's start count when the action was scheduled.
+    start: u64,
+    action: Action,
+}
+
 pub struct Conductor<'a> {
     config: &'a Config,
     scenario: &'a Scenario<Settings>,
@@ -93,9 +102,7 @@ pub struct Conductor<'a> {
     injector: Injector,
     has_faults: bool,
     procedure: Option<Procedure<'a>>,
-    /// The scheduled actions, each with its time, its server, and that server's start count when it
-    /// was scheduled.
-    actions: Vec<(u64, u16, u64, Action)>,
+    actions: Vec<ScheduledAction>,
     /// The latest leader and its term.
     leader: Option<(u16, u64)>,
     roles: Vec<ServerEvent>,
@@ -402,7 +409,7 @@ impl<'a> Conductor<'a> {
             let times = self
                 .actions
                 .iter()
-                .map(|(at_ns, ..)| *at_ns)
+                .map(|action| action.at_ns)
                 .chain(self.nemesis.next_ns())
                 .chain(self.procedure.as_ref().and_then(|it| it.next_ns(now_ns)))
                 .chain(self.sanitizer.as_ref().map(sanitizer::Report::due_ns));
@@ -526,13 +533,21 @@ impl<'a> Conductor<'a> {
 
     fn schedule(&mut self, server: u16, delay_ns: u64, action: Action) {
         let start = self.members[usize::from(server) - 1].machine.starts();
-        self.actions
-            .push((self.now_ns() + delay_ns, server, start, action));
+        self.actions.push(ScheduledAction {
+            at_ns: self.now_ns() + delay_ns,
+            server,
+            start,
+            action,
+        });
     }
 
     fn perform_actions(&mut self, now_ns: u64) {
-        for (_, server, start, action) in
-            Vec::from_iter(self.actions.extract_if(.., |(at_ns, ..)| *at_ns <= now_ns))
+        for ScheduledAction {
+            server,
+            start,
+            action,
+            ..
+        } in Vec::from_iter(self.actions.extract_if(.., |action| action.at_ns <= now_ns))
         {
             let machine = &self.members[usize::from(server) - 1].machine;
             match action {

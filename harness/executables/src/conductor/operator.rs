@@ -194,8 +194,8 @@ impl<'a> Conductor<'a> {
         let Member { machine, part, .. } = &self.members[index];
         let mut scheduled = self.actions.iter();
         machine.kernel().is_some()
-            && !scheduled.any(|(_, server, start, _)| {
-                *part == Part::Server(*server) && *start == machine.starts()
+            && !scheduled.any(|action| {
+                *part == Part::Server(action.server) && action.start == machine.starts()
             })
     }
 

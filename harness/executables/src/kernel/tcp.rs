@@ -8,7 +8,7 @@ use super::socket::{Address, Endpoint, Socket, State};
 use super::{Kernel, Result, fail};
 use gamekeeper_io::Mono;
 use gamekeeper_io::time::{NS_PER_MS, NS_PER_S};
-use gamekeeper_runtime::{Listener, Runtime, Timer};
+use gamekeeper_runtime::{Accepted, Listener, Runtime, Timer};
 use gamekeeper_world::{PeerState, SimRead, SimTimer, SimWrite};
 use libc::*;
 use nix::errno::Errno;
@@ -91,8 +91,11 @@ impl Kernel {
             open.retain(|socket| socket.can_admit());
             listener.set_full(open.is_empty());
             if !open.is_empty()
-                && let Poll::Ready(Ok((read, write, SocketAddr::V4(peer)))) =
-                    pin!(listener.accept()).poll(cx)
+                && let Poll::Ready(Ok(Accepted {
+                    read,
+                    write,
+                    addr: SocketAddr::V4(peer),
+                })) = pin!(listener.accept()).poll(cx)
             {
                 let accepted =
                     choose_receiver(open.clone(), peer)?.admit(self, Address::Inet(local));

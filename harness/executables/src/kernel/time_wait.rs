@@ -12,8 +12,15 @@ const PRUNE_INTERVAL: usize = 1024;
 /// The closed connections of a machine. They outlive its processes, but not a power cut.
 #[derive(Default)]
 pub struct TimeWait {
-    /// The closed connections, keyed by local port, local address and peer.
-    connections: BTreeMap<(u16, Ipv4Addr, SocketAddrV4), Closed>,
+    connections: BTreeMap<Endpoints, Closed>,
+}
+
+/// The addresses of a connection, ordered by local port first.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Endpoints {
+    local_port: u16,
+    local_ip: Ipv4Addr,
+    peer: SocketAddrV4,
 }
 
 struct Closed {
@@ -46,7 +53,11 @@ impl Socket {
         let connections = &mut machine.time_wait.borrow_mut().connections;
         let until_ns = now_ns + TIME_WAIT_NS;
         connections.insert(
-            (local.port(), *local.ip(), peer),
+            Endpoints {
+                local_port: local.port(),
+                local_ip: *local.ip(),
+                peer,
+            },
             Closed { until_ns, reuse },
         );
         if connections.len().is_multiple_of(PRUNE_INTERVAL) {
@@ -64,7 +75,11 @@ impl Socket {
         }
         let connections = &mut machine.time_wait.borrow_mut().connections;
         connections
-            .remove(&(peer.port(), *peer.ip(), local))
+            .remove(&Endpoints {
+                local_port: peer.port(),
+                local_ip: *peer.ip(),
+                peer: local,
+            })
             .map(drop)
     }
 
@@ -75,11 +90,15 @@ impl Socket {
             return false;
         };
         let (time_wait, any) = (machine.time_wait.borrow(), Ipv4Addr::UNSPECIFIED);
-        let first = (address.port(), any, SocketAddrV4::new(any, 0));
+        let first = Endpoints {
+            local_port: address.port(),
+            local_ip: any,
+            peer: SocketAddrV4::new(any, 0),
+        };
         let (now_ns, reuse) = (machine.true_ns(), self.reuse());
         (time_wait.connections.range(first..))
-            .take_while(|((port, ..), _)| *port == address.port())
-            .filter(|((_, ip, _), _)| [any, *ip].contains(address.ip()))
+            .take_while(|(ends, _)| ends.local_port == address.port())
+            .filter(|(ends, _)| [any, ends.local_ip].contains(address.ip()))
             .any(|(_, closed)| {
                 let is_shared = (0..2).any(|index| reuse[index] && closed.reuse[index]);
                 now_ns < closed.until_ns && !is_shared

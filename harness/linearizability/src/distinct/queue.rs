@@ -119,12 +119,12 @@ pub(super) fn decide(history: &[Timed]) -> Decision {
     let held = non_empty_intervals(&elements);
     for index in found_empty {
         let (call, ret) = times(index);
-        let before = held.partition_point(|(from, ..)| *from < call);
+        let before = held.partition_point(|held| held.from < call);
         let then = before.checked_sub(1).map(|last| held[last]);
-        match then.filter(|(_, until, _)| *until > call) {
+        match then.filter(|held| held.until > call) {
             None => splits.push((call, index)),
-            Some((_, until, _)) if until <= ret => splits.push((until, index)),
-            Some((.., enqueue)) => {
+            Some(NonEmpty { until, .. }) if until <= ret => splits.push((until, index)),
+            Some(NonEmpty { enqueue, .. }) => {
                 let reason =
                     "the queue was found empty, but it held an element throughout the dequeue";
                 return Decision::Violation(vec![index, enqueue], reason);
@@ -154,16 +154,29 @@ pub(super) fn decide(history: &[Timed]) -> Decision {
     Decision::Linearization(order)
 }
 
+/// An open interval in which the queue was definitely non-empty.
+#[derive(Clone, Copy)]
+struct NonEmpty {
+    from: Time,
+    until: Time,
+    /// The first enqueue of the interval.
+    enqueue: u32,
+}
+
 /// Returns the disjoint open intervals in which the queue was definitely non-empty, each with its
 /// first enqueue. `elements` must be sorted by the return of their enqueue.
-fn non_empty_intervals(elements: &[Element]) -> Vec<(Time, Time, u32)> {
-    let mut held: Vec<(Time, Time, u32)> = Vec::new();
+fn non_empty_intervals(elements: &[Element]) -> Vec<NonEmpty> {
+    let mut held: Vec<NonEmpty> = Vec::new();
     for element in elements {
         let (from, until) = (element.enqueued.1, element.dequeued.0);
         match held.last_mut() {
             _ if from >= until => {}
-            Some((_, end, _)) if from < *end => *end = until.max(*end),
-            _ => held.push((from, until, element.enqueue)),
+            Some(last) if from < last.until => last.until = until.max(last.until),
+            _ => held.push(NonEmpty {
+                from,
+                until,
+                enqueue: element.enqueue,
+            }),
         }
     }
     held

@@ -2,7 +2,7 @@
 //! others.
 
 use gamekeeper_io::{DiskLane, DiskOp, DiskRequest, DiskToken};
-use gamekeeper_runtime::{Disk, Listener, Runtime};
+use gamekeeper_runtime::{Accepted, Disk, Listener, Runtime};
 use gamekeeper_world::trace::LogDetail;
 use gamekeeper_world::{
     self as world, HostId, LatencyModel, SimRead, SimRuntime, SimWrite, World, WorldConfig,
@@ -54,7 +54,12 @@ async fn talk_to_all(runtime: SimRuntime, me: u8) {
 }
 
 async fn serve(runtime: SimRuntime, mut listener: <SimRuntime as Runtime>::Listener) {
-    while let Ok((mut read, mut write, _)) = listener.accept().await {
+    while let Ok(Accepted {
+        mut read,
+        mut write,
+        ..
+    }) = listener.accept().await
+    {
         runtime.spawn("echo", async move {
             let mut buffer = [0; 300];
             while let Ok(count @ 1..) = read.read(&mut buffer).await {
@@ -174,7 +179,11 @@ fn arrivals(with_third: bool) -> Vec<u64> {
                 let addr = SocketAddr::new(ip(1), PORT);
                 let mut listener = runtime.listen(addr).await.unwrap();
                 loop {
-                    let (mut read, _write, from) = listener.accept().await.unwrap();
+                    let Accepted {
+                        mut read,
+                        write: _write,
+                        addr: from,
+                    } = listener.accept().await.unwrap();
                     let (task, into) = (runtime.clone(), into.clone());
                     runtime.spawn("read", async move {
                         let mut buffer = [0; 64];

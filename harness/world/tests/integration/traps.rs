@@ -2,7 +2,7 @@
 
 use gamekeeper_io::Mono;
 use gamekeeper_io::time::NS_PER_MS;
-use gamekeeper_runtime::{Listener, Runtime, Timer};
+use gamekeeper_runtime::{Accepted, Listener, Runtime, Timer};
 use gamekeeper_world::{
     self as world, HostId, LatencyModel, SimRead, SimRuntime, SimWrite, World, WorldConfig,
 };
@@ -56,7 +56,7 @@ fn echo_host(world: &World, notes: &Notes) -> HostId {
                 .await
                 .expect("listens");
             loop {
-                let (read, write, _) = listener.accept().await.expect("accepts");
+                let Accepted { read, write, .. } = listener.accept().await.expect("accepts");
                 let task = echo(runtime.clone(), notes.clone(), read, write);
                 runtime.spawn("echo", task);
             }
@@ -301,7 +301,7 @@ fn exiting_process_closes_its_connections_and_port() {
         let brief = world.host("brief", ip(1), |runtime| async move {
             let addr = SocketAddr::new(ip(1), PORT);
             let mut listener = runtime.listen(addr).await.expect("listens");
-            let (read, write, _) = listener.accept().await.expect("accepts");
+            let Accepted { read, write, .. } = listener.accept().await.expect("accepts");
             let keep = runtime.clone();
             runtime.spawn("keep", async move {
                 keep.sleep_until(Mono(u64::MAX)).await;
@@ -410,7 +410,11 @@ fn only_corruptible_ports_are_corrupted() {
                 async move {
                     let addr = SocketAddr::new(ip(1), port);
                     let mut listener = runtime.listen(addr).await.unwrap();
-                    let (mut read, _write, _) = listener.accept().await.unwrap();
+                    let Accepted {
+                        mut read,
+                        write: _write,
+                        ..
+                    } = listener.accept().await.unwrap();
                     let mut bytes = Vec::new();
                     read.read_to_end(&mut bytes).await.unwrap();
                     *into.lock().unwrap() = bytes;

@@ -37,7 +37,11 @@ fn page(command: &str, outcome: Outcome) -> Page {
         Err((status, error)) => (status, json!({"error": error})),
     };
     body["command"] = json!(command);
-    (status, "application/json", whole(format!("{body:#}\n")))
+    Page {
+        status,
+        content_type: "application/json",
+        body: whole(format!("{body:#}\n")),
+    }
 }
 
 impl Admin {
