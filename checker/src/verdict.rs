@@ -3,6 +3,7 @@
 use crate::explain::describe::plain;
 pub use crate::explain::describe::record as describe;
 use crate::history::World;
+use strum::IntoStaticStr;
 
 /// Declares the properties: number, name, and what must hold.
 macro_rules! properties {
@@ -147,7 +148,8 @@ pub struct Summary {
 
 /// [`Verdict::Valid`] means that one order of all writes, and a prefix of it for each read, explain
 /// every response.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, IntoStaticStr)]
+#[strum(serialize_all = "lowercase")]
 pub enum Verdict {
     Valid(Summary),
     Invalid(Box<Violation>),
@@ -164,12 +166,7 @@ pub enum Verdict {
 impl Verdict {
     /// One word: `valid`, `invalid`, `unknown`, `malformed`.
     pub fn word(&self) -> &'static str {
-        match self {
-            Verdict::Valid(_) => "valid",
-            Verdict::Invalid(_) => "invalid",
-            Verdict::Unknown(_) => "unknown",
-            Verdict::Malformed { .. } => "malformed",
-        }
+        self.into()
     }
 
     /// The violated property.

@@ -150,7 +150,9 @@ impl Line<'_> {
             },
             "notify" => Body::Notify {
                 zxid: self.zxid.unwrap_or(-1),
-                event: named(self.event.as_ref(), "event", EventType::of_name)?,
+                event: named(self.event.as_ref(), "event", |name| {
+                    EventType::try_from(name).ok()
+                })?,
                 path: need(self.path.take(), "path")?,
             },
             "session" => Body::Session(self.session_event()?),

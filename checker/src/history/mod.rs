@@ -12,31 +12,6 @@
 //!
 //! Spec: `docs/FORMATS.md`. The shape of a line follows Jepsen's (invoke, ok, fail, info).
 
-/// Declares an enum whose variants have a name in the format and a number on the wire.
-macro_rules! named {
-    ($(#[$doc:meta])* $type:ident { $($(#[$note:meta])* $variant:ident = $number:literal $name:literal,)* }) => {
-        $(#[$doc])*
-        #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-        pub enum $type { $($(#[$note])* #[serde(rename = $name)] $variant = $number),* }
-
-        impl $type {
-            /// Returns the name used in the history format.
-            pub fn name(self) -> &'static str {
-                match self { $($type::$variant => $name),* }
-            }
-
-            pub fn of_name(name: &str) -> Option<Self> {
-                match name { $($name => Some($type::$variant),)* _ => None }
-            }
-
-            /// Looks up a variant by its wire number.
-            pub fn of_number(number: i32) -> Option<Self> {
-                match number { $($number => Some($type::$variant),)* _ => None }
-            }
-        }
-    };
-}
-
 mod line;
 mod op;
 mod read;
@@ -45,6 +20,7 @@ mod write;
 
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
+use strum::{EnumString, FromRepr, IntoStaticStr};
 
 pub use op::{
     Acl, ErrorCode, Identity, Op, Reply, ServerDeletion, Stat, SubReply, WatchKind, WatchMode,
@@ -341,13 +317,38 @@ pub enum Body {
     Final,
 }
 
-named! {
-    /// Type of a watch event.
-    EventType {
-        NodeCreated = 1 "NodeCreated",
-        NodeDeleted = 2 "NodeDeleted",
-        NodeDataChanged = 3 "NodeDataChanged",
-        NodeChildrenChanged = 4 "NodeChildrenChanged",
+/// Type of a watch event.
+#[derive(
+    Debug,
+    Clone,
+    Copy,
+    PartialEq,
+    Eq,
+    PartialOrd,
+    Ord,
+    Hash,
+    Serialize,
+    Deserialize,
+    EnumString,
+    FromRepr,
+    IntoStaticStr,
+)]
+pub enum EventType {
+    NodeCreated = 1,
+    NodeDeleted = 2,
+    NodeDataChanged = 3,
+    NodeChildrenChanged = 4,
+}
+
+impl EventType {
+    /// Returns the name used in the history format.
+    pub fn name(self) -> &'static str {
+        self.into()
+    }
+
+    /// Looks up a variant by its wire number.
+    pub fn of_number(number: i32) -> Option<Self> {
+        Self::from_repr(number.try_into().ok()?)
     }
 }
 

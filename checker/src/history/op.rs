@@ -7,6 +7,7 @@ use base64::prelude::BASE64_STANDARD;
 use serde::{Deserialize, Serialize};
 use sha1::{Digest, Sha1};
 use std::sync::{Arc, LazyLock};
+use strum::{FromRepr, IntoStaticStr};
 
 /// A request. `version` is the expected version, or -1 for any. `watch` registers a one-shot watch.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
@@ -191,17 +192,41 @@ impl Op {
     }
 }
 
-named! {
-    /// The changes that an addWatch reports (`AddWatchMode`).
-    WatchMode {
-        /// Changes of the node and of the list of its children.
-        Persistent = 0 "persistent",
-        /// Changes of the node and of every node below it, but not of lists of children.
-        Recursive = 1 "recursive",
-    }
+/// The changes that an addWatch reports (`AddWatchMode`).
+#[derive(
+    Debug,
+    Clone,
+    Copy,
+    PartialEq,
+    Eq,
+    PartialOrd,
+    Ord,
+    Hash,
+    Serialize,
+    Deserialize,
+    FromRepr,
+    IntoStaticStr,
+)]
+#[serde(rename_all = "lowercase")]
+#[strum(serialize_all = "lowercase")]
+pub enum WatchMode {
+    /// Changes of the node and of the list of its children.
+    Persistent = 0,
+    /// Changes of the node and of every node below it, but not of lists of children.
+    Recursive = 1,
 }
 
 impl WatchMode {
+    /// Returns the name used in the history format.
+    pub fn name(self) -> &'static str {
+        self.into()
+    }
+
+    /// Looks up a variant by its wire number.
+    pub fn of_number(number: i32) -> Option<Self> {
+        Self::from_repr(number.try_into().ok()?)
+    }
+
     /// Returns the paths that are watched in this mode.
     pub fn among(self, persistent: &[(Path, WatchMode)]) -> impl Iterator<Item = &Path> {
         let own = persistent.iter().filter(move |(_, mode)| *mode == self);
@@ -218,20 +243,46 @@ impl WatchMode {
     }
 }
 
-named! {
-    /// The type of watches that a removeWatches request removes from a path (`WatcherType`).
-    WatchKind {
-        /// Watches set by getChildren; before 3.9, all watches that report changes of the child
-        /// list.
-        Children = 1 "children",
-        /// Watches set by getData and exists; before 3.9, all watches that report changes of the
-        /// node.
-        Data = 2 "data",
-        Any = 3 "any",
-        /// Since 3.9: non-recursive watches set by addWatch.
-        Persistent = 4 "persistent",
-        /// Since 3.9: recursive watches set by addWatch.
-        Recursive = 5 "recursive",
+/// The type of watches that a removeWatches request removes from a path (`WatcherType`).
+#[derive(
+    Debug,
+    Clone,
+    Copy,
+    PartialEq,
+    Eq,
+    PartialOrd,
+    Ord,
+    Hash,
+    Serialize,
+    Deserialize,
+    FromRepr,
+    IntoStaticStr,
+)]
+#[serde(rename_all = "lowercase")]
+#[strum(serialize_all = "lowercase")]
+pub enum WatchKind {
+    /// Watches set by getChildren; before 3.9, all watches that report changes of the child
+    /// list.
+    Children = 1,
+    /// Watches set by getData and exists; before 3.9, all watches that report changes of the
+    /// node.
+    Data = 2,
+    Any = 3,
+    /// Since 3.9: non-recursive watches set by addWatch.
+    Persistent = 4,
+    /// Since 3.9: recursive watches set by addWatch.
+    Recursive = 5,
+}
+
+impl WatchKind {
+    /// Returns the name used in the history format.
+    pub fn name(self) -> &'static str {
+        self.into()
+    }
+
+    /// Looks up a variant by its wire number.
+    pub fn of_number(number: i32) -> Option<Self> {
+        Self::from_repr(number.try_into().ok()?)
     }
 }
 
@@ -324,8 +375,9 @@ pub(crate) mod server_deletion {
 }
 
 /// A successful response.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, IntoStaticStr)]
 #[serde(rename_all = "lowercase")]
+#[strum(serialize_all = "snake_case")]
 pub enum Reply {
     /// create: the created path.
     Path(Path),
@@ -380,17 +432,7 @@ impl Reply {
 
     /// Returns the name of this variant in the history format.
     pub(crate) fn name(&self) -> &'static str {
-        match self {
-            Reply::Path(_) => "path",
-            Reply::Stat(_) => "stat",
-            Reply::Names(_) => "names",
-            Reply::Multi(_) => "multi",
-            Reply::Done => "done",
-            Reply::Created { .. } => "created",
-            Reply::Data { .. } => "data",
-            Reply::NamesStat { .. } => "names_stat",
-            Reply::Acl { .. } => "acl",
-        }
+        self.into()
     }
 }
 

@@ -1,104 +1,152 @@
 //! Probes: the rarely executed branches that tests and the simulator count.
 
-use std::fmt;
+use strum::{Display, IntoStaticStr, VariantArray};
 
-macro_rules! probes {
-    ($($probe:ident => $text:literal,)+) => {
-        /// A rarely executed branch. A sweep lists the probes that none of its runs reached.
-        #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-        pub enum Probe {
-            $($probe,)+
-        }
-
-        impl Probe {
-            pub const ALL: &[Probe] = &[$(Probe::$probe,)+];
-
-            /// The description in logs and reports.
-            pub fn text(self) -> &'static str {
-                match self {
-                    $(Probe::$probe => $text,)+
-                }
-            }
-        }
-    };
-}
-
-probes! {
+/// A rarely executed branch. A sweep lists the probes that none of its runs reached.
+#[derive(
+    Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Display, IntoStaticStr, VariantArray,
+)]
+pub enum Probe {
     // Storage.
-    CorruptSnapshotSkipped => "log: corrupt snapshot skipped",
-    CorruptionDetected => "log: corruption detected",
-    HoleCoveredBySnapshot => "log: a hole is covered by the snapshot",
-    LogRestarted => "log: restarted after the snapshot",
-    LogBlocked => "log blocked by a full disk",
-    LogResumed => "log resumed after a full disk",
-    SnapshotFailed => "local snapshot failed",
-    SnapshotSuperseded => "the leader's snapshot arrived during a local one",
+    #[strum(to_string = "log: corrupt snapshot skipped")]
+    CorruptSnapshotSkipped,
+    #[strum(to_string = "log: corruption detected")]
+    CorruptionDetected,
+    #[strum(to_string = "log: a hole is covered by the snapshot")]
+    HoleCoveredBySnapshot,
+    #[strum(to_string = "log: restarted after the snapshot")]
+    LogRestarted,
+    #[strum(to_string = "log blocked by a full disk")]
+    LogBlocked,
+    #[strum(to_string = "log resumed after a full disk")]
+    LogResumed,
+    #[strum(to_string = "local snapshot failed")]
+    SnapshotFailed,
+    #[strum(to_string = "the leader's snapshot arrived during a local one")]
+    SnapshotSuperseded,
 
     // Any role.
-    Bootstrapped => "bootstrapped an ensemble",
-    FirstConfigurationDiscarded => "unused first configuration discarded",
-    ElectionLinkTimedOut => "election link timed out",
-    UndecodableMessage => "closed a link after a message that cannot be decoded",
-    DiskFull => "the disk is full, and a quorum has space",
-    DiskStalled => "local disk stalled",
-    Displaced => "displaced by another ensemble",
+    #[strum(to_string = "bootstrapped an ensemble")]
+    Bootstrapped,
+    #[strum(to_string = "unused first configuration discarded")]
+    FirstConfigurationDiscarded,
+    #[strum(to_string = "election link timed out")]
+    ElectionLinkTimedOut,
+    #[strum(to_string = "closed a link after a message that cannot be decoded")]
+    UndecodableMessage,
+    #[strum(to_string = "the disk is full, and a quorum has space")]
+    DiskFull,
+    #[strum(to_string = "local disk stalled")]
+    DiskStalled,
+    #[strum(to_string = "displaced by another ensemble")]
+    Displaced,
 
     // Leaders.
-    VotesLost => "candidate lost its quorum of votes",
-    SyncAbandoned => "learners abandoned synchronisation",
-    QuorumFollowsAnother => "a quorum follows another leader",
-    InitLimitExceeded => "epoch not established within initLimit",
-    AnotherCanLead => "epoch not established, and another server can lead",
-    EpochAlreadyAccepted => "a voter had already accepted the proposed epoch",
-    LearnerHasLaterEpoch => "a learner has promised a later epoch",
-    LearnerHasLaterLog => "a learner has a more recent log",
-    LeaderLostQuorum => "leader lost its quorum",
-    CounterExhausted => "zxid counter exhausted",
-    DiskSlowerThanQuorum => "local disk slower than a quorum",
-    LeaderIsNoVoter => "leader is no longer a voter",
-    GrowthRejected => "growth rejected on low disks",
-    UnexpectedFromLearner => "unexpected message from a learner",
-    LearnerFellBehind => "learner fell behind the in-memory log",
-    LearnerTimedOut => "learner timed out",
-    TransferBegan => "leadership transfer began",
-    TransferAbandoned => "leadership transfer abandoned",
-    Transferred => "leadership transferred",
-    FeatureLevelProposed => "proposed a higher feature level",
+    #[strum(to_string = "candidate lost its quorum of votes")]
+    VotesLost,
+    #[strum(to_string = "learners abandoned synchronisation")]
+    SyncAbandoned,
+    #[strum(to_string = "a quorum follows another leader")]
+    QuorumFollowsAnother,
+    #[strum(to_string = "epoch not established within initLimit")]
+    InitLimitExceeded,
+    #[strum(to_string = "epoch not established, and another server can lead")]
+    AnotherCanLead,
+    #[strum(to_string = "a voter had already accepted the proposed epoch")]
+    EpochAlreadyAccepted,
+    #[strum(to_string = "a learner has promised a later epoch")]
+    LearnerHasLaterEpoch,
+    #[strum(to_string = "a learner has a more recent log")]
+    LearnerHasLaterLog,
+    #[strum(to_string = "leader lost its quorum")]
+    LeaderLostQuorum,
+    #[strum(to_string = "zxid counter exhausted")]
+    CounterExhausted,
+    #[strum(to_string = "local disk slower than a quorum")]
+    DiskSlowerThanQuorum,
+    #[strum(to_string = "leader is no longer a voter")]
+    LeaderIsNoVoter,
+    #[strum(to_string = "growth rejected on low disks")]
+    GrowthRejected,
+    #[strum(to_string = "unexpected message from a learner")]
+    UnexpectedFromLearner,
+    #[strum(to_string = "learner fell behind the in-memory log")]
+    LearnerFellBehind,
+    #[strum(to_string = "learner timed out")]
+    LearnerTimedOut,
+    #[strum(to_string = "leadership transfer began")]
+    TransferBegan,
+    #[strum(to_string = "leadership transfer abandoned")]
+    TransferAbandoned,
+    #[strum(to_string = "leadership transferred")]
+    Transferred,
+    #[strum(to_string = "proposed a higher feature level")]
+    FeatureLevelProposed,
 
     // Learners.
-    LeaderWithdrew => "the chosen leader has withdrawn",
-    LeaderSteppedDown => "the leader has stepped down",
-    LeaderStalled => "the leader is stalled, and another quorum is available",
-    LeaderRemoved => "the leader was removed",
-    LeaderTimedOut => "leader timed out",
-    LeaderLost => "lost the leader",
-    SnapshotReceived => "snapshot from the leader",
-    SnapshotCorruptedInTransit => "the leader's snapshot was corrupted in transit",
-    SnapshotNotWritten => "the leader's snapshot could not be written",
-    SnapshotNotLoaded => "the leader's snapshot does not load",
-    GapInProposals => "a gap in the leader's proposals",
-    GapInHistory => "the leader's history arrived with a gap",
-    UnreadableConfiguration => "the leader proposed a configuration that this release cannot read",
-    UnexpectedFromLeader => "unexpected message from the leader",
-    EpochImplausible => "the leader's epoch is implausibly high",
-    EpochOutdated => "the leader's epoch is older than the accepted epoch",
-    OtherEnsembleResponds => "another ensemble responds at the leader's address",
-    HistoryContradicted => "the leader contradicts the committed history",
-    LogTruncated => "log truncated by the leader",
+    #[strum(to_string = "the chosen leader has withdrawn")]
+    LeaderWithdrew,
+    #[strum(to_string = "the leader has stepped down")]
+    LeaderSteppedDown,
+    #[strum(to_string = "the leader is stalled, and another quorum is available")]
+    LeaderStalled,
+    #[strum(to_string = "the leader was removed")]
+    LeaderRemoved,
+    #[strum(to_string = "leader timed out")]
+    LeaderTimedOut,
+    #[strum(to_string = "lost the leader")]
+    LeaderLost,
+    #[strum(to_string = "snapshot from the leader")]
+    SnapshotReceived,
+    #[strum(to_string = "the leader's snapshot was corrupted in transit")]
+    SnapshotCorruptedInTransit,
+    #[strum(to_string = "the leader's snapshot could not be written")]
+    SnapshotNotWritten,
+    #[strum(to_string = "the leader's snapshot does not load")]
+    SnapshotNotLoaded,
+    #[strum(to_string = "a gap in the leader's proposals")]
+    GapInProposals,
+    #[strum(to_string = "the leader's history arrived with a gap")]
+    GapInHistory,
+    #[strum(to_string = "the leader proposed a configuration that this release cannot read")]
+    UnreadableConfiguration,
+    #[strum(to_string = "unexpected message from the leader")]
+    UnexpectedFromLeader,
+    #[strum(to_string = "the leader's epoch is implausibly high")]
+    EpochImplausible,
+    #[strum(to_string = "the leader's epoch is older than the accepted epoch")]
+    EpochOutdated,
+    #[strum(to_string = "another ensemble responds at the leader's address")]
+    OtherEnsembleResponds,
+    #[strum(to_string = "the leader contradicts the committed history")]
+    HistoryContradicted,
+    #[strum(to_string = "log truncated by the leader")]
+    LogTruncated,
 
     // The service.
-    ReadOnlyMode => "read-only mode",
-    WriterPaced => "paced a session whose writes fire watches",
-    ReadAheadOfEvents => "evaluated a read of a connection that is behind on notifications",
-    SocketHoldsEvents => "held notifications back because a socket is full",
-    SyncProvedByWrite => "a committed write confirmed an earlier sync",
-    LeaderSaturated => "a saturated leader let a close or an expiry overtake requests",
-    UndecodableForwarded => "closed a link after a forwarded message that cannot be decoded",
-    InvalidForwarded => "rejected an invalid forwarded request",
+    #[strum(to_string = "read-only mode")]
+    ReadOnlyMode,
+    #[strum(to_string = "paced a session whose writes fire watches")]
+    WriterPaced,
+    #[strum(to_string = "evaluated a read of a connection that is behind on notifications")]
+    ReadAheadOfEvents,
+    #[strum(to_string = "held notifications back because a socket is full")]
+    SocketHoldsEvents,
+    #[strum(to_string = "a committed write confirmed an earlier sync")]
+    SyncProvedByWrite,
+    #[strum(to_string = "a saturated leader let a close or an expiry overtake requests")]
+    LeaderSaturated,
+    #[strum(to_string = "closed a link after a forwarded message that cannot be decoded")]
+    UndecodableForwarded,
+    #[strum(to_string = "rejected an invalid forwarded request")]
+    InvalidForwarded,
 }
 
-impl fmt::Display for Probe {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.text())
+impl Probe {
+    pub const ALL: &[Probe] = Probe::VARIANTS;
+
+    /// The description in logs and reports.
+    pub fn text(self) -> &'static str {
+        self.into()
     }
 }

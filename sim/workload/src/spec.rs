@@ -1,10 +1,14 @@
 //! The specification of a workload, as plain data.
 
 use serde::{Deserialize, Serialize};
+use strum::IntoStaticStr;
 
 /// What the clients of a workload do; `kinds` has a file for each.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
+#[derive(
+    Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize, IntoStaticStr,
+)]
 #[serde(rename_all = "kebab-case")]
+#[strum(serialize_all = "kebab-case")]
 pub enum WorkloadKind {
     /// All operations on a small shared tree, pipelined.
     Mix,
@@ -56,24 +60,7 @@ impl WorkloadKind {
 
     /// The name in scenario files.
     pub fn name(self) -> &'static str {
-        match self {
-            WorkloadKind::Mix => "mix",
-            WorkloadKind::Register => "register",
-            WorkloadKind::Lock => "lock",
-            WorkloadKind::Sessions => "sessions",
-            WorkloadKind::Watches => "watches",
-            WorkloadKind::Multi => "multi",
-            WorkloadKind::Acls => "acls",
-            WorkloadKind::Bursts => "bursts",
-            WorkloadKind::Caches => "caches",
-            WorkloadKind::Reader => "reader",
-            WorkloadKind::SyncReader => "sync-reader",
-            WorkloadKind::ReadOnly => "read-only",
-            WorkloadKind::Members => "members",
-            WorkloadKind::Private => "private",
-            WorkloadKind::Hostile => "hostile",
-            WorkloadKind::Costly => "costly",
-        }
+        self.into()
     }
 }
 

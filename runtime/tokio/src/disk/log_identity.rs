@@ -13,6 +13,7 @@ use std::io;
 use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
+use strum::IntoStaticStr;
 
 /// The file beside the log that holds the log's id. During a renewal, a second line holds the next
 /// id.
@@ -37,7 +38,8 @@ const EXPORT_REMEDY: &str =
     "Otherwise, save what is left with `gamekeeper export ZOO.CFG --to DIR --accept-loss`";
 
 /// The stage of a data directory's life, which determines what missing epoch files mean.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, IntoStaticStr)]
+#[strum(serialize_all = "lowercase")]
 enum Stage {
     /// The directory is new, so the server might not have written the epoch files yet.
     New,
@@ -50,11 +52,7 @@ enum Stage {
 
 impl Stage {
     fn name(self) -> &'static str {
-        match self {
-            Stage::New => "new",
-            Stage::Importing => "importing",
-            Stage::Used => "used",
-        }
+        self.into()
     }
 }
 

@@ -12,6 +12,7 @@ use std::fs::{self, File};
 use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
+use strum::IntoStaticStr;
 
 pub const FENCE_FILE: &str = "log.7fffffffffffffff";
 
@@ -34,7 +35,8 @@ const EXPLANATION: &str = "Gamekeeper has taken over this directory, and this fi
     from starting.\nDo not delete it. To return to ZooKeeper, run `gamekeeper undo-takeover ZOO.CFG`.\n";
 
 /// The progress of the takeover: the first line of the fence in `dataDir`.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, IntoStaticStr)]
+#[strum(serialize_all = "lowercase")]
 pub enum Stage {
     /// The import is unfinished or is being undone, or ZooKeeper has no files here.
     Fenced,
@@ -44,10 +46,7 @@ pub enum Stage {
 
 impl Stage {
     fn name(self) -> &'static str {
-        match self {
-            Stage::Fenced => "fenced",
-            Stage::Imported => "imported",
-        }
+        self.into()
     }
 }
 
