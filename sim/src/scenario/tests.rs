@@ -128,8 +128,8 @@ fault.target = 'server 4'
         "line 9: `workloads[0].clients`: must be a non-negative integer, not string \"many\"",
         "line 10: `workloads[0].keys`: must be 1 to 10000, not 0",
         "line 13: `plan[0].fault.kind`: must be one of",
-        "line 17: `plan[1].fault.target`: `boss` is not a target",
         "line 17: `plan[1].fault.direction`: must be one of `both`, `out`, `in`, not `up`",
+        "line 17: `plan[1].fault.target`: `boss` is not a target",
         "line 21: `plan[2].fault`: there is no follower 7; `cluster` has 3 servers",
         "line 22: `plan[3]`: `at_ms` is missing",
     ];
