@@ -55,7 +55,6 @@ pub struct SweepRun {
     pub dir: Option<String>,
     /// Why a run directory could not be written.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[serde(rename = "not_kept")]
     pub save_error: Option<String>,
 }
 

@@ -115,7 +115,6 @@ pub struct SweepSummary {
     #[serde(default)]
     pub excused: Vec<Excused>,
     /// The last error from writing a run directory.
-    #[serde(rename = "not_kept")]
     pub save_error: Option<String>,
     /// Whether the summary was compared with earlier nightly runs.
     pub compared: bool,

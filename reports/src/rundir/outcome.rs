@@ -253,7 +253,7 @@ pub struct Outcome {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub system: Option<SystemFile>,
     /// The simulator binary that can replay the run. Empty in old directories.
-    #[serde(rename = "program", default, skip_serializing_if = "String::is_empty")]
+    #[serde(default, skip_serializing_if = "String::is_empty")]
     pub binary: String,
     /// CPU time of the run; not a function of the scenario.
     #[serde(default)]
