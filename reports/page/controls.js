@@ -17,6 +17,11 @@ function fit(range) {
   draw();
 }
 
+function fitAround({ from, until }) {
+  const margin = Math.max(until - from, 5000);
+  fit([from - margin, until + margin]);
+}
+
 const move = (part) => show(view[0] + part * (view[1] - view[0]), view[1] + part * (view[1] - view[0]));
 function zoom(factor, at = (view[0] + view[1]) / 2) {
   show(at - (at - view[0]) * factor, at + (view[1] - at) * factor);
@@ -71,11 +76,7 @@ document.addEventListener("keydown", (event) => {
 });
 document.querySelectorAll("[data-key]").forEach((button) => button.addEventListener("click", () => keys[button.dataset.key]()));
 document.querySelectorAll("#timeline tr[data-entry]").forEach((row) => row.addEventListener("click", () => select(Number(row.dataset.entry))));
-document.querySelectorAll("[data-mark]").forEach((button) => button.addEventListener("click", () => {
-  const { from, until } = run.marks[button.dataset.mark];
-  const margin = Math.max(until - from, 5000);
-  fit([from - margin, until + margin]);
-}));
+document.querySelectorAll("[data-mark]").forEach((button) => button.addEventListener("click", () => fitAround(run.marks[button.dataset.mark])));
 $("search").addEventListener("input", search);
 
 const nearest = (event) => {

@@ -176,13 +176,19 @@ function write(label, places) {
   if (free) labels.push(free);
 }
 
-function drawAxis() {
-  const least = ((view[1] - view[0]) * 100) / (width - LEFT);
+// Returns the round times in a range that fills the width, at least 100 pixels apart.
+function ticks(from, until) {
+  const least = ((until - from) * 100) / (width - LEFT);
   const step = [1, 2, 5, 10].map((n) => n * 10 ** Math.floor(Math.log10(least))).find((it) => it >= least);
-  for (let tick = Math.ceil(view[0] / step); tick * step <= view[1]; tick++) {
-    const time = tick * step;
+  const times = [];
+  for (let tick = Math.ceil(from / step); tick * step <= until; tick++) times.push(tick * step);
+  return times.map((time) => ({ time, text: `${+(time / 1e6).toFixed(6)} s` }));
+}
+
+function drawAxis() {
+  for (const { time, text } of ticks(...view)) {
     stroke(`M${x(time)},4 V${height}`, "rule");
-    write(measure([{ text: `${+(time / 1e6).toFixed(6)} s` }], { ink: "dim" }), [[x(time), AXIS / 2]]);
+    write(measure([{ text }], { ink: "dim" }), [[x(time), AXIS / 2]]);
   }
 }
 
@@ -217,8 +223,13 @@ function drawLane(lane) {
   for (const [from, until] of lane.pauses) {
     if (isInView(from, until)) bar(from, until, lane.y + lane.bar / 2 + 2, 4, "paused");
   }
+  // Skip an operation that covers the same pixels as the previous one with its result.
+  const previous = {};
   for (const [from, until, result] of lane.operations) {
-    if (isInView(from, until)) bar(from, until, lane.y, lane.bar, result);
+    if (!isInView(from, until)) continue;
+    const pixels = `${Math.round(x(from))} ${Math.round(x(until))}`;
+    if (previous[result] !== pixels) bar(from, until, lane.y, lane.bar, result);
+    previous[result] = pixels;
   }
 }
 
@@ -334,4 +345,5 @@ function draw() {
   run.links.forEach(drawLink);
   drawNames();
   labels.forEach(paintLabel);
+  canvas.dispatchEvent(new Event("drawn"));
 }

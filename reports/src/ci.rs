@@ -81,6 +81,8 @@ mod tests {
 
     fn failure(signature: &str, known: bool) -> Failure {
         Failure {
+            first_run: 1,
+            records: Vec::new(),
             signature: signature.into(),
             verdict: "invalid".into(),
             count: 1,

@@ -4,18 +4,19 @@ use crate::lanes::Lanes;
 use crate::read::read;
 use crate::rundir::{RunDir, seconds};
 use crate::summary::Summary;
+use crate::sweep::SweepSummary;
 use crate::system::Interpreter;
-use crate::{at, html, perfetto, timeline};
+use crate::{at, html, perfetto, sweep_page, timeline};
 use clap::Args;
 use std::fs;
 use std::io::{self, Write};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 #[derive(Args, Debug)]
 pub struct RunArguments {
     /// The run directory.
     pub dir: PathBuf,
-    /// Write an HTML page with a timeline diagram of servers, clients and messages.
+    /// Write an HTML page with a latency plot and a diagram of servers, clients and messages.
     #[arg(long, value_name = "FILE")]
     html: Option<PathBuf>,
     /// Write a trace for ui.perfetto.dev, with messages as flows.
@@ -109,6 +110,18 @@ impl RunArguments {
         };
         print(&text)
     }
+}
+
+/// Writes the site of a sweep. Its path is printed to standard error, because standard output may
+/// be JSON or XML.
+pub fn write_sweep_page(
+    dir: &Path,
+    summary: &SweepSummary,
+    interpreter: &dyn Interpreter,
+) -> Result<(), String> {
+    let index = sweep_page::write(dir, summary, interpreter)?;
+    print_error(&format!("page       {}", index.display()));
+    Ok(())
 }
 
 /// Writes to standard output and flushes it.

@@ -1,4 +1,5 @@
-//! Renders the HTML page: verdict, timeline diagram, events before the violation, and text report.
+//! Renders the HTML page of a run: verdict, latency plot, timeline diagram, events before the
+//! violation, and text report.
 //!
 //! The page is self-contained. Every string from a run directory is either escaped by [`escape`] or
 //! passed as data that the script displays as plain text.
@@ -7,19 +8,29 @@ use crate::diagram::Diagram;
 use crate::lanes::{Lanes, State};
 use crate::read::Run;
 use crate::summary::Summary;
+use crate::system::Completion;
 use crate::timeline;
 use strum::VariantArray;
 
 const STYLE: &str = include_str!("../page/page.css");
 const SCRIPT: &str = concat!(
     include_str!("../page/draw.js"),
+    include_str!("../page/latency.js"),
     include_str!("../page/controls.js")
 );
 
 const HEAD: &str = "<!doctype html>\n<html lang=\"en\">\n<head>\n<meta charset=\"utf-8\">\n\
                     <meta name=\"viewport\" content=\"width=device-width\">\n";
 
-const CONTROLS: &str = r#"<div class="controls">
+const LATENCY: &str = r#"<h2>Latency</h2>
+<div class="plot"><canvas id="latency" role="img" aria-label="latency of operations and faults over time"></canvas><div id="frame"></div></div>
+"#;
+
+const LATENCY_HINTS: &str = "<p>Each point is an operation at the time of its invocation. Drag over a range, \
+                             or click a point or a fault, to show it in the diagram below.</p>\n";
+
+const CONTROLS: &str = r#"<h2>Servers and clients</h2>
+<div class="controls">
 <button data-key="v">violation (v)</button> <button data-key="0">whole run (0)</button>
 <button data-key="+">zoom in (+)</button> <button data-key="-">zoom out (-)</button>
 <button data-key="ArrowLeft">◀</button> <button data-key="ArrowRight">▶</button>
@@ -34,15 +45,32 @@ Scroll or click a number in the verdict to zoom, and drag to pan. The up and dow
 <div id="words" role="status"></div>
 "#;
 
+/// Renders the start of a page, up to its `<body>` tag. `style` adds to the common stylesheet.
+pub(crate) fn head(title: &str, style: &str) -> String {
+    let title = escape(title);
+    format!("{HEAD}<title>{title}</title>\n<style>{STYLE}{style}</style>\n</head>\n<body>\n")
+}
+
 pub fn page(run: &Run, lanes: &Lanes, summary: &Summary) -> String {
+    page_with_navigation(run, lanes, summary, "")
+}
+
+/// Renders the page with the HTML `navigation` above its heading.
+pub(crate) fn page_with_navigation(
+    run: &Run,
+    lanes: &Lanes,
+    summary: &Summary,
+    navigation: &str,
+) -> String {
     let title = format!("seed {}: {}", run.outcome.seed, run.outcome.verdict.name());
-    let mut out = format!("{HEAD}<title>{}</title>\n", escape(&title));
-    out += &format!("<style>{STYLE}</style>\n</head>\n<body>\n");
+    let mut out = head(&title, "") + navigation;
     let diagram = Diagram::of(run, lanes);
     verdict(&mut out, run, summary, &diagram);
+    write_latency(&mut out, lanes);
     out.push_str(CONTROLS);
     write_legend(&mut out, run, lanes);
     out.push_str(HINTS);
+    write_caveats(&mut out, run);
     write_timeline(&mut out, lanes, &diagram);
     write_script(&mut out, &diagram);
     let explanation = run.explanation.as_deref().unwrap_or_default();
@@ -77,9 +105,35 @@ fn verdict(out: &mut String, run: &Run, summary: &Summary, diagram: &Diagram) {
         }
         out.push_str("</ul>\n");
     }
-    for caveat in outcome.caveats() {
-        *out += &format!("<p>note: {}</p>\n", escape(&caveat));
+}
+
+fn write_latency(out: &mut String, lanes: &Lanes) {
+    let operations = || lanes.clients.iter().flat_map(|lane| &lane.operations);
+    if operations().next().is_none() {
+        return;
     }
+    out.push_str(LATENCY);
+    out.push_str("<div class=\"legend\">");
+    for result in [Completion::Ok, Completion::Failed, Completion::Unknown] {
+        let count = operations().filter(|it| it.completion == result).count();
+        let name = result.name();
+        *out += &format!("<span><i class=\"{name}-point\"></i>{count} {name}</span>");
+    }
+    out.push_str("<span><i class=\"shade\"></i>fault, as planned</span>");
+    out.push_str("<span><i class=\"frame\"></i>range of the diagram</span></div>\n");
+    out.push_str(LATENCY_HINTS);
+}
+
+fn write_caveats(out: &mut String, run: &Run) {
+    let caveats = run.outcome.caveats();
+    if caveats.is_empty() {
+        return;
+    }
+    out.push_str("<details>\n<summary>Requests that were not simulated</summary>\n");
+    for caveat in caveats {
+        *out += &format!("<p>{}</p>\n", escape(&caveat));
+    }
+    out.push_str("</details>\n");
 }
 
 fn write_legend(out: &mut String, run: &Run, lanes: &Lanes) {
@@ -179,6 +233,29 @@ mod tests {
             assert!(!page.contains(outside), "{outside}");
         }
         assert!(page.contains("invalid: P5 monotonic-reads"));
+    }
+
+    #[test]
+    fn latency_is_plotted_only_if_there_are_operations() {
+        let dir = Directory::new();
+        assert!(whole_page(&dir).contains("id=\"latency\""));
+        dir.put("history.jsonl", "");
+        assert!(!whole_page(&dir).contains("id=\"latency\""));
+    }
+
+    #[test]
+    fn caveats_are_folded_below_the_diagram() {
+        let mut run = Directory::new().read().unwrap();
+        run.outcome.unimplemented = vec!["io_uring_setup".into()];
+        let lanes = Lanes::of(&run);
+        let page = page(&run, &lanes, &Summary::of(&run, &lanes));
+        let parts = [
+            "id=\"picture\"",
+            "<details>",
+            "io_uring_setup",
+            "</details>",
+        ];
+        assert!(parts.map(|part| page.find(part).unwrap()).is_sorted());
     }
 
     #[test]

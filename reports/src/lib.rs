@@ -7,8 +7,10 @@
 //!
 //! [`results`] defines the results files of sweeps. [`sweep`] summarises any number of these files,
 //! and [`diff`] compares two sweeps. [`nightly`] keeps the failure history of nightly runs.
+//! [`sweep_page`] renders the summary as HTML.
 
 pub mod at;
+pub mod checks;
 pub mod ci;
 pub mod cli;
 mod diagram;
@@ -24,6 +26,7 @@ pub mod rundir;
 pub mod scenario;
 pub mod summary;
 pub mod sweep;
+pub mod sweep_page;
 pub mod system;
 #[cfg(test)]
 mod testing;

@@ -32,6 +32,9 @@ pub struct Sweep {
     /// The zero-based index of this shard, and the number n of shards. A shard runs every n-th
     /// seed.
     pub shard: (u64, u64),
+    /// The properties that the runs check, under their names in verdicts.
+    #[serde(default)]
+    pub properties: Vec<String>,
     /// Rare code paths that a run can reach.
     pub probes: Vec<String>,
     /// Types of messages between servers.
@@ -67,6 +70,7 @@ impl Sweep {
             seeds,
             files: 1,
             shard,
+            properties: Vec::new(),
             probes: Vec::new(),
             messages: Vec::new(),
         }

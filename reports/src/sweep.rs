@@ -3,6 +3,7 @@
 //! Failures are grouped by signature, so that a bug is listed once no matter how many seeds and
 //! shards find it.
 
+use crate::checks::Checks;
 use crate::nightly::{NightlyRun, Streak};
 use crate::results::{Results, Sweep, SweepRun};
 use crate::rundir::{Error, ExcusedStop, Verdict, counted, counts, ratio};
@@ -30,6 +31,10 @@ pub struct Failure {
     pub count: u64,
     /// The smallest seeds, sorted.
     pub seeds: Vec<u64>,
+    /// The position of its first run among all runs in the order of their seeds, from 1.
+    pub first_run: u64,
+    /// The evidence of its first run.
+    pub records: Vec<String>,
     /// The command that replays the run with the smallest seed.
     pub replay: String,
     /// The run directories that were written, starting with the run that `replay` reproduces.
@@ -60,6 +65,8 @@ pub struct Absent {
 
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct SweepSummary {
+    /// The command line of each sweep, without the shard.
+    pub commands: BTreeSet<String>,
     pub runs: u64,
     /// The number of missing runs, keyed by the command that completes them.
     pub not_run: BTreeMap<String, u64>,
@@ -101,9 +108,8 @@ pub struct SweepSummary {
     pub probes: BTreeMap<String, u64>,
     /// Rare code paths that no run executed.
     pub probes_not_reached: Vec<String>,
-    /// The `sometimes` and other assertions that should hold in some run, and held in none.
-    #[serde(default)]
-    pub assertions_never_held: BTreeSet<String>,
+    #[serde(flatten)]
+    pub checks: Checks,
     /// Messages delivered to servers, by type.
     pub messages: BTreeMap<String, u64>,
     /// Message types that no server received.
@@ -279,7 +285,7 @@ impl Tally {
         s.operated_runs += u64::from(!outcome.actions.is_empty());
         count_each(&mut s.actions, outcome.actions.keys());
         count_each(&mut s.probes, outcome.probes.keys());
-        (s.assertions_never_held).extend(outcome.unmet_assertions.iter().cloned());
+        s.checks.add(&self.parts[part].sweep.properties, outcome);
         count_each(&mut self.coverage, &run.coverage);
         s.save_error = run.save_error.clone().or(s.save_error.take());
         self.faults_ns.push(outcome.faults_ns);
@@ -315,10 +321,18 @@ impl Tally {
             Vec::from_iter(BTreeSet::from_iter(missing.cloned()))
         };
         s.probes_not_reached = missing(|sweep| &sweep.probes, &s.probes);
-        (s.assertions_never_held).retain(|name| !s.probes.contains_key(name));
+        s.commands = self
+            .parts
+            .iter()
+            .map(|it| it.sweep.command.clone())
+            .collect();
         s.messages_not_delivered = missing(|sweep| &sweep.messages, &s.messages);
         s.not_run = self.parts.iter().flat_map(Part::not_run).collect();
-        s.failures = self.failures.into_iter().map(failure).collect();
+        s.failures = self
+            .failures
+            .into_iter()
+            .map(|group| failure(group, &self.parts))
+            .collect();
         s.failures.sort_by_key(|f| (f.known, Reverse(f.count)));
         s.excused = self.excused.into_values().collect();
         s.excused.sort_by_key(|excused| Reverse(excused.runs));
@@ -370,17 +384,21 @@ impl Part {
     }
 }
 
-fn failure((signature, mut runs): (String, Vec<SweepRun>)) -> Failure {
+fn failure((signature, mut runs): (String, Vec<SweepRun>), parts: &[Part]) -> Failure {
     runs.sort_by(|a, b| a.sort_key().cmp(&b.sort_key()));
     let mut seeds: Vec<u64> = runs.iter().map(|run| run.outcome.seed).collect();
     seeds.dedup();
     seeds.truncate(SEEDS_LISTED);
     let first = runs.first().expect("a failure has a run");
+    let id = (first.outcome.seed, first.scenario.clone());
+    let earlier: usize = parts.iter().map(|it| it.done.range(..&id).count()).sum();
     Failure {
         signature,
         verdict: first.outcome.verdict.name().into(),
         count: runs.len() as u64,
         seeds,
+        first_run: earlier as u64 + 1,
+        records: first.outcome.records(),
         replay: first.replay.clone(),
         known: first.outcome.known.is_some(),
         kept: runs
@@ -586,7 +604,7 @@ impl SweepSummary {
             let names = self.probes_not_reached.join(", ");
             writeln!(f, "missed     probes: {names}")?;
         }
-        for name in &self.assertions_never_held {
+        for name in self.checks.unmet_assertions() {
             writeln!(f, "never held {name}")?;
         }
         if !self.messages_not_delivered.is_empty() {

@@ -92,7 +92,7 @@ pub fn sweep_run(seed: u64, verdict: Verdict) -> SweepRun {
 }
 
 /// Reads a history whose lines are [`ClientRecord`]s.
-struct Records;
+pub struct Records;
 
 impl Interpreter for Records {
     fn history(&self, file: &File) -> Result<Vec<ClientRecord>, Error> {

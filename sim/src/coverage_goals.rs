@@ -45,6 +45,7 @@ const REJECTIONS: &[(&str, &[&str])] = &[
 
 pub(crate) fn coverage_goals() -> CoverageGoals {
     CoverageGoals {
+        properties: crate::meaning::properties(),
         probes: probes_reachable(),
         messages: MESSAGES.map(str::to_string).to_vec(),
     }

@@ -74,6 +74,21 @@ const INVARIANTS: &[(&str, &str, &str)] = &[
     ("recorder", "the recorded history is well-formed", "a bug in the recorder, not in the servers"),
 ];
 
+/// Returns the name in verdicts of a property of the checker.
+pub(crate) fn verdict_name(property: Property) -> String {
+    format!("{} {}", property.code(), property.name())
+}
+
+/// Returns the names of all properties and invariants.
+pub(crate) fn properties() -> Vec<String> {
+    let invariants = INVARIANTS.iter().map(|(name, ..)| name.to_string());
+    let of_checker = Property::ALL.iter().copied().map(verdict_name);
+    of_checker
+        .chain(invariants)
+        .chain(["panic".into()])
+        .collect()
+}
+
 /// Returns what the property requires and, if known, the usual cause of a violation. Returns `None`
 /// for an unknown name, such as one from another version.
 pub fn meaning(property: &str) -> Option<Meaning> {

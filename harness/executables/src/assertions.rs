@@ -2,7 +2,7 @@
 //! (`ANTITHESIS_SDK_LOCAL_OUTPUT`): one JSON object per line.
 
 use crate::history::shortened;
-use gamekeeper_reports::rundir::{Evidence, Outcome, Verdict};
+use gamekeeper_reports::rundir::{AssertionCounts, AssertionKind, Evidence, Outcome, Verdict};
 use serde::Deserialize;
 use serde_json::Value;
 use std::collections::BTreeMap;
@@ -42,10 +42,9 @@ fn yes() -> bool {
     true
 }
 
-/// For each assertion that must hold at least once in a sweep, the number of times that it has
-/// held, keyed by its message.
+/// The assertions that a run has declared or evaluated, by message.
 #[derive(Default)]
-pub struct Assertions(BTreeMap<String, u64>);
+pub struct Assertions(BTreeMap<String, AssertionCounts>);
 
 impl Assertions {
     /// Records a line. Returns `Ok(false)` if the line is not an assertion. If the assertion fails,
@@ -81,6 +80,17 @@ impl Assertions {
             AssertType::Sometimes => (condition, false),
             AssertType::Reachability => (must_hit, !must_hit),
         };
+        let kind = match (assert_type, must_hit) {
+            (AssertType::Always, true) => AssertionKind::Always,
+            (AssertType::Always, false) => AssertionKind::AlwaysOrUnreachable,
+            (AssertType::Sometimes, _) => AssertionKind::Sometimes,
+            (AssertType::Reachability, true) => AssertionKind::Reachable,
+            (AssertType::Reachability, false) => AssertionKind::Unreachable,
+        };
+        let counts = self.declare(message.clone(), kind);
+        counts.reached += u64::from(hit);
+        counts.held += u64::from(hit && holds);
+        counts.violated += u64::from(hit && fails);
         if hit && fails {
             let place = location["file"]
                 .as_str()
@@ -96,23 +106,26 @@ impl Assertions {
             .collect();
             return Err(Verdict::invalid(format!("assertion `{message}`"), records));
         }
-        if must_hit {
-            self.count(message, hit && holds);
-        }
         Ok(true)
     }
 
-    /// Evaluates an assertion that must hold at least once in a sweep.
+    /// Lists an assertion in the outcome even if it is never evaluated, and returns its counts.
+    pub fn declare(&mut self, message: String, kind: AssertionKind) -> &mut AssertionCounts {
+        self.0.entry(message).or_insert(AssertionCounts::new(kind))
+    }
+
+    /// Evaluates a `sometimes` assertion.
     pub fn count(&mut self, message: String, holds: bool) {
-        *self.0.entry(message).or_default() += u64::from(holds);
+        let counts = self.declare(message, AssertionKind::Sometimes);
+        counts.reached += 1;
+        counts.held += u64::from(holds);
     }
 
     pub fn add_to(&self, outcome: &mut Outcome) {
-        for (message, count) in self.0.clone() {
-            if count == 0 {
-                outcome.unmet_assertions.push(message);
-            } else {
-                outcome.probes.insert(message, count);
+        outcome.assertions = self.0.clone();
+        for (message, counts) in &self.0 {
+            if counts.kind.must_hold() && counts.held > 0 {
+                outcome.probes.insert(message.clone(), counts.held);
             }
         }
     }

@@ -88,6 +88,14 @@ impl Event {
     }
 }
 
+/// Returns the property that an invalid history of this system violates.
+pub fn property(config: &Config) -> &'static str {
+    match config.model.as_deref() {
+        Some("list-append") => "isolation",
+        _ => "linearizability",
+    }
+}
+
 /// Keeps both ends of a long text.
 pub fn shortened(text: &str) -> String {
     let chars: Vec<char> = text.chars().collect();
@@ -414,6 +422,26 @@ impl Interpreter for JsonHistory {
             crate::conductor::RECOVERY => (
                 "if the workload keeps trying after the faults, an operation succeeds within `recovery_limit_ms`",
                 "a deadlock, an election that cannot end, or a client that never times out or reconnects",
+            ),
+            "client failed" => (
+                "no client crashes or exits with an error",
+                "an error of the server that the client does not handle",
+            ),
+            "check failed" => (
+                "the command of `[check]` succeeds after the faults",
+                "data that a crash has lost or corrupted",
+            ),
+            "setup failed" => (
+                "every set-up command succeeds within `setup_ms`",
+                "a wrong command, or a server that does not start",
+            ),
+            "action failed" => (
+                "every step of an operator action succeeds, unless a fault interferes",
+                "a wrong command, or a procedure that cannot resume after a fault",
+            ),
+            "timeout" => (
+                "the final check and the clients with `wait` exit within `finish_ms`",
+                "a deadlock, or a request without a timeout",
             ),
             "out of memory" => (
                 "the processes and the files of a run fit into `memory_limit_mb`",

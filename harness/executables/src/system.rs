@@ -1,7 +1,7 @@
 //! The executables of a system file as a system under test for the runner.
 
 use crate::attempts::{self, Attempt};
-use crate::conductor::{Conductor, Export, Observation, RECOVERY};
+use crate::conductor::{Conductor, Export, Observation, RECOVERY, properties};
 use crate::config::Config;
 use crate::fs::DiskModel;
 use crate::history::JsonHistory;
@@ -11,7 +11,7 @@ use gamekeeper_reports::system::Interpreter;
 use gamekeeper_runner::plan::{CrashPoint, Fault, FaultKind, PlannedFault, StallPlace};
 use gamekeeper_runner::scenario::{Problems, Scenario};
 use gamekeeper_runner::shrink::Shrinker;
-use gamekeeper_runner::{Inspection, Keep, Run, System, SystemParams, panicked};
+use gamekeeper_runner::{CoverageGoals, Inspection, Keep, Run, System, SystemParams, panicked};
 use gamekeeper_tracee::{CountingLoop, Limits, Program, Tracer};
 use gamekeeper_world::random::fork;
 use gamekeeper_world::{self as world, World};
@@ -352,6 +352,13 @@ impl System for Executables {
             });
         }
         self.simulate_on_new_thread(scenario, Keep::Everything, observation)
+    }
+
+    fn coverage_goals(&self) -> CoverageGoals {
+        CoverageGoals {
+            properties: properties(&self.config),
+            ..CoverageGoals::default()
+        }
     }
 
     fn interpreter(&self) -> &dyn Interpreter {

@@ -541,10 +541,17 @@ fn sometimes_assertion_is_unmet_until_it_holds() {
         return;
     };
     let outcome = run(&system, "").outcome;
-    assert_eq!(
-        (outcome.verdict, outcome.unmet_assertions),
-        (Verdict::Valid, vec!["a".into()])
+    assert_eq!(outcome.verdict, Verdict::Valid);
+    assert!(outcome.assertions["a"].is_unmet());
+    assert_eq!(outcome.assertions["b"].reached, 2);
+    // The final check has run, but there was no operation.
+    assert!(
+        system
+            .coverage_goals()
+            .properties
+            .contains(&"check failed".into())
     );
+    assert_eq!(outcome.unchecked, ["linearizability", "recovery"]);
     assert_eq!(outcome.probes, [("b".into(), 1)].into());
 }
 

@@ -13,7 +13,7 @@ use crate::shrink;
 use crate::sweep::{self, SweepOptions};
 use crate::{Inspection, Keep, Run, System};
 use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand};
-use gamekeeper_reports::cli::{RunArguments, check_output, print, print_error};
+use gamekeeper_reports::cli::{RunArguments, check_output, print, print_error, write_sweep_page};
 use gamekeeper_reports::lanes::Lanes;
 use gamekeeper_reports::results::SHARDS_MAX;
 use gamekeeper_reports::rundir::{RunDir, Verdict, counted, seconds};
@@ -167,6 +167,9 @@ struct SweepArgs {
     /// Shrink the first failure after the sweep.
     #[arg(long, conflicts_with = "json")]
     shrink: bool,
+    /// Also write DIR/index.html, with a report for each distinct failure.
+    #[arg(long, value_name = "DIR")]
+    html: Option<PathBuf>,
     /// Write the results file and the run directories of failures to this directory.
     #[arg(long, value_name = "DIR", default_value = RUNS)]
     out: PathBuf,
@@ -459,6 +462,9 @@ fn run_sweep(system: &impl System, args: &SweepArgs) -> Result<u8, String> {
         out!("{summary}")
     }
     let code = summary.exit_code();
+    if let Some(dir) = &args.html {
+        verdict_or_error(code, write_sweep_page(dir, &summary, system.interpreter()))?;
+    }
     // Show the run with the fewest faults among those saved for the first failure.
     let kept = summary
         .failures

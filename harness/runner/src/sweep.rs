@@ -76,6 +76,7 @@ pub fn sweep(system: &impl System, options: &SweepOptions) -> Result<SweepSummar
     let mut sweep = Sweep::new(command, &revision, options.seeds, shard);
     sweep.files = options.scenarios.len().max(1) as u64;
     let goals = system.coverage_goals();
+    sweep.properties = goals.properties;
     (sweep.probes, sweep.messages) = (goals.probes, goals.messages);
     let mut tally = Tally::default();
     let part = tally.expect(&sweep, shard.0..shard.0 + 1, &options.out);

@@ -125,6 +125,8 @@ pub struct SystemParams {
 /// Coverage goals: the rare code paths (probes) and the message types that a sweep should reach.
 #[derive(Clone, Debug, Default)]
 pub struct CoverageGoals {
+    /// The properties that the runs check, under their names in verdicts.
+    pub properties: Vec<String>,
     pub probes: Vec<String>,
     pub messages: Vec<String>,
 }

@@ -19,7 +19,7 @@ pub struct Diagram {
     end: f64,
     /// The planned faults of the kinds that were injected. The outcome does not record which faults
     /// of a kind were skipped.
-    plan: Vec<Interval>,
+    plan: Vec<Fault>,
     lanes: Rows,
     entries: Vec<Entry>,
     #[serde(flatten)]
@@ -27,6 +27,13 @@ pub struct Diagram {
     /// For each of `entries`, its index in [`Lanes::entries`].
     #[serde(skip)]
     origins: Vec<usize>,
+}
+
+#[derive(Serialize)]
+struct Fault {
+    kind: String,
+    #[serde(flatten)]
+    interval: Interval,
 }
 
 #[derive(Serialize)]
@@ -59,7 +66,10 @@ impl Diagram {
             .filter(|planned| run.outcome.faults.contains_key(planned.kind()))
             .map(|planned| {
                 let (from, until) = planned.span(run.scenario.phases);
-                Interval::new(from, until, planned.describe())
+                Fault {
+                    kind: planned.kind().into(),
+                    interval: Interval::new(from, until, planned.describe()),
+                }
             });
         Diagram {
             end: us(lanes.end),

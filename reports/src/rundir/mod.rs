@@ -21,12 +21,14 @@
 //! An error is one line with the file name and, if applicable, the line number. A truncated file is
 //! an error.
 
+mod assertion;
 mod event;
 mod evidence;
 mod outcome;
 mod scenario;
 mod trace;
 
+pub use assertion::{AssertionCounts, AssertionKind};
 pub use event::{EntryKind, Event, Role, ServerEvent, Statement, Topic};
 pub use evidence::{Citation, Evidence, Source};
 pub use outcome::{

@@ -2,6 +2,7 @@
 //!
 //! Every field except `cpu_ns` and `checker_ns` is a function of the scenario.
 
+use super::AssertionCounts;
 use super::{Citation, Evidence, Source};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -233,10 +234,12 @@ pub struct Outcome {
     /// Messages delivered to servers, by type.
     #[serde(default)]
     pub messages: BTreeMap<String, u64>,
-    /// The assertions that must hold in some run of a sweep, and did not hold in this one. Those
-    /// that held are in `probes`.
+    /// The assertions that the run has declared or evaluated, by message.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub assertions: BTreeMap<String, AssertionCounts>,
+    /// The properties of the system that this run has had no occasion to check.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub unmet_assertions: Vec<String>,
+    pub unchecked: Vec<String>,
     /// One stop for each signature.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub excused: Vec<ExcusedStop>,

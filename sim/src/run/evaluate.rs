@@ -7,6 +7,7 @@
 
 use super::run_state::RunState;
 use crate::interpreter::cite;
+use crate::meaning::verdict_name;
 use gamekeeper_checker::certify::certify;
 use gamekeeper_checker::explain::{Budget, explain};
 use gamekeeper_checker::history::{self, Body, History, Op, Reply, ServerDeletion, TxnKind};
@@ -20,7 +21,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::mem::take;
 
 /// The checker's certificate is verified in the runs whose seed is a multiple of this number.
-const CERTIFIED_SEED_INTERVAL: u64 = 4;
+pub(super) const CERTIFIED_SEED_INTERVAL: u64 = 4;
 
 /// What the cluster failed to do after the faults ended.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -236,7 +237,7 @@ fn violated(history: &History, violation: &gamekeeper_checker::Violation) -> Ver
         records.push(format!("state before the violation: {state}").into());
     }
     let property = violation.property;
-    Verdict::invalid(format!("{} {}", property.code(), property.name()), records)
+    Verdict::invalid(verdict_name(property), records)
 }
 
 #[cfg(test)]

@@ -1,7 +1,7 @@
 //! Executes a scenario in the simulated world and collects the result.
 
 use super::config;
-use super::evaluate::verdict_of;
+use super::evaluate::{CERTIFIED_SEED_INTERVAL, verdict_of};
 use super::hosts::ClientMain;
 use super::phases::Conductor;
 use super::run_state::RunState;
@@ -123,6 +123,9 @@ fn finished_run(world: &World, scenario: &Scenario, conductor: &Conductor, keep:
         && outcome.verdict.exit_code() != 1
     {
         outcome.verdict = Verdict::invalid("Protocol", vec![error.into()]);
+    }
+    if !scenario.seed.is_multiple_of(CERTIFIED_SEED_INTERVAL) {
+        outcome.unchecked.push("certificate".into());
     }
     outcome.checker_ns = cpu_ns().saturating_sub(before_ns);
     run

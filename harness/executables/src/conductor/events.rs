@@ -21,7 +21,9 @@ const STARTED_NS: u64 = 1_000 * NS_PER_MS;
 const STABLE_NS: u64 = 5_000 * NS_PER_MS;
 /// A server that exits this many times in the absence of faults fails the run.
 const EXITS_MAX: u32 = 3;
-const SERVER_CRASHED: &str = "server crashed";
+pub(super) const CANNOT_START: &str = "server cannot start";
+pub(super) const ENDLESS_COMPUTATION: &str = "endless computation";
+pub(super) const SERVER_CRASHED: &str = "server crashed";
 
 impl Conductor<'_> {
     pub(super) fn handle(&mut self, index: usize, event: Event) -> Checked {
@@ -36,7 +38,7 @@ impl Conductor<'_> {
                 let limit_s = self.config.compute_limit_s;
                 Err(self.failure(
                     member,
-                    "endless computation",
+                    ENDLESS_COMPUTATION,
                     what.followed_by(&format!(
                         " has computed for {limit_s} s without a system call"
                     )),
@@ -339,7 +341,7 @@ impl Conductor<'_> {
             let mut what = what.clone();
             what.text +=
                 &format!("; the server has exited {exits} times without a fault in effect");
-            return Err(self.failure(&self.members[index], "server cannot start", what));
+            return Err(self.failure(&self.members[index], CANNOT_START, what));
         }
         // After a panic, this is the same stop, or a shell that passes it on.
         if has_failed && !member.has_panicked {
@@ -368,7 +370,7 @@ impl Conductor<'_> {
 }
 
 /// The property that a failing process on such a machine violates.
-fn failed_property(part: Part) -> &'static str {
+pub(super) fn failed_property(part: Part) -> &'static str {
     match part {
         Part::Server(_) => SERVER_CRASHED,
         Part::Client => "client failed",

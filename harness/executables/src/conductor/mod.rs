@@ -6,8 +6,10 @@ mod events;
 mod members;
 mod operator;
 mod output;
+mod properties;
 mod recovery;
 
+pub use properties::properties;
 pub use recovery::RECOVERY;
 
 use crate::assertions::Assertions;
@@ -45,6 +47,7 @@ use std::task::{Poll, Waker};
 
 const OUT_OF_MEMORY: &str = "out of memory";
 const SETUP_FAILED: &str = "setup failed";
+const TIMEOUT: &str = "timeout";
 /// The delay before the command of `[setup]` is retried, because the servers may still be starting.
 const SETUP_RETRY_NS: u64 = 1_000 * NS_PER_MS;
 
@@ -101,6 +104,8 @@ pub struct Conductor<'a> {
     nemesis: Nemesis,
     injector: Injector,
     has_faults: bool,
+    /// Whether the recovery check has seen an operation succeed after the faults.
+    has_recovered: bool,
     procedure: Option<Procedure<'a>>,
     actions: Vec<ScheduledAction>,
     /// The latest leader and its term.
@@ -174,6 +179,7 @@ impl<'a> Conductor<'a> {
             members,
             booted,
             has_faults: false,
+            has_recovered: false,
             procedure: None,
             actions: Vec::new(),
             leader: None,
@@ -227,9 +233,13 @@ impl<'a> Conductor<'a> {
             .sum();
         self.nemesis.counts().add_to(outcome);
         for action in &self.config.actions {
-            self.assertions.count(operator::completion(action), false);
+            self.assertions.declare(
+                operator::completion(action),
+                rundir::AssertionKind::Sometimes,
+            );
         }
         self.assertions.add_to(outcome);
+        outcome.unchecked = self.unchecked_properties(outcome);
         outcome.unimplemented = self.shared.unimplemented.take().describe();
         let line = |event| serde_json::to_string(event).expect("an event always serializes") + "\n";
         run.events = self.roles.iter().map(line).collect::<String>().into_bytes();
@@ -390,7 +400,7 @@ impl<'a> Conductor<'a> {
         late.map_or(Ok(()), |member| {
             Err(self.failure(
                 member,
-                "timeout",
+                TIMEOUT,
                 Evidence::from(format!("has not exited within {limit_ms} ms (`finish_ms`)"))
                     .with_cause("a command has not exited"),
             ))

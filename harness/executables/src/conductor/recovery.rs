@@ -28,6 +28,7 @@ impl Conductor<'_> {
         };
         self.run_until(healed_ns + limit_ms * NS_PER_MS, is_settled)
             .await?;
+        self.has_recovered = self.history.last_success_ns() >= Some(healed_ns);
         // A workload that gave up early says nothing about the limit.
         let recent_ns = healed_ns + limit_ms * NS_PER_MS / 2;
         match self.last_attempt() {

@@ -43,6 +43,7 @@ fn rolling_action_passes_files_between_machines() {
     };
     assert_eq!(printed(&run), ["c1 2 s1", "up", "c1 1 s2", "up"]);
     assert_eq!(run.outcome.probes["the action `a` completes"], 1);
+    assert!(!run.outcome.unchecked.contains(&"action failed".into()));
 }
 
 #[test]
@@ -64,7 +65,7 @@ fn timeout_abandons_the_action_and_starts_the_servers() {
         return;
     };
     assert_eq!(printed(&run), ["up", "up"]);
-    assert_eq!(run.outcome.unmet_assertions, ["the action `a` completes"]);
+    assert!(run.outcome.assertions["the action `a` completes"].is_unmet());
 }
 
 #[test]

@@ -1,0 +1,60 @@
+//! The properties that a system file enables, under their names in verdicts.
+
+use super::events::{CANNOT_START, ENDLESS_COMPUTATION, SERVER_CRASHED, failed_property};
+use super::members::{Member, Part};
+use super::{Conductor, OUT_OF_MEMORY, RECOVERY, SETUP_FAILED, TIMEOUT};
+use crate::config::Config;
+use crate::history;
+use gamekeeper_reports::rundir::Outcome;
+
+/// Returns the properties that the runs of a system check.
+pub fn properties(config: &Config) -> Vec<String> {
+    let nodes = || config.servers().chain(config.clients());
+    selected([
+        (SERVER_CRASHED, true),
+        (CANNOT_START, true),
+        (OUT_OF_MEMORY, true),
+        (ENDLESS_COMPUTATION, true),
+        (history::property(config), true),
+        (RECOVERY, config.phases.recovery_limit_ms > 0),
+        (
+            SETUP_FAILED,
+            config.setup.is_some() || nodes().any(|node| node.setup.is_some()),
+        ),
+        (
+            TIMEOUT,
+            config.check.is_some() || nodes().any(|node| node.wait),
+        ),
+        (failed_property(Part::Client), config.clients().count() > 0),
+        (failed_property(Part::Check), config.check.is_some()),
+        (failed_property(Part::Operator), !config.actions.is_empty()),
+    ])
+}
+
+impl Conductor<'_> {
+    /// Returns the enabled properties that this run has had no occasion to check.
+    pub(super) fn unchecked_properties(&self, outcome: &Outcome) -> Vec<String> {
+        let is_unfinished = |selects: fn(&Member) -> bool| {
+            self.members.iter().any(|it| selects(it) && !it.has_ended)
+        };
+        let lacks_check = is_unfinished(|it| it.part == Part::Check);
+        let mut unchecked = selected([
+            (history::property(self.config), self.history.is_empty()),
+            (RECOVERY, !self.has_recovered),
+            (TIMEOUT, lacks_check || is_unfinished(|it| it.node.wait)),
+            (failed_property(Part::Check), lacks_check),
+            (
+                failed_property(Part::Operator),
+                !outcome.faults.contains_key("action"),
+            ),
+        ]);
+        let enabled = properties(self.config);
+        unchecked.retain(|name| enabled.contains(name));
+        unchecked
+    }
+}
+
+fn selected(names: impl IntoIterator<Item = (&'static str, bool)>) -> Vec<String> {
+    let selected = names.into_iter().filter(|(_, is_selected)| *is_selected);
+    selected.map(|(name, _)| name.into()).collect()
+}

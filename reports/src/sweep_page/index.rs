@@ -1,0 +1,187 @@
+//! Renders the index of a sweep. It has no script, so that it also works on a CI server that
+//! forbids scripts in artifacts.
+
+use super::{Report, page_name, plot, tables};
+use crate::html::{escape, head};
+use crate::rundir::{counted, counts};
+use crate::sweep::{Failure, SweepSummary};
+use crate::system::Interpreter;
+use std::time::Duration;
+
+const STYLE: &str = include_str!("../../page/sweep.css");
+/// The lines of evidence shown for a failure. The page of its run has all of them.
+const RECORDS_SHOWN: usize = 4;
+
+/// Renders the page. `reports` has one element for each failure of the summary.
+pub fn page(summary: &SweepSummary, reports: &[Report], interpreter: &dyn Interpreter) -> String {
+    let sections = [
+        ("missing", "Missing runs", missing_runs(summary)),
+        ("failures", "Failures", failures(summary, reports)),
+        (
+            "discovery",
+            "New failures over the sweep",
+            plot::discovery(summary),
+        ),
+        ("assertions", "Assertions", tables::assertions(summary)),
+        (
+            "properties",
+            "Properties",
+            tables::properties(summary, interpreter),
+        ),
+        ("faults", "Faults", tables::faults(summary)),
+        ("excused", "Excused stops", tables::excused(summary)),
+        ("coverage", "Coverage", tables::coverage(summary)),
+    ];
+    let mut links = String::new();
+    let mut body = String::new();
+    for (id, title, content) in sections {
+        if !content.is_empty() {
+            links += &format!("<a href=\"#{id}\">{title}</a>\n");
+            body += &format!("<section id=\"{id}\">\n<h2>{title}</h2>\n{content}</section>\n");
+        }
+    }
+    let title = headline(summary);
+    let class = match summary.exit_code() {
+        0 => "valid",
+        1 => "invalid",
+        _ => "unknown",
+    };
+    let mut out = head(&format!("Sweep: {title}"), STYLE);
+    out += &format!("<h1>Sweep: <span class=\"{class}\">{title}</span></h1>\n");
+    for command in &summary.commands {
+        out += &format!("<p><code>{}</code></p>\n", escape(command));
+    }
+    out += &totals(summary);
+    out + &format!("<nav>\n{links}</nav>\n{body}</body>\n</html>\n")
+}
+
+fn headline(summary: &SweepSummary) -> String {
+    let known = summary.failures.iter().filter(|it| it.known).count();
+    let mut text = match summary.failures.len() {
+        0 => "no failure".into(),
+        distinct => counted(distinct as u64, "distinct failure"),
+    };
+    if known > 0 {
+        text += &format!(" ({known} known)");
+    }
+    text += &format!(" in {}", counted(summary.runs, "run"));
+    if !summary.is_complete() {
+        text += ", incomplete";
+    }
+    text
+}
+
+fn totals(summary: &SweepSummary) -> String {
+    let mut out = String::new();
+    let mut tile = |name: &str, value: String, detail: String| {
+        let detail = escape(&detail);
+        out += &format!("<div><dt>{name}</dt><dd><b>{value}</b>{detail}</dd></div>\n");
+    };
+    tile("Runs", summary.runs.to_string(), counts(&summary.verdicts));
+    if let Some(last) = summary.failures.iter().map(|it| it.first_run).max() {
+        let since = counted(summary.runs.saturating_sub(last), "run");
+        tile(
+            "Last new failure",
+            format!("run {last}"),
+            format!("{since} since then"),
+        );
+    }
+    let faults: u64 = summary.faults.values().sum();
+    tile(
+        "Faults injected",
+        faults.to_string(),
+        counted(summary.faults.len() as u64, "kind"),
+    );
+    tile(
+        "Virtual time",
+        duration(summary.virtual_ns),
+        format!("in {} of CPU time", duration(summary.cpu_ns)),
+    );
+    format!("<dl class=\"totals\">\n{out}</dl>\n")
+}
+
+fn duration(ns: u64) -> String {
+    match Duration::from_nanos(ns).as_secs_f64() {
+        seconds @ ..120.0 => format!("{seconds:.1} s"),
+        seconds @ ..7200.0 => format!("{:.1} min", seconds / 60.0),
+        seconds => format!("{:.1} h", seconds / 3600.0),
+    }
+}
+
+fn command(text: &str) -> String {
+    format!("<pre class=\"command\">{}</pre>\n", escape(text))
+}
+
+fn missing_runs(summary: &SweepSummary) -> String {
+    let mut out = String::new();
+    for (resume, runs) in &summary.not_run {
+        out += &format!("<p>{} left. To continue:</p>\n", counted(*runs, "run"));
+        out += &command(resume);
+    }
+    for gap in summary.other_gaps() {
+        out += &format!("<p>{}</p>\n", escape(&gap));
+    }
+    out
+}
+
+fn failures(summary: &SweepSummary, reports: &[Report]) -> String {
+    let mut out = String::new();
+    for (index, (failure, report)) in summary.failures.iter().zip(reports).enumerate() {
+        out += &card(summary, index + 1, failure, report);
+    }
+    for absent in &summary.absent {
+        out += &format!(
+            "<p>Not seen in this sweep: {}</p>\n",
+            escape(&absent.to_string())
+        );
+    }
+    if let Some(error) = &summary.save_error {
+        out += &format!("<p>A run was not saved: {}</p>\n", escape(error));
+    }
+    out
+}
+
+fn card(summary: &SweepSummary, number: usize, failure: &Failure, report: &Report) -> String {
+    let status = escape(if failure.known {
+        "known"
+    } else {
+        &failure.verdict
+    });
+    let mut out = format!(
+        "<article id=\"failure-{number}\" class=\"{status}\">\n\
+         <h3><span class=\"status {status}\">#{number} {status}</span> {}</h3>\n",
+        escape(&failure.signature)
+    );
+    let share = tables::percent(failure.count, summary.runs);
+    let mut facts = vec![format!(
+        "<b>{}</b> ({share})",
+        counted(failure.count, "run")
+    )];
+    if let Some((first, others)) = failure.seeds.split_first() {
+        facts.push(format!("first seed <b>{first}</b>"));
+        if !others.is_empty() {
+            let others: Vec<String> = others.iter().map(u64::to_string).collect();
+            facts.push(format!("next seeds {}", others.join(", ")));
+        }
+    }
+    match &failure.seen {
+        Some(streak) => facts.push(escape(&streak.to_string())),
+        None if summary.compared && !failure.known => facts.push("<b>new</b>".into()),
+        None => {}
+    }
+    facts.push(match report {
+        Report::Written { seed } => format!(
+            "<a href=\"{}\">Report of seed {seed}</a>",
+            page_name(number)
+        ),
+        Report::Missing { reason } => format!("no report: {}", escape(reason)),
+    });
+    out += &format!("<p>{}</p>\n<ul class=\"records\">\n", facts.join(" · "));
+    for record in failure.records.iter().take(RECORDS_SHOWN) {
+        out += &format!("<li>{}</li>\n", escape(record));
+    }
+    if failure.records.len() > RECORDS_SHOWN {
+        out += "<li>…</li>\n";
+    }
+    out + "</ul>\n" + &command(&failure.replay) + "</article>\n"
+}

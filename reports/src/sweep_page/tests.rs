@@ -1,0 +1,158 @@
+use super::*;
+use crate::results::{Sweep, SweepRun};
+use crate::rundir::{AssertionCounts, AssertionKind, ExcusedStop, Verdict};
+use crate::sweep::Tally;
+use crate::testing::{Directory, HOSTILE, Records, sweep_run};
+use tempfile::TempDir;
+
+/// Summarises `runs` as a sweep of the seeds 10 to 14 that checks the properties A, B and C.
+fn summary(runs: impl IntoIterator<Item = SweepRun>) -> SweepSummary {
+    let mut sweep = Sweep::new(format!("sim sweep {HOSTILE}"), "abc", (10, 15), (0, 1));
+    sweep.properties = ["A", "B", "C"].map(String::from).into();
+    sweep.probes = vec![format!("missed {HOSTILE}")];
+    let mut tally = Tally::default();
+    let part = tally.expect(&sweep, 0..1, Path::new("runs"));
+    for run in runs {
+        tally.add(part, run);
+    }
+    tally.summary()
+}
+
+fn failing(seed: u64, property: &str) -> SweepRun {
+    sweep_run(seed, Verdict::invalid(property, vec![HOSTILE.into()]))
+}
+
+fn index(runs: impl IntoIterator<Item = SweepRun>) -> String {
+    let site = TempDir::new().unwrap();
+    fs::read_to_string(write(site.path(), &summary(runs), &Records).unwrap()).unwrap()
+}
+
+/// Asserts that the page, with its tags replaced by spaces, contains each phrase.
+fn assert_shows(page: &str, phrases: &[&str]) {
+    let texts = page.split('<').filter_map(|part| part.split_once('>'));
+    let words: Vec<&str> = texts
+        .flat_map(|(_, text)| text.split_whitespace())
+        .collect();
+    let text = words.join(" ");
+    for phrase in phrases {
+        assert!(text.contains(phrase), "`{phrase}` is not in: {text}");
+    }
+}
+
+#[test]
+fn failures_are_discovered_in_seed_order() {
+    let mut runs = [
+        failing(14, "A"),
+        failing(13, "B"),
+        failing(11, "A"),
+        sweep_run(10, Verdict::Valid),
+    ];
+    let page = index(runs.clone());
+    assert_shows(
+        &page,
+        &[
+            "2 distinct failures in 4 runs, incomplete",
+            "1 run left",
+            "2 runs (50.0 %) · first seed 11",
+            "replay 11",
+            "#1, run 2: A",
+            "appeared in run 3 of 4",
+        ],
+    );
+    runs.reverse();
+    assert_eq!(index(runs), page);
+}
+
+#[test]
+fn property_holds_only_in_valid_runs_that_checked_it() {
+    let mut valid = sweep_run(10, Verdict::Valid);
+    valid.outcome.unchecked = vec!["C".into()];
+    let page = index([valid, failing(11, "A"), failing(12, "D")]);
+    assert_shows(
+        &page,
+        &["violated A 2 1 1 violated D 1 0 1 undecided C 0 0 0 held B 1 1 0"],
+    );
+}
+
+#[test]
+fn assertions_are_counted_in_runs() {
+    let mut run = failing(10, "assertion `a`");
+    let mut add = |message: &str, kind, [reached, held, violated]: [u64; 3]| {
+        let counts = AssertionCounts {
+            kind,
+            reached,
+            held,
+            violated,
+        };
+        run.outcome.assertions.insert(message.into(), counts);
+    };
+    add("a", AssertionKind::Always, [9, 8, 1]);
+    add("b", AssertionKind::Always, [9, 9, 0]);
+    add("c", AssertionKind::Always, [0, 0, 0]);
+    add("d", AssertionKind::Sometimes, [9, 0, 0]);
+    add("e", AssertionKind::Unreachable, [0, 0, 0]);
+    let checks = summary([run.clone()]).checks;
+    assert_eq!(Vec::from_iter(checks.unmet_assertions()), ["c", "d"]);
+    assert_eq!(Vec::from_iter(checks.properties.keys()), ["A", "B", "C"]);
+    assert_shows(
+        &index([run]),
+        &[
+            "violated a always 1 0 1",
+            "held b always 1 1 0",
+            "never reached c always 0 0 0",
+            "never held d sometimes 1 0 0",
+            "not reached e unreachable",
+        ],
+    );
+}
+
+#[test]
+fn all_texts_are_escaped() {
+    let mut run = failing(10, HOSTILE);
+    run.replay = HOSTILE.into();
+    run.dir = Some(HOSTILE.into());
+    run.save_error = Some(HOSTILE.into());
+    run.coverage = vec![HOSTILE.into()];
+    let outcome = &mut run.outcome;
+    outcome.known = Some(HOSTILE.into());
+    outcome.faults.insert(HOSTILE.into(), 1);
+    outcome
+        .assertions
+        .insert(HOSTILE.into(), AssertionCounts::new(AssertionKind::Always));
+    outcome.excused = vec![ExcusedStop {
+        what: HOSTILE.into(),
+        output: HOSTILE.into(),
+    }];
+    let page = index([run]);
+    assert!(!page.contains("<script"), "{page}");
+    assert_eq!(page.matches(&html::escape(HOSTILE)).count(), 15);
+}
+
+#[test]
+fn only_generated_pages_are_replaced() {
+    let dir = Directory::new();
+    let mut run = failing(10, "A");
+    run.dir = Some(dir.path().display().to_string());
+    let failed = summary([run]);
+    let site = TempDir::new().unwrap();
+    let site = site.path();
+    let text = |name| fs::read_to_string(site.join(name)).unwrap();
+    write(site, &failed, &Records).unwrap();
+    assert!(text(INDEX).contains("href=\"failure-1.html\""));
+    assert!(text("failure-1.html").contains("href=\"index.html\""));
+
+    fs::copy(site.join("failure-1.html"), site.join("saved-1.html")).unwrap();
+    fs::write(site.join("failure-2.html"), "mine").unwrap();
+    write(site, &summary([]), &Records).unwrap();
+    assert!(!site.join("failure-1.html").exists());
+    assert!(site.join("saved-1.html").exists() && site.join("failure-2.html").exists());
+
+    for name in ["failure-1.html", INDEX] {
+        let mine = "mine".repeat(100);
+        fs::write(site.join(name), &mine).unwrap();
+        let error = write(site, &failed, &Records).unwrap_err().to_string();
+        assert!(error.contains(name), "{error}");
+        assert_eq!(text(name), mine);
+        fs::remove_file(site.join(name)).unwrap();
+    }
+}
