@@ -19,7 +19,7 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 
 known="sweeps logless scenarios zab coverage determinism speed criterion crashes changes leaders faults fuzz hostile waits load"
-known+=" imports takeover upgrade disks memory deployments image chart alerts kerberos page published porcupine compare rustdoc advisories examples panel mutants"
+known+=" imports takeover upgrade disks memory deployments image chart alerts kerberos page published crate porcupine compare rustdoc advisories examples panel mutants"
 if [ "$*" = --list ]; then
     tr ' ' '\n' <<<"$known"
     exit
@@ -260,7 +260,10 @@ page() { part page ci/steps/page.sh; }
 # Published Jepsen histories must get their known verdicts.
 published() { part published ci/steps/published.sh; }
 
-# zkcheck and Porcupine must agree. The histories are short, so that Porcupine needs little memory.
+# The checker crate must build and pass its tests outside the workspace.
+crate() { part crate ci/steps/crate.sh; }
+
+# histcheck and Porcupine must agree. The histories are short, so that Porcupine needs little memory.
 porcupine() {
     install_packages golang-go
     part porcupine ci/steps/porcupine.sh 5 10000 "$(scaled 3 1)"

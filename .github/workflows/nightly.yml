@@ -47,7 +47,7 @@ jobs:
           - parts: imports takeover image compare
           - parts: deployments kerberos alerts
             micromamba: true
-          - parts: published porcupine page
+          - parts: published crate porcupine page
           - parts: rustdoc advisories
             micromamba: true
     runs-on: ubuntu-latest

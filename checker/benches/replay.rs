@@ -11,7 +11,7 @@
 #[path = "../tests/it/reference_service/mod.rs"]
 #[allow(dead_code, reason = "the tests use the rest")]
 mod reference_service;
-#[path = "../tests/it/rng/mod.rs"]
+#[path = "../../harness/linearizability/tests/generate/rng.rs"]
 #[allow(dead_code, reason = "the tests use the rest")]
 mod rng;
 

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Benchmarks zkcheck against Porcupine on generated histories of one register, whose clients are
+# Benchmarks histcheck against Porcupine on generated histories of one register, whose clients are
 # never idle. The script is part of the nightly run. It needs Go 1.18 or later, which
 # fetches Porcupine as a module, and 5 GB of memory with the default arguments.
 #
@@ -7,7 +7,7 @@
 #
 # Each round generates two histories from one seed: one in which the writes reuse a few values, and
 # one in which every write has a distinct value. Both checkers run as separate processes on the same
-# file. The output is the CPU time of each, and Porcupine's time as a multiple of zkcheck's.
+# file. The output is the CPU time of each, and Porcupine's time as a multiple of histcheck's.
 #
 # VERSION selects the Porcupine version, SECONDS_MAX sets its timeout (default 600), and GENERATE
 # passes further arguments to the example `generate`, such as `broken` or `indeterminate=20`.
@@ -20,10 +20,10 @@ clients=${1:-5} operations=${2:-100000} rounds=${3:-3}
 version=${VERSION:-v1.3.1} limit=${SECONDS_MAX:-600}
 
 command -v go >/dev/null || { echo "porcupine.sh: go not found; install Go 1.18 or later"; exit 2; }
-cargo build --release --quiet --locked --bin zkcheck
+cargo build --release --quiet --locked --bin histcheck
 cargo build --release --quiet --locked --example generate
 built=${CARGO_TARGET_DIR:-$PWD/target}/release
-zkcheck=$built/zkcheck
+histcheck=$built/histcheck
 
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
@@ -49,7 +49,7 @@ for seed in $(seq "$rounds"); do
         # shellcheck disable=SC2086 # GENERATE is several words
         "$built/examples/generate" "clients=$clients" "operations=$operations" "seed=$seed" \
             "values=$values" ${GENERATE:-} >"$work/history.tsv"
-        timed "$zkcheck" -
+        timed "$histcheck" -
         ours=$code quick=$spent
         [ "$ours" != 2 ] || { cat "$work/said"; exit 2; }
         timed "$work/porcupine" "$limit"

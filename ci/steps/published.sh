@@ -12,7 +12,7 @@ set -euo pipefail
 cd "$(dirname "$0")/../.."
 
 expected=102
-zkcheck=$(ci/steps/build.sh)/zkcheck
+histcheck=$(ci/steps/build.sh)/histcheck
 
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
@@ -33,7 +33,7 @@ tests=$(dirname "$manifest")/tests/linearizability
 checked=0 wrong=0
 while read -r number verdict; do
     code=0
-    "$zkcheck" "$tests/etcd/etcd_$number.log" >"$work/said" 2>&1 || code=$?
+    "$histcheck" "$tests/etcd/etcd_$number.log" >"$work/said" 2>&1 || code=$?
     checked=$((checked + 1))
     case $verdict-$code in
     true-0 | false-1) ;;

@@ -4,11 +4,22 @@ use gamekeeper_workload::WorkloadKind;
 use std::ffi::OsString;
 use std::path::PathBuf;
 
-/// Run a ZooKeeper shell command. Without a command, read commands from standard input.
+const EXAMPLES: &str = "\
+Examples:
+  zkcli -server zk1:2181                    open a shell
+  zkcli -server zk1:2181 ls /               run one command
+  zkcli --json get /zookeeper/config        print the response as JSON
+  zkcli record --hosts zk1:2181,zk2:2181,zk3:2181 --seconds 60 --out history.jsonl
+                                            run workloads and record them for zkcheck
+  zkcli proxy --listen 127.0.0.1:3181=zk1:2181 --out history.jsonl
+                                            record your own clients";
+
+/// Run ZooKeeper shell commands, or record the history of a live ensemble. Without a command, read
+/// commands from standard input.
 #[derive(Parser, Debug)]
-#[command(name = "zkcli", version = env!("GAMEKEEPER_VERSION"), about, disable_help_subcommand = true)]
+#[command(name = "zkcli", version = env!("GAMEKEEPER_VERSION"), disable_help_subcommand = true)]
 #[command(override_usage = "zkcli [-server host:port] [OPTIONS] [COMMAND]")]
-#[command(after_help = format!("Shell commands:\n{}", crate::shell::commands::help()))]
+#[command(after_help = format!("Shell commands:\n{}\n\n{EXAMPLES}", crate::shell::commands::help().trim_end()))]
 pub struct Arguments {
     #[command(flatten)]
     pub shell: ShellOptions,

@@ -5,19 +5,18 @@
 //! |---|---|
 //! | [`arguments`] | the command line |
 //! | [`shell`] | the commands of ZooKeeper's `zkCli.sh` |
-//! | [`console`] | writes to standard output and standard error |
+//! | `console` | writes to standard output and standard error |
 //! | [`hosts`] | parses connect strings and resolves their names |
 //! | [`history_file`] | writes the history |
 //! | [`record`] | runs workloads against a cluster |
 //! | [`proxy`] | records the connections of existing clients |
-//! | [`third_party`] | checks and explains the histories of other tools, for `zkcheck` |
 
 pub mod arguments;
-pub mod console;
 pub mod history_file;
 pub mod hosts;
 pub mod proxy;
 pub mod record;
 pub mod shell;
 mod stop;
-pub mod third_party;
+
+pub use gamekeeper_linearizability::cli::console;

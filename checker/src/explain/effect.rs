@@ -21,8 +21,7 @@ pub enum Kind {
     Session,
 }
 
-/// A request with its response, a notification, a session event, or an operation of a third-party
-/// history.
+/// A request with its response, a notification, or a session event.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Effect {
     pub kind: Kind,
@@ -32,8 +31,7 @@ pub struct Effect {
     pub session: i64,
     /// The server of the connection, if known.
     pub server: Option<u32>,
-    /// When the request was sent or the event occurred, in nanoseconds. For a third-party history,
-    /// this is the number given in the file.
+    /// When the request was sent or the event occurred, in nanoseconds.
     pub from: u64,
     /// When the request completed or was abandoned.
     pub until: Option<u64>,
@@ -43,11 +41,7 @@ pub struct Effect {
     /// The response, such as `version 4, czxid …`; empty for notifications and events.
     pub reply: String,
     /// The numbers of the effect's records in the history, counted from 1.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
     pub records: Vec<usize>,
-    /// The effect's line in a third-party history, counted from 1.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub line: Option<u32>,
 }
 
 #[expect(
@@ -90,7 +84,6 @@ impl Effect {
             what,
             reply: response,
             records: unit.records().map(|record| record as usize + 1).collect(),
-            line: None,
         }
     }
 
@@ -106,35 +99,23 @@ impl Effect {
         who
     }
 
-    fn time(&self, time: u64) -> String {
-        match self.line {
-            Some(_) => time.to_string(),
-            None => describe::time(time),
-        }
-    }
-
     /// Describes the time and the zxid: `2.500000 s to 2.500812 s, zxid 0x5`.
     pub fn when(&self) -> String {
-        let mut when = self.time(self.from);
-        match self.until {
-            Some(until) => when += &format!(" to {}", self.time(until)),
-            None if self.line.is_some() => when += " to never",
-            None => {}
+        let mut when = describe::time(self.from);
+        if let Some(until) = self.until {
+            when += &format!(" to {}", describe::time(until));
         }
-        match self.zxid {
-            Some(zxid) if self.line.is_some() => when += &format!(", zxid {zxid}"),
-            Some(zxid) => when += &format!(", zxid {zxid:#x}"),
-            None => {}
+        if let Some(zxid) = self.zxid {
+            when += &format!(", zxid {zxid:#x}");
         }
         when
     }
 
-    /// Describes the location in the file: `records 3 and 8` or `line 5`.
+    /// Describes the location in the file: `records 3 and 8`.
     pub fn place(&self) -> String {
-        match (self.line, self.records.as_slice()) {
-            (Some(line), _) => format!("line {line}"),
-            (None, [first, second]) => format!("records {first} and {second}"),
-            (None, records) => format!("record {}", records[0]),
+        match self.records.as_slice() {
+            [first, second] => format!("records {first} and {second}"),
+            records => format!("record {}", records[0]),
         }
     }
 

@@ -1,28 +1,27 @@
 //! Explains a violation: the conflicting requests, the expected response, the prior state, and a
 //! reduced history that fails in the same way. An *effect* is one entry of an explanation: a
-//! request with its response, a notification, a session event, or a third-party operation.
+//! request with its response, a notification, or a session event.
 //!
 //! | module | contains |
 //! |---|---|
 //! | `effect`, `describe` | descriptions of requests, responses and records |
 //! | `expected` | the expected response to a read |
-//! | `reduce` | delta debugging |
 //! | `reduce_records` | delta debugging of ZooKeeper histories |
 
 pub mod describe;
 mod effect;
 mod expected;
-mod reduce;
 mod reduce_records;
 
 pub use effect::{Effect, Kind};
-pub use reduce::{Budget, Part, Reducer};
+pub use gamekeeper_linearizability::reduce::Budget;
 pub use reduce_records::{Reduction, reduce};
 
 use crate::history::{self, Body, History, Start};
 use crate::replay::Options;
 use crate::verdict::Violation;
 use effect::Unit;
+use gamekeeper_linearizability::reduce::summary;
 use serde::Serialize;
 use std::fmt;
 
@@ -35,12 +34,9 @@ const NODES_MAX: usize = 12;
 
 #[derive(Debug, Clone, Serialize)]
 pub struct Explanation {
-    /// The code of the violated property, such as `P9`; empty for models other than ZooKeeper.
+    /// The code of the violated property, such as `P9`.
     pub property: &'static str,
     pub name: &'static str,
-    /// The model of a third-party history, such as `queue`; empty for a ZooKeeper history.
-    #[serde(skip_serializing_if = "str::is_empty")]
-    pub model: &'static str,
     /// The definition of the violated property.
     pub definition: &'static str,
     pub reason: String,
@@ -59,9 +55,6 @@ pub struct Explanation {
 pub struct Evidence {
     #[serde(flatten)]
     pub effect: Effect,
-    /// The effect's role in the violation; empty if it is obvious.
-    #[serde(skip_serializing_if = "String::is_empty")]
-    pub role: String,
     /// The correct response; empty if the actual response was correct or the correct one is
     /// unknown.
     #[serde(skip_serializing_if = "String::is_empty")]
@@ -107,7 +100,6 @@ pub fn explain(
         writes: writes_before(history, &units, &evidence),
         property: violation.property.code(),
         name: violation.property.name(),
-        model: "",
         definition: violation.property.definition(),
         reason: describe::plain(&violation.reason),
         before: before.map(str::to_string).collect(),
@@ -115,7 +107,6 @@ pub fn explain(
             .iter()
             .map(|&at| Evidence {
                 effect: Effect::of(history, &units[at]),
-                role: String::new(),
                 expected: expected::expected(history, options, violation, &units, &units[at]),
             })
             .collect(),
@@ -167,26 +158,9 @@ fn reduced(reduction: &Reduction, all: usize) -> Reduced {
     }
 }
 
-/// Describes how much of a history remains and why the reduction stopped. The text follows the
-/// label "reduced".
-pub fn summary(left: usize, all: usize, noun: &str, checks: u32, spent: Option<&str>) -> String {
-    let why = match spent {
-        None => "nothing more can be removed".into(),
-        Some(spent) => format!("{spent} ran out, so the result may not be minimal"),
-    };
-    format!(
-        "from {all} {noun} to {left} that reproduce the violation ({checks} checker runs; {why})"
-    )
-}
-
 impl fmt::Display for Explanation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let code = self.property;
-        let space = if code.is_empty() { "" } else { " " };
-        write!(f, "invalid: {code}{space}{}", self.name)?;
-        if !self.model.is_empty() {
-            write!(f, " (model {})", self.model)?;
-        }
+        write!(f, "invalid: {} {}", self.property, self.name)?;
         write!(f, "\n  {}\n\n  found     {}", self.definition, self.reason)?;
         for (index, evidence) in self.evidence.iter().enumerate() {
             let effect = &evidence.effect;
@@ -196,9 +170,6 @@ impl fmt::Display for Explanation {
                 write!(f, "\n            → {}", effect.reply)?;
             }
             write!(f, "\n              {} ({})", effect.when(), effect.place())?;
-            if !evidence.role.is_empty() {
-                write!(f, "\n            {}", evidence.role)?;
-            }
             if !evidence.expected.is_empty() {
                 write!(f, "\n            expected: {}", evidence.expected)?;
             }

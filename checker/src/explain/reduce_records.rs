@@ -4,10 +4,10 @@
 //! Records long before the violation are replaced by a start state: the tree at that time.
 
 use super::effect::Unit;
-use super::reduce::{Budget, Part, Reducer};
 use crate::history::{Body, History, Record, Start, Txn, TxnKind};
 use crate::replay::{EndState, Options, check_with_certificate, end_state_of};
 use crate::verdict::{Verdict, Violation};
+use gamekeeper_linearizability::reduce::{Budget, Part, Reducer};
 use rustc_hash::FxHashSet;
 use std::collections::BTreeSet;
 

@@ -81,14 +81,14 @@ impl<B: BufRead> Reader<B> {
         }
         let text = reader.text()?;
         if !text.trim_start().starts_with('{') {
-            return Err(reader.reject("not a history header: a native history begins with {\"type\":\"header\",\"version\":1}; third-party formats are detected automatically or selected with --format"));
+            return Err(reader.reject("not a history header: a ZooKeeper history begins with {\"type\":\"header\",\"version\":1}; check other histories with `histcheck`"));
         }
         let kind: Kind = reader.parse(text)?;
         let fault = match kind {
             Kind { r#type, .. } if r#type != "header" => (
                 "type",
                 format!(
-                    "the first line must be of type \"header\", not {:?} (use --format for third-party histories)",
+                    "the first line must be of type \"header\", not {:?} (check other histories with `histcheck`)",
                     r#type
                 ),
             ),

@@ -23,6 +23,7 @@ mod reference_service;
 mod regressions;
 mod rejections;
 mod removed_nodes;
+#[path = "../../../harness/linearizability/tests/generate/rng.rs"]
 mod rng;
 mod small;
 mod sound;

@@ -3,7 +3,7 @@
 //	porcupine SECONDS < HISTORY
 //
 // HISTORY is the tab-separated output of the example `generate` (docs/FORMATS.md). The command
-// prints valid, invalid or unknown (timed out after SECONDS), and exits like zkcheck with 0, 1 or
+// prints valid, invalid or unknown (timed out after SECONDS), and exits like histcheck with 0, 1 or
 // 3, or with 2 for a malformed line.
 //
 // Values are boxed once during parsing, so that the step function does not allocate.

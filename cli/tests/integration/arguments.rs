@@ -56,6 +56,7 @@ fn help_lists_the_commands() {
     let output = zkcli(&["--help"]);
     assert_eq!(output.status.code(), Some(0));
     let text = String::from_utf8(output.stdout).expect("help is text");
+    assert!(text.starts_with("Run ZooKeeper shell commands"), "{text}");
     for command in ["record", "proxy", "ls", "get", "quit"] {
         let begins = |line: &str| line.split_whitespace().next() == Some(command);
         assert!(text.lines().any(begins), "{command}: {text}");

@@ -462,9 +462,12 @@ impl Config {
 
     fn validate_isolation(&self) -> Result<(), String> {
         let has_transactions = self.model.as_deref() == Some(ModelName::ListAppend.name());
+        let known = Isolation::ALL.map(Isolation::name).join(", ");
         match &self.isolation {
+            None if has_transactions => Err(format!(
+                "`list-append` needs `isolation`; set it to one of {known}"
+            )),
             Some(level) if Isolation::of_name(level).is_none() => {
-                let known = Isolation::ALL.map(Isolation::name).join(", ");
                 Err(format!("`isolation`: `{level}` is not one of {known}"))
             }
             Some(_) if !has_transactions => {

@@ -317,7 +317,11 @@ impl History {
             Ok(Parsed::Objects(file)) => file.check(&settings),
             Ok(Parsed::Transactions(history)) => {
                 let isolation = config.isolation.as_deref().and_then(Isolation::of_name);
-                return self.judge(&history.check(isolation.unwrap_or(Isolation::DEFAULT)));
+                let Some(isolation) = isolation else {
+                    let why = "transactions need `model = \"list-append\"` and `isolation` in the system file";
+                    return Verdict::Unknown { why: why.into() };
+                };
+                return self.judge(&history.check(isolation));
             }
             Err(error) => {
                 return Verdict::invalid(
@@ -328,9 +332,10 @@ impl History {
         };
         match report.verdict {
             Checked::Valid(_) => Verdict::Valid,
-            Checked::Unknown(why) | Checked::Malformed { reason: why, .. } => {
-                Verdict::Unknown { why }
-            }
+            Checked::Unknown(why) => Verdict::Unknown {
+                why: why.to_string(),
+            },
+            Checked::Malformed { reason: why, .. } => Verdict::Unknown { why },
             Checked::Invalid(violation) => {
                 // If the linearizability search found the violation, the other operations in the
                 // report were merely in flight at the time. (Every earlier `info` operation counts
@@ -355,8 +360,14 @@ impl History {
 
     /// Returns the verdict on transactions, which explains the most severe anomaly.
     fn judge(&self, report: &transactions::Report) -> Verdict {
-        let Some(anomaly) = report.anomalies.first() else {
-            return Verdict::Valid;
+        let anomaly = match report.verdict() {
+            transactions::Verdict::Valid => return Verdict::Valid,
+            transactions::Verdict::Unknown(why) => {
+                return Verdict::Unknown {
+                    why: why.to_string(),
+                };
+            }
+            transactions::Verdict::Invalid(anomaly) => anomaly,
         };
         let (history, involved) = (&report.history, &anomaly.transactions);
         let definition = format!("{}: {}", anomaly.name(), anomaly.kind.definition());

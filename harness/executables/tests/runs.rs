@@ -316,6 +316,26 @@ done; done'''"#;
 }
 
 #[test]
+fn transactions_without_a_read_or_a_level_are_unknown() {
+    let append = r#"[[client]]
+wait = true
+command = '''for type in invoke ok; do printf '{"type":"%s","f":"txn","value":[["append",1,2]]}\n' $type; done'''"#;
+    for (keys, expected) in [
+        (
+            "model = 'list-append'\nisolation = 'serializable'",
+            "unknown: nothing was checked: no read",
+        ),
+        ("", "unknown: transactions need"),
+    ] {
+        let Some((system, _)) = system("appends", &format!("{keys}\n{IDLE}{append}")) else {
+            return;
+        };
+        let verdict = run(&system, "").outcome.verdict.to_string();
+        assert!(verdict.starts_with(expected), "{verdict}");
+    }
+}
+
+#[test]
 fn memory_leak_ends_the_run_deterministically() {
     let text = "memory_limit_mb = 50\n[phases]\nwarmup_ms = 9000000\n\
                 [[server]]\ncommand = '{dir}/misbehave leak'";

@@ -2,7 +2,7 @@
 //!
 //! ```sh
 //! cargo run --release --example transactions > history.edn
-//! time zkcheck --isolation strict-serializable history.edn
+//! time histcheck --isolation strict-serializable history.edn
 //! ```
 //!
 //! The argument `stale`, `interleaved` or `corrupt` gives the database a defect.
@@ -10,7 +10,7 @@
 #[path = "../tests/generate/database.rs"]
 mod database;
 #[allow(dead_code, reason = "the tests use the rest")]
-#[path = "../../../checker/tests/it/rng/mod.rs"]
+#[path = "../tests/generate/rng.rs"]
 mod rng;
 
 use database::{Database, Defect, to_edn};

@@ -1,6 +1,7 @@
 //! A linearizability checker for any object that can be modelled as a state and a step function.
 //!
-//! To check your own object, implement [`Model`] (about a page of code) and call [`check`].
+//! To check your own object, implement [`Model`] (about a page of code) and call [`check`]. To
+//! check a file that Jepsen has recorded, use [`formats`] or the `histcheck` binary.
 //!
 //! A history is linearizable if its operations have a total order that explains every outcome, and
 //! in which an operation that returned before another was called comes first. Intervals are closed:
@@ -12,7 +13,7 @@
 //! |---|---|
 //! | `Valid` | there is such an order; `certify`, which shares no code with the search, has replayed it |
 //! | `Invalid` | there is no such order |
-//! | `Unknown` | the budget ran out |
+//! | `Unknown` | the check was [`Inconclusive`], usually because the budget ran out |
 //!
 //! | module | contents |
 //! |---|---|
@@ -29,12 +30,19 @@
 
 mod certify;
 mod chain;
+// Shared with the ZooKeeper checker, and not a stable API.
+#[cfg(feature = "cli")]
+#[doc(hidden)]
+pub mod cli;
 mod distinct;
 mod evidence;
 pub mod formats;
 pub mod models;
 mod named;
 mod pareto;
+// Shared with the ZooKeeper checker, and not a stable API.
+#[doc(hidden)]
+pub mod reduce;
 mod search;
 mod slots;
 mod states;
@@ -46,7 +54,12 @@ use std::collections::BTreeMap;
 use std::fmt::Debug;
 use std::hash::Hash;
 
-pub use verdict::{Linearization, Verdict, Violation};
+pub use verdict::{Inconclusive, Linearization, Verdict, Violation};
+
+/// Runs the README's examples as doctests.
+#[cfg(doctest)]
+#[doc = include_str!("../README.md")]
+struct Readme;
 
 /// The sequential specification of an object.
 ///
@@ -208,6 +221,7 @@ pub enum Access {
     Nothing,
 }
 
+/// A request with its interval and outcome.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Operation<Op, Outcome> {
     /// The client id, used only in reports.
@@ -221,6 +235,7 @@ pub struct Operation<Op, Outcome> {
     pub outcome: Option<Outcome>,
 }
 
+/// An operation of the model `M`.
 pub type OperationOf<M> = Operation<<M as Model>::Op, <M as Model>::Outcome>;
 
 /// Limits of a check. They are counts, not seconds, so that the same history always gets the same

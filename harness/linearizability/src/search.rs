@@ -27,7 +27,7 @@ use super::pareto::{Configuration, Kinds, ParetoFront};
 use super::slots::Slots;
 use super::states::{ILLEGAL, Object, States};
 use super::verdict::{Linearization, Verdict};
-use super::{Budget, Class, Model, OperationOf};
+use super::{Budget, Class, Inconclusive, Model, OperationOf};
 
 /// Examining this many 64-bit words of slot sets is charged to the budget as one configuration.
 const WORDS_PER_VISIT: usize = 256;
@@ -98,7 +98,7 @@ fn search_object(states: &mut dyn Object, history: &[Span], budget: &Budget) -> 
         257..=1024 => Search::<16>::run(states, history, &events, width, budget),
         1025..=4096 => Search::<64>::run(states, history, &events, width, budget),
         _ => {
-            let reason = format!("the search cannot handle {width} concurrent operations");
+            let reason = Inconclusive::Concurrency { operations: width };
             (Verdict::Unknown(reason), 0)
         }
     }
@@ -293,7 +293,7 @@ impl<'a, const W: usize> Search<'a, W> {
 
     /// Handles the return of `op` by keeping the configurations that explain it. Returns `false` if
     /// there are none, and an error if the budget is exhausted.
-    fn ret(&mut self, op: u32, budget: &Budget) -> Result<bool, String> {
+    fn ret(&mut self, op: u32, budget: &Budget) -> Result<bool, Inconclusive> {
         let slot = self.occupied.iter().find(|at| self.pending[*at].op == op);
         let slot = slot.expect("the operation is in flight");
         if self.live.iter().all(|entry| entry.applied.has(slot)) {
@@ -330,7 +330,7 @@ impl<'a, const W: usize> Search<'a, W> {
     }
 
     /// Fills `next` with the configurations that have applied `goal`.
-    fn explain(&mut self, goal: Pending, budget: &Budget) -> Result<(), String> {
+    fn explain(&mut self, goal: Pending, budget: &Budget) -> Result<(), Inconclusive> {
         self.next.clear();
         self.work.clear();
         for entry in self.live.iter() {
@@ -362,7 +362,7 @@ impl<'a, const W: usize> Search<'a, W> {
             }
             if self.visited > budget.configurations {
                 let limit = budget.configurations;
-                return Err(format!("the search exceeded {limit} configurations"));
+                return Err(Inconclusive::Configurations { limit });
             }
             if at % 1024 == 0 {
                 self.check_bytes(budget)?;
@@ -371,10 +371,12 @@ impl<'a, const W: usize> Search<'a, W> {
         self.check_bytes(budget)
     }
 
-    fn check_bytes(&self, budget: &Budget) -> Result<(), String> {
+    fn check_bytes(&self, budget: &Budget) -> Result<(), Inconclusive> {
         let fronts = self.live.bytes() + self.work.bytes() + self.next.bytes();
         if self.states.bytes() + self.chains.bytes() + fronts > budget.bytes {
-            Err(format!("the search exceeded {} MiB", budget.bytes >> 20))
+            Err(Inconclusive::Memory {
+                bytes: budget.bytes,
+            })
         } else {
             Ok(())
         }

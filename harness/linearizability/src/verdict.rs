@@ -1,20 +1,41 @@
 //! Verdicts and violations.
 
+/// The result of a linearizability check.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Verdict {
     /// An order that explains the history, and that has been verified by replaying it.
     Valid(Linearization),
+    /// No order explains the history.
     Invalid(Box<Violation>),
     /// The check was inconclusive, for this reason.
-    Unknown(String),
+    Unknown(Inconclusive),
     /// The operation at `index` returns before it is called.
-    Malformed {
-        index: usize,
-        reason: String,
-    },
+    Malformed { index: usize, reason: String },
+}
+
+/// Why a check found a history neither valid nor invalid.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum Inconclusive {
+    /// The search used up what was left of [`Budget::configurations`](crate::Budget).
+    #[error("the search exceeded {limit} configurations")]
+    Configurations { limit: u64 },
+    /// The search reached [`Budget::bytes`](crate::Budget).
+    #[error("the search exceeded {} MiB", bytes >> 20)]
+    Memory { bytes: usize },
+    /// Too many operations on one object were in flight at the same time.
+    #[error("the search cannot handle {operations} concurrent operations")]
+    Concurrency { operations: usize },
+    /// The verdict depends on the initial state, which was not specified. The text names the states.
+    #[error("{0}")]
+    InitialState(String),
+    /// No committed transaction contains a read, so no anomaly could have been observed.
+    #[error("nothing was checked: no read succeeded; end the test by reading every key")]
+    NoReads,
 }
 
 impl Verdict {
+    /// Returns `valid`, `invalid`, `unknown` or `malformed`.
     pub fn word(&self) -> &'static str {
         match self {
             Verdict::Valid(_) => "valid",
@@ -25,6 +46,7 @@ impl Verdict {
     }
 }
 
+/// An order of the operations that explains a history.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Linearization {
     /// Indices into the history, grouped by object. Indeterminate operations that are not needed
@@ -34,6 +56,7 @@ pub struct Linearization {
     pub visited: u64,
 }
 
+/// Why a history is not linearizable. Operations are indices into the history.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Violation {
     /// The operation that no order explains. After a search: the earliest return at which every

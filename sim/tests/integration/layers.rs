@@ -7,7 +7,7 @@ use std::process::Command;
 
 /// The top-level directories, from the bottom layer to the top layer.
 const LAYERS: [&str; 12] = [
-    "runtime", "protocol", "core", "client", "server", "checker", "reports", "harness", "sim",
+    "runtime", "protocol", "core", "client", "server", "reports", "harness", "checker", "sim",
     "cli", "bench", "examples",
 ];
 
@@ -145,6 +145,6 @@ fn only_the_server_binary_depends_on_kerberos() {
 #[test]
 fn checker_shares_no_code_with_the_server() {
     let workspace = Workspace::read();
-    workspace.assert_uses_only("checker", &[]);
+    workspace.assert_uses_only("checker", &["harness/linearizability"]);
     workspace.assert_uses_only("harness/linearizability", &[]);
 }

@@ -15,7 +15,7 @@ pub struct LogArguments {
     /// Read the transaction logs in this ZooKeeper `dataDir` to determine the outcome of requests
     /// without a response. Repeat the option for each server. Use `DIR,DIR` for a server with a
     /// separate `dataLogDir`.
-    #[arg(long = "log", value_name = "DIR", conflicts_with = "ignore_zxid")]
+    #[arg(long = "log", value_name = "DIR")]
     servers: Vec<PathBuf>,
 }
 

@@ -8,11 +8,11 @@ use std::io::{self, Write};
 ///
 /// # Errors
 /// Standard output cannot be written.
-pub fn run() -> Result<u8, String> {
+pub fn run() -> Result<(), String> {
     let mut output = io::stdout().lock();
     let lines = Property::ALL.iter().try_for_each(|property| {
         let (code, name) = (property.code(), property.name());
         writeln!(output, "{code:<4}{name:<28} {}", property.definition())
     });
-    console::check_output(lines).map(|()| 0)
+    console::check_output(lines)
 }

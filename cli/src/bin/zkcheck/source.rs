@@ -1,7 +1,8 @@
 //! Reads ZooKeeper histories.
 
-use crate::input::Input;
 use gamekeeper_checker::history::{self, Entry, History, Reader};
+use gamekeeper_linearizability::cli::Input;
+use gamekeeper_linearizability::formats::Format;
 use std::io::BufReader;
 
 /// Bytes read at a time.
@@ -10,14 +11,16 @@ const BUFFER_BYTES: usize = 1 << 18;
 /// Reads a whole history.
 ///
 /// # Errors
-/// The input is unreadable or malformed. The message names the input, the line and the field.
+/// The input is unreadable or malformed. The message names the line and the field.
 pub fn read(input: &mut Input) -> Result<History, String> {
-    let named = |input: &Input, error: &dyn std::fmt::Display| {
-        format!("{}: {error}", input.name().display())
-    };
-    let bytes = input.bytes().map_err(|error| named(input, &error))?;
-    let history = history::read(BufReader::with_capacity(BUFFER_BYTES, bytes));
-    history.map_err(|error| named(input, &error))
+    if let Some(format) = Format::recognise(input.beginning()) {
+        return Err(format!(
+            "is not a ZooKeeper history; check the format `{}` with `histcheck`",
+            format.name()
+        ));
+    }
+    let bytes = input.bytes().map_err(|error| error.to_string())?;
+    history::read(BufReader::with_capacity(BUFFER_BYTES, bytes)).map_err(|error| error.to_string())
 }
 
 /// Returns the line number of a record, or its record number if the input cannot be reread.

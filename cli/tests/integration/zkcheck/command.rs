@@ -259,34 +259,6 @@ fn violation_is_explained_and_reduced() {
 }
 
 #[test]
-fn third_party_violation_is_explained_and_reduced() {
-    let directory = TempDir::new();
-    let formats = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/FORMATS.md");
-    let formats = fs::read_to_string(formats).unwrap();
-    for (kind, ending) in [("tsv", "tsv"), ("edn", "edn"), ("log", "tsv")] {
-        let bad = directory.file(kind, block(&formats, &format!("{kind} invalid")));
-        let small = directory.0.path().join(format!("small.{ending}"));
-        let arguments = ["--reduce", small.to_str().unwrap()];
-        let output = run(&arguments, &[&bad]);
-        assert_eq!(output.status.code(), Some(1), "{}", text(&output.stderr));
-        let printed = text(&output.stdout);
-        for word in [
-            "invalid: linearizability (model ",
-            "evidence",
-            "before",
-            "reduced",
-        ] {
-            assert!(printed.contains(word), "{word}: {printed}");
-        }
-        let object = run(&["--json", "--explain"], &[&small]);
-        assert_eq!(object.status.code(), Some(1), "{printed}");
-        let object: serde_json::Value = serde_json::from_slice(&object.stdout).unwrap();
-        assert_eq!(object["reduced"]["minimal"], true);
-        assert!(object["evidence"][0]["line"].is_u64(), "{object}");
-    }
-}
-
-#[test]
 fn closed_standard_output_does_not_panic() {
     let directory = TempDir::new();
     let bad = directory.file("bad.jsonl", invalid());
@@ -330,7 +302,6 @@ fn guide_matches_the_actual_output() {
     let guide = fs::read_to_string(guide).unwrap();
     let directory = TempDir::new();
     directory.file("lost.jsonl", block(&guide, "jsonl"));
-    directory.file("stale.tsv", block(&guide, "tsv"));
     let printed = |file: &str| {
         let mut run = zkcheck();
         let run = run
@@ -338,19 +309,7 @@ fn guide_matches_the_actual_output() {
             .current_dir(directory.0.path());
         text(&run.output().unwrap().stdout)
     };
-    let (_, after) = guide.split_once("```tsv").unwrap();
     assert_eq!(printed("lost.jsonl"), block(&guide, "text"));
-    assert_eq!(printed("stale.tsv"), block(after, "text"));
-    let skew = block(&guide, "edn");
-    directory.file("skew.edn", skew);
-    assert_eq!(
-        printed("skew.edn"),
-        block(guide.split_once(skew).unwrap().1, "text")
-    );
-    for (level, code) in [("snapshot-isolation", 0), ("serializable", 1)] {
-        let output = run_piped(&["--isolation", level], skew.as_bytes());
-        assert_eq!(output.status.code(), Some(code));
-    }
     for line in text(&run(&["properties"], &[]).stdout).lines() {
         let mut words = line.split_whitespace();
         let (code, name) = (words.next().unwrap(), words.next().unwrap());
@@ -360,19 +319,16 @@ fn guide_matches_the_actual_output() {
 
 #[test]
 fn history_without_a_response_is_unknown() {
-    let registers = b"# client\tcall\treturn\tf\tkey\targ1\targ2\tout\tzxid\n";
     for empty in [lines(&[HEADER]), lines(&[HEADER, REQUEST])] {
-        for bytes in [empty.as_bytes(), registers] {
-            let output = run_piped(&[], bytes);
-            let printed = text(&output.stdout);
-            assert_eq!(output.status.code(), Some(3), "{printed}");
-            assert!(printed.contains("nothing was checked"), "{printed}");
-        }
+        let output = run_piped(&[], empty.as_bytes());
+        let printed = text(&output.stdout);
+        assert_eq!(output.status.code(), Some(3), "{printed}");
+        assert!(printed.contains("nothing was checked"), "{printed}");
     }
 }
 
 #[test]
-fn third_party_history_without_a_response_is_not_valid() {
+fn jepsen_history_is_referred_to_histcheck() {
     let output = run_piped(&[], b"{:process 0, :type :invoke, :f :write, :value 1}\n");
-    assert_eq!(output.status.code(), Some(3), "{}", text(&output.stdout));
+    assert_rejected("EDN", &output, "`histcheck`");
 }

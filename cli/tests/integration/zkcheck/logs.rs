@@ -89,7 +89,7 @@ fn command_reads_server_data_directories() {
         ),
         (
             &["--log", "one", "third-party.tsv"],
-            "third-party.tsv: --log does not apply",
+            "third-party.tsv: is not a ZooKeeper history",
         ),
     ];
     for (arguments, named) in rejected {

@@ -3,4 +3,3 @@
 mod command;
 mod inputs;
 mod logs;
-mod third_party;

@@ -12,8 +12,17 @@ use rustc_hash::FxHashMap;
 
 /// Returns whether a value begins with an append or a read.
 pub(super) fn is_transaction(value: &Form) -> bool {
-    let first = elements_of(value).first().map(elements_of);
+    let first = elements_of(value).first().and_then(split_op);
     matches!(first, Some([f, _, _]) if matches!(f.name(), Some("append" | "r")))
+}
+
+/// Returns the function, key and value of an operation. As in Elle, `[:r k]` means `[:r k nil]`.
+fn split_op(op: &Form) -> Option<[&Form; 3]> {
+    match elements_of(op) {
+        [f, key, value] => Some([f, key, value]),
+        [f, key] if f.name() == Some("r") => Some([f, key, &Form::Nil]),
+        _ => None,
+    }
 }
 
 pub(super) fn read(calls: Vec<Call>) -> Result<History, FormatError> {
@@ -92,9 +101,7 @@ fn parse_ops(symbols: &mut Symbols, value: &Form, line: usize) -> Result<Vec<Op>
 }
 
 fn parse_op(symbols: &mut Symbols, op: &Form) -> Option<Op> {
-    let [f, key, value] = elements_of(op) else {
-        return None;
-    };
+    let [f, key, value] = split_op(op)?;
     let key = symbol(symbols, key);
     match (f.name()?, value) {
         ("append", element) => Some(Op::Append {

@@ -7,10 +7,28 @@
 //! | Knossos' text log | `edn`, `events`, `jepsen` | registers |
 //!
 //! Input that is not a history gives one [`FormatError`] with the line and field. The formats are
-//! described in `docs/FORMATS.md`.
+//! described in the README.
+//!
+//! ```
+//! use gamekeeper_linearizability::formats::{FormatError, Settings, check};
+//!
+//! let lost_write = b"
+//!     {:process 0, :type :invoke, :f :write, :value 1}
+//!     {:process 0, :type :ok, :f :write, :value 1}
+//!     {:process 1, :type :invoke, :f :read, :value nil}
+//!     {:process 1, :type :ok, :f :read, :value nil}";
+//! let report = check(lost_write, &Settings::default())?;
+//! assert_eq!(report.verdict.word(), "invalid");
+//!
+//! let error = check(b"{:process 0, :f :read}", &Settings::default()).unwrap_err();
+//! assert_eq!(error.field, ":type");
+//! # Ok::<(), FormatError>(())
+//! ```
 
 mod edn;
 mod events;
+mod explain;
+mod explanation;
 mod failed;
 mod jepsen;
 mod list_append;
@@ -19,6 +37,8 @@ mod report;
 mod start;
 mod tsv;
 
+pub use crate::reduce::Budget as ReductionBudget;
+pub use explanation::{Entry, Evidence, Explanation, Reduced};
 pub use read::{File, Format, ModelName, Operations, Parsed, Settings, check, read};
 pub use report::Report;
 
@@ -38,7 +58,9 @@ pub struct ModelHistory<M: Model> {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{}: {reason}", self.place())]
 pub struct FormatError {
+    /// The line in the file, starting at 1.
     pub line: usize,
+    /// The key, column or option, such as `:type`.
     pub field: String,
     /// What is wrong with the field, and what was expected.
     pub reason: String,
@@ -80,4 +102,9 @@ fn quoted(bytes: impl AsRef<[u8]>) -> String {
     } else {
         format!("`{truncated}`")
     }
+}
+
+/// Makes text safe to print on one line, by replacing control characters with U+FFFD.
+pub(crate) fn printable(text: &str) -> String {
+    text.replace(char::is_control, "\u{fffd}")
 }

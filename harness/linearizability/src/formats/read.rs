@@ -30,7 +30,7 @@ named! {
 
 impl Format {
     /// Detects the format from the first few kilobytes of a file. Returns `None` if it is none of
-    /// these formats, as is the case for a native history.
+    /// these formats, as is the case for a ZooKeeper history.
     pub fn recognise(beginning: &[u8]) -> Option<Format> {
         let text = strip_bom(beginning).trim_ascii_start();
         let after = |from: usize| text.get(from..)?.trim_ascii_start().first();
@@ -69,7 +69,7 @@ fn is_tagged(line: &[u8]) -> bool {
     line.starts_with(b"#_") || line.iter().find(ends) == Some(&b'{')
 }
 
-/// Returns whether a line is a third-party JSON event. Native histories start with a header, and
+/// Returns whether a line is a JSON event of Jepsen. ZooKeeper histories start with a header, and
 /// their requests have an `xid`.
 fn is_json_event(line: &[u8]) -> bool {
     let Ok(serde_json::Value::Object(object)) = serde_json::from_slice(line) else {
@@ -81,6 +81,7 @@ fn is_json_event(line: &[u8]) -> bool {
     kind.is_some() && (has("f") || has("value")) && !has("xid")
 }
 
+/// How to read and check a file.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Settings {
     /// The format, or `None` to detect it.
@@ -120,6 +121,7 @@ pub enum Operations {
     Counter(ModelHistory<Keyed<Counter>>),
 }
 
+/// A parsed file of operations on single objects.
 #[derive(Debug, Clone)]
 pub struct File {
     pub operations: Operations,

@@ -1,4 +1,4 @@
-//! The verdict on a third-party history, with line numbers from its file.
+//! The verdict on a history, with line numbers from its file.
 
 use super::ModelHistory;
 use crate::{Model, Verdict};
@@ -7,7 +7,7 @@ use std::fmt;
 
 const STATES_LISTED_MAX: usize = 8;
 
-/// The verdict on a third-party history.
+/// The verdict on a history.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Report {
     /// The model that the history was checked against, such as `register` or `queue`.
@@ -52,15 +52,7 @@ impl Report {
         }
     }
 
-    /// Returns the exit code for this history: 0 valid, 1 invalid, 3 unknown.
-    pub fn code(&self) -> u8 {
-        match self.verdict {
-            Verdict::Valid(_) => 0,
-            Verdict::Invalid(_) => 1,
-            Verdict::Unknown(_) | Verdict::Malformed { .. } => 3,
-        }
-    }
-
+    /// Returns the object that `histcheck --json` prints.
     pub fn json(&self) -> Value {
         let mut object = json!({
             "model": self.model,
@@ -75,13 +67,13 @@ impl Report {
                 let records =
                     records.map(|(line, words)| json!({ "line": line, "description": words }));
                 object["name"] = "linearizability".into();
-                object["property"] = Value::Null;
                 object["reason"] = found.reason.as_str().into();
                 object["records"] = records.collect();
                 object["states_before"] = states(&found.states, found.states_omitted).into();
                 object["prefix"] = found.returned.into();
             }
-            Verdict::Unknown(reason) | Verdict::Malformed { reason, .. } => {
+            Verdict::Unknown(reason) => object["reason"] = reason.to_string().into(),
+            Verdict::Malformed { reason, .. } => {
                 object["reason"] = reason.as_str().into();
             }
         }
@@ -127,7 +119,8 @@ impl fmt::Display for Report {
                 }
                 write!(f, "  model {model}")
             }
-            Verdict::Unknown(reason) | Verdict::Malformed { reason, .. } => {
+            Verdict::Unknown(reason) => write!(f, "unknown: {reason} (model {model})"),
+            Verdict::Malformed { reason, .. } => {
                 write!(f, "unknown: {reason} (model {model})")
             }
         }

@@ -14,7 +14,9 @@ use crate::models::{
     Counter, Keyed, Lock, Mutex, NIL, Queue, QueueOp, QueueOutcome, Register, RegisterOp,
     RegisterOutcome, Set, SetOp, SetOutcome, Symbol, Symbols, Text, TextOp, TextOutcome,
 };
-use crate::{Budget, Linearization, Model, OperationOf, Verdict, Violation, check_within};
+use crate::{
+    Budget, Inconclusive, Linearization, Model, OperationOf, Verdict, Violation, check_within,
+};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Maximum number of unlikely initial states to try. A state is unlikely if the violating operation
@@ -98,7 +100,7 @@ pub(super) fn check<M: Inferable>(
         }
     }
     order.visited = settings.budget.configurations - judge.left;
-    let unknown = unknown.or_else(|| judge.describe_ambiguity());
+    let unknown = unknown.or_else(|| judge.describe_ambiguity().map(Inconclusive::InitialState));
     unknown.map_or(Verdict::Valid(order), Verdict::Unknown)
 }
 
@@ -179,7 +181,7 @@ impl<M: Inferable> Judge<'_, M> {
             }
         }
         if let Some(reason) = undecided {
-            return Verdict::Unknown(reason);
+            return Verdict::Unknown(Inconclusive::InitialState(reason));
         }
         let only_writer = || self.failed.describe_only_writer(indices[violating]);
         if let Some((writer, by)) = aborted_read.or_else(|| Some((only_writer()?, violating))) {

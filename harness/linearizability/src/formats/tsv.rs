@@ -1,7 +1,7 @@
 //! Registers as tab-separated lines, which any script can write.
 //!
 //! The first line begins with `#`. Each other line is one operation with nine fields; see
-//! `docs/FORMATS.md`.
+//! the README.
 
 use super::{FormatError, ModelHistory, quoted};
 use crate::models::{Keyed, NIL, Register, RegisterOp, RegisterOutcome, Symbol, Symbols};

@@ -103,9 +103,6 @@ named! {
 }
 
 impl Isolation {
-    /// The level that is checked unless the user selects one.
-    pub const DEFAULT: Isolation = Isolation::Serializable;
-
     pub(super) fn forbids(self, kind: Kind) -> bool {
         kind <= self.limits().0
     }

@@ -7,6 +7,25 @@
 //! An indeterminate transaction counts as committed if a committed transaction has read one of its
 //! elements, and as aborted otherwise. Its reads and the time of its commit are unknown.
 //!
+//! ```
+//! use gamekeeper_linearizability::formats::{FormatError, Parsed, Settings, read};
+//! use gamekeeper_linearizability::transactions::{Isolation, Verdict};
+//!
+//! let write_skew = b"
+//!     {:process 0, :type :invoke, :f :txn, :value [[:r :x] [:append :y 1]]}
+//!     {:process 1, :type :invoke, :f :txn, :value [[:r :y] [:append :x 2]]}
+//!     {:process 0, :type :ok, :f :txn, :value [[:r :x []] [:append :y 1]]}
+//!     {:process 1, :type :ok, :f :txn, :value [[:r :y []] [:append :x 2]]}";
+//! let Parsed::Transactions(history) = read(write_skew, &Settings::default())? else {
+//!     panic!("expected transactions");
+//! };
+//! let report = history.clone().check(Isolation::Snapshot);
+//! assert!(matches!(report.verdict(), Verdict::Valid));
+//! let report = history.check(Isolation::Serializable);
+//! assert_eq!(report.anomalies[0].name(), "G2-item");
+//! # Ok::<(), FormatError>(())
+//! ```
+//!
 //! | module | contents |
 //! |---|---|
 //! | `anomaly` | anomalies, and the levels that forbid them |
@@ -26,7 +45,7 @@ mod lists;
 mod report;
 
 pub use anomaly::{Anomaly, Dependency, Isolation, Kind};
-pub use report::Report;
+pub use report::{Report, Verdict};
 
 use crate::models::{Symbol, Symbols};
 use anomaly::Findings;

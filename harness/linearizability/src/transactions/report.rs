@@ -1,18 +1,43 @@
 //! The verdict on a history of transactions.
 
-use super::{Anomaly, History, Isolation, Outcome};
+use super::{Anomaly, History, Isolation, Op, Outcome};
+use crate::Inconclusive;
 use serde_json::{Value, json};
 use std::fmt;
 
+/// The result of an isolation check.
+#[derive(Debug, Clone)]
+pub enum Verdict<'a> {
+    Valid,
+    /// The most severe anomaly.
+    Invalid(&'a Anomaly),
+    Unknown(Inconclusive),
+}
+
+/// A checked history with its anomalies.
 #[derive(Debug, Clone)]
 pub struct Report {
     pub history: History,
     pub isolation: Isolation,
-    /// One example of each kind, the most severe first. Empty if the history is valid.
+    /// One example of each kind, the most severe first.
     pub anomalies: Vec<Anomaly>,
 }
 
 impl Report {
+    /// Returns the verdict. A history without anomalies is valid only if a read succeeded.
+    pub fn verdict(&self) -> Verdict<'_> {
+        if let Some(anomaly) = self.anomalies.first() {
+            return Verdict::Invalid(anomaly);
+        }
+        // Only committed transactions keep their reads.
+        let mut ops = self.history.transactions.iter().flat_map(|it| &it.ops);
+        if ops.any(|op| matches!(op, Op::Read { .. })) {
+            Verdict::Valid
+        } else {
+            Verdict::Unknown(Inconclusive::NoReads)
+        }
+    }
+
     /// Returns the number of acknowledged commits.
     pub fn committed(&self) -> usize {
         self.history.transactions.len()
@@ -31,6 +56,7 @@ impl Report {
         format!("{} forbids {}", self.isolation.name(), names.join(", "))
     }
 
+    /// Returns the object that `histcheck --json` prints.
     pub fn json(&self) -> Value {
         let history = &self.history;
         let record = |&index: &usize| json!({ "line": history.line(index), "description": history.describe(index) });
@@ -42,8 +68,14 @@ impl Report {
                 "explanation": anomaly.explanation,
             })
         };
+        let (verdict, reason) = match self.verdict() {
+            Verdict::Valid => ("valid", None),
+            Verdict::Invalid(_) => ("invalid", Some(self.reason())),
+            Verdict::Unknown(reason) => ("unknown", Some(reason.to_string())),
+        };
         json!({
-            "verdict": if self.anomalies.is_empty() { "valid" } else { "invalid" },
+            "verdict": verdict,
+            "reason": reason,
             "model": "list-append",
             "isolation": self.isolation.name(),
             "operations": history.transactions.len(),
@@ -55,6 +87,9 @@ impl Report {
 
 impl fmt::Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if let Verdict::Unknown(reason) = self.verdict() {
+            return write!(f, "unknown: {reason} (model list-append)");
+        }
         if self.anomalies.is_empty() {
             return write!(
                 f,

@@ -6,7 +6,6 @@
 
 #![allow(dead_code)] // Not every test uses all of it.
 
-#[path = "../../../../checker/tests/it/rng/mod.rs"]
 pub mod rng;
 
 use gamekeeper_linearizability::Operation;
@@ -82,7 +81,7 @@ pub fn generate(settings: &Settings) -> Vec<Row> {
     rows
 }
 
-/// The rows as tab-separated lines of one key, as `docs/FORMATS.md` describes them.
+/// The rows as tab-separated lines of one key, as the README describes them.
 pub fn tsv(rows: &[Row]) -> String {
     let mut file = "# a register\n".to_owned();
     for operation in rows {

@@ -1,12 +1,11 @@
-//! Tests of third-party history formats: the documented examples, the errors for malformed input,
+//! Tests of history formats: the documented examples, the errors for malformed input,
 //! and that no input makes the parser panic.
 
+use crate::README;
 use crate::generate::{self, Values, generate};
 use gamekeeper_linearizability::Budget;
 use gamekeeper_linearizability::formats::{Format, ModelName, Settings, check};
 use proptest::prelude::*;
-
-const FORMATS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/FORMATS.md");
 
 fn verdict(text: &str) -> &'static str {
     let report = check(text.as_bytes(), &Settings::default());
@@ -16,8 +15,7 @@ fn verdict(text: &str) -> &'static str {
 
 #[test]
 fn documented_examples_get_their_stated_verdicts() {
-    let document = std::fs::read_to_string(FORMATS).expect("docs/FORMATS.md exists");
-    let mut lines = document.lines();
+    let mut lines = README.lines();
     let mut found = 0;
     while let Some(line) = lines.next() {
         let Some((format, expected)) = line
@@ -122,7 +120,7 @@ fn malformed_events_are_reported_with_line_and_field() {
 }
 
 #[test]
-fn native_histories_are_not_detected_as_third_party() {
+fn zookeeper_histories_are_not_detected() {
     let own = r#"{"type":"header","version":1,"world":"closed"}"#;
     assert_eq!(Format::recognise(own.as_bytes()), None);
     let record =
@@ -155,7 +153,7 @@ fn zxids_are_rejected_unless_they_are_explicitly_ignored() {
             model,
             ..Settings::default()
         };
-        assert_eq!(check(text.as_bytes(), &settings).unwrap().code(), 0);
+        assert_eq!(check(text.as_bytes(), &settings).unwrap().verdict.word(), "valid");
     }
 }
 
@@ -201,9 +199,8 @@ fn generated_histories_get_the_expected_verdicts() {
 /// Generates almost valid files by mutating the documented examples. These reach parser code that
 /// purely random bytes would rarely reach.
 fn nearly_valid() -> impl Strategy<Value = Vec<u8>> {
-    let document = std::fs::read_to_string(FORMATS).expect("docs/FORMATS.md exists");
     let mut examples: Vec<Vec<u8>> = Vec::new();
-    for block in document.split("```").skip(1).step_by(2) {
+    for block in README.split("```").skip(1).step_by(2) {
         if let Some((_, example)) = block.split_once('\n') {
             examples.push(example.as_bytes().to_vec());
         }

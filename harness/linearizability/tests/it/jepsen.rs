@@ -237,7 +237,10 @@ fn non_empty_initial_state_is_not_reported_as_invalid() {
         let Verdict::Unknown(reason) = word(None) else {
             panic!("{:?}: {text}", word(None));
         };
-        assert!(reason.contains(&format!("--start '{start}'")), "{reason}");
+        assert!(
+            reason.to_string().contains(&format!("--start '{start}'")),
+            "{reason}"
+        );
         assert_eq!(word(Some(start)).word(), "valid", "{text}");
         assert_eq!(word(Some("nil")).word(), "invalid", "{text}");
     }
@@ -414,7 +417,10 @@ fn observed_effect_of_a_failed_write_is_a_violation_that_names_the_write() {
         assert!(report(&text).starts_with("unknown"), "{text}");
     }
     let text = failed("write", "3") + &read("3");
-    assert_eq!(checked_from(&text, Some("3")).unwrap().code(), 0);
+    assert_eq!(
+        checked_from(&text, Some("3")).unwrap().verdict.word(),
+        "valid"
+    );
 }
 
 #[test]
@@ -423,7 +429,12 @@ fn each_key_may_have_its_own_initial_state() {
         any_start: true,
         ..Settings::default()
     };
-    let code = |text: &str| check(text.as_bytes(), &any_start).expect(text).code();
+    let inferred = |text: &str| {
+        check(text.as_bytes(), &any_start)
+            .expect(text)
+            .verdict
+            .word()
+    };
     let get = |key, value| request(0, ("get", "nil", value)).replace(":f", key);
     let append = request(0, update("append", "\"y\"")).replace(":f", ":key 1, :f");
     let both = |f, a, b| requests(&[(f, "[:a nil]", a), (f, "[:b nil]", b)]);
@@ -440,12 +451,12 @@ fn each_key_may_have_its_own_initial_state() {
         let report = report(&text);
         let has_hint = report.contains("--any-start");
         assert!(report.starts_with("unknown") && has_hint, "{text}{report}");
-        assert_eq!((code(&text), verdict(&text)), (0, "invalid"), "{text}");
+        assert_eq!((inferred(&text), verdict(&text)), ("valid", "invalid"), "{text}");
     }
     // The report cites the key that is invalid with every initial state.
     let text = both("read", "[:a 1]", "[:b 2]") + &request(0, ("read", "[:b nil]", "[:b 3]"));
     let report = report(&text);
-    assert_eq!(code(&text), 1);
+    assert_eq!(verdict(&text), "invalid");
     assert!(report.contains("\n  line 3: "), "{report}");
     assert!(report.contains("line 5 is invalid instead"), "{report}");
 }

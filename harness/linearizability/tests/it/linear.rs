@@ -11,7 +11,7 @@ use gamekeeper_linearizability::models::{
     SetOp, SetOutcome, Symbol, Text, TextOp, TextOutcome,
 };
 use gamekeeper_linearizability::{
-    Budget, Class, Model, Operation, OperationOf, Verdict, check, check_within,
+    Budget, Class, Inconclusive, Model, Operation, OperationOf, Verdict, check, check_within,
 };
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
@@ -543,8 +543,8 @@ fn exhausted_budget_gives_an_unknown_verdict() {
         ..Budget::default()
     };
     let verdict = check_within(&Queue::default(), &history, &budget).0;
-    let reason = "the search exceeded 5000 configurations";
-    assert_eq!(verdict, Verdict::Unknown(reason.into()));
+    let reason = Inconclusive::Configurations { limit: 5000 };
+    assert_eq!(verdict, Verdict::Unknown(reason));
 }
 
 #[test]
@@ -560,8 +560,8 @@ fn thousands_of_concurrent_operations_do_not_panic() {
         match clients {
             0..4096 => assert_eq!(verdict.word(), "valid", "{clients}"),
             _ => {
-                let reason = "the search cannot handle 5001 concurrent operations";
-                assert_eq!(verdict, Verdict::Unknown(reason.into()));
+                let reason = Inconclusive::Concurrency { operations: 5001 };
+                assert_eq!(verdict, Verdict::Unknown(reason));
             }
         }
     }

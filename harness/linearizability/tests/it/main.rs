@@ -1,9 +1,13 @@
 //! The integration tests of the crate, in one binary so that it is linked only once.
 
 mod brute_force;
+#[cfg(feature = "cli")]
+mod command;
+mod explain;
 mod formats;
 mod jepsen;
 mod linear;
+mod reduce;
 mod simulated;
 mod transactions;
 
@@ -13,3 +17,5 @@ mod database;
 mod generate;
 
 use generate::rng;
+
+const README: &str = include_str!("../../README.md");

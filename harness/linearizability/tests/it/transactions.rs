@@ -126,12 +126,32 @@ fn files_of_jepsen_are_read_with_their_nemesis_and_errors() {
 {"type":"invoke","process":1,"f":"txn","value":[["r",9,null]]},
 {"type":"ok","process":1,"f":"txn","value":[["r",9,[1]]]}]"#;
     for text in [edn, json] {
-        let report = parse(text).unwrap().check(Isolation::DEFAULT).json();
+        let report = parse(text).unwrap().check(Isolation::Serializable).json();
         assert_eq!(report["anomalies"][0]["name"], "G1a");
         assert_eq!(report["anomalies"][0]["records"][0]["line"], 4);
         assert_eq!(
-            anomalies(&text.replace("fail", "info"), Isolation::DEFAULT),
+            anomalies(&text.replace("fail", "info"), Isolation::Serializable),
             ""
+        );
+    }
+}
+
+#[test]
+fn read_without_a_value_is_a_read_of_nil() {
+    let skew = sequence("[:r x] [:append y 1]; [:r y] [:append x 1]");
+    assert_eq!(anomalies(&skew, Isolation::Serializable), "G2-item");
+    let garbage = sequence("[:r x [1]]").replacen(" [1]", "", 1);
+    assert_eq!(anomalies(&garbage, Isolation::Serializable), "garbage-read");
+    assert!(parse(&sequence("[:r x] [:append x]")).is_err());
+}
+
+#[test]
+fn history_is_valid_only_if_a_read_succeeded() {
+    for (outcome, verdict) in [("ok", "valid"), ("fail", "unknown"), ("info", "unknown")] {
+        let history = parse(&sequence(&format!("[:append x 1]; {outcome} [:r x [1]]"))).unwrap();
+        assert_eq!(
+            history.check(Isolation::Serializable).json()["verdict"],
+            verdict
         );
     }
 }

@@ -1,50 +1,33 @@
-//! Reads, checks and explains histories of registers, queues, locks and other [`Model`]s, as
-//! recorded by Jepsen and similar tools. The command is in `bin/zkcheck`.
+//! Explains a violation in a file, and reduces the file to the operations that reproduce it.
 
-use gamekeeper_checker::explain::{
-    Budget, Effect, Evidence, Explanation, Kind, Part, Reduced, Reducer, describe, summary,
-};
-use gamekeeper_linearizability::formats::{File, ModelHistory, Operations, Report, Settings};
-use gamekeeper_linearizability::models::{Keyed, Register, RegisterOp, RegisterOutcome};
-use gamekeeper_linearizability::{self as linear, Model, Verdict, Violation, check_within};
+use super::{Entry, Evidence, Explanation, File, ModelHistory, Operations, Reduced, printable};
+use crate::models::{Keyed, Register, RegisterOp, RegisterOutcome};
+use crate::reduce::{Budget, Part, Reducer, summary};
+use crate::{Model, Verdict, Violation, check_within};
 
 /// Maximum number of characters shown for an operation, a state or a reason.
 const SHOWN_CHARS_MAX: usize = 400;
 /// Maximum number of states shown.
 const STATES_LISTED_MAX: usize = 8;
 
-/// The result for one history.
-pub struct Checked {
-    pub report: Report,
-    /// Present if the history is invalid and an explanation was requested.
-    pub explanation: Option<Explanation>,
-}
-
 /// Finds the operation that wrote the value that another operation read.
 type Source<M> = fn(&ModelHistory<M>, usize) -> Option<usize>;
 
-/// Checks a history. If a `budget` is given, also explains any violation.
-pub fn check(file: &File, settings: &Settings, budget: Option<Budget>) -> Checked {
-    let report = file.check(settings);
-    let (Verdict::Invalid(found), Some(budget)) = (&report.verdict, budget) else {
-        let explanation = None;
-        return Checked {
-            report,
-            explanation,
-        };
-    };
-    let explanation = Some(match &file.operations {
-        Operations::Register(input) => explain(file, input, found, budget, writer),
-        Operations::KeyValue(input) => explain(file, input, found, budget, |_, _| None),
-        Operations::Set(input) => explain(file, input, found, budget, |_, _| None),
-        Operations::Queue(input) => explain(file, input, found, budget, |_, _| None),
-        Operations::Mutex(input) => explain(file, input, found, budget, |_, _| None),
-        Operations::Lock(input) => explain(file, input, found, budget, |_, _| None),
-        Operations::Counter(input) => explain(file, input, found, budget, |_, _| None),
-    });
-    Checked {
-        report,
-        explanation,
+impl File {
+    /// Explains a violation, with a reduced history that fails in the same way.
+    ///
+    /// # Panics
+    /// May panic if `found` is not the result of [`File::check`] on this file.
+    pub fn explain(&self, found: &Violation, budget: Budget) -> Explanation {
+        match &self.operations {
+            Operations::Register(input) => explain(self, input, found, budget, writer),
+            Operations::KeyValue(input) => explain(self, input, found, budget, |_, _| None),
+            Operations::Set(input) => explain(self, input, found, budget, |_, _| None),
+            Operations::Queue(input) => explain(self, input, found, budget, |_, _| None),
+            Operations::Mutex(input) => explain(self, input, found, budget, |_, _| None),
+            Operations::Lock(input) => explain(self, input, found, budget, |_, _| None),
+            Operations::Counter(input) => explain(self, input, found, budget, |_, _| None),
+        }
     }
 }
 
@@ -83,18 +66,13 @@ fn explain<M: Model>(
         more => before.push(format!("or one of {more} more")),
     }
     Explanation {
-        writes: Vec::new(),
-        property: "",
-        name: "linearizability",
         model: input.name,
-        definition: "All operations have a total order that respects real time and explains every response.",
         reason: shorten(&violation.reason),
         evidence: named
             .iter()
             .map(|(index, role)| Evidence {
-                effect: effect(input, *index),
+                entry: entry(input, *index),
                 role: shorten(role),
-                expected: String::new(),
             })
             .collect(),
         before,
@@ -117,9 +95,9 @@ fn reduce<M: Model>(
     let knows_states = violation.states_omitted == 0 && !violation.states.is_empty();
     let fails = |part: &Part<()>, configurations| {
         let history: Vec<_> = part.kept.iter().map(|&index| of(index).clone()).collect();
-        let budget = linear::Budget {
+        let budget = crate::Budget {
             configurations,
-            ..linear::Budget::default()
+            ..crate::Budget::default()
         };
         let (verdict, steps) = check_within(&input.model, &history, &budget);
         let Verdict::Invalid(found) = verdict else {
@@ -144,22 +122,25 @@ fn reduce<M: Model>(
         let before = reducer.part.kept.len();
         reducer.remove_by(|index| Some(of(index).client));
         reducer.remove_by(|index| {
-            let (op, outcome) = (&of(index).op, of(index).outcome.as_ref());
-            input.model.related(op, outcome)
+            let operation = of(index);
+            input
+                .model
+                .related(&operation.op, operation.outcome.as_ref())
         });
         reducer.remove_singles();
         if reducer.spent().is_some() || reducer.part.kept.len() == before {
             break;
         }
     }
-    let (all, spent, kept) = (input.history.len(), reducer.spent(), reducer.part.kept);
+    let all = input.history.len();
+    let spent = reducer.spent();
+    let kept = reducer.part.kept;
     Some(Reduced {
         summary: summary(kept.len(), all, "operations", reducer.checks, spent),
         minimal: spent.is_none(),
-        start: None,
-        effects: kept
+        timeline: kept
             .iter()
-            .map(|&index| effect(input, index as usize))
+            .map(|&index| entry(input, index as usize))
             .collect(),
         file: file.part(&kept),
     })
@@ -190,35 +171,23 @@ fn writer(input: &ModelHistory<Keyed<Register>>, reader: usize) -> Option<usize>
     writers.max_by_key(|index| input.history[*index].call)
 }
 
-fn effect<M: Model>(input: &ModelHistory<M>, index: usize) -> Effect {
+fn entry<M: Model>(input: &ModelHistory<M>, index: usize) -> Entry {
     let operation = &input.history[index];
-    Effect {
-        kind: operation.ret.map_or(Kind::Indeterminate, |_| Kind::Ok),
+    let description = input
+        .model
+        .describe_operation(&operation.op, operation.outcome.as_ref());
+    Entry {
+        line: input.lines[index],
         process: operation.client,
-        session: 0,
-        server: None,
-        from: time(operation.call),
-        until: operation.ret.map(time),
-        zxid: None,
-        what: shorten(
-            &input
-                .model
-                .describe_operation(&operation.op, operation.outcome.as_ref()),
-        ),
-        reply: String::new(),
-        records: Vec::new(),
-        line: Some(input.lines[index]),
+        call: operation.call,
+        ret: operation.ret,
+        description: shorten(&description),
     }
-}
-
-/// Converts a time to `u64`. The formats do not allow negative times.
-fn time(time: i64) -> u64 {
-    u64::try_from(time).unwrap_or(0)
 }
 
 /// Returns text from a history as a single line of bounded length.
 fn shorten(text: &str) -> String {
-    let text = describe::plain(text);
+    let text = printable(text);
     match text.char_indices().nth(SHOWN_CHARS_MAX) {
         Some((end, _)) => format!("{}…", &text[..end]),
         None => text,

@@ -1,16 +1,18 @@
-//! Tests the explanations of third-party histories: the reduced file is readable, fails at the same
+//! Tests the explanations of violations: the reduced file is readable, fails at the same
 //! operation, and is minimal.
 
-#[path = "../../../../harness/linearizability/tests/generate/mod.rs"]
-mod generate;
-
-use gamekeeper_checker::explain::{Budget, Reduced};
-use gamekeeper_cli::third_party::{self as operations, Checked};
+use crate::generate::{self, Values, generate};
+use crate::rng::Rng;
 use gamekeeper_linearizability::Verdict;
-use gamekeeper_linearizability::formats::{Parsed, Settings, check, read};
-use generate::rng::Rng;
-use generate::{Values, generate};
+use gamekeeper_linearizability::formats::{
+    Explanation, Parsed, Reduced, ReductionBudget, Report, Settings, check, read,
+};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+
+struct Checked {
+    report: Report,
+    explanation: Explanation,
+}
 
 /// Returns settings in which objects start empty.
 fn empty() -> Settings {
@@ -21,19 +23,30 @@ fn empty() -> Settings {
 }
 
 fn explained(text: &str) -> Checked {
-    explained_within(text, Budget::default())
+    explained_within(text, ReductionBudget::default())
 }
 
-fn explained_within(text: &str, budget: Budget) -> Checked {
-    match read(text.as_bytes(), &empty()) {
-        Ok(Parsed::Objects(file)) => operations::check(&file, &empty(), Some(budget)),
-        other => panic!("{other:?}: {text}"),
+fn explained_within(text: &str, budget: ReductionBudget) -> Checked {
+    let Ok(Parsed::Objects(file)) = read(text.as_bytes(), &empty()) else {
+        panic!("unreadable: {text}");
+    };
+    let report = file.check(&empty());
+    let Verdict::Invalid(violation) = &report.verdict else {
+        panic!("{report}: {text}");
+    };
+    let explanation = file.explain(violation, budget);
+    Checked {
+        report,
+        explanation,
     }
 }
 
 fn reduced(checked: &Checked) -> &Reduced {
-    let explanation = checked.explanation.as_ref().expect("it is invalid");
-    explanation.reduced.as_ref().expect("it was reduced")
+    checked
+        .explanation
+        .reduced
+        .as_ref()
+        .expect("it was reduced")
 }
 
 fn small(checked: &Checked) -> String {
@@ -203,7 +216,7 @@ fn invalid(object: fn() -> Object, requests: usize) -> Vec<String> {
     let corrupted = |seed| corrupt(&history(object(), seed, requests), &mut Rng(!seed));
     let is_invalid = |text: &String| {
         let report = check(text.as_bytes(), &empty());
-        report.is_ok_and(|report| report.code() == 1)
+        report.is_ok_and(|report| report.verdict.word() == "invalid")
     };
     (0..24).map(corrupted).filter(is_invalid).collect()
 }
@@ -223,8 +236,8 @@ fn check_reduction(text: &str) -> usize {
         !all_listed || states_again.iter().all(|state| states.contains(state)),
         "{states_again:?} of {states:?}: {small}"
     );
-    let left = reduced(&checked).effects.len();
-    assert_eq!(reduced(&again).effects.len(), left, "{small}");
+    let left = reduced(&checked).timeline.len();
+    assert_eq!(reduced(&again).timeline.len(), left, "{small}");
     assert_eq!(small, self::small(&explained(text)));
     left
 }
@@ -317,7 +330,7 @@ fn a_lock_that_was_released_is_not_blamed() {
 #[test]
 fn incomplete_reduction_names_the_exhausted_budget() {
     let text = generated(1, Values::Few, true);
-    let short = |checks, steps| Budget { checks, steps };
+    let short = |checks, steps| ReductionBudget { checks, steps };
     for (budget, word) in [
         (short(2, u64::MAX), "the check budget ran out"),
         (short(u32::MAX, 1_000), "the step budget ran out"),
@@ -325,7 +338,7 @@ fn incomplete_reduction_names_the_exhausted_budget() {
         let checked = explained_within(&text, budget);
         let summary = &reduced(&checked).summary;
         assert!(summary.contains(word), "{summary}");
-        assert_eq!(explained(&small(&checked)).report.code(), 1);
+        assert_eq!(explained(&small(&checked)).report.verdict.word(), "invalid");
     }
 }
 
@@ -333,7 +346,7 @@ fn incomplete_reduction_names_the_exhausted_budget() {
 fn hostile_value_is_escaped_for_the_terminal() {
     let hostile = "<script>alert('x')</script>\u{1b}[31m";
     let text = format!("# x\n1\t0\t10\tr\tx\t-\t-\t{hostile}\t-1\n");
-    let explanation = explained(&text).explanation.unwrap();
+    let explanation = explained(&text).explanation;
     let odd = |c: char| c.is_control() && c != '\n';
     let printed = explanation.to_string();
     assert!(

@@ -42,9 +42,8 @@ impl Input {
     ///
     /// # Errors
     /// The input cannot be read, is a directory, or is compressed. The message is one line that
-    /// names the input and suggests a fix.
-    pub fn open(name: &Path) -> Result<Input, String> {
-        let named = |reason: String| format!("{}: {reason}", name.display());
+    /// suggests how to run `program` instead.
+    pub fn open(name: &Path, program: &str) -> Result<Input, String> {
         let mut input = Input {
             name: name.to_owned(),
             beginning: Vec::with_capacity(BEGINNING_BYTES),
@@ -52,21 +51,21 @@ impl Input {
             length: None,
         };
         input.begin().map_err(|error| match error.kind() {
-            io::ErrorKind::IsADirectory => named(format!(
+            io::ErrorKind::IsADirectory => format!(
                 "is a directory; pass the history file in it, such as {}",
                 name.join("history.jsonl").display()
-            )),
-            _ => named(error.to_string()),
+            ),
+            _ => error.to_string(),
         })?;
         let compressed = |(magic, ..): &&(&[u8], _, _)| input.beginning.starts_with(magic);
         match COMPRESSED.iter().find(compressed) {
-            Some((_, kind, unpack)) if input.length.is_some() => Err(named(format!(
-                "is compressed ({kind}); check it with `{unpack} {} | zkcheck -`",
+            Some((_, kind, unpack)) if input.length.is_some() => Err(format!(
+                "is compressed ({kind}); check it with `{unpack} {} | {program} -`",
                 name.display()
-            ))),
-            Some((_, kind, unpack)) => Err(named(format!(
+            )),
+            Some((_, kind, unpack)) => Err(format!(
                 "is compressed ({kind}); pipe it through `{unpack}` first"
-            ))),
+            )),
             None => Ok(input),
         }
     }
@@ -86,7 +85,8 @@ impl Input {
         let mut prefix = file.by_ref().take(BEGINNING_BYTES as u64);
         prefix.read_to_end(&mut self.beginning)?;
         file.rewind()?;
-        (self.unread, self.length) = (Some(Unread::Whole(file)), Some(metadata.len()));
+        self.unread = Some(Unread::Whole(file));
+        self.length = Some(metadata.len());
         Ok(())
     }
 
@@ -105,10 +105,6 @@ impl Input {
         }
         self.unread = Some(Unread::Rest(stream));
         Ok(())
-    }
-
-    pub fn name(&self) -> &Path {
-        &self.name
     }
 
     /// The first bytes, a few kilobytes at most.
