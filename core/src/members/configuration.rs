@@ -354,7 +354,7 @@ impl MemberEntry {
             line: read_line(from)?,
             is_requested: from.bool()?,
         };
-        // In a data directory of format 2, this list holds hashes of the member's file.
+        // This list is unused, but it is part of the log's format and of the peer protocol.
         from.vector(|from| from.long())?;
         Ok(member)
     }

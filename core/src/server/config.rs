@@ -55,7 +55,6 @@ impl ServerConfig {
                 snapshots_kept: 3,
                 read_bytes: 1 << 20,
                 new_incarnation: Incarnation::new(session_seed),
-                reads_format_1: false,
                 level_max: FeatureLevel::LATEST,
             },
             snapshot_txns: 100_000,

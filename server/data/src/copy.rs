@@ -8,8 +8,8 @@ use gamekeeper_core::base::Zxid;
 use gamekeeper_core::base::disk::CORRUPT_PREFIX;
 use gamekeeper_core::base::limits::DISK_RESERVE_BYTES;
 use gamekeeper_core::replication::log::{
-    FileContent, HEADERS_BYTES_MAX, MissingFile, StoreConfig, StoreError, check_complete,
-    check_format, read_file,
+    FileContent, HEADERS_BYTES_MAX, MissingFile, StoreConfig, check_complete, check_format,
+    read_file,
 };
 use gamekeeper_core::txn::{self, TxnHeader};
 use gamekeeper_tokio::disk::{TokioDisk, volume_of};
@@ -111,13 +111,14 @@ impl StoreDirs {
         check_complete(&names, |name, length| read_start(&paths[name], length))
     }
 
-    /// The error for a file that a later release has written, if there is such a file.
-    pub fn find_unknown_format(&self) -> Option<StoreError> {
-        let files = self.files();
-        let mut errors = files.iter().filter_map(|(name, path)| {
-            check_format(name, &read_start(path, HEADERS_BYTES_MAX)).err()
-        });
-        errors.find(|error| matches!(error, StoreError::UnknownFormat { .. }))
+    /// Rejects files in the format of another release. Call this before any check that could take
+    /// them for corrupt or misplaced.
+    pub fn check_formats(&self) -> Result<(), String> {
+        for (name, path) in &self.files() {
+            check_format(name, &read_start(path, HEADERS_BYTES_MAX))
+                .map_err(|error| at(&self.dir, error))?;
+        }
+        Ok(())
     }
 
     /// Reads a temporary copy of the files, created in `within`.
@@ -128,6 +129,7 @@ impl StoreDirs {
         prefix: &str,
         options: ReadOptions,
     ) -> Result<ServerData, String> {
+        self.check_formats()?;
         let dir = &self.dir;
         match TokioDisk::check_log(dir, self.log_dir.as_deref()) {
             Err(error) if options.accept_loss && error.kind() == io::ErrorKind::InvalidData => {

@@ -45,10 +45,6 @@ pub async fn export(
         return Err(format!("{} is not empty: {hint}", dir.display()));
     }
     check_exclusive(to)?;
-    let config = StoreConfig {
-        reads_format_1: true,
-        ..config
-    };
     // Query the server first, so that the copy is at least as recent as its response.
     let quorum = check_quorum(cfg).await;
     let dirs = StoreDirs::of(cfg);

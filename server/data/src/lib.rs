@@ -95,9 +95,7 @@ pub fn check_files(cfg: &ZooCfg) -> Result<(), String> {
     if TokioDisk::has_incomplete_import(&dir) {
         return require_data(cfg);
     }
-    if let Some(error) = StoreDirs::of(cfg).find_unknown_format() {
-        return Err(at(&dir, error));
-    }
+    StoreDirs::of(cfg).check_formats()?;
     let Err(missing) = StoreDirs::of(cfg).check_complete() else {
         return Ok(());
     };
@@ -122,7 +120,7 @@ fn require_data(cfg: &ZooCfg) -> Result<(), String> {
         ));
     }
     if has_data(cfg) {
-        return Ok(());
+        return StoreDirs::of(cfg).check_formats();
     }
     Err(format!("{} contains no data", dir.display()))
 }
@@ -396,10 +394,6 @@ async fn read_store(
     let within = match export::check_exclusive(&cfg.data_dir) {
         Ok(()) => cfg.data_dir.clone(),
         Err(_) => std::env::temp_dir(),
-    };
-    let config = StoreConfig {
-        reads_format_1: true,
-        ..config
     };
     let data = dirs
         .read_copy(config, &within, SNAPSHOT_COPY, options)

@@ -158,7 +158,6 @@ pub fn store_config(scenario: &Scenario) -> StoreConfig {
         snapshots_kept: narrow(sizes.snapshots_kept),
         read_bytes: sizes.read_bytes,
         new_incarnation: Incarnation::new(scenario.seed),
-        reads_format_1: false,
         level_max: FeatureLevel::LATEST,
     }
 }

@@ -25,8 +25,6 @@ use std::collections::VecDeque;
 pub(super) const COPY_BYTES_MAX: u64 = 512;
 
 const COPY_BYTES: usize = 124;
-/// A copy of format 2 ends before the known files.
-const FORMAT_2_BYTES: usize = 52;
 const MAGIC: u64 = 0x0031_4f50_454b_4700;
 /// The format version of the whole data directory.
 pub(super) const FORMAT: u32 = 3;
@@ -80,16 +78,13 @@ impl EpochCopy {
 
     /// Decodes a copy. Returns `None` if it is corrupt or has an unsupported format version.
     pub fn decode(bytes: &[u8]) -> Option<EpochCopy> {
-        let is_good = matches!(
-            (format_of(bytes), bytes.len()),
-            (Some(FORMAT), COPY_BYTES) | (Some(2), FORMAT_2_BYTES)
-        ) && u64_at(bytes, 16) < NUMBER_END;
+        let is_good = format_of(bytes) == Some(FORMAT)
+            && bytes.len() == COPY_BYTES
+            && u64_at(bytes, 16) < NUMBER_END;
         let flag = |bit: u32| u32_at(bytes, 12) >> bit & 1 == 1;
-        let known = |at| (bytes.len() == COPY_BYTES).then(|| u64_at(bytes, at));
-        let file = |index| {
-            known(56 + 8 * index)
-                .filter(|hash| *hash != 0)
-                .map(Fingerprint)
+        let file = |index: usize| {
+            let hash = u64_at(bytes, 56 + 8 * index);
+            (hash != 0).then_some(Fingerprint(hash))
         };
         is_good.then(|| EpochCopy {
             seq: u64_at(bytes, 16),
@@ -105,7 +100,7 @@ impl EpochCopy {
                 has_met_peers: flag(4),
                 has_lost_data: flag(6),
                 files: KnownFiles {
-                    deployment: known(48).and_then(|id| ProcessId::from_wire(id as i64)),
+                    deployment: ProcessId::from_wire(u64_at(bytes, 48) as i64),
                     fingerprints: std::array::from_fn(file),
                     is_disputed: flag(7),
                 },

@@ -116,9 +116,6 @@ pub struct StoreConfig {
     pub read_bytes: u64,
     /// The incarnation that the directory gets if it is empty or has lost data.
     pub new_incarnation: Incarnation,
-    /// Open a directory in format 1 instead of rejecting it. Only an export sets this option, and
-    /// it works on a copy of the directory.
-    pub reads_format_1: bool,
     /// Recovery rejects a directory with data of a higher feature level.
     pub level_max: FeatureLevel,
 }
@@ -232,13 +229,6 @@ pub enum StoreError {
         "cannot read {0}: permission denied. The user that runs the server must own it; nothing was changed"
     )]
     Denied(String),
-    #[error(
-        "the data directory has format 1, which lacks replica and ensemble ids; nothing was changed. \
-         To convert it, stop all servers, the leader last. Run `gamekeeper export ZOO.CFG --to DIR` on \
-         that leader. Then, on every server, move the directory `gamekeeper` out of dataDir and \
-         dataLogDir, and run `gamekeeper import ZOO.CFG --from DIR`"
-    )]
-    Format1,
     #[error(
         "{file} has format version {found}, but this release reads version {supported}; nothing was \
          changed. Start the release that wrote it"

@@ -211,13 +211,6 @@ impl Recovery {
         Ok(None)
     }
 
-    fn check_format(&self, file: &str, bytes: &[u8]) -> Result<(), StoreError> {
-        match super::check_format(file, bytes) {
-            Err(StoreError::Format1) if self.config.reads_format_1 => Ok(()),
-            result => result,
-        }
-    }
-
     /// Reads the next file, or starts the next stage.
     fn read_next(&mut self, jobs: &mut Jobs, out: &mut StoreOut) -> Result<(), StoreError> {
         loop {
@@ -410,7 +403,7 @@ impl Recovery {
         let file = reader.file().to_owned();
         let (bytes, unreadable_end) = reader.finish();
         self.has_read_errors |= unreadable_end > 0;
-        self.check_format(&file, &bytes)?;
+        super::check_format(&file, &bytes)?;
         match target {
             ReadTarget::EpochCopy(n) => self.contents.copies[n] = EpochCopy::decode(&bytes),
             ReadTarget::SnapshotHeader(..) => {}

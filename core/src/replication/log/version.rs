@@ -1,9 +1,9 @@
 //! The format version at the start of every file of the store.
 //!
 //! In every version, a header begins with the magic number and the version, and ends with a
-//! checksum. A server can therefore tell a file of a later version from a corrupt file, and does
+//! checksum. A server can therefore tell a file of another version from a corrupt file, and does
 //! not replace it. The header of each kind of file keeps its length in all versions, except that
-//! the epoch files may become longer.
+//! the epoch files may differ in length.
 
 use super::names::{self, FileKind};
 use super::record::{u32_at, u64_at};
@@ -19,11 +19,7 @@ pub const HEADERS_BYTES_MAX: usize = high_water_mark::FILE_BYTES as usize;
 /// file as corrupt and replace it.
 pub fn check_format(file: &str, bytes: &[u8]) -> Result<(), StoreError> {
     let (found, supported) = match (file, names::parse(file)) {
-        (names::EPOCH_A | names::EPOCH_B, _) => match epochs::format_of(bytes) {
-            Some(1) => return Err(StoreError::Format1),
-            Some(2) => return Ok(()),
-            found => (found, epochs::FORMAT),
-        },
+        (names::EPOCH_A | names::EPOCH_B, _) => (epochs::format_of(bytes), epochs::FORMAT),
         (names::MARK, _) => (high_water_mark::format_of(bytes), high_water_mark::VERSION),
         (_, FileKind::Segment(_)) => (segment::format_of(bytes), segment::VERSION),
         (_, FileKind::Snapshot { .. }) => {

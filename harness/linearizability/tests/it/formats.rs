@@ -153,7 +153,10 @@ fn zxids_are_rejected_unless_they_are_explicitly_ignored() {
             model,
             ..Settings::default()
         };
-        assert_eq!(check(text.as_bytes(), &settings).unwrap().verdict.word(), "valid");
+        assert_eq!(
+            check(text.as_bytes(), &settings).unwrap().verdict.word(),
+            "valid"
+        );
     }
 }
 

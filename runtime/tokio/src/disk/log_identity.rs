@@ -22,11 +22,8 @@ const ID_FILE: &str = "log-id";
 /// The file in the data directory that holds the fields of [`Expected`], one per line.
 const EXPECTED_FILE: &str = "expected-log";
 
-/// A file that earlier versions wrote to both directories, with the same random number in each.
-const OLD_PAIR_FILE: &str = ".pair";
-
-/// A file in which earlier versions recorded the path of a separate log directory.
-const OLD_LOCATION_FILE: &str = ".log-dir";
+/// Files with which unpublished builds tied the two directories together.
+const OBSOLETE_FILES: [&str; 2] = [".pair", ".log-dir"];
 
 /// The unit that a disk writes atomically.
 const SECTOR_BYTES: usize = 512;
@@ -122,6 +119,8 @@ pub(super) fn has_incomplete_import(dir: &Path) -> bool {
 /// Checks that the log, if there is one, belongs to the data directory `dir`, and that the files
 /// match the manifest. A mismatch has the kind `InvalidData`.
 pub(super) fn check_owner(dir: &Path, log: &Path) -> io::Result<()> {
+    check_layout(dir)?;
+    check_layout(log)?;
     let shown_dir = dir.display();
     let shown_log = log.display();
     if log != dir && has_file(dir, is_log)? {
@@ -342,13 +341,6 @@ fn renew(dir: &Path, log: &Path, stage: Stage, manifest: &[String]) -> io::Resul
     for step in plan_renewal(dir, log, stage, manifest)? {
         replace(step.dir, step.name, &step.content)?;
     }
-    for (dir, name) in [
-        (dir, OLD_PAIR_FILE),
-        (log, OLD_PAIR_FILE),
-        (dir, OLD_LOCATION_FILE),
-    ] {
-        let _absent = fs::remove_file(dir.join(name));
-    }
     Ok(())
 }
 
@@ -367,15 +359,25 @@ fn remove_files(dir: &Path, is_wanted: fn(&str) -> bool) -> io::Result<()> {
 }
 
 fn is_own(dir: &Path, log: &Path) -> io::Result<bool> {
-    if let Some(expected) = Expected::read(dir)? {
-        return expected.matches(log);
+    match Expected::read(dir)? {
+        Some(expected) => expected.matches(log),
+        // A copy of a single directory need not include the id files.
+        None => Ok(log == dir),
     }
-    // There is no `expected-log`, so check the files that earlier versions wrote instead.
-    Ok(match read(dir, OLD_PAIR_FILE)? {
-        _ if log == dir => true,
-        Some(pair) => read(log, OLD_PAIR_FILE)? == Some(pair),
-        None => read(dir, OLD_LOCATION_FILE)?.is_some_and(|old| Path::new(&old) == log),
-    })
+}
+
+/// Rejects a directory with one of the [`OBSOLETE_FILES`], whose log cannot be identified.
+fn check_layout(dir: &Path) -> io::Result<()> {
+    for path in OBSOLETE_FILES.map(|name| dir.join(name)) {
+        if path.exists() {
+            return Err(io::Error::other(format!(
+                "{} belongs to a format that this release does not read; nothing was changed. Run \
+                 `gamekeeper export` with the build that wrote it, and import the result into empty directories",
+                path.display()
+            )));
+        }
+    }
+    Ok(())
 }
 
 /// Appends the remedies to an error message. Each remedy is safe even if every server has the same
@@ -754,18 +756,16 @@ mod tests {
     }
 
     #[test]
-    fn directories_of_earlier_versions_are_checked_and_converted() {
-        let [dir, log, unrelated, single] = dirs();
-        for (log, pair) in [(&log, "1"), (&unrelated, "2")] {
-            fill(&dir, log);
-            write(log, OLD_PAIR_FILE, pair);
-        }
-        write(&dir, OLD_PAIR_FILE, "1");
-        fill(&single, &single);
-        for _ in 0..2 {
-            assert_rejected(&dir, &unrelated, "does not belong");
-            start(&dir, &log).expect("has its log");
-            start(&single, &single).expect("has its log");
+    fn an_obsolete_file_is_rejected_even_if_the_directories_are_otherwise_empty() {
+        for name in OBSOLETE_FILES {
+            let [old, empty] = dirs();
+            write(&old, name, "1");
+            for (dir, log) in [(&old, &empty), (&empty, &old), (&old, &old)] {
+                assert_rejected(dir, log, name);
+                Claim::for_import(dir.path(), log.path()).expect_err("is not empty");
+            }
+            let counts = [&old, &empty].map(|dir| fs::read_dir(dir).expect("lists").count());
+            assert_eq!(counts, [1, 0]);
         }
     }
 }

@@ -7,7 +7,6 @@ use crate::deployment::{
 };
 use std::io::ErrorKind;
 use std::net::{TcpListener, TcpStream};
-use std::process::Command;
 
 const CLAIMED: &str = "another ensemble lists it as a member";
 const OTHER_ENSEMBLE: &str = "hold the data of another ensemble";
@@ -249,40 +248,6 @@ fn a_second_process_with_a_copied_disk_is_rejected() {
     all[2].create("/later");
     assert_nodes(&all[1..], &["data", "later"]);
     assert!(!copy.serves());
-}
-
-/// `format-1.tar.gz` is the directory of a leader of three servers, written by revision 98e64639.
-#[test]
-fn data_in_format_1_is_rejected_untouched_with_the_commands_that_convert_it() {
-    const ARCHIVE: &str = concat!(
-        env!("CARGO_MANIFEST_DIR"),
-        "/tests/integration/format-1.tar.gz"
-    );
-    let all = hosts::<3>();
-    let old = &all[2];
-    let mut tar = Command::new("tar");
-    let tar = tar.args(["-xzf", ARCHIVE, "-C"]).arg(old.path("data"));
-    assert!(tar.status().expect("runs").success());
-    let before = old.files();
-    configure_all(&all, "");
-    old.start();
-    assert_eq!(old.wait_exit(), Some(1));
-    old.wait_log("`gamekeeper export ZOO.CFG --to DIR`");
-    old.wait_log("`gamekeeper import ZOO.CFG --from DIR`");
-    let (code, text) = old.run("recover", &["--accept-loss"]);
-    assert!(code == Some(2) && text.contains("format 1"), "{text}");
-
-    let dir = old.path("export").display().to_string();
-    let (code, text) = old.run("export", &["--to", &dir]);
-    assert_eq!(code, Some(0), "{text}");
-    assert!(old.files() == before, "the files have changed");
-    for host in &all {
-        host.wipe();
-        let (code, text) = host.run("import", &["--from", &dir]);
-        assert_eq!(code, Some(0), "{text}");
-    }
-    start_all(&all);
-    assert_nodes(&all, &["a", "b", "c", "d", "e", "f", "g"]);
 }
 
 #[test]

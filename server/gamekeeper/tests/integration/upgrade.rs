@@ -4,6 +4,7 @@ use crate::binary::{Site, run};
 use crate::deployment::{
     Host, assert_nodes, bootstrap, hosts, kill_all, leader, start_all, wait_for, wait_until,
 };
+use crate::free_addr::free_addr;
 use crate::operator::{EPHEMERAL, SUPER_DIGEST, get_as};
 use gamekeeper_client::{Client, ClientConfig, ClientError};
 use gamekeeper_core::base::FeatureLevel;
@@ -197,30 +198,74 @@ fn write_fixtures() {
     }
 }
 
-#[test]
-fn a_file_of_a_later_release_stops_the_server_before_it_changes_any_file() {
-    let site = Site::new("");
+/// Lets `change` edit the directory of a stopped server, and asserts that every command that reads
+/// the directory fails with `expected` and changes no file.
+fn assert_rejected_untouched(expected: &str, change: impl FnOnce(&str)) {
+    let lines = format!(
+        "standaloneEnabled=false\nserver.1={}:{}",
+        free_addr(),
+        free_addr().port()
+    );
+    let site = Site::member(1, &lines);
     assert_eq!(site.start().signal("-TERM"), Some(0));
     let dir = format!("{}/data/gamekeeper", site.dir());
-    let mut bytes = fs::read(format!("{dir}/epoch.b")).expect("reads");
-    let (body, crc) = bytes.split_last_chunk_mut().expect("has a checksum");
-    body[8] = 99;
-    *crc = crc32fast::hash(body).to_le_bytes();
-    fs::write(format!("{dir}/epoch.b"), bytes).expect("writes");
+    change(&dir);
     let files = || -> BTreeSet<_> {
-        let paths = fs::read_dir(&dir)
-            .expect("lists")
-            .flatten()
-            .map(|file| file.path());
-        paths
-            .map(|path| (fs::read(&path).expect("reads"), path))
+        let entries = fs::read_dir(&dir).expect("lists").flatten();
+        entries
+            .map(|file| (file.path(), fs::read(file.path()).expect("reads")))
             .collect()
     };
     let before = files();
-    let (code, text) = run(&[&site.cfg()]);
-    assert!(
-        code != Some(0) && text.contains("format version 99"),
-        "{text}"
-    );
-    assert!(files() == before, "a file has changed");
+    let cfg = site.cfg();
+    let export = format!("{}/export", site.dir());
+    let other = Site::new("");
+    for command in [
+        &[cfg.as_str()][..],
+        &["recover", &cfg, "--accept-loss"],
+        &["export", &cfg, "--to", &export, "--accept-loss"],
+        &["import", &other.cfg(), "--from", &dir, "--accept-loss"],
+    ] {
+        let (code, text) = run(command);
+        assert!(
+            code != Some(0) && text.contains(expected),
+            "{command:?}: {text}"
+        );
+        assert!(files() == before, "{command:?} has changed a file");
+    }
+}
+
+/// Gives an epoch file another format version and length, with a valid checksum.
+fn set_format(file: &str, format: u8, length: usize) {
+    let mut bytes = fs::read(file).expect("reads");
+    bytes.resize(length, 0);
+    let (body, crc) = bytes.split_last_chunk_mut().expect("has a checksum");
+    body[8] = format;
+    *crc = crc32fast::hash(body).to_le_bytes();
+    fs::write(file, bytes).expect("writes");
+}
+
+#[test]
+fn a_file_of_a_later_release_is_rejected_untouched() {
+    assert_rejected_untouched("format version 99", |dir| {
+        set_format(&format!("{dir}/epoch.b"), 99, 124)
+    });
+}
+
+#[test]
+fn formats_1_and_2_are_rejected_untouched() {
+    for (format, length) in [(1, 40), (2, 52)] {
+        assert_rejected_untouched(&format!("format version {format},"), |dir| {
+            set_format(&format!("{dir}/epoch.a"), format, length);
+            set_format(&format!("{dir}/epoch.b"), format, length);
+        });
+    }
+}
+
+#[test]
+fn a_pair_file_is_rejected_untouched() {
+    assert_rejected_untouched(".pair belongs to a format", |dir| {
+        fs::rename(format!("{dir}/log-id"), format!("{dir}/.pair")).expect("renames");
+        fs::remove_file(format!("{dir}/expected-log")).expect("removes");
+    });
 }

@@ -24,7 +24,6 @@ pub const CONFIG: StoreConfig = StoreConfig {
     snapshots_kept: 2,
     read_bytes: 600,
     new_incarnation: Incarnation::new(77),
-    reads_format_1: false,
     level_max: crate::base::FeatureLevel::LATEST,
 };
 
