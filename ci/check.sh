@@ -33,6 +33,9 @@ cargo fmt --all --check
 step "the mutants still apply"
 ci/mutants.sh --check
 
+step "the saved proptest cases still run"
+ci/steps/regressions.sh
+
 step "lints"
 cargo clippy --workspace --all-targets --locked -- -D warnings
 
