@@ -16,6 +16,7 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::num::NonZeroU64;
 use std::path::{Component, Path, PathBuf};
+use strum::VariantNames;
 
 const SERVERS_MAX: usize = 9;
 const CLIENTS_MAX: usize = 100;
@@ -461,13 +462,13 @@ impl Config {
     }
 
     fn validate_isolation(&self) -> Result<(), String> {
-        let has_transactions = self.model.as_deref() == Some(ModelName::ListAppend.name());
-        let known = Isolation::ALL.map(Isolation::name).join(", ");
+        let has_transactions = self.model == Some(ModelName::ListAppend.to_string());
+        let known = Isolation::VARIANTS.join(", ");
         match &self.isolation {
             None if has_transactions => Err(format!(
                 "`list-append` needs `isolation`; set it to one of {known}"
             )),
-            Some(level) if Isolation::of_name(level).is_none() => {
+            Some(level) if level.parse::<Isolation>().is_err() => {
                 Err(format!("`isolation`: `{level}` is not one of {known}"))
             }
             Some(_) if !has_transactions => {
@@ -513,11 +514,11 @@ impl Config {
         if let Some(model) = self
             .model
             .as_ref()
-            .filter(|name| ModelName::of_name(name).is_none())
+            .filter(|name| name.parse::<ModelName>().is_err())
         {
             return Err(format!(
                 "`model`: `{model}` is not one of {}",
-                ModelName::ALL.map(ModelName::name).join(", ")
+                ModelName::VARIANTS.join(", ")
             ));
         }
         self.validate_isolation()?;

@@ -1,8 +1,8 @@
 //! The history: the operations that processes print as JSON lines, in Jepsen's terms.
 
 use crate::config::Config;
-use gamekeeper_linearizability::formats::{self, Format, ModelName, Parsed};
-use gamekeeper_linearizability::transactions::{self, Isolation};
+use gamekeeper_linearizability::formats::{self, Format, Parsed};
+use gamekeeper_linearizability::transactions;
 use gamekeeper_linearizability::{Budget, Verdict as Checked};
 use gamekeeper_reports::rundir::{Error, Evidence, File, Ops, Verdict};
 use gamekeeper_reports::system::{
@@ -299,7 +299,7 @@ impl History {
         }
         let settings = formats::Settings {
             format: Some(Format::Json),
-            model: config.model.as_deref().and_then(ModelName::of_name),
+            model: config.model.as_deref().and_then(|name| name.parse().ok()),
             start: Some(
                 config
                     .initial_value
@@ -316,7 +316,10 @@ impl History {
         let report = match formats::read(&self.to_json_lines(), &settings) {
             Ok(Parsed::Objects(file)) => file.check(&settings),
             Ok(Parsed::Transactions(history)) => {
-                let isolation = config.isolation.as_deref().and_then(Isolation::of_name);
+                let isolation = config
+                    .isolation
+                    .as_deref()
+                    .and_then(|name| name.parse().ok());
                 let Some(isolation) = isolation else {
                     let why = "transactions need `model = \"list-append\"` and `isolation` in the system file";
                     return Verdict::Unknown { why: why.into() };
@@ -375,7 +378,7 @@ impl History {
             let record = self.completion_of(history.line(*index) as u32);
             Evidence {
                 cites: record.and_then(|record| self.cite(record).cites),
-                dependency: anomaly.cycle.get(position).map(|it| it.name().into()),
+                dependency: anomaly.cycle.get(position).map(ToString::to_string),
                 ..shortened(&history.describe(*index)).into()
             }
         });

@@ -38,7 +38,6 @@ mod distinct;
 mod evidence;
 pub mod formats;
 pub mod models;
-mod named;
 mod pareto;
 // Shared with the ZooKeeper checker, and not a stable API.
 #[doc(hidden)]

@@ -15,8 +15,7 @@ const BUFFER_BYTES: usize = 1 << 18;
 pub fn read(input: &mut Input) -> Result<History, String> {
     if let Some(format) = Format::recognise(input.beginning()) {
         return Err(format!(
-            "is not a ZooKeeper history; check the format `{}` with `histcheck`",
-            format.name()
+            "is not a ZooKeeper history; check the format `{format}` with `histcheck`"
         ));
     }
     let bytes = input.bytes().map_err(|error| error.to_string())?;

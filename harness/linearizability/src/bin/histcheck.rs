@@ -1,13 +1,15 @@
 //! histcheck: checks the histories of Jepsen, Knossos, Porcupine and Elle.
 
 use clap::Parser;
-use clap::builder::PossibleValuesParser;
+use clap::builder::{PossibleValuesParser, TypedValueParser};
 use gamekeeper_linearizability::cli::{self, CommonArguments, EXIT_CODES, Input, Outcome, Status};
 use gamekeeper_linearizability::formats::{self, File, Format, ModelName, Parsed, Settings};
 use gamekeeper_linearizability::transactions::{self, Isolation};
 use gamekeeper_linearizability::{Budget, Verdict};
 use std::io::{self, Read};
 use std::process::ExitCode;
+use std::str::FromStr;
+use strum::VariantNames;
 
 const PROGRAM: &str = "histcheck";
 
@@ -33,14 +35,14 @@ Examples:
 #[command(name = PROGRAM, version, after_help = format!("{EXAMPLES}\n\n{EXIT_CODES}"))]
 struct Arguments {
     /// Check list-append transactions against this isolation level. Required for transactions.
-    #[arg(long, value_name = "LEVEL", value_parser = PossibleValuesParser::new(Isolation::ALL.map(Isolation::name)))]
-    isolation: Option<String>,
+    #[arg(long, value_name = "LEVEL", value_parser = one_of::<Isolation>())]
+    isolation: Option<Isolation>,
     /// Check against this model instead of inferring it from the operations.
-    #[arg(long, value_parser = PossibleValuesParser::new(ModelName::ALL.map(ModelName::name)))]
-    model: Option<String>,
+    #[arg(long, value_parser = one_of::<ModelName>())]
+    model: Option<ModelName>,
     /// Read the file in this format instead of detecting the format.
-    #[arg(long, value_parser = PossibleValuesParser::new(Format::ALL.map(Format::name)))]
-    format: Option<String>,
+    #[arg(long, value_parser = one_of::<Format>())]
+    format: Option<Format>,
     /// Set the initial state of every object, as EDN: 0, "text", [1 2], #{1 2}, or `nil` for empty.
     /// For a lock, give the holder.
     #[arg(long, value_name = "VALUE", allow_hyphen_values = true)]
@@ -58,6 +60,14 @@ struct Arguments {
     common: CommonArguments,
 }
 
+/// Returns a parser for the names of an enum, which `--help` and errors list.
+fn one_of<T>() -> impl TypedValueParser<Value = T>
+where
+    T: VariantNames + FromStr<Err = strum::ParseError> + Clone + Send + Sync + 'static,
+{
+    PossibleValuesParser::new(T::VARIANTS).try_map(|name| name.parse::<T>())
+}
+
 fn main() -> ExitCode {
     cli::run(PROGRAM, |arguments: Arguments| {
         arguments
@@ -69,8 +79,8 @@ fn main() -> ExitCode {
 fn check(mut input: Input, arguments: &Arguments) -> Result<Outcome, String> {
     let bytes = read(&mut input).map_err(|error| error.to_string())?;
     let settings = Settings {
-        format: arguments.format.as_deref().and_then(Format::of_name),
-        model: arguments.model.as_deref().and_then(ModelName::of_name),
+        format: arguments.format,
+        model: arguments.model,
         start: arguments.start.clone(),
         any_start: arguments.any_start,
         ignore_zxid: arguments.ignore_zxid,
@@ -152,8 +162,8 @@ fn check_transactions(
     history: transactions::History,
     arguments: &Arguments,
 ) -> Result<Outcome, String> {
-    let Some(isolation) = arguments.isolation.as_deref().and_then(Isolation::of_name) else {
-        let levels = Isolation::ALL.map(Isolation::name).join(", ");
+    let Some(isolation) = arguments.isolation else {
+        let levels = Isolation::VARIANTS.join(", ");
         return Err(format!(
             "transactions need an isolation level; pass --isolation with one of {levels}. Elle's default is strict-serializable"
         ));

@@ -91,14 +91,14 @@ pub(super) fn model_of(calls: &[Call]) -> Result<ModelName, FormatError> {
     };
     let mut models = REQUESTS.iter();
     let Some((model, requests)) = models.find(|(_, fs)| fs.contains(&&*first.f)) else {
-        let known = REQUESTS.map(|(model, fs)| format!("{} (:{})", model.name(), fs.join(", :")));
+        let known = REQUESTS.map(|(model, fs)| format!("{model} (:{})", fs.join(", :")));
         let (f, known) = (quoted(format!(":{}", first.f)), known.join(", "));
         let reason = format!("{f} is not an operation of any known model; the models are: {known}");
         return Err(invalid(first, ":f", reason));
     };
     match calls.iter().find(|call| !requests.contains(&&*call.f)) {
         Some(other) => {
-            let (model, line) = (model.name(), first.line);
+            let line = first.line;
             let f = quoted(format!(":{}", other.f));
             let reason = format!(
                 "{f} is not an operation of a {model}, which line {line} implies; select the model with --model"
@@ -317,7 +317,7 @@ fn model_history<M: Model<Key = ()>>(
     for call in effective(calls) {
         if !requests.contains(&&*call.f) {
             let f = quoted(format!(":{}", call.f));
-            let reason = format!("{f} is not an operation of a {}", name.name());
+            let reason = format!("{f} is not an operation of a {name}");
             return Err(invalid(call, ":f", reason));
         }
         let key = call
@@ -344,7 +344,7 @@ fn model_history<M: Model<Key = ()>>(
     let put = |state, op| model.step(&state, op, None).unwrap_or(state);
     let start = at_start.iter().fold(model.start(&()), put);
     Ok(ModelHistory {
-        name: name.name(),
+        name: name.into(),
         model: Keyed {
             model,
             symbols,

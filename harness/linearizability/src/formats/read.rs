@@ -5,27 +5,58 @@ use super::report::Report;
 use super::start::Inferable;
 use super::{FormatError, ModelHistory, jepsen, list_append, quoted, start, tsv};
 use crate::models::{Counter, Keyed, Lock, Mutex, Queue, Register, Set, Text};
-use crate::named::named;
 use crate::{Budget, transactions};
+use strum::{Display, EnumIter, EnumString, IntoStaticStr, VariantNames};
 
-named! {
-    Format, 4,
-    Tsv = "tsv",
-    Edn = "edn",
-    Json = "json",
-    Log = "log",
+/// The syntax of a history file.
+#[derive(
+    Debug,
+    Clone,
+    Copy,
+    PartialEq,
+    Eq,
+    PartialOrd,
+    Ord,
+    Display,
+    EnumIter,
+    EnumString,
+    IntoStaticStr,
+    VariantNames,
+)]
+#[strum(serialize_all = "kebab-case")]
+pub enum Format {
+    Tsv,
+    Edn,
+    Json,
+    Log,
 }
 
-named! {
-    ModelName, 8,
-    Register = "register",
-    KeyValue = "kv",
-    Set = "set",
-    Queue = "queue",
-    Mutex = "mutex",
-    Lock = "lock",
-    Counter = "counter",
-    ListAppend = "list-append",
+/// A built-in model.
+#[derive(
+    Debug,
+    Clone,
+    Copy,
+    PartialEq,
+    Eq,
+    PartialOrd,
+    Ord,
+    Display,
+    EnumIter,
+    EnumString,
+    IntoStaticStr,
+    VariantNames,
+)]
+#[strum(serialize_all = "kebab-case")]
+pub enum ModelName {
+    Register,
+    #[strum(serialize = "kv")]
+    KeyValue,
+    Set,
+    Queue,
+    Mutex,
+    Lock,
+    Counter,
+    ListAppend,
 }
 
 impl Format {
@@ -167,7 +198,6 @@ pub fn read(bytes: &[u8], settings: &Settings) -> Result<Parsed, FormatError> {
 
 fn of_registers(bytes: &[u8], settings: &Settings) -> Result<File, FormatError> {
     if let Some(other) = settings.model.filter(|model| *model != ModelName::Register) {
-        let other = other.name();
         let reason = format!("the tab-separated format supports only registers, not a {other}");
         return Err(FormatError::new(1, "--model", reason));
     }

@@ -1,7 +1,7 @@
 //! Anomalies, and the isolation levels that forbid them. The names are Elle's.
 
-use crate::named::named;
 use std::collections::BTreeMap;
+use strum::{Display, EnumIter, EnumString, IntoStaticStr, VariantNames};
 
 /// One example of a kind of anomaly.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -19,27 +19,37 @@ impl Anomaly {
     /// Returns the name of the kind, with a suffix if the cycle relies on the clients' order.
     pub fn name(&self) -> String {
         match self.cycle.iter().max() {
-            Some(order) if order.is_order() => format!("{}-{}", self.kind.name(), order.name()),
-            Some(_) | None => self.kind.name().to_owned(),
+            Some(order) if order.is_order() => format!("{}-{order}", self.kind),
+            Some(_) | None => self.kind.to_string(),
         }
     }
 }
 
-// The most severe kinds come first.
-named! {
-    Kind, 12,
-    Garbage = "garbage-read",
-    Duplicate = "duplicate-elements",
-    IncompatibleOrder = "incompatible-order",
-    G0 = "G0",
-    G1a = "G1a",
-    G1b = "G1b",
-    G1c = "G1c",
-    Internal = "internal",
-    LostUpdate = "lost-update",
-    GSingle = "G-single",
-    GNonadjacent = "G-nonadjacent",
-    G2Item = "G2-item",
+/// A kind of anomaly. The most severe kinds come first.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Display, IntoStaticStr, EnumIter)]
+#[strum(serialize_all = "kebab-case")]
+pub enum Kind {
+    #[strum(serialize = "garbage-read")]
+    Garbage,
+    #[strum(serialize = "duplicate-elements")]
+    Duplicate,
+    IncompatibleOrder,
+    #[strum(serialize = "G0")]
+    G0,
+    #[strum(serialize = "G1a")]
+    G1a,
+    #[strum(serialize = "G1b")]
+    G1b,
+    #[strum(serialize = "G1c")]
+    G1c,
+    Internal,
+    LostUpdate,
+    #[strum(serialize = "G-single")]
+    GSingle,
+    #[strum(serialize = "G-nonadjacent")]
+    GNonadjacent,
+    #[strum(serialize = "G2-item")]
+    G2Item,
 }
 
 impl Kind {
@@ -73,14 +83,18 @@ impl Kind {
     }
 }
 
-// Each isolation level constrains a prefix of these.
-named! {
-    Dependency, 5,
-    WriteWrite = "ww",
-    WriteRead = "wr",
-    ReadWrite = "rw",
-    Process = "process",
-    Realtime = "realtime",
+/// Why one transaction must precede another. Each isolation level constrains a prefix of these.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Display, IntoStaticStr)]
+#[strum(serialize_all = "kebab-case")]
+pub enum Dependency {
+    #[strum(serialize = "ww")]
+    WriteWrite,
+    #[strum(serialize = "wr")]
+    WriteRead,
+    #[strum(serialize = "rw")]
+    ReadWrite,
+    Process,
+    Realtime,
 }
 
 impl Dependency {
@@ -90,16 +104,34 @@ impl Dependency {
     }
 }
 
-named! {
-    Isolation, 8,
-    ReadCommitted = "read-committed",
-    Snapshot = "snapshot-isolation",
-    StrongSessionSnapshot = "strong-session-snapshot-isolation",
-    StrongSnapshot = "strong-snapshot-isolation",
-    RepeatableRead = "repeatable-read",
-    Serializable = "serializable",
-    StrongSessionSerializable = "strong-session-serializable",
-    StrictSerializable = "strict-serializable",
+/// An isolation level, named as in Elle.
+#[derive(
+    Debug,
+    Clone,
+    Copy,
+    PartialEq,
+    Eq,
+    PartialOrd,
+    Ord,
+    Display,
+    IntoStaticStr,
+    EnumIter,
+    EnumString,
+    VariantNames,
+)]
+#[strum(serialize_all = "kebab-case")]
+pub enum Isolation {
+    ReadCommitted,
+    #[strum(serialize = "snapshot-isolation")]
+    Snapshot,
+    #[strum(serialize = "strong-session-snapshot-isolation")]
+    StrongSessionSnapshot,
+    #[strum(serialize = "strong-snapshot-isolation")]
+    StrongSnapshot,
+    RepeatableRead,
+    Serializable,
+    StrongSessionSerializable,
+    StrictSerializable,
 }
 
 impl Isolation {

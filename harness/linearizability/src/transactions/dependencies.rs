@@ -66,7 +66,7 @@ impl Reason {
             Reason::Process => format!("the same process ran T{from} and then T{to}"),
             Reason::Realtime => format!("T{from} completed before T{to} was invoked"),
         };
-        format!("T{from} -{}-> T{to}: {why}", self.dependency().name())
+        format!("T{from} -{}-> T{to}: {why}", self.dependency())
     }
 }
 

@@ -53,7 +53,7 @@ impl Report {
     /// Names the level and the anomalies of an invalid history.
     pub fn reason(&self) -> String {
         let names: Vec<String> = self.anomalies.iter().map(Anomaly::name).collect();
-        format!("{} forbids {}", self.isolation.name(), names.join(", "))
+        format!("{} forbids {}", self.isolation, names.join(", "))
     }
 
     /// Returns the object that `histcheck --json` prints.
@@ -64,7 +64,7 @@ impl Report {
             json!({
                 "name": anomaly.name(),
                 "records": anomaly.transactions.iter().map(record).collect::<Value>(),
-                "cycle": anomaly.cycle.iter().map(|it| it.name()).collect::<Value>(),
+                "cycle": anomaly.cycle.iter().map(ToString::to_string).collect::<Value>(),
                 "explanation": anomaly.explanation,
             })
         };
@@ -77,7 +77,7 @@ impl Report {
             "verdict": verdict,
             "reason": reason,
             "model": "list-append",
-            "isolation": self.isolation.name(),
+            "isolation": self.isolation.to_string(),
             "operations": history.transactions.len(),
             "indeterminate": self.count(Outcome::Indeterminate),
             "anomalies": self.anomalies.iter().map(anomaly).collect::<Value>(),
@@ -97,7 +97,7 @@ impl fmt::Display for Report {
                 self.committed(),
                 self.count(Outcome::Aborted),
                 self.count(Outcome::Indeterminate),
-                self.isolation.name()
+                self.isolation
             );
         }
         write!(f, "invalid: isolation: {}", self.reason())?;

@@ -9,6 +9,7 @@ use crate::rng::{Rng, seeds};
 use crate::transactions::parse;
 use gamekeeper_linearizability::transactions::{Anomaly, Isolation, Kind};
 use std::collections::{BTreeMap, BTreeSet};
+use strum::IntoEnumIterator;
 
 #[test]
 fn exhaustive_search_confirms_every_verdict_and_anomaly() {
@@ -27,8 +28,9 @@ fn exhaustive_search_confirms_every_verdict_and_anomaly() {
         let history = database.run(&mut rng);
         let text = to_edn(&history);
         let parsed = parse(&text).unwrap();
-        for isolation in Isolation::ALL {
-            let (report, level) = (parsed.clone().check(isolation), isolation.name());
+        for isolation in Isolation::iter() {
+            let report = parsed.clone().check(isolation);
+            let level: &str = isolation.into();
             let is_valid = report.anomalies.is_empty();
             // Snapshot isolation also depends on the order of appends that no read has returned.
             let may_miss = level.contains("snapshot") && has_unordered_appends(&history);
@@ -50,7 +52,7 @@ fn exhaustive_search_confirms_every_verdict_and_anomaly() {
     }
     println!("{counts:?}");
     let ordered = ["G-single-process", "G-single-realtime"];
-    for name in Kind::ALL.map(Kind::name).into_iter().chain(ordered) {
+    for name in Kind::iter().map(<&str>::from).chain(ordered) {
         assert!(counts.contains_key(name), "no history has {name}");
     }
 }
@@ -115,7 +117,7 @@ fn is_real(history: &[Txn], anomaly: &Anomaly) -> bool {
         .map(|at| &history[*at])
         .collect();
     if !anomaly.cycle.is_empty() {
-        let edges: Vec<&str> = anomaly.cycle.iter().map(|it| it.name()).collect();
+        let edges: Vec<&str> = anomaly.cycle.iter().map(Into::into).collect();
         let holds = |at: usize| {
             depends(
                 history,

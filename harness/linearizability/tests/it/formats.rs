@@ -6,6 +6,7 @@ use crate::generate::{self, Values, generate};
 use gamekeeper_linearizability::Budget;
 use gamekeeper_linearizability::formats::{Format, ModelName, Settings, check};
 use proptest::prelude::*;
+use strum::IntoEnumIterator;
 
 fn verdict(text: &str) -> &'static str {
     let report = check(text.as_bytes(), &Settings::default());
@@ -24,7 +25,7 @@ fn documented_examples_get_their_stated_verdicts() {
         else {
             continue;
         };
-        let Some(format) = Format::of_name(format) else {
+        let Ok(format) = format.parse::<Format>() else {
             continue;
         };
         let mut example = String::new();
@@ -237,8 +238,8 @@ proptest! {
     fn arbitrary_bytes_never_make_the_reader_panic(bytes in prop_oneof![nearly_valid(), prop::collection::vec(any::<u8>(), 0..200)]) {
         let budget = Budget { configurations: 10_000, ..Budget::default() };
         let _ = check(&bytes, &Settings { budget, ..Settings::default() });
-        for format in Format::ALL {
-            for model in ModelName::ALL {
+        for format in Format::iter() {
+            for model in ModelName::iter() {
                 let settings = Settings { format: Some(format), model: Some(model), budget, ..Settings::default() };
                 if let Err(error) = check(&bytes, &settings) {
                     prop_assert!(error.line >= 1);

@@ -451,12 +451,16 @@ fn each_key_may_have_its_own_initial_state() {
         let report = report(&text);
         let has_hint = report.contains("--any-start");
         assert!(report.starts_with("unknown") && has_hint, "{text}{report}");
-        assert_eq!((inferred(&text), verdict(&text)), ("valid", "invalid"), "{text}");
+        assert_eq!(
+            (inferred(&text), verdict(&text)),
+            ("valid", "invalid"),
+            "{text}"
+        );
     }
     // The report cites the key that is invalid with every initial state.
     let text = both("read", "[:a 1]", "[:b 2]") + &request(0, ("read", "[:b nil]", "[:b 3]"));
     let report = report(&text);
-    assert_eq!(verdict(&text), "invalid");
+    assert_eq!(inferred(&text), "invalid");
     assert!(report.contains("\n  line 3: "), "{report}");
     assert!(report.contains("line 5 is invalid instead"), "{report}");
 }
