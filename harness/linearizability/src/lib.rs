@@ -284,7 +284,8 @@ pub fn check_within<M: Model>(
         let key = model.key(&operation.op);
         objects.entry(key).or_default().push(index);
     }
-    let (mut order, mut unknown) = (Linearization::default(), None);
+    let mut order = Linearization::default();
+    let mut unknown = None;
     for (key, indices) in &objects {
         let left = Budget {
             configurations: budget.configurations - order.visited,

@@ -82,7 +82,8 @@ fn search_object(states: &mut dyn Object, history: &[Span], budget: &Budget) -> 
         }
     }
     events.sort_unstable();
-    let (mut in_flight, mut width) = (0, 0);
+    let mut in_flight = 0;
+    let mut width = 0;
     for Event { returns, .. } in &events {
         in_flight = if *returns {
             in_flight - 1

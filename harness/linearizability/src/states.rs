@@ -89,7 +89,8 @@ impl<'a, M: Model> States<'a, M> {
     }
 
     fn number(&mut self, state: M::State) -> u32 {
-        let (states, hash) = (&self.states, FxBuildHasher.hash_one(&state));
+        let states = &self.states;
+        let hash = FxBuildHasher.hash_one(&state);
         let is_it = |number: &u32| states[*number as usize] == state;
         if let Some(number) = self.numbers.find(hash, is_it) {
             return *number;
@@ -157,7 +158,8 @@ impl<M: Model> Object for States<'_, M> {
     }
 
     fn are_equal(&self, a: u32, b: u32) -> bool {
-        let (a, b) = (self.history[a as usize], self.history[b as usize]);
+        let a = self.history[a as usize];
+        let b = self.history[b as usize];
         a.op == b.op && a.outcome == b.outcome
     }
 

@@ -42,7 +42,8 @@ impl LogArguments {
 /// Reads the files of one server, from one directory or several separated by commas.
 fn read(directories: &Path) -> Result<Server, String> {
     let mut server = Server::default();
-    let (mut logs, mut snapshots) = (Vec::new(), Vec::new());
+    let mut logs = Vec::new();
+    let mut snapshots = Vec::new();
     let text = directories.to_string_lossy();
     let parts: Vec<&Path> = if directories.exists() {
         vec![directories]
@@ -81,6 +82,7 @@ fn read(directories: &Path) -> Result<Server, String> {
 /// Parses the kind and zxid from a file name such as `log.100000001` or `snapshot.2f.gz`.
 fn zxid_of(path: &Path) -> Option<(&str, i64)> {
     let mut parts = path.file_name()?.to_str()?.split('.');
-    let (kind, zxid) = (parts.next()?, parts.next()?);
+    let kind = parts.next()?;
+    let zxid = parts.next()?;
     Some((kind, i64::from_str_radix(zxid, 16).ok()?))
 }

@@ -11,7 +11,8 @@ use std::io::{self, Write};
 pub fn run() -> Result<(), String> {
     let mut output = io::stdout().lock();
     let lines = Property::ALL.iter().try_for_each(|property| {
-        let (code, name) = (property.code(), property.name());
+        let code = property.code();
+        let name = property.name();
         writeln!(output, "{code:<4}{name:<28} {}", property.definition())
     });
     console::check_output(lines)

@@ -312,7 +312,8 @@ fn guide_matches_the_actual_output() {
     assert_eq!(printed("lost.jsonl"), block(&guide, "text"));
     for line in text(&run(&["properties"], &[]).stdout).lines() {
         let mut words = line.split_whitespace();
-        let (code, name) = (words.next().unwrap(), words.next().unwrap());
+        let code = words.next().unwrap();
+        let name = words.next().unwrap();
         assert!(guide.contains(&format!("| {code} | {name} |")), "{line}");
     }
 }

@@ -35,7 +35,8 @@ struct Timed {
 pub(super) fn decide<M: Model>(model: &M, history: &[&OperationOf<M>]) -> Decision {
     let timed = history.iter().map(|one| {
         let access = model.access(&one.op, one.outcome.as_ref())?;
-        let (call, ret) = (one.call, one.ret);
+        let call = one.call;
+        let ret = one.ret;
         (!matches!(access, Access::Other(_))).then_some(Timed { call, ret, access })
     });
     let Some(history) = timed.collect::<Option<Vec<Timed>>>() else {

@@ -63,7 +63,9 @@ pub(super) fn decide(history: &[Timed]) -> Decision {
     };
     let mut enqueues: FxHashMap<u32, u32> = FxHashMap::default();
     let mut dequeues: FxHashMap<u32, u32> = FxHashMap::default();
-    let (mut twice, mut found_empty, mut indeterminate) = (None, Vec::new(), Vec::new());
+    let mut twice = None;
+    let mut found_empty = Vec::new();
+    let mut indeterminate = Vec::new();
     for (index, one) in (0..).zip(history) {
         match one.access {
             Access::Enqueue(element) => {
@@ -111,7 +113,8 @@ pub(super) fn decide(history: &[Timed]) -> Decision {
     indeterminate.sort_unstable_by_key(|index| (times(*index), *index));
     let staying = elements.iter_mut().filter(|one| one.dequeue.is_none());
     for (element, dequeue) in staying.zip(indeterminate) {
-        (element.dequeue, element.dequeued) = (Some(dequeue), times(dequeue));
+        element.dequeue = Some(dequeue);
+        element.dequeued = times(dequeue);
     }
 
     // The times at which the queue was empty, each with the dequeue that observed it.
@@ -168,7 +171,8 @@ struct NonEmpty {
 fn non_empty_intervals(elements: &[Element]) -> Vec<NonEmpty> {
     let mut held: Vec<NonEmpty> = Vec::new();
     for element in elements {
-        let (from, until) = (element.enqueued.1, element.dequeued.0);
+        let from = element.enqueued.1;
+        let until = element.dequeued.0;
         match held.last_mut() {
             _ if from >= until => {}
             Some(last) if from < last.until => last.until = until.max(last.until),
@@ -197,7 +201,9 @@ fn first_in_first_out(elements: &[Element]) -> Result<Vec<Element>, [usize; 2]> 
     by_call.sort_by_key(|at| elements[*at].enqueued.0);
     by_dequeue.sort_by_key(|at| elements[*at].dequeued.1);
     let mut gone = vec![false; elements.len()];
-    let (mut called, mut enqueued, mut dequeued) = (0, 0, 0);
+    let mut called = 0;
+    let mut enqueued = 0;
+    let mut dequeued = 0;
     let mut ready: BinaryHeap<Reverse<(Time, usize)>> = BinaryHeap::new();
     let mut order = Vec::with_capacity(elements.len());
     while order.len() < elements.len() {
@@ -207,7 +213,8 @@ fn first_in_first_out(elements: &[Element]) -> Result<Vec<Element>, [usize; 2]> 
         while gone[by_dequeue[dequeued]] {
             dequeued += 1;
         }
-        let (first_enqueued, first_dequeued) = (elements[enqueued], elements[by_dequeue[dequeued]]);
+        let first_enqueued = elements[enqueued];
+        let first_dequeued = elements[by_dequeue[dequeued]];
         while let Some(at) = by_call.get(called)
             && elements[*at].enqueued.0 <= first_enqueued.enqueued.1
         {
@@ -228,7 +235,8 @@ fn first_in_first_out(elements: &[Element]) -> Result<Vec<Element>, [usize; 2]> 
 /// Appends the enqueues and dequeues of sorted elements to `order`, each as early as it can have
 /// happened.
 fn interleave(sorted: &[Element], order: &mut Vec<u32>) {
-    let (mut enqueued, mut dequeued) = (Time::MIN, Time::MIN);
+    let mut enqueued = Time::MIN;
+    let mut dequeued = Time::MIN;
     let mut steps: Vec<(Time, bool, u32)> = Vec::with_capacity(sorted.len() * 2);
     for element in sorted {
         enqueued = enqueued.max(element.enqueued.0);

@@ -54,7 +54,8 @@ pub(super) fn decide(history: &[Timed]) -> Decision {
     // Among zones that start at the same time, a cluster whose operations all overlap goes first,
     // because it can be linearized at that instant.
     sorted.sort_unstable_by_key(|(value, one)| {
-        let (ret, call) = (one.first_return.0, one.last_call.0);
+        let ret = one.first_return.0;
+        let call = one.last_call.0;
         (ret.min(call), ret < call, *value)
     });
 

@@ -31,7 +31,8 @@ pub(super) fn decide(history: &[Timed]) -> Decision {
     let mut place = |size: usize, reads: bool, index: u32| {
         order.push((size, reads, history[index as usize].call, index));
     };
-    let (mut known, mut last) = (0, None);
+    let mut known = 0;
+    let mut last = None;
     for (elements, read) in reads {
         let mut repeated = 0;
         for element in elements {
@@ -52,7 +53,8 @@ pub(super) fn decide(history: &[Timed]) -> Decision {
             return Decision::Violation(vec![read, last], reason);
         }
         place(elements.len(), true, read);
-        (known, last) = (elements.len(), Some(read));
+        known = elements.len();
+        last = Some(read);
     }
     for (addition, seen) in additions.into_values() {
         if !seen && history[addition as usize].ret.is_some() {

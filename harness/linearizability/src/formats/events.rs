@@ -115,7 +115,9 @@ pub(super) fn to_edn<'a>(calls: impl Iterator<Item = &'a Call>) -> Vec<u8> {
         let line = |kind: &str, value: &Form| {
             let key = call.key.as_ref();
             let key = key.map_or(String::new(), |key| format!(", :key {}", key.show()));
-            let (process, f, value) = (call.process, &call.f, value.show());
+            let process = call.process;
+            let f = &call.f;
+            let value = value.show();
             format!("{{:process {process}, :type :{kind}, :f :{f}{key}, :value {value}}}\n")
         };
         lines.push((call.call, line("invoke", &call.argument)));
@@ -176,7 +178,8 @@ fn paired(mut events: Vec<Event>, records_cas_failures: bool) -> Result<Vec<Call
 
 /// Assigns numbers to named clients, and removes the events of all other named processes.
 fn number_clients(events: &mut Vec<Event>) {
-    let (mut taken, mut clients) = (BTreeSet::new(), BTreeSet::new());
+    let mut taken = BTreeSet::new();
+    let mut clients = BTreeSet::new();
     for event in &*events {
         match &event.name {
             None => {
@@ -217,7 +220,8 @@ fn in_order(events: Vec<Event>) -> Result<Vec<(Event, i64)>, FormatError> {
     }
     let mut sorted: Vec<(Option<i128>, Event)> = times.into_iter().zip(events).collect();
     sorted.sort_by_key(|(time, _)| *time);
-    let (mut place, mut last) = (0, None);
+    let mut place = 0;
+    let mut last = None;
     let placed = sorted.into_iter().map(|(time, event)| {
         place += i64::from(last != time);
         last = time;
@@ -364,10 +368,8 @@ fn of_log_line(line: &[u8], number: usize) -> Result<Option<Event>, FormatError>
         _ => return Ok(None),
     };
     let mut words = rest.split(u8::is_ascii_whitespace);
-    let (process, kind) = (
-        words.next().unwrap_or_default(),
-        words.find(|word| !word.is_empty()),
-    );
+    let process = words.next().unwrap_or_default();
+    let kind = words.find(|word| !word.is_empty());
     let is_number = !process.is_empty() && process.iter().all(u8::is_ascii_digit);
     // Skip other log lines and the nemesis, which neither invoke nor complete operations.
     if kind.is_none() || !is_number && !matches!(kind, Some(b":invoke" | b":ok" | b":fail")) {

@@ -118,7 +118,8 @@ impl<'a> Index<'a> {
     /// If the quoted string `value` is a concatenation of failed appends, returns the calls that
     /// would have appended its first part.
     fn find_appends(&self, observer: &Call, value: &str) -> Option<&Vec<&'a Call>> {
-        let (key, text) = (key(observer), unquoted(value)?);
+        let key = key(observer);
+        let text = unquoted(value)?;
         let of_key = self.failed.range((key.clone(), String::new())..);
         let parts: Vec<_> = (of_key.take_while(|((other, _), _)| *other == key))
             .filter(|(_, calls)| calls.iter().any(|call| call.f == "append"))

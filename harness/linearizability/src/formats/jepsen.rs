@@ -92,7 +92,8 @@ pub(super) fn model_of(calls: &[Call]) -> Result<ModelName, FormatError> {
     let mut models = REQUESTS.iter();
     let Some((model, requests)) = models.find(|(_, fs)| fs.contains(&&*first.f)) else {
         let known = REQUESTS.map(|(model, fs)| format!("{model} (:{})", fs.join(", :")));
-        let (f, known) = (quoted(format!(":{}", first.f)), known.join(", "));
+        let f = quoted(format!(":{}", first.f));
+        let known = known.join(", ");
         let reason = format!("{f} is not an operation of any known model; the models are: {known}");
         return Err(invalid(first, ":f", reason));
     };
@@ -191,13 +192,15 @@ fn split_key(call: &mut Call) -> Result<(), FormatError> {
     if let Completion::Ok(response) = &call.completion {
         let (returned, response) = split(response, call.end_line)?;
         if returned != key {
-            let (returned, line) = (quoted(returned.show()), call.line);
+            let returned = quoted(returned.show());
+            let line = call.line;
             let reason = format!("{returned} is not the key of the invocation on line {line}");
             return Err(invalid_result(call, reason));
         }
         call.completion = Completion::Ok(response);
     }
-    (call.key, call.argument) = (Some(key), argument);
+    call.key = Some(key);
+    call.argument = argument;
     Ok(())
 }
 
@@ -216,7 +219,8 @@ fn check_completion(call: &Call) -> Result<(), FormatError> {
         "write" | "put" | "append" | "add" | "enqueue"
             if call.argument == Form::Nil && *response != Form::Nil =>
         {
-            let (value, line) = (quoted(response.show()), call.line);
+            let value = quoted(response.show());
+            let line = call.line;
             let reason = format!(
                 "is {value}, but nil in the invocation on line {line}; put the written value in both events"
             );
@@ -307,7 +311,8 @@ fn model_history<M: Model<Key = ()>>(
     mut convert: impl FnMut(&mut Symbols, &Call, Option<&Form>) -> Converted<M>,
 ) -> Result<ModelHistory<Keyed<M>>, FormatError> {
     let mut symbols = Symbols::default();
-    let (mut history, mut lines) = (Vec::with_capacity(calls.len()), Vec::new());
+    let mut history = Vec::with_capacity(calls.len());
+    let mut lines = Vec::new();
     let at_start = calls.iter().filter(|call| call.line == 0);
     let at_start = at_start.map(|call| convert(&mut symbols, call, None).map(|(op, _)| op));
     let at_start: Result<Vec<M::Op>, FormatError> = at_start.collect();
@@ -356,7 +361,8 @@ fn model_history<M: Model<Key = ()>>(
 }
 
 pub(super) fn registers(calls: &[Call]) -> Result<ModelHistory<Keyed<Register>>, FormatError> {
-    let (name, model) = (ModelName::Register, |symbols| Register { symbols });
+    let name = ModelName::Register;
+    let model = |symbols| Register { symbols };
     model_history(name, calls, model, |symbols, call, response| {
         let op = match call.f.as_str() {
             "read" => RegisterOp::Read,
@@ -385,7 +391,8 @@ pub(super) fn texts(calls: &[Call]) -> Result<ModelHistory<Keyed<Text>>, FormatE
             form => form.show().into(),
         }
     };
-    let (name, model) = (ModelName::KeyValue, |_| Text);
+    let name = ModelName::KeyValue;
+    let model = |_| Text;
     model_history(name, calls, model, |_, call, response| {
         if call.key.is_none() {
             return Err(invalid(call, ":key", "is missing"));
@@ -462,7 +469,8 @@ pub(super) fn queues(calls: &[Call]) -> Result<ModelHistory<Keyed<Queue>>, Forma
 }
 
 pub(super) fn mutexes(calls: &[Call]) -> Result<ModelHistory<Keyed<Mutex>>, FormatError> {
-    let (name, model) = (ModelName::Mutex, |_| Mutex);
+    let name = ModelName::Mutex;
+    let model = |_| Mutex;
     model_history(name, calls, model, |_, call, response| {
         let op = match call.f.as_str() {
             "acquire" => MutexOp::Acquire,
@@ -526,7 +534,8 @@ pub(super) fn locks(calls: &[Call]) -> Result<ModelHistory<Keyed<Lock>>, FormatE
 /// Builds a counter history. `:add` has the amount as its value, as in Jepsen. `:increment` may
 /// have an amount, and may return the new sum. A result that merely echoes the request is ignored.
 pub(super) fn counters(calls: &[Call]) -> Result<ModelHistory<Keyed<Counter>>, FormatError> {
-    let (name, model) = (ModelName::Counter, |_| Counter);
+    let name = ModelName::Counter;
+    let model = |_| Counter;
     model_history(name, calls, model, |_, call, response| {
         let observed = match response {
             None => None,

@@ -28,7 +28,8 @@ impl Report {
             let until = operation
                 .ret
                 .map_or("never".to_owned(), |ret| ret.to_string());
-            let (client, call) = (operation.client, operation.call);
+            let client = operation.client;
+            let call = operation.call;
             let words = format!("process {client} [{call}, {until}] {words}{part}");
             (input.lines[index], words)
         };
@@ -94,7 +95,8 @@ impl fmt::Display for Report {
         let model = self.model;
         match &self.verdict {
             Verdict::Valid(order) => {
-                let (ordered, operations) = (order.operations.len(), self.operations);
+                let ordered = order.operations.len();
+                let operations = self.operations;
                 let indeterminate = self.indeterminate;
                 write!(
                     f,

@@ -78,7 +78,8 @@ pub(super) fn check<M: Inferable>(
         left: settings.budget.configurations,
         assumed: Vec::new(),
     };
-    let (mut order, mut unknown) = (Linearization::default(), None);
+    let mut order = Linearization::default();
+    let mut unknown = None;
     for indices in objects.values() {
         match judge.check_object(indices) {
             Verdict::Valid(found) => {
@@ -145,7 +146,9 @@ impl<M: Inferable> Judge<'_, M> {
         starts.sort_by_key(|start| !start.was_observed_by(violating));
         let likely = starts.partition_point(|start| start.was_observed_by(violating));
         starts.truncate(likely + UNLIKELY_STARTS_MAX);
-        let (mut aborted_read, mut undecided, mut note) = (None, None, None);
+        let mut aborted_read = None;
+        let mut undecided = None;
+        let mut note = None;
         for start in starts {
             let is_likely = start.was_observed_by(violating);
             let most = if is_likely {
@@ -172,7 +175,8 @@ impl<M: Inferable> Judge<'_, M> {
                     ));
                 }
                 (Verdict::Invalid(other), _) if is_likely && other.operation != violating => {
-                    let (start, line) = (quoted(&start.text), case.lines[indices[other.operation]]);
+                    let start = quoted(&start.text);
+                    let line = case.lines[indices[other.operation]];
                     note.get_or_insert(format!(
                         "; with the initial state {start}, line {line} is invalid instead"
                     ));
@@ -197,7 +201,8 @@ impl<M: Inferable> Judge<'_, M> {
 
     /// Returns the reason for the verdict `unknown` if an initial state had to be assumed.
     fn describe_ambiguity(&mut self) -> Option<String> {
-        let (case, assumed) = (self.case, std::mem::take(&mut self.assumed));
+        let case = self.case;
+        let assumed = std::mem::take(&mut self.assumed);
         let (_, first) = assumed.first().filter(|_| !self.settings.any_start)?;
         let is_common = assumed.iter().all(|(_, start)| start.state == first.state)
             && matches!(
@@ -265,7 +270,8 @@ impl Inferable for Text {
         let early = early::<Self>(object, violating, |one| {
             !matches!(one.op.1, TextOp::Append(_))
         });
-        let (mut starts, mut seen) = (Vec::new(), BTreeSet::from([""]));
+        let mut starts = Vec::new();
+        let mut seen = BTreeSet::from([""]);
         for (index, get) in early {
             let Some(TextOutcome::Text(text)) = &get.outcome else {
                 continue;
@@ -337,7 +343,8 @@ fn preexisting<M: Inferable<State: FromIterator<Symbol>>>(
     }
     let mut by_return: Vec<_> = object.iter().enumerate().collect();
     by_return.sort_by_key(|(_, one)| one.ret);
-    let (mut found, mut seen) = (Vec::new(), BTreeSet::new());
+    let mut found = Vec::new();
+    let mut seen = BTreeSet::new();
     for (index, one) in by_return {
         let outcome = one.outcome.iter();
         for element in outcome.flat_map(|outcome| observed(&one.op.1, outcome)) {

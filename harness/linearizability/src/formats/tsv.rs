@@ -27,7 +27,8 @@ pub(super) fn read(
     if !bytes.starts_with(b"#") {
         return Err(FormatError::new(1, "first line", "must begin with `#`"));
     }
-    let (mut history, mut lines) = (Vec::new(), Vec::new());
+    let mut history = Vec::new();
+    let mut lines = Vec::new();
     let mut symbols = Symbols::default();
     for (line, number) in bytes.split(|byte| *byte == b'\n').zip(1..).skip(1) {
         let line = line.strip_suffix(b"\r").unwrap_or(line);
@@ -155,9 +156,12 @@ pub(super) fn part(input: &ModelHistory<Keyed<Register>>, kept: &[u32]) -> Vec<u
             Some(RegisterOutcome::Swapped(swapped)) => u8::from(swapped).to_string(),
             Some(RegisterOutcome::Done) | None => name(NIL),
         };
-        let (client, call) = (operation.client, operation.call);
+        let client = operation.client;
+        let call = operation.call;
         let ret = operation.ret.unwrap_or(-1);
-        let (key, arg1, arg2) = (name(operation.op.0), name(arg1), name(arg2));
+        let key = name(operation.op.0);
+        let arg1 = name(arg1);
+        let arg2 = name(arg2);
         let line = format_args!("{client}\t{call}\t{ret}\t{f}\t{key}\t{arg1}\t{arg2}\t{out}\t-1");
         writeln!(file, "{line}").expect("writing to a String cannot fail");
     }

@@ -90,7 +90,8 @@ impl Search<'_> {
     fn build_states(&self, graph: &Graph) -> Graph {
         let mut edges = Vec::new();
         for edge in graph.edge_references() {
-            let (reason, dependency) = (*edge.weight(), edge.weight().dependency());
+            let reason = *edge.weight();
+            let dependency = edge.weight().dependency();
             let limit = if dependency.is_order() {
                 self.last
             } else {

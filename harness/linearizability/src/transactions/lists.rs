@@ -167,7 +167,8 @@ impl<'h> List<'h> {
             let mut pairs = read.result.iter().zip(longest.result);
             if let Some((own, other)) = pairs.find(|(own, other)| own != other) {
                 let why = || {
-                    let (own, other) = (self.name(*own), self.name(*other));
+                    let own = self.name(*own);
+                    let other = self.name(*other);
                     format!(
                         "but T{} read {other} in the position of {own}",
                         longest.reader
@@ -239,7 +240,8 @@ impl<'h> List<'h> {
     ) {
         let reader = read.reader;
         findings.add(kind, &[reader, other.unwrap_or(reader)], || {
-            let (key, result) = (self.name(self.key), self.history.show(read.result));
+            let key = self.name(self.key);
+            let result = self.history.show(read.result);
             format!("T{reader} read key {key} as {result}, {}", why())
         });
     }

@@ -149,7 +149,8 @@ pub fn to_edn(history: &[Txn]) -> String {
                 Op::Read(_) => format!("[:r {key} nil]"),
             };
             let ops: Vec<String> = txn.ops.iter().map(show).collect();
-            let (process, ops) = (txn.process, ops.join(" "));
+            let process = txn.process;
+            let ops = ops.join(" ");
             let line = format!(
                 "{{:time {time}, :type :{kind}, :process {process}, :f :txn, :value [{ops}]}}\n"
             );

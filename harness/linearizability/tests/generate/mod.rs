@@ -99,7 +99,8 @@ pub fn tsv(rows: &[Row]) -> String {
             Some(RegisterOutcome::Swapped(swapped)) => u8::from(swapped).to_string(),
             Some(RegisterOutcome::Done) | None => "-".to_owned(),
         };
-        let (client, call) = (operation.client, operation.call);
+        let client = operation.client;
+        let call = operation.call;
         let ret = operation.ret.unwrap_or(-1);
         file += &format!("{client}\t{call}\t{ret}\t{request}\t{response}\t-1\n");
     }
@@ -160,10 +161,8 @@ impl<'a> World<'a> {
 
     fn start_next(&mut self, index: usize) {
         let operation = &self.rows[index];
-        let (client, ret) = (
-            operation.client,
-            operation.ret.expect("the operation has returned"),
-        );
+        let client = operation.client;
+        let ret = operation.ret.expect("the operation has returned");
         self.start(client, ret + 1);
     }
 
@@ -266,10 +265,8 @@ fn break_late(rows: &mut [Row]) {
     let Some(victim) = (from..rows.len()).find(|at| rows[*at].op == RegisterOp::Read) else {
         return;
     };
-    let (call, ret) = (
-        rows[victim].call,
-        rows[victim].ret.expect("reads always complete"),
-    );
+    let call = rows[victim].call;
+    let ret = rows[victim].ret.expect("reads always complete");
     let value_of = |op: &RegisterOp| match op {
         RegisterOp::Read => None,
         RegisterOp::Write(value) | RegisterOp::Cas(_, value) => Some(*value),

@@ -134,7 +134,8 @@ fn is_real(history: &[Txn], anomaly: &Anomaly) -> bool {
     }
     let other = involved[involved.len() - 1];
     reads(involved[0]).iter().any(|read| {
-        let (list, written) = (&read.list, appends(&other.ops, read.key));
+        let list = &read.list;
+        let written = appends(&other.ops, read.key);
         let mut others = reads(other).into_iter().filter(|it| it.key == read.key);
         let is_update = |read: &Read| read.before.is_empty() && !read.after.is_empty();
         match anomaly.name().as_str() {

@@ -204,7 +204,8 @@ fn corrupt(text: &str, rng: &mut Rng) -> String {
         lines.splice(at + 1..at + 1, [invoke, ok]);
     } else {
         let value = |line: &str| line[line.find(":value").unwrap()..].to_string();
-        let (left, right) = (value(&lines[at]), value(&lines[other]));
+        let left = value(&lines[at]);
+        let right = value(&lines[other]);
         lines[at] = lines[at].replace(&left, &right);
         lines[other] = lines[other].replace(&right, &left);
     }

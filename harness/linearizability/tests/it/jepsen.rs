@@ -171,8 +171,10 @@ fn unknown_operation_is_rejected_with_a_list_of_models() {
 /// The checker tells a counter from a set by its reads, which return a number instead of a list.
 #[test]
 fn a_counter_that_lost_an_increment_is_found() {
-    let (one, two) = (("increment", "nil", "1"), ("increment", "nil", "2"));
-    let (add, subtract) = (update("add", "2"), update("add", "-1"));
+    let one = ("increment", "nil", "1");
+    let two = ("increment", "nil", "2");
+    let add = update("add", "2");
+    let subtract = update("add", "-1");
     for (list, expected) in [
         (vec![one, two, ("read", "nil", "2")], "valid"),
         (vec![one, one], "invalid"),
@@ -467,7 +469,8 @@ fn each_key_may_have_its_own_initial_state() {
 
 #[test]
 fn compare_and_set_may_have_its_key_in_either_form() {
-    let (write, read) = (update("write", "[:a 1]"), ("read", "[:a nil]", "[:a 2]"));
+    let write = update("write", "[:a 1]");
+    let read = ("read", "[:a nil]", "[:a 2]");
     for cas in ["[:a 1 2]", "[:a [1 2]]"].map(|value| update("cas", value)) {
         assert_eq!(verdict(&requests(&[write, cas, read])), "valid");
         assert_eq!(verdict(&requests(&[write, cas])), "valid");
@@ -486,7 +489,8 @@ fn read_of_nil_observes_an_empty_set_or_counter() {
 
 #[test]
 fn unusable_or_ambiguous_value_is_reported_on_its_own_line() {
-    let (keyed, increment) = (update("read", "[1 nil]"), update("increment", "1"));
+    let keyed = update("read", "[1 nil]");
+    let increment = update("increment", "1");
     for (list, line) in [
         ([keyed, ("read", "[1 nil]", "3")], 4),
         ([keyed, ("read", "[1 nil]", "[2 3]")], 4),

@@ -198,7 +198,8 @@ fn agree<M: Model<Key = ()>>(
     generate_op: impl Fn(&mut SmallRng) -> M::Op,
     respond: impl Fn(&M::State, &M::Op) -> M::Outcome,
 ) {
-    let (mut valid, mut invalid) = (0, 0);
+    let mut valid = 0;
+    let mut invalid = 0;
     for seed in rng::seeds(SEEDS, 0..2500) {
         let mut rng = SmallRng::seed_from_u64(seed);
         let mut history = simulate(model, &mut rng, OPERATIONS_MAX, &generate_op, &respond);
@@ -284,7 +285,8 @@ fn register_fast_paths_agree_with_the_search_on_concurrent_histories() {
         operations: 40,
         ..Settings::default()
     };
-    let (mut valid, mut invalid) = (0, 0);
+    let mut valid = 0;
+    let mut invalid = 0;
     for seed in rng::seeds(SEEDS, 0..300) {
         let mut rng = SmallRng::seed_from_u64(seed);
         let settings = Settings {
@@ -398,7 +400,8 @@ fn sorting_agrees<M: Model<Key = ()> + Default>(
     respond: impl Fn(&M::State, &M::Op) -> M::Outcome,
     other: impl Fn(&mut SmallRng, &M::Op, &[OperationOf<M>]) -> M::Outcome,
 ) {
-    let (mut valid, mut invalid) = (0, 0);
+    let mut valid = 0;
+    let mut invalid = 0;
     for seed in rng::seeds(SEEDS, 0..8_000) {
         let mut rng = SmallRng::seed_from_u64(seed);
         let few = seed % 4 < 2;
@@ -421,7 +424,8 @@ fn sorting_agrees<M: Model<Key = ()> + Default>(
         let truth = if few {
             naive(&M::default(), &history)
         } else {
-            let (model, classified) = (M::default(), true);
+            let model = M::default();
+            let classified = true;
             check(&Searched { model, classified }, &history).word() == "valid"
         };
         assert_verdict(&M::default(), &history, truth, seed);
@@ -488,16 +492,20 @@ fn busy_queues_of_distinct_values_are_decided_without_a_search() {
     const CONCURRENCY: u32 = 10;
     let mut history = Vec::new();
     for number in 0..5_000 {
-        let (client, round) = (number % CONCURRENCY, i64::from(number / CONCURRENCY) * 100);
+        let client = number % CONCURRENCY;
+        let round = i64::from(number / CONCURRENCY) * 100;
         let element = Symbol(number);
-        let (op, outcome) = (QueueOp::Enqueue(element), QueueOutcome::Done);
+        let op = QueueOp::Enqueue(element);
+        let outcome = QueueOutcome::Done;
         history.push(completed(client, (round, round + 10), op, outcome));
         let call = round + 20 + 2 * i64::from(CONCURRENCY - client);
-        let (op, outcome) = (QueueOp::Dequeue, QueueOutcome::Element(element));
+        let op = QueueOp::Dequeue;
+        let outcome = QueueOutcome::Element(element);
         history.push(completed(client, (call, call + 1), op, outcome));
     }
     assert_eq!(check(&Queue::default(), &history).word(), "valid");
-    let (first, second) = (Symbol(5_000), Symbol(5_001));
+    let first = Symbol(5_000);
+    let second = Symbol(5_001);
     let late = [
         (QueueOp::Enqueue(first), QueueOutcome::Done),
         (QueueOp::Enqueue(second), QueueOutcome::Done),
@@ -578,7 +586,8 @@ fn equal_writes_in_flight_are_not_tried_in_every_combination() {
             history.push(write(client, 0, ret, 1));
         }
         for round in 0..rounds {
-            let (client, from) = (WRITERS, 10 + 10 * i64::from(round));
+            let client = WRITERS;
+            let from = 10 + 10 * i64::from(round);
             history.push(write(client, from, Some(from + 1), 2));
             history.push(read(client, (from + 3, from + 4), 1));
         }
@@ -587,7 +596,8 @@ fn equal_writes_in_flight_are_not_tried_in_every_combination() {
     let Verdict::Valid(order) = check(&Register::default(), &rounds_of(WRITERS)) else {
         panic!("each writer has a round of its own");
     };
-    let (visited, steps) = (order.visited, 4 * u64::from(WRITERS));
+    let visited = order.visited;
+    let steps = 4 * u64::from(WRITERS);
     assert!(visited <= 3 * steps, "{visited} configurations");
     let more = check(&Register::default(), &rounds_of(WRITERS + 1));
     assert_eq!(more.word(), "invalid");
@@ -597,7 +607,8 @@ fn equal_writes_in_flight_are_not_tried_in_every_combination() {
 fn search_cost_is_independent_of_file_order() {
     let mut history = Vec::new();
     for round in 0..12 {
-        let (client, from) = (2 * round + 1, 100 * i64::from(round));
+        let client = 2 * round + 1;
+        let from = 100 * i64::from(round);
         history.extend([
             write(client, from, None, 1),
             write(client + 1, from, None, 3),
