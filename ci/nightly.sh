@@ -19,7 +19,7 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 
 known="sweeps logless scenarios zab coverage determinism speed criterion crashes changes leaders faults fuzz hostile waits load"
-known+=" imports takeover upgrade disks memory deployments image chart alerts kerberos page published crate porcupine compare rustdoc advisories examples panel mutants"
+known+=" imports takeover upgrade disks memory deployments image chart job harness alerts kerberos page published crate porcupine compare rustdoc advisories examples panel mutants"
 if [ "$*" = --list ]; then
     tr ' ' '\n' <<<"$known"
     exit
@@ -239,6 +239,22 @@ chart_tests() (
     fi
 )
 chart() { part chart chart_tests; }
+
+# Runs the harness's Kubernetes Job. The cluster is chosen as for `chart`.
+job_tests() (
+    install_packages jq
+    if [ -n "${KUBECONFIG:-}" ]; then
+        ci/steps/job.sh "$reports/job-kept"
+    else
+        image=$(ci/steps/image.sh --harness) && ci/steps/cluster.sh up || exit
+        trap 'ci/steps/cluster.sh down' EXIT
+        ci/steps/cluster.sh load "$image/counter.tar" && ci/steps/cluster.sh run ci/steps/job.sh "$reports/job-kept"
+    fi
+)
+job() { part job job_tests; }
+
+# Tests the harness's packages, its tutorial and its GitHub Action.
+harness() { part harness ci/steps/harness.sh; }
 
 # Tests the alert rules, and checks the copy that the Helm chart installs.
 alert_tests() {

@@ -12,12 +12,13 @@ ARG BASE=runtime
 FROM rust:1.95-slim-trixie AS build
 COPY . /src
 ARG REVISION=unknown
-RUN cd /src && GAMEKEEPER_REVISION=$REVISION cargo build --locked --profile dist --bins
+RUN cd /src && GAMEKEEPER_REVISION=$REVISION cargo build --locked --profile dist \
+  -p gamekeeper -p gamekeeper-cli -p gamekeeper-sim
 
 # `--build-context binaries=DIR` replaces this stage, and so skips the compilation.
 FROM scratch AS binaries
 COPY --from=build /src/target/dist/gamekeeper /src/target/dist/zkcli /src/target/dist/sim \
-  /src/target/dist/sim-exec /src/target/dist/zkcheck /src/target/dist/report /
+  /src/target/dist/zkcheck /
 
 # Health checks for the `zookeeper` image call these tools.
 FROM debian:trixie-slim AS runtime

@@ -185,7 +185,7 @@ fi
 case $1 in
   zkServer.sh) prepare; server "${@:2}" ;;
   zkCli.sh) shell "${@:2}" ;;
-  zkcli | zkcheck | sim | sim-exec | report) ;;
+  zkcli | zkcheck | sim) ;;
   gamekeeper)
     prepare
     check_settings

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Builds the artifacts of a release, for the host's architecture, in target/artifacts.
 #
-#   packaging/release.sh            all steps but `train`, `image` and `push`
+#   packaging/release.sh            all steps but `train` and those for images
 #   packaging/release.sh STEP...    only these steps:
 #
 #   check       verify that Cargo.toml, the chart, the changelog and $TAG (if set) have one version
@@ -15,8 +15,17 @@
 #   image       build the image REPOSITORY:VERSION; needs docker, podman or buildah
 #   push        push that image
 #
+# The harness has its own artifacts, for x86-64. These steps do not compile the server:
+#
+#   harness           the next three steps
+#   harness-build     build `sim-exec` and `histcheck`, which link the C library dynamically
+#   harness-archive   pack the binaries with the documentation and the examples
+#   harness-deb       build a Debian package of the same files
+#   harness-image     build the image REPOSITORY-harness:VERSION
+#   harness-push      push that image
+#
 #   PROFILE=release    the Cargo profile (default: dist)
-#   BINARIES=DIR       pack these binaries. Without it, `image` compiles all binaries in a container.
+#   BINARIES=DIR       pack these binaries. Without it, an image compiles its binaries in a container.
 #   OUT=DIR            write the artifacts here
 #   ENGINE=podman      the program that builds the image (default: docker)
 #   REPOSITORY=NAME    the name of the image, which becomes the chart's default (default:
@@ -33,6 +42,7 @@ triple=$(uname -m)-unknown-linux-gnu
 profile=${PROFILE:-dist}
 out=${out:-$target/artifacts}
 binaries=${prebuilt:-$target/$triple/${profile/#dev/debug}}
+harness_binaries=${prebuilt:-$target/${profile/#dev/debug}}
 version=$(sed -n 's/^version = "\(.*\)"$/\1/p' Cargo.toml)
 repository=${GITHUB_REPOSITORY:+ghcr.io/${GITHUB_REPOSITORY,,}}
 repository=${REPOSITORY:-${repository:-gamekeeper}}
@@ -95,11 +105,11 @@ check_binaries() {
   [[ $("$binaries/gamekeeper" --version) == *" $version"* ]] || fail "$binaries/gamekeeper is not version $version"
 }
 
-# Prints the licences of Gamekeeper and of everything that is linked into it.
+# CARGO_ARGUMENT...: prints the licences of these packages and of the crates that are linked into them.
 print_licences() {
   local name number licence file
   cat LICENSE
-  cargo tree --locked -p gamekeeper -p gamekeeper-cli --edges normal,no-proc-macro --prefix none --format '{p} {l}' |
+  cargo tree --locked "$@" --edges normal,no-proc-macro --prefix none --format '{p} {l}' |
     grep -v -e '^gamekeeper' -e '(\*)$' -e '^$' | sort -u |
     while read -r name number licence; do
       printf '\n======== %s %s: %s\n\n' "$name" "$number" "$licence"
@@ -107,8 +117,32 @@ print_licences() {
         [ ! -f "$file" ] || cat "$file"
       done
     done
+}
+
+print_server_licences() {
+  print_licences -p gamekeeper -p gamekeeper-cli
   printf '\n======== GNU C Library: LGPL-2.1-or-later\n\n'
   cat /usr/share/common-licenses/LGPL-2.1
+}
+
+# NAME: packs the directory $work/NAME reproducibly.
+pack_archive() {
+  tar -C "$work" --sort=name --owner=0 --group=0 --numeric-owner --mtime="@$SOURCE_DATE_EPOCH" -czf "$out/$1.tar.gz" "$1"
+}
+
+# PACKAGE ROOT: builds a Debian package. Standard input has the remaining fields of its control file.
+pack_deb() {
+  mkdir -p "$2/DEBIAN"
+  cat > "$2/DEBIAN/control" << END
+Package: $1
+Version: ${version/-/\~}
+Architecture: $(dpkg --print-architecture)
+Maintainer: ${MAINTAINER:-The Gamekeeper maintainers}
+Installed-Size: $(du -sk --apparent-size "$2" | cut -f 1)
+Priority: optional
+END
+  cat >> "$2/DEBIAN/control"
+  dpkg-deb --root-owner-group -Zgzip --build "$2" "$out"
 }
 
 step_archive() {
@@ -116,8 +150,8 @@ step_archive() {
   check_binaries
   install -D -t "$work/$name" "$binaries"/{gamekeeper,zkcli} packaging/install.sh
   install -m 644 -t "$work/$name" packaging/{zoo.cfg,gamekeeper.service} CHANGELOG.md
-  print_licences > "$work/$name/LICENSES"
-  tar -C "$work" --sort=name --owner=0 --group=0 --numeric-owner --mtime="@$SOURCE_DATE_EPOCH" -czf "$out/$name.tar.gz" "$name"
+  print_server_licences > "$work/$name/LICENSES"
+  pack_archive "$name"
 }
 
 step_deb() {
@@ -130,22 +164,15 @@ step_deb() {
   install -d "$root/var/lib" "$root/usr/lib/systemd/system"
   install -d -m 700 "$root/var/lib/gamekeeper"
   sed s,/usr/local/bin/,/usr/bin/, packaging/gamekeeper.service > "$root/usr/lib/systemd/system/gamekeeper.service"
-  print_licences > "$root/usr/share/doc/gamekeeper/copyright"
+  print_server_licences > "$root/usr/share/doc/gamekeeper/copyright"
   echo /etc/gamekeeper/zoo.cfg > "$root/DEBIAN/conffiles"
-  cat > "$root/DEBIAN/control" << END
-Package: gamekeeper
-Version: ${version/-/\~}
-Architecture: $(dpkg --print-architecture)
-Maintainer: ${MAINTAINER:-The Gamekeeper maintainers}
-Installed-Size: $(du -sk --apparent-size "$root" | cut -f 1)
+  pack_deb gamekeeper "$root" << END
 Depends: passwd
 Section: database
-Priority: optional
 Description: ZooKeeper-compatible coordination server
  Gamekeeper serves existing ZooKeeper clients, reads zoo.cfg, and imports
  ZooKeeper's data. This package contains the server and the shell zkcli.
 END
-  dpkg-deb --root-owner-group -Zgzip --build "$root" "$out"
 }
 
 step_chart() {
@@ -160,15 +187,80 @@ step_chart() {
 
 step_checksums() { (cd "$out" && sha256sum gamekeeper* > SHA256SUMS && cat SHA256SUMS); }
 
-step_image() {
+# DOCKERFILE NAME
+build_image() {
   # Buildah's default format has no health check.
-  BUILDAH_FORMAT=docker "${ENGINE:-docker}" build -f packaging/Dockerfile -t "$repository:$version" \
+  BUILDAH_FORMAT=docker "${ENGINE:-docker}" build -f "$1" -t "$2:$version" \
     --build-arg "REVISION=$GAMEKEEPER_REVISION" ${BASE:+--build-arg "BASE=$BASE"} ${prebuilt:+--build-context "binaries=$prebuilt"} .
 }
 
+step_image() { build_image packaging/Dockerfile "$repository"; }
+
 step_push() { "${ENGINE:-docker}" push "$repository:$version"; }
 
-[ $# -gt 0 ] || set -- check build archive deb chart checksums
+harness_packages=(-p gamekeeper-executables -p gamekeeper-linearizability)
+
+# The binaries cannot be static, because madsim finds the C library's functions with dlsym.
+step_harness-build() {
+  [ "$(uname -m)" = x86_64 ] || fail "sim-exec runs only on x86-64: omit the steps for the harness"
+  cargo build --locked --profile "$profile" "${harness_packages[@]}"
+}
+
+# BINARY_DIRECTORY DOCUMENT_DIRECTORY
+install_harness() {
+  local binary file
+  for binary in "$harness_binaries"/{sim-exec,histcheck}; do
+    [ -x "$binary" ] || fail "$binary not found: run the step \`harness-build\`, or set BINARIES"
+    [[ $("$binary" --version) == *" $version"* ]] || fail "$binary is not version $version"
+    install -D -t "$1" "$binary"
+  done
+  install -t "$1" packaging/harness/sim-ci
+  install -D -m 644 -t "$2" packaging/harness/{README.txt,sweep.yml} CHANGELOG.md
+  git ls-files docs examples/{README.md,counter,etcd,mariadb,postgres,redis,sqlite,zookeeper} |
+    while read -r file; do
+      # A system file that names target/ needs programs that only a checkout provides.
+      if [[ $file == *.toml ]] && grep -q target/ "$file"; then continue; fi
+      install -D -m 644 "$file" "$2/$file"
+    done
+}
+
+step_harness-archive() {
+  local name=gamekeeper-harness-$version-linux-x86_64
+  install_harness "$work/$name/bin" "$work/$name"
+  print_licences "${harness_packages[@]}" > "$work/$name/LICENSES"
+  pack_archive "$name"
+}
+
+step_harness-deb() {
+  local root=$work/harness-deb glibc
+  install_harness "$root/usr/bin" "$root/usr/share/doc/gamekeeper-harness"
+  print_licences "${harness_packages[@]}" > "$root/usr/share/doc/gamekeeper-harness/copyright"
+  glibc=$(readelf --version-info "$root"/usr/bin/{sim-exec,histcheck} | grep -oP 'GLIBC_\K[0-9.]+' | sort -V | tail -n 1)
+  pack_deb gamekeeper-harness "$root" << END
+Depends: libc6 (>= $glibc), libgcc-s1
+Section: devel
+Description: deterministic simulation testing for unmodified executables
+ sim-exec runs Linux executables under simulated partitions, crashes and disk
+ faults, and replays any failure from its seed. histcheck checks histories for
+ linearizability and transaction isolation.
+END
+}
+
+step_harness() {
+  step_harness-build
+  step_harness-archive
+  step_harness-deb
+}
+
+step_harness-image() { build_image packaging/harness/Dockerfile "$repository-harness"; }
+
+step_harness-push() { "${ENGINE:-docker}" push "$repository-harness:$version"; }
+
+if [ $# = 0 ]; then
+  set -- check build archive deb chart
+  [ "$(uname -m)" != x86_64 ] || set -- "$@" harness
+  set -- "$@" checksums
+fi
 for step; do
   declare -F "step_$step" > /dev/null || fail "unknown step \`$step\`: the steps are listed at the top of this script"
 done

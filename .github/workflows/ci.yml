@@ -64,5 +64,5 @@ jobs:
         with:
           pattern: results-*
       - run: rustup default 1.95
-      - run: cargo run --locked --bin report -- diff results-ubuntu-24.04 results-ubuntu-24.04-arm
-      - run: cargo run --locked --bin report -- diff results-ubuntu-24.04 results-macos-15
+      - run: cargo run --locked --bin sim -- diff results-ubuntu-24.04 results-ubuntu-24.04-arm
+      - run: cargo run --locked --bin sim -- diff results-ubuntu-24.04 results-macos-15

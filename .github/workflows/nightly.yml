@@ -47,7 +47,7 @@ jobs:
           - parts: imports takeover image compare
           - parts: deployments kerberos alerts
             micromamba: true
-          - parts: published crate porcupine page
+          - parts: published crate porcupine page harness
           - parts: rustdoc advisories
             micromamba: true
     runs-on: ubuntu-latest
@@ -103,15 +103,29 @@ jobs:
           path: reports.tar.gz
           retention-days: 14
 
+  # Uses the action as docs/CI.md describes, so that its steps for artifacts run as well.
+  action:
+    runs-on: ubuntu-24.04
+    steps:
+      - uses: actions/checkout@v6
+      - run: rustup default 1.95
+      - run: RUSTFLAGS='--cfg madsim' cargo install --locked --git "$GITHUB_SERVER_URL/$GITHUB_REPOSITORY" --rev "$GITHUB_SHA" gamekeeper-executables
+      - uses: ./.github/actions/sweep
+        with: { mode: shard, system: examples/counter/sync.toml, binary: sim-exec }
+      - run: rm -r "$RUNNER_TEMP/gamekeeper"
+      - uses: ./.github/actions/sweep
+        with: { mode: merge, binary: sim-exec }
+
   # kind needs the runner's Docker engine, so this job does not run in a container.
   kubernetes:
     name: ${{ matrix.parts }}
     strategy:
       matrix:
         include:
-          - parts: chart
+          - parts: chart job
     runs-on: ubuntu-24.04
     env:
+      ACCESS_MODE: ReadWriteOnce
       IMAGE: localhost/gamekeeper:test
       KUBECONFIG: /tmp/kubeconfig
       NIGHT: runs/chart
@@ -122,13 +136,15 @@ jobs:
           micromamba-binary-path: /usr/local/bin/micromamba
           init-shell: none
       - run: sudo ci/steps/install-packages.sh default-jre-headless libzookeeper-java python3-venv
-      - name: Build the image
+      - name: Build the images
         run: |
           rustup default 1.95
           cargo build --release --locked --bins
           install -D -t target/binaries target/release/{gamekeeper,zkcli}
           docker build -f packaging/Dockerfile --build-context binaries=target/binaries -t "$IMAGE" .
-      - run: kind create cluster --wait 10m && kind load docker-image "$IMAGE"
+          docker build -f packaging/harness/Dockerfile --build-context binaries=target/release -t localhost/gamekeeper-harness:test .
+          docker build -f ci/steps/counter.Dockerfile -t localhost/counter:test .
+      - run: kind create cluster --wait 10m && kind load docker-image "$IMAGE" localhost/counter:test
       - run: ci/nightly.sh ${{ matrix.parts }}
         timeout-minutes: 240
       - uses: actions/upload-artifact@v7

@@ -1,4 +1,4 @@
-# Builds the artifacts of a release when a tag vVERSION is pushed, pushes the image to the
+# Builds the artifacts of a release when a tag vVERSION is pushed, pushes the images to the
 # repository's container registry, and drafts the release. A manual run on a branch only builds.
 # packaging/release.sh has every step that does not need GitHub.
 name: release
@@ -36,13 +36,38 @@ jobs:
           name: artifacts-${{ matrix.architecture }}
           path: target/artifacts
 
+  # The binaries link the C library dynamically, so they are built on the oldest supported system.
+  harness:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 60
+    container:
+      image: rust:1.95-bookworm
+      options: --init --security-opt seccomp=unconfined
+    steps:
+      - uses: actions/checkout@v6
+      # The checkout belongs to the runner's user, not to the container's root.
+      - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
+      - run: packaging/release.sh check harness
+      - run: dpkg -i target/artifacts/*.deb && ci/steps/harness.sh /usr/bin
+      - uses: actions/upload-artifact@v7
+        with:
+          name: artifacts-harness
+          path: target/artifacts
+
   image:
+    needs: harness
     runs-on: ubuntu-24.04
     timeout-minutes: 90
     steps:
       - uses: actions/checkout@v6
       - run: packaging/release.sh check image
-      - run: docker save "ghcr.io/${GITHUB_REPOSITORY,,}" -o image.tar
+      # The harness image has the archive's binaries, because only shards of the same binary merge.
+      - uses: actions/download-artifact@v7
+        with:
+          name: artifacts-harness
+          path: target
+      - run: tar -C target --strip-components=1 -xzf target/*.tar.gz && BINARIES=target/bin packaging/release.sh harness-image
+      - run: docker save "ghcr.io/${GITHUB_REPOSITORY,,}"{,-harness} -o image.tar
       - uses: actions/upload-artifact@v7
         with:
           name: image
@@ -68,11 +93,11 @@ jobs:
         with:
           name: image
       - run: packaging/release.sh chart checksums
-      - name: Push the image
+      - name: Push the images
         run: |
           docker load -i image.tar
           docker login ghcr.io --username "$GITHUB_ACTOR" --password-stdin <<<"$GH_TOKEN"
-          packaging/release.sh push
+          packaging/release.sh push harness-push
       - name: Draft the release
         run: |
           awk -v version="${TAG#v}" '/^## / { wanted = $2 == version; next } wanted' CHANGELOG.md >notes.md

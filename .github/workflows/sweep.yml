@@ -1,6 +1,6 @@
 # Runs new seeds on twenty runners nightly, or any number of seeds when started manually. The
-# last job reports when each failure first appeared: in the run summary, as annotations, and as a
-# JUnit XML artifact. It fails on any failure that is not listed in ci/known-failures.txt.
+# last job reports when each failure first appeared: in the run summary, as annotations, and as
+# JUnit XML and HTML. It fails on any failure that is not listed in ci/known-failures.txt.
 name: sweep
 on:
   schedule:
@@ -21,7 +21,7 @@ jobs:
     steps:
       - uses: actions/checkout@v6
       - run: rustup update stable && cargo +stable build --release --locked -p gamekeeper-sim
-      - run: tar -cf binaries.tar ci/known-failures.txt -C target/release sim report
+      - run: tar -cf binaries.tar ci/known-failures.txt packaging/harness/sim-ci -C target/release sim
       - uses: actions/upload-artifact@v7
         with:
           name: binaries
@@ -42,12 +42,11 @@ jobs:
         with:
           name: binaries
       - run: tar -xf binaries.tar
-      # Each workflow run uses its own range of seeds. Exit codes 1 and 3 are verdicts, which the
-      # last job evaluates.
+      # Each workflow run uses its own range of seeds. The last job evaluates the verdicts.
       - run: |
           first=$((GITHUB_RUN_NUMBER * 10000000))
-          ./sim sweep --seeds "$first..$((first + SEEDS))" --shard "$SHARD" --minutes 300 --out results ||
-            case $? in 1|3) ;; *) exit 1 ;; esac
+          SIM=./sim packaging/harness/sim-ci sweep --seeds "$first..$((first + SEEDS))" --shard "$SHARD" \
+            --jobs "$(nproc)" --minutes 300 --out results
       - uses: actions/upload-artifact@v7
         if: always()
         with:
@@ -72,17 +71,12 @@ jobs:
           path: known
           key: sweep-${{ github.run_id }}-${{ github.run_attempt }}
           restore-keys: sweep-
+      - run: tar -xf binaries.tar
       # If there are no results, `merge` fails and leaves the history unchanged.
       # sim/tests/integration/workflow.rs tests this script.
       - run: |
-          tar -xf binaries.tar
-          merge() {
-            ./report merge results --history known/nights.jsonl --nightly-run "$GITHUB_RUN_NUMBER" \
-              --known ci/known-failures.txt "$@"
-          }
-          merge --junit >junit.xml || true
-          { echo '```'; merge 2>&1 || true; echo '```'; } >>"$GITHUB_STEP_SUMMARY"
-          merge --github
+          SIM=./sim packaging/harness/sim-ci merge results report --known ci/known-failures.txt \
+            --history known/nights.jsonl --nightly-run "$GITHUB_RUN_NUMBER"
       - uses: actions/cache/save@v5
         if: always()
         with:
@@ -93,5 +87,5 @@ jobs:
         with:
           name: report
           path: |
-            junit.xml
+            report
             known

@@ -141,7 +141,7 @@ END
   for i in $(seq 200); do   # A released volume is never used again, so a new claim gets an empty one.
     mkdir "volumes/v$i"
     echo "---
-{apiVersion: v1, kind: PersistentVolume, metadata: {name: v$i}, spec: {capacity: {storage: 8Gi}, accessModes: [ReadWriteOnce],
+{apiVersion: v1, kind: PersistentVolume, metadata: {name: v$i}, spec: {capacity: {storage: 8Gi}, accessModes: [ReadWriteOnce, ReadWriteMany],
  local: {path: $node/volumes/v$i}, nodeAffinity: {required: {nodeSelectorTerms: [{matchExpressions: [{key: kubernetes.io/hostname, operator: Exists}]}]}}}}"
   done | kubectl create --validate=false -f -
   retry kubectl wait --timeout 0 --for condition=Ready node/node

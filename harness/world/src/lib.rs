@@ -52,8 +52,9 @@ pub mod trace;
 
 #[cfg(not(madsim))]
 compile_error!(
-    "the simulated world needs `--cfg madsim`: build from inside the repository so that \
-     .cargo/config.toml is read, and unset RUSTFLAGS, which overrides it"
+    "the simulator needs `--cfg madsim`: run the command again with RUSTFLAGS='--cfg madsim'. \
+     .cargo/config.toml sets this flag, but `cargo install --git` does not read that file, and \
+     RUSTFLAGS overrides it"
 );
 
 pub use clock::EPOCH_WALL_MS;

@@ -4,16 +4,25 @@
 use gamekeeper_reports::results::{ResultsWriter, Sweep, SweepRun};
 use gamekeeper_reports::rundir::{Outcome, Verdict};
 use std::fs;
+use std::os::unix::fs::symlink;
 use std::path::Path;
 use std::process::Command;
 use tempfile::TempDir;
 
+const PACKAGING: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../packaging");
 const BUG: &str = "P5: went back";
 
 /// A runner's working directory. Only the cache persists between nightly runs.
 struct Runner(TempDir);
 
 impl Runner {
+    fn new() -> Runner {
+        let dir = TempDir::new().unwrap();
+        symlink(env!("CARGO_BIN_EXE_sim"), dir.path().join("sim")).unwrap();
+        symlink(PACKAGING, dir.path().join("packaging")).unwrap();
+        Runner(dir)
+    }
+
     /// Simulates a nightly sweep of two seeds. `valid` has one entry per completed run: `true` if
     /// it was valid, and `false` if it hit the bug.
     fn nightly_run(&self, number: u32, valid: &[bool], listed: &str) -> (i32, String) {
@@ -24,14 +33,6 @@ impl Runner {
         }
         fs::create_dir_all(path("ci")).unwrap();
         fs::write(path("ci/known-failures.txt"), listed).unwrap();
-        let binary = Path::new(env!("CARGO_BIN_EXE_report"));
-        let packed = Command::new("tar")
-            .args(["-cf", "binaries.tar", "ci/known-failures.txt", "-C"])
-            .args([binary.parent().unwrap(), Path::new("report")])
-            .current_dir(&self.0)
-            .status();
-        assert!(packed.unwrap().success());
-        fs::remove_dir_all(path("ci")).unwrap();
         fs::write(path("summary"), "").unwrap();
         let done = Command::new("bash")
             .args(["--noprofile", "--norc", "-eo", "pipefail", "-c"])
@@ -41,6 +42,9 @@ impl Runner {
             .env("GITHUB_STEP_SUMMARY", path("summary"))
             .output()
             .unwrap();
+        for file in ["report/junit.xml", "report/index.html"] {
+            assert_eq!(path(file).exists(), !valid.is_empty(), "{file}: {done:?}");
+        }
         let summary = fs::read_to_string(path("summary")).unwrap();
         (done.status.code().unwrap(), summary)
     }
@@ -87,7 +91,7 @@ fn last_script() -> String {
 
 #[test]
 fn nightly_runs_fail_until_a_failure_is_fixed_or_listed_as_known() {
-    let runner = Runner(TempDir::new().unwrap());
+    let runner = Runner::new();
     let fails = [false, true];
     let valid = [true, true];
     let expect = |number, runs: &[bool], listed, code, text: &str| {
