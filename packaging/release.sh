@@ -216,7 +216,7 @@ install_harness() {
   done
   install -t "$1" packaging/harness/sim-ci
   install -D -m 644 -t "$2" packaging/harness/{README.txt,sweep.yml} CHANGELOG.md
-  git ls-files docs examples/{README.md,counter,etcd,mariadb,postgres,redis,sqlite,zookeeper} |
+  git ls-files docs examples/{README.md,counter,etcd,redis,sqlite,zookeeper} |
     while read -r file; do
       # A system file that names target/ needs programs that only a checkout provides.
       if [[ $file == *.toml ]] && grep -q target/ "$file"; then continue; fi
