@@ -40,6 +40,10 @@ if [ "$(id -u)" = 0 ]; then
 fi
 sed -n '/^## A first failure/,/^## A server and its clients/p' docs/EXECUTABLES.md | grep '^sim-exec ' >"$work/commands"
 while read -r command; do
+    # Like the reader, use a seed that has failed on this machine.
+    failures=(runs/seed-*)
+    command=${command/runs\/seed-1/${failures[0]}}
+    command=${command/runs\/shrunk-1/${failures[0]/seed/shrunk}}
     echo "$command"
     case $command in
     */sync.toml* | 'sim-exec report'* | 'sim-exec shrink'*) code=0 ;;
@@ -54,7 +58,7 @@ echo "== action"
 run_action() {
     mkdir -p "$work/$1"
     env GITHUB_ACTIONS=true RUNNER_TEMP="$work/$1" GITHUB_OUTPUT="$work/$1/outputs" GITHUB_STEP_SUMMARY="$work/$1/summary" \
-        RELEASES="file://$work/releases" SIM= NAME=sweep MODE=all SHARD=0/1 JOBS=1 FLAGS= SEEDS=0..4 \
+        RELEASES="file://$work/releases" SIM= NAME=sweep MODE=all SHARD=0/1 JOBS=1 FLAGS= SEEDS=0..8 \
         SYSTEM=examples/counter/no-sync.toml "${@:2}" "$action"
 }
 expect 0 'valid 1' run_action valid SYSTEM=examples/counter/sync.toml SEEDS=0..1
@@ -64,13 +68,13 @@ expect 2 'unknown mode' run_action typo MODE=shards
 expect 2 'mode: shard' run_action typo SHARD=1/2
 expect 2 results run_action merge MODE=merge
 for shard in 0 1; do
-    expect 0 invalid run_action shard-$shard MODE=shard SHARD=$shard/2
+    expect 0 'runs       4:' run_action shard-$shard MODE=shard SHARD=$shard/2
     expect 0 artifact=sweep-shard-$shard cat "$work/shard-$shard/outputs"
     cp -r "$work/shard-$shard/gamekeeper" "$work/merge"
     rm -r "$work/shard-$shard"
 done
 expect 1 ::error run_action merge MODE=merge
-expect 0 'runs       4:' cat "$work/merge/summary"
+expect 0 'runs       8:' cat "$work/merge/summary"
 expect 0 '<failure' cat "$work/merge/gamekeeper/sweep/report/junit.xml"
 expect 0 linearizability cat "$work/merge/gamekeeper/sweep/report/index.html"
 truncate --size +1 "$release"/*.tar.gz

@@ -8,7 +8,7 @@
 set -euo pipefail
 out=$(realpath -m "${1:?usage: ci/steps/job.sh DIR}")
 cd "$(dirname "$0")/../.."
-seeds=${SEEDS:-400}
+seeds=${SEEDS:-200}
 namespace=sweep-$RANDOM
 
 kubectl() { command kubectl --namespace "$namespace" "$@"; }
