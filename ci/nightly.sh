@@ -42,7 +42,7 @@ reports=${NIGHT:-runs/night-$(date -u +%F)}
 mkdir -p "$reports"
 
 cargo build --release --quiet --locked --bins
-cp "${CARGO_TARGET_DIR:-target}/release/"{sim,report} "$reports"
+cp "${CARGO_TARGET_DIR:-target}/release/sim" "$reports"
 sim=$reports/sim
 failed=()
 
@@ -303,7 +303,7 @@ advisories() { part advisories check_advisories; }
 # Sweeps the system files in examples/, each of which states its expected result.
 examples() {
     ALL_SEEDS=1 part twins cargo test --quiet --locked -p gamekeeper-executables --test runs twins
-    REPORT=$reports/report KEEP=$reports/examples-kept \
+    KEEP=$reports/examples-kept \
         part examples ci/steps/examples.sh $((500 * scale / 100 + 1)) "$first"
 }
 
@@ -327,7 +327,7 @@ mutants() {
 
 # Summarises the failures of all sweeps in this nightly run, and when each first appeared.
 summary() {
-    "$reports/report" merge "$reports/sweeps" --history "$(dirname "$reports")/nights.jsonl" \
+    "$sim" merge "$reports/sweeps" --history "$(dirname "$reports")/nights.jsonl" \
         --nightly-run "$(basename "$reports")" --known ci/known-failures.txt
 }
 

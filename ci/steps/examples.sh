@@ -6,7 +6,7 @@
 #   ci/steps/examples.sh [COUNT [FIRST]]     default: 200 seeds, starting at 0
 #
 #   EXAMPLES="redis sqlite"   check only these directories of examples/
-#   SIM=PATH, REPORT=PATH     use these binaries instead of release builds of `sim-exec` and `report`
+#   SIM=PATH                  use this binary instead of a release build of `sim-exec`
 #   KEEP=DIR                  keep the results and the failing runs in this directory
 #
 # A system file describes itself in comment lines, of which the first is required:
@@ -56,7 +56,7 @@ if [[ ${binaries[*]} == *target/debug/* ]]; then
     cargo clippy --quiet --locked -p gamekeeper-examples --all-features -- -D warnings
     cargo build --quiet --locked --profile test -p gamekeeper-examples --all-features
 fi
-if [[ ${binaries[*]} == *target/release/* || -z ${SIM:-} || -z ${REPORT:-} ]]; then
+if [[ ${binaries[*]} == *target/release/* || -z ${SIM:-} ]]; then
     PROFILE=release ci/steps/build.sh >/dev/null
 fi
 [[ ${binaries[*]} != *gamekeeper-previous* ]] || ci/steps/previous-release.sh
@@ -65,7 +65,6 @@ for binary in "${binaries[@]}"; do
     [ "$binary" -ef "$target/${binary#target/}" ] || ln -sf "$target/${binary#target/}" "$binary"
 done
 sim=${SIM:-$target/release/sim-exec}
-report=${REPORT:-$target/release/report}
 
 scratch=$(mktemp -d)
 trap 'rm -rf "$scratch"' EXIT
@@ -91,7 +90,7 @@ meets_expectation() {
     # simulator itself must not hide among the expected violations.
     [ $code -eq 1 ] && violations=$(grep -F '"verdict":"invalid"' "$3/results.jsonl") &&
         grep -qF -- "${expected#invalid: }" <<<"$violations" &&
-        ! grep -E '"property":"(determinism|unsupported)"' <<<"$violations"
+        ! grep -E '"property":"determinism"|"why":"not simulated' "$3/results.jsonl"
 }
 
 # FILE SEEDS DIRECTORY: succeeds if the fingerprints and verdicts are equal with one job and with two.
@@ -100,7 +99,7 @@ is_deterministic() {
     for jobs in 1 2; do
         sweep "$1" "$2" "$3/jobs-$jobs" --jobs $jobs >/dev/null || [ $? -ne 2 ] || return 1
     done
-    difference=$("$report" diff "$3/jobs-1" "$3/jobs-2") || { echo "$difference"; return 1; }
+    difference=$("$sim" diff "$3/jobs-1" "$3/jobs-2") || { echo "$difference"; return 1; }
     grep "^changed  *0 of $2 common runs" <<<"$difference"
 }
 

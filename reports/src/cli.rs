@@ -1,12 +1,13 @@
-//! Command-line arguments for the report on a run. The simulator binaries accept them too.
+//! The subcommands of a simulator that only read results: `report`, `merge` and `diff`.
 
+use crate::diff::Difference;
 use crate::lanes::Lanes;
 use crate::read::read;
 use crate::rundir::{RunDir, seconds};
 use crate::summary::Summary;
-use crate::sweep::SweepSummary;
+use crate::sweep::{SweepSummary, merge};
 use crate::system::Interpreter;
-use crate::{at, html, perfetto, sweep_page, timeline};
+use crate::{at, ci, html, nightly, perfetto, sweep_page, timeline};
 use clap::Args;
 use std::fs;
 use std::io::{self, Write};
@@ -109,6 +110,90 @@ impl RunArguments {
             (None, None) => summary.text(),
         };
         print(&text)
+    }
+}
+
+#[derive(Args, Debug)]
+pub struct MergeArguments {
+    /// The results of `sweep`. Directories are searched recursively.
+    #[arg(required = true, value_name = "FILE|DIR")]
+    paths: Vec<PathBuf>,
+    /// Report when each failure first appeared. FILE holds the failures of earlier nightly runs,
+    /// and this run is added to it.
+    #[arg(long, value_name = "FILE", requires = "nightly_run")]
+    history: Option<PathBuf>,
+    /// The name of this nightly run in the history. An entry with the same name is replaced.
+    #[arg(long, value_name = "NAME", requires = "history")]
+    nightly_run: Option<String>,
+    /// Accept the known failures listed in FILE, one signature per line, as printed after "1 x". A
+    /// missing file counts as an empty list.
+    #[arg(long, value_name = "FILE")]
+    known: Option<PathBuf>,
+    /// Print one JSON object instead of text.
+    #[arg(long, group = "format")]
+    json: bool,
+    /// Print JUnit XML instead of text, with one test case per failure.
+    #[arg(long, group = "format")]
+    junit: bool,
+    /// Print GitHub Actions annotations instead of text.
+    #[arg(long, group = "format")]
+    github: bool,
+    /// Also write DIR/index.html, with a report for each distinct failure.
+    #[arg(long, value_name = "DIR")]
+    html: Option<PathBuf>,
+}
+
+impl MergeArguments {
+    /// Prints the summary of the sweeps, and returns its exit code.
+    pub fn merge(&self, interpreter: &dyn Interpreter) -> Result<u8, String> {
+        let mut summary = merge(&self.paths, |_| ())?;
+        let known = self.known.as_deref().map(nightly::listed).transpose()?;
+        let earlier = match (&self.history, &self.nightly_run) {
+            (Some(file), Some(name)) => Some(nightly::record(file, summary.nightly_run(name))?),
+            _ => None,
+        };
+        if earlier.is_some() || known.is_some() {
+            summary.compare(&earlier.unwrap_or_default(), &known.unwrap_or_default());
+        }
+        let text = if self.json {
+            summary.to_json() + "\n"
+        } else if self.junit {
+            ci::junit(&summary)
+        } else if self.github {
+            ci::annotations(&summary)
+        } else {
+            summary.to_string()
+        };
+        print(&text)?;
+        if let Some(dir) = &self.html {
+            write_sweep_page(dir, &summary, interpreter)?;
+        }
+        Ok(summary.exit_code())
+    }
+}
+
+#[derive(Args, Debug)]
+pub struct DiffArguments {
+    /// The results of the earlier sweep: a file or a directory.
+    old: PathBuf,
+    /// The results of the later sweep.
+    new: PathBuf,
+    /// Print one JSON object instead of text.
+    #[arg(long)]
+    json: bool,
+}
+
+impl DiffArguments {
+    /// Prints the difference between the sweeps, and returns its exit code.
+    pub fn diff(&self) -> Result<u8, String> {
+        let difference = Difference::between(&self.old, &self.new)?;
+        let text = if self.json {
+            serde_json::to_string(&difference).map_err(|error| error.to_string())? + "\n"
+        } else {
+            difference.to_string()
+        };
+        print(&text)?;
+        Ok(difference.exit_code())
     }
 }
 

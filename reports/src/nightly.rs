@@ -1,4 +1,4 @@
-//! The failure history of nightly runs: one JSON line per run, in a file that `report merge
+//! The failure history of nightly runs: one JSON line per run, in a file that `merge
 //! --history` reads and extends.
 //!
 //! The history records only when a failure first appeared. A failure is accepted only if a
@@ -70,7 +70,7 @@ pub fn record(path: &Path, run: NightlyRun) -> Result<Vec<NightlyRun>, Error> {
         serde_json::from_str(line).map_err(|_| Error::Line {
             path: path.to_path_buf(),
             line: at + 1,
-            reason: "not written by `report merge --history`".into(),
+            reason: "not written by `merge --history`".into(),
         })
     };
     let lines = text

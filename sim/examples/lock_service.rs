@@ -120,10 +120,11 @@ async fn use_lock<R: Runtime>(task: ClientTask<R>, protected: Arc<Protected>) ->
 }
 
 fn main() -> ExitCode {
-    gamekeeper_runner::cli::main(&Gamekeeper::with_clients(|| {
+    let system = Gamekeeper::with_clients(|| {
         let protected = Arc::new(Protected::default());
         move |task| use_lock(task, protected.clone())
-    }))
+    });
+    system.main()
 }
 
 #[cfg(test)]

@@ -1,5 +1,5 @@
-//! The `sim` binary; see `gamekeeper_runner::cli`.
+//! The `sim` binary.
 
 fn main() -> std::process::ExitCode {
-    gamekeeper_runner::cli::main(&gamekeeper_sim::Gamekeeper::default())
+    gamekeeper_sim::Gamekeeper::default().main()
 }

@@ -6,13 +6,31 @@ use crate::scenario::{self, Scenario, Settings};
 use gamekeeper_core::base::limits::LEADER_TIMEOUT_MS_MIN;
 use gamekeeper_reports::rundir::Cluster;
 use gamekeeper_reports::system::Interpreter;
+use gamekeeper_runner::cli::{self, Simulator};
 use gamekeeper_runner::plan::PlannedFault;
-use gamekeeper_runner::scenario::{Problems, binary_name};
+use gamekeeper_runner::scenario::{Problems, ScenarioFile, binary_name};
 use gamekeeper_runner::shrink::Shrinker;
 use gamekeeper_runner::{CoverageGoals, Explanation, Keep, Run, System, SystemParams};
 use gamekeeper_workload::{ClientTask, Stats, run_client};
 use gamekeeper_world::SimRuntime;
+use std::path::PathBuf;
+use std::process::ExitCode;
 use std::sync::Arc;
+
+const EXAMPLES: &str = "  sim --seed 42                 Simulate and check one run
+  sim sweep --seeds 0..100      Run 100 seeds, and group their failures
+  sim shrink runs/seed-7        Shrink a failing run to a minimal scenario
+  sim diff runs-old runs-new    List the runs whose fingerprint has changed
+
+To test unmodified executables, use sim-exec.";
+const USE_SIM_EXEC: &str = "use `sim-exec` (cargo run --release --bin sim-exec -- --help)";
+
+// Accepted only so that the error can name the right binary.
+#[derive(clap::Args, Default, PartialEq)]
+struct Options {
+    #[arg(long, hide = true)]
+    system: Option<PathBuf>,
+}
 
 /// Whole ensembles of servers with their clients.
 #[derive(Clone, Default)]
@@ -22,6 +40,24 @@ pub struct Gamekeeper {
 }
 
 impl Gamekeeper {
+    /// Runs the command line of `sim` on this system.
+    pub fn main(&self) -> ExitCode {
+        let simulator = Simulator {
+            name: &self.name(),
+            summary: "Simulate a Gamekeeper ensemble and its clients under faults, and check the run",
+            examples: EXAMPLES,
+            interpreter: self,
+            reports_states: true,
+        };
+        cli::main(&simulator, |options: &Options, _| match &options.system {
+            Some(file) => Err(format!(
+                "{}: --system runs executables; {USE_SIM_EXEC}",
+                file.display()
+            )),
+            None => Ok(self.clone()),
+        })
+    }
+
     /// Creates a system whose clients run custom code, which `make` returns for each run. The
     /// workloads of a scenario still determine the number and location of the clients.
     pub fn with_clients<P, F>(make: impl Fn() -> P + Send + Sync + 'static) -> Gamekeeper
@@ -42,6 +78,7 @@ impl Gamekeeper {
 
 impl System for Gamekeeper {
     type Settings = Settings;
+    type Inspection = ();
 
     fn sample(&self, seed: u64) -> Scenario {
         scenario::sample(seed)
@@ -87,6 +124,13 @@ impl System for Gamekeeper {
             loses_power_often: false,
             crash_points: &run::CRASH_POINTS,
         }
+    }
+
+    fn check_file(&self, file: &ScenarioFile) -> Result<(), String> {
+        if file.has_key("server") || file.has_key("disk_model") {
+            return Err(format!("this file is for executables; {USE_SIM_EXEC}"));
+        }
+        Ok(())
     }
 
     fn name(&self) -> String {

@@ -24,6 +24,7 @@
 mod action;
 mod assertions;
 mod attempts;
+mod cli;
 mod conductor;
 mod config;
 mod crash_points;
@@ -40,5 +41,6 @@ mod sanitizer;
 mod stalls;
 mod system;
 
+pub use cli::{Inspection, main};
 pub use history::JsonHistory;
 pub use system::{Executables, Settings};

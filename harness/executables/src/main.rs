@@ -4,8 +4,7 @@ use std::process::ExitCode;
 
 #[cfg(all(target_os = "linux", target_arch = "x86_64"))]
 fn main() -> ExitCode {
-    use gamekeeper_executables::{Executables, JsonHistory};
-    gamekeeper_runner::cli::main_with_system_file(Executables::open, &JsonHistory)
+    gamekeeper_executables::main()
 }
 
 #[cfg(not(all(target_os = "linux", target_arch = "x86_64")))]

@@ -1,6 +1,7 @@
 //! The executables of a system file as a system under test for the runner.
 
 use crate::attempts::{self, Attempt};
+use crate::cli::{self, Inspection};
 use crate::conductor::{Conductor, Export, Observation, RECOVERY, properties};
 use crate::config::Config;
 use crate::fs::DiskModel;
@@ -9,9 +10,9 @@ use crate::plan::{self, Theme};
 use gamekeeper_reports::rundir::{Cluster, SystemFile, Verdict};
 use gamekeeper_reports::system::Interpreter;
 use gamekeeper_runner::plan::{CrashPoint, Fault, FaultKind, PlannedFault, StallPlace};
-use gamekeeper_runner::scenario::{Problems, Scenario};
+use gamekeeper_runner::scenario::{Problems, Scenario, ScenarioFile, quoted};
 use gamekeeper_runner::shrink::Shrinker;
-use gamekeeper_runner::{CoverageGoals, Inspection, Keep, Run, System, SystemParams, panicked};
+use gamekeeper_runner::{CoverageGoals, Keep, Run, System, SystemParams, panicked};
 use gamekeeper_tracee::{CountingLoop, Limits, Program, Tracer};
 use gamekeeper_world::random::fork;
 use gamekeeper_world::{self as world, World};
@@ -209,6 +210,7 @@ fn check_tracing() -> Result<(), String> {
 
 impl System for Executables {
     type Settings = Settings;
+    type Inspection = Inspection;
 
     fn sample(&self, seed: u64) -> Scenario<Settings> {
         let values = self.config.settings.iter().map(|(name, values)| {
@@ -308,7 +310,36 @@ impl System for Executables {
     }
 
     fn name(&self) -> String {
-        "sim-exec".into()
+        cli::NAME.into()
+    }
+
+    fn command(&self) -> String {
+        let binary = std::env::args_os().next().unwrap_or_default();
+        let here = std::env::current_dir().unwrap_or_default();
+        let file = self
+            .config
+            .path
+            .strip_prefix(here)
+            .unwrap_or(&self.config.path);
+        format!(
+            "{} --system {}",
+            quoted(&binary.to_string_lossy()),
+            quoted(&file.to_string_lossy())
+        )
+    }
+
+    fn is_hermetic(&self) -> bool {
+        false
+    }
+
+    fn check_file(&self, file: &ScenarioFile) -> Result<(), String> {
+        if file.has_key("server") {
+            Err("this is a system file, not a scenario; pass it with --system".into())
+        } else if file.has_key("workloads") {
+            Err("this scenario has workloads for Gamekeeper; use `sim`".into())
+        } else {
+            Ok(())
+        }
     }
 
     fn file(&self) -> Option<&Path> {

@@ -10,10 +10,10 @@ mod actions;
 mod common;
 mod twins;
 
-use gamekeeper_executables::{Executables, Settings};
+use gamekeeper_executables::{Executables, Inspection, Settings};
 use gamekeeper_reports::rundir::Verdict;
 use gamekeeper_runner::scenario::{INTENSITY_NORMAL, Scenario, ScenarioFile};
-use gamekeeper_runner::{Inspection, Keep, Run, System, rundir, shrink, sweep};
+use gamekeeper_runner::{Keep, Run, System, rundir, shrink, sweep};
 use std::fs;
 use std::net::TcpListener;
 use std::os::unix::fs::MetadataExt;
@@ -815,7 +815,7 @@ fn binary_replays_its_own_runs_and_points_to_sim_for_others() {
     }
     let outcome = dir.join("run/outcome.json");
     let mut json: serde_json::Value = serde_json::from_slice(&fs::read(&outcome).unwrap()).unwrap();
-    json.as_object_mut().unwrap().remove("system");
+    json["binary"] = "sim".into();
     fs::write(outcome, format!("{json}\n")).unwrap();
     fs::write(dir.join("scenario.toml"), "workloads = []").unwrap();
     for line in [

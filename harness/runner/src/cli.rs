@@ -4,19 +4,20 @@
 //! input (with one line on standard error), and 3 if a run was unknown, vacuous or not executed.
 //! Results go to standard output, progress bars and errors to standard error.
 
-use crate::rundir::{self, REVISION, Recorded, first_difference};
+use crate::rundir::{self, REVISION, first_difference};
 use crate::scenario::{
-    INTENSITY_PERMILLE_MAX, Scenario, ScenarioFile, binary_name, command, permille, quoted,
-    replay_line,
+    INTENSITY_PERMILLE_MAX, Scenario, ScenarioFile, binary_name, permille, quoted, replay_line,
 };
 use crate::shrink;
 use crate::sweep::{self, SweepOptions};
-use crate::{Inspection, Keep, Run, System};
+use crate::{Keep, Run, System};
 use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand};
-use gamekeeper_reports::cli::{RunArguments, check_output, print, print_error, write_sweep_page};
+use gamekeeper_reports::cli::{
+    DiffArguments, MergeArguments, RunArguments, check_output, print, print_error, write_sweep_page,
+};
 use gamekeeper_reports::lanes::Lanes;
 use gamekeeper_reports::results::SHARDS_MAX;
-use gamekeeper_reports::rundir::{RunDir, Verdict, counted, seconds};
+use gamekeeper_reports::rundir::{Outcome, RunDir, Verdict, counted, seconds};
 use gamekeeper_reports::summary::Summary;
 use gamekeeper_reports::system::Interpreter;
 use indicatif::{ProgressBar, ProgressStyle};
@@ -48,8 +49,8 @@ fn put(text: std::fmt::Arguments<'_>) {
 
 static INTERRUPTED: LazyLock<Arc<AtomicBool>> = LazyLock::new(Arc::default);
 
-/// True once a single run of executables has received SIGINT or SIGTERM. The run must then end, so
-/// that its run directory is written.
+/// True once a single run that is not hermetic has received SIGINT or SIGTERM. The run must then
+/// end, so that its run directory is written.
 pub fn is_interrupted() -> bool {
     INTERRUPTED.load(Ordering::Relaxed)
 }
@@ -59,40 +60,75 @@ const SCENARIO_BYTES_MAX: u64 = 4 << 20;
 const RUNS: &str = "runs";
 const EXIT_USAGE: u8 = 2;
 
-/// Run a system and its clients in a deterministic simulator, and check the run.
-///
-/// Exit code: 0 valid, 1 violation, 2 usage error or invalid input, 3 unknown or vacuous.
+const EXIT_CODES: &str =
+    "Exit code: 0 valid, 1 violation, 2 usage error or invalid input, 3 unknown or vacuous.";
+
+/// What distinguishes the command line of one simulator.
+pub struct Simulator<'a> {
+    /// The [`System::name`] of the runs that this simulator reads.
+    pub name: &'a str,
+    /// The first line of `--help`.
+    pub summary: &'a str,
+    /// Commands for `--help`, indented by two spaces.
+    pub examples: &'a str,
+    pub interpreter: &'a dyn Interpreter,
+    /// Whether servers report their state, which `report --at` prints.
+    pub reports_states: bool,
+}
+
+// `O` are the options that select the system, and `I` is its `System::Inspection`.
 #[derive(Parser, Debug)]
 #[command(version = crate::VERSION)]
-struct Cli {
-    /// Run the executables that this system file (TOML) describes.
-    #[arg(long, value_name = "FILE", global = true)]
-    system: Option<PathBuf>,
+struct Cli<O: Args, I: Args> {
+    #[command(flatten)]
+    options: O,
     #[command(subcommand)]
-    command: Option<Command>,
+    command: Option<Command<O, I>>,
     #[command(flatten)]
     run: RunArgs,
 }
 
 #[derive(Subcommand, Debug)]
-enum Command {
+enum Command<O: Args, I: Args> {
     /// Run a range of seeds, each on its own thread, and print a summary.
     ///
-    /// Each finished run is appended to results.jsonl in the --out directory; `report merge` reads
+    /// Each finished run is appended to results.jsonl in the --out directory; `merge` reads
     /// that file. Ctrl-C stops starting new runs and prints the summary; a second Ctrl-C exits
     /// immediately. Exit code: as for a single run, and 3 if runs are missing.
-    Sweep(SweepArgs),
+    Sweep {
+        #[command(flatten)]
+        options: O,
+        #[command(flatten)]
+        args: SweepArgs,
+    },
     /// Rerun the scenario of a run directory and compare the fingerprints.
     Replay {
         /// The run directory.
         dir: PathBuf,
         #[command(flatten)]
-        inspection: Inspection,
+        options: O,
+        #[command(flatten)]
+        inspection: I,
     },
     /// Shrink a failing run to a minimal scenario.
-    Shrink(ShrinkArgs),
+    Shrink {
+        #[command(flatten)]
+        options: O,
+        #[command(flatten)]
+        args: ShrinkArgs,
+    },
     /// Report the events of a run directory, as text or as an HTML page.
     Report(RunArguments),
+    /// Merge and summarise the results of several sweeps, or of all shards of one sweep.
+    ///
+    /// Exit code: 1 if a run found a violation that is not listed as known, 3 if a run was unknown,
+    /// vacuous or not executed, and 0 otherwise.
+    Merge(MergeArguments),
+    /// Compare two sweeps: list new failures, and runs whose fingerprint or verdict changed.
+    ///
+    /// Exit code: 1 if there is a difference, 3 if a run is missing from either sweep, and 0
+    /// otherwise.
+    Diff(DiffArguments),
 }
 
 #[derive(Args, Debug)]
@@ -112,7 +148,8 @@ struct ShrinkArgs {
 
 #[derive(Args, Debug, Default, PartialEq)]
 struct ScenarioArgs {
-    /// Generate unspecified values from this seed (default: the seed in the scenario file, or 0).
+    /// Generate unspecified values from this seed. Required without --scenario, whose own seed,
+    /// or else 0, is the default.
     #[arg(long)]
     seed: Option<u64>,
     /// Use this scenario file (TOML). Values that it does not set are generated from the seed.
@@ -178,76 +215,22 @@ struct SweepArgs {
     json: bool,
 }
 
-/// The `main` of a simulator whose system is compiled into it.
-pub fn main(system: &impl System) -> ExitCode {
-    let command = Cli::command()
-        .mut_arg("system", |arg| arg.hide(true))
-        .after_help("To test unmodified executables, use sim-exec.");
-    parse_and(command, |cli| {
-        if let Some(file) = &cli.system {
-            return Err(use_sim_exec(file, "--system runs executables"));
-        }
-        cli.run_dir().map_or(Ok(()), reject_run_of_executables)?;
-        cli.execute(system)
-    })
-}
-
-/// The `main` of `sim-exec`. `open` reads the system file that the command line names, or else the
-/// one that its run directory records. Reports need only the `interpreter`.
-pub fn main_with_system_file<S: System>(
-    open: impl FnOnce(&Path) -> Result<S, String>,
-    interpreter: &dyn Interpreter,
+/// The `main` of a simulator. `open` creates the system from the simulator's own options and, if
+/// the command reads a run directory, from the recorded outcome. Its error is one line.
+pub fn main<S: System, O: Args + Default + PartialEq>(
+    simulator: &Simulator<'_>,
+    open: impl FnOnce(&O, Option<Outcome>) -> Result<S, String>,
 ) -> ExitCode {
-    let command = Cli::command().after_help("To simulate Gamekeeper's own code, use sim.");
-    parse_and(command, |cli| {
-        let recorded = cli.run_dir().map(recorded_system_file).transpose()?;
-        if let Some(Command::Report(args)) = &cli.command {
-            return args.report(interpreter).map(|()| 0);
-        }
-        let usage = "specify --system FILE (see --help); to simulate Gamekeeper, use `sim`";
-        cli.execute(&open(&cli.system.clone().or(recorded).ok_or(usage)?)?)
-    })
-}
-
-/// Reports on a run directory of a system that is compiled into the binary. Returns the exit code
-/// or a one-line error.
-pub fn report(system: &impl System, args: &RunArguments) -> Result<u8, String> {
-    reject_run_of_executables(&args.dir)?;
-    args.report(system.interpreter()).map(|()| 0)
-}
-
-fn recorded_system_file(dir: &Path) -> Result<PathBuf, String> {
-    let recorded = RunDir::open(dir)?.outcome()?.system;
-    let other = || {
-        format!(
-            "{}: this is not a run of executables; use `sim`",
-            dir.display()
-        )
-    };
-    Ok(recorded.ok_or_else(other)?.path.into())
-}
-
-fn reject_run_of_executables(dir: &Path) -> Result<(), String> {
-    match recorded_system_file(dir) {
-        Ok(_) => Err(use_sim_exec(dir, "this is a run of executables")),
-        Err(_) => Ok(()),
-    }
-}
-
-fn use_sim_exec(input: &Path, reason: &str) -> String {
-    let remedy = "use `sim-exec` (cargo run --release --bin sim-exec -- --help)";
-    format!("{}: {reason}; {remedy}", input.display())
-}
-
-/// Parses the command line and calls `execute`, which returns an exit code or a one-line error.
-fn parse_and(command: clap::Command, execute: impl FnOnce(&Cli) -> Result<u8, String>) -> ExitCode {
-    let mut command = command.name(&*binary_name().leak());
+    let mut command = Cli::<O, S::Inspection>::command()
+        .name(&*binary_name().leak())
+        .about(simulator.summary.to_string())
+        .after_help(format!("Examples:\n{}\n\n{EXIT_CODES}", simulator.examples))
+        .mut_subcommand("report", |report| {
+            report.mut_arg("at", |at| at.hide(!simulator.reports_states))
+        });
     let parsed = command.try_get_matches_from_mut(std::env::args_os());
     let done = match parsed.and_then(|matches| Cli::from_arg_matches(&matches)) {
-        Ok(cli) if cli.command.is_some() && cli.run != RunArgs::default() => {
-            Err("the options of a subcommand must follow it (see --help)".into())
-        }
-        Ok(cli) => execute(&cli),
+        Ok(cli) => simulator.execute(&cli, open),
         // `--help` and `--version` are not errors.
         Err(error) if !error.use_stderr() => check_output(error.print()).map(|()| 0),
         Err(error) => Err(parse_error_line(&error.to_string())),
@@ -257,26 +240,59 @@ fn parse_and(command: clap::Command, execute: impl FnOnce(&Cli) -> Result<u8, St
     done.map_or_else(|what| usage_error(&what), ExitCode::from)
 }
 
-impl Cli {
-    /// The run directory that the command reads.
-    fn run_dir(&self) -> Option<&Path> {
-        match self.command.as_ref()? {
-            Command::Replay { dir, .. } => Some(dir),
-            Command::Shrink(args) => args.dir.as_deref(),
-            Command::Report(args) => Some(&args.dir),
-            Command::Sweep(_) => None,
+impl Simulator<'_> {
+    /// Executes a command, and returns the exit code.
+    fn execute<S: System, O: Args + Default + PartialEq>(
+        &self,
+        cli: &Cli<O, S::Inspection>,
+        open: impl FnOnce(&O, Option<Outcome>) -> Result<S, String>,
+    ) -> Result<u8, String> {
+        let Some(command) = &cli.command else {
+            return run(&open(&cli.options, None)?, &cli.run);
+        };
+        if cli.run != RunArgs::default() {
+            return Err("the options of a subcommand must follow it (see --help)".into());
+        }
+        // The options that select the system may precede or follow the subcommand.
+        let open = |options: &O, dir: Option<&Path>| {
+            let recorded = dir.map(|dir| self.read_own_outcome(dir)).transpose()?;
+            if *options == O::default() {
+                open(&cli.options, recorded)
+            } else {
+                open(options, recorded)
+            }
+        };
+        match command {
+            Command::Sweep { options, args } => run_sweep(&open(options, None)?, args),
+            Command::Replay {
+                dir,
+                options,
+                inspection,
+            } => replay(&open(options, Some(dir))?, dir, inspection),
+            Command::Shrink { options, args } => {
+                run_shrink(&open(options, args.dir.as_deref())?, args)
+            }
+            Command::Report(args) => {
+                self.read_own_outcome(&args.dir)?;
+                args.report(self.interpreter).map(|()| 0)
+            }
+            Command::Merge(args) => args.merge(self.interpreter),
+            Command::Diff(args) => args.diff(),
         }
     }
 
-    /// Executes the command, and returns the exit code.
-    fn execute(&self, system: &impl System) -> Result<u8, String> {
-        match &self.command {
-            None => run(system, &self.run),
-            Some(Command::Sweep(args)) => run_sweep(system, args),
-            Some(Command::Replay { dir, inspection }) => replay(system, dir, inspection),
-            Some(Command::Shrink(args)) => run_shrink(system, args),
-            Some(Command::Report(args)) => args.report(system.interpreter()).map(|()| 0),
+    /// Reads the outcome of a run directory. Fails if another simulator has written it.
+    fn read_own_outcome(&self, dir: &Path) -> Result<Outcome, String> {
+        let outcome = RunDir::open(dir)?.outcome()?;
+        if outcome.binary != self.name {
+            return Err(format!(
+                "{}: this run was not recorded by {}; use `{}`",
+                dir.display(),
+                self.name,
+                outcome.binary
+            ));
         }
+        Ok(outcome)
     }
 }
 
@@ -327,7 +343,7 @@ fn run(system: &impl System, args: &RunArgs) -> Result<u8, String> {
     } else if !args.json {
         outln!("{}", scenario.headline());
     }
-    if system.file().is_some() {
+    if !system.is_hermetic() {
         for signal in [SIGINT, SIGTERM] {
             signal_hook::flag::register(signal, INTERRUPTED.clone())
                 .map_err(|error| format!("cannot install signal handlers: {error}"))?;
@@ -435,7 +451,7 @@ fn run_sweep(system: &impl System, args: &SweepArgs) -> Result<u8, String> {
         scenarios.push((name, file));
     }
     let (first, end) = args.seeds;
-    let mut command = format!("{} sweep --seeds {first}..{end}", command(system));
+    let mut command = format!("{} sweep --seeds {first}..{end}", system.command());
     if let Some(path) = &args.scenario {
         command += &format!(" --scenario {}", quoted(&path.display().to_string()));
     }
@@ -496,29 +512,12 @@ fn shrink_kept(system: &impl System, dir: &Path, out: &Path) -> Result<(), Strin
     shrink_to(system, &file, (out, &name), &scenario, &origin, runs)
 }
 
-/// Reads a run directory for replay.
-///
-/// # Errors
-///
-/// Fails if the directory is invalid or was written by a different binary.
-fn read_for_replay<S: System>(system: &S, dir: &Path) -> Result<Recorded<S::Settings>, String> {
-    let ran = RunDir::open(dir)?.outcome()?.binary;
-    let this = system.name();
-    if ran != this && !ran.is_empty() && system.file().is_none() {
-        return Err(format!(
-            "{}: this run was recorded by the binary {ran}, not by {this}",
-            dir.display()
-        ));
-    }
-    Ok(rundir::read(system, dir)?)
-}
-
-fn replay(system: &impl System, dir: &Path, inspection: &Inspection) -> Result<u8, String> {
-    let recorded = read_for_replay(system, dir)?;
+fn replay<S: System>(system: &S, dir: &Path, inspection: &S::Inspection) -> Result<u8, String> {
+    let recorded = rundir::read(system, dir)?;
     outln!("{}", recorded.scenario);
     let run = system.inspect(&recorded.scenario, inspection)?;
     let path = quoted(&dir.display().to_string());
-    let again = format!("{} replay {path}", command(system));
+    let again = format!("{} replay {path}", system.command());
     out!("{}", run.outcome.print(&again));
     let changed = rundir::changed_inputs(dir, &run);
     for path in &changed {
@@ -556,7 +555,7 @@ fn replay(system: &impl System, dir: &Path, inspection: &Inspection) -> Result<u
 fn run_shrink(system: &impl System, args: &ShrinkArgs) -> Result<u8, String> {
     let (scenario, origin, name) = match &args.dir {
         Some(dir) => {
-            let scenario = read_for_replay(system, dir)?.scenario;
+            let scenario = rundir::read(system, dir)?.scenario;
             (scenario, origin_of(dir), shrunk_name(dir))
         }
         None => {
@@ -688,21 +687,8 @@ fn read_scenario(system: &impl System, path: &Path) -> Result<ScenarioFile, Stri
         let hint = "set at least one key, or omit --scenario";
         return Err(at_path(format!("the file sets no value; {hint}")));
     }
-    if file.has_key("server") {
-        let remedy = "run it with `sim-exec --system FILE`";
-        return Err(at_path(format!(
-            "this is a system file, not a scenario; {remedy}"
-        )));
-    }
-    match system.file() {
-        None if file.has_key("disk_model") => {
-            Err(use_sim_exec(path, "this scenario is for executables"))
-        }
-        Some(_) if file.has_key("workloads") => Err(at_path(
-            "this scenario has workloads for Gamekeeper; use `sim`".into(),
-        )),
-        _ => Ok(file),
-    }
+    system.check_file(&file).map_err(at_path)?;
+    Ok(file)
 }
 
 /// The file itself, or every `.toml` file of a directory, sorted by name.
@@ -765,7 +751,7 @@ mod tests {
 
     #[test]
     fn command_line_is_consistent() {
-        Cli::command().debug_assert();
+        Cli::<(), ()>::command().debug_assert();
     }
 
     #[test]
@@ -802,7 +788,7 @@ mod tests {
             vec!["sim", "sweep", "--seeds", "9"],
             vec!["sim", "replay"],
         ] {
-            let error = Cli::try_parse_from(&args).unwrap_err();
+            let error = Cli::<(), ()>::try_parse_from(&args).unwrap_err();
             assert_eq!(error.exit_code(), 2, "{args:?}");
             let line = parse_error_line(&error.to_string());
             assert!(!line.contains('\n') && line.len() > 20, "{line}");

@@ -2,8 +2,7 @@
 //!
 //! A seed is expanded to a [`scenario`], with a [`plan`] of faults that the [`nemesis`] injects.
 //! [`sweep`] runs many seeds, [`shrink`] minimizes a failing scenario, [`rundir`] saves a run, and
-//! [`cli`] is the command-line interface. A system under test implements [`System`]. Gamekeeper's
-//! own simulator is one implementation; `harness/executables`, for any other binary, is another.
+//! [`cli`] is the command-line interface. A system under test implements [`System`].
 
 pub mod cli;
 pub mod nemesis;
@@ -16,9 +15,7 @@ mod system;
 #[cfg(test)]
 mod testing;
 
-pub use system::{
-    CoverageGoals, Explanation, Inspection, Keep, Run, System, SystemParams, panicked,
-};
+pub use system::{CoverageGoals, Explanation, Keep, Run, System, SystemParams, panicked};
 
 /// The version and the commit, for `--version`.
 pub const VERSION: &str = env!("GAMEKEEPER_VERSION");

@@ -23,8 +23,8 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::thread;
 use std::time::{Duration, Instant};
 
-/// A sweep of executables repeats one in this many valid runs, starting with its first seed. The
-/// number is prime, so that the repeated runs are spread over all shards unless the shard count is
+/// If runs are not hermetic, a sweep repeats one in this many valid ones, starting with the first.
+/// The number is prime, so that the repeated runs are spread over all shards unless the shard count is
 /// a multiple of it.
 const REPEATED_ONE_IN: u64 = 11;
 
@@ -229,7 +229,7 @@ fn run_one(
     let scenario = scenario_of(system, options, named, seed)?;
     let mut run = system.run(&scenario, first_keep(system));
     let is_sampled = (seed - options.seeds.0).is_multiple_of(REPEATED_ONE_IN);
-    if run.outcome.verdict != Verdict::Valid || is_sampled && system.file().is_some() {
+    if run.outcome.verdict != Verdict::Valid || is_sampled && !system.is_hermetic() {
         run = run_again(system, &scenario, run);
     }
     let is_violation =
@@ -282,18 +282,21 @@ fn coverage<S>(scenario: &Scenario<S>, outcome: &Outcome) -> Vec<String> {
     happened.map(|(name, _)| name.to_string()).collect()
 }
 
-/// What the first execution of a scenario records. A run of executables that exceeds its budget is
-/// not repeated, and recording is a small part of its cost.
+/// What the first execution of a scenario records. A run that is not hermetic must record
+/// everything, because it is not repeated if it exceeds its budget.
 pub(crate) fn first_keep(system: &impl System) -> Keep {
-    system.file().map_or(Keep::Outcome, |_| Keep::Everything)
+    if system.is_hermetic() {
+        Keep::Outcome
+    } else {
+        Keep::Everything
+    }
 }
 
 /// Repeats a run and records everything. If the fingerprint differs, that is reported instead of
 /// the original verdict, because the simulator must be deterministic.
 pub fn run_again<S: System>(system: &S, scenario: &Scenario<S::Settings>, first: Run) -> Run {
-    let is_unfinished = |run: &Run| {
-        system.file().is_some() && matches!(run.outcome.verdict, Verdict::Unknown { .. })
-    };
+    let is_unfinished =
+        |run: &Run| !system.is_hermetic() && matches!(run.outcome.verdict, Verdict::Unknown { .. });
     if is_unfinished(&first) {
         return first;
     }

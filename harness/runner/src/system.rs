@@ -1,7 +1,7 @@
 //! The interface between the runner and the system under test.
 
 use crate::plan::{CrashPoint, FaultKind, PlannedFault, generate};
-use crate::scenario::{Problems, Scenario, binary_name};
+use crate::scenario::{Problems, Scenario, ScenarioFile, binary_name, cargo_command};
 use crate::shrink::Shrinker;
 use gamekeeper_reports::rundir::{Cluster, Evidence, Outcome, Verdict};
 use gamekeeper_reports::system::{Generic, Interpreter};
@@ -10,12 +10,18 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::collections::BTreeMap;
 use std::fmt::{Debug, Display};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
+/// A system under test: how to generate its scenarios, and how to run and check one.
+///
+/// The runner supplies the rest: fault plans, sweeps, replay, shrinking and the command line.
 pub trait System: Sync + Sized {
     /// The scenario settings that are specific to this system. They are printed with the rest of
     /// the scenario.
     type Settings: Clone + PartialEq + Debug + Display + Serialize + DeserializeOwned + Send + Sync;
+
+    /// The options of `replay` that show more of a run, or `()`.
+    type Inspection: clap::Args;
 
     /// Generates a scenario from a seed, without the fault plan.
     fn sample(&self, seed: u64) -> Scenario<Self::Settings>;
@@ -49,10 +55,30 @@ pub trait System: Sync + Sized {
         binary_name()
     }
 
-    /// Returns the system file, if the system consists of external executables. Executables may be
-    /// nondeterministic, so a sweep of such a system repeats some valid runs.
+    /// The beginning of the commands that reports print, quoted for a shell.
+    fn command(&self) -> String {
+        cargo_command()
+    }
+
+    /// The file that defines the system, unless the system is compiled into the binary.
     fn file(&self) -> Option<&Path> {
         None
+    }
+
+    /// Whether a run depends on nothing but the binary and its scenario. If not, sweeps repeat some
+    /// valid runs to check determinism, and a run must end once [`crate::cli::is_interrupted`].
+    fn is_hermetic(&self) -> bool {
+        true
+    }
+
+    /// Returns the hash that an entry of [`Run::inputs`] would have now.
+    fn hash_input(&self, _name: &str) -> Option<String> {
+        None
+    }
+
+    /// Rejects a file that is meant for another simulator, with the remedy.
+    fn check_file(&self, _file: &ScenarioFile) -> Result<(), String> {
+        Ok(())
     }
 
     /// Runs a scenario and checks the run. The result must be deterministic.
@@ -62,11 +88,8 @@ pub trait System: Sync + Sized {
     fn inspect(
         &self,
         scenario: &Scenario<Self::Settings>,
-        inspection: &Inspection,
+        _inspection: &Self::Inspection,
     ) -> Result<Run, String> {
-        if *inspection != Inspection::default() {
-            return Err("--strace and --export-disk apply only to runs of sim-exec".into());
-        }
         Ok(self.run(scenario, Keep::Everything))
     }
 
@@ -129,23 +152,6 @@ pub struct CoverageGoals {
     pub properties: Vec<String>,
     pub probes: Vec<String>,
     pub messages: Vec<String>,
-}
-
-/// What a replay of executables shows in addition to the outcome.
-#[derive(Clone, PartialEq, Eq, Debug, Default, clap::Args)]
-pub struct Inspection {
-    /// Print the system calls on this machine, such as s1, or of one process, such as s1:1000.
-    #[arg(long, value_name = "HOST[:PID]")]
-    pub strace: Option<String>,
-    /// Write the files on the disk of this machine to the directory --to.
-    #[arg(long, value_name = "HOST", requires = "to")]
-    pub export_disk: Option<String>,
-    /// Export the disk as it is at this time, in seconds (default: the end of the run).
-    #[arg(long, value_name = "TIME", value_parser = gamekeeper_reports::cli::time, requires = "export_disk")]
-    pub at: Option<u64>,
-    /// The directory for --export-disk. It must be empty or missing.
-    #[arg(long, value_name = "DIR", requires = "export_disk")]
-    pub to: Option<PathBuf>,
 }
 
 /// How much of a run is recorded.

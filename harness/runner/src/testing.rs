@@ -19,6 +19,7 @@ impl fmt::Display for NoSettings {
 pub struct TestSystem;
 
 impl System for TestSystem {
+    type Inspection = ();
     type Settings = NoSettings;
 
     fn sample(&self, seed: u64) -> Scenario<NoSettings> {

@@ -330,13 +330,8 @@ fn help_is_not_an_error() {
 fn failed_write_of_the_output_is_an_error() {
     let dir = TempDir::new().unwrap();
     let short = write_in(&dir, "short.toml", "[phases]\nfaults_ms = 3000");
-    let [sim, report] = [env!("CARGO_BIN_EXE_sim"), env!("CARGO_BIN_EXE_report")];
-    for (binary, args) in [
-        (sim, &["--help"][..]),
-        (sim, &["--scenario", &short, "--intensity", "0"]),
-        (report, &["--version"]),
-    ] {
-        let mut command = Command::new(binary);
+    for args in [&["--help"][..], &["--scenario", &short, "--intensity", "0"]] {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_sim"));
         let full = fs::File::create("/dev/full").unwrap();
         let output = command.current_dir(&dir).args(args).stdout(full).output();
         let output = output.expect("the binary runs");

@@ -91,18 +91,9 @@ pub fn binary_name() -> String {
     name.map_or_else(String::new, |name| name.to_string_lossy().into_owned())
 }
 
-/// The prefix of printed commands, which makes them ready to paste into a shell.
-pub fn command(system: &impl System) -> String {
+/// The command that builds and runs this binary in a checkout.
+pub fn cargo_command() -> String {
     let path = std::env::args_os().next().unwrap_or_default();
-    if let Some(file) = system.file() {
-        let here = std::env::current_dir().unwrap_or_default();
-        let file = file.strip_prefix(here).unwrap_or(file).to_string_lossy();
-        return format!(
-            "{} --system {}",
-            quoted(&path.to_string_lossy()),
-            quoted(&file)
-        );
-    }
     let is_example = Path::new(&path)
         .parent()
         .is_some_and(|dir| dir.ends_with("examples"));
@@ -116,7 +107,7 @@ pub fn replay_line<S: System>(
     scenario: &Scenario<S::Settings>,
     file: Option<&str>,
 ) -> String {
-    let mut line = format!("{} --seed {}", command(system), scenario.seed);
+    let mut line = format!("{} --seed {}", system.command(), scenario.seed);
     if let Some(file) = file {
         line.push_str(&format!(" --scenario {}", quoted(file)));
     }

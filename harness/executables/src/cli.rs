@@ -1,0 +1,61 @@
+//! The command line of `sim-exec`: what it adds to that of every simulator.
+
+use crate::history::JsonHistory;
+use crate::system::Executables;
+use gamekeeper_runner::cli::{self, Simulator};
+use std::path::PathBuf;
+use std::process::ExitCode;
+
+pub(crate) const NAME: &str = "sim-exec";
+const EXAMPLES: &str =
+    "  sim-exec --system db.toml --seed 0 --intensity 0    Try a system file without faults
+  sim-exec --system db.toml sweep --seeds 0..100      Run 100 seeds, and group their failures
+  sim-exec shrink runs/seed-7                         Shrink a failing run to a minimal scenario
+  sim-exec replay runs/seed-7 --strace s1             Print the system calls of a server
+  sim-exec merge runs --html page                     Combine shards into an HTML page";
+
+#[derive(clap::Args, Default, PartialEq)]
+struct Options {
+    /// Run the executables that this system file (TOML) describes.
+    #[arg(long, value_name = "FILE")]
+    system: Option<PathBuf>,
+}
+
+/// What a replay of executables shows in addition to the outcome.
+#[derive(Clone, PartialEq, Eq, Debug, Default, clap::Args)]
+pub struct Inspection {
+    /// Print the system calls on this machine, such as s1, or of one process, such as s1:1000.
+    #[arg(long, value_name = "HOST[:PID]")]
+    pub strace: Option<String>,
+    /// Write the files on the disk of this machine to the directory --to.
+    #[arg(long, value_name = "HOST", requires = "to")]
+    pub export_disk: Option<String>,
+    /// Export the disk as it is at this time, in seconds (default: the end of the run).
+    #[arg(long, value_name = "TIME", value_parser = gamekeeper_reports::cli::time, requires = "export_disk")]
+    pub at: Option<u64>,
+    /// The directory for --export-disk. It must be empty or missing.
+    #[arg(long, value_name = "DIR", requires = "export_disk")]
+    pub to: Option<PathBuf>,
+}
+
+/// Runs `sim-exec` with the arguments of this process.
+pub fn main() -> ExitCode {
+    let simulator = Simulator {
+        name: NAME,
+        summary: "Test unmodified Linux executables under simulated crashes, partitions and disk faults",
+        examples: EXAMPLES,
+        interpreter: &JsonHistory,
+        reports_states: false,
+    };
+    cli::main(&simulator, |options: &Options, recorded| {
+        match (&options.system, recorded.and_then(|outcome| outcome.system)) {
+            (Some(path), _) => Executables::open(path),
+            (None, Some(recorded)) => Executables::open(recorded.path.as_ref()).map_err(|error| {
+                format!("{error}; if the system file has moved, specify --system FILE")
+            }),
+            (None, None) => {
+                Err("specify --system FILE (see --help); to simulate Gamekeeper, use `sim`".into())
+            }
+        }
+    })
+}
