@@ -51,7 +51,7 @@ while read -r command; do
     esac
     expect $code '' "${user[@]}" sh -c "$command"
 done <"$work/commands"
-expect 0 linearizability cat report/index.html
+expect 0 failure-1.html cat report/index.html
 
 echo "== action"
 # RUNNER VARIABLE=VALUE…: runs the action with a temporary directory of this name.
@@ -76,6 +76,6 @@ done
 expect 1 ::error run_action merge MODE=merge
 expect 0 'runs       8:' cat "$work/merge/summary"
 expect 0 '<failure' cat "$work/merge/gamekeeper/sweep/report/junit.xml"
-expect 0 linearizability cat "$work/merge/gamekeeper/sweep/report/index.html"
+expect 0 failure-1.html cat "$work/merge/gamekeeper/sweep/report/index.html"
 truncate --size +1 "$release"/*.tar.gz
 expect 2 checksum run_action corrupt

@@ -55,5 +55,5 @@ diff <(seq 0 $((seeds - 1))) <(jq '.seed // empty' "$out"/results/results-*.json
     fail "seeds are missing (<) or repeated (>)"
 grep -q "^runs  *$seeds:" "$out/report/summary.txt" || fail "the summary does not count $seeds runs"
 grep -q '<failure' "$out/report/junit.xml" || fail "junit.xml lacks the violation"
-grep -q linearizability "$out/report/index.html" || fail "index.html lacks the violation"
+grep -qF failure-1.html "$out/report/index.html" || fail "index.html lacks the violation"
 echo "each of $seeds seeds ran once; shard 1 was interrupted after $(grep -c '"seed"' <<<"$before") or more"
