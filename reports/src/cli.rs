@@ -146,7 +146,7 @@ pub struct MergeArguments {
 impl MergeArguments {
     /// Prints the summary of the sweeps, and returns its exit code.
     pub fn merge(&self, interpreter: &dyn Interpreter) -> Result<u8, String> {
-        let mut summary = merge(&self.paths, |_| ())?;
+        let mut summary = merge(&self.paths, |_, _| ())?;
         let known = self.known.as_deref().map(nightly::listed).transpose()?;
         let earlier = match (&self.history, &self.nightly_run) {
             (Some(file), Some(name)) => Some(nightly::record(file, summary.nightly_run(name))?),

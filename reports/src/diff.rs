@@ -1,6 +1,6 @@
 //! Compares two sweeps by their failures and by the fingerprint and verdict of each run.
 
-use crate::results::SweepRun;
+use crate::results::{Sweep, SweepRun};
 use crate::rundir::{Error, counted};
 use crate::sweep::{Failure, SweepSummary, merge};
 use serde::Serialize;
@@ -24,23 +24,43 @@ pub struct Difference {
     pub changed: Vec<String>,
 }
 
+/// Identifies a run, wherever the simulator and the system are installed.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct RunKey {
+    seed: u64,
+    scenario: Option<String>,
+    system: Option<String>,
+    intensity_permille: Option<u32>,
+}
+
+impl RunKey {
+    fn of(sweep: &Sweep, run: &SweepRun) -> RunKey {
+        RunKey {
+            seed: run.outcome.seed,
+            scenario: run.scenario.clone(),
+            system: sweep.system.clone(),
+            intensity_permille: sweep.intensity_permille,
+        }
+    }
+}
+
 impl Difference {
     pub fn between(old_path: &Path, new_path: &Path) -> Result<Difference, Error> {
         let result_of = |run: &SweepRun| {
             let outcome = &run.outcome;
             (outcome.fingerprint.clone(), outcome.verdict.signature())
         };
-        // Runs are keyed by replay command. The leading seed determines the sort order.
-        let key = |run: &SweepRun| (run.outcome.seed, run.replay.clone());
         let mut before = BTreeMap::new();
-        let old = merge(&[old_path], |run| {
-            before.insert(key(run), result_of(run));
+        let old = merge(&[old_path], |sweep, run| {
+            before.insert(RunKey::of(sweep, run), result_of(run));
         })?;
         let (mut in_both, mut changed) = (0, Vec::new());
-        let mut new = merge(&[new_path], |run| {
-            if let Some(before) = before.remove(&key(run)) {
+        let mut new = merge(&[new_path], |sweep, run| {
+            if let Some(before) = before.remove(&RunKey::of(sweep, run)) {
                 in_both += 1;
-                changed.extend((before != result_of(run)).then(|| key(run)));
+                changed.extend(
+                    (before != result_of(run)).then(|| (run.outcome.seed, run.replay.clone())),
+                );
             }
         })?;
         changed.sort();
@@ -112,14 +132,14 @@ impl fmt::Display for Difference {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::results::{ResultsWriter, Sweep};
+    use crate::results::ResultsWriter;
     use crate::rundir::Verdict;
     use crate::testing::{Directory, sweep_run};
 
     fn results(first: u64, failures: [&str; 3]) -> Directory {
         let dir = Directory::new();
         let sweep = Sweep::new("sim sweep".into(), "abc", (first, first + 3), (0, 1));
-        let mut writer = ResultsWriter::open(dir.path(), &sweep, false, |_| ()).unwrap();
+        let mut writer = ResultsWriter::open(dir.path(), &sweep, false, |_| Ok(())).unwrap();
         for (seed, property) in (first..).zip(failures) {
             let run = sweep_run(seed, Verdict::invalid(property, Vec::new()));
             writer.add(&run).unwrap();
@@ -140,7 +160,7 @@ mod tests {
         }
         let unstarted = Directory::new();
         let sweep = Sweep::new("sim sweep".into(), "abc", (0, 3), (0, 1));
-        ResultsWriter::open(unstarted.path(), &sweep, false, |_| ()).unwrap();
+        ResultsWriter::open(unstarted.path(), &sweep, false, |_| Ok(())).unwrap();
         assert_eq!(between(&unstarted, &unstarted).exit_code(), 3);
     }
 

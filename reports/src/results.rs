@@ -10,25 +10,30 @@
 use crate::rundir::{Error, Outcome, without_position};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 use std::fs::{self, File, OpenOptions, TryLockError};
 use std::io::{BufRead, BufReader, Read, Seek, SeekFrom, Write};
 use std::path::{Path, PathBuf};
 
-const VERSION: u32 = 1;
+const VERSION: u32 = 2;
 pub const SHARDS_MAX: u64 = 100_000;
 
 /// The parameters of a sweep.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Sweep {
     pub version: u32,
-    /// The commit, a hash of the binary, and a hash of the scenario files if there are any.
+    /// The commit and a hash of the simulator's binary.
     pub revision: String,
-    /// The command line with every option that determines the runs, except the shard.
+    /// The command line with every option that determines the runs, except the shard. It is only
+    /// printed, because its paths may differ between shards.
     pub command: String,
+    /// The base name of the file that defines the system, if there is one.
+    pub system: Option<String>,
+    /// The hash of each scenario file, by base name.
+    pub scenarios: BTreeMap<String, String>,
+    pub intensity_permille: Option<u32>,
     /// The half-open range of seeds.
     pub seeds: (u64, u64),
-    /// The number of scenario files that run with each seed, or 1 if there are none.
-    pub files: u64,
     /// The zero-based index of this shard, and the number n of shards. A shard runs every n-th
     /// seed.
     pub shard: (u64, u64),
@@ -46,7 +51,7 @@ pub struct Sweep {
 pub struct SweepRun {
     #[serde(flatten)]
     pub outcome: Outcome,
-    /// The scenario file.
+    /// The base name of the scenario file.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub scenario: Option<String>,
     /// The coverage goals of the sweep that this run reached.
@@ -59,6 +64,9 @@ pub struct SweepRun {
     /// Why a run directory could not be written.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub save_error: Option<String>,
+    /// The hash of each real file that this run has read, unless an earlier line has that file.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub inputs: BTreeMap<String, String>,
 }
 
 impl Sweep {
@@ -68,7 +76,9 @@ impl Sweep {
             revision: revision.into(),
             command,
             seeds,
-            files: 1,
+            system: None,
+            scenarios: BTreeMap::new(),
+            intensity_permille: None,
             shard,
             properties: Vec::new(),
             probes: Vec::new(),
@@ -101,17 +111,36 @@ impl Sweep {
     /// Returns the number of runs in a shard.
     pub fn runs(&self, shard: u64) -> u64 {
         let seeds = (self.seeds.1 - self.seeds.0).saturating_sub(shard);
-        seeds.div_ceil(self.shard.1).saturating_mul(self.files)
+        seeds
+            .div_ceil(self.shard.1)
+            .saturating_mul(self.scenarios.len().max(1) as u64)
+    }
+
+    /// Returns whether a seed means the same runs in both sweeps, provided that no file has changed.
+    pub(crate) fn has_options_of(&self, other: &Sweep) -> bool {
+        self.system == other.system
+            && self.intensity_permille == other.intensity_permille
+            && self.scenarios.keys().eq(other.scenarios.keys())
+    }
+
+    /// Names the binary or the scenario file of which the two sweeps have different versions.
+    pub(crate) fn changed_file(&self, other: &Sweep) -> Option<String> {
+        if self.revision != other.revision {
+            return Some(format!(
+                "the simulator ({} and {})",
+                self.revision, other.revision
+            ));
+        }
+        let mut pairs = self.scenarios.iter().zip(&other.scenarios);
+        let ((name, _), _) = pairs.find(|(own, others)| own != others)?;
+        self.has_options_of(other).then(|| name.clone())
     }
 
     /// Returns whether this sweep has all runs of `other`, each in the same shard.
     fn includes(&self, other: &Sweep) -> bool {
-        let ((first, end), (other_first, other_end)) = (self.seeds, other.seeds);
-        let options = |it: &Sweep| {
-            it.command
-                .replace(&format!("--seeds {}..{}", it.seeds.0, it.seeds.1), "")
-        };
-        (&self.revision, options(self)) == (&other.revision, options(other))
+        let (first, end) = self.seeds;
+        let (other_first, other_end) = other.seeds;
+        self.has_options_of(other)
             && first <= other_first
             && other_end <= end
             && (other_first - first).is_multiple_of(self.shard.1)
@@ -155,7 +184,7 @@ impl Results {
             line: 0,
             bytes: 0,
         };
-        let reason = "not a results file of `sim sweep`, or written by a newer version";
+        let reason = "not a results file of `sweep`, or written by another version";
         let Some(sweep) = lines
             .parse::<Sweep>()
             .map_err(|_| Error::file(path, reason))?
@@ -226,12 +255,13 @@ pub struct ResultsWriter {
 
 impl ResultsWriter {
     /// Creates the file in `dir`. With `resume`, appends to an existing file and passes each run
-    /// that it already contains to `known`.
+    /// that it already contains to `known`, which fails with the name of an input that has changed.
+    /// After an error, the file is unchanged.
     pub fn open(
         dir: &Path,
         sweep: &Sweep,
         resume: bool,
-        known: impl FnMut(SweepRun),
+        known: impl FnMut(SweepRun) -> Result<(), String>,
     ) -> Result<ResultsWriter, Error> {
         fs::create_dir_all(dir).map_err(|error| Error::file(dir, error))?;
         let path = sweep.path(dir);
@@ -267,7 +297,11 @@ impl ResultsWriter {
     }
 
     /// Checks that the runs in the file belong to `sweep`, and passes them to `known`.
-    fn resume(&mut self, sweep: &Sweep, mut known: impl FnMut(SweepRun)) -> Result<(), Error> {
+    fn resume(
+        &mut self,
+        sweep: &Sweep,
+        mut known: impl FnMut(SweepRun) -> Result<(), String>,
+    ) -> Result<(), Error> {
         let path = self.path.clone();
         let file_error = |error| Error::file(&path, error);
         let Some(mut results) = Results::read(&path, self.file.try_clone().map_err(file_error)?)?
@@ -275,21 +309,28 @@ impl ResultsWriter {
             return Ok(());
         };
         if !sweep.includes(&results.sweep) {
-            let [found, wanted] = [&results.sweep, sweep].map(|it| {
-                format!(
-                    "`{}` (binary and scenario files: {})",
-                    it.command, it.revision
-                )
-            });
+            let found = &results.sweep.command;
+            let wanted = &sweep.command;
             let reason = format!(
-                "contains the runs of {found}, but this sweep is {wanted}: change only the end of --seeds \
+                "contains the runs of `{found}`, but this sweep is `{wanted}`: change only the end of --seeds \
              to extend them, choose another --out, or omit --resume to overwrite them"
             );
             return Err(Error::file(&path, reason));
         }
+        let changed = |file: String| {
+            let remedy =
+                "restore that version, choose another --out, or omit --resume to overwrite them";
+            Error::file(
+                &path,
+                format!("its runs used another version of {file}: {remedy}"),
+            )
+        };
+        if let Some(file) = sweep.changed_file(&results.sweep) {
+            return Err(changed(file));
+        }
         let header_bytes = results.lines.bytes;
         for run in results.by_ref() {
-            known(run?);
+            known(run?).map_err(changed)?;
         }
         self.bytes = results.lines.bytes;
         if results.sweep.seeds != sweep.seeds {
@@ -361,7 +402,10 @@ mod tests {
     /// Resumes a sweep, adds one seed, and returns the seeds that were already in the file.
     fn resume(dir: &Path, sweep: &Sweep, seed: u64) -> Result<Vec<u64>, Error> {
         let mut found = Vec::new();
-        let mut writer = ResultsWriter::open(dir, sweep, true, |run| found.push(run.outcome.seed))?;
+        let mut writer = ResultsWriter::open(dir, sweep, true, |run| {
+            found.push(run.outcome.seed);
+            Ok(())
+        })?;
         writer.add(&run(seed))?;
         Ok(found)
     }
@@ -402,7 +446,7 @@ mod tests {
             dir: Some(dir.join("seed-5").display().to_string()),
             ..run(5)
         };
-        let mut writer = ResultsWriter::open(dir, &sweep, true, |_| ()).unwrap();
+        let mut writer = ResultsWriter::open(dir, &sweep, true, |_| Ok(())).unwrap();
         writer.add(&kept).unwrap();
         let read: Result<Vec<SweepRun>, Error> = Results::open(&path).unwrap().unwrap().collect();
         assert_eq!(read.unwrap(), [run(1), kept]);
@@ -413,13 +457,13 @@ mod tests {
             "{locked}"
         );
         drop(writer);
-        let other = resume(dir, &self::sweep((0, 99)), 7).unwrap_err();
-        assert!(other.to_string().contains("(0, 99)"), "{other}");
+        let other = resume(dir, &self::sweep((0, 5)), 7).unwrap_err();
+        assert!(other.to_string().contains("(0, 5)"), "{other}");
         fs::write(&path, [&whole[..], b"{\"seed\":\n"].concat()).unwrap();
         let broken = resume(dir, &sweep, 7).unwrap_err().to_string();
         assert!(broken.contains("line 3"), "{broken}");
         fs::write(&path, "my results").unwrap();
-        let unrelated = ResultsWriter::open(dir, &sweep, false, |_| ()).unwrap_err();
+        let unrelated = ResultsWriter::open(dir, &sweep, false, |_| Ok(())).unwrap_err();
         assert!(
             unrelated.to_string().contains("not the results file"),
             "{unrelated}"

@@ -1,12 +1,12 @@
 //! The summary of one or many sweeps.
 //!
-//! Failures are grouped by signature, so that a bug is listed once no matter how many seeds and
+//! Failures are grouped by [`Identity`], so that a bug is listed once no matter how many seeds and
 //! shards find it.
 
 use crate::checks::Checks;
 use crate::nightly::{NightlyRun, Streak};
 use crate::results::{Results, Sweep, SweepRun};
-use crate::rundir::{Error, ExcusedStop, Verdict, counted, counts, ratio};
+use crate::rundir::{Error, ExcusedStop, Identity, counted, counts, ratio};
 use serde::{Deserialize, Serialize};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -214,8 +214,7 @@ pub struct Tally {
     faults_ns: Vec<u64>,
     commits: Vec<u64>,
     coverage: BTreeMap<String, u64>,
-    /// By signature.
-    failures: BTreeMap<String, Vec<SweepRun>>,
+    failures: BTreeMap<Identity, Vec<SweepRun>>,
     excused: BTreeMap<String, Excused>,
 }
 
@@ -223,9 +222,8 @@ impl Tally {
     /// Registers the shards of a sweep whose results are in `place`. Returns the index of the sweep
     /// for [`Tally::add`].
     pub fn expect(&mut self, sweep: &Sweep, shards: Range<u64>, place: &Path) -> usize {
-        let is_same = |part: &Part| {
-            part.sweep.command == sweep.command && part.sweep.revision == sweep.revision
-        };
+        let is_same =
+            |part: &Part| part.sweep.seeds == sweep.seeds && part.sweep.has_options_of(sweep);
         let part = self.parts.iter().position(is_same).unwrap_or_else(|| {
             self.parts.push(Part {
                 sweep: sweep.clone(),
@@ -256,12 +254,15 @@ impl Tally {
     /// Returns whether a run directory should be written for this run: the run failed, and is among
     /// the first few with its signature.
     pub fn wants_directory(&self, run: &SweepRun) -> bool {
-        let runs = self.failures.get(&run.signature());
+        let Some(identity) = run.outcome.identity() else {
+            return false;
+        };
+        let runs = self.failures.get(&identity);
         let before = runs
             .into_iter()
             .flatten()
             .filter(|other| other.sort_key() < run.sort_key());
-        run.outcome.verdict != Verdict::Valid && before.count() < KEPT_PER_SIGNATURE
+        before.count() < KEPT_PER_SIGNATURE
     }
 
     /// Adds a run. Duplicates are ignored.
@@ -302,8 +303,8 @@ impl Tally {
                 (excused.seed, excused.stop) = (outcome.seed, stop.clone());
             }
         }
-        if outcome.verdict != Verdict::Valid {
-            let runs = self.failures.entry(run.signature());
+        if let Some(identity) = outcome.identity() {
+            let runs = self.failures.entry(identity);
             runs.or_default().push(run);
         }
     }
@@ -341,17 +342,9 @@ impl Tally {
 }
 
 impl SweepRun {
-    /// The name of the known finding, or else the signature of the verdict.
-    fn signature(&self) -> String {
-        self.outcome
-            .known
-            .clone()
-            .unwrap_or_else(|| self.outcome.verdict.signature())
-    }
-
     /// Returns the sort key of the run, which is independent of the order of completion.
-    fn sort_key(&self) -> (u64, &str) {
-        (self.outcome.seed, &self.replay)
+    fn sort_key(&self) -> (u64, Option<&str>) {
+        (self.outcome.seed, self.scenario.as_deref())
     }
 }
 
@@ -384,7 +377,7 @@ impl Part {
     }
 }
 
-fn failure((signature, mut runs): (String, Vec<SweepRun>), parts: &[Part]) -> Failure {
+fn failure((identity, mut runs): (Identity, Vec<SweepRun>), parts: &[Part]) -> Failure {
     runs.sort_by(|a, b| a.sort_key().cmp(&b.sort_key()));
     let mut seeds: Vec<u64> = runs.iter().map(|run| run.outcome.seed).collect();
     seeds.dedup();
@@ -393,7 +386,7 @@ fn failure((signature, mut runs): (String, Vec<SweepRun>), parts: &[Part]) -> Fa
     let id = (first.outcome.seed, first.scenario.clone());
     let earlier: usize = parts.iter().map(|it| it.done.range(..&id).count()).sum();
     Failure {
-        signature,
+        signature: identity.to_string(),
         verdict: first.outcome.verdict.name().into(),
         count: runs.len() as u64,
         seeds,
@@ -438,7 +431,7 @@ pub fn find(paths: &[impl AsRef<Path>]) -> Result<Vec<PathBuf>, Error> {
             found.push(path.to_path_buf())
         }
         if found.len() == before {
-            let reason = "has no results of `sim sweep` (files named results*.jsonl)";
+            let reason = "has no results of `sweep` (files named results*.jsonl)";
             return Err(Error::file(path, reason));
         }
     }
@@ -459,14 +452,70 @@ fn search(dir: &Path, found: &mut Vec<PathBuf>) -> Result<(), Error> {
     Ok(())
 }
 
+/// The versions of the files behind the results that have been merged so far.
+#[derive(Default)]
+struct Versions<'a> {
+    sweeps: Vec<(Sweep, &'a Path)>,
+    inputs: BTreeMap<InputName, (String, &'a Path)>,
+}
+
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct InputName {
+    /// The system file to which `name` is relative, unless `name` is absolute.
+    system: Option<String>,
+    name: String,
+}
+
+impl<'a> Versions<'a> {
+    fn add_sweep(&mut self, sweep: &Sweep, results: &'a Path) -> Result<(), Error> {
+        for (earlier, origin) in &self.sweeps {
+            if let Some(file) = sweep.changed_file(earlier) {
+                return Err(two_versions(&file, results, origin));
+            }
+        }
+        if !self.sweeps.iter().any(|(it, _)| it.has_options_of(sweep)) {
+            self.sweeps.push((sweep.clone(), results));
+        }
+        Ok(())
+    }
+
+    fn add_run(&mut self, sweep: &Sweep, run: &SweepRun, results: &'a Path) -> Result<(), Error> {
+        for (name, hash) in &run.inputs {
+            let key = InputName {
+                system: sweep.system.clone().filter(|_| !name.starts_with('/')),
+                name: name.clone(),
+            };
+            let (earlier, origin) = self.inputs.entry(key).or_insert((hash.clone(), results));
+            if earlier != hash {
+                return Err(two_versions(name, results, origin));
+            }
+        }
+        Ok(())
+    }
+}
+
+fn two_versions(file: &str, results: &Path, other: &Path) -> Error {
+    let other = other.display();
+    let remedy = "run the outdated sweep again, or merge each version separately";
+    Error::file(
+        results,
+        format!("its runs and those of {other} used different versions of {file}: {remedy}"),
+    )
+}
+
 /// Aggregates the runs of several results files, and passes every run to `each`.
+///
+/// # Errors
+///
+/// If a file is malformed, or if the runs have used two versions of the simulator or of a file.
 pub fn merge(
     paths: &[impl AsRef<Path>],
-    mut each: impl FnMut(&SweepRun),
+    mut each: impl FnMut(&Sweep, &SweepRun),
 ) -> Result<SweepSummary, Error> {
     let mut tally = Tally::default();
     let mut files = find(paths)?;
     files.sort();
+    let mut versions = Versions::default();
     for path in &files {
         let Some(results) = Results::open(path)? else {
             tally.summary.empty_files.push(path.display().to_string());
@@ -475,9 +524,12 @@ pub fn merge(
         let place = path.parent().filter(|place| *place != Path::new(""));
         let place = place.unwrap_or(Path::new("."));
         let part = tally.expect(&results.sweep, 0..results.sweep.shard.1, place);
+        let sweep = results.sweep.clone();
+        versions.add_sweep(&sweep, path)?;
         for run in results {
             let run = run?;
-            each(&run);
+            versions.add_run(&sweep, &run, path)?;
+            each(&sweep, &run);
             tally.add(part, run);
         }
     }
@@ -637,6 +689,7 @@ mod tests {
     use super::*;
     use crate::ci::{annotations, junit};
     use crate::results::ResultsWriter;
+    use crate::rundir::Verdict;
     use crate::testing::{Directory, sweep_run as run};
 
     fn stale(seed: u64) -> Verdict {
@@ -688,9 +741,9 @@ mod tests {
         let dir = Directory::new();
         let write = |seeds| {
             let sweep = Sweep::new("sim sweep".into(), "abc", (0, seeds), (0, 1));
-            ResultsWriter::open(dir.path(), &sweep, false, |_| ()).unwrap()
+            ResultsWriter::open(dir.path(), &sweep, false, |_| Ok(())).unwrap()
         };
-        let merged = || merge(&[dir.path()], |_| ());
+        let merged = || merge(&[dir.path()], |_, _| ());
         write(0);
         assert_eq!(merged().unwrap().exit_code(), 3);
         write(1).add(&run(0, Verdict::Valid)).unwrap();
@@ -704,7 +757,7 @@ mod tests {
             for text in [summary.to_string(), junit(&summary), annotations(&summary)] {
                 assert!(text.contains("results-0-of-2.jsonl: has no"), "{text}");
             }
-            assert!(merge(&[path], |_| ()).is_err());
+            assert!(merge(&[path], |_, _| ()).is_err());
         }
     }
 

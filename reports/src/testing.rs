@@ -88,6 +88,7 @@ pub fn sweep_run(seed: u64, verdict: Verdict) -> SweepRun {
         replay: format!("replay {seed}"),
         dir: None,
         save_error: None,
+        inputs: Default::default(),
     }
 }
 

@@ -39,7 +39,7 @@ const INVARIANTS: &[(&str, &str, &str)] = &[
     ("Liveness", "a healthy quorum has a leader that commits, its clients receive responses, and sessions expire neither late nor early", "a message or a request that was dropped, or a timer that was not set"),
     ("RequestOrder", "the writes of a connection take effect in order, and none is skipped", "a request that was dropped when its client disconnected or the leader changed"),
     ("Expiry", "state owned by a session ends with the session, and a TTL node is deleted after its TTL expires", "a session that is kept alive by something other than its client, or an expiry scan that stopped"),
-    ("liveness", "once the faults have ended, a write commits and all trees become equal", "a server that waits for an event that never occurs"),
+    ("Convergence", "once the faults have ended, a write commits and all trees become equal", "a server that waits for an event that never occurs"),
     ("BoundedWork", "a server handles a bounded number of inputs per second", "a timer that is always due"),
     ("BoundedDelay", "no client waits long while the server processes the requests of other clients", "an unbounded time slice"),
     ("BoundedStep", "the work of one step is bounded, whatever clients send", "a loop whose cost is the product of two sizes that a client chooses"),

@@ -2,7 +2,9 @@
 //! (`ANTITHESIS_SDK_LOCAL_OUTPUT`): one JSON object per line.
 
 use crate::history::shortened;
-use gamekeeper_reports::rundir::{AssertionCounts, AssertionKind, Evidence, Outcome, Verdict};
+use gamekeeper_reports::rundir::{
+    AssertionCounts, AssertionKind, Evidence, Outcome, Symptom, Verdict,
+};
 use serde::Deserialize;
 use serde_json::Value;
 use std::collections::BTreeMap;
@@ -104,7 +106,9 @@ impl Assertions {
             .into_iter()
             .flatten()
             .collect();
-            return Err(Verdict::invalid(format!("assertion `{message}`"), records));
+            let property = format!("assertion `{message}`");
+            let symptom = Symptom::Assertion { text: message };
+            return Err(Verdict::with_symptom(property, symptom, records));
         }
         Ok(true)
     }

@@ -2,6 +2,7 @@
 
 use crate::action::OperatorAction;
 use crate::fs::DiskModel;
+use crate::inputs::Inputs;
 use crate::plan::Theme;
 use gamekeeper_linearizability::formats::ModelName;
 use gamekeeper_linearizability::transactions::Isolation;
@@ -81,6 +82,9 @@ pub struct Config {
     /// The absolute path of the file.
     #[serde(skip)]
     pub path: PathBuf,
+    /// The inputs of every run: this file, as it was parsed.
+    #[serde(skip)]
+    pub inputs: Inputs,
     #[serde(default, rename = "server")]
     servers: Vec<Node>,
     #[serde(default, rename = "client")]
@@ -144,7 +148,7 @@ fn default_limit<const LIMIT: u64>() -> NonZeroU64 {
 #[serde(deny_unknown_fields)]
 struct KnownFinding {
     name: String,
-    /// Searched for in the verdict and its records, joined by spaces.
+    /// Searched for in the signature, and in the verdict and its records, joined by spaces.
     #[serde(deserialize_with = "selective_pattern")]
     pattern: Regex,
 }
@@ -375,6 +379,7 @@ impl Config {
             let mut config: Config =
                 toml::from_str(&text).map_err(|error| describe(&text, &error))?;
             config.path = fs::canonicalize(path).map_err(|error| error.to_string())?;
+            config.inputs = Inputs::new(&config.path, &text);
             config.validate().map(|()| config)
         };
         read().map_err(|problem| format!("{}: {problem}", path.display()))
@@ -410,10 +415,11 @@ impl Config {
     pub fn known_finding(&self, outcome: &Outcome) -> Option<String> {
         let records = outcome.evidence().iter().map(|record| format!(" {record}"));
         let text = format!("{}{}", outcome.verdict, records.collect::<String>());
+        let signature = outcome.verdict.signature();
         let found = self
             .known
             .iter()
-            .find(|known| known.pattern.is_match(&text))?;
+            .find(|known| known.pattern.is_match(&text) || known.pattern.is_match(&signature))?;
         (outcome.verdict != Verdict::Valid).then(|| found.name.clone())
     }
 

@@ -4,7 +4,7 @@ use crate::config::Config;
 use gamekeeper_linearizability::formats::{self, Format, Parsed};
 use gamekeeper_linearizability::transactions;
 use gamekeeper_linearizability::{Budget, Verdict as Checked};
-use gamekeeper_reports::rundir::{Error, Evidence, File, Ops, Verdict};
+use gamekeeper_reports::rundir::{Error, Evidence, File, Ops, Symptom, Verdict};
 use gamekeeper_reports::system::{
     ClientRecord, Completion, Generic, Interpreter, Meaning, RecordKind,
 };
@@ -387,7 +387,8 @@ impl History {
             .into_iter()
             .chain(cited)
             .chain(anomaly.explanation.iter().map(state));
-        Verdict::invalid("isolation", evidence.collect())
+        let name = anomaly.name().to_string();
+        Verdict::with_symptom("isolation", Symptom::Anomaly { name }, evidence.collect())
     }
 
     /// The index of the record that completes the invocation on `line`, or of the invocation itself

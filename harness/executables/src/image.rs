@@ -2,8 +2,10 @@
 
 use crate::config::{Config, Node, setting_text};
 use crate::fs::{Device, Disk, FileSystem, Inode, Kind, Time, Volume};
+use crate::inputs::Inputs;
 use crate::kernel::{CPUS, MEMORY_BYTES, USER};
 use nix::errno::Errno;
+use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
@@ -53,8 +55,13 @@ impl Image {
     }
 
     /// Builds the file system around `disk`. An empty disk receives its initial files.
-    pub fn mount(&self, disk: &Rc<Disk>, now: Time) -> Result<FileSystem> {
-        let fs = FileSystem::new(disk.clone(), now);
+    pub fn mount(
+        &self,
+        disk: &Rc<Disk>,
+        now: Time,
+        inputs: &Rc<RefCell<Inputs>>,
+    ) -> Result<FileSystem> {
+        let fs = FileSystem::new(disk.clone(), now, inputs.clone());
         let is_new = disk.roots.borrow().is_empty();
         self.install_system_files(&fs)?;
         let is_on_disk = |path: &Path| self.node.data.iter().any(|data| path.starts_with(data));
@@ -218,6 +225,7 @@ pub fn install_text(fs: &FileSystem, path: &Path, text: &[u8]) -> Result<()> {
 }
 
 fn install_real(fs: &FileSystem, real: &Path, at: &Path) -> Result<()> {
+    fs.inputs.borrow_mut().record(real);
     let inode = real
         .canonicalize()
         .ok()

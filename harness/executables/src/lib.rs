@@ -13,6 +13,7 @@
 //! | `plan` | generates the faults of a seed |
 //! | `faults`, `crash_points`, `read_error` | apply the faults of the nemesis to the machines |
 //! | `history`, `assertions`, `sanitizer`, `inputs` | interpret what the processes print and read |
+//! | `symptom` | tells the failures of commands apart, by their output and their stacks |
 //! | `machine`, `image` | one machine and its initial files |
 //! | `kernel` | the system calls |
 //! | `fs` | the file system, the disk and its power cuts |
@@ -39,6 +40,7 @@ mod plan;
 mod read_error;
 mod sanitizer;
 mod stalls;
+mod symptom;
 mod system;
 
 pub use cli::{Inspection, main};

@@ -5,9 +5,10 @@ use crate::crash_points::{CrashPoints, Kill};
 use crate::fs::{Disk, DiskModel, FileSystem, Inode, InodeId, SECTOR_BYTES, Time};
 use crate::image::Image;
 use crate::inputs::Inputs;
-use crate::kernel::{Event, Kernel, Segments, SyscallFilter, TimeWait, Unimplemented};
+use crate::kernel::{Event, Kernel, Rejection, Segments, SyscallFilter, TimeWait, Unimplemented};
 use crate::read_error::ReadError;
 use crate::stalls::CpuFaults;
+use crate::symptom::Backtrace;
 use gamekeeper_io::simulated::mix;
 use gamekeeper_io::time::NS_PER_MS;
 use gamekeeper_reports::rundir::TraceKind;
@@ -52,7 +53,7 @@ pub struct Shared {
     pub digest: Cell<u64>,
     pub calls: Cell<u64>,
     /// The real files and directories that were read.
-    pub inputs: RefCell<Inputs>,
+    pub inputs: Rc<RefCell<Inputs>>,
     pub written: RefCell<Written>,
     pub unimplemented: RefCell<Unimplemented>,
 }
@@ -124,9 +125,11 @@ pub struct Machine {
     pub connected_ns: Cell<Option<u64>>,
     /// The number of system calls.
     pub calls: Cell<u64>,
-    /// Describes the stack of the latest thread that has crashed or computed endlessly since the
+    /// The stack of the latest thread that has crashed or computed endlessly since the
     /// machine's command was started.
-    pub backtrace: RefCell<Vec<String>>,
+    pub backtrace: RefCell<Option<Backtrace>>,
+    /// The latest request since that start which was rejected because it is not simulated.
+    pub rejection: RefCell<Option<Rejection>>,
     pub segments: RefCell<Segments>,
     pub time_wait: RefCell<TimeWait>,
     shared: Rc<Shared>,
@@ -164,6 +167,7 @@ impl Machine {
             connected_ns: Cell::new(None),
             calls: Cell::new(0),
             backtrace: RefCell::default(),
+            rejection: RefCell::default(),
             segments: RefCell::default(),
             time_wait: RefCell::default(),
             shared: shared.clone(),
@@ -200,6 +204,7 @@ impl Machine {
                         true_ns: runtime.true_ns(),
                         wall_ns,
                     },
+                    &self.shared.inputs,
                 )
                 .map(Rc::new)
         };
@@ -207,6 +212,7 @@ impl Machine {
         self.file_system.replace(Some(fs.clone()));
         self.has_seen_disk_fault.set(false);
         self.backtrace.take();
+        self.rejection.take();
         let kernel = Kernel::new(self.clone(), fs.clone(), runtime, conductor);
         self.kernel.replace(Some(kernel.clone()));
         Ok((kernel, fs))

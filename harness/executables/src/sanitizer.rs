@@ -1,6 +1,8 @@
 //! Recognises the reports of the sanitizers of LLVM and GCC, and of Go's race detector.
 
 use crate::history::shortened;
+use crate::symptom::FRAMES_MAX;
+use gamekeeper_reports::rundir::Symptom;
 use regex_lite::Regex;
 use std::sync::LazyLock;
 
@@ -60,6 +62,25 @@ impl Report {
     pub fn push(&mut self, machine: usize, line: &str) {
         if machine == self.machine && self.lines.len() < QUOTED_LINES {
             self.lines.push(format!("output: {}", shortened(line)));
+        }
+    }
+
+    /// The kind of error, with the application's frames in the first stack of the report.
+    pub fn symptom(&self) -> Symptom {
+        // A function or an offset after a frame's number, UBSan's location, or a function of Go.
+        static FRAME: LazyLock<Regex> = LazyLock::new(|| {
+            let pattern = r"#\d+ +(?:0x\w+ +)?(?:in |\(.*/)?([^\s()]+)|([\w.-]+:\d+):\d+: runtime|   (\S+)\(\)$";
+            Regex::new(pattern).expect("the pattern is well-formed")
+        });
+        let frames = self
+            .lines
+            .iter()
+            .map(|line| Some(FRAME.captures(line)?.iter().flatten().last()?.as_str()));
+        let stack = frames.skip_while(Option::is_none).map_while(|frame| frame);
+        let own = stack.filter(|frame| !frame.starts_with("__") && !frame.starts_with("runtime."));
+        Symptom::Frames {
+            what: self.finding.clone(),
+            frames: own.take(FRAMES_MAX).map(String::from).collect(),
         }
     }
 

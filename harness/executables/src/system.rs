@@ -2,7 +2,7 @@
 
 use crate::attempts::{self, Attempt};
 use crate::cli::{self, Inspection};
-use crate::conductor::{Conductor, Export, Observation, RECOVERY, properties};
+use crate::conductor::{Conductor, Export, NOT_SIMULATED, Observation, RECOVERY, properties};
 use crate::config::Config;
 use crate::fs::DiskModel;
 use crate::history::JsonHistory;
@@ -12,7 +12,7 @@ use gamekeeper_reports::system::Interpreter;
 use gamekeeper_runner::plan::{CrashPoint, Fault, FaultKind, PlannedFault, StallPlace};
 use gamekeeper_runner::scenario::{Problems, Scenario, ScenarioFile, quoted};
 use gamekeeper_runner::shrink::Shrinker;
-use gamekeeper_runner::{CoverageGoals, Keep, Run, System, SystemParams, panicked};
+use gamekeeper_runner::{CoverageGoals, Keep, Run, System, SystemParams};
 use gamekeeper_tracee::{CountingLoop, Limits, Program, Tracer};
 use gamekeeper_world::random::fork;
 use gamekeeper_world::{self as world, World};
@@ -30,8 +30,6 @@ const STEP_DOWN_MS: u64 = 2_000;
 const ELECTION_TIMEOUT_MS: u64 = 1_000;
 /// Most seeds have a large timer slack, because it makes runs cheaper.
 const TIMER_SLACKS_US: [u32; 8] = [0, 4_000, 10_000, 10_000, 20_000, 20_000, 20_000, 20_000];
-/// The real kernel loads this file, so the simulator does not see it being opened.
-const DYNAMIC_LOADER: &str = "/lib64/ld-linux-x86-64.so.2";
 
 /// The part of a scenario that is specific to executables.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -114,26 +112,29 @@ impl Executables {
         let mut run = Run::new(scenario.seed);
         match ran {
             Ok(finished) => {
-                let mut finished = finished?;
+                let finished = finished?;
                 run = finished.run;
                 let verdict = &mut run.outcome.verdict;
                 if *verdict == Verdict::Valid {
                     *verdict = finished.history.check(&self.config);
-                } else if matches!(verdict, Verdict::Invalid { property, .. } if property == RECOVERY)
+                } else if yields_to_history(verdict)
                     && let violation @ Verdict::Invalid { .. } =
                         finished.history.check(&self.config)
                 {
-                    // A lost write matters more than the outage that follows it.
                     *verdict = violation;
                 }
                 if keep == Keep::Everything {
                     run.history = finished.history.to_json_lines();
                 }
-                finished.inputs.record(&self.config.path);
-                finished.inputs.record(Path::new(DYNAMIC_LOADER));
                 run.inputs = finished.inputs.finish();
             }
-            Err(panic) => run.outcome.verdict = panicked(panic),
+            Err(panic) => {
+                let why = format!(
+                    "the simulator has panicked at {}: {}",
+                    panic.location, panic.message
+                );
+                run.outcome.verdict = Verdict::Unknown { why };
+            }
         }
         run.outcome.known = self.config.known_finding(&run.outcome);
         run.outcome.cpu_ns = tracer.cpu_time().as_nanos() as u64;
@@ -190,6 +191,16 @@ impl Executables {
                 names.join(", ")
             )
         })
+    }
+}
+
+/// Returns whether a violation in the history replaces this verdict. A lost write matters more than
+/// the outage or the unsupported call that follows it.
+fn yields_to_history(verdict: &Verdict) -> bool {
+    match verdict {
+        Verdict::Invalid { property, .. } => property == RECOVERY,
+        Verdict::Unknown { why } => why.starts_with(NOT_SIMULATED),
+        Verdict::Valid | Verdict::Vacuous { .. } => false,
     }
 }
 
@@ -326,6 +337,10 @@ impl System for Executables {
             quoted(&binary.to_string_lossy()),
             quoted(&file.to_string_lossy())
         )
+    }
+
+    fn hash_input(&self, name: &str) -> Option<String> {
+        Some(self.config.inputs.current_hash(name))
     }
 
     fn is_hermetic(&self) -> bool {

@@ -8,6 +8,7 @@
 
 mod actions;
 mod common;
+mod identity;
 mod twins;
 
 use gamekeeper_executables::{Executables, Inspection, Settings};
@@ -163,22 +164,22 @@ fn each_kind_of_failure_has_its_verdict() {
         ),
         (
             server("{dir}/misbehave unsupported"),
-            "invalid: unsupported",
-            "misbehave (pid",
+            "unknown: not simulated",
+            "misbehave made",
         ),
         (
             server("{dir}/misbehave nest"),
-            "invalid: unsupported",
+            "unknown: not simulated",
             "nested",
         ),
         (
             server("{dir}/misbehave clone"),
-            "invalid: unsupported",
+            "unknown: not simulated",
             "SIGCHLD",
         ),
         (
             server("ulimit -v 999999"),
-            "invalid: unsupported",
+            "unknown: not simulated",
             "limit 9",
         ),
         (
@@ -198,6 +199,21 @@ fn each_kind_of_failure_has_its_verdict() {
             client(&format!("echo '{invoke}'; echo '{ok}'")),
             "invalid: linearizability",
             "ok read 7",
+        ),
+        (
+            client(&format!("echo '{invoke}'; echo '{ok}'; ulimit -v 999999")),
+            "invalid: linearizability",
+            "ok read 7",
+        ),
+        (
+            client("unshare -U true"),
+            "unknown: not simulated",
+            "without `unshare`",
+        ),
+        (
+            client("unshare -U true 2> /dev/null; echo lost; false"),
+            "invalid: client failed",
+            "lost",
         ),
         (
             client(&format!("echo '{invoke}\n{ok}'")),
@@ -521,7 +537,7 @@ fn determinism_verdict_names_the_file_that_changed() {
     fs::write(dir.join("input"), "newer").unwrap();
     let outcome = sweep::run_again(&system, &planned(&system, ""), first).outcome;
     assert!(
-        outcome.records()[0].contains("/input changed"),
+        outcome.records()[0].contains("file input changed"),
         "{outcome:?}"
     );
 }
@@ -619,13 +635,12 @@ fn missing_sync_is_found_and_shrunk_and_runs_repeat() {
     let (Some((correct, _)), Some((broken, _))) = (with("sync"), with(":")) else {
         return;
     };
-    let verdict =
-        |scenario: &Scenario<Settings>| broken.run(scenario, Keep::Outcome).outcome.verdict;
+    let outcome = |scenario: &Scenario<Settings>| broken.run(scenario, Keep::Outcome).outcome;
     let mut scenarios = (0..20).map(|seed| broken.generate(seed, INTENSITY_NORMAL));
     let failing = scenarios
-        .find(|scenario| verdict(scenario).to_string() == "invalid: linearizability")
+        .find(|scenario| outcome(scenario).verdict.to_string() == "invalid: linearizability")
         .unwrap();
-    let shrunk = shrink::shrink(&broken, &failing, 8, verdict, |_| ()).unwrap();
+    let shrunk = shrink::shrink(&broken, &failing, 8, outcome, |_| ()).unwrap();
     assert!(shrunk.scenario.plan.len() < failing.plan.len());
 
     let [first, second] =

@@ -192,7 +192,8 @@ struct SweepArgs {
     /// Execute this many runs in parallel (default: the number of CPUs).
     #[arg(long, value_parser = clap::value_parser!(u64).range(1..=1024))]
     jobs: Option<u64>,
-    /// Skip the runs that are already in the results file. --seeds may extend its range.
+    /// Skip the runs that are already in the results file. --seeds may extend its range. Fails if a
+    /// file that those runs have read has changed.
     #[arg(long)]
     resume: bool,
     /// Start no new run after this many minutes.
@@ -391,7 +392,8 @@ fn save_run<S: System>(
     run: &Run,
     quiet: bool,
 ) -> Result<(), String> {
-    let explained = rundir::write(system, dir, scenario, run)?;
+    rundir::write(system, dir, scenario, run)?;
+    let explained = rundir::explain(system, dir, run)?;
     if quiet {
         return Ok(());
     }
@@ -629,7 +631,9 @@ fn shrink_to<S: System>(
     let run = system.run(&shrunk.scenario, Keep::Everything);
     let dir = rundir::choose_dir(system, runs, name, &shrunk.scenario);
     rundir::write(system, &dir, &shrunk.scenario, &run)?;
-    print_failure(system, &dir)
+    print_failure(system, &dir)?;
+    rundir::explain(system, &dir, &run)?;
+    Ok(())
 }
 
 fn sizes<S>(scenario: &Scenario<S>) -> String {
@@ -650,10 +654,8 @@ fn shrink_with_bar<S: System>(
     let bar = ProgressBar::new(runs_max);
     let template = "{bar:40} {pos}/{len} runs, {msg}";
     bar.set_style(ProgressStyle::with_template(template).expect("the template is well-formed"));
-    let run_scenario = |scenario: &Scenario<S::Settings>| {
-        let run = system.run(scenario, Keep::Outcome);
-        run.outcome.verdict
-    };
+    let run_scenario =
+        |scenario: &Scenario<S::Settings>| system.run(scenario, Keep::Outcome).outcome;
     let mut smallest = scenario.clone();
     let shrunk = shrink::shrink(system, scenario, runs_max, run_scenario, |best| {
         bar.set_position(best.runs);

@@ -95,7 +95,7 @@ pub fn choose_dir<S: System>(
 
 /// Writes a run into a directory, which is created if it is missing.
 ///
-/// Returns the files that explain an invalid history. Explanations of an earlier run are removed.
+/// The files that [`explain`] has written for an earlier run are removed.
 ///
 /// The file `version` is removed first and written last, so that readers reject a partly written
 /// directory.
@@ -104,11 +104,11 @@ pub fn write<S: System>(
     dir: &Path,
     scenario: &Scenario<S::Settings>,
     run: &Run,
-) -> Result<Vec<PathBuf>, Error> {
+) -> Result<(), Error> {
     fs::create_dir_all(dir).map_err(|error| Error::file(dir, error))?;
-    remove(&dir.join(VERSION_FILE))?;
-    let explained = explain(system, dir, run)?;
-    remove(&dir.join(INPUTS))?;
+    for name in [VERSION_FILE, EXPLANATION, REDUCED, REDUCED_TEXT, INPUTS] {
+        remove(&dir.join(name))?;
+    }
     if !run.inputs.is_empty() {
         let lines = run
             .inputs
@@ -136,7 +136,7 @@ pub fn write<S: System>(
         let path = dir.join(name);
         fs::write(&path, bytes).map_err(|error| Error::file(&path, error))?;
     }
-    Ok(explained)
+    Ok(())
 }
 
 /// Returns the input files on the host that have changed since the run was recorded. Only files
@@ -175,7 +175,9 @@ pub fn first_difference(dir: &Path, run: &Run) -> Result<Option<String>, Error> 
     Ok(None)
 }
 
-fn explain(system: &impl System, dir: &Path, run: &Run) -> Result<Vec<PathBuf>, Error> {
+/// Adds the files that explain an invalid history to a run directory, and returns them. Reducing a
+/// history can take minutes, so report the verdict first.
+pub fn explain(system: &impl System, dir: &Path, run: &Run) -> Result<Vec<PathBuf>, Error> {
     let why = match run.outcome.verdict {
         Verdict::Invalid { .. } => system.explain(run),
         Verdict::Valid | Verdict::Unknown { .. } | Verdict::Vacuous { .. } => None,
@@ -194,11 +196,10 @@ fn explain(system: &impl System, dir: &Path, run: &Run) -> Result<Vec<PathBuf>, 
         (REDUCED_TEXT, reduced_text),
     ] {
         let path = dir.join(name);
-        match &bytes {
-            Some(bytes) => fs::write(&path, bytes).map_err(|error| Error::file(&path, error)),
-            None => remove(&path),
-        }?;
-        written.extend(bytes.map(|_| path));
+        if let Some(bytes) = bytes {
+            fs::write(&path, bytes).map_err(|error| Error::file(&path, error))?;
+            written.push(path);
+        }
     }
     Ok(written)
 }
@@ -281,7 +282,7 @@ mod tests {
         let dir = temp.path();
         let scenario = TestSystem.generate(5, INTENSITY_NORMAL);
         for (name, bytes) in [
-            (VERSION_FILE, Some("2")),
+            (VERSION_FILE, Some("1")),
             (VERSION_FILE, None),
             (SCENARIO, Some("[cluster")),
             (SCENARIO, Some("seed = 5")),

@@ -1,7 +1,7 @@
 //! Shrinks a failing scenario while preserving its failure.
 //!
-//! The algorithm is greedy: remove something, run the rest, and keep the change if the same
-//! property or invariant fails. It repeats until nothing more can be removed. Faults are removed
+//! The algorithm is greedy: remove something, run the rest, and keep the change if the failure
+//! keeps its [`Identity`]. It repeats until nothing more can be removed. Faults are removed
 //! first, by delta debugging (Zeller and Hildebrandt 2002). System-specific settings, time and
 //! servers follow, and finally unusual settings of clocks, network and disks.
 //!
@@ -11,7 +11,7 @@
 use crate::System;
 use crate::plan::Fault;
 use crate::scenario::{Scenario, ScenarioFile};
-use gamekeeper_reports::rundir::Verdict;
+use gamekeeper_reports::rundir::{Check, Identity, Outcome, Verdict};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::collections::BTreeSet;
@@ -39,12 +39,16 @@ pub fn shrink<S: System>(
     system: &S,
     scenario: &Scenario<S::Settings>,
     runs_max: u64,
-    mut run_scenario: impl FnMut(&Scenario<S::Settings>) -> Verdict,
+    mut run_scenario: impl FnMut(&Scenario<S::Settings>) -> Outcome,
     mut on_progress: impl FnMut(&Shrunk<S::Settings>),
 ) -> Result<Shrunk<S::Settings>, String> {
-    let verdict = run_scenario(scenario);
-    let Some(failure) = FailureMode::of(&verdict) else {
-        let (seed, verdict) = (scenario.seed, verdict.name());
+    let outcome = run_scenario(scenario);
+    // Every scenario that is smaller than a vacuous one is vacuous too.
+    let failure = outcome.identity().filter(|it| it.check != Check::Vacuous);
+    let verdict = outcome.verdict;
+    let Some(failure) = failure else {
+        let seed = scenario.seed;
+        let verdict = verdict.name();
         return Err(format!(
             "seed {seed} is {verdict}: only an invalid or unknown run can be shrunk"
         ));
@@ -70,53 +74,14 @@ pub fn shrink<S: System>(
     })
 }
 
-/// Two runs fail in the same way if they violate the same property, or panic at the same location.
-/// The records are not compared, because they change with every removal.
-#[derive(Clone, PartialEq, Eq, Debug)]
-struct FailureMode {
-    property: String,
-    place: Option<String>,
-}
-
-impl FailureMode {
-    /// Returns `None` for a valid run, and for a vacuous run, because every smaller scenario would
-    /// be vacuous as well.
-    fn of(verdict: &Verdict) -> Option<FailureMode> {
-        match verdict {
-            Verdict::Invalid {
-                property,
-                records,
-                place,
-            } => Some(FailureMode {
-                // Liveness failures are distinguished by their text and by the reasons for which
-                // servers halted.
-                property: match property.as_str() {
-                    "liveness" => {
-                        let reasons: BTreeSet<_> =
-                            records.iter().flat_map(|it| &it.cause).collect();
-                        format!("{} {reasons:?}", verdict.signature())
-                    }
-                    _ => property.clone(),
-                },
-                place: place.clone(),
-            }),
-            Verdict::Unknown { .. } => Some(FailureMode {
-                property: verdict.name().into(),
-                place: None,
-            }),
-            Verdict::Valid | Verdict::Vacuous { .. } => None,
-        }
-    }
-}
-
 pub struct Shrinker<'a, S: System> {
     system: &'a S,
     best: Shrunk<S::Settings>,
-    failure: FailureMode,
+    failure: Identity,
     runs_max: u64,
     /// The scenarios that have already been run, serialized as TOML.
     tried: BTreeSet<String>,
-    run_scenario: &'a mut dyn FnMut(&Scenario<S::Settings>) -> Verdict,
+    run_scenario: &'a mut dyn FnMut(&Scenario<S::Settings>) -> Outcome,
     on_progress: &'a mut dyn FnMut(&Shrunk<S::Settings>),
 }
 
@@ -161,11 +126,11 @@ impl<S: System> Shrinker<'_, S> {
             return false;
         }
         self.best.runs += 1;
-        let verdict = (self.run_scenario)(&candidate);
-        let same = FailureMode::of(&verdict).as_ref() == Some(&self.failure);
+        let outcome = (self.run_scenario)(&candidate);
+        let same = outcome.identity().as_ref() == Some(&self.failure);
         if same {
             self.best.scenario = candidate;
-            self.best.verdict = verdict;
+            self.best.verdict = outcome.verdict;
         }
         (self.on_progress)(&self.best);
         same
@@ -261,41 +226,23 @@ pub fn to_file<S: Serialize + DeserializeOwned>(shrunk: &Shrunk<S>, origin: &str
 mod tests {
     use super::*;
     use crate::testing::TestSystem;
-    use gamekeeper_reports::rundir::Evidence;
-
-    fn invalid(property: &str, record: &str) -> Verdict {
-        Verdict::invalid(property, vec![record.into()])
-    }
 
     #[test]
-    fn panics_at_the_same_source_location_are_the_same_failure() {
-        let failure = |location: &str, task: &str| {
-            FailureMode::of(&crate::panicked(gamekeeper_world::Panic {
-                message: String::new(),
-                location: location.into(),
-                task: task.into(),
-                origin: None,
-            }))
-        };
-        assert_eq!(failure("zab.rs:3:9", "s1"), failure("zab.rs:3:9", "s2"));
-        assert_ne!(failure("zab.rs:3:9", "s1"), failure("zab.rs:4:9", "s1"));
-    }
-
-    #[test]
-    fn missing_commits_and_unequal_trees_are_different_failures() {
-        let no_write = invalid("liveness", "no write was committed within 60000 ms");
-        let sooner = invalid("liveness", "no write was committed within 9 ms");
-        let unequal = invalid("liveness", "no equal trees within 60000 ms");
-        assert_eq!(FailureMode::of(&no_write), FailureMode::of(&sooner));
-        assert_ne!(FailureMode::of(&no_write), FailureMode::of(&unequal));
-        let halted = Verdict::invalid(
-            "liveness",
-            vec![
-                "no write was committed within 60000 ms".into(),
-                Evidence::from("server 1 (start 9): not running").with_cause("no space"),
-            ],
-        );
-        assert_ne!(FailureMode::of(&no_write), FailureMode::of(&halted));
+    fn fault_is_kept_if_its_removal_gives_another_symptom_or_a_known_finding() {
+        let scenario = TestSystem.generate(3, 5000);
+        for (message, known) in [("old bug", None), ("new bug", Some("listed".to_string()))] {
+            let run = |scenario: &Scenario<_>| {
+                let mut outcome = Outcome::new(3);
+                outcome.verdict = Verdict::invalid("crash", vec!["new bug".into()]);
+                if scenario.plan.len() < 2 {
+                    outcome.verdict = Verdict::invalid("crash", vec![message.into()]);
+                    outcome.known = known.clone();
+                }
+                outcome
+            };
+            let shrunk = shrink(&TestSystem, &scenario, 60, run, |_| ()).unwrap();
+            assert_eq!(shrunk.scenario.plan.len(), 2);
+        }
     }
 
     #[test]

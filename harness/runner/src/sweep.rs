@@ -10,16 +10,17 @@ use crate::scenario::{INTENSITY_NORMAL, Scenario, ScenarioFile, binary_name, rep
 use crate::{Keep, Run, System};
 use gamekeeper_reports::cli::print_error;
 use gamekeeper_reports::results::{ResultsWriter, Sweep, SweepRun};
-use gamekeeper_reports::rundir::{Outcome, Verdict};
+use gamekeeper_reports::rundir::{Identity, Outcome, Symptom, Verdict};
 use gamekeeper_reports::sweep::{SweepSummary, Tally};
+use gamekeeper_world::lock;
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use signal_hook::consts::{SIGINT, SIGTERM};
 use signal_hook::flag;
-use std::collections::BTreeSet;
-use std::path::PathBuf;
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{self, RecvTimeoutError};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex};
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -64,23 +65,30 @@ pub struct SweepOptions {
 
 /// Runs every scenario with every seed of the shard.
 pub fn sweep(system: &impl System, options: &SweepOptions) -> Result<SweepSummary, String> {
-    let (command, shard) = (options.command.clone(), options.shard);
-    let mut revision = REVISION.clone();
-    if !options.scenarios.is_empty() {
-        let files = format!("{:?}", options.scenarios);
-        revision.push_str(&format!("-{:08x}", crc32fast::hash(files.as_bytes())));
+    let shard = options.shard;
+    let mut sweep = Sweep::new(options.command.clone(), &REVISION, options.seeds, shard);
+    sweep.system = system.file().map(base_name);
+    sweep.intensity_permille = options.intensity_permille;
+    for (name, file) in &options.scenarios {
+        let hash = crc32fast::hash(format!("{file:?}").as_bytes());
+        sweep
+            .scenarios
+            .insert(base_name(name), format!("{hash:08x}"));
     }
-    if let Some(text) = system.file().and_then(|file| std::fs::read(file).ok()) {
-        revision.push_str(&format!("-{:08x}", crc32fast::hash(&text)));
-    }
-    let mut sweep = Sweep::new(command, &revision, options.seeds, shard);
-    sweep.files = options.scenarios.len().max(1) as u64;
     let goals = system.coverage_goals();
     sweep.properties = goals.properties;
     (sweep.probes, sweep.messages) = (goals.probes, goals.messages);
     let mut tally = Tally::default();
     let part = tally.expect(&sweep, shard.0..shard.0 + 1, &options.out);
-    let known = |run| tally.add(part, run);
+    let mut inputs = BTreeMap::new();
+    let known = |mut run: SweepRun| {
+        if let Some(name) = outdated_input(system, &run.inputs) {
+            return Err(name);
+        }
+        inputs.append(&mut run.inputs);
+        tally.add(part, run);
+        Ok(())
+    };
     let writer = ResultsWriter::open(&options.out, &sweep, options.resume, known)?;
     let left = sweep.runs(shard.0).saturating_sub(tally.runs());
     let bar = progress_bar(left, options.quiet);
@@ -88,6 +96,9 @@ pub fn sweep(system: &impl System, options: &SweepOptions) -> Result<SweepSummar
         writer,
         tally,
         part,
+        inputs,
+        announced: BTreeSet::new(),
+        is_stopped: false,
     });
 
     let deadline = options
@@ -97,9 +108,8 @@ pub fn sweep(system: &impl System, options: &SweepOptions) -> Result<SweepSummar
     let exits = Arc::new(AtomicBool::new(false));
     let interrupted =
         interruption(&exits).map_err(|error| format!("cannot install signal handlers: {error}"))?;
-    let stopped = AtomicBool::new(false);
     let should_continue = || {
-        let is_stopped = interrupted.load(Ordering::Relaxed) || stopped.load(Ordering::Relaxed);
+        let is_stopped = interrupted.load(Ordering::Relaxed) || lock(&results).is_stopped;
         !is_stopped && deadline.is_none_or(|at| Instant::now() < at)
     };
     let running = Mutex::new(BTreeSet::new());
@@ -112,11 +122,9 @@ pub fn sweep(system: &impl System, options: &SweepOptions) -> Result<SweepSummar
             };
             let run = (seed, named.map(|(name, _)| name.as_str()));
             running().insert(run);
-            let is_last = run_one(system, options, seed, named, &results, &bar);
+            let done = run_one(system, options, seed, named, &results, &bar);
             running().remove(&run);
-            if is_last? {
-                stopped.store(true, Ordering::Relaxed);
-            }
+            done?;
         }
         Ok(())
     };
@@ -127,7 +135,7 @@ pub fn sweep(system: &impl System, options: &SweepOptions) -> Result<SweepSummar
             .map(|alive| {
                 scope.spawn(|| {
                     let done: Result<(), String> = work();
-                    stopped.fetch_or(done.is_err(), Ordering::Relaxed);
+                    lock(&results).is_stopped |= done.is_err();
                     drop(alive);
                     done
                 })
@@ -209,9 +217,51 @@ struct SweepResults {
     tally: Tally,
     /// The index that identifies this sweep in `tally`, which can combine several sweeps.
     part: usize,
+    /// The hashes of the real files that are in the results file.
+    inputs: BTreeMap<String, String>,
+    /// The failures that have been printed.
+    announced: BTreeSet<Identity>,
+    /// Whether no further run may start.
+    is_stopped: bool,
 }
 
-/// Runs a seed unless it already has a result. Returns true if the sweep should stop.
+impl SweepResults {
+    /// Names an input of the run of which the sweep has, or is about to get, another version.
+    fn changed_input(&self, system: &impl System, run: &Run) -> Option<String> {
+        let mut new = run.inputs.clone();
+        new.retain(|name, hash| self.inputs.get(name) != Some(hash));
+        let changed = new.keys().find(|name| self.inputs.contains_key(*name));
+        changed.cloned().or_else(|| outdated_input(system, &new))
+    }
+
+    fn add(&mut self, mut run: SweepRun) {
+        run.inputs
+            .retain(|name, hash| self.inputs.get(name) != Some(hash));
+        match self.writer.add(&run) {
+            Ok(()) => self.inputs.append(&mut run.inputs),
+            Err(error) => {
+                self.is_stopped = true;
+                run.save_error = Some(error.to_string());
+            }
+        }
+        // The verdict counts even if the result could not be written.
+        self.tally.add(self.part, run);
+    }
+}
+
+/// Names an input that no longer has its recorded hash.
+fn outdated_input(system: &impl System, inputs: &BTreeMap<String, String>) -> Option<String> {
+    let mut inputs = inputs.iter();
+    let (name, _) = inputs.find(|(name, hash)| system.hash_input(name).as_ref() != Some(hash))?;
+    Some(name.clone())
+}
+
+fn base_name(path: impl AsRef<Path>) -> String {
+    let name = path.as_ref().file_name().unwrap_or_default();
+    name.to_string_lossy().into_owned()
+}
+
+/// Runs a seed unless it already has a result.
 fn run_one(
     system: &impl System,
     options: &SweepOptions,
@@ -219,48 +269,67 @@ fn run_one(
     named: Option<&Named>,
     results: &Mutex<SweepResults>,
     bar: &ProgressBar,
-) -> Result<bool, String> {
-    let results = || results.lock().expect("a worker does not panic");
+) -> Result<(), String> {
     let name = named.map(|(name, _)| name.as_str());
-    let is_done = |results: MutexGuard<SweepResults>| results.tally.has(results.part, seed, name);
-    if is_done(results()) {
-        return Ok(false);
+    let file = name.map(base_name);
+    let part = lock(results).part;
+    if lock(results).tally.has(part, seed, file.as_deref()) {
+        return Ok(());
     }
     let scenario = scenario_of(system, options, named, seed)?;
     let mut run = system.run(&scenario, first_keep(system));
     let is_sampled = (seed - options.seeds.0).is_multiple_of(REPEATED_ONE_IN);
     if run.outcome.verdict != Verdict::Valid || is_sampled && !system.is_hermetic() {
+        if let Some(identity) = run.outcome.identity()
+            && !options.quiet
+            && lock(results).announced.insert(identity.clone())
+        {
+            bar.suspend(|| print_error(&format!("seed {seed}: {identity}")));
+        }
+        let first_inputs = run.inputs.clone();
         run = run_again(system, &scenario, run);
+        // The older hashes reveal a file that has changed between the two runs.
+        run.inputs.extend(first_inputs);
+    }
+    let changed = lock(results).changed_input(system, &run);
+    if let Some(input) = changed {
+        lock(results).is_stopped = true;
+        let remedy = "restore it and use --resume, or sweep again";
+        let line = format!(
+            "seed {seed} is not counted, because {input} has changed during the sweep: {remedy}"
+        );
+        bar.suspend(|| print_error(&line));
+        return Ok(());
     }
     let is_violation =
         matches!(run.outcome.verdict, Verdict::Invalid { .. }) && run.outcome.known.is_none();
+    lock(results).is_stopped |= is_violation && options.stop_at_first;
     let mut result = SweepRun {
         outcome: run.outcome.clone(),
-        scenario: name.map(str::to_string),
+        scenario: file,
         coverage: coverage(&scenario, &run.outcome),
         replay: replay_line(system, &scenario, name),
         dir: None,
         save_error: None,
+        inputs: run.inputs.clone(),
     };
-    let is_wanted = results().tally.wants_directory(&result);
-    if is_wanted {
-        let name = run_name(seed, name);
-        let dir = rundir::choose_dir(system, &options.out, &name, &scenario);
+    if lock(results).tally.wants_directory(&result) {
+        let dir = rundir::choose_dir(system, &options.out, &run_name(seed, name), &scenario);
         match rundir::write(system, &dir, &scenario, &run) {
-            Ok(_) => result.dir = Some(dir.display().to_string()),
+            Ok(()) => result.dir = Some(dir.display().to_string()),
             Err(error) => result.save_error = Some(error.to_string()),
         }
     }
-    let mut results = results();
-    let written = results.writer.add(&result);
-    let is_last = written.is_err() || is_violation && options.stop_at_first;
-    // The verdict counts even if the result could not be written.
-    result.save_error = written.err().map(|e| e.to_string()).or(result.save_error);
-    let part = results.part;
-    results.tally.add(part, result);
-    bar.set_message(format!("{} failures", results.tally.failed()));
+    let dir = result.dir.clone();
+    lock(results).add(result);
+    bar.set_message(format!("{} failures", lock(results).tally.failed()));
     bar.inc(1);
-    Ok(is_last)
+    if let Some(dir) = dir
+        && let Err(error) = rundir::explain(system, Path::new(&dir), &run)
+    {
+        bar.suspend(|| print_error(&error.to_string()));
+    }
+    Ok(())
 }
 
 /// The coverage goals that a run has reached.
@@ -314,7 +383,9 @@ pub fn run_again<S: System>(system: &S, scenario: &Scenario<S::Settings>, first:
             format!("the verdict of the replay was {now}"),
         ]);
         let records = records.into_iter().map(Into::into).collect();
-        again.outcome.verdict = Verdict::invalid(DETERMINISM, records);
+        let text = "two runs of one scenario differ".into();
+        again.outcome.verdict =
+            Verdict::with_symptom(DETERMINISM, Symptom::Message { text }, records);
         again.outcome.known = None;
     }
     again

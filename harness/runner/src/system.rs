@@ -3,7 +3,7 @@
 use crate::plan::{CrashPoint, FaultKind, PlannedFault, generate};
 use crate::scenario::{Problems, Scenario, ScenarioFile, binary_name, cargo_command};
 use crate::shrink::Shrinker;
-use gamekeeper_reports::rundir::{Cluster, Evidence, Outcome, Verdict};
+use gamekeeper_reports::rundir::{Cluster, Evidence, Outcome, Symptom, Verdict};
 use gamekeeper_reports::system::{Generic, Interpreter};
 use gamekeeper_world::Panic;
 use serde::Serialize;
@@ -171,7 +171,8 @@ pub struct Run {
     pub events: Vec<u8>,
     /// The log of the simulated world.
     pub trace: String,
-    /// The hash of each real file that the run has read, by path.
+    /// The hash of each real file that the run has read. The names do not depend on where the
+    /// system is installed.
     pub inputs: BTreeMap<String, String>,
 }
 
@@ -202,15 +203,15 @@ pub struct Explanation {
 pub fn panicked(panic: Panic) -> Verdict {
     let message = Evidence {
         cites: panic.origin,
-        ..format!("panics: {}", panic.message).into()
+        ..format!("panics at {}: {}", panic.location, panic.message).into()
     };
     let mut records = vec![message];
     if !panic.task.is_empty() {
         records.push(format!("task: {}", panic.task).into());
     }
-    Verdict::Invalid {
-        property: "panic".into(),
-        records,
-        place: Some(panic.location),
-    }
+    let symptom = Symptom::Panic {
+        location: panic.location,
+        error: None,
+    };
+    Verdict::with_symptom("panic", symptom, records)
 }

@@ -24,6 +24,8 @@ pub struct Location {
     pub address: u64,
     /// The name of the file and its symbols.
     pub file: Option<(String, Rc<Symbols>)>,
+    /// In a backtrace, whether a signal has interrupted this frame to run the handler above it.
+    pub is_interrupted: bool,
 }
 
 impl Location {
@@ -49,6 +51,7 @@ struct Frame {
     code: u64,
     stack: u64,
     base: u64,
+    is_interrupted: bool,
 }
 
 impl Process {
@@ -60,6 +63,7 @@ impl Process {
         (self.locate_in_file(regions, address)).unwrap_or(Location {
             address,
             file: None,
+            is_interrupted: false,
         })
     }
 
@@ -84,6 +88,7 @@ impl Process {
         Some(Location {
             address: symbols.address_of(address - region.addresses.start + region.offset)?,
             file: Some((name.into(), symbols)),
+            is_interrupted: false,
         })
     }
 
@@ -112,6 +117,7 @@ impl Process {
                 code: saved(libc::REG_RIP)?,
                 stack: saved(libc::REG_RSP)?,
                 base: saved(libc::REG_RBP)?,
+                is_interrupted: true,
             });
         }
         let base = base_at.map_or(Some(frame.base), |at| self.read_word(stack, at))?;
@@ -119,6 +125,7 @@ impl Process {
             code: code - 1,
             stack,
             base,
+            is_interrupted: false,
         })
     }
 }
@@ -187,9 +194,11 @@ impl Thread {
                     code: r.rip,
                     stack: r.rsp,
                     base: r.rbp,
+                    is_interrupted: false,
                 },
             };
-            let location = self.process.locate_among(&regions, frame.code);
+            let mut location = self.process.locate_among(&regions, frame.code);
+            location.is_interrupted = frame.is_interrupted;
             callee = Some((frame, location.clone()));
             Some(location)
         })

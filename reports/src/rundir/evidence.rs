@@ -1,7 +1,7 @@
 //! The evidence for a violation. A check says as data which event it cites, so that reports can mark
 //! the event, and sweeps can group failures, whatever the wording.
 
-use super::mask_numbers;
+use super::identity::normalize_with_paths;
 use crate::system::ClientRecord;
 use crate::timeline::seconds;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
@@ -100,11 +100,11 @@ impl Evidence {
         }
     }
 
-    /// Returns the cause, or else the text without its numbers.
-    pub(super) fn signature(&self) -> String {
+    /// Returns the cause, or else the normalised text.
+    pub fn signature(&self) -> String {
         self.cause
             .clone()
-            .unwrap_or_else(|| mask_numbers(&self.text))
+            .unwrap_or_else(|| normalize_with_paths(&self.text))
     }
 }
 
@@ -137,24 +137,22 @@ impl fmt::Display for Evidence {
     }
 }
 
-/// The keys of `outcome.json`: sentences for people, and data for reports. Old directories have
-/// only the sentences.
+/// The keys of `outcome.json`: sentences for people, and data for reports.
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default)]
 struct Stored {
     records: Vec<String>,
-    evidence: Option<Vec<Evidence>>,
+    evidence: Vec<Evidence>,
 }
 
 pub(super) fn serialize<S: Serializer>(evidence: &[Evidence], to: S) -> Result<S::Ok, S::Error> {
     let records = evidence.iter().map(Evidence::to_string).collect();
-    let evidence = Some(evidence.to_vec());
+    let evidence = evidence.to_vec();
     Stored { records, evidence }.serialize(to)
 }
 
 pub(super) fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<Evidence>, D::Error> {
-    let Stored { records, evidence } = Stored::deserialize(from)?;
-    Ok(evidence.unwrap_or_else(|| records.into_iter().map(Evidence::from).collect()))
+    Ok(Stored::deserialize(from)?.evidence)
 }
 
 #[cfg(test)]
@@ -170,13 +168,10 @@ mod tests {
     #[test]
     fn verdict_is_stored_as_sentences_and_as_data() {
         let verdict = crash(1_000_002_003, "s3", "aborts".into());
-        let mut json = serde_json::to_value(&verdict).unwrap();
+        let json = serde_json::to_value(&verdict).unwrap();
         let sentence = "at 1.000002 s server 3: aborts";
         assert_eq!(json["records"], serde_json::json!([sentence]));
         assert_eq!(Verdict::deserialize(&json).unwrap(), verdict);
-        json.as_object_mut().unwrap().remove("evidence");
-        let old = Verdict::invalid("crash", vec![sentence.into()]);
-        assert_eq!(Verdict::deserialize(&json).unwrap(), old);
     }
 
     #[test]

@@ -24,6 +24,7 @@
 mod assertion;
 mod event;
 mod evidence;
+mod identity;
 mod outcome;
 mod scenario;
 mod trace;
@@ -31,8 +32,9 @@ mod trace;
 pub use assertion::{AssertionCounts, AssertionKind};
 pub use event::{EntryKind, Event, Role, ServerEvent, Statement, Topic};
 pub use evidence::{Citation, Evidence, Source};
+pub use identity::{Check, Identity, Symptom, normalize};
 pub use outcome::{
-    ExcusedStop, Ops, Outcome, SystemFile, Verdict, counted, counts, mask_numbers, ratio, seconds,
+    ExcusedStop, Ops, Outcome, SystemFile, Verdict, counted, counts, ratio, seconds,
 };
 pub use scenario::{Cluster, Phases};
 pub use trace::{TraceDetail, TraceEvent, TraceKind};
@@ -41,7 +43,7 @@ use serde::de::DeserializeOwned;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-pub const VERSION: u32 = 1;
+pub const VERSION: u32 = 2;
 
 pub const VERSION_FILE: &str = "version";
 pub const SCENARIO: &str = "scenario.toml";
@@ -106,12 +108,17 @@ pub struct RunDir(PathBuf);
 impl RunDir {
     pub fn open(path: &Path) -> Result<RunDir, Error> {
         let dir = RunDir(path.to_path_buf());
+        if !path.join(VERSION_FILE).exists() && path.is_dir() {
+            let reason = "is not a complete run directory, because it has no file `version`; for the results of a sweep, use `merge`";
+            return Err(Error::file(path, reason));
+        }
         let file = dir.file(VERSION_FILE)?;
         let found = String::from_utf8_lossy(&file.bytes);
         if found.trim() != VERSION.to_string() {
             let shown: String = found.trim().chars().take(20).collect();
-            let reason =
-                format!("version {shown:?} is not supported; this tool reads version {VERSION}");
+            let reason = format!(
+                "version {shown:?} is not supported; this tool reads version {VERSION}, so run the seed again"
+            );
             return Err(file.malformed(1, reason));
         }
         Ok(dir)

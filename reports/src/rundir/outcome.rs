@@ -3,7 +3,7 @@
 //! Every field except `cpu_ns` and `checker_ns` is a function of the scenario.
 
 use super::AssertionCounts;
-use super::{Citation, Evidence, Source};
+use super::{Check, Citation, Evidence, Identity, Source, Symptom, normalize};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::fmt;
@@ -19,22 +19,31 @@ pub enum Verdict {
         /// The records or events that show the violation; for a panic its message.
         #[serde(flatten, with = "super::evidence")]
         records: Vec<Evidence>,
-        /// Source location of a panic.
-        #[serde(default, skip_serializing_if = "Option::is_none")]
-        place: Option<String>,
+        symptom: Symptom,
     },
-    /// The checker exceeded its budget.
+    /// The run reached a limit of the simulator or the checker before any violation.
     Unknown { why: String },
     /// The run tested nothing. This counts as a failure of the simulator, not as a pass.
     Vacuous { why: String },
 }
 
 impl Verdict {
+    /// A violation whose symptom is the [signature](Evidence::signature) of the first record.
     pub fn invalid(property: impl Into<String>, records: Vec<Evidence>) -> Verdict {
+        let text = records.first().map(Evidence::signature).unwrap_or_default();
+        Verdict::with_symptom(property, Symptom::Message { text }, records)
+    }
+
+    /// A violation with a more specific symptom than its first record.
+    pub fn with_symptom(
+        property: impl Into<String>,
+        symptom: Symptom,
+        records: Vec<Evidence>,
+    ) -> Verdict {
         Verdict::Invalid {
             property: property.into(),
             records,
-            place: None,
+            symptom,
         }
     }
 
@@ -55,25 +64,29 @@ impl Verdict {
         }
     }
 
-    /// Returns a signature that groups failures which are probably the same bug. For a violation,
-    /// it consists of the property and either the panic location or the cause in the first record.
-    pub fn signature(&self) -> String {
-        match self {
-            Verdict::Valid => "valid".into(),
+    fn identity(&self) -> Option<Identity> {
+        let message = |why| Symptom::Message {
+            text: normalize(why),
+        };
+        let (check, symptom) = match self {
+            Verdict::Valid => return None,
             Verdict::Invalid {
-                property,
-                records,
-                place,
-            } => match place {
-                Some(place) => format!("{property} at {place}"),
-                None => {
-                    let first = records.first().map(Evidence::signature);
-                    format!("{property}: {}", first.unwrap_or_default())
-                }
-            },
-            Verdict::Unknown { why } => format!("unknown: {}", mask_numbers(why)),
-            Verdict::Vacuous { why } => format!("vacuous: {}", mask_numbers(why)),
-        }
+                property, symptom, ..
+            } => (Check::Property(property.clone()), symptom.clone()),
+            Verdict::Unknown { why } => (Check::Unknown, message(why)),
+            Verdict::Vacuous { why } => (Check::Vacuous, message(why)),
+        };
+        Some(Identity {
+            check,
+            symptom,
+            known: None,
+        })
+    }
+
+    /// Returns the [`Identity`] of a failure as one line, or `valid`.
+    pub fn signature(&self) -> String {
+        self.identity()
+            .map_or("valid".into(), |identity| identity.to_string())
     }
 }
 
@@ -90,11 +103,6 @@ impl fmt::Display for Verdict {
         let name = self.name();
         match self {
             Verdict::Valid => write!(f, "{name}"),
-            Verdict::Invalid {
-                property,
-                place: Some(place),
-                ..
-            } => write!(f, "{name}: {property} at {place}"),
             Verdict::Invalid { property, .. } => write!(f, "{name}: {property}"),
             Verdict::Unknown { why } | Verdict::Vacuous { why } => write!(f, "{name}: {why}"),
         }
@@ -104,20 +112,6 @@ impl fmt::Display for Verdict {
 /// Formats a time or a duration as `1.250 s`.
 pub fn seconds(ns: u64) -> String {
     format!("{}.{:03} s", ns / 1_000_000_000, ns / 1_000_000 % 1000)
-}
-
-/// Keeps the first 20 words, and replaces every word that contains a digit with `#`.
-pub fn mask_numbers(text: &str) -> String {
-    const WORDS_MAX: usize = 20;
-    let words = text.split_whitespace().take(WORDS_MAX);
-    let masked = words.map(|word| {
-        if word.contains(|c: char| c.is_ascii_digit()) {
-            "#"
-        } else {
-            word
-        }
-    });
-    masked.collect::<Vec<&str>>().join(" ")
 }
 
 /// Client operations by result.
@@ -158,10 +152,7 @@ impl ExcusedStop {
         } else {
             &self.output
         };
-        let words = text.split(|c: char| !c.is_alphanumeric());
-        words
-            .filter(|word| !word.contains(char::is_numeric))
-            .collect()
+        normalize(text)
     }
 }
 
@@ -267,6 +258,14 @@ pub struct Outcome {
 }
 
 impl Outcome {
+    /// Returns the identity of the failure, or `None` for a valid run.
+    pub fn identity(&self) -> Option<Identity> {
+        Some(Identity {
+            known: self.known.clone(),
+            ..self.verdict.identity()?
+        })
+    }
+
     /// Returns the limits of the simulator that may have caused a failing verdict, one per line.
     pub fn caveats(&self) -> Vec<String> {
         let lines = self
@@ -355,6 +354,9 @@ impl Outcome {
         line("verdict", &self.verdict.to_string());
         for record in self.records() {
             line("", &format!("- {record}"));
+        }
+        if let Verdict::Invalid { symptom, .. } = &self.verdict {
+            line("symptom", &symptom.to_string());
         }
         if let Some(name) = &self.known {
             line("known", name);

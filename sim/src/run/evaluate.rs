@@ -15,7 +15,7 @@ use gamekeeper_checker::{
     Options, Verdict as CheckerVerdict, check, check_with_certificate, describe,
 };
 use gamekeeper_core::base::Zxid;
-use gamekeeper_reports::rundir::{Evidence, Outcome, Verdict};
+use gamekeeper_reports::rundir::{Evidence, Outcome, Symptom, Verdict};
 use gamekeeper_runner::Explanation;
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem::take;
@@ -76,7 +76,7 @@ pub fn verdict_of(
         }
     }
     if let Some(LivenessFailure(records)) = liveness_failure {
-        return Verdict::invalid("liveness", records.clone());
+        return not_converged(records);
     }
     match vacuous(planned, outcome) {
         Some(why) => Verdict::Vacuous { why: why.into() },
@@ -211,6 +211,15 @@ pub fn explain_history(history: &[u8]) -> Option<Explanation> {
             .map(|reduced| reduced.to_string()),
         reduced: explanation.reduced.map(|reduced| reduced.file),
     })
+}
+
+/// The symptom includes the reasons for which servers have halted, because many bugs end in an
+/// ensemble that does not commit.
+fn not_converged(records: &[Evidence]) -> Verdict {
+    let halts: BTreeSet<String> = records.iter().filter_map(|it| it.cause.clone()).collect();
+    let first = records.iter().take(1).map(Evidence::signature);
+    let text = Vec::from_iter(first.chain(halts)).join("; ");
+    Verdict::with_symptom("Convergence", Symptom::Message { text }, records.to_vec())
 }
 
 /// If the run tested nothing, returns the reason.

@@ -16,7 +16,7 @@ use crate::invariants::{EventSource, Invariant, Violation};
 use bytes::Bytes;
 use gamekeeper_core::base::event::{DiskCondition, Notice, Role};
 use gamekeeper_core::base::{Epoch, Event, FeatureLevel, Input, Probe, ServerId, SessionId, Zxid};
-use gamekeeper_reports::rundir::{self, Evidence, mask_numbers};
+use gamekeeper_reports::rundir::{self, Evidence, normalize};
 use gamekeeper_server::Flow;
 use gamekeeper_world::{World, lock};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -100,7 +100,7 @@ impl ServerStatus {
     /// Formats the status as a line of a report.
     pub fn line((server, status): (&ServerId, &ServerStatus)) -> Evidence {
         Evidence {
-            cause: status.halted.as_deref().map(mask_numbers),
+            cause: status.halted.as_deref().map(normalize),
             ..format!("server {server} (start {}): {status}", status.process).into()
         }
     }

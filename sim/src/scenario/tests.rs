@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::Gamekeeper;
+use gamekeeper_reports::rundir::Outcome;
 use gamekeeper_reports::rundir::Verdict;
 use gamekeeper_runner::System;
 use gamekeeper_runner::plan::{Fault, FaultKind, Target};
@@ -237,8 +238,12 @@ fn failing() -> Scenario {
 fn shrink_with(
     scenario: &Scenario,
     runs_max: u64,
-    run: impl FnMut(&Scenario) -> Verdict,
+    mut verdict: impl FnMut(&Scenario) -> Verdict,
 ) -> Result<Shrunk<Settings>, String> {
+    let run = |scenario: &Scenario| Outcome {
+        verdict: verdict(scenario),
+        ..Outcome::default()
+    };
     shrink(&Gamekeeper::default(), scenario, runs_max, run, |_| {})
 }
 

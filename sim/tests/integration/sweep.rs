@@ -51,7 +51,7 @@ fn results(dir: &Path) -> (Vec<SweepRun>, SweepSummary) {
         run.outcome.checker_ns = 0;
         run.dir = None;
     }
-    let mut summary = merge(&[dir], |_| ()).expect("the sweep has results");
+    let mut summary = merge(&[dir], |_, _| ()).expect("the sweep has results");
     summary.cpu_ns = 0;
     summary.checker_ns = 0;
     for kept in summary.failures.iter_mut().flat_map(|f| &mut f.kept) {
@@ -121,7 +121,7 @@ fn shards_and_a_killed_and_resumed_sweep_equal_a_whole_one() {
     }
     child.kill().expect("the sweep is still running");
     child.wait().expect("the sweep was killed");
-    let part = merge(&[&killed], |_| ()).expect("the sweep has results");
+    let part = merge(&[&killed], |_, _| ()).expect("the sweep has results");
     let missing: u64 = part.not_run.values().sum();
     assert!(missing > 0 && part.runs + missing == RUNS as u64, "{part}");
     let code = sweep(dir, &["--out", "killed", "--resume"]).status();

@@ -52,7 +52,7 @@ impl Runner {
 
 fn results(dir: &Path, valid: &[bool]) {
     let sweep = Sweep::new("sim sweep".into(), "abc", (0, 2), (0, 1));
-    let mut writer = ResultsWriter::open(dir, &sweep, false, |_| ()).unwrap();
+    let mut writer = ResultsWriter::open(dir, &sweep, false, |_| Ok(())).unwrap();
     for (seed, valid) in (0..).zip(valid) {
         let verdict = if *valid {
             Verdict::Valid
@@ -70,6 +70,7 @@ fn results(dir: &Path, valid: &[bool]) {
             replay: "sim --seed 0".into(),
             dir: None,
             save_error: None,
+            inputs: Default::default(),
         };
         writer.add(&run).unwrap();
     }

@@ -6,6 +6,7 @@ use super::output::{Ending, Output};
 use super::{Action, Checked, Conductor, OUT_OF_MEMORY, SETUP_FAILED};
 use crate::kernel::{Event, Job, ProcessName, Status};
 use crate::sanitizer;
+use crate::symptom::Backtrace;
 use gamekeeper_io::time::NS_PER_MS;
 use gamekeeper_reports::rundir::{
     self, Evidence, ExcusedStop, Role, ServerEvent, TraceKind, Verdict,
@@ -24,6 +25,8 @@ const EXITS_MAX: u32 = 3;
 pub(super) const CANNOT_START: &str = "server cannot start";
 pub(super) const ENDLESS_COMPUTATION: &str = "endless computation";
 pub(super) const SERVER_CRASHED: &str = "server crashed";
+/// The beginning of the reason why a run is `unknown` if a program needs what the simulator lacks.
+pub const NOT_SIMULATED: &str = "not simulated";
 
 impl Conductor<'_> {
     pub(super) fn handle(&mut self, index: usize, event: Event) -> Checked {
@@ -33,7 +36,7 @@ impl Conductor<'_> {
             (Event::Assertions(lines), _) => lines
                 .iter()
                 .try_for_each(|line| self.handle_assertion(index, line).map(drop)),
-            (Event::Unsupported(what), _) => Err(self.failure(member, "unsupported", what)),
+            (Event::Unsupported(what), _) => Err(not_simulated(member, &what.signature())),
             (Event::Computing(what), _) => {
                 let limit_s = self.config.compute_limit_s;
                 Err(self.failure(
@@ -69,7 +72,7 @@ impl Conductor<'_> {
             ) => self.handle_step_exit(index, &process, status, is_main),
             (Event::FatalAccess(process), Part::Server(_)) => {
                 let what = process.did("ended in its handler for an invalid memory access");
-                Err(self.failure(member, SERVER_CRASHED, what))
+                Err(self.command_failure(member, SERVER_CRASHED, what))
             }
             (
                 Event::Exited {
@@ -88,9 +91,9 @@ impl Conductor<'_> {
                     ..
                 },
                 _,
-            ) if member.pending_setup().is_some() && self.nemesis.counts().is_empty() => {
-                Err(self.failure(member, SETUP_FAILED, format!("the set-up command {status}")))
-            }
+            ) if member.pending_setup().is_some() && self.nemesis.counts().is_empty() => Err(
+                self.command_failure(member, SETUP_FAILED, format!("the set-up command {status}"))
+            ),
             (
                 Event::Exited {
                     process,
@@ -120,7 +123,7 @@ impl Conductor<'_> {
                 if part == Part::Setup {
                     member.machine.is_set_up.set(status == Status::Code(0));
                 } else if status != Status::Code(0) {
-                    return Err(self.failure(member, failed_property(part), what));
+                    return Err(self.command_failure(member, failed_property(part), what));
                 }
                 self.members[index].has_ended = true;
                 Ok(())
@@ -157,8 +160,9 @@ impl Conductor<'_> {
         let records = [first]
             .into_iter()
             .chain(report.lines.iter().map(Evidence::from));
-        Some(Verdict::invalid(
+        Some(Verdict::with_symptom(
             failed_property(member.part),
+            report.symptom(),
             records.collect(),
         ))
     }
@@ -306,7 +310,7 @@ impl Conductor<'_> {
             }
         };
         if let Some(what) = crash {
-            return Err(self.failure(&self.members[index], SERVER_CRASHED, what));
+            return Err(self.command_failure(&self.members[index], SERVER_CRASHED, what));
         }
         let member = &mut self.members[index];
         if !has_ended {
@@ -321,7 +325,7 @@ impl Conductor<'_> {
         }
         if has_failed && uptime_ns >= STARTED_NS && self.nemesis.counts().is_empty() {
             let what = what.followed_by(" before the first fault");
-            return Err(self.failure(&self.members[index], SERVER_CRASHED, what));
+            return Err(self.command_failure(&self.members[index], SERVER_CRASHED, what));
         }
         let is_isolated = is_expected || has_faults && uptime_ns >= STABLE_NS;
         member.exits = if is_isolated { 0 } else { member.exits + 1 };
@@ -341,7 +345,7 @@ impl Conductor<'_> {
             let mut what = what.clone();
             what.text +=
                 &format!("; the server has exited {exits} times without a fault in effect");
-            return Err(self.failure(&self.members[index], CANNOT_START, what));
+            return Err(self.command_failure(&self.members[index], CANNOT_START, what));
         }
         // After a panic, this is the same stop, or a shell that passes it on.
         if has_failed && !member.has_panicked {
@@ -362,11 +366,52 @@ impl Conductor<'_> {
         property: &str,
         what: impl Into<Evidence>,
     ) -> Verdict {
-        let first = member.cite(self.now_ns(), what);
-        let backtrace = member.machine.backtrace.borrow().clone();
-        let output = member.output.quote().chain(backtrace).map(Evidence::from);
-        Verdict::invalid(property, [first].into_iter().chain(output).collect())
+        Verdict::invalid(property, self.evidence(member, what.into()))
     }
+
+    /// Like [`Self::failure`], for a command whose output or stack shows why it has failed.
+    pub(super) fn command_failure(
+        &self,
+        member: &Member,
+        property: &str,
+        what: impl Into<Evidence>,
+    ) -> Verdict {
+        let what = what.into();
+        let backtrace = member.machine.backtrace.borrow();
+        let symptom =
+            member
+                .output
+                .tail
+                .symptom(what.signature(), backtrace.as_ref(), self.now_ns());
+        if let Some(rejection) = &*member.machine.rejection.borrow()
+            && rejection.explains(&symptom.to_string())
+        {
+            let what = format!(
+                "{} has failed without `{}`",
+                rejection.program, rejection.request
+            );
+            return not_simulated(member, &what);
+        }
+        Verdict::with_symptom(property, symptom, self.evidence(member, what))
+    }
+
+    fn evidence(&self, member: &Member, what: Evidence) -> Vec<Evidence> {
+        let first = member.cite(self.now_ns(), what);
+        let backtrace = member.machine.backtrace.borrow();
+        let lines = member
+            .output
+            .quote()
+            .chain(backtrace.iter().flat_map(Backtrace::lines));
+        [first]
+            .into_iter()
+            .chain(lines.map(Evidence::from))
+            .collect()
+    }
+}
+
+fn not_simulated(member: &Member, what: &str) -> Verdict {
+    let why = format!("{NOT_SIMULATED}: on {}, {what}", member.machine.name);
+    Verdict::Unknown { why }
 }
 
 /// The property that a failing process on such a machine violates.

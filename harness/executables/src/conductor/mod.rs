@@ -9,6 +9,7 @@ mod output;
 mod properties;
 mod recovery;
 
+pub use events::NOT_SIMULATED;
 pub use properties::properties;
 pub use recovery::RECOVERY;
 
@@ -147,7 +148,7 @@ impl<'a> Conductor<'a> {
             events: Default::default(),
             digest: Default::default(),
             calls: Default::default(),
-            inputs: Default::default(),
+            inputs: Rc::new(config.inputs.clone().into()),
             written: Default::default(),
             unimplemented: Default::default(),
         });
@@ -321,7 +322,7 @@ impl<'a> Conductor<'a> {
         self.run_until(end_ns, |it| !it.servers().any(is_pending))
             .await?;
         if let Some(server) = self.servers().find(|server| is_pending(server)) {
-            return Err(self.failure(server, SETUP_FAILED, &late));
+            return Err(self.command_failure(server, SETUP_FAILED, &late));
         }
         let Some(index) = self
             .members
@@ -344,7 +345,7 @@ impl<'a> Conductor<'a> {
             self.run_until(self.now_ns() + SETUP_RETRY_NS, |_| false)
                 .await?;
         }
-        Err(self.failure(&self.members[index], SETUP_FAILED, &late))
+        Err(self.command_failure(&self.members[index], SETUP_FAILED, &late))
     }
 
     fn heal(&mut self) {
@@ -402,7 +403,11 @@ impl<'a> Conductor<'a> {
                 member,
                 TIMEOUT,
                 Evidence::from(format!("has not exited within {limit_ms} ms (`finish_ms`)"))
-                    .with_cause("a command has not exited"),
+                    .with_cause(if member.part == Part::Check {
+                        "the final check has not exited"
+                    } else {
+                        "a client has not exited"
+                    }),
             ))
         })
     }

@@ -280,7 +280,7 @@ impl<'a> Conductor<'a> {
                     let path = procedure.expand(path, member);
                     let contents = kernel.fs().read_whole(&path).ok_or_else(|| {
                         let step = procedure.describe_step();
-                        self.failure(
+                        self.command_failure(
                             member,
                             ACTION_FAILED,
                             format!("{step} has not written its `output`, {path}"),
@@ -315,7 +315,7 @@ impl<'a> Conductor<'a> {
         let member = &self.members[index];
         match (member.output.ending(status, false), member.excuse()) {
             (Ending::Defect, _) | (Ending::Panic, None) => {
-                return Err(self.failure(member, ACTION_FAILED, process.did(status)));
+                return Err(self.command_failure(member, ACTION_FAILED, process.did(status)));
             }
             (Ending::Panic, Some(excuse)) => {
                 self.excuse(index, format!("{} {excuse}", process.did(status)))
@@ -344,7 +344,7 @@ impl<'a> Conductor<'a> {
                 let index = procedure.pending.keys().next().expect("a step is pending");
                 let cause = format!("{} has not succeeded", procedure.describe_step());
                 let what = format!("{cause} within {limit_ms} ms of the last fault (`finish_ms`)");
-                Err(self.failure(
+                Err(self.command_failure(
                     &self.members[*index],
                     ACTION_FAILED,
                     Evidence::from(what).with_cause(cause),

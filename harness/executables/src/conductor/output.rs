@@ -3,6 +3,7 @@
 
 use crate::history::shortened;
 use crate::kernel::Status;
+use crate::symptom::Tail;
 use libc::{SIGABRT, SIGBUS, SIGFPE, SIGILL, SIGSEGV, SIGSYS, SIGTRAP};
 use std::collections::VecDeque;
 
@@ -93,6 +94,7 @@ struct ErrorLine {
 /// The output of a command since its start.
 #[derive(Default)]
 pub(super) struct Output {
+    pub(super) tail: Tail,
     last_lines: VecDeque<String>,
     error: Option<ErrorLine>,
     /// The exit status that is expected to follow the latest panic message.
@@ -102,6 +104,7 @@ pub(super) struct Output {
 
 impl Output {
     pub(super) fn push(&mut self, line: &str, at_ns: u64) {
+        self.tail.push(line, at_ns);
         self.panic = announced_exit(line).or(self.panic);
         self.has_memory_error |= MEMORY_ERRORS.iter().any(|start| line.starts_with(start));
         let text = shortened(line);

@@ -15,11 +15,13 @@ pub use contents::Contents;
 pub use disk::{Disk, DiskModel};
 pub use sectors::SECTOR_BYTES;
 
+use crate::inputs::Inputs;
 use disk::{Edit, Stamp};
 use gamekeeper_io::time::NS_PER_S;
+use gamekeeper_reports::results::Sweep;
 use nix::errno::Errno;
 use std::cell::{Cell, RefCell};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsStr;
 use std::os::unix::ffi::{OsStrExt, OsStringExt};
 use std::os::unix::fs::MetadataExt;
@@ -92,6 +94,8 @@ pub struct Directory {
     name: Name,
     /// The real directory that supplies further entries.
     host: Option<PathBuf>,
+    /// The real entries that only a listing has returned, which are not inputs yet.
+    only_listed: BTreeSet<Name>,
 }
 
 impl Kind {
@@ -313,11 +317,12 @@ pub struct FileSystem {
     pub disk: Rc<Disk>,
     /// The caller sets this before it changes anything.
     pub now: Cell<Time>,
+    pub inputs: Rc<RefCell<Inputs>>,
 }
 
 impl FileSystem {
     /// Creates a file system that shows the real machine's root directory.
-    pub fn new(disk: Rc<Disk>, now: Time) -> FileSystem {
+    pub fn new(disk: Rc<Disk>, now: Time, inputs: Rc<RefCell<Inputs>>) -> FileSystem {
         let root = Directory {
             host: Some("/".into()),
             ..Directory::default()
@@ -334,6 +339,7 @@ impl FileSystem {
             }),
             disk,
             now: Cell::new(now),
+            inputs,
         }
     }
 
@@ -390,14 +396,24 @@ impl FileSystem {
             _ if name.len() > NAME_BYTES_MAX => return Err(Errno::ENAMETOOLONG),
             _ => {}
         }
-        if let Some(inode) = directory.borrow().entries.get(name) {
-            return Ok(Some(inode.clone()));
+        let known = directory.borrow().entries.get(name).cloned();
+        if known.is_some() && !directory.borrow_mut().only_listed.remove(name) {
+            return Ok(known);
         }
-        let path = parent
-            .host_path()
-            .map(|host| host.join(OsStr::from_bytes(name)));
-        let inode = path.and_then(|path| self.host_inode(&path));
-        Ok(inode.inspect(|inode| drop(parent.set_entry(name, Some(inode.clone())))))
+        let Some(host) = parent.host_path() else {
+            return Ok(None);
+        };
+        self.inputs
+            .borrow_mut()
+            .record(&host.join(OsStr::from_bytes(name)));
+        Ok(known.or_else(|| self.add_host_entry(parent, &host, name)))
+    }
+
+    /// Gives `parent`, which shows the real directory `host`, an inode for one of its entries.
+    fn add_host_entry(&self, parent: &Rc<Inode>, host: &Path, name: &[u8]) -> Option<Rc<Inode>> {
+        let inode = self.host_inode(&host.join(OsStr::from_bytes(name)))?;
+        parent.set_entry(name, Some(inode.clone()));
+        Some(inode)
     }
 
     /// Resolves `path`, relative to `start` unless it is absolute. A symbolic link in the last
@@ -455,8 +471,13 @@ impl FileSystem {
     /// Returns the entries of a directory, sorted by name and starting with `.` and `..`.
     pub fn list(&self, inode: &Rc<Inode>) -> Result<Vec<(Name, Rc<Inode>)>> {
         if let Some(host) = inode.host_path() {
+            self.inputs.borrow_mut().record_listing(&host);
+            let directory = inode.directory()?;
             for name in host_names(&host).map_err(|_| Errno::EACCES)? {
-                self.lookup(inode, &name)?;
+                if !directory.borrow().entries.contains_key(&name) {
+                    self.add_host_entry(inode, &host, &name);
+                    directory.borrow_mut().only_listed.insert(name);
+                }
             }
         }
         let dots = [
@@ -631,10 +652,13 @@ pub fn host_names(directory: &Path) -> io::Result<Vec<Name>> {
     // has ended.
     let is_output = |path: &Path| {
         path.ends_with("runs")
-            || ["outcome.json", "results.jsonl"]
-                .iter()
-                .any(|name| path.join(name).exists())
-            || fs::read_dir(path).is_ok_and(|mut entries| entries.next().is_none())
+            || fs::read_dir(path).is_ok_and(|entries| {
+                let mut names = entries.flatten().map(|entry| entry.file_name()).peekable();
+                names.peek().is_none()
+                    || names.any(|name| {
+                        name == "outcome.json" || Sweep::is_file_name(&name.to_string_lossy())
+                    })
+            })
     };
     let is_shown = |entry: &fs::DirEntry| {
         let is_directory = entry.file_type().is_ok_and(|kind| kind.is_dir());

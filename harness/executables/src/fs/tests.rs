@@ -58,7 +58,7 @@ fn outcomes<T: Ord>(
     observe: impl Fn(&Machine) -> T,
 ) -> BTreeSet<T> {
     let outcome = |seed| {
-        let fs = FileSystem::new(Rc::new(Disk::new(model)), Time::default());
+        let fs = FileSystem::new(Rc::new(Disk::new(model)), Time::default(), Rc::default());
         let root = fs.install(Path::new("/d"), |_| {
             fs.inode(Volume::Disk, Kind::directory(), 0o755)
         });

@@ -13,6 +13,7 @@ use gamekeeper_tracee::{Program, Thread};
 use nix::errno::Errno;
 use std::collections::BTreeMap;
 use std::os::unix::fs::FileExt;
+use std::path::Path;
 use std::rc::Rc;
 
 /// The first bytes of a 64-bit little-endian ELF file, and its machine type at offset 18.
@@ -107,6 +108,16 @@ impl Kernel {
         Ok(())
     }
 
+    /// Records the dynamic loader as an input. The real kernel maps it, so no process opens it.
+    fn record_loader(&self, thread: &Thread) {
+        for region in thread.process().regions().unwrap_or_default() {
+            let path = Path::new(&region.path);
+            if path.is_absolute() && !region.path.ends_with(" (deleted)") {
+                self.machine.record_input(path);
+            }
+        }
+    }
+
     /// True if a process has the file open for writing. As on Linux, a memfd does not count; it is
     /// recognised by having no name.
     fn is_open_for_writing(&self, inode: &Inode) -> bool {
@@ -162,12 +173,15 @@ impl Kernel {
             };
             let executable = entry.path();
             return match self.machine.tracer().spawn(&program) {
-                Ok(thread) => Ok(Started {
-                    thread,
-                    executable,
-                    program: inode.id,
-                    args,
-                }),
+                Ok(thread) => {
+                    self.record_loader(&thread);
+                    Ok(Started {
+                        thread,
+                        executable,
+                        program: inode.id,
+                        args,
+                    })
+                }
                 Err(errno @ (Errno::ENOENT | Errno::E2BIG | Errno::EACCES | Errno::ENOEXEC)) => {
                     fail(errno)
                 }

@@ -297,9 +297,6 @@ impl Task {
         let node = file.node().or(fail(Errno::ENOTDIR))?;
         if node.position.get() == 0 {
             node.listing.replace(self.kernel.fs.list(&node.inode)?);
-            node.inode
-                .host_path()
-                .inspect(|path| self.kernel.machine.record_input(path));
         }
         let mut records = Vec::new();
         for (name, inode) in node

@@ -49,7 +49,7 @@ pub use segments::Segments;
 pub use strace::SyscallFilter;
 pub use system::{CPUS, MEMORY_BYTES, USER};
 pub use time_wait::TimeWait;
-pub use unimplemented::Unimplemented;
+pub use unimplemented::{Rejection, Unimplemented};
 
 use crate::fs::{FileSystem, InodeId, Time};
 use crate::machine::Machine;

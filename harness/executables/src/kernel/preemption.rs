@@ -123,7 +123,7 @@ impl Position<'_> {
         if let Point::BeforeCall { call, .. } | Point::AfterCall { call, .. } = self.1 {
             return Some(StallPlace::SystemCall(call.name().into()));
         }
-        let Location { address, file } = self.0.tracee.borrow().location();
+        let Location { address, file, .. } = self.0.tracee.borrow().location();
         file.map(|(file, _)| StallPlace::Instruction { address, file })
     }
 }

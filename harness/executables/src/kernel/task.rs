@@ -7,6 +7,7 @@ use super::slack::TimerSlack;
 use super::time::Deadline;
 use super::{Event, Failure, Kernel, ProcessName, Result, fail};
 use crate::stalls::Point;
+use crate::symptom::Backtrace;
 use bytemuck::Pod;
 use gamekeeper_io::Mono;
 use gamekeeper_runtime::{Runtime, Timer};
@@ -169,8 +170,9 @@ impl Task {
             Err(Failure::NoReturn) => 0,
             Err(Failure::Unsupported(what)) => {
                 let name = call.map_or(format!("number {number}"), |call| format!("`{call}`"));
-                let mut evidence = self.describe().did(format!("made the system call {name}"));
-                evidence.text += &format!(": {what}");
+                let evidence = self
+                    .describe()
+                    .did(format!("made the system call {name}: {what}"));
                 return self.end_run(Event::Unsupported(evidence)).await;
             }
         };
@@ -284,12 +286,19 @@ impl Task {
             self.describe()
         );
         let tracee = self.tracee.borrow();
-        let frames = tracee.backtrace().map(|it| format!("  in {it}"));
-        (self.kernel.machine.backtrace).replace([title].into_iter().chain(frames).collect());
+        let machine = &self.kernel.machine;
+        machine.backtrace.replace(Some(Backtrace {
+            title,
+            frames: tracee.backtrace().collect(),
+            at_ns: machine.true_ns(),
+        }));
     }
 
     /// Ends the process of this thread.
     pub(super) fn exit_process(&self, status: Status) {
+        if matches!(status, Status::Code(1..)) {
+            self.note_error_exit();
+        }
         if self.thread.handled_fault.get() != 0 && status != Status::Code(0) {
             self.record_backtrace();
             self.kernel

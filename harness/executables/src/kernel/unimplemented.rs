@@ -30,6 +30,35 @@ impl Unimplemented {
     }
 }
 
+/// A rejected request, which may be the reason why a command fails.
+pub struct Rejection {
+    pub program: String,
+    pub request: String,
+    errno: Errno,
+    /// The machine's number of system calls at the time.
+    calls: u64,
+    /// Whether the next system call on the machine was an exit with an error.
+    precedes_exit: bool,
+}
+
+impl Rejection {
+    /// Returns whether the program has given up because of the rejection. `message` is the error
+    /// that it has printed.
+    pub fn explains(&self, message: &str) -> bool {
+        let message = message.to_lowercase();
+        let mentions = |text: &str| message.contains(&text.to_lowercase());
+        let mentions_errno = mentions(self.errno.desc()) || mentions(&format!("{:?}", self.errno));
+        let call = self.request.split(['(', ' ']).next().unwrap_or_default();
+        self.precedes_exit
+            || match self.errno {
+                // Bugs cause these errors too.
+                Errno::EINVAL | Errno::EPERM => mentions_errno && mentions(call),
+                Errno::EOPNOTSUPP => mentions_errno || mentions("operation not supported"),
+                _ => mentions_errno,
+            }
+    }
+}
+
 impl Task {
     pub(super) fn note_unimplemented(&self, request: impl ToString) {
         (self.kernel.machine.unimplemented()).add(self.process.name(), request.to_string());
@@ -37,8 +66,24 @@ impl Task {
 
     /// Fails as a kernel without the feature would.
     pub(super) fn reject<T>(&self, request: impl ToString, errno: Errno) -> Result<T> {
+        let machine = &self.kernel.machine;
+        machine.rejection.replace(Some(Rejection {
+            program: self.process.name(),
+            request: request.to_string(),
+            errno,
+            calls: machine.calls.get(),
+            precedes_exit: false,
+        }));
         self.note_unimplemented(request);
         fail(errno)
+    }
+
+    /// Records that the process exits with an error.
+    pub(super) fn note_error_exit(&self) {
+        let machine = &self.kernel.machine;
+        if let Some(rejection) = &mut *machine.rejection.borrow_mut() {
+            rejection.precedes_exit |= machine.calls.get() == rejection.calls + 1;
+        }
     }
 }
 

@@ -101,8 +101,8 @@ fn seeds_choose_settings_and_shrinking_resets_the_irrelevant_ones() {
         ("other".into(), true.into()),
     ]
     .into();
-    let verdict = |scenario: &Scenario<_>| system.run(scenario, Keep::Outcome).outcome.verdict;
-    let shrunk = shrink::shrink(&system, &scenario, 8, verdict, |_| {})
+    let outcome = |scenario: &Scenario<_>| system.run(scenario, Keep::Outcome).outcome;
+    let shrunk = shrink::shrink(&system, &scenario, 8, outcome, |_| {})
         .unwrap()
         .scenario;
     assert_eq!(shrunk.plan, planned(&system, ACTION).plan);

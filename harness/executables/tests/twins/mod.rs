@@ -67,8 +67,8 @@ fn race_shrinks_to_one_instruction() {
         return;
     };
     let scenario = planned(&system, &stalls("memory", 60, 20));
-    let verdict = |it: &_| system.run(it, Keep::Outcome).outcome.verdict;
-    let shrunk = shrink(&system, &scenario, 40, verdict, |_| {})
+    let outcome = |it: &_| system.run(it, Keep::Outcome).outcome;
+    let shrunk = shrink(&system, &scenario, 40, outcome, |_| {})
         .unwrap()
         .scenario;
     assert!(matches!(

@@ -1,0 +1,94 @@
+//! The identity of a failure, and that of a sweep.
+
+use super::{IDLE, run, system};
+use std::fs;
+use std::path::Path;
+use std::process::Command;
+
+/// Runs `sim-exec` in `dir`, and checks its exit code and a part of its output.
+#[track_caller]
+fn expect(dir: &Path, args: &str, code: i32, text: &str) {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_sim-exec"));
+    let output = command
+        .current_dir(dir)
+        .args(args.split(' '))
+        .output()
+        .unwrap();
+    let printed = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+    assert_eq!(output.status.code(), Some(code), "{printed}");
+    assert!(printed.contains(text), "{printed}");
+}
+
+#[test]
+fn crash_is_identified_by_the_frames_below_its_handler() {
+    let text = "[[server]]\ncommand = '{dir}/misbehave handled'";
+    let Some((system, _)) = system("frames", text) else {
+        return;
+    };
+    let signature = run(&system, "").outcome.verdict.signature();
+    assert!(signature.contains(", in store::compare < "), "{signature}");
+}
+
+#[test]
+fn sweep_has_one_group_for_each_symptom() {
+    let text = format!(
+        "settings.bug = ['lost', 'doubled']\n{IDLE}[check]\ncommand = 'echo order $(od -An -N2 /dev/urandom) is {{bug}}; false'"
+    );
+    let Some((_, dir)) = system("groups", &text) else {
+        return;
+    };
+    expect(
+        &dir,
+        "--system system.toml sweep --seeds 0..8 --intensity 0",
+        1,
+        "order # is lost",
+    );
+    let summary = gamekeeper_reports::sweep::merge(&[dir], |_, _| ()).unwrap();
+    assert_eq!(summary.failures.len(), 2, "{summary}");
+}
+
+#[test]
+fn results_combine_across_paths_but_not_across_versions() {
+    let Some((_, dir)) = system("versions", IDLE) else {
+        return;
+    };
+    let text = format!(
+        "copy = ['../check']\n{IDLE}[check]\ncommand = '[ -e {{dir}}/flag ]; . {{dir}}/library; sh check'"
+    );
+    for checkout in ["a", "b"].map(|name| dir.join(name)) {
+        fs::create_dir_all(checkout.join("test")).unwrap();
+        fs::write(checkout.join("test/system.toml"), &text).unwrap();
+        fs::write(checkout.join("test/library"), "").unwrap();
+        fs::write(checkout.join("check"), "").unwrap();
+    }
+    let sweep = |checkout, shard| {
+        format!(
+            "sweep --system {checkout}/test/system.toml --seeds 0..2 --intensity 0 --shard {shard}/2"
+        )
+    };
+    let resume = sweep("b", 0) + " --resume";
+    let results = || fs::read(dir.join("runs/results-0-of-2.jsonl")).unwrap();
+    expect(&dir, &sweep("a", 0), 0, "valid 1");
+    let recorded = results();
+    for name in ["../check", "library", "flag", "system.toml"] {
+        let path = dir.join("b/test").join(name);
+        let original = fs::read_to_string(&path).ok();
+        fs::write(&path, original.clone().unwrap_or_default() + "\n").unwrap();
+        expect(&dir, &resume, 2, &format!("another version of {name}:"));
+        expect(&dir, &sweep("b", 1), 0, "valid 1");
+        expect(
+            &dir,
+            "merge runs",
+            2,
+            &format!("different versions of {name}:"),
+        );
+        assert_eq!(results(), recorded);
+        match original {
+            Some(text) => fs::write(path, text).unwrap(),
+            None => fs::remove_file(path).unwrap(),
+        }
+    }
+    expect(&dir, &resume, 0, "valid 1");
+    expect(&dir, &sweep("b", 1), 0, "valid 1");
+    expect(&dir, "merge runs", 0, "valid 2");
+}

@@ -1,0 +1,179 @@
+//! The identity of a failure: what all of its occurrences have in common. A sweep groups runs by
+//! it, shrinking preserves it, and lists of known failures name it.
+
+use regex_lite::{Captures, Regex};
+use serde::{Deserialize, Serialize};
+use std::fmt;
+use std::sync::LazyLock;
+
+/// Longer messages are truncated, because they usually end in a dump of some state.
+const MESSAGE_WORDS_MAX: usize = 40;
+
+/// Two runs fail in the same way if their identities are equal.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub struct Identity {
+    pub check: Check,
+    pub symptom: Symptom,
+    /// The name of the known finding whose pattern matches the run.
+    pub known: Option<String>,
+}
+
+/// The kind of check that a run has not passed.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub enum Check {
+    /// The property or invariant with this name is violated.
+    Property(String),
+    Unknown,
+    Vacuous,
+}
+
+/// What distinguishes a failure from the other failures of the same check.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
+#[serde(tag = "kind", rename_all = "kebab-case")]
+pub enum Symptom {
+    /// A failed assertion, as its author wrote it.
+    Assertion { text: String },
+    /// The class of an invalid history, such as `G2-item`.
+    Anomaly { name: String },
+    /// The source location of a panic, and the normalised error that it wraps, if any.
+    Panic {
+        location: String,
+        error: Option<String>,
+    },
+    /// A signal or an exception, with the application's innermost frames.
+    Frames { what: String, frames: Vec<String> },
+    /// A message without the details of one run; see [`normalize`].
+    Message { text: String },
+}
+
+impl fmt::Display for Symptom {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Symptom::Assertion { text } | Symptom::Message { text } => f.write_str(text),
+            Symptom::Anomaly { name } => f.write_str(name),
+            Symptom::Panic { location, error } => {
+                write!(f, "panicked at {location}")?;
+                error.iter().try_for_each(|error| write!(f, ": {error}"))
+            }
+            Symptom::Frames { what, frames } if frames.is_empty() => f.write_str(what),
+            Symptom::Frames { what, frames } => write!(f, "{what}, in {}", frames.join(" < ")),
+        }
+    }
+}
+
+/// Formats the identity as one line, its *signature*.
+impl fmt::Display for Identity {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if let Some(name) = &self.known {
+            write!(f, "{name}: ")?;
+        }
+        let check = match &self.check {
+            Check::Property(name) => name,
+            Check::Unknown => "unknown",
+            Check::Vacuous => "vacuous",
+        };
+        match &self.symptom {
+            // A named assertion is a property of its own.
+            Symptom::Assertion { text } if check.contains(text) => f.write_str(check),
+            symptom => write!(f, "{check}: {symptom}"),
+        }
+    }
+}
+
+/// Patterns for the parts of a message that vary between runs, with their replacements. They apply
+/// in this order.
+const VARIABLE_PARTS: [(&str, &str); 12] = [
+    // Terminal colours.
+    (r"\x1b\[[0-9;]*m", ""),
+    // Python's byte strings, and quoted words other than file names.
+    (r#"\bb'(\\.|[^'])*'|\bb"(\\.|[^"])*""#, "#"),
+    (r#"\B'[^'\s.]*'\B|\B"[^"\s.]*"\B"#, "#"),
+    // The directories of a path, and the names of temporary files.
+    (r"\B/([\w.+-]+/)+", "/"),
+    (r"\b(tmp|temp)[._-]?\w{6,8}\b", "#"),
+    (
+        r"(?i)\b(key|value|id|user|account|host|path)(=|: )[^\s,;)]+",
+        "$1 #",
+    ),
+    (r"(?i)\b(key) [^\s,;:)]+", "$1 #"),
+    // Numbers, and words such as `s2`, `0x7f` and `beef`.
+    (r"-?[a-zA-Z]*\d[a-zA-Z0-9µ]*|\b([a-f]{4,}|[A-F]{4,})\b", "#"),
+    (
+        r"\b(Mon|Tue|Wed|Thu|Fri|Sat|Sun|Jan|Feb|Mar|Apr|May|Jun|Jul|Aug|Sep|Oct|Nov|Dec|AM|PM|UTC|None|null|nil)\b",
+        "#",
+    ),
+    // Keys such as `x`.
+    (r"(^|\s)([b-z]([\s:,=]|$)|a([:,=]|$))", " # "),
+    // Lists, addresses and times have varying numbers of parts.
+    (r"[\[{][^a-zA-Z]*[\]}]|Some\(#\)", "#"),
+    (r"#([^a-zA-Z()]*#)*[:,]?", "#"),
+];
+
+/// Replaces the addresses, keys, times, servers and other numbers in a message with `#`. A name in
+/// backticks, such as `` `wait4` ``, is kept.
+pub fn normalize(message: &str) -> String {
+    static PATTERNS: LazyLock<[(Regex, &str); VARIABLE_PARTS.len()]> =
+        LazyLock::new(|| VARIABLE_PARTS.map(|(pattern, mask)| (regex(pattern), mask)));
+    static UP_TO_NAME: LazyLock<Regex> = LazyLock::new(|| regex(r"(?s)(.*?)(`[a-z_]{4,}\d?`|$)"));
+    let masked = UP_TO_NAME.replace_all(message, |parts: &Captures<'_>| {
+        let mut text = parts[1].to_string();
+        for (pattern, mask) in PATTERNS.iter() {
+            text = pattern.replace_all(&text, *mask).into_owned();
+        }
+        text + &parts[2]
+    });
+    // A log line begins with a timestamp.
+    let words = masked.split_whitespace().skip_while(|word| *word == "#");
+    Vec::from_iter(words.take(MESSAGE_WORDS_MAX)).join(" ")
+}
+
+/// Like [`normalize`], for the message of a check, in which a path is a key and not a file.
+pub(super) fn normalize_with_paths(message: &str) -> String {
+    static PATH: LazyLock<Regex> = LazyLock::new(|| regex(r"\B/\S*"));
+    normalize(&PATH.replace_all(message, "#"))
+}
+
+fn regex(pattern: &str) -> Regex {
+    Regex::new(pattern).expect("the pattern is well-formed")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::normalize;
+
+    #[test]
+    fn details_of_one_run_do_not_distinguish_messages() {
+        for [one, other] in [
+            ["s1 lost 0x7f3a at 1.5s", "s22 lost 0xc0 at 900µs"],
+            [
+                "Sun Dec 31 23:59:59 bad page",
+                "Mon Jan  1 00:00:07 bad page",
+            ],
+            ["dial 10.0.0.1:80 failed", "dial s3:2380 failed"],
+            [
+                "can't find 'apple' or b'\\x00 a'",
+                "can't find 'pear' or b''",
+            ],
+            ["key apple is 3, not -4", "key pear is None, not 5"],
+            ["lost x: read [1, 2, 3]", "lost y: read []"],
+            ["bad /data/s1/00012.sst", "bad /data/s2/old/9.sst"],
+            ["no /tmp/tmpab_cdxyz", "no /tmp/tmpqrstuvwx"],
+            ["txn 1b2c-beef-77 failed", "txn 9-0a1f-caca failed"],
+        ] {
+            assert_eq!(normalize(one), normalize(other));
+        }
+    }
+
+    #[test]
+    fn words_distinguish_messages() {
+        for [one, other] in [
+            ["Corrupted(\"bad magic\")", "Corrupted(\"bad checksum\")"],
+            ["cannot open /data/wal", "cannot open /data/manifest"],
+            ["\"a.pid\" is empty", "\"a.conf\" is empty"],
+            ["call `wait4` failed", "call `clone3` failed"],
+            ["7 was charged twice", "7 was not charged"],
+        ] {
+            assert_ne!(normalize(one), normalize(other));
+        }
+    }
+}
