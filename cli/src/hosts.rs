@@ -135,7 +135,8 @@ impl ConnectString {
 ///
 /// No host can be resolved.
 pub async fn resolve(hosts: &[Host]) -> Result<Vec<Server>, String> {
-    let (mut servers, mut errors) = (Vec::new(), Vec::new());
+    let mut servers = Vec::new();
+    let mut errors = Vec::new();
     for host in hosts {
         let first = (servers.len() + errors.len()) as u32 + 1;
         match host.resolve_one_family().await {

@@ -103,8 +103,11 @@ pub async fn run(mut arguments: RecordArguments) -> Result<RecordSummary, String
         .into_iter()
         .map(|spec| {
             let key = key(arguments.seed, &spec);
-            let (rt, root, servers) = (rt.clone(), root.clone(), servers.clone());
-            let (recorder, stop) = (recorder.clone(), stop.clone());
+            let rt = rt.clone();
+            let root = root.clone();
+            let servers = servers.clone();
+            let recorder = recorder.clone();
+            let stop = stop.clone();
             tokio::spawn(run_below(rt, spec, root, servers, key, recorder, stop))
         })
         .collect();
@@ -194,7 +197,8 @@ async fn open_root(
     let root_path = format!("{chroot}/gamekeeper-{stamp:x}-{nonce:016x}");
     let create = create_root(rt, servers, chroot, &root_path, arguments);
     let Ok(start) = tokio::time::timeout(OPEN_WAIT, create).await else {
-        let (hosts, seconds) = (&arguments.hosts, OPEN_WAIT.as_secs());
+        let hosts = &arguments.hosts;
+        let seconds = OPEN_WAIT.as_secs();
         return Err(format!(
             "--hosts: none of {hosts} accepted a session and a write within {seconds} s"
         ));

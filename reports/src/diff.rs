@@ -54,7 +54,8 @@ impl Difference {
         let old = merge(&[old_path], |sweep, run| {
             before.insert(RunKey::of(sweep, run), result_of(run));
         })?;
-        let (mut in_both, mut changed) = (0, Vec::new());
+        let mut in_both = 0;
+        let mut changed = Vec::new();
         let mut new = merge(&[new_path], |sweep, run| {
             if let Some(before) = before.remove(&RunKey::of(sweep, run)) {
                 in_both += 1;
@@ -117,7 +118,8 @@ impl fmt::Display for Difference {
         for failure in &self.gone {
             writeln!(f, "gone       {failure}")?;
         }
-        let (changed, both) = (self.changed.len(), self.in_both);
+        let changed = self.changed.len();
+        let both = self.in_both;
         writeln!(f, "changed    {changed} of {both} common runs")?;
         for replay in self.changed.iter().take(RUNS_LISTED) {
             writeln!(f, "           {replay}")?;
@@ -166,10 +168,8 @@ mod tests {
 
     #[test]
     fn sweep_diff_reports_resolved_failures_and_changed_runs() {
-        let (old, mut new) = (
-            results(0, ["P1", "P2", "P3"]),
-            results(1, ["P2", "P3", "P2"]),
-        );
+        let old = results(0, ["P1", "P2", "P3"]);
+        let mut new = results(1, ["P2", "P3", "P2"]);
         let same = between(&old, &old);
         assert_eq!((same.in_both, same.exit_code()), (3, 0));
         let gone = between(&old, &new);

@@ -66,7 +66,8 @@ pub(crate) fn elections(events: &[ServerEvent], servers: &[ServerLane]) -> Vec<E
     }
     let repeated = repeated_epochs(&found);
     for election in &mut found {
-        let (epoch, leader) = (election.epoch, election.leader);
+        let epoch = election.epoch;
+        let leader = election.leader;
         let deliveries = commits.get(&epoch).into_iter().flatten();
         let own = deliveries.filter(|(_, server, process)| {
             !repeated.contains(&epoch) || (*server, *process) == (leader, election.process)

@@ -98,7 +98,8 @@ fn verdict(out: &mut String, run: &Run, summary: &Summary, diagram: &Diagram) {
         out.push_str("<ul class=\"records\">\n");
         for (index, record) in outcome.records().iter().enumerate() {
             let badge = diagram.violation.badges.get(&index).map(|badge| {
-                let (mark, number) = (badge.mark, badge.number);
+                let mark = badge.mark;
+                let number = badge.number;
                 format!("<button data-mark=\"{mark}\">{number}</button>")
             });
             *out += &format!("<li>{}{}</li>\n", badge.unwrap_or_default(), escape(record));
@@ -284,7 +285,8 @@ mod tests {
     #[test]
     fn extreme_times_are_rendered() {
         let dir = Directory::new();
-        let (max, toml_max) = (u64::MAX.to_string(), format!("at_ms = {}", i64::MAX));
+        let max = u64::MAX.to_string();
+        let toml_max = format!("at_ms = {}", i64::MAX);
         for (file, from, to) in [
             ("outcome.json", "4000000000", max.as_str()),
             ("events.jsonl", "3000000000", max.as_str()),

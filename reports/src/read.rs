@@ -43,7 +43,8 @@ pub fn read(dir: &Path, interpreter: &dyn Interpreter) -> Result<Run, Error> {
             .file(SCENARIO)?
             .malformed(1, "the cluster has no voters"));
     }
-    let (outcome, history) = (dir.outcome()?, dir.file(HISTORY)?);
+    let outcome = dir.outcome()?;
+    let history = dir.file(HISTORY)?;
     // Gamekeeper's interpreter rejects an empty history. An old run of another system (one without
     // `timing`) may have no history, so skip the interpreter then.
     let history = if history.bytes.is_empty() && scenario.timing.is_none() {
@@ -55,7 +56,8 @@ pub fn read(dir: &Path, interpreter: &dyn Interpreter) -> Result<Run, Error> {
         Verdict::Invalid { property, .. } => interpreter.meaning(property),
         Verdict::Valid | Verdict::Unknown { .. } | Verdict::Vacuous { .. } => None,
     };
-    let (mut events, mut trace) = (interpreter.events(&dir)?, dir.trace()?);
+    let mut events = interpreter.events(&dir)?;
+    let mut trace = dir.trace()?;
     let servers = 1..=scenario.cluster.servers();
     if let Some(index) = events
         .iter()

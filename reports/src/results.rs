@@ -351,7 +351,8 @@ impl ResultsWriter {
         std::io::copy(&mut (&self.file).take(self.bytes - old_bytes), &mut file)?;
         file.sync_data()?;
         fs::rename(temporary, &self.path)?;
-        (self.bytes, self.file) = (file.stream_position()?, file);
+        self.bytes = file.stream_position()?;
+        self.file = file;
         Ok(())
     }
 
@@ -433,7 +434,8 @@ mod tests {
     fn resumed_file_loses_only_the_truncated_line() {
         let dir = Directory::new();
         let dir = dir.path();
-        let (sweep, path) = (sweep((0, 9)), dir.join("results-1-of-2.jsonl"));
+        let sweep = sweep((0, 9));
+        let path = dir.join("results-1-of-2.jsonl");
         assert!(resume(dir, &sweep, 1).unwrap().is_empty());
         let whole = fs::read(&path).unwrap();
         // The first run is always intact, and any partial second run is ignored.

@@ -315,7 +315,8 @@ pub fn strip(spans: &[Span], end: u64) -> String {
     };
     (0..STRIP_CHARS)
         .map(|index| {
-            let (from, until) = (edge(index), edge(index + 1));
+            let from = edge(index);
+            let until = edge(index + 1);
             let mut shares: BTreeMap<State, u64> = BTreeMap::new();
             for span in spans {
                 let share = span.until.min(until).saturating_sub(span.from.max(from));

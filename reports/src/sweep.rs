@@ -271,7 +271,8 @@ impl Tally {
         if !self.parts[part].done.insert(id) {
             return;
         }
-        let (s, outcome) = (&mut self.summary, &run.outcome);
+        let s = &mut self.summary;
+        let outcome = &run.outcome;
         s.runs += 1;
         *s.verdicts.entry(outcome.verdict.name().into()).or_default() += 1;
         s.events += outcome.events;
@@ -300,7 +301,8 @@ impl Tally {
             let excused = self.excused.entry(stop.signature()).or_insert_with(first);
             excused.runs += 1;
             if outcome.seed < excused.seed {
-                (excused.seed, excused.stop) = (outcome.seed, stop.clone());
+                excused.seed = outcome.seed;
+                excused.stop = stop.clone();
             }
         }
         if let Some(identity) = outcome.identity() {
@@ -350,7 +352,8 @@ impl SweepRun {
 
 impl Part {
     fn not_run(&self) -> BTreeMap<String, u64> {
-        let (first, shards) = (self.sweep.seeds.0, self.sweep.shard.1);
+        let first = self.sweep.seeds.0;
+        let shards = self.sweep.shard.1;
         let expected = self
             .shards
             .clone()
@@ -637,7 +640,8 @@ impl SweepSummary {
         writeln!(f, "faults     {}", counts(&self.faults))?;
         writeln!(f, "skipped    {}", counts(&self.skipped))?;
         if self.operated_runs > 0 {
-            let (runs, kinds) = (self.operated_runs, counts(&self.actions));
+            let runs = self.operated_runs;
+            let kinds = counts(&self.actions);
             writeln!(f, "operator   {runs} of {} runs: {kinds}", self.runs)?;
         }
         if !self.armed_ns.is_empty() {

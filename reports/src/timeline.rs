@@ -290,7 +290,8 @@ pub fn choose(run: &Run, all: &[TimelineEntry]) -> Vec<usize> {
     }
     let last = all.iter().rposition(|entry| entry.evidence);
     let all = &all[..last.map_or(all.len(), |index| index + 1)];
-    let (mut servers, mut clients) = (BTreeSet::new(), BTreeSet::new());
+    let mut servers = BTreeSet::new();
+    let mut clients = BTreeSet::new();
     for citation in run.outcome.citations() {
         match citation.source {
             Source::Server { id, .. } => _ = servers.insert(id),
@@ -412,7 +413,9 @@ pub fn lines(entries: &[TimelineEntry]) -> String {
     let mut out = String::new();
     for entry in entries {
         let mark = if entry.evidence { '!' } else { ' ' };
-        let (time, place, text) = (seconds(entry.time), entry.place(), printable(&entry.text));
+        let time = seconds(entry.time);
+        let place = entry.place();
+        let text = printable(&entry.text);
         let arrival = entry.arrival();
         out += &format!("{mark} {time:>10}  {place:<width$}  {text}{arrival}\n");
     }
@@ -431,7 +434,9 @@ pub(crate) fn us(ns: u64) -> f64 {
 
 fn of_server(event: &ServerEvent, epoch_noun: &str) -> Option<TimelineEntry> {
     use EntryKind::{Rare, Repetition, Routine};
-    let (mut time, mut server, mut receivers) = (event.time, event.server, Vec::new());
+    let mut time = event.time;
+    let mut server = event.server;
+    let mut receivers = Vec::new();
     let statement = match &event.event {
         Event::Received {
             from,
@@ -439,7 +444,8 @@ fn of_server(event: &ServerEvent, epoch_noun: &str) -> Option<TimelineEntry> {
             message,
         } => {
             receivers.push((server, Some(time)));
-            (time, server) = (*sent, *from);
+            time = *sent;
+            server = *from;
             message.clone()
         }
         Event::Lost { to, message } => {

@@ -142,7 +142,8 @@ async fn accept(
         let permit = permits.clone().acquire_owned().await;
         match listener.accept().await {
             Ok((client, _)) => {
-                let (server, registry) = (server.clone(), registry.clone());
+                let server = server.clone();
+                let registry = registry.clone();
                 connections.spawn(async move {
                     relay(client, server, id, registry).await;
                     drop(permit);

@@ -66,8 +66,8 @@ pub(super) async fn relay(client: TcpStream, server: Host, id: u32, registry: Se
         registry: registry.clone(),
         connection,
     };
-    let ((from_client, to_client), (from_server, to_server)) =
-        (client.into_split(), upstream.into_split());
+    let (from_client, to_client) = client.into_split();
+    let (from_server, to_server) = upstream.into_split();
     let requests = pump(Side::Client, from_client, to_server, recorder.clone());
     let responses = pump(Side::Server, from_server, to_client, recorder.clone());
     tokio::pin!(requests, responses);

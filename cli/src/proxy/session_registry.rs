@@ -345,7 +345,9 @@ impl Inner {
             known.connection = connection;
         }
         if let Some(conn) = self.connections.get_mut(&connection) {
-            (conn.process, conn.session, conn.password) = (process, session, password);
+            conn.process = process;
+            conn.session = session;
+            conn.password = password;
             conn.watches_unknown = known.is_some_and(|known| known.watches_unknown);
         }
     }

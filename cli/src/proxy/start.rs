@@ -102,7 +102,8 @@ async fn read_once(client: &Client, credentials: &[String]) -> Result<Start, Rea
         added.map_err(|error| failure("--auth-file", error))?;
     }
     let mut queue = VecDeque::from([String::from("/")]);
-    let (mut nodes, mut as_of) = (Vec::new(), None);
+    let mut nodes = Vec::new();
+    let mut as_of = None;
     while let Some(path) = queue.pop_front() {
         if nodes.len() >= NODES_MAX {
             return Err(ReadFailure::Permanent(format!(

@@ -131,7 +131,8 @@ impl Command {
 
     /// The minimum and maximum number of arguments.
     fn arity(&self) -> (usize, usize) {
-        let (mut min, mut max) = (0, 0);
+        let mut min = 0;
+        let mut max = 0;
         let mut is_value = false;
         for word in self.usage.split_whitespace().filter(|word| *word != "|") {
             let is_flag = word.contains('-');
@@ -165,7 +166,8 @@ impl Line {
             return Err(Failure::Usage(line));
         };
         let usage = || command.usage_error();
-        let (mut flags, mut args) = (Vec::new(), Vec::new());
+        let mut flags = Vec::new();
+        let mut args = Vec::new();
         while let Some(word) = words.next() {
             if word == "--" {
                 args.extend(words.by_ref().cloned());
@@ -252,7 +254,8 @@ impl Line {
                 Some(text.map_err(|error| Failure::Usage(format!("cannot read {path}: {error}")))?)
             }
         };
-        let (joining, leaving) = (self.list('a'), self.list('r'));
+        let joining = self.list('a');
+        let leaving = self.list('r');
         if members.is_none() && joining.is_none() && leaving.is_none() {
             return Err(self.command.usage_error());
         }
@@ -317,7 +320,8 @@ impl Line {
 }
 
 fn create(line: &Line) -> Result<Request, Failure> {
-    let (ephemeral, sequential) = (line.has('e'), line.has('s'));
+    let ephemeral = line.has('e');
+    let sequential = line.has('s');
     let ttl_ms = line.number('t')?;
     let rejected = |text: &str| Err(Failure::Usage(text.into()));
     let (op, flags) = match (line.has('c'), ttl_ms) {

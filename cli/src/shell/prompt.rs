@@ -40,7 +40,8 @@ pub(super) fn run(runtime: &Runtime, shell: &mut Shell) -> u8 {
         let handler = EventHandler::Conditional(Box::new(Paste(is_pasting.clone())));
         editor.bind_sequence(KeyEvent(key, Modifiers::NONE), handler);
     }
-    let (on, output_error) = (shell.print_watches.clone(), shell.output_error.clone());
+    let on = shell.print_watches.clone();
+    let output_error = shell.output_error.clone();
     // There is no external printer if standard input is not a terminal.
     let printer = editor.create_external_printer().ok().map(Mutex::new);
     shell.print = Arc::new(move |notice| {

@@ -127,7 +127,8 @@ async fn set(session: &Session, path: &str, name: &str, limit: i64) -> Result<Re
     for node in parents.into_iter().chain([path]) {
         create(client, &format!("{QUOTA}{node}"), None).await?;
     }
-    let (node, stats) = (quota.clone() + LIMITS, quota + STATS);
+    let node = quota.clone() + LIMITS;
+    let stats = quota + STATS;
     create(client, &node, Some(Amounts::unlimited().to_string())).await?;
     create(client, &stats, Some("count=0,bytes=0".into())).await?;
     let limits = read(client, &node).await?;

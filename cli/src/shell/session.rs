@@ -176,7 +176,8 @@ impl Session {
         let paths: Vec<&str> = paths.iter().rev().map(String::as_str).collect();
         for paths in paths.chunks(DELETES_MAX) {
             let delete = |path: &&str| {
-                let (path, version) = ((*path).into(), -1);
+                let path = (*path).into();
+                let version = -1;
                 MultiOp::Delete(DeleteRequest { path, version })
             };
             let deletes = Request::Write(WriteRequest::Multi(paths.iter().map(delete).collect()));

@@ -122,7 +122,8 @@ impl Tree {
             Err(error) => return Err(error),
         };
         let node = &mut self.0[index];
-        (node.nodes, node.bytes) = (1, u64::try_from(length).unwrap_or(0));
+        node.nodes = 1;
+        node.bytes = u64::try_from(length).unwrap_or(0);
         node.unreadable = is_unreadable.into();
         let depth = node.depth + 1;
         children.sort_unstable();
@@ -140,7 +141,8 @@ impl Tree {
         let first_unreadable = self.0.iter().position(|node| node.unreadable > 0);
         for index in (1..self.0.len()).rev() {
             let (before, rest) = self.0.split_at_mut(index);
-            let (child, parent) = (&rest[0], &mut before[rest[0].parent]);
+            let child = &rest[0];
+            let parent = &mut before[rest[0].parent];
             parent.nodes += child.nodes;
             parent.bytes += child.bytes;
             parent.unreadable += child.unreadable;
@@ -184,7 +186,8 @@ impl Tree {
     }
 
     fn row(&self, index: usize) -> String {
-        let (subtree, path) = (&self.0[index], self.path(index));
+        let subtree = &self.0[index];
+        let path = self.path(index);
         let note = match subtree.unreadable {
             0 => String::new(),
             count => format!("  (incomplete: {count} unreadable)"),

@@ -41,7 +41,8 @@ pub fn connect_response(session: i64, timeout_ms: i32, read_only: bool) -> Vec<u
 
 /// An auth request.
 pub fn auth(scheme: &str, secret: Option<&'static str>) -> Request {
-    let (scheme, auth) = (Some(scheme.into()), secret.map(Into::into));
+    let scheme = Some(scheme.into());
+    let auth = secret.map(Into::into);
     Request::Auth(AuthPacket { scheme, auth })
 }
 
@@ -405,7 +406,8 @@ fn persistent_watches_are_decoded() {
     let op = Op::AddWatch { path, mode };
     let decoded = decoder.from_client(&raw(4, 106, &about("/a", 1)));
     assert_eq!(decoded, [Decoded::Invoke { xid: 4, op }]);
-    let (path, watches) = ("/".into(), WatchKind::Any);
+    let path = "/".into();
+    let watches = WatchKind::Any;
     let op = Op::RemoveWatches { path, watches };
     let decoded = decoder.from_client(&raw(5, 18, &about("/", 3)));
     assert_eq!(decoded, [Decoded::Invoke { xid: 5, op }]);
@@ -522,7 +524,8 @@ proptest! {
     #[test]
     fn random_bytes_never_panic(bytes in chunks(), connected in any::<bool>()) {
         let mut decoder = if connected { open() } else { Decoder::default() };
-        let (mut ignored, mut completed_before) = (false, false);
+        let mut ignored = false;
+        let mut completed_before = false;
         for (client, bytes) in bytes {
             let decoded = if client { decoder.from_client(&bytes) } else { decoder.from_server(&bytes) };
             let completed = decoded == [Decoded::OtherProtocolReply];

@@ -175,7 +175,8 @@ async fn persistent_watches_survive_a_move_to_another_server() {
     let config = ClientConfig::new(cluster.clients(), 3000);
     let (client, mut events) = Client::open(&TokioRuntime::new(), config, ());
     client.ready().await;
-    let (path, mode) = ("/".into(), AddWatchMode::PersistentRecursive);
+    let path = "/".into();
+    let mode = AddWatchMode::PersistentRecursive;
     client
         .submit(ReadRequest::AddWatch { path, mode })
         .await

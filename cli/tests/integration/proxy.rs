@@ -242,7 +242,8 @@ async fn response_to_another_protocol_makes_the_history_open() {
     let open_after = |request: &[u8], response: &[u8]| {
         let file = HistoryFile::create(&dir.path().join("history"), Header::default());
         let registry = SessionRegistry::new(file.expect("a file"), TokioRuntime::new());
-        let (mut decoder, connection) = (Decoder::default(), registry.begin(1));
+        let mut decoder = Decoder::default();
+        let connection = registry.begin(1);
         registry.record_decoded(connection, decoder.from_client(request));
         registry.record_decoded(connection, decoder.from_server(response));
         registry.finish().expect("a recording").open

@@ -67,7 +67,8 @@ impl Shell {
     fn one(&self, command: &[&str], code: i32, out: &str, err: &str) {
         let output = self.run(command, "");
         let text = |bytes| String::from_utf8(bytes).expect("text");
-        let (got_out, got_err) = (text(output.stdout), text(output.stderr));
+        let got_out = text(output.stdout);
+        let got_err = text(output.stderr);
         assert_eq!(
             (output.status.code(), &*got_out, &*got_err),
             (Some(code), out, err),

@@ -28,7 +28,8 @@ fn main() {
     std::fs::write(&file, text).expect("the directory is writable");
     let system = Executables::open(&file).expect("this machine allows ptrace");
 
-    let (mut bare_ns, mut simulated_ns) = (0, 0);
+    let mut bare_ns = 0;
+    let mut simulated_ns = 0;
     for seed in 0..ROUNDS {
         let bare = Command::new(&program)
             .args(["bare", &CALLS.to_string()])

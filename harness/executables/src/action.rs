@@ -75,7 +75,8 @@ impl TryFrom<StepKeys> for Step {
     type Error = &'static str;
 
     fn try_from(keys: StepKeys) -> Result<Step, &'static str> {
-        let (retry, output) = (keys.retry, keys.output);
+        let retry = keys.retry;
+        let output = keys.output;
         let is_temporary = |path: &String| {
             (path.strip_prefix("/tmp/")).is_some_and(|name| !name.is_empty() && !name.contains('/'))
         };

@@ -50,7 +50,8 @@ pub fn run(
         if !next.were_polling && !matches!(next.run.outcome.verdict, Verdict::Unknown { .. }) {
             break;
         }
-        (accepted, loops) = (next, more);
+        accepted = next;
+        loops = more;
     }
     if !loops.is_empty() && (observation.export.is_some() || observation.printed_calls.is_some()) {
         let _ = writeln!(

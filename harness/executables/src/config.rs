@@ -270,7 +270,8 @@ fn default_data() -> Vec<String> {
 /// Replaces each `{name}` with its value. `${name}` is left to the shell.
 pub fn expand(text: &str, values: &[(String, String)]) -> String {
     values.iter().fold(text.into(), |text, (name, value)| {
-        let (own, shell) = (format!("{{{name}}}"), format!("${{{name}}}"));
+        let own = format!("{{{name}}}");
+        let shell = format!("${{{name}}}");
         let parts = text.split(&shell).map(|part| part.replace(&own, value));
         Vec::from_iter(parts).join(&shell)
     })

@@ -99,7 +99,8 @@ pub fn property(config: &Config) -> &'static str {
 /// Keeps both ends of a long text.
 pub fn shortened(text: &str) -> String {
     let chars: Vec<char> = text.chars().collect();
-    let (head, tail) = (SHOWN_CHARS_MAX * 2 / 3, SHOWN_CHARS_MAX / 3);
+    let head = SHOWN_CHARS_MAX * 2 / 3;
+    let tail = SHOWN_CHARS_MAX / 3;
     if chars.len() <= SHOWN_CHARS_MAX {
         return text.into();
     }
@@ -166,7 +167,8 @@ impl History {
                 vec![format!("{host} {what}").into(), shortened(line).into()],
             )
         };
-        let (mut others, mut invoked) = (Vec::new(), BTreeSet::new());
+        let mut others = Vec::new();
+        let mut invoked = BTreeSet::new();
         for line in lines {
             // Threads that print concurrently may put several objects on one line.
             let events: Result<Vec<Event>, _> = serde_json::Deserializer::from_str(&line)
@@ -190,14 +192,12 @@ impl History {
                 }
             };
             for mut event in events {
-                let (name, next) = (
-                    ProcessName {
-                        host: host.to_string(),
-                        start,
-                        printed: event.process.to_string(),
-                    },
-                    self.processes.len(),
-                );
+                let name = ProcessName {
+                    host: host.to_string(),
+                    start,
+                    printed: event.process.to_string(),
+                };
+                let next = self.processes.len();
                 let process = *self.processes.entry(name).or_insert(next);
                 if event.r#type == Type::Invoke {
                     invoked.insert(process);
@@ -216,8 +216,9 @@ impl History {
                                 before the operation starts";
                     return Err(malformed(what, &line));
                 }
-                (event.process, event.time, event.host) =
-                    (process.into(), time_ns.into(), host.into());
+                event.process = process.into();
+                event.time = time_ns.into();
+                event.host = host.into();
                 self.track(host, start, time_ns, process, event.r#type);
                 self.events.push(event);
             }
@@ -280,7 +281,8 @@ impl History {
                 .filter(|event| event.r#type == wanted)
                 .count() as u64
         };
-        let (ok, failed) = (count(Type::Ok), count(Type::Fail));
+        let ok = count(Type::Ok);
+        let failed = count(Type::Fail);
         Ops {
             ok,
             failed,
@@ -372,7 +374,8 @@ impl History {
             }
             transactions::Verdict::Invalid(anomaly) => anomaly,
         };
-        let (history, involved) = (&report.history, &anomaly.transactions);
+        let history = &report.history;
+        let involved = &anomaly.transactions;
         let definition = format!("{}: {}", anomaly.name(), anomaly.kind.definition());
         let cited = involved.iter().enumerate().map(|(position, index)| {
             let record = self.completion_of(history.line(*index) as u32);

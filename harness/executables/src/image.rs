@@ -127,7 +127,9 @@ impl Image {
         ] {
             add(path, Volume::Host, Kind::Symlink(target.into()), 0o777)?;
         }
-        let (name, kilobytes, last_cpu) = (&self.name, MEMORY_BYTES / 1024, CPUS - 1);
+        let name = &self.name;
+        let kilobytes = MEMORY_BYTES / 1024;
+        let last_cpu = CPUS - 1;
         let free = kilobytes / 4 * 3;
         let unused = [
             "Buffers",

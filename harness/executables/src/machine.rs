@@ -336,7 +336,8 @@ impl Machine {
     }
 
     pub fn sync_latency_ns(&self) -> u64 {
-        let (latency, mut rng) = (self.shared.sync_latency, self.timing());
+        let latency = self.shared.sync_latency;
+        let mut rng = self.timing();
         let tail_us = if rng.chance(latency.tail_permille) {
             rng.range(0, latency.tail_us)
         } else {

@@ -235,8 +235,10 @@ impl System for Executables {
             theme: Theme::of(seed, &self.config),
         };
         let mut scenario = Scenario::sample(seed, self.smallest_cluster(), settings);
-        let (phases, wanted) = (&mut scenario.phases, self.config.phases);
-        (phases.warmup_ms, phases.faults_ms) = (wanted.warmup_ms, wanted.faults_ms);
+        let phases = &mut scenario.phases;
+        let wanted = self.config.phases;
+        phases.warmup_ms = wanted.warmup_ms;
+        phases.faults_ms = wanted.faults_ms;
         phases.recovery_ms = wanted.recovery_ms;
         scenario
     }

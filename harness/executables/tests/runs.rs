@@ -594,7 +594,8 @@ fn sometimes_assertion_is_unmet_until_it_holds() {
 #[test]
 fn tracee_cannot_affect_host_files_processes_or_sockets() {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    let (port, pid) = (listener.local_addr().unwrap().port(), std::process::id());
+    let port = listener.local_addr().unwrap().port();
+    let pid = std::process::id();
     let script = format!(
         "d={{dir}}/real; {{dir}}/misbehave escape $d/file {port} || exit; ln -s $d/file link; ln $d/file hard; \
          echo x > link; echo x >> hard; echo x > $d/new; truncate -s 0 $d/file; chmod 0 $d/file; touch $d/file; \
@@ -711,7 +712,8 @@ fn replay_exports_a_disk_and_names_changed_files() {
     let Some((system, dir)) = system("export", text) else {
         return;
     };
-    let (scenario, recorded) = (planned(&system, ""), run(&system, ""));
+    let scenario = planned(&system, "");
+    let recorded = run(&system, "");
     for (at, expected) in [(Some(500_000_000), "first\n"), (None, "first\nlater\n")] {
         let to = dir.join(expected.len().to_string());
         let inspection = Inspection {

@@ -446,7 +446,8 @@ fn run_sweep(system: &impl System, args: &SweepArgs) -> Result<u8, String> {
     let mut scenarios = Vec::new();
     let paths = args.scenario.as_deref().map(files_of).transpose()?;
     for path in paths.unwrap_or_default() {
-        let (name, file) = (path.display().to_string(), read_scenario(system, &path)?);
+        let name = path.display().to_string();
+        let file = read_scenario(system, &path)?;
         // Report an invalid scenario before the first run. Validity does not depend on the seed.
         file.resolve(system, Some(args.seeds.0), args.intensity)
             .map_err(|error| format!("{name}: {error}"))?;
@@ -509,8 +510,10 @@ fn run_sweep(system: &impl System, args: &SweepArgs) -> Result<u8, String> {
 /// Shrinks the scenario of a run directory.
 fn shrink_kept(system: &impl System, dir: &Path, out: &Path) -> Result<(), String> {
     let scenario = rundir::read(system, dir)?.scenario;
-    let (name, origin) = (shrunk_name(dir), origin_of(dir));
-    let (file, runs) = (out.join(format!("{name}.toml")), shrink::RUNS_MAX);
+    let name = shrunk_name(dir);
+    let origin = origin_of(dir);
+    let file = out.join(format!("{name}.toml"));
+    let runs = shrink::RUNS_MAX;
     shrink_to(system, &file, (out, &name), &scenario, &origin, runs)
 }
 

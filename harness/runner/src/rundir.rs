@@ -74,7 +74,8 @@ pub fn choose_dir<S: System>(
     name: &str,
     scenario: &Scenario<S::Settings>,
 ) -> PathBuf {
-    let (text, binary) = (scenario.to_toml(), system.name());
+    let text = scenario.to_toml();
+    let binary = system.name();
     let numbered = (2..).map(|number| out.join(format!("{name}-{number}")));
     let mut places = std::iter::once(out.join(name)).chain(numbered);
     let is_free = |dir: &PathBuf| {
@@ -159,9 +160,11 @@ pub fn first_difference(dir: &Path, run: &Run) -> Result<Option<String>, Error> 
     ] {
         let file = recorded.file(name)?;
         let again = String::from_utf8_lossy(again);
-        let (mut was, mut is) = (file.text()?.lines(), again.lines());
+        let mut was = file.text()?.lines();
+        let mut is = again.lines();
         for number in 1.. {
-            let (was, is) = (was.next(), is.next());
+            let was = was.next();
+            let is = is.next();
             if was.is_none() && is.is_none() {
                 break;
             }

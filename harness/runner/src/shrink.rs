@@ -117,7 +117,8 @@ impl<S: System> Shrinker<'_, S> {
         let text = candidate.to_toml();
         // The shrunk scenario is saved as a file, so run only candidates that a file can express.
         let file = ScenarioFile::parse(&text);
-        let (seed, intensity) = (candidate.seed, candidate.intensity_permille);
+        let seed = candidate.seed;
+        let intensity = candidate.intensity_permille;
         let read = file.and_then(|file| file.complete(self.system, seed, intensity));
         let Ok(candidate) = read else {
             return false;
@@ -197,12 +198,18 @@ impl<S: System> Shrinker<'_, S> {
 
     /// Removes settings that make the scenario harder to read, such as clock drift.
     fn drop_noise(&mut self) {
-        self.try_with(|s| (s.clock.wall_offset_ms_max, s.clock.drift_ppm_max) = (0, 0));
+        self.try_with(|s| {
+            s.clock.wall_offset_ms_max = 0;
+            s.clock.drift_ppm_max = 0;
+        });
         self.try_with(|s| {
             s.network.peers.tail_permille = 0;
             s.network.clients.tail_permille = 0;
         });
-        self.try_with(|s| (s.disk.write.tail_permille, s.disk.sync.tail_permille) = (0, 0));
+        self.try_with(|s| {
+            s.disk.write.tail_permille = 0;
+            s.disk.sync.tail_permille = 0;
+        });
         self.try_with(|s| s.phases.bare_quorum = s.phases.bare_quorum.and(Some(false)));
     }
 }

@@ -77,7 +77,8 @@ pub fn sweep(system: &impl System, options: &SweepOptions) -> Result<SweepSummar
     }
     let goals = system.coverage_goals();
     sweep.properties = goals.properties;
-    (sweep.probes, sweep.messages) = (goals.probes, goals.messages);
+    sweep.probes = goals.probes;
+    sweep.messages = goals.messages;
     let mut tally = Tally::default();
     let part = tally.expect(&sweep, shard.0..shard.0 + 1, &options.out);
     let mut inputs = BTreeMap::new();
@@ -199,7 +200,8 @@ type Named = (String, ScenarioFile);
 
 /// All runs of the shard: all scenarios with the first seed, then with the next.
 fn runs(options: &SweepOptions) -> impl Iterator<Item = (u64, Option<&Named>)> {
-    let ((first, end), (shard, shards)) = (options.seeds, options.shard);
+    let (first, end) = options.seeds;
+    let (shard, shards) = options.shard;
     let seeds = first.saturating_add(shard)..end;
     let named: Vec<Option<&Named>> = if options.scenarios.is_empty() {
         vec![None]
@@ -373,7 +375,8 @@ pub fn run_again<S: System>(system: &S, scenario: &Scenario<S::Settings>, first:
     if is_unfinished(&again) {
         return first;
     }
-    let (was, is) = (&first.outcome.fingerprint, &again.outcome.fingerprint);
+    let was = &first.outcome.fingerprint;
+    let is = &again.outcome.fingerprint;
     if was != is {
         let [before, now] = [&first, &again].map(|run| run.outcome.verdict.signature());
         let mut records = changed_files(&first, &again);
@@ -393,7 +396,8 @@ pub fn run_again<S: System>(system: &S, scenario: &Scenario<S::Settings>, first:
 
 /// Describes the real files that differ between two runs, or else those that only one has read.
 fn changed_files(first: &Run, again: &Run) -> Vec<String> {
-    let (mut changed, mut unshared) = (Vec::new(), Vec::new());
+    let mut changed = Vec::new();
+    let mut unshared = Vec::new();
     for path in BTreeSet::from_iter(first.inputs.keys().chain(again.inputs.keys())) {
         match first.inputs.get(path).zip(again.inputs.get(path)) {
             Some((was, is)) if was == is => {}

@@ -125,10 +125,8 @@ impl Process {
             let start = module.bias.wrapping_add(sites[0].page() * PAGE_BYTES);
             memory.read_exact_at(&mut page, start).map_err(errno_of)?;
             for site in sites {
-                let (byte, (old, new)) = (
-                    &mut page[(site.address % PAGE_BYTES) as usize],
-                    change(site),
-                );
+                let byte = &mut page[(site.address % PAGE_BYTES) as usize];
+                let (old, new) = change(site);
                 if *byte == old {
                     *byte = new;
                 }

@@ -40,9 +40,8 @@ pub struct Region {
 impl Region {
     /// Parses a line of `/proc/PID/maps`.
     fn parse(line: &str) -> Option<Region> {
-        let (mut fields, hex) = (line.splitn(6, ' '), |text| {
-            u64::from_str_radix(text, 16).ok()
-        });
+        let mut fields = line.splitn(6, ' ');
+        let hex = |text| u64::from_str_radix(text, 16).ok();
         let (start, end) = fields.next()?.split_once('-')?;
         Some(Region {
             addresses: hex(start)?..hex(end)?,
@@ -84,21 +83,25 @@ impl Process {
     }
 
     pub fn read_into(&self, address: u64, bytes: &mut [u8]) -> Result<()> {
-        let (base, len) = (address as usize, bytes.len());
+        let base = address as usize;
+        let len = bytes.len();
         if len == 0 {
             return Ok(());
         }
-        let (local, remote) = (IoSliceMut::new(bytes), RemoteIoVec { base, len });
+        let local = IoSliceMut::new(bytes);
+        let remote = RemoteIoVec { base, len };
         whole(process_vm_readv(self.pid()?, &mut [local], &[remote]), len)
     }
 
     /// Writes memory. Fails with `EFAULT` unless the whole range is writable.
     pub fn write(&self, address: u64, bytes: &[u8]) -> Result<()> {
-        let (base, len) = (address as usize, bytes.len());
+        let base = address as usize;
+        let len = bytes.len();
         if len == 0 {
             return Ok(());
         }
-        let (local, remote) = (IoSlice::new(bytes), RemoteIoVec { base, len });
+        let local = IoSlice::new(bytes);
+        let remote = RemoteIoVec { base, len };
         whole(process_vm_writev(self.pid()?, &[local], &[remote]), len)
     }
 

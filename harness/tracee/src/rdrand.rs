@@ -42,7 +42,8 @@ fn find_opcodes(code: &[u8]) -> Vec<usize> {
 /// or of data. Decoding from an earlier offset must yield this instruction, and one of the next few
 /// instructions must test the carry flag, which reports success.
 fn is_instruction(code: &[u8], at: usize) -> bool {
-    let (start, end) = (at.saturating_sub(LEAD_BYTES), at as u64 + 3);
+    let start = at.saturating_sub(LEAD_BYTES);
+    let end = at as u64 + 3;
     let mut decoder = Decoder::with_ip(64, &code[start..], start as u64, DecoderOptions::NONE);
     let found = decoder.iter().find(|it| it.next_ip() >= end);
     let is_random =
@@ -104,7 +105,8 @@ impl Thread {
     pub(crate) fn emulate_rdrand(&mut self) -> Option<()> {
         const CARRY_FLAG: u64 = 1;
         const ARITHMETIC_FLAGS: u64 = 0x8d5;
-        let (r, state) = (&mut self.registers, &self.process.tracer.rdrand);
+        let r = &mut self.registers;
+        let state = &self.process.tracer.rdrand;
         let value = hash(state.get()?);
         let code = (3..=5)
             .rev()

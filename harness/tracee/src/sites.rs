@@ -38,8 +38,9 @@ impl Sites {
         let cache = ReadCache::new(file);
         let elf = ElfFile64::<LittleEndian, _>::parse(&cache).ok()?;
         let text = elf.section_by_name(".text")?;
-        let (address, code, (offset, len)) =
-            (text.address(), text.data().ok()?, text.file_range()?);
+        let address = text.address();
+        let code = text.data().ok()?;
+        let (offset, len) = text.file_range()?;
         let index = |at: u64| at.wrapping_sub(address) as usize;
         let go = go_functions_of(&elf).unwrap_or_default();
         let mut functions = Vec::from_iter(go.into_iter().map(|it| it.addresses));
@@ -67,7 +68,8 @@ impl Sites {
 fn unwound_functions(address: u64, data: &[u8]) -> Vec<Range<u64>> {
     let frames = EhFrame::new(data, gimli::LittleEndian);
     let bases = BaseAddresses::default().set_eh_frame(address);
-    let (mut entries, mut functions) = (frames.entries(&bases), Vec::new());
+    let mut entries = frames.entries(&bases);
+    let mut functions = Vec::new();
     while let Ok(Some(entry)) = entries.next() {
         // The entry of a signal trampoline begins one byte before its code.
         if let CieOrFde::Fde(partial) = entry
@@ -85,8 +87,10 @@ fn unwound_functions(address: u64, data: &[u8]) -> Vec<Range<u64>> {
 fn decode_function(start: u64, code: &[u8]) -> Option<Vec<Site>> {
     use FlowControl::*;
     let mut decoder = Decoder::new(64, code, DecoderOptions::NONE);
-    let (mut is_visited, mut is_interior) = (vec![false; code.len()], vec![false; code.len()]);
-    let (mut pending, mut sites) = (vec![start], Vec::new());
+    let mut is_visited = vec![false; code.len()];
+    let mut is_interior = vec![false; code.len()];
+    let mut pending = vec![start];
+    let mut sites = Vec::new();
     while let Some(address) = pending.pop() {
         let at = address.wrapping_sub(start) as usize;
         if is_visited.get(at) != Some(&false) {

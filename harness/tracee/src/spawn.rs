@@ -66,7 +66,8 @@ impl Tracer {
             .env_clear()
             .envs(program.env.iter().filter_map(|entry| {
                 let equals = entry.iter().position(|byte| *byte == b'=')?;
-                let (name, value) = (&entry[..equals], &entry[equals + 1..]);
+                let name = &entry[..equals];
+                let value = &entry[equals + 1..];
                 Some((OsStr::from_bytes(name), OsStr::from_bytes(value)))
             }));
         // A separate process group keeps the terminal's signals away from the process.
@@ -240,6 +241,7 @@ fn filter() -> std::result::Result<BpfProgram, seccompiler::BackendError> {
             segments.collect::<std::result::Result<_, _>>()?,
         ),
     ];
-    let (otherwise, if_listed) = (SeccompAction::Trace(0), SeccompAction::Allow);
+    let otherwise = SeccompAction::Trace(0);
+    let if_listed = SeccompAction::Allow;
     SeccompFilter::new(allowed.into(), otherwise, if_listed, TargetArch::x86_64)?.try_into()
 }

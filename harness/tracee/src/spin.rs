@@ -153,7 +153,8 @@ impl Thread {
                 let _ = self.replace_code(address, INT3);
             }
             if turn == loops.turn.get() {
-                (self.polling.suspect, self.polling.handlers) = (Some(watch.clone()), 0);
+                self.polling.suspect = Some(watch.clone());
+                self.polling.handlers = 0;
                 self.polling.yields = 0;
             }
         }
@@ -168,7 +169,8 @@ impl Thread {
         self.remove_breakpoint()?;
         let polling = &mut self.polling;
         if stop == Stop::Spinning {
-            (polling.yields, polling.handlers) = (polling.yields + 1, 0);
+            polling.yields = polling.yields + 1;
+            polling.handlers = 0;
             if let Some((Wait::Counting(watch), _)) = &polling.wait {
                 watch.hits_left.set(IDLE_HITS_MAX);
                 if polling.yields >= YIELDS_MAX {
@@ -204,7 +206,8 @@ impl Thread {
         if !is_temporary && watch.is_none() && original.is_none() {
             return Ok(Some(fault));
         }
-        (self.registers.rip, self.is_modified) = (address, true);
+        self.registers.rip = address;
+        self.is_modified = true;
         self.polling.hits += 1;
         if let Some(watch) = watch {
             return self.pass_watch(watch);
@@ -360,7 +363,8 @@ impl Thread {
         if status != Status::Signal(libc::SIGTRAP) || !replaced.contains_key(&address) {
             return self.classify(status).map(ControlFlow::Break);
         }
-        (self.registers.rip, self.is_modified) = (address, true);
+        self.registers.rip = address;
+        self.is_modified = true;
         Ok(ControlFlow::Continue(address))
     }
 }

@@ -144,7 +144,8 @@ struct Layout {
 fn find_layout(frame: Frame, location: &Location) -> Option<Layout> {
     let symbols = &location.file.as_ref()?.1;
     let (address, data) = symbols.call_frames.as_ref()?;
-    let (frames, mut context) = (EhFrame::new(data, LittleEndian), UnwindContext::new());
+    let frames = EhFrame::new(data, LittleEndian);
+    let mut context = UnwindContext::new();
     let mut bases = BaseAddresses::default().set_eh_frame(*address);
     let entry = if let Some((address, index)) = &symbols.call_frame_index {
         bases = bases.set_eh_frame_hdr(*address);
@@ -185,7 +186,8 @@ impl Thread {
 
     /// Returns the current location and those of the innermost callers.
     pub fn backtrace(&self) -> impl Iterator<Item = Location> {
-        let (r, mut callee) = (&self.registers, None);
+        let r = &self.registers;
+        let mut callee = None;
         let regions = self.process.regions().unwrap_or_default();
         (0..FRAMES_MAX).map_while(move |_| {
             let frame = match &callee {

@@ -50,9 +50,12 @@ impl Thread {
 
     /// Executes instructions until the registers and the memory recur, but at most `steps_max`.
     pub(crate) fn record(&mut self, steps_max: usize) -> Result<Recording> {
-        let (mut states, mut factory) = (Vec::<State>::new(), InstructionInfoFactory::new());
+        let mut states = Vec::<State>::new();
+        let mut factory = InstructionInfoFactory::new();
         // The hash of memory is the XOR of the hashes of its bytes, so a write updates it cheaply.
-        let (mut initial, mut changes, mut is_exact) = (BTreeMap::new(), 0, true);
+        let mut initial = BTreeMap::new();
+        let mut changes = 0;
+        let mut is_exact = true;
         while states.len() <= steps_max {
             let state = State {
                 address: self.registers.rip,
@@ -132,7 +135,8 @@ impl Thread {
     pub(crate) fn hash_registers(&self) -> Result<u64> {
         // The other flags depend on how the thread was stopped.
         const PROGRAM_FLAGS: u64 = 0xcd5;
-        let (r, floats) = (&self.registers, getregset::<NT_PRFPREG>(self.tid)?);
+        let r = &self.registers;
+        let floats = getregset::<NT_PRFPREG>(self.tid)?;
         let integers = (r.rip, r.eflags & PROGRAM_FLAGS, self.integers());
         Ok(hash((integers, floats.st_space, floats.xmm_space)))
     }

@@ -128,7 +128,9 @@ fn go_functions(table: &[u8], text_section: u64) -> Option<Vec<Function>> {
         Some(u64::from(u32::from_le_bytes(*bytes)))
     };
     word(0).filter(|magic| MAGIC_NUMBERS.contains(magic))?;
-    let (count, names, index) = (word(8)?, word(32)?, word(64)?);
+    let count = word(8)?;
+    let names = word(32)?;
+    let index = word(64)?;
     let text = word(24).filter(|start| *start != 0).unwrap_or(text_section);
     // Each entry of the index has the offsets of a function's code and of its description.
     let function = |entry: u64| {

@@ -152,7 +152,8 @@ impl Thread {
     }
 
     fn run_to_stop(&mut self) -> Result<Stop> {
-        let (mut timeout_ticks, mut cpu_at_first) = (INSPECT_TICKS.0, None);
+        let mut timeout_ticks = INSPECT_TICKS.0;
+        let mut cpu_at_first = None;
         loop {
             self.flush()?;
             self.request(libc::PTRACE_CONT, 0)?;
@@ -208,7 +209,8 @@ impl Thread {
             Status::Call => {
                 // `syscall` copies the flags to r11, including the flag for single steps.
                 r.r11 &= !TRAP_FLAG;
-                let (number, args) = (r.orig_rax, [r.rdi, r.rsi, r.rdx, r.r10, r.r8, r.r9]);
+                let number = r.orig_rax;
+                let args = [r.rdi, r.rsi, r.rdx, r.r10, r.r8, r.r9];
                 Ok(Some(Stop::Syscall { number, args }))
             }
             Status::Signal(signal) if FAULTS.contains(&signal) => {
@@ -239,13 +241,15 @@ impl Thread {
         }
         let r = &mut self.registers;
         let is_next = |code: &[u8]| self.process.read(r.rip, code.len()).as_deref() == Ok(code);
-        let (is_cpuid, is_rdtsc) = (is_next(&[0x0f, 0xa2]), is_next(&[0x0f, 0x31]));
+        let is_cpuid = is_next(&[0x0f, 0xa2]);
+        let is_rdtsc = is_next(&[0x0f, 0x31]);
         if is_cpuid {
             [r.rax, r.rbx, r.rcx, r.rdx] = cpuid(r.rax as u32, r.rcx as u32).map(u64::from);
             r.rip += 2;
         } else if is_rdtsc || is_next(&[0x0f, 0x01, 0xf9]) {
             let counter = self.process.tracer.clock_ns();
-            (r.rax, r.rdx) = (counter & 0xffff_ffff, counter >> 32);
+            r.rax = counter & 0xffff_ffff;
+            r.rdx = counter >> 32;
             (r.rcx, r.rip) = if is_rdtsc {
                 (r.rcx, r.rip + 2)
             } else {
@@ -260,7 +264,8 @@ impl Thread {
 
     /// Sets the result of the requested system call, which the real kernel then skips.
     pub fn set_result(&mut self, result: i64) {
-        (self.registers.orig_rax, self.registers.rax) = (NO_CALL, result as u64);
+        self.registers.orig_rax = NO_CALL;
+        self.registers.rax = result as u64;
         self.is_modified = true;
     }
 
@@ -308,7 +313,8 @@ impl Thread {
             libc::O_RDONLY
         };
         let fd = self.inject(libc::SYS_open, [stub::SCRATCH, access as u64, 0, 0, 0, 0])?;
-        let (protection, flags) = (request.protection as u64, request.flags as u64);
+        let protection = request.protection as u64;
+        let flags = request.flags as u64;
         let args = [
             request.address,
             request.len,
@@ -319,7 +325,8 @@ impl Thread {
         ];
         let mapped = self.inject(libc::SYS_mmap, args);
         self.inject(libc::SYS_close, [fd, 0, 0, 0, 0, 0])?;
-        let (address, kind) = (mapped?, request.flags & libc::MAP_TYPE);
+        let address = mapped?;
+        let kind = request.flags & libc::MAP_TYPE;
         if request.protection & libc::PROT_EXEC != 0 && kind == libc::MAP_PRIVATE {
             self.process.watches_applied.set(0);
             self.process.breakpoints.borrow_mut().has_new_code = true;
@@ -413,7 +420,8 @@ impl Thread {
     /// Executes the requested `rt_sigreturn`, and returns the signal mask from the frame.
     pub fn return_from_handler(&mut self) -> Result<u64> {
         assert_eq!(self.registers.orig_rax, libc::SYS_rt_sigreturn as u64);
-        let (at, mut mask) = (self.registers.rsp + SIGNAL_MASK_OFFSET, [0; 8]);
+        let at = self.registers.rsp + SIGNAL_MASK_OFFSET;
+        let mut mask = [0; 8];
         self.process.read_into(at, &mut mask)?;
         self.process.write(at, &[0; 8])?;
         self.finish_call()?;
@@ -435,9 +443,12 @@ impl Thread {
         }
         let mut r = self.registers;
         [r.rdi, r.rsi, r.rdx, r.r10, r.r8, r.r9] = args;
-        (r.rip, r.rax, r.orig_rax) = (code, number as u64, NO_CALL);
+        r.rip = code;
+        r.rax = number as u64;
+        r.orig_rax = NO_CALL;
         ptrace::setregs(self.tid, r)?;
-        (self.registers.orig_rax, self.is_modified) = (NO_CALL, true);
+        self.registers.orig_rax = NO_CALL;
+        self.is_modified = true;
         self.run_until(libc::PTRACE_CONT, Status::Signal(libc::SIGTRAP))?;
         result_of(ptrace::getregs(self.tid)?.rax)
     }
@@ -488,7 +499,8 @@ impl Thread {
     }
 
     fn send(&self, signal: i32) -> Result<()> {
-        let (pid, tid) = (self.process.pid()?.as_raw(), self.tid.as_raw());
+        let pid = self.process.pid()?.as_raw();
+        let tid = self.tid.as_raw();
         // SAFETY: the call takes only integers, and the process has not been reaped.
         Errno::result(unsafe { libc::syscall(libc::SYS_tgkill, pid, tid, signal) }).map(drop)
     }

@@ -215,7 +215,8 @@ fn ticks() -> u64 {
 
 fn pin_to_least_used_cpu() -> Result<usize> {
     let this_thread = Pid::from_raw(0);
-    let (allowed, current) = (sched_getaffinity(this_thread)?, sched_getcpu()?);
+    let allowed = sched_getaffinity(this_thread)?;
+    let current = sched_getcpu()?;
     let mut in_use = CPUS_IN_USE.lock().unwrap_or_else(PoisonError::into_inner);
     let users = |cpu: usize| in_use.iter().filter(|used| **used == cpu).count();
     let cpus = (0..CpuSet::count()).filter(|cpu| allowed.is_set(*cpu) == Ok(true));

@@ -227,7 +227,8 @@ impl Net {
         if into.remaining() == 0 {
             return Poll::Ready(Ok(()));
         }
-        let (here, there) = (conn.sides[me.side].host, conn.sides[1 - me.side].host);
+        let here = conn.sides[me.side].host;
+        let there = conn.sides[1 - me.side].host;
         let broken_ns = conn.sides[me.side].broken_ns;
         let serial = conn.serial;
         let pipe = &mut conn.pipes[1 - me.side];
@@ -468,7 +469,8 @@ impl Conn {
         side: usize,
         data: &[u8],
     ) {
-        let (here, there) = (self.sides[side].host, self.sides[1 - side].host);
+        let here = self.sides[side].host;
+        let there = self.sides[1 - side].host;
         let pipe = &mut self.pipes[side];
         let key = pipe.key.and(pipe.chunks);
         let latency_ns = routes.latency(here, there, key);
@@ -489,7 +491,8 @@ impl Conn {
     }
 
     pub(super) fn shut(&mut self, env: &mut Env<'_>, routes: &Routes, side: usize) {
-        let (here, there) = (self.sides[side].host, self.sides[1 - side].host);
+        let here = self.sides[side].host;
+        let there = self.sides[1 - side].host;
         let pipe = &mut self.pipes[side];
         let key = pipe.key.and(purpose::FIN);
         let latency_ns = routes.latency(here, there, key);
@@ -506,7 +509,8 @@ impl Conn {
         side: usize,
         extra_ns: u64,
     ) {
-        let (here, there) = (self.sides[side].host, self.sides[1 - side].host);
+        let here = self.sides[side].host;
+        let there = self.sides[1 - side].host;
         let key = (self.pipes[side].key)
             .and(purpose::RESET)
             .and(self.pipes[side].chunks);
@@ -534,7 +538,8 @@ impl Conn {
         known.broken_ns = at_ns;
         let numbers = [self.serial, side as u64, at_ns];
         (env.trace).numbers(env.now_ns, known.host.0, TraceKind::Reset, numbers);
-        let (timers, now_ns) = (env.timers, env.now_ns);
+        let timers = env.timers;
+        let now_ns = env.now_ns;
         (self.pipes[1 - side].reader).wake_at(timers, now_ns, at_ns);
         self.pipes[side].writer.wake_at(timers, now_ns, at_ns);
     }

@@ -103,7 +103,8 @@ impl Net {
             return;
         }
         let routes = &self.routes;
-        let (timers, now_ns) = (env.timers, env.now_ns);
+        let timers = env.timers;
+        let now_ns = env.now_ns;
         for conn in self.conns.iter_mut().flatten() {
             let Some(side) = conn.side_towards(from, to) else {
                 continue;

@@ -55,7 +55,8 @@ impl RandomStream {
             0 < low && low <= high,
             "the bounds must be positive and ordered"
         );
-        let (first, last) = (low.ilog2(), high.ilog2());
+        let first = low.ilog2();
+        let last = high.ilog2();
         let magnitude = self.range(u64::from(first), u64::from(last));
         let floor = (1u64 << magnitude).max(low);
         let ceiling = ((1u64 << magnitude) * 2 - 1).min(high);

@@ -145,7 +145,8 @@ pub(super) fn listen(process: &Process, addr: SocketAddr) -> io::Result<SimListe
 impl SimListener {
     /// Makes the listener drop connection requests, as a kernel does while its backlog is full.
     pub fn set_full(&self, is_full: bool) {
-        let (host, port) = (self.process.host, self.addr.port());
+        let host = self.process.host;
+        let port = self.addr.port();
         (self.process).act(|state, _| state.net.set_listener_full(host, port, is_full));
     }
 }
@@ -179,7 +180,9 @@ impl Listener for SimListener {
 
 impl Drop for SimListener {
     fn drop(&mut self) {
-        let (host, port, serial) = (self.process.host, self.addr.port(), self.serial);
+        let host = self.process.host;
+        let port = self.addr.port();
+        let serial = self.serial;
         self.process
             .act(|state, env| state.net.unlisten(env, host, port, serial));
     }

@@ -110,7 +110,8 @@ impl Entry {
         };
         let to = (entry.to.iter())
             .filter_map(|(to, at)| Some((rows.find(Actor::Server(*to))?, at.map(us))));
-        let (row, text) = (rows.find(entry.who)?, truncate(&entry.text));
+        let row = rows.find(entry.who)?;
+        let text = truncate(&entry.text);
         Some(Entry(
             us(entry.time),
             row,

@@ -182,7 +182,8 @@ fn link_by_time(marks: &[Mark]) -> Vec<Link> {
     let mut order: Vec<usize> = (0..marks.len()).collect();
     order.sort_by_key(|index| marks[*index].place.from);
     let links = order.windows(2).filter_map(|pair| {
-        let (first, second) = (marks[pair[0]].place, marks[pair[1]].place);
+        let first = marks[pair[0]].place;
+        let second = marks[pair[1]].place;
         let gap = second.from.checked_sub(first.until);
         let text = match gap {
             None => "concurrent".into(),

@@ -62,7 +62,8 @@ pub struct Statement {
 
 impl Statement {
     pub fn new(kind: EntryKind, text: impl Into<String>) -> Statement {
-        let (text, topic) = (text.into(), Topic::Other);
+        let text = text.into();
+        let topic = Topic::Other;
         Statement { text, kind, topic }
     }
 

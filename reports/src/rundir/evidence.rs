@@ -124,7 +124,8 @@ impl fmt::Display for Evidence {
         let Some(Citation { time, source }) = self.cites else {
             return f.write_str(&self.text);
         };
-        let (time, text) = (seconds(time), &self.text);
+        let time = seconds(time);
+        let text = &self.text;
         match source {
             Source::Server { id, process } => match process {
                 Some(process) => write!(f, "at {time} s server {id} (start {process}) {text}"),

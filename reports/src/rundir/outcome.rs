@@ -312,7 +312,8 @@ impl Outcome {
 
     /// Formats the numbers of commits, elections, kills, halts, stops and restarts.
     pub fn totals(&self) -> String {
-        let (elections, stops) = (self.elections, self.stops);
+        let elections = self.elections;
+        let stops = self.stops;
         let kills = self
             .crashes
             .saturating_sub(stops)
@@ -399,7 +400,8 @@ impl Outcome {
     }
 
     fn time(&self) -> String {
-        let (duration, events) = (seconds(self.virtual_ns), self.events);
+        let duration = seconds(self.virtual_ns);
+        let events = self.events;
         let noun = self.system.as_ref().map_or("events", |_| "system calls");
         let mut text = format!("{duration} of virtual time, {events} {noun}");
         if self.cpu_ns > 0 {

@@ -101,7 +101,8 @@ pub enum TraceKind {
 
 impl fmt::Display for TraceEvent {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (ms, ns) = (self.time / 1_000_000, self.time % 1_000_000);
+        let ms = self.time / 1_000_000;
+        let ns = self.time % 1_000_000;
         write!(f, "{ms:>9}.{ns:06}  {:<10}  {:<10}  ", self.host, self.kind)?;
         match &self.detail {
             TraceDetail::Numbers([a, b, c]) => write!(f, "{a} {b} {c}"),
@@ -188,7 +189,8 @@ mod tests {
             assert_eq!(event(detail.clone()).to_string(), line);
             assert_eq!(line.parse(), Ok(event(detail)));
         }
-        let (to, change) = (3, "delay 5 ns".into());
+        let to = 3;
+        let change = "delay 5 ns".into();
         let link = TraceEvent {
             kind: TraceKind::Network,
             ..event(TraceDetail::Link { to, change })

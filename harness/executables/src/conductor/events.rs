@@ -142,7 +142,8 @@ impl Conductor<'_> {
         let disk = member.machine.disk();
         disk.finish_sync(None, disk.begin_sync(None, now_ns));
         member.machine.is_set_up.set(true);
-        (member.started_ns, member.output) = (now_ns, Output::default());
+        member.started_ns = now_ns;
+        member.output = Output::default();
         let started = kernel.start(
             Job::Main,
             &member.node.command,
@@ -185,7 +186,8 @@ impl Conductor<'_> {
     }
 
     fn handle_assertion(&mut self, index: usize, line: &str) -> Result<bool, Verdict> {
-        let (member, now_ns) = (&self.members[index], self.now_ns());
+        let member = &self.members[index];
+        let now_ns = self.now_ns();
         let recorded =
             (self.assertions).record(line, || member.cite(now_ns, "the assertion does not hold"));
         if let Err(Verdict::Invalid { property, .. }) = &recorded {
@@ -195,7 +197,8 @@ impl Conductor<'_> {
     }
 
     fn handle_output(&mut self, index: usize, lines: Vec<String>) -> Checked {
-        let (machine, count) = (self.members[index].machine.clone(), lines.len());
+        let machine = self.members[index].machine.clone();
+        let count = lines.len();
         let others = self.history.record(
             &machine.name,
             machine.starts(),
@@ -277,7 +280,9 @@ impl Conductor<'_> {
         status: Status,
         [is_main, is_last]: [bool; 2],
     ) -> Checked {
-        let (index, now_ns, has_faults) = (usize::from(server) - 1, self.now_ns(), self.has_faults);
+        let index = usize::from(server) - 1;
+        let now_ns = self.now_ns();
+        let has_faults = self.has_faults;
         let member = &mut self.members[index];
         let is_expected = member.is_terminating();
         let has_failed = is_main && !is_expected && status != Status::Code(0);

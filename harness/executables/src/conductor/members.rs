@@ -138,11 +138,9 @@ pub(super) fn create_members(
         .map(|(_, name, place, _)| format!("{} {name}\n", ip_of(*place)));
     let hosts = format!("127.0.0.1 localhost\n{}", hosts.collect::<String>());
     let create = |(part, name, place, node): (Part, String, [u8; 2], &Node)| {
-        let (id, ip, directory) = (
-            place[1],
-            ip_of(place),
-            config.directory().display().to_string(),
-        );
+        let id = place[1];
+        let ip = ip_of(place);
+        let directory = config.directory().display().to_string();
         let built_in = [
             ("id", id.to_string()),
             ("host", name.clone()),

@@ -205,7 +205,8 @@ impl<'a> Conductor<'a> {
         let checked = self.run_phases().await;
         self.export_if_due(u64::MAX);
         self.exported.clone()?;
-        let (world, mut run) = (&self.shared.world, Run::new(self.scenario.seed));
+        let world = &self.shared.world;
+        let mut run = Run::new(self.scenario.seed);
         let outcome = &mut run.outcome;
         outcome.verdict = self
             .sanitizer_verdict()
@@ -220,7 +221,8 @@ impl<'a> Conductor<'a> {
             _ => world.fingerprint() ^ self.shared.digest.get(),
         };
         outcome.fingerprint = format!("{:016x}", mix(hash));
-        (outcome.events, outcome.virtual_ns) = (self.shared.calls.get(), world.now_ns());
+        outcome.events = self.shared.calls.get();
+        outcome.virtual_ns = world.now_ns();
         outcome.faults_ns = self.scenario.faults_ns(outcome.virtual_ns - self.setup_ns);
         outcome.setup_ns = self.setup_ns;
         outcome.excused = std::mem::take(&mut self.excused);
@@ -263,7 +265,8 @@ impl<'a> Conductor<'a> {
     }
 
     async fn run_phases(&mut self) -> Checked {
-        let (phases, world) = (self.scenario.phases, self.shared.world.clone());
+        let phases = self.scenario.phases;
+        let world = self.shared.world.clone();
         self.servers()
             .for_each(|server| world.start(server.machine.host));
         let set_up = self.set_up().await;
@@ -315,7 +318,8 @@ impl<'a> Conductor<'a> {
 
     /// Runs until the set-up commands of the servers, and then that of `[setup]`, have succeeded.
     async fn set_up(&mut self) -> Checked {
-        let (limit_ms, world) = (self.config.phases.setup_ms, self.shared.world.clone());
+        let limit_ms = self.config.phases.setup_ms;
+        let world = self.shared.world.clone();
         let end_ns = limit_ms * NS_PER_MS;
         let late = format!("the set-up has not succeeded within {limit_ms} ms (`setup_ms`)");
         let is_pending = |server: &Member| server.pending_setup().is_some();
@@ -503,12 +507,15 @@ impl<'a> Conductor<'a> {
             )
         };
         for (runtime, waker) in runtimes.into_iter().zip(waker.into_iter().cycle()) {
-            let (index, now_ns) = (runtime.host().index() - 1, self.now_ns());
+            let index = runtime.host().index() - 1;
+            let now_ns = self.now_ns();
             self.start_command(&self.members[index], runtime, waker)
                 .map_err(|why| Verdict::Unknown { why })?;
             let member = &mut self.members[index];
-            (member.started_ns, member.has_ended) = (now_ns, false);
-            (member.signalled, member.has_panicked) = (None, false);
+            member.started_ns = now_ns;
+            member.has_ended = false;
+            member.signalled = None;
+            member.has_panicked = false;
             member.output = Output::default();
             if member.service == Service::Stopping {
                 member.service = Service::Stopped;

@@ -164,7 +164,8 @@ impl<'a> Conductor<'a> {
     }
 
     fn begin_step(&mut self, procedure: &mut Procedure) {
-        let ((step, target), at_ns) = (procedure.steps[0], self.now_ns());
+        let (step, target) = procedure.steps[0];
+        let at_ns = self.now_ns();
         let interruption = (procedure.request.interrupt).filter(|it| it.step == procedure.number);
         for (index, member) in self.members.iter().enumerate() {
             let server = match (member.part, step.on) {
@@ -255,7 +256,8 @@ impl<'a> Conductor<'a> {
         index: usize,
         progress: Progress,
     ) -> Result<Option<Progress>, Verdict> {
-        let (member, now_ns) = (&self.members[index], self.now_ns());
+        let member = &self.members[index];
+        let now_ns = self.now_ns();
         let failure = match (progress, member.machine.kernel()) {
             (Progress::Due { at_ns }, Some(kernel))
                 if now_ns >= at_ns && self.is_available(index) =>

@@ -12,7 +12,8 @@ impl Conductor<'_> {
     /// Runs until an operation that was invoked from now on has succeeded, or the workload has
     /// ended.
     pub(super) async fn await_success(&mut self) -> Checked {
-        let (healed_ns, limit_ms) = (self.now_ns(), self.config.phases.recovery_limit_ms);
+        let healed_ns = self.now_ns();
+        let limit_ms = self.config.phases.recovery_limit_ms;
         // A workload that has never worked, although there was no fault, is vacuous instead.
         let is_vacuous =
             self.nemesis.counts().is_empty() && self.history.last_success_ns().is_none();
@@ -44,7 +45,8 @@ impl Conductor<'_> {
     /// connecting, because many workloads print an operation only once they are connected.
     fn last_attempt(&self) -> Option<(u64, &Member)> {
         let attempt = |member: &Member| {
-            let (machine, is_client) = (&member.machine, member.part == Part::Client);
+            let machine = &member.machine;
+            let is_client = member.part == Part::Client;
             let connected_ns = machine.connected_ns.get().filter(|_| is_client);
             match self.history.activity(&machine.name) {
                 _ if is_client && member.has_ended => None,

@@ -173,13 +173,12 @@ impl Contents {
         let Some(mirror) = self.mirror.as_deref().filter(|_| self.is_mapped_writable) else {
             return Vec::new();
         };
-        let (mut writes, mut offset) = (Vec::new(), 0);
+        let mut writes = Vec::new();
+        let mut offset = 0;
         while let Ok(start) = lseek(mirror, offset as i64, Whence::SeekData) {
             let start = start as u64;
-            let (old, new) = (
-                self.live.read(start, CHUNK_BYTES),
-                self.read(start, CHUNK_BYTES),
-            );
+            let old = self.live.read(start, CHUNK_BYTES);
+            let new = self.read(start, CHUNK_BYTES);
             for (_, part) in split(start..start + new.len() as u64) {
                 let indices = within(&part, start);
                 if old[indices.clone()] != new[indices.clone()] {
@@ -334,7 +333,8 @@ impl Contents {
         if let Some(next) = ranges.get(metadata).filter(|next| !next.is_empty()) {
             let boundary = rng.range(next.start, next.end) / PAGE_BYTES * PAGE_BYTES;
             if boundary > len.max(next.start) {
-                (len, metadata) = (boundary, metadata + 1);
+                len = boundary;
+                metadata = metadata + 1;
             }
         }
         let mut by_sector: BTreeMap<u64, Vec<(usize, Range<u64>)>> = BTreeMap::new();
@@ -380,7 +380,8 @@ impl Contents {
         let ranges = lost.iter().map(|change| change.kind.range());
         let start = ranges.clone().map(|range| range.start).min()?;
         let end = ranges.map(|range| range.end).max()?;
-        let (count, len) = (lost.len(), self.durable.len);
+        let count = lost.len();
+        let len = self.durable.len;
         let changes = if count == 1 { "change" } else { "changes" };
         Some(format!(
             "{count} {changes} to bytes {start}..{end}, made since {since} s; the length is now {len}"

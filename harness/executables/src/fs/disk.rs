@@ -216,7 +216,8 @@ impl Disk {
         let mut changes = self.name_changes.take();
         // A directory change can become durable only together with all earlier changes to the same
         // names.
-        let (mut needed, mut synced) = (BTreeSet::new(), Vec::new());
+        let mut needed = BTreeSet::new();
+        let mut synced = Vec::new();
         for index in (0..changes.len()).rev() {
             let is_covered = |place: (InodeId, Name)| {
                 only.is_none_or(|inode| inode.id == place.0) || needed.contains(&place)
@@ -271,7 +272,8 @@ impl Disk {
             committed: (self.model == DiskModel::Ext4).then_some(committed),
             is_total,
         };
-        let (mut losses, mut blocked) = (Vec::new(), BTreeSet::new());
+        let mut losses = Vec::new();
+        let mut blocked = BTreeSet::new();
         let keep_permille = if is_total {
             0
         } else {

@@ -238,7 +238,8 @@ impl Inode {
                 inode.links.update(|links| links + 1);
                 if let Ok(child) = inode.directory() {
                     let mut child = child.borrow_mut();
-                    (child.parent, child.name) = (Rc::downgrade(self), name.to_vec());
+                    child.parent = Rc::downgrade(self);
+                    child.name = name.to_vec();
                 }
                 directory.borrow_mut().entries.insert(name.to_vec(), inode)
             }
@@ -365,7 +366,8 @@ impl FileSystem {
     /// named pipes are hidden.
     pub fn host_inode(&self, path: &Path) -> Option<Rc<Inode>> {
         let metadata = fs::symlink_metadata(path).ok()?;
-        let (path, len) = (path.to_path_buf(), metadata.len());
+        let path = path.to_path_buf();
+        let len = metadata.len();
         let kind = if metadata.is_dir() {
             Kind::Directory(RefCell::new(Directory {
                 host: Some(path),
@@ -445,7 +447,8 @@ impl FileSystem {
         while let Some(name) = names.next() {
             let parent = entry.existing()?;
             (parent.directory()).and_then(|_| parent.check_permission(libc::X_OK))?;
-            let (inode, name) = (self.lookup(&parent, name)?, name.to_vec());
+            let inode = self.lookup(&parent, name)?;
+            let name = name.to_vec();
             entry = Entry {
                 parent,
                 name,
@@ -502,7 +505,8 @@ impl FileSystem {
             Err(_) => self.install_directory(above)?,
         };
         parent.directory()?;
-        let (inode, name) = (make(parent.volume()), name.as_bytes().to_vec());
+        let inode = make(parent.volume());
+        let name = name.as_bytes().to_vec();
         let entry = Entry {
             parent,
             name,

@@ -25,7 +25,8 @@ impl Machine {
     }
 
     fn sync(&self, name: &str) -> &Machine {
-        let (disk, inode) = (&self.0.disk, self.entry(name).inode);
+        let disk = &self.0.disk;
+        let inode = self.entry(name).inode;
         disk.finish_sync(inode.as_ref(), disk.begin_sync(inode.as_ref(), 0));
         self
     }
@@ -80,10 +81,8 @@ fn text(contents: &str) -> Option<Vec<u8>> {
 
 #[test]
 fn synced_file_needs_a_directory_sync_only_under_posix() {
-    let (create, read) = (
-        |it: &Machine| _ = it.write("a", 0, b"x").sync("a"),
-        |it: &Machine| it.read("a"),
-    );
+    let create = |it: &Machine| _ = it.write("a", 0, b"x").sync("a");
+    let read = |it: &Machine| it.read("a");
     assert_eq!(outcomes(Ext4, 0, create, read), [text("x")].into());
     assert_eq!(outcomes(Posix, 0, create, read), [None, text("x")].into());
     let complete = |it: &Machine| _ = it.write("a", 0, b"x").sync("a").sync(".");
@@ -193,10 +192,8 @@ fn overwrites_are_reordered_between_sectors_but_not_within_one() {
 
 #[test]
 fn waiting_makes_changes_durable_only_under_ext4() {
-    let (act, read) = (
-        |it: &Machine| _ = it.write("a", 0, b"x"),
-        |it: &Machine| it.read("a"),
-    );
+    let act = |it: &Machine| _ = it.write("a", 0, b"x");
+    let read = |it: &Machine| it.read("a");
     assert_eq!(outcomes(Ext4, 6, act, read), [text(""), text("x")].into());
     assert_eq!(outcomes(Ext4, 36, act, read), [text("x")].into());
     assert!(outcomes(Posix, 36, act, read).contains(&None));

@@ -129,7 +129,8 @@ impl Task {
         let Some((Packet { to, ttl, tos, .. }, wall_ns)) = envelope.arrival else {
             return Ok(control);
         };
-        let ([loopback, ethernet], ip) = (self.kernel.interfaces(), to.ip());
+        let [loopback, ethernet] = self.kernel.interfaces();
+        let ip = to.ip();
         let interface = if ip.is_loopback() { loopback } else { ethernet };
         let timeval = abi::encode(Timeval::from_ns(wall_ns));
         let timespec = abi::encode(Timespec::from_ns(wall_ns));
@@ -142,7 +143,8 @@ impl Task {
             ip: ip.to_ipv6_mapped().octets(),
             interface: interface.index,
         });
-        let (ttl, to) = (abi::encode(u32::from(ttl)), Address::Inet(to).encode());
+        let ttl = abi::encode(u32::from(ttl));
+        let to = Address::Inet(to).encode();
         for (level, option, kind, data) in [
             (SOL_SOCKET, SO_TIMESTAMP, SCM_TIMESTAMP, timeval),
             (SOL_SOCKET, SO_TIMESTAMPNS, SCM_TIMESTAMPNS, timespec),

@@ -184,7 +184,8 @@ fn window(parts: &[Iovec], mut skip: u64, mut len: u64) -> impl Iterator<Item = 
     parts.iter().filter_map(move |part| {
         let skipped = skip.min(part.len);
         let taken = len.min(part.len - skipped);
-        (skip, len) = (skip - skipped, len - taken);
+        skip = skip - skipped;
+        len = len - taken;
         (taken > 0).then_some(Iovec {
             address: part.address.wrapping_add(skipped),
             len: taken,
@@ -263,7 +264,8 @@ impl Task {
     /// Assigns a file the lowest free descriptor that is at least `first`. `flags` may include
     /// `O_CLOEXEC`.
     pub(super) fn add_file(&self, file: Rc<OpenFile>, first: i32, flags: i32) -> Result {
-        let (fd, closes_on_exec) = (self.free_descriptor(first)?, flags & O_CLOEXEC != 0);
+        let fd = self.free_descriptor(first)?;
+        let closes_on_exec = flags & O_CLOEXEC != 0;
         self.process.descriptors.borrow_mut().insert(
             fd,
             Descriptor {
@@ -329,7 +331,8 @@ impl Task {
     }
 
     pub(super) async fn sys_fcntl(&self, fd: i32, command: i32, argument: u64) -> Result {
-        let (file, value) = (self.file(fd)?, argument as i32);
+        let file = self.file(fd)?;
+        let value = argument as i32;
         match (command, &file.object) {
             (F_DUPFD | F_DUPFD_CLOEXEC, _) if value as u64 >= self.limit(RLIMIT_NOFILE).soft => {
                 fail(Errno::EINVAL)

@@ -32,7 +32,9 @@ impl Task {
     pub(super) async fn dispatch(&self, call: Sysno, args: [u64; 6]) -> Result {
         let [a, b, c, d, e, f] = args;
         let [ia, ib, ic, id, ie, _] = args.map(|arg| arg as i32);
-        let (kernel, process, thread) = (&self.kernel, &self.process, &self.thread);
+        let kernel = &self.kernel;
+        let process = &self.process;
+        let thread = &self.thread;
         match call {
             // Descriptors.
             read => self.sys_read(ia, &Buffers::one(b, c), None).await,

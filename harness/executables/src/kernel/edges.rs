@@ -15,7 +15,8 @@ pub(super) struct Place {
 
 impl Place {
     pub(super) fn new(tail: &Rc<Cell<u64>>, position: Option<u64>) -> Rc<Place> {
-        let (tail, position) = (tail.clone(), Cell::new(position));
+        let tail = tail.clone();
+        let position = Cell::new(position);
         Rc::new(Place { tail, position })
     }
 

@@ -208,9 +208,12 @@ fn interpreter_of(head: &[u8]) -> Option<(Vec<u8>, Option<Vec<u8>>)> {
 
 impl Task {
     pub(super) fn sys_execveat(&self, at: At, args: u64, env: u64, flags: i32) -> Result {
-        let (kernel, process) = (&self.kernel, &self.process);
-        let (entry, path) = (self.resolve_with(at, flags)?, self.read_path(at.path)?);
-        let (strings, env) = (self.read_strings(args)?, self.read_strings(env)?);
+        let kernel = &self.kernel;
+        let process = &self.process;
+        let entry = self.resolve_with(at, flags)?;
+        let path = self.read_path(at.path)?;
+        let strings = self.read_strings(args)?;
+        let env = self.read_strings(env)?;
         self.decode(args, || {
             format!(
                 "{:?}",
@@ -240,8 +243,10 @@ impl Task {
         process.points.take();
         {
             let mut state = process.state.borrow_mut();
-            (state.executable, state.args) = (started.executable, started.args);
-            (state.program, state.is_dumpable) = (started.program, true);
+            state.executable = started.executable;
+            state.args = started.args;
+            state.program = started.program;
+            state.is_dumpable = true;
             state.keeps_capabilities = false;
             state.mappings.clear();
             state.actions.retain(|_, action| action.is_ignore());

@@ -117,7 +117,8 @@ impl Task {
         from: &Buffers,
         offset: Option<u64>,
     ) -> Result {
-        let (inode, machine) = (&node.inode, &self.kernel.machine);
+        let inode = &node.inode;
+        let machine = &self.kernel.machine;
         if let Kind::Device(Device::ThreadName(id)) = inode.kind {
             self.find_thread(id)?
                 .name
@@ -170,7 +171,8 @@ impl Task {
 
     /// Syncs an inode, or the whole disk for `None`.
     pub(super) async fn sync(&self, inode: Option<&Rc<Inode>>) -> Result {
-        let (kernel, machine) = (&self.kernel, &self.kernel.machine);
+        let kernel = &self.kernel;
+        let machine = &self.kernel.machine;
         match inode {
             Some(inode) if inode.volume() != Volume::Disk => return Ok(0),
             Some(inode) => self.before_change(inode).await,
@@ -265,7 +267,8 @@ impl Task {
 
     pub(super) async fn sys_fallocate(&self, fd: i32, mode: i32, offset: u64, len: u64) -> Result {
         let file = self.file(fd)?;
-        let (inode, end) = (&file.node()?.inode, offset.saturating_add(len));
+        let inode = &file.node()?.inode;
+        let end = offset.saturating_add(len);
         let growth = end.saturating_sub(inode.size());
         match mode {
             _ if !file.is_writable() => fail(Errno::EBADF),
@@ -398,10 +401,8 @@ impl Task {
         };
         let has_seen = &self.kernel.machine.has_seen_disk_fault;
         has_seen.update(|seen| seen || free_bytes.is_some());
-        let (blocks, free) = (
-            DISK_BYTES / 4096,
-            free_bytes.unwrap_or(DISK_BYTES / 10 * 9) / 4096,
-        );
+        let blocks = DISK_BYTES / 4096;
+        let free = free_bytes.unwrap_or(DISK_BYTES / 10 * 9) / 4096;
         let status = Statfs {
             kind,
             block_bytes: 4096,

@@ -112,7 +112,10 @@ impl Task {
         &self,
         [address, op, value, timeout, other, extra]: [u64; 6],
     ) -> Result {
-        let (kernel, op, value, extra) = (&self.kernel, op as i32, value as u32, extra as u32);
+        let kernel = &self.kernel;
+        let op = op as i32;
+        let value = value as u32;
+        let extra = extra as u32;
         let key_at = |address| match op & FUTEX_PRIVATE_FLAG {
             0 => key_of(&self.process, address),
             _ => Key::Local {
@@ -173,8 +176,10 @@ impl Task {
 
     /// Applies the encoded operation of `FUTEX_WAKE_OP`, and returns the result of its comparison.
     fn modify_futex(&self, address: u64, encoded: u32) -> Result<bool> {
-        let (operation, comparison) = ((encoded >> 28) as i32, (encoded >> 24 & 15) as i32);
-        let (mut operand, bound) = ((encoded as i32) << 8 >> 20, (encoded as i32) << 20 >> 20);
+        let operation = (encoded >> 28) as i32;
+        let comparison = (encoded >> 24 & 15) as i32;
+        let mut operand = (encoded as i32) << 8 >> 20;
+        let bound = (encoded as i32) << 20 >> 20;
         if operation & FUTEX_OP_OPARG_SHIFT != 0 {
             operand = 1 << (operand & 31);
         }

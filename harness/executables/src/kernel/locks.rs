@@ -105,7 +105,8 @@ impl Kernel {
             }));
         }
         // Adjacent locks of one owner and kind become one lock.
-        let (mut merged, Range { start, end }) = (request.clone(), request.range.clone());
+        let mut merged = request.clone();
+        let Range { start, end } = request.range.clone();
         let is_adjacent = |held: &mut Lock| {
             (held.inode, held.is_flock, held.kind)
                 == (request.inode, request.is_flock, request.kind)
@@ -129,7 +130,8 @@ impl Task {
         } else {
             Deadline::Now
         };
-        let (kernel, request) = (&self.kernel, Rc::new(request.clone()));
+        let kernel = &self.kernel;
+        let request = Rc::new(request.clone());
         let detects_deadlock = blocks && matches!(request.owner, Owner::Process(_));
         if detects_deadlock {
             let mut requests = kernel.lock_requests.borrow_mut();
@@ -154,7 +156,8 @@ impl Task {
             LOCK_UN => F_UNLCK,
             _ => return fail(Errno::EINVAL),
         };
-        let (inode, owner) = (file.node()?.inode.id, Owner::File(Rc::downgrade(&file)));
+        let inode = file.node()?.inode.id;
+        let owner = Owner::File(Rc::downgrade(&file));
         let request = Lock {
             inode,
             owner,
@@ -177,8 +180,10 @@ impl Task {
         command: i32,
         address: u64,
     ) -> Result {
-        let (node, given) = (file.node()?, self.read::<Flock>(address)?);
-        let (kind, len) = (i32::from(given.kind), given.len);
+        let node = file.node()?;
+        let given = self.read::<Flock>(address)?;
+        let kind = i32::from(given.kind);
+        let len = given.len;
         let base = match i32::from(given.whence) {
             SEEK_SET => 0,
             SEEK_CUR => node.position.get(),

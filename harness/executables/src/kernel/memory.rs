@@ -54,7 +54,8 @@ impl Process {
                 start.max(addresses.end)..end,
             ] {
                 if !part.is_empty() {
-                    let (inode, offset) = (old.inode.clone(), old.offset + part.start - start);
+                    let inode = old.inode.clone();
+                    let offset = old.offset + part.start - start;
                     mappings.push(Mapping {
                         addresses: part,
                         inode,
@@ -86,7 +87,8 @@ impl Task {
         &self,
         [address, len, protection, flags, fd, offset]: [u64; 6],
     ) -> Result {
-        let (protection, flags) = (protection as i32, flags as i32);
+        let protection = protection as i32;
+        let flags = flags as i32;
         let is_shared = flags & MAP_TYPE != MAP_PRIVATE;
         let (address, inode) = if flags & MAP_ANONYMOUS != 0 {
             (
@@ -164,7 +166,8 @@ impl Task {
     }
 
     pub(super) fn sys_mremap(&self, old: u64, old_len: u64, new_len: u64) -> Result {
-        let (shared, new) = (self.process.shared_location(old), self.execute()?);
+        let shared = self.process.shared_location(old);
+        let new = self.execute()?;
         self.process.remap(pages(old, old_len), None);
         self.remap(pages(new, new_len), shared);
         Ok(new)

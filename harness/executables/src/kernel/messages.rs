@@ -124,10 +124,8 @@ impl Task {
         if flags & (MSG_OOB | MSG_FASTOPEN) != 0 {
             return unsupported("MSG_OOB and MSG_FASTOPEN are not simulated");
         }
-        let (socket, deadline) = (
-            file.socket()?,
-            self.socket_deadline(file, SO_SNDTIMEO, flags)?,
-        );
+        let socket = file.socket()?;
+        let deadline = self.socket_deadline(file, SO_SNDTIMEO, flags)?;
         if flags & MSG_MORE != 0 && (socket.family, socket.kind) == (AF_INET, SOCK_DGRAM) {
             return unsupported("MSG_MORE is not simulated for UDP");
         }
@@ -182,7 +180,8 @@ impl Task {
             return fail(Errno::EAGAIN);
         }
         let data = self.gather(from, done, pipe.free())?;
-        let (count, files) = (data.len() as u64, std::mem::take(&mut envelope.files));
+        let count = data.len() as u64;
+        let files = std::mem::take(&mut envelope.files);
         pipe.push(
             data,
             Envelope {
@@ -203,10 +202,8 @@ impl Task {
                     return fail(Errno::EMSGSIZE);
                 }
                 self.check_route(*to.ip())?;
-                let (local, set) = (
-                    self.kernel.source_address(socket, *to.ip())?,
-                    envelope.overrides,
-                );
+                let local = self.kernel.source_address(socket, *to.ip())?;
+                let set = envelope.overrides;
                 let packet = Packet {
                     from: SocketAddrV4::new(set.source.unwrap_or(*local.ip()), local.port()),
                     to: *to,
@@ -258,10 +255,8 @@ impl Task {
         into: &Buffers,
         flags: i32,
     ) -> Result<Received> {
-        let (socket, deadline) = (
-            file.socket()?,
-            self.socket_deadline(file, SO_RCVTIMEO, flags)?,
-        );
+        let socket = file.socket()?;
+        let deadline = self.socket_deadline(file, SO_RCVTIMEO, flags)?;
         let has = |flag: i32| flags & flag != 0;
         let is_unconnected = matches!(socket.state.get(), State::Idle | State::Listening { .. });
         match socket.kind {
@@ -295,7 +290,8 @@ impl Task {
                     return fail(errno);
                 }
                 let (data, envelope) = socket.incoming.take_message(has(MSG_PEEK))?;
-                let (copied, len) = (self.scatter(into, 0, &data)?, data.len() as u64);
+                let copied = self.scatter(into, 0, &data)?;
+                let len = data.len() as u64;
                 let count = if has(MSG_TRUNC) { len } else { copied };
                 received = Received {
                     count,

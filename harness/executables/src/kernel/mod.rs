@@ -236,7 +236,8 @@ impl Kernel {
 
     /// Returns the file system, with its time set to now.
     pub fn fs(&self) -> &FileSystem {
-        let (true_ns, wall_ns) = (self.runtime.true_ns(), self.wall_ns());
+        let true_ns = self.runtime.true_ns();
+        let wall_ns = self.wall_ns();
         self.fs.now.set(Time { true_ns, wall_ns });
         &self.fs
     }

@@ -234,7 +234,8 @@ impl Task {
                 body.extend(quoted);
                 respond(0, &[Message(NLMSG_ERROR as u16, body)]);
             };
-            let (kind, is_dump) = (header.kind, has(NLM_F_DUMP));
+            let kind = header.kind;
+            let is_dump = has(NLM_F_DUMP);
             match self.kernel.respond_to_netlink(kind, is_dump, body) {
                 Ok(messages) if is_dump => {
                     respond(NLM_F_MULTI, &messages);

@@ -158,7 +158,8 @@ impl Task {
     /// path an error refers to.
     fn explain_read_only(&self, entry: &Entry, errno: Errno) {
         if errno == Errno::EROFS {
-            let (process, path) = (self.describe(), entry.path());
+            let process = self.describe();
+            let path = entry.path();
             let path = path.escape_ascii();
             let text = format_args!(
                 "{process} cannot change `{path}`, which is not in a `data` directory"

@@ -157,7 +157,8 @@ impl Pipe {
         if self.is_empty() && len > 0 {
             return self.nothing();
         }
-        let (mut data, mut envelope) = (Vec::new(), Envelope::default());
+        let mut data = Vec::new();
+        let mut envelope = Envelope::default();
         for (bytes, attached) in self.messages.borrow().iter() {
             if data.len() as u64 == len || !envelope.files.is_empty() {
                 break;
@@ -241,7 +242,8 @@ impl PipeEnd {
     }
 
     pub(super) fn readiness(&self) -> Readiness {
-        let (pipe, [reads, writes]) = (&self.pipe, self.directions);
+        let pipe = &self.pipe;
+        let [reads, writes] = self.directions;
         let had_writer = self.earlier_writers != Some(pipe.opens[1].get());
         let events = [
             (EPOLLIN, reads && !pipe.is_empty()),
@@ -303,7 +305,8 @@ impl Task {
             pipe.is_write_closed.set(true);
             fifos.borrow_mut().insert(inode.id, Rc::downgrade(&pipe));
         }
-        let (only_writes, blocks) = (flags & O_ACCMODE == O_WRONLY, flags & O_NONBLOCK == 0);
+        let only_writes = flags & O_ACCMODE == O_WRONLY;
+        let blocks = flags & O_NONBLOCK == 0;
         let other = usize::from(!only_writes);
         if only_writes && !blocks && pipe.ends[other].get() == 0 {
             return fail(Errno::ENXIO);

@@ -138,7 +138,8 @@ impl Task {
 
     /// Returns the events to report for an interest, if there are any.
     fn report(&self, interest: &Interest) -> Option<Readiness> {
-        let (wanted, mut now) = (interest.events?, self.readiness(&*interest.file.upgrade()?));
+        let wanted = interest.events?;
+        let mut now = self.readiness(&*interest.file.upgrade()?);
         now.events &= wanted | ALWAYS;
         let is_new = interest.reported.is_none_or(|before| {
             now.arrivals != before.arrivals && now.events & !(EPOLLOUT | EPOLLWRNORM) != 0
@@ -242,7 +243,8 @@ impl Task {
         fd: i32,
         event: u64,
     ) -> Result {
-        let (instance, file) = (self.file(epoll_fd)?, self.file(fd)?);
+        let instance = self.file(epoll_fd)?;
+        let file = self.file(fd)?;
         let epoll = match (&instance.object, &file.object) {
             (_, Object::Node(_)) => return fail(Errno::EPERM),
             _ if Rc::ptr_eq(&instance, &file) => return fail(Errno::EINVAL),
@@ -305,7 +307,8 @@ impl Task {
         };
         let attempt = || {
             let mut interests = epoll.interests.borrow_mut();
-            let (mut ready, mut events) = (Vec::new(), Vec::new());
+            let mut ready = Vec::new();
+            let mut events = Vec::new();
             for interest in interests.iter_mut() {
                 if let Some(readiness) = self.report(interest) {
                     interest.place.enqueue();

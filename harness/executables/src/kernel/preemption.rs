@@ -52,7 +52,8 @@ impl Task {
 
     /// Returns true if the thread is to stall.
     fn pass(&self, point: Point) -> bool {
-        let (machine, process) = (&self.kernel.machine, &self.process);
+        let machine = &self.kernel.machine;
+        let process = &self.process;
         let is_shared = || {
             process.threads.borrow().len() > 1
                 || (self.tracee.borrow().next_accesses().iter())
@@ -79,7 +80,9 @@ impl Task {
         let machine = &self.kernel.machine;
         let stall_ns = (machine.cpu_faults().stalls.as_mut())
             .map_or(0, |it| it.sample_duration_ns(machine.true_ns()));
-        let (id, process, time) = (self.thread.id.get(), self.describe(), seconds(stall_ns));
+        let id = self.thread.id.get();
+        let process = self.describe();
+        let time = seconds(stall_ns);
         let position = Position(self, point);
         machine.log_as(
             TraceKind::Fault,
@@ -93,7 +96,8 @@ impl Task {
     }
 
     pub(super) async fn slow_down(&self) {
-        let (id, machine) = (self.thread.id.get(), &self.kernel.machine);
+        let id = self.thread.id.get();
+        let machine = &self.kernel.machine;
         let delay_ns =
             (machine.cpu_faults().slowdown.as_ref()).map(|it| it.delay_ns(id, machine.true_ns()));
         if let Some(delay_ns) = delay_ns {

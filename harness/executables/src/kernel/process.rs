@@ -326,7 +326,8 @@ impl Task {
         if flags & CLONE_THREAD == 0 && flags & CSIGNAL != SIGCHLD {
             return unsupported("a child's exit signal must be SIGCHLD");
         }
-        let (kernel, has) = (&self.kernel, |flag: i32| flags & flag != 0);
+        let kernel = &self.kernel;
+        let has = |flag: i32| flags & flag != 0;
         let threads = |process: &Rc<Process>| process.threads.borrow().len();
         if kernel
             .processes
@@ -523,7 +524,8 @@ impl Task {
         if state.group == id {
             return fail(Errno::EPERM);
         }
-        (state.group, state.session) = (id, id);
+        state.group = id;
+        state.session = id;
         Ok(id as u64)
     }
 }

@@ -31,14 +31,13 @@ impl Kernel {
     /// Generates `/proc/{name}` if it is a machine-wide file with variable contents, such as
     /// `uptime`.
     fn refresh_machine_file(&self, name: &str) -> Option<()> {
-        let (fs, path) = (self.fs(), format!("/proc/{name}"));
+        let fs = self.fs();
+        let path = format!("/proc/{name}");
         let find = || fs.resolve(&fs.root, path.as_bytes(), true).ok()?.inode;
         let text = match name {
             "stat" => {
-                let (times, boot_s) = (
-                    " 0".repeat(10),
-                    self.wall_ns().saturating_sub(self.monotonic_ns()) / NS_PER_S,
-                );
+                let times = " 0".repeat(10);
+                let boot_s = self.wall_ns().saturating_sub(self.monotonic_ns()) / NS_PER_S;
                 let cpus = String::from_iter((0..CPUS).map(|cpu| format!("cpu{cpu}{times}\n")));
                 format!(
                     "cpu {times}\n{cpus}intr 0\nctxt 0\nbtime {boot_s}\nprocesses 1\nprocs_running 1\nprocs_blocked 0\n"
@@ -91,7 +90,8 @@ impl Task {
             "self" | "thread-self" => self.process.clone(),
             _ => self.kernel.process(name.parse().ok()?).ok()?,
         };
-        let (fs, root) = (self.kernel.fs(), self.kernel.proc_root()?);
+        let fs = self.kernel.fs();
+        let root = self.kernel.proc_root()?;
         let add = |parent: &Rc<Inode>, name: &str, kind: Kind| {
             let inode = fs.inode(Volume::Memory, kind, 0o755);
             parent.set_entry(name.as_bytes(), Some(inode.clone()));
@@ -114,10 +114,8 @@ impl Task {
         );
         add(&directory, "net", Kind::Symlink(b"../net".to_vec()));
         add(&directory, "root", Kind::Symlink(b"/".to_vec()));
-        let (descriptors, tasks) = (
-            add(&directory, "fd", Kind::directory()),
-            add(&directory, "task", Kind::directory()),
-        );
+        let descriptors = add(&directory, "fd", Kind::directory());
+        let tasks = add(&directory, "task", Kind::directory());
         if process.id != self.process.id {
             // Deny access to another process's descriptors, as Linux does if that process is not
             // dumpable.
@@ -158,9 +156,12 @@ impl Task {
     }
 
     fn proc_file(&self, process: &Process, name: &str) -> Option<Vec<u8>> {
-        let (id, parent, comm) = (process.id, process.parent.get(), process.name());
+        let id = process.id;
+        let parent = process.parent.get();
+        let comm = process.name();
         let (state, threads) = (process.state.borrow(), process.threads.borrow().len());
-        let (pages, kilobytes) = (RESIDENT_PAGES, RESIDENT_PAGES * 4);
+        let pages = RESIDENT_PAGES;
+        let kilobytes = RESIDENT_PAGES * 4;
         let (letter, word) = match process.status.get() {
             Some(_) => ('Z', "zombie"),
             None => ('R', "running"),
@@ -194,11 +195,9 @@ impl Task {
             "mounts" => "/dev/sda1 / ext4 rw 0 0\n".into(),
             "statm" => format!("{pages} {pages} 0 0 0 {pages} 0\n"),
             "stat" => {
-                let (group, session, ticks) = (
-                    state.group,
-                    state.session,
-                    process.cpu_ns.get() / 10_000_000,
-                );
+                let group = state.group;
+                let session = state.session;
+                let ticks = process.cpu_ns.get() / 10_000_000;
                 let (bytes, stack) = (pages * 4096, process.tracee.borrow().stack_start());
                 let first = format!(
                     "{id} ({comm}) {letter} {parent} {group} {session} 0 -1 0 0 0 0 0 {ticks} 0 0 0"
@@ -236,6 +235,8 @@ fn format_region(region: &Region) -> String {
         inode,
         path,
     } = region;
-    let (start, end, inode) = (addresses.start, addresses.end, inode.min(&1));
+    let start = addresses.start;
+    let end = addresses.end;
+    let inode = inode.min(&1);
     format!("{start:08x}-{end:08x} {access} {offset:08x} 00:00 {inode} {path}\n")
 }

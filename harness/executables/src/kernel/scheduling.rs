@@ -93,7 +93,8 @@ impl Task {
     /// `sched_setscheduler`, or `sched_setparam` without a policy.
     pub(super) fn sys_sched_setscheduler(&self, id: i32, policy: Option<i32>, at: u64) -> Result {
         let old = self.scheduling(id)?.policy;
-        let (policy, priority) = (policy.unwrap_or(old), self.read::<u32>(at)?);
+        let policy = policy.unwrap_or(old);
+        let priority = self.read::<u32>(at)?;
         if policy & SCHED_RESET_ON_FORK != 0 {
             return unsupported("SCHED_RESET_ON_FORK is not simulated");
         }

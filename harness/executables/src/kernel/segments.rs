@@ -69,7 +69,8 @@ impl Kernel {
                 } else {
                     &mut segment.detached_s
                 };
-                (*time_s, segment.last_user) = (self.wall_ns() / NS_PER_S, process);
+                *time_s = self.wall_ns() / NS_PER_S;
+                segment.last_user = process;
             }
             segment.mode & SHM_DEST == 0 || count > 0
         });
@@ -78,7 +79,8 @@ impl Kernel {
 
 impl Task {
     pub(super) fn sys_shmget(&self, key: i32, len: u64, flags: i32) -> Result {
-        let (mut segments, has) = (self.kernel.segments(), |flag: i32| flags & flag == flag);
+        let mut segments = self.kernel.segments();
+        let has = |flag: i32| flags & flag == flag;
         let mut named = segments.by_id.iter().filter(|_| key != IPC_PRIVATE);
         match named.find(|(_, segment)| segment.key == key) {
             Some(_) if has(IPC_CREAT | IPC_EXCL) => return fail(Errno::EEXIST),
@@ -91,7 +93,8 @@ impl Task {
             None if len > MEMORY_BYTES || has(SHM_HUGETLB) => return fail(Errno::ENOMEM),
             None => {}
         }
-        let (fs, id) = (self.kernel.fs(), segments.next_id);
+        let fs = self.kernel.fs();
+        let id = segments.next_id;
         let segment = Segment {
             key,
             mode: flags as u32 & 0o777,
@@ -114,7 +117,8 @@ impl Task {
         if flags & !SHM_RDONLY != 0 {
             return unsupported("the only flag that is simulated is SHM_RDONLY");
         }
-        let (segments, is_writable) = (self.kernel.segments(), flags & SHM_RDONLY == 0);
+        let segments = self.kernel.segments();
+        let is_writable = flags & SHM_RDONLY == 0;
         let segment = segments.by_id.get(&id).ok_or(Errno::EINVAL)?;
         segment.check_permission(if is_writable { 0o600 } else { 0o400 })?;
         let inode = segment.inode.clone();
@@ -142,7 +146,8 @@ impl Task {
         match command {
             IPC_RMID => {
                 let segment = segment?;
-                (segment.key, segment.mode) = (IPC_PRIVATE, segment.mode | SHM_DEST);
+                segment.key = IPC_PRIVATE;
+                segment.mode = segment.mode | SHM_DEST;
                 drop(segments);
                 self.kernel.count_attachments(self.process.id);
             }

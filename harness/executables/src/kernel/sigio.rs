@@ -51,12 +51,14 @@ impl Task {
         if file.owner.is_watching.replace(true) {
             return Ok(0);
         }
-        let (kernel, file) = (self.kernel.clone(), Rc::downgrade(file));
+        let kernel = self.kernel.clone();
+        let file = Rc::downgrade(file);
         self.kernel.executor.spawn_background(poll_fn(move |cx| {
             let Some(file) = file.upgrade() else {
                 return Poll::Ready(());
             };
-            let (count, owner) = (count_events(&file).unwrap_or(seen), file.owner.id.get());
+            let count = count_events(&file).unwrap_or(seen);
+            let owner = file.owner.id.get();
             if std::mem::replace(&mut seen, count) != count && file.has_flag(O_ASYNC) {
                 let recipients = kernel.processes_where(|process| {
                     process.id == owner || process.state.borrow().group == owner.wrapping_neg()

@@ -96,13 +96,20 @@ impl From<SignalInfo> for SignalfdSiginfo {
             ..Default::default()
         };
         match info.timer() {
-            Some(timer) => (record.timer, record.overruns) = (timer, info.user_or_overruns),
-            None => (record.process, record.user) = (info.sender, info.user_or_overruns),
+            Some(timer) => {
+                record.timer = timer;
+                record.overruns = info.user_or_overruns;
+            }
+            None => {
+                record.process = info.sender;
+                record.user = info.user_or_overruns;
+            }
         }
         if info.signal == SIGCHLD && info.code > 0 {
             record.status = info.value as u32;
         } else {
-            (record.integer, record.pointer) = (info.value as u32, info.value);
+            record.integer = info.value as u32;
+            record.pointer = info.value;
         }
         record
     }
@@ -289,7 +296,8 @@ impl Task {
 
     fn deliver(&self, info: SignalInfo) {
         self.note_overruns(info);
-        let (signal, action) = (info.signal, self.process.action(info.signal));
+        let signal = info.signal;
+        let action = self.process.action(info.signal);
         self.print_line(|| format!("--- signal {signal} ---"));
         if action.is_default() {
             if matches!(signal, SIGSTOP | SIGTSTP | SIGTTIN | SIGTTOU) {
@@ -450,7 +458,8 @@ impl Task {
     }
 
     pub(super) async fn sys_rt_sigtimedwait(&self, set: u64, info: u64, timeout: u64) -> Result {
-        let (set, deadline) = (self.read::<u64>(set)?, self.deadline_after(timeout)?);
+        let set = self.read::<u64>(set)?;
+        let deadline = self.deadline_after(timeout)?;
         let taken = without_restart(
             self.wait(Wait::Sleep, deadline, || self.take_signal(set))
                 .await,

@@ -221,7 +221,9 @@ impl Socket {
     }
 
     pub(super) fn readiness(&self) -> Readiness {
-        let (incoming, outgoing, state) = (&self.incoming, self.outgoing(), self.state.get());
+        let incoming = &self.incoming;
+        let outgoing = self.outgoing();
+        let state = self.state.get();
         let has_ended = incoming.is_write_closed.get() || self.is_read_shut.get();
         let is_peer_gone = self.family == AF_UNIX && outgoing.is_read_closed.get();
         let cannot_send = outgoing.is_write_closed.get()

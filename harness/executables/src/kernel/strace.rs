@@ -55,11 +55,10 @@ impl Task {
     /// Prints a line with the current time and thread, if the calls of this process are printed.
     pub(super) fn print_line(&self, text: impl FnOnce() -> String) {
         if self.decoded.is_some() {
-            let (time, host) = (
-                seconds(self.kernel.runtime.true_ns()),
-                &self.kernel.machine.name,
-            );
-            let (process, thread) = (self.process.id, self.thread.id.get());
+            let time = seconds(self.kernel.runtime.true_ns());
+            let host = &self.kernel.machine.name;
+            let process = self.process.id;
+            let thread = self.thread.id.get();
             // The reader of a pipe, such as `head`, may close it early.
             let _ = writeln!(
                 std::io::stdout(),

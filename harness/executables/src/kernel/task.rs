@@ -103,7 +103,8 @@ impl Task {
 
     /// Runs the thread and handles its stop. Returns true if the thread has only polled.
     async fn run_to_next_stop(&self) -> bool {
-        let (kernel, tracer) = (&self.kernel, self.kernel.machine.tracer());
+        let kernel = &self.kernel;
+        let tracer = self.kernel.machine.tracer();
         let (monotonic_ns, wall_offset_ns) = kernel.clocks();
         tracer.set_clock(monotonic_ns, wall_offset_ns);
         let stop = self.resume();
@@ -148,7 +149,8 @@ impl Task {
 
     async fn handle_call(&self, number: u64, args: [u64; 6]) -> bool {
         let machine = &self.kernel.machine;
-        let (call, began_ns) = (Sysno::new(number as usize), self.kernel.runtime.true_ns());
+        let call = Sysno::new(number as usize);
+        let began_ns = self.kernel.runtime.true_ns();
         let previous = self.call.replace(number);
         let result = match call {
             Some(call) => {

@@ -55,7 +55,8 @@ impl Kernel {
         socket
             .listener
             .replace(Some(listener.ok_or(Errno::EADDRINUSE)?));
-        let (kernel, socket) = (self.clone(), Rc::downgrade(socket));
+        let kernel = self.clone();
+        let socket = Rc::downgrade(socket);
         self.executor.spawn_background(poll_fn(move |cx| {
             let accepting = socket
                 .upgrade()
@@ -117,7 +118,8 @@ impl Kernel {
     ) {
         socket.state.set(State::Connecting);
         socket.peer.replace(Some(Address::Inet(to)));
-        let (kernel, socket) = (self.clone(), Rc::downgrade(socket));
+        let kernel = self.clone();
+        let socket = Rc::downgrade(socket);
         self.executor.spawn_background(async move {
             let connected = kernel.runtime.connect_from(port, to.into()).await;
             let Some(socket) = socket.upgrade() else {
@@ -239,7 +241,8 @@ impl Connection {
                     .incoming
                     .push(into.filled().to_vec(), Envelope::default()),
             }
-            (self.alive_ns, self.failed_probes) = (self.kernel.monotonic_ns(), 0);
+            self.alive_ns = self.kernel.monotonic_ns();
+            self.failed_probes = 0;
         }
         // After the end of the stream, reads no longer report a reset, so poll for one separately.
         if self.write.poll_reset(cx).is_ready() {
@@ -275,7 +278,9 @@ impl Connection {
             }
             match self.write.peer_state() {
                 PeerState::Responds => {
-                    (self.alive_ns, self.failed_probes, self.unacknowledged_ns) = (now_ns, 0, None)
+                    self.alive_ns = now_ns;
+                    self.failed_probes = 0;
+                    self.unacknowledged_ns = None;
                 }
                 PeerState::Resets => return Err(Errno::ECONNRESET),
                 PeerState::Unreachable

@@ -203,7 +203,8 @@ impl Alarm {
         let (Deadline::CpuTime(due_ns), Some(read)) = (self.next.get(), &self.cpu_clock) else {
             return None;
         };
-        let (now_ns, interval_ns) = (read(), self.interval_ns.get());
+        let now_ns = read();
+        let interval_ns = self.interval_ns.get();
         if now_ns >= due_ns {
             self.next.set(match interval_ns {
                 0 => Deadline::Never,
@@ -404,7 +405,8 @@ impl Task {
     }
 
     pub(super) fn sys_alarm(&self, seconds: u32) -> Result {
-        let (alarm, kernel) = (self.real_timer()?, &self.kernel);
+        let alarm = self.real_timer()?;
+        let kernel = &self.kernel;
         let remaining_ns = alarm.next.get().remaining_ns(kernel);
         let next = (seconds > 0).then(|| kernel.deadline_in(u64::from(seconds) * NS_PER_S));
         alarm.set(kernel, next.unwrap_or(Deadline::Never), 0);

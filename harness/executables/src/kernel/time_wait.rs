@@ -48,8 +48,10 @@ impl Socket {
         if !is_first || self.state.get() != State::Connected {
             return None;
         }
-        let ((local, peer), machine) = (self.ends()?, self.machine.upgrade()?);
-        let (now_ns, reuse) = (machine.true_ns(), self.reuse());
+        let (local, peer) = self.ends()?;
+        let machine = self.machine.upgrade()?;
+        let now_ns = machine.true_ns();
+        let reuse = self.reuse();
         let connections = &mut machine.time_wait.borrow_mut().connections;
         let until_ns = now_ns + TIME_WAIT_NS;
         connections.insert(
@@ -69,7 +71,8 @@ impl Socket {
     /// Ends the `TIME_WAIT` state of the peer's closed socket, which frees its port. This happens
     /// when the peer receives a reset or more data.
     pub(super) fn end_time_wait_of_peer(&self) -> Option<()> {
-        let ((local, peer), mut machine) = (self.ends()?, self.machine.upgrade()?);
+        let (local, peer) = self.ends()?;
+        let mut machine = self.machine.upgrade()?;
         if !peer.ip().is_loopback() {
             machine = machine.neighbour(*peer.ip())?;
         }
@@ -95,7 +98,8 @@ impl Socket {
             local_ip: any,
             peer: SocketAddrV4::new(any, 0),
         };
-        let (now_ns, reuse) = (machine.true_ns(), self.reuse());
+        let now_ns = machine.true_ns();
+        let reuse = self.reuse();
         (time_wait.connections.range(first..))
             .take_while(|(ends, _)| ends.local_port == address.port())
             .filter(|(ends, _)| [any, ends.local_ip].contains(address.ip()))

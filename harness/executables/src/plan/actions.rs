@@ -19,7 +19,8 @@ const FAULTS: [(StepFault, u64); 8] = [
 ];
 
 pub(super) fn generate(planner: &mut Planner) {
-    let (config, scenario) = (planner.config, planner.scenario);
+    let config = planner.config;
+    let scenario = planner.scenario;
     let faults = FAULTS.map(|(fault, weight)| {
         weight * u64::from(config.generates(fault.sample(1, 0).fault.kind()))
     });

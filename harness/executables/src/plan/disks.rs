@@ -90,7 +90,8 @@ pub(super) fn last_power_cut(planner: &mut Planner) {
 }
 
 pub(super) fn rare_paths(planner: &mut Planner) {
-    let (targets, end_ms) = (planner.one_or_all(), planner.end_ms());
+    let targets = planner.one_or_all();
+    let end_ms = planner.end_ms();
     let kills = RARE_KILLS_MAX * end_ms / planner.pause_ms(10_000) / targets.len() as u64;
     // Some paths, such as the creation of a log file, run only after a start, and the warm-up has
     // already passed them.
@@ -131,7 +132,8 @@ fn fail_each_file(planner: &mut Planner, at_ms: u64, targets: &[Target]) -> u64 
     planner.rng.shuffle(&mut files);
     let step_ms = planner.rng.log_range(SERIES_STEP_MS.0, SERIES_STEP_MS.1);
     for (step, skip_files) in (0..).zip(files) {
-        let (at_ms, mode) = (at_ms + step * step_ms, KillMode::Crash);
+        let at_ms = at_ms + step * step_ms;
+        let mode = KillMode::Crash;
         let after = planner.rng.log_range(1, SERIES_READS_MAX) - 1;
         let times = planner.rng.range(1, SERIES_FAILURES_MAX);
         for &target in targets {
@@ -172,10 +174,8 @@ pub(super) fn errors(planner: &mut Planner) {
         if kind == FaultKind::ReadError && planner.rng.chance(500) {
             return fail_each_file(planner, at_ms, &targets);
         }
-        let (for_ms, after) = (
-            planner.rng.log_range(50, 2_000),
-            planner.rng.log_range(1, READS_MAX) - 1,
-        );
+        let for_ms = planner.rng.log_range(50, 2_000);
+        let after = planner.rng.log_range(1, READS_MAX) - 1;
         // Most servers read their files only when they start.
         let restarts =
             matches!(kind, FaultKind::ReadError | FaultKind::BitRot) && planner.rng.chance(800);

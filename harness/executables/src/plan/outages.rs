@@ -31,7 +31,9 @@ pub(super) fn generate(planner: &mut Planner) {
     // paused or isolated beyond every timeout.
     let mut longest_ms = timeouts.iter().max().copied();
     planner.repeat(PAUSE_MS, |planner, at_ms| {
-        let (target, config, rng) = (planner.target(), planner.config, &mut planner.rng);
+        let target = planner.target();
+        let config = planner.config;
+        let rng = &mut planner.rng;
         let timeout_ms = rng.pick(&timeouts);
         let for_ms = timeout_ms * rng.range(DURATION_PERCENT.0, DURATION_PERCENT.1) / 100 + 1;
         let (target, for_ms, milder) = match longest_ms.take() {

@@ -41,7 +41,8 @@ pub(super) fn generate(planner: &mut Planner) {
     }
     if planner.rng.chance(SLOW_CPU_PERMILLE) || planner.plan.is_empty() {
         planner.repeat(PAUSE_MS, |planner, at_ms| {
-            let (target, for_ms) = (planner.target(), planner.rng.range(500, 4_000));
+            let target = planner.target();
+            let for_ms = planner.rng.range(500, 4_000);
             let extra_us = planner.rng.log_range(SLOW_CALL_US.0, SLOW_CALL_US.1);
             planner.add(at_ms, for_ms, Fault::SlowCpu { target, extra_us });
             for_ms
@@ -49,7 +50,8 @@ pub(super) fn generate(planner: &mut Planner) {
     }
     if planner.rng.chance(KILL_PERMILLE) {
         planner.repeat(PAUSE_MS, |planner, at_ms| {
-            let (target, mode) = (planner.rng.pick(&targets), planner.rng.pick(&KILL_MODES));
+            let target = planner.rng.pick(&targets);
+            let mode = planner.rng.pick(&KILL_MODES);
             let fault = Fault::KillAt {
                 target,
                 point: CrashPoint::DuringStall,

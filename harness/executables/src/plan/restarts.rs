@@ -30,7 +30,8 @@ pub(super) fn generate(planner: &mut Planner) {
 fn series(rng: &mut RandomStream, target: Target, mut at_ms: u64) -> Vec<PlannedFault> {
     let mut plan = Vec::new();
     for left in (0..rng.range(1, RESTARTS_MAX)).rev() {
-        let (mode, down_ms) = (rng.pick(&KILL_MODES), rng.log_range(1, STEP_MS_MAX));
+        let mode = rng.pick(&KILL_MODES);
+        let down_ms = rng.log_range(1, STEP_MS_MAX);
         let kill = Fault::Kill { target, mode };
         plan.push(PlannedFault::new(at_ms, down_ms, kill));
         // Advance to 1 ms after the restart, when the machine is on but its command has not started

@@ -416,7 +416,8 @@ impl Nemesis {
         if self.servers < 2 {
             return Err(ALONE);
         }
-        let (a, b) = (self.resolve(a), self.resolve(b));
+        let a = self.resolve(a);
+        let b = self.resolve(b);
         let other = if a == b { a % self.servers + 1 } else { b };
         Ok((a, other))
     }

@@ -107,7 +107,8 @@ impl FaultCounts {
         let counts = lock(&self.0);
         outcome.faults = counts.injected.clone();
         outcome.skipped = counts.skipped.clone();
-        (outcome.crashes, outcome.stops) = (counts.killed, counts.stopped);
+        outcome.crashes = counts.killed;
+        outcome.stops = counts.stopped;
         outcome.halts = counts.halted;
     }
 
@@ -209,7 +210,8 @@ impl Nemesis {
         };
         for spare in scenario.cluster.members() + 1..=servers {
             let tracked = nemesis.server_mut(spare);
-            (tracked.down, tracked.stopped) = (true, true);
+            tracked.down = true;
+            tracked.stopped = true;
         }
         nemesis
     }
@@ -270,7 +272,8 @@ impl Nemesis {
             all.entry(a).and_modify(|d| _ = d.links.insert((b, to)));
             all.entry(b).and_modify(|d| _ = d.links.insert((a, from)));
         };
-        let (mut slowed, mut partitioned) = (BTreeSet::new(), BTreeSet::new());
+        let mut slowed = BTreeSet::new();
+        let mut partitioned = BTreeSet::new();
         for condition in self.conditions.keys() {
             match *condition {
                 Condition::Partitioned(Endpoint::Server(a), Endpoint::Server(b)) => {
@@ -297,8 +300,10 @@ impl Nemesis {
             }
         }
         for server in slowed {
-            all.entry(server)
-                .and_modify(|d| (d.works, d.is_stopping) = (false, false));
+            all.entry(server).and_modify(|d| {
+                d.works = false;
+                d.is_stopping = false;
+            });
         }
         for server in partitioned {
             all.entry(server).and_modify(|d| d.reaches_clients = false);

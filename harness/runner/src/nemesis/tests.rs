@@ -175,7 +175,8 @@ fn leader_is_resolved_when_the_fault_is_injected() {
 
 #[test]
 fn skipped_fault_is_counted_with_its_reason() {
-    let (target, mode) = (Target::Server(1), KillMode::Crash);
+    let target = Target::Server(1);
+    let mode = KillMode::Crash;
     let kill = |at_ms| PlannedFault::new(at_ms, 50, Fault::Kill { target, mode });
     let mut n = nemesis(vec![kill(0), kill(10)]);
     n.step(20 * MS, &mut RecordingInjector::default());
@@ -206,7 +207,8 @@ fn second_of_three_voters_is_not_corrupted_until_the_first_is_repaired() {
 
 #[test]
 fn operator_stop_is_counted_apart_from_crashes() {
-    let (mut n, mut injector) = (nemesis(Vec::new()), RecordingInjector::default());
+    let mut n = nemesis(Vec::new());
+    let mut injector = RecordingInjector::default();
     n.stop_server(1, &mut injector);
     n.observe_halt(0, 2, &mut injector);
     assert_eq!((outcome(&n).crashes, outcome(&n).stops), (2, 1));

@@ -501,7 +501,9 @@ mod tests {
     #[test]
     fn intensity_scales_the_number_of_faults() {
         let count = |intensity| plans(intensity).iter().map(Vec::len).sum::<usize>();
-        let (none, normal, triple) = (count(0), count(1000), count(3000));
+        let none = count(0);
+        let normal = count(1000);
+        let triple = count(3000);
         assert_eq!(none, 0);
         assert!(triple > normal * 3 / 2, "{normal} {triple}");
     }

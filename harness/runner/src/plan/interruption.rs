@@ -37,7 +37,8 @@ pub enum StepFault {
 impl StepFault {
     /// Returns the fault to inject when the step begins.
     pub fn sample(self, server: u16, random: u64) -> PlannedFault {
-        let (target, mut rng) = (Target::Server(server), fork(random, "interruption"));
+        let target = Target::Server(server);
+        let mut rng = fork(random, "interruption");
         // Rarity singles out the few operations of a tool, and counting reaches deep into a long step.
         let point = if rng.chance(RARE_PERMILLE) {
             CrashPoint::RareDiskOperations

@@ -36,7 +36,8 @@ pub(super) struct Problem {
 
 impl Problem {
     pub(super) fn new(key: impl Into<String>, what: impl Into<String>) -> Problem {
-        let (key, what) = (key.into(), what.into());
+        let key = key.into();
+        let what = what.into();
         Problem { key, what }
     }
 }
@@ -83,7 +84,8 @@ impl Problems {
 /// Reports every value that is out of range.
 pub(super) fn check<S>(scenario: &Scenario<S>, problems: &mut Problems) {
     let cluster = scenario.cluster;
-    let (voters, observers) = (cluster.voters.into(), cluster.observers.into());
+    let voters = cluster.voters.into();
+    let observers = cluster.observers.into();
     let voters_key = if cluster.has_roles {
         "voters"
     } else {

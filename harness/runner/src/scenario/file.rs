@@ -222,7 +222,8 @@ impl<T: Serialize + DeserializeOwned> Scenario<T> {
         text: &str,
     ) -> Result<Scenario<T>, ScenarioError> {
         let file = ScenarioFile::parse(text)?;
-        let (seed, intensity) = (file.seed(system)?, file.intensity_permille(system)?);
+        let seed = file.seed(system)?;
+        let intensity = file.intensity_permille(system)?;
         let (scenario, mut problems) = file.read(system, seed, intensity)?;
         add_missing("", &table_of(&scenario), &file.table, &mut problems);
         check_all(system, &scenario, scenario.cluster, &mut problems);

@@ -11,7 +11,8 @@ impl<S> Scenario<S> {
     /// Two lines that identify the run: its seed and intensity, and the size of the cluster.
     pub fn headline(&self) -> String {
         let cluster = self.cluster.describe();
-        let (seed, intensity) = (self.seed, permille(self.intensity_permille));
+        let seed = self.seed;
+        let intensity = permille(self.intensity_permille);
         format!("scenario   seed {seed}, intensity {intensity}\ncluster    {cluster}")
     }
 }
@@ -33,7 +34,8 @@ impl<S: fmt::Display> fmt::Display for Scenario<S> {
             } else {
                 format!("{:?}", link.to)
             };
-            let (servers, round_trip_ms) = (&link.servers, link.round_trip_ms);
+            let servers = &link.servers;
+            let round_trip_ms = link.round_trip_ms;
             writeln!(
                 f,
                 "link       servers {servers:?} to {to}: {round_trip_ms} ms extra round-trip time"

@@ -16,14 +16,16 @@ pub struct SimDisk {
 
 impl Disk for SimDisk {
     fn submit(&mut self, request: DiskRequest) {
-        let (index, session) = (self.index, self.session);
+        let index = self.index;
+        let session = self.session;
         self.process.act(|state, env| {
             state.directories[index].submit(env, session, request);
         });
     }
 
     fn poll_done(&mut self, cx: &mut Context<'_>) -> Poll<DiskDone> {
-        let (index, session) = (self.index, self.session);
+        let index = self.index;
+        let session = self.session;
         let done = self
             .process
             .act(|state, env| state.directories[index].poll_done(env, session, cx));
@@ -33,7 +35,8 @@ impl Disk for SimDisk {
 
 impl Drop for SimDisk {
     fn drop(&mut self) {
-        let (index, session) = (self.index, self.session);
+        let index = self.index;
+        let session = self.session;
         self.process
             .act(|state, _| state.directories[index].close(session));
     }

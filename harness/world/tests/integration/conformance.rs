@@ -58,7 +58,8 @@ fn simulated_timers_conform() {
 fn simulated_connections_conform() {
     for config in worlds() {
         let kept = world::run(config, async |world: World| {
-            let (a, b) = (lent(&world, "a", 1).await, lent(&world, "b", 2).await);
+            let a = lent(&world, "a", 1).await;
+            let b = lent(&world, "b", 2).await;
             network::all(&a, &b, SocketAddr::from(([10, 0, 0, 1], 0))).await;
             network::all(&a, &a, SocketAddr::from(([10, 0, 0, 1], 80))).await;
         });

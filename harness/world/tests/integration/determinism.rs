@@ -184,7 +184,8 @@ fn arrivals(with_third: bool) -> Vec<u64> {
                         write: _write,
                         addr: from,
                     } = listener.accept().await.unwrap();
-                    let (task, into) = (runtime.clone(), into.clone());
+                    let task = runtime.clone();
+                    let into = into.clone();
                     runtime.spawn("read", async move {
                         let mut buffer = [0; 64];
                         while let Ok(1..) = read.read(&mut buffer).await {
@@ -221,7 +222,8 @@ async fn send_periodically(runtime: SimRuntime, every_ms: u64) {
 
 #[test]
 fn removing_a_host_changes_no_latency_of_the_others() {
-    let (with, without) = (arrivals(true), arrivals(false));
+    let with = arrivals(true);
+    let without = arrivals(false);
     assert_eq!(with.len(), without.len());
     assert!(with.len() > 80);
     // Each poll of a task takes a few nanoseconds, and a third host adds polls.

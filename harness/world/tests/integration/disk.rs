@@ -122,7 +122,8 @@ fn sync(file: &str) -> DiskOp {
 }
 
 fn rename(from: &str, to: &str) -> DiskOp {
-    let (from, to) = (from.to_string(), to.to_string());
+    let from = from.to_string();
+    let to = to.to_string();
     DiskOp::Rename { from, to }
 }
 

@@ -497,7 +497,8 @@ fn everything_is_freed_after_a_run() {
         let caller = caller(&world, &notes, true);
         let knows = world.clone();
         let holder = world.host("holder", ip(3), move |_| {
-            let (held, knows) = (held.clone(), knows.clone());
+            let held = held.clone();
+            let knows = knows.clone();
             async move {
                 pending::<()>().await;
                 drop((held, knows));

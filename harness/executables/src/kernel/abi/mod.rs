@@ -66,7 +66,8 @@ pub fn decode<T: Pod>(bytes: &[u8]) -> Option<T> {
 
 /// Like [`decode`], but missing bytes are zero.
 pub fn decode_padded<T: Pod>(bytes: &[u8]) -> T {
-    let (mut value, len) = (T::zeroed(), bytes.len().min(size_of::<T>()));
+    let mut value = T::zeroed();
+    let len = bytes.len().min(size_of::<T>());
     bytemuck::bytes_of_mut(&mut value)[..len].copy_from_slice(&bytes[..len]);
     value
 }
