@@ -104,7 +104,7 @@ mod tests {
     fn corrupt_file_gives_a_one_line_error_with_file_and_line() {
         let cases: [(&str, Option<&str>, &str); 11] = [
             ("version", None, "version: "),
-            ("version", Some("2\n"), "line 1: version \"2\""),
+            ("version", Some("1\n"), "line 1: version \"2\""),
             ("scenario.toml", Some("seed = 5\n[cluster"), "line 2: "),
             (
                 "scenario.toml",

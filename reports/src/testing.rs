@@ -125,7 +125,7 @@ impl Directory {
         let quoted = serde_json::to_string(HOSTILE).unwrap();
         let hostile = &quoted[1..quoted.len() - 1];
         for (file, text) in [
-            ("version", "1\n"),
+            ("version", "2\n"),
             ("scenario.toml", SCENARIO),
             ("outcome.json", OUTCOME),
             ("history.jsonl", HISTORY),
