@@ -103,8 +103,8 @@ mod tests {
     #[test]
     fn corrupt_file_gives_a_one_line_error_with_file_and_line() {
         let cases: [(&str, Option<&str>, &str); 11] = [
-            ("version", None, "version: "),
-            ("version", Some("1\n"), "line 1: version \"2\""),
+            ("version", None, "no file `version`"),
+            ("version", Some("1\n"), "line 1: version \"1\""),
             ("scenario.toml", Some("seed = 5\n[cluster"), "line 2: "),
             (
                 "scenario.toml",

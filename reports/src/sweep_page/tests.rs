@@ -125,7 +125,7 @@ fn all_texts_are_escaped() {
     }];
     let page = index([run]);
     assert!(!page.contains("<script"), "{page}");
-    assert_eq!(page.matches(&html::escape(HOSTILE)).count(), 15);
+    assert_eq!(page.matches(&html::escape(HOSTILE)).count(), 17);
 }
 
 #[test]
