@@ -380,7 +380,7 @@ impl Config {
             let mut config: Config =
                 toml::from_str(&text).map_err(|error| describe(&text, &error))?;
             config.path = fs::canonicalize(path).map_err(|error| error.to_string())?;
-            config.inputs = Inputs::new(&config.path, &text);
+            config.inputs = Inputs::new(&config.path);
             config.validate().map(|()| config)
         };
         read().map_err(|problem| format!("{}: {problem}", path.display()))

@@ -6,7 +6,6 @@
 
 use crate::fs::host_names;
 use gamekeeper_world::lock;
-use regex_lite::Regex;
 use sha2::{Digest, Sha256};
 use std::collections::BTreeMap;
 use std::fs::{self, Metadata};
@@ -14,6 +13,13 @@ use std::io::{self, Read};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::Mutex;
+
+/// The name of the listing of the system file's directory.
+const OWN_LISTING: &str = "./";
+/// That listing omits these files, so that saving the output of a sweep does not outdate the sweep.
+const OUTPUT_EXTENSIONS: [&str; 8] = ["err", "html", "json", "log", "md", "out", "txt", "xml"];
+/// Python's bytecode embeds paths and times. It is used only if it matches its source, an input.
+const BYTECODE_CACHE: &str = "__pycache__";
 
 /// Identifies the contents of a file without reading them.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
@@ -30,92 +36,82 @@ static CACHE: Mutex<BTreeMap<Version, String>> = Mutex::new(BTreeMap::new());
 
 /// The inputs of one run.
 ///
-/// The name of an input is its path, which is relative if the file moves with the system file. A
-/// name that ends with a slash stands for the listing of a directory.
+/// The name of an input is its path, relative to the system file if both are in the same top-level
+/// directory, as the files of one checkout are. A name that ends with a slash stands for a listing.
 #[derive(Clone, Default)]
 pub struct Inputs {
     /// The directory of the system file.
     directory: PathBuf,
-    /// The absolute and the relative path of each tree that the system file reaches through `..`.
-    siblings: BTreeMap<PathBuf, PathBuf>,
     hashes: BTreeMap<String, String>,
 }
 
 impl Inputs {
-    /// Begins with the system file at the canonical `path`, whose contents are `text`.
-    pub fn new(path: &Path, text: &str) -> Inputs {
+    /// Begins with the system file at the canonical `path`.
+    pub fn new(path: &Path) -> Inputs {
         let directory = path.parent().unwrap_or(path);
-        let upward = Regex::new(r"(\.\./)+([\w.-]+)").expect("the pattern is well-formed");
-        let siblings = upward.captures_iter(text).filter_map(|found| {
-            let above = directory.ancestors().nth(found[0].matches("../").count())?;
-            Some((above.join(&found[2]), found[0].into()))
-        });
         let mut inputs = Inputs {
             directory: directory.into(),
-            siblings: siblings.collect(),
+
             hashes: BTreeMap::new(),
         };
-        inputs
-            .hashes
-            .insert(inputs.name_of(path), hex(&Sha256::digest(text)));
+        inputs.record(path);
         inputs
     }
 
     /// Records a path that the run has looked up.
     pub fn record(&mut self, path: &Path) {
-        self.record_with_suffix(path, "");
+        // The directories above the system file differ between checkouts.
+        if !self.directory.starts_with(path) {
+            self.record_name(self.name_of(path));
+        }
     }
 
     /// Records the names in a directory.
     pub fn record_listing(&mut self, path: &Path) {
-        self.record_with_suffix(path, "/");
+        if path == self.directory {
+            self.record_name(OWN_LISTING.into());
+        } else if !self.directory.starts_with(path) {
+            self.record_name(self.name_of(path) + "/");
+        }
     }
 
-    fn record_with_suffix(&mut self, path: &Path, suffix: &str) {
-        // The directories around the system file differ between checkouts, and collect the user's
-        // logs and notes. Only the files that the run uses in them are inputs.
-        if self.directory.starts_with(path) {
-            return;
-        }
-        let name = self.name_of(path) + suffix;
-        if !self.hashes.contains_key(&name) {
+    fn record_name(&mut self, name: String) {
+        if !self.hashes.contains_key(&name) && !name.contains(BYTECODE_CACHE) {
             let hash = self.current_hash(&name);
             self.hashes.insert(name, hash);
         }
     }
 
     fn name_of(&self, path: &Path) -> String {
-        let below = path.strip_prefix(&self.directory).ok().map(PathBuf::from);
-        let beside = || {
-            self.siblings.iter().find_map(|(absolute, relative)| {
-                Some(
-                    relative
-                        .iter()
-                        .chain(path.strip_prefix(absolute).ok()?)
-                        .collect(),
-                )
-            })
-        };
-        below
-            .or_else(beside)
-            .unwrap_or(path.into())
-            .display()
-            .to_string()
+        let bases = self
+            .directory
+            .ancestors()
+            .filter(|it| it.parent().is_some());
+        let relative = bases.enumerate().find_map(|(levels, base)| {
+            Some("../".repeat(levels) + &path.strip_prefix(base).ok()?.to_string_lossy())
+        });
+        relative.unwrap_or_else(|| path.display().to_string())
     }
 
-    /// Returns the SHA-256 that an input has now, or a word such as `missing`.
+    /// Returns the SHA-256 that an input has now, with `+x` for an executable, or a word
+    /// such as `missing`.
     pub fn current_hash(&self, name: &str) -> String {
         let path = self.directory.join(name);
         let Ok(metadata) = fs::metadata(&path) else {
             return "missing".into();
         };
         let hash = if metadata.is_file() {
-            hash_file(&path, &metadata)
+            let suffix = if metadata.mode() & 0o100 == 0 {
+                ""
+            } else {
+                "+x"
+            };
+            hash_file(&path, &metadata).map(|hash| hash + suffix)
         } else if !metadata.is_dir() {
             // Machines see no real devices, sockets or named pipes.
             Ok("missing".into())
         } else if name.ends_with('/') {
-            host_names(&path).map(|names| hex(&Sha256::digest(names.join(&b'/'))))
+            hash_listing(&path, name == OWN_LISTING)
         } else if path.is_symlink() {
             path.canonicalize()
                 .map(|target| format!("link:{}", self.name_of(&target)))
@@ -136,6 +132,17 @@ impl Inputs {
         }
         hashes
     }
+}
+
+fn hash_listing(path: &Path, omits_output: bool) -> io::Result<String> {
+    let mut names = host_names(path)?;
+    names.retain(|name| {
+        let name = String::from_utf8_lossy(name);
+        let extension = name.rsplit('.').next().unwrap_or_default();
+        let is_output = name.starts_with('.') || OUTPUT_EXTENSIONS.contains(&extension);
+        name != BYTECODE_CACHE && !(omits_output && is_output)
+    });
+    Ok(hex(&Sha256::digest(names.join(&b'/'))))
 }
 
 fn hash_file(path: &Path, metadata: &Metadata) -> io::Result<String> {

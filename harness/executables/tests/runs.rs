@@ -211,7 +211,7 @@ fn each_kind_of_failure_has_its_verdict() {
             "without `unshare`",
         ),
         (
-            client("unshare -U true 2> /dev/null; echo lost; false"),
+            client("unshare -U true; echo lost; false"),
             "invalid: client failed",
             "lost",
         ),

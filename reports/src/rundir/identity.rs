@@ -82,9 +82,12 @@ impl fmt::Display for Identity {
 
 /// Patterns for the parts of a message that vary between runs, with their replacements. They apply
 /// in this order.
-const VARIABLE_PARTS: [(&str, &str); 12] = [
+const VARIABLE_PARTS: [(&str, &str); 14] = [
     // Terminal colours.
     (r"\x1b\[[0-9;]*m", ""),
+    // The error of a logfmt line is not a key, although it is quoted.
+    (r#"\b(err|error|msg|reason|constraint)[= ]"(\w+)""#, "$1 $2"),
+    (r"[\w.]+@[\w.]+", "#"),
     // Python's byte strings, and quoted words other than file names.
     (r#"\bb'(\\.|[^'])*'|\bb"(\\.|[^"])*""#, "#"),
     (r#"\B'[^'\s.]*'\B|\B"[^"\s.]*"\B"#, "#"),
@@ -92,7 +95,7 @@ const VARIABLE_PARTS: [(&str, &str); 12] = [
     (r"\B/([\w.+-]+/)+", "/"),
     (r"\b(tmp|temp)[._-]?\w{6,8}\b", "#"),
     (
-        r"(?i)\b(key|value|id|user|account|host|path)(=|: )[^\s,;)]+",
+        r"(?i)\b(key|id|user|account|host|path)(=|: )[^\s,;)]+",
         "$1 #",
     ),
     (r"(?i)\b(key) [^\s,;:)]+", "$1 #"),
@@ -171,6 +174,8 @@ mod tests {
             ["cannot open /data/wal", "cannot open /data/manifest"],
             ["\"a.pid\" is empty", "\"a.conf\" is empty"],
             ["call `wait4` failed", "call `clone3` failed"],
+            ["err=\"bad_magic\"", "err=\"bad_checksum\""],
+            ["an `Err` value: Torn", "an `Err` value: Empty"],
             ["7 was charged twice", "7 was not charged"],
         ] {
             assert_ne!(normalize(one), normalize(other));

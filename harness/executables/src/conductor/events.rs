@@ -388,8 +388,14 @@ impl Conductor<'_> {
                 .output
                 .tail
                 .symptom(what.signature(), backtrace.as_ref(), self.now_ns());
+        // The set-up fails at its timeout, some time after its last attempt.
+        let ended_ns = if member.part == Part::Setup {
+            member.started_ns
+        } else {
+            self.now_ns()
+        };
         if let Some(rejection) = &*member.machine.rejection.borrow()
-            && rejection.explains(&symptom.to_string())
+            && rejection.explains(&member.output.tail.last_error(ended_ns))
         {
             let what = format!(
                 "{} has failed without `{}`",
@@ -415,7 +421,7 @@ impl Conductor<'_> {
 }
 
 fn not_simulated(member: &Member, what: &str) -> Verdict {
-    let why = format!("{NOT_SIMULATED}: on {}, {what}", member.machine.name);
+    let why = format!("{NOT_SIMULATED}: {what} (on {})", member.machine.name);
     Verdict::Unknown { why }
 }
 

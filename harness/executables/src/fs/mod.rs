@@ -660,7 +660,9 @@ pub fn host_names(directory: &Path) -> io::Result<Vec<Name>> {
                 let mut names = entries.flatten().map(|entry| entry.file_name()).peekable();
                 names.peek().is_none()
                     || names.any(|name| {
-                        name == "outcome.json" || Sweep::is_file_name(&name.to_string_lossy())
+                        name == "outcome.json"
+                            || name == "failure-1.html"
+                            || Sweep::is_file_name(&name.to_string_lossy())
                     })
             })
     };

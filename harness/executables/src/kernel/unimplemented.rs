@@ -47,7 +47,9 @@ impl Rejection {
     pub fn explains(&self, message: &str) -> bool {
         let message = message.to_lowercase();
         let mentions = |text: &str| message.contains(&text.to_lowercase());
-        let mentions_errno = mentions(self.errno.desc()) || mentions(&format!("{:?}", self.errno));
+        let mentions_errno = mentions(self.errno.desc())
+            || mentions(&format!("errno {}", self.errno as i32))
+            || mentions(&format!("{:?}", self.errno));
         let call = self.request.split(['(', ' ']).next().unwrap_or_default();
         self.precedes_exit
             || match self.errno {

@@ -5,27 +5,31 @@ use gamekeeper_reports::rundir::normalize;
 use serde_json::Value;
 
 /// Lines that are printed within this time belong to one report.
-const BURST_NS: u64 = 10_000_000;
+pub(super) const BURST_NS: u64 = 10_000_000;
 /// A line with only these words, such as `FATAL: exiting with code 1`, says nothing about the cause.
 const GENERIC_WORDS: &str = "abort aborted aborting assertion by bye cannot caused check checks code core done down due \
     dumped err error errors exit exited exiting fail failed failure failures fatal fault found giving in is jvm passed \
     problem problems process segmentation server shut shutting start startup status stopped stopping terminating \
-    test tests the to up with";
+    of rows test tests the to up verification with";
 
 impl Line {
     /// The normalised text, or for a JSON log line its message and its error.
-    fn message(&self) -> String {
+    pub(super) fn message(&self) -> String {
         let Ok(Value::Object(fields)) = serde_json::from_str(&self.text) else {
             return normalize(&self.text);
         };
-        let keys = ["msg", "message", "error", "err", "reason", "attr", "fields"];
+        let keys = [
+            "msg", "message", "error", "errors", "err", "reason", "attr", "fields",
+        ];
         let mut values = Vec::from_iter(keys.iter().filter_map(|key| fields.get(*key)));
         if values.is_empty() {
             values.extend(fields.values());
         }
-        let texts = values
-            .iter()
-            .map(|value| value.as_str().map_or(value.to_string(), String::from));
+        let texts = values.iter().map(|value| {
+            value
+                .as_str()
+                .map_or(value.to_string().replace('"', ""), String::from)
+        });
         normalize(&Vec::from_iter(texts).join(": "))
     }
 
@@ -54,7 +58,7 @@ impl Line {
 }
 
 /// The lines that may name a cause, the latest first.
-fn candidates<'a>(lines: &[&'a Line]) -> impl Iterator<Item = &'a Line> {
+pub(super) fn candidates<'a>(lines: &[&'a Line]) -> impl Iterator<Item = &'a Line> {
     lines
         .iter()
         .rev()
@@ -83,19 +87,13 @@ pub(super) fn before_exit(lines: &[&Line], now_ns: u64) -> Option<String> {
     }
 }
 
-/// Returns the error that immediately precedes an abort. It is the first of its burst, because the
-/// diagnostics of a crash handler may follow.
+/// Returns the error that immediately precedes an abort. A fatal one is preferred, because the
+/// diagnostics of a crash handler may follow it.
 pub(super) fn before_abort(lines: &[&Line], now_ns: u64) -> Option<String> {
     let burst = candidates(lines).take_while(|line| now_ns - line.at_ns <= BURST_NS);
-    burst
-        .filter(|line| line.is_error())
-        .last()
-        .map(Line::message)
-}
-
-/// Returns whether a program has reported another error well after `at_ns`, so that it has survived
-/// what it printed then.
-pub(super) fn has_error_after(lines: &[&Line], at_ns: u64) -> bool {
-    let later = &lines[lines.partition_point(|line| line.at_ns <= at_ns + 10 * BURST_NS)..];
-    candidates(later).any(Line::is_error)
+    let errors = Vec::from_iter(burst.filter(|line| line.is_error()));
+    let fatal = errors
+        .iter()
+        .find(|line| regex!(r"(?i)\b(fatal|panic|assertion)\b").is_match(&line.text));
+    fatal.or(errors.first()).map(|line| line.message())
 }

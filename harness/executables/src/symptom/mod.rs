@@ -100,6 +100,28 @@ impl Tail {
         }
     }
 
+    /// Returns the error with which a command has ended, at `ended_ns` or later, without
+    /// any that it has survived.
+    pub fn last_error(&self, ended_ns: u64) -> String {
+        let lines = Vec::from_iter(
+            self.0
+                .iter()
+                .filter(|line| line.at_ns + 10 * message::BURST_NS >= ended_ns),
+        );
+        let mut texts = message::candidates(&lines).map(|line| line.text.as_str());
+        match runtimes::last_report(&lines) {
+            // Python names the failed call in the source line before the exception.
+            Some(report) => format!(
+                "{report} {}",
+                texts
+                    .nth(1)
+                    .filter(|text| text.starts_with(' '))
+                    .unwrap_or_default()
+            ),
+            None => texts.next().unwrap_or_default().into(),
+        }
+    }
+
     /// Returns the symptom of a command that fails now. `what` says how it has ended.
     pub fn symptom(&self, what: String, backtrace: Option<&Backtrace>, now_ns: u64) -> Symptom {
         let lines = Vec::from_iter(&self.0);

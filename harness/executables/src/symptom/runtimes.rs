@@ -1,7 +1,8 @@
 //! Parses the crash reports of C, Rust, Go, Python, Java and Node. Each parser receives the output
 //! from one line on, and returns `None` unless a report of its kind begins there.
 
-use super::{Line, message};
+use super::Line;
+use super::message::{BURST_NS, candidates};
 use gamekeeper_reports::rundir::{Symptom, normalize};
 
 /// An assertion is often raised in a helper function, so its caller identifies it.
@@ -17,13 +18,46 @@ pub(super) fn last_report(lines: &[&Line]) -> Option<Symptom> {
         python_traceback,
         java_or_node_exception,
     ];
-    let (start, symptom) = (0..texts.len()).rev().find_map(|start| {
+    let mut reports = (0..texts.len()).rev().filter_map(|start| {
         Some((
             start,
             parsers.iter().find_map(|parse| parse(&texts[start..]))?,
         ))
-    })?;
-    (!message::has_error_after(lines, lines[start].at_ns)).then_some(symptom)
+    });
+    let (mut start, mut symptom) = reports.next()?;
+    if is_survived(&lines[start..]) {
+        return None;
+    }
+    for (earlier_start, earlier) in reports {
+        let is_chained = texts[start - 1].starts_with("The above exception was the direct cause");
+        // The panic of one thread spreads to the others through channels and locks.
+        let is_panic = |it: &Symptom| matches!(it, Symptom::Panic { .. });
+        if !(is_chained || is_panic(&earlier) && is_panic(&symptom)) {
+            break;
+        }
+        start = earlier_start;
+        symptom = earlier;
+    }
+    // This exception says only that a child process has failed, which has printed the reason.
+    if let Symptom::Frames { what, .. } = &mut symptom
+        && what.contains("CalledProcessError")
+        && let Some(line) = candidates(&lines[..start]).next()
+    {
+        *what = format!("{}; {what}", line.message());
+    }
+    Some(symptom)
+}
+
+/// Returns whether the program has continued after the report with which `lines` begin.
+fn is_survived(lines: &[&Line]) -> bool {
+    let mut later = candidates(&lines[1..]);
+    if lines[0].text.starts_with("Traceback") {
+        // The exception is the only line of a traceback that is not indented.
+        return later.filter(|line| !line.text.starts_with(' ')).count() > 1;
+    }
+    later
+        .next()
+        .is_some_and(|line| line.at_ns - lines[0].at_ns > 10 * BURST_NS)
 }
 
 /// The messages of glibc and musl.
@@ -37,14 +71,6 @@ fn rust_panic(lines: &[&str]) -> Option<Symptom> {
     let found = regex!(r"^thread '.* panicked at \S*?((?:[^/\s]+/){0,3}[^/\s]+:\d+):\d+")
         .captures(lines[0])?;
     let message = lines.get(1).unwrap_or(&"");
-    // These only pass on the panic of another thread.
-    if regex!(
-        r"PoisonError|Any \{ \.\. \}|JoinError::Panic|^a scoped thread panicked|cannot unwind"
-    )
-    .is_match(message)
-    {
-        return None;
-    }
     // One `unwrap` or `expect` can fail with many different errors.
     let wraps_error = message.contains(": ") && !message.starts_with("assertion ");
     Some(Symptom::Panic {
@@ -81,12 +107,12 @@ fn python_traceback(lines: &[&str]) -> Option<Symptom> {
     Some(exception(lines[end], frames))
 }
 
-/// In Java, the last report of a chain is the root cause.
+/// The last report of a chain is the root cause.
 fn java_or_node_exception(lines: &[&str]) -> Option<Symptom> {
     /// Node prints the operands of a failed comparison before the stack.
     const MESSAGE_LINES_MAX: usize = 40;
     let head =
-        regex!(r#"^(?:Exception in thread ".*?" |Caused by: )?([\w.$]*(?:Error|Exception)\b.*)"#)
+        regex!(r#"^(?:Exception in thread ".*?" |Caused by: | *\[cause\]: )?([\w.$]*(?:Error|Exception)\b.*)"#)
             .captures(lines[0])?;
     let frame = regex!(r"^\s+at (.*(?:\)|:\d+))");
     let first = lines

@@ -88,6 +88,17 @@ fn message_is_the_cause_and_not_the_noise_around_it() {
             &format!("{TRACEBACK}\nOSError: reset\n\nfatal: bad magic"),
             "exit: fatal: bad magic",
         ),
+        (
+            &format!("{TRACEBACK}\nOSError: reset\na write is lost"),
+            "exit: OSError: reset; a write is lost",
+        ),
+        (
+            &format!(
+                "{TRACEBACK}\nEOFError\nThe above exception was the direct cause:\n{TRACEBACK}\nOSError"
+            ),
+            "EOFError, in check (db.py:2)",
+        ),
+        (r#"{"ok":false,"errors":["lost"]}"#, "exit: [lost]"),
         ("ready\n\n\n\n\n", "exit"),
     ] {
         assert_eq!(symptom(output), expected);
