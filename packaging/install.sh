@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Installs the `gamekeeper` and `zkcli` binaries, a configuration file and, on systemd hosts, a
 # service. An existing configuration is kept. If you build with `--bins` instead of the two
-# packages, `sim`, `sim-exec`, `zkcheck` and `report` are installed too. Usage, as root:
+# packages, `sim`, `sim-exec`, `zkcheck` and `histcheck` are installed too. Usage, as root:
 #
 #   cargo build --locked --profile dist -p gamekeeper -p gamekeeper-cli
 #   packaging/install.sh [DIR]     # DIR: the directory of the binaries (default: target/dist)
@@ -17,7 +17,7 @@ root=${DESTDIR:-}
 for binary in gamekeeper zkcli; do
   [ -e "$built/$binary" ] || { echo "$built/$binary not found: build it first, as described at the top of $0" >&2; exit 2; }
 done
-for binary in gamekeeper zkcli sim sim-exec zkcheck report; do
+for binary in gamekeeper zkcli sim sim-exec zkcheck histcheck; do
   [ ! -e "$built/$binary" ] || install -D -m 755 "$built/$binary" "$root/usr/local/bin/$binary"
 done
 install -d -m 700 "$root/var/lib/gamekeeper"

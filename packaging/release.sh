@@ -19,7 +19,7 @@
 #
 #   harness           the next three steps
 #   harness-build     build `sim-exec` and `histcheck`, which link the C library dynamically
-#   harness-archive   pack the binaries with the documentation and the examples
+#   harness-archive   pack the binaries with the documentation and the examples; needs perl
 #   harness-deb       build a Debian package of the same files
 #   harness-image     build the image REPOSITORY-harness:VERSION
 #   harness-push      push that image
@@ -215,13 +215,15 @@ install_harness() {
     install -D -t "$1" "$binary"
   done
   install -t "$1" packaging/harness/sim-ci
-  install -D -m 644 -t "$2" packaging/harness/{README.txt,sweep.yml} CHANGELOG.md
-  git ls-files docs examples/{README.md,counter,etcd,redis,sqlite,zookeeper} |
+  install -D -m 644 -t "$2" packaging/harness/README.txt CHANGELOG.md
+  git ls-files docs examples packaging/harness/sweep.yml .github/actions/sweep |
     while read -r file; do
-      # A system file that names target/ needs programs that only a checkout provides.
-      if [[ $file == *.toml ]] && grep -q target/ "$file"; then continue; fi
-      install -D -m 644 "$file" "$2/$file"
+      install -D -m "$([ -x "$file" ] && echo 755 || echo 644)" "$file" "$2/$file"
     done
+  # Replace each link to a file that is not shipped with the link's text.
+  find "$2" -name '*.md' -exec perl -0777 -pi -e '
+    my $dir = $ARGV =~ s|[^/]*\z||r;
+    s{!?\[([^][]*)\]\(([^):#\s]+)(#[^)]*)?\)}{-e "$dir$2" ? $& : $1}ge' {} +
 }
 
 step_harness-archive() {

@@ -33,6 +33,9 @@ expect 0 madsim cat deb/usr/share/doc/gamekeeper-harness/copyright
 echo "== tutorial"
 tar -xzf "$release"/*.tar.gz
 cd gamekeeper-harness-*/
+grep -roP --include '*.md' '\]\(\K[^):#\s]+(?=[)#])' . | while IFS=: read -r page link; do
+    expect 0 '' test -e "${page%/*}/$link"
+done
 user=(env -i "PATH=$PWD/bin:/usr/bin:/bin")
 if [ "$(id -u)" = 0 ]; then
     chown -R nobody "$work"
@@ -49,9 +52,16 @@ while read -r command; do
     */sync.toml* | 'sim-exec report'* | 'sim-exec shrink'*) code=0 ;;
     *) code=1 ;;
     esac
-    expect $code '' "${user[@]}" sh -c "$command"
+    case $command in
+    *--export-disk*) text='the disk of s1 to disk' ;;
+    *--html*) text='page       report' ;;
+    */no-sync.toml*) text='fewest faults' ;;
+    *) text= ;;
+    esac
+    expect $code "$text" "${user[@]}" sh -c "$command"
 done <"$work/commands"
 expect 0 failure-1.html cat report/index.html
+expect 0 'shrunk to' "${user[@]}" sh -c "$(grep -o '^sim-exec .* shrink [^<]*' report/failure-1.html) --runs 2"
 
 echo "== action"
 # RUNNER VARIABLE=VALUE…: runs the action with a temporary directory of this name.

@@ -86,10 +86,12 @@ impl RunArguments {
         if let Some(file) = &self.html {
             let page = html::page(&run, &lanes, &summary);
             fs::write(file, page).map_err(|error| format!("{}: {error}", file.display()))?;
+            print_error(&format!("page       {}", file.display()));
         }
         if let Some(file) = &self.trace {
             let trace = perfetto::trace(&lanes).to_string();
             fs::write(file, trace).map_err(|error| format!("{}: {error}", file.display()))?;
+            print_error(&format!("trace      {}", file.display()));
         }
         let text = match (self.at, self.window()) {
             (Some(time), _) => {

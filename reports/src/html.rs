@@ -89,11 +89,8 @@ pub(crate) fn page_with_navigation(
 fn verdict(out: &mut String, run: &Run, summary: &Summary, diagram: &Diagram) {
     let outcome = &run.outcome;
     let name = outcome.verdict.name();
-    let text = escape(&outcome.verdict.to_string());
+    let text = prose(&outcome.verdict.to_string());
     *out += &format!("<h1><span class=\"{name}\">{text}</span></h1>\n");
-    for (name, text) in summary.meaning() {
-        *out += &format!("<p>{name}: {}</p>\n", escape(text));
-    }
     if !outcome.records().is_empty() {
         out.push_str("<ul class=\"records\">\n");
         for (index, record) in outcome.records().iter().enumerate() {
@@ -102,10 +99,28 @@ fn verdict(out: &mut String, run: &Run, summary: &Summary, diagram: &Diagram) {
                 let number = badge.number;
                 format!("<button data-mark=\"{mark}\">{number}</button>")
             });
-            *out += &format!("<li>{}{}</li>\n", badge.unwrap_or_default(), escape(record));
+            *out += &format!("<li>{}{}</li>\n", badge.unwrap_or_default(), prose(record));
         }
         out.push_str("</ul>\n");
     }
+    for (name, text) in summary.meaning() {
+        *out += &format!("<p>{name}: {}</p>\n", prose(text));
+    }
+}
+
+/// Escapes text, and renders its spans between backticks as code. If a backtick is unpaired, all of
+/// them are kept.
+pub(crate) fn prose(text: &str) -> String {
+    if !text.matches('`').count().is_multiple_of(2) {
+        return escape(text);
+    }
+    let parts = text.split('`').map(escape).enumerate();
+    parts
+        .map(|(index, part)| match index % 2 {
+            0 => part,
+            _ => format!("<code>{part}</code>"),
+        })
+        .collect()
 }
 
 fn write_latency(out: &mut String, lanes: &Lanes) {
@@ -132,7 +147,7 @@ fn write_caveats(out: &mut String, run: &Run) {
     }
     out.push_str("<details>\n<summary>Requests that were not simulated</summary>\n");
     for caveat in caveats {
-        *out += &format!("<p>{}</p>\n", escape(&caveat));
+        *out += &format!("<p>{}</p>\n", prose(&caveat));
     }
     out.push_str("</details>\n");
 }
@@ -180,7 +195,7 @@ fn write_timeline(out: &mut String, lanes: &Lanes, diagram: &Diagram) {
                 "<tr data-entry=\"{index}\"{class}><td>{}</td><td>{}</td><td>{}</td></tr>\n",
                 timeline::seconds(entry.time),
                 escape(&entry.place()),
-                escape(&format!("{}{}", entry.text, entry.arrival()))
+                prose(&format!("{}{}", entry.text, entry.arrival()))
             );
         }
         out.push_str("</table>\n</div>\n");

@@ -123,11 +123,11 @@ impl Summary {
         };
         let outcome = &self.outcome;
         line("verdict", printable(&outcome.verdict.to_string()));
-        for (name, text) in self.meaning() {
-            line(name, text.into());
-        }
         for record in &outcome.records() {
             line("", format!("- {}", printable(record)));
+        }
+        for (name, text) in self.meaning() {
+            line(name, text.into());
         }
         for caveat in outcome.caveats() {
             line("note", printable(&caveat));
@@ -207,7 +207,10 @@ impl Summary {
             };
             let states = server.states_ns.iter();
             let states: Vec<String> = states
-                .map(|(name, ns)| format!("{name} {}", seconds(*ns)))
+                .map(|(name, ns)| match ns {
+                    1..1_000_000 => format!("{name} {} ms", milliseconds(*ns)),
+                    _ => format!("{name} {}", seconds(*ns)),
+                })
                 .collect();
             *out += &format!("  s{:<3} |{}|\n", server.id, server.strip);
             *out += &format!("       {processes}{observer}: {}\n", states.join(", "));

@@ -7,6 +7,7 @@ use crate::config::Config;
 use crate::fs::DiskModel;
 use crate::history::JsonHistory;
 use crate::plan::{self, Theme};
+use gamekeeper_reports::cli::print_error;
 use gamekeeper_reports::rundir::{Cluster, SystemFile, Verdict};
 use gamekeeper_reports::system::Interpreter;
 use gamekeeper_runner::plan::{CrashPoint, Fault, FaultKind, PlannedFault, StallPlace};
@@ -399,7 +400,14 @@ impl System for Executables {
                 to,
             });
         }
-        self.simulate_on_new_thread(scenario, Keep::Everything, observation)
+        let run = self.simulate_on_new_thread(scenario, Keep::Everything, observation)?;
+        if let (Some(host), Some(to)) = (&inspection.export_disk, &inspection.to) {
+            print_error(&format!(
+                "exported   the disk of {host} to {}",
+                to.display()
+            ));
+        }
+        Ok(run)
     }
 
     fn coverage_goals(&self) -> CoverageGoals {

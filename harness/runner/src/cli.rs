@@ -495,6 +495,9 @@ fn run_sweep(system: &impl System, args: &SweepArgs) -> Result<u8, String> {
         outcome.map_or(u64::MAX, |outcome| outcome.faults.values().sum())
     };
     let kept = kept.into_iter().flatten().min_by_key(faults);
+    if let Some(dir) = kept.filter(|_| !args.json) {
+        outln!("example    {dir}, which has the fewest faults among the saved runs of its failure");
+    }
     let shown = match kept.map(Path::new) {
         Some(_) if args.json => Ok(()),
         Some(dir) if args.shrink => shrink_kept(system, dir, &args.out),
@@ -646,8 +649,8 @@ fn sizes<S>(scenario: &Scenario<S>) -> String {
     format!("{faults}, {servers}, a fault phase of {duration}")
 }
 
-/// Shrinks with a progress bar if standard error is a terminal, and otherwise prints a line for
-/// each smaller scenario. Calls `on_smaller` with each smaller scenario.
+/// Shrinks with a progress bar if standard error is a terminal, and otherwise prints a line
+/// whenever [`sizes`] changes. Calls `on_smaller` with each smaller scenario.
 fn shrink_with_bar<S: System>(
     system: &S,
     scenario: &Scenario<S::Settings>,
@@ -665,13 +668,14 @@ fn shrink_with_bar<S: System>(
         if best.scenario == smallest {
             return;
         }
+        let before = sizes(&smallest);
         smallest = best.scenario.clone();
         on_smaller(best);
-        let left = sizes(&smallest);
-        if bar.is_hidden() {
-            print_error(&format!("run {}: {left} left", best.runs));
+        let after = sizes(&smallest);
+        if bar.is_hidden() && after != before {
+            print_error(&format!("run {}: still fails with {after}", best.runs));
         }
-        bar.set_message(format!("{left} left"));
+        bar.set_message(format!("still fails with {after}"));
     });
     bar.finish_and_clear();
     shrunk

@@ -2,7 +2,7 @@
 //! forbids scripts in artifacts.
 
 use super::{Report, page_name, plot, tables};
-use crate::html::{escape, head};
+use crate::html::{escape, head, prose};
 use crate::rundir::{counted, counts};
 use crate::sweep::{Failure, SweepSummary};
 use crate::system::Interpreter;
@@ -78,11 +78,13 @@ fn totals(summary: &SweepSummary) -> String {
         out += &format!("<div><dt>{name}</dt><dd><b>{value}</b>{detail}</dd></div>\n");
     };
     tile("Runs", summary.runs.to_string(), counts(&summary.verdicts));
-    if let Some(last) = summary.failures.iter().map(|it| it.first_run).max() {
-        let since = counted(summary.runs.saturating_sub(last), "run");
+    if let Some(last) = summary.failures.iter().max_by_key(|it| it.first_run)
+        && let Some(seed) = last.seeds.first()
+    {
+        let since = counted(summary.runs.saturating_sub(last.first_run), "run");
         tile(
             "Last new failure",
-            format!("run {last}"),
+            format!("seed {seed}"),
             format!("{since} since then"),
         );
     }
@@ -119,7 +121,7 @@ fn missing_runs(summary: &SweepSummary) -> String {
         out += &command(resume);
     }
     for gap in summary.other_gaps() {
-        out += &format!("<p>{}</p>\n", escape(&gap));
+        out += &format!("<p>{}</p>\n", prose(&gap));
     }
     out
 }
@@ -150,7 +152,7 @@ fn card(summary: &SweepSummary, number: usize, failure: &Failure, report: &Repor
     let mut out = format!(
         "<article id=\"failure-{number}\" class=\"{status}\">\n\
          <h3><span class=\"status {status}\">#{number} {status}</span> {}</h3>\n",
-        escape(&failure.signature)
+        prose(&failure.signature)
     );
     let share = tables::percent(failure.count, summary.runs);
     let mut facts = vec![format!(
@@ -178,7 +180,7 @@ fn card(summary: &SweepSummary, number: usize, failure: &Failure, report: &Repor
     });
     out += &format!("<p>{}</p>\n<ul class=\"records\">\n", facts.join(" · "));
     for record in failure.records.iter().take(RECORDS_SHOWN) {
-        out += &format!("<li>{}</li>\n", escape(record));
+        out += &format!("<li>{}</li>\n", prose(record));
     }
     if failure.records.len() > RECORDS_SHOWN {
         out += "<li>…</li>\n";

@@ -58,7 +58,7 @@ pub fn write(
     for (failure, path) in summary.failures.iter().zip(&pages) {
         reports.push(match first_readable_run(failure, interpreter) {
             Ok(run) => {
-                save(path, &run_page(&run))?;
+                save(path, &run_page(&run, failure))?;
                 Report::Written {
                     seed: run.outcome.seed,
                 }
@@ -109,10 +109,22 @@ fn first_readable_run(failure: &Failure, interpreter: &dyn Interpreter) -> Resul
     Err(first_error.map_or("no run directory was saved".into(), String::from))
 }
 
-fn run_page(run: &Run) -> String {
+/// Returns the commands that replay and shrink a failure. They start from its first seed, because
+/// the reader of a page may not have the run directory.
+fn commands(failure: &Failure) -> String {
+    let mut text = format!("{}   # replay", failure.replay);
+    if let Some((simulator, source)) = failure.replay.split_once(" --seed ") {
+        text += &format!("\n{simulator} shrink --seed {source}");
+    }
+    text
+}
+
+fn run_page(run: &Run, failure: &Failure) -> String {
     let lanes = Lanes::of(run);
     let seed = run.outcome.seed;
-    let navigation = format!("<nav><a href=\"{INDEX}\">Sweep</a> / seed {seed}</nav>\n");
+    let commands = html::escape(&commands(failure));
+    let navigation =
+        format!("<nav><a href=\"{INDEX}\">Sweep</a> / seed {seed}</nav>\n<pre>{commands}</pre>\n");
     html::page_with_navigation(run, &lanes, &Summary::of(run, &lanes), &navigation)
 }
 

@@ -20,9 +20,14 @@ pub fn discovery(summary: &SweepSummary) -> String {
     let distinct = found.len() as u64;
     let x = |run: u64| (LEFT + (RIGHT - LEFT) * run as f64 / summary.runs as f64).round();
     let y = |count: u64| (BOTTOM - (BOTTOM - TOP) * count as f64 / distinct as f64).round();
+    let outlook = if last.first_run > summary.runs / 2 {
+        "That is in the second half of the sweep, so more seeds may find more failures."
+    } else {
+        "The second half of the sweep found no new failure."
+    };
     let mut out = format!(
         "<p>The last new failure, <a href=\"#failure-{last_number}\">#{last_number}</a>, appeared in run {} of {}. \
-         While the curve still rises, more seeds are likely to find more failures.</p>\n\
+         {outlook}</p>\n\
          <svg viewBox=\"{VIEW_BOX}\" aria-label=\"distinct failures over runs\">\n",
         last.first_run, summary.runs
     );

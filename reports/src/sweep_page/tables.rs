@@ -1,6 +1,6 @@
 //! The tables of the index. Each function returns an empty string if it has nothing to show.
 
-use crate::html::escape;
+use crate::html::{escape, prose};
 use crate::rundir::AssertionCounts;
 use crate::sweep::SweepSummary;
 use crate::system::Interpreter;
@@ -60,11 +60,7 @@ pub fn percent(part: u64, whole: u64) -> String {
 }
 
 fn name_cell(name: &str, detail: &str) -> String {
-    format!(
-        "<td>{} <small>{}</small></td>",
-        escape(name),
-        escape(detail)
-    )
+    format!("<td>{} <small>{}</small></td>", prose(name), prose(detail))
 }
 
 fn number_cells(numbers: &[u64]) -> String {

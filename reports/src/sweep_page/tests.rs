@@ -57,6 +57,8 @@ fn failures_are_discovered_in_seed_order() {
             "replay 11",
             "#1, run 2: A",
             "appeared in run 3 of 4",
+            "more seeds may find more",
+            "Last new failure seed 13",
         ],
     );
     runs.reverse();
@@ -104,6 +106,19 @@ fn assertions_are_counted_in_runs() {
             "not reached e unreachable",
         ],
     );
+}
+
+#[test]
+fn early_failure_does_not_suggest_more_seeds() {
+    let page = index([failing(10, "A"), failing(11, "A")]);
+    assert_shows(&page, &["found no new failure"]);
+}
+
+#[test]
+fn paired_backticks_become_code() {
+    let page = index([failing(10, "a `<b>`"), failing(11, "c `d")]);
+    assert!(page.contains("a <code>&lt;b&gt;</code>"), "{page}");
+    assert!(page.contains("c `d"), "{page}");
 }
 
 #[test]
