@@ -303,6 +303,7 @@ advisories() { part advisories check_advisories; }
 # Sweeps the system files in examples/, each of which states its expected result.
 examples() {
     ALL_SEEDS=1 part twins cargo test --quiet --locked -p gamekeeper-executables --test runs twins
+    part exceptions ci/steps/exceptions.sh
     KEEP=$reports/examples-kept \
         part examples ci/steps/examples.sh $((500 * scale / 100 + 1)) "$first"
 }

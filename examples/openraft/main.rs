@@ -21,7 +21,8 @@ use store::{LogStore, Value};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::sleep;
 
-const USAGE: &str = "usage: openraft-register server ID [--wait-for-recovery] | client ID";
+const USAGE: &str =
+    "usage: openraft-register server ID [--wait-for-recovery] | client ID | health ID";
 const SERVERS: u64 = 3;
 const RECOVERY_TIMEOUT: Duration = Duration::from_millis(500);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
@@ -69,6 +70,7 @@ impl Server {
                 }
                 Request::Write(set) => json!(self.write(set).await),
                 Request::Read => json!(self.read().await),
+                Request::Leader => json!(self.raft.current_leader().await),
             };
             send(&mut stream, &response).await?;
         }
@@ -170,6 +172,15 @@ async fn run_client(id: u32) -> Result<(), Box<dyn Error>> {
     }
 }
 
+/// Succeeds if the server responds and knows a leader.
+async fn check_health(id: u64) -> Result<(), Box<dyn Error>> {
+    let leader: Option<u64> = Peer::new(id)
+        .call(&Request::Leader, REQUEST_TIMEOUT)
+        .await?;
+    leader.ok_or("the server knows no leader")?;
+    Ok(())
+}
+
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Result<(), Box<dyn Error>> {
     let arguments: Vec<String> = env::args().skip(1).collect();
@@ -177,6 +188,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
         ["server", id] => run_server(id.parse()?, false).await,
         ["server", id, "--wait-for-recovery"] => run_server(id.parse()?, true).await,
         ["client", id] => run_client(id.parse()?).await,
+        ["health", id] => check_health(id.parse()?).await,
         _ => Err(USAGE.into()),
     }
 }

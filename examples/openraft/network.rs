@@ -23,6 +23,8 @@ pub enum Request {
     Vote(VoteRequest<Config>),
     Write(Set),
     Read,
+    /// Asks which server is the leader.
+    Leader,
 }
 
 /// The response to a read or a write.

@@ -44,6 +44,13 @@ fn yes() -> bool {
     true
 }
 
+/// Returns whether the line is the event that an SDK's `setup_complete` sends.
+pub fn is_setup_complete(line: &str) -> bool {
+    line.contains("\"antithesis_setup\"")
+        && serde_json::from_str::<Value>(line)
+            .is_ok_and(|event| event["antithesis_setup"]["status"] == "complete")
+}
+
 /// The assertions that a run has declared or evaluated, by message.
 #[derive(Default)]
 pub struct Assertions(BTreeMap<String, AssertionCounts>);

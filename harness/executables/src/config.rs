@@ -92,6 +92,7 @@ pub struct Config {
     pub check: Option<Node>,
     /// A machine whose command runs after the servers have started, and before clients and faults.
     pub setup: Option<Node>,
+    pub ready: Option<Ready>,
     #[serde(default, rename = "action")]
     pub actions: Vec<OperatorAction>,
     /// Placeholders, each with the values among which a seed chooses.
@@ -141,6 +142,16 @@ pub struct Config {
 
 fn default_limit<const LIMIT: u64>() -> NonZeroU64 {
     const { NonZeroU64::new(LIMIT).unwrap() }
+}
+
+/// What the warm-up and the faults wait for, after the set-up commands.
+#[derive(Clone, Copy, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Ready {
+    /// The health commands of all servers. The clients wait as well.
+    Health,
+    /// The event of an Antithesis SDK, from any process.
+    SetupComplete,
 }
 
 /// A failure that a sweep counts without failing.
@@ -241,6 +252,8 @@ pub struct Node {
     pub command: String,
     /// For a server: a command that prepares its empty disk.
     pub setup: Option<String>,
+    /// For a server: a command that runs on its machine, and succeeds if the server works.
+    pub health: Option<String>,
     #[serde(default)]
     pub env: BTreeMap<String, String>,
     /// The contents of files, by path.
@@ -300,6 +313,7 @@ impl Node {
         Node {
             command: expand(&self.command),
             setup: self.setup.as_ref().map(expand),
+            health: self.health.as_ref().map(expand),
             env: expand_all(&self.env),
             files: expand_all(&self.files),
             data: self.data.iter().map(expand).collect(),
@@ -345,6 +359,10 @@ impl Node {
             format!("`leader` is not a regular expression: {error}")
         } else if self.leader.is_some() && section != "[[server]]" {
             "`leader` applies only to servers".into()
+        } else if self.health.is_some() && section != "[[server]]" {
+            "`health` applies only to servers".into()
+        } else if self.health.as_ref().is_some_and(|it| it.trim().is_empty()) {
+            "`health` is empty".into()
         } else if self.allow_panics && section != "[[server]]" {
             "`allow_panics` applies only to servers".into()
         } else if self.wait && section != "[[client]]" {
@@ -406,6 +424,10 @@ impl Config {
             data: default_data(),
             ..Node::default()
         })
+    }
+
+    pub fn has_health_commands(&self) -> bool {
+        self.servers().any(|server| server.health.is_some())
     }
 
     pub fn action(&self, name: &str) -> Option<&OperatorAction> {
@@ -527,6 +549,12 @@ impl Config {
                 "`model`: `{model}` is not one of {}",
                 ModelName::VARIANTS.join(", ")
             ));
+        }
+        if self.ready == Some(Ready::Health) && !self.has_health_commands() {
+            return Err(
+                "`ready`: no server has a health command; add `health` to a [[server]] section"
+                    .into(),
+            );
         }
         self.validate_isolation()?;
         self.validate_actions()?;

@@ -5,7 +5,9 @@ use crate::crash_points::{CrashPoints, Kill};
 use crate::fs::{Disk, DiskModel, FileSystem, Inode, InodeId, SECTOR_BYTES, Time};
 use crate::image::Image;
 use crate::inputs::Inputs;
-use crate::kernel::{Event, Kernel, Rejection, Segments, SyscallFilter, TimeWait, Unimplemented};
+use crate::kernel::{
+    ConnectionHistory, Event, Kernel, Rejection, Segments, SyscallFilter, TimeWait, Unimplemented,
+};
 use crate::read_error::ReadError;
 use crate::stalls::CpuFaults;
 use crate::symptom::Backtrace;
@@ -130,6 +132,7 @@ pub struct Machine {
     pub backtrace: RefCell<Option<Backtrace>>,
     /// The latest request since that start which was rejected because it is not simulated.
     pub rejection: RefCell<Option<Rejection>>,
+    pub connections: RefCell<ConnectionHistory>,
     pub segments: RefCell<Segments>,
     pub time_wait: RefCell<TimeWait>,
     shared: Rc<Shared>,
@@ -168,6 +171,7 @@ impl Machine {
             calls: Cell::new(0),
             backtrace: RefCell::default(),
             rejection: RefCell::default(),
+            connections: RefCell::default(),
             segments: RefCell::default(),
             time_wait: RefCell::default(),
             shared: shared.clone(),
@@ -213,6 +217,7 @@ impl Machine {
         self.has_seen_disk_fault.set(false);
         self.backtrace.take();
         self.rejection.take();
+        self.connections.take();
         let kernel = Kernel::new(self.clone(), fs.clone(), runtime, conductor);
         self.kernel.replace(Some(kernel.clone()));
         Ok((kernel, fs))

@@ -2,7 +2,9 @@
 
 use crate::attempts::{self, Attempt};
 use crate::cli::{self, Inspection};
-use crate::conductor::{Conductor, Export, NOT_SIMULATED, Observation, RECOVERY, properties};
+use crate::conductor::{
+    Conductor, Export, NOT_SIMULATED, Observation, RECOVERY, SERVER_UNHEALTHY, properties,
+};
 use crate::config::Config;
 use crate::fs::DiskModel;
 use crate::history::JsonHistory;
@@ -199,7 +201,7 @@ impl Executables {
 /// the outage or the unsupported call that follows it.
 fn yields_to_history(verdict: &Verdict) -> bool {
     match verdict {
-        Verdict::Invalid { property, .. } => property == RECOVERY,
+        Verdict::Invalid { property, .. } => property == RECOVERY || property == SERVER_UNHEALTHY,
         Verdict::Unknown { why } => why.starts_with(NOT_SIMULATED),
         Verdict::Valid | Verdict::Vacuous { .. } => false,
     }

@@ -9,6 +9,7 @@
 mod actions;
 mod common;
 mod identity;
+mod liveness;
 mod twins;
 
 use gamekeeper_executables::{Executables, Inspection, Settings};

@@ -4,6 +4,7 @@ use super::members::{Member, Part, Service};
 use super::operator::ACTION_FAILED;
 use super::output::{Ending, Output};
 use super::{Action, Checked, Conductor, OUT_OF_MEMORY, SETUP_FAILED};
+use crate::assertions::is_setup_complete;
 use crate::kernel::{Event, Job, ProcessName, Status};
 use crate::sanitizer;
 use crate::symptom::Backtrace;
@@ -33,6 +34,28 @@ impl Conductor<'_> {
         let member = &self.members[index];
         match (event, member.part) {
             (Event::Output(lines), _) => self.handle_output(index, lines),
+            (Event::HealthOutput(lines), _) => {
+                for line in lines {
+                    if !self.handle_assertion(index, &line)? {
+                        self.members[index].record_probe_output(&line);
+                    }
+                }
+                Ok(())
+            }
+            (
+                Event::Exited {
+                    job: Job::Health,
+                    status,
+                    is_main,
+                    ..
+                },
+                _,
+            ) => {
+                if is_main {
+                    self.members[index].record_probe_exit(status);
+                }
+                Ok(())
+            }
             (Event::Assertions(lines), _) => lines
                 .iter()
                 .try_for_each(|line| self.handle_assertion(index, line).map(drop)),
@@ -186,6 +209,10 @@ impl Conductor<'_> {
     }
 
     fn handle_assertion(&mut self, index: usize, line: &str) -> Result<bool, Verdict> {
+        if is_setup_complete(line) {
+            self.handle_setup_complete(index);
+            return Ok(true);
+        }
         let member = &self.members[index];
         let now_ns = self.now_ns();
         let recorded =
@@ -287,6 +314,9 @@ impl Conductor<'_> {
         let is_expected = member.is_terminating();
         let has_failed = is_main && !is_expected && status != Status::Code(0);
         let has_ended = !member.has_ended && (is_last || has_failed);
+        if let Status::Code(code) = status {
+            member.output.tail.note_exit(code, now_ns);
+        }
         let ending = member.output.ending(status, has_ended);
         if let (Status::Signal(signal), Ending::Exit) = (status, ending) {
             member.signalled = Some((what.clone(), signal));
@@ -317,10 +347,11 @@ impl Conductor<'_> {
         if let Some(what) = crash {
             return Err(self.command_failure(&self.members[index], SERVER_CRASHED, what));
         }
-        let member = &mut self.members[index];
         if !has_ended {
             return Ok(());
         }
+        self.judge_exception(index, what)?;
+        let member = &mut self.members[index];
         member
             .machine
             .log_as(TraceKind::Stop, format_args!("exit: {what}"));

@@ -1,5 +1,6 @@
 //! The machines of a run: their creation, and what the conductor knows about their commands.
 
+use super::health::Probe;
 use super::output::Output;
 use crate::config::{Config, Node, setting_text};
 use crate::image::{ASSERTIONS, Image};
@@ -62,6 +63,7 @@ pub(super) struct Member {
     /// Whether a panic has been excused since the start.
     pub(super) has_panicked: bool,
     pub(super) output: Output,
+    pub(super) probe: Probe,
 }
 
 impl Member {
@@ -182,6 +184,7 @@ pub(super) fn create_members(
             signalled: None,
             has_panicked: false,
             output: Output::default(),
+            probe: Probe::default(),
         }
     };
     all.into_iter().map(create).collect()

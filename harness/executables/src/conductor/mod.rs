@@ -3,13 +3,18 @@
 
 mod budget;
 mod events;
+mod exceptions;
+mod hangs;
+mod health;
 mod members;
 mod operator;
 mod output;
 mod properties;
+mod readiness;
 mod recovery;
 
 pub use events::NOT_SIMULATED;
+pub use health::SERVER_UNHEALTHY;
 pub use properties::properties;
 pub use recovery::RECOVERY;
 
@@ -107,6 +112,10 @@ pub struct Conductor<'a> {
     has_faults: bool,
     /// Whether the recovery check has seen an operation succeed after the faults.
     has_recovered: bool,
+    /// Whether a health command has run after the faults.
+    has_checked_health: bool,
+    /// Whether a process has sent `setup_complete`.
+    is_setup_complete: bool,
     procedure: Option<Procedure<'a>>,
     actions: Vec<ScheduledAction>,
     /// The latest leader and its term.
@@ -181,6 +190,8 @@ impl<'a> Conductor<'a> {
             booted,
             has_faults: false,
             has_recovered: false,
+            has_checked_health: false,
+            is_setup_complete: false,
             procedure: None,
             actions: Vec::new(),
             leader: None,
@@ -269,12 +280,9 @@ impl<'a> Conductor<'a> {
         let world = self.shared.world.clone();
         self.servers()
             .for_each(|server| world.start(server.machine.host));
-        let set_up = self.set_up().await;
+        let ready = self.become_ready().await;
         self.setup_ns = self.now_ns();
-        set_up?;
-        self.machines(Part::Client)
-            .chain(self.machines(Part::Operator))
-            .for_each(|client| world.start(client.host));
+        ready?;
         let faults_ns = self.setup_ns + phases.warmup_ms * NS_PER_MS;
         self.nemesis.schedule_plan(&self.scenario.plan, faults_ns);
         self.run_until(faults_ns, |_| false).await?;
@@ -326,7 +334,7 @@ impl<'a> Conductor<'a> {
         self.run_until(end_ns, |it| !it.servers().any(is_pending))
             .await?;
         if let Some(server) = self.servers().find(|server| is_pending(server)) {
-            return Err(self.command_failure(server, SETUP_FAILED, &late));
+            return Err(self.with_stacks(self.command_failure(server, SETUP_FAILED, &late), server));
         }
         let Some(index) = self
             .members
@@ -341,6 +349,9 @@ impl<'a> Conductor<'a> {
             world.start(machine.host);
             self.run_until(end_ns, |it| it.members[index].has_ended)
                 .await?;
+            if !self.members[index].has_ended {
+                break;
+            }
             world.exit(machine.host);
             machine.stop();
             if machine.is_set_up.get() {
@@ -349,7 +360,8 @@ impl<'a> Conductor<'a> {
             self.run_until(self.now_ns() + SETUP_RETRY_NS, |_| false)
                 .await?;
         }
-        Err(self.command_failure(&self.members[index], SETUP_FAILED, &late))
+        let member = &self.members[index];
+        Err(self.with_stacks(self.command_failure(member, SETUP_FAILED, &late), member))
     }
 
     fn heal(&mut self) {
@@ -387,7 +399,7 @@ impl<'a> Conductor<'a> {
                 .filter(|server| !(server.has_ended && server.has_bit_rot()));
             let end_ns = required.map(end_of).max().unwrap_or(0);
             if self.now_ns() >= end_ns {
-                return Ok(());
+                return self.check_health(healed_ns).await;
             }
             self.run_until(end_ns, |_| false).await?;
         }
@@ -403,7 +415,7 @@ impl<'a> Conductor<'a> {
         .await?;
         let late = self.members.iter().find(|member| is_late(member));
         late.map_or(Ok(()), |member| {
-            Err(self.failure(
+            let verdict = self.failure(
                 member,
                 TIMEOUT,
                 Evidence::from(format!("has not exited within {limit_ms} ms (`finish_ms`)"))
@@ -412,7 +424,8 @@ impl<'a> Conductor<'a> {
                     } else {
                         "a client has not exited"
                     }),
-            ))
+            );
+            Err(self.with_stacks(verdict, member))
         })
     }
 

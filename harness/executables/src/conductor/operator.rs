@@ -346,11 +346,13 @@ impl<'a> Conductor<'a> {
                 let index = procedure.pending.keys().next().expect("a step is pending");
                 let cause = format!("{} has not succeeded", procedure.describe_step());
                 let what = format!("{cause} within {limit_ms} ms of the last fault (`finish_ms`)");
-                Err(self.command_failure(
-                    &self.members[*index],
+                let late = &self.members[*index];
+                let verdict = self.command_failure(
+                    late,
                     ACTION_FAILED,
                     Evidence::from(what).with_cause(cause),
-                ))
+                );
+                Err(self.with_stacks(verdict, late))
             }
             _ => Ok(()),
         }

@@ -2,7 +2,7 @@
 
 use super::events::{CANNOT_START, ENDLESS_COMPUTATION, SERVER_CRASHED, failed_property};
 use super::members::{Member, Part};
-use super::{Conductor, OUT_OF_MEMORY, RECOVERY, SETUP_FAILED, TIMEOUT};
+use super::{Conductor, OUT_OF_MEMORY, RECOVERY, SERVER_UNHEALTHY, SETUP_FAILED, TIMEOUT};
 use crate::config::Config;
 use crate::history;
 use gamekeeper_reports::rundir::Outcome;
@@ -18,8 +18,14 @@ pub fn properties(config: &Config) -> Vec<String> {
         (history::property(config), true),
         (RECOVERY, config.phases.recovery_limit_ms > 0),
         (
+            SERVER_UNHEALTHY,
+            config.phases.recovery_limit_ms > 0 && config.has_health_commands(),
+        ),
+        (
             SETUP_FAILED,
-            config.setup.is_some() || nodes().any(|node| node.setup.is_some()),
+            config.setup.is_some()
+                || config.ready.is_some()
+                || nodes().any(|node| node.setup.is_some()),
         ),
         (
             TIMEOUT,
@@ -41,6 +47,7 @@ impl Conductor<'_> {
         let mut unchecked = selected([
             (history::property(self.config), self.history.is_empty()),
             (RECOVERY, !self.has_recovered),
+            (SERVER_UNHEALTHY, !self.has_checked_health),
             (TIMEOUT, lacks_check || is_unfinished(|it| it.node.wait)),
             (failed_property(Part::Check), lacks_check),
             (

@@ -96,6 +96,6 @@ impl Conductor<'_> {
                 line.map(|line| format!("output of {}: {line}", member.machine.name).into()),
             );
         }
-        Verdict::invalid(RECOVERY, records)
+        self.with_stacks(Verdict::invalid(RECOVERY, records), waiting)
     }
 }

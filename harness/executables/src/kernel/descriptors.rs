@@ -65,9 +65,9 @@ pub(super) struct Counter {
 }
 
 /// A stream of lines that the conductor receives.
-#[derive(Default)]
 pub(super) struct Output {
-    is_for_assertions: bool,
+    /// Creates the event that reports complete lines.
+    event: fn(Vec<String>) -> Event,
     incomplete: RefCell<Vec<u8>>,
 }
 
@@ -126,10 +126,10 @@ impl Counter {
 }
 
 impl Output {
-    pub(super) fn for_assertions() -> Output {
+    pub(super) fn new(event: fn(Vec<String>) -> Event) -> Output {
         Output {
-            is_for_assertions: true,
-            ..Output::default()
+            event,
+            incomplete: RefCell::default(),
         }
     }
 
@@ -146,12 +146,7 @@ impl Output {
             .map(String::from)
             .collect();
         buffer.drain(..end);
-        let event = if self.is_for_assertions {
-            Event::Assertions
-        } else {
-            Event::Output
-        };
-        kernel.machine.report(event(lines));
+        kernel.machine.report((self.event)(lines));
     }
 
     /// Ends a line that has no newline yet.

@@ -7,7 +7,7 @@ use super::descriptors::{Descriptor, Object, OpenFile, Output};
 use super::paths::At;
 use super::process::{INIT, Inherited, Job, ThreadState};
 use super::task::Task;
-use super::{Failure, Kernel, Result, USER, fail, unsupported};
+use super::{Event, Failure, Kernel, Result, USER, fail, unsupported};
 use crate::fs::{Entry, Inode, InodeId, Kind};
 use gamekeeper_tracee::{Program, Thread};
 use nix::errno::Errno;
@@ -91,7 +91,11 @@ impl Kernel {
             b"/dev/null".to_vec(),
             libc::O_RDONLY,
         )?;
-        let output = || OpenFile::new(Object::Output(Output::default()), libc::O_WRONLY);
+        let event = match job {
+            Job::Main | Job::Step => Event::Output,
+            Job::Health => Event::HealthOutput,
+        };
+        let output = || OpenFile::new(Object::Output(Output::new(event)), libc::O_WRONLY);
         let descriptors = (0..).zip([input, output(), output()]);
         let descriptors = descriptors.map(|(fd, file)| {
             (

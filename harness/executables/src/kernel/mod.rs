@@ -43,13 +43,16 @@ mod tcp;
 mod time;
 mod time_wait;
 mod unimplemented;
+mod waiting;
 
 pub use process::{Job, ProcessName, Status};
 pub use segments::Segments;
 pub use strace::SyscallFilter;
 pub use system::{CPUS, MEMORY_BYTES, USER};
+pub use tcp::ConnectionHistory;
 pub use time_wait::TimeWait;
 pub use unimplemented::{Rejection, Unimplemented};
+pub use waiting::ThreadStack;
 
 use crate::fs::{FileSystem, InodeId, Time};
 use crate::machine::Machine;
@@ -106,6 +109,8 @@ fn unsupported<T>(what: impl Into<String>) -> Result<T> {
 pub enum Event {
     /// Complete lines on standard output or standard error, from one write.
     Output(Vec<String>),
+    /// The same for a health command.
+    HealthOutput(Vec<String>),
     /// Complete lines on the device for assertions.
     Assertions(Vec<String>),
     Exited {

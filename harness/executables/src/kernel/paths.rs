@@ -5,7 +5,7 @@ use super::descriptors::{Object, OpenFile, Output};
 use super::pipe::PipeEnd;
 use super::process::Process;
 use super::task::Task;
-use super::{Result, USER, check_flags, fail, unimplemented, unsupported};
+use super::{Event, Result, USER, check_flags, fail, unimplemented, unsupported};
 use crate::fs::{Device, Entry, Inode, Kind, Volume, without_trailing_slash};
 use libc::*;
 use nix::errno::Errno;
@@ -234,7 +234,7 @@ impl Task {
             }
             Kind::Device(Device::Assertions) => {
                 return Ok(OpenFile::new(
-                    Object::Output(Output::for_assertions()),
+                    Object::Output(Output::new(Event::Assertions)),
                     flags,
                 ));
             }

@@ -19,7 +19,8 @@ use nix::sys::signal::Signal;
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::fmt;
-use std::rc::Rc;
+use std::rc::{Rc, Weak};
+use syscalls::Sysno;
 
 /// The parent of the first process and of orphans. It reaps them immediately.
 pub(super) const INIT: i32 = 1;
@@ -79,6 +80,8 @@ pub enum Job {
     Main,
     /// A step of an operator action.
     Step,
+    /// The health command of a server.
+    Health,
 }
 
 pub(super) struct Process {
@@ -111,6 +114,9 @@ pub(super) struct Process {
 pub(super) struct ThreadState {
     pub(super) id: Cell<i32>,
     pub(super) task: Cell<Option<TaskId>>,
+    pub(super) served_by: RefCell<Weak<Task>>,
+    /// The system call that has begun and not yet returned.
+    pub(super) pending_call: Cell<Option<Sysno>>,
     pub(super) has_exited: Cell<bool>,
     pub(super) name: RefCell<Vec<u8>>,
     /// The blocked signals; bit 0 is signal 1.

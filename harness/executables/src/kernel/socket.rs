@@ -654,6 +654,8 @@ impl Task {
                 .clone()
                 .retry_connection(Rc::downgrade(socket), from, to);
             kernel.executor.spawn_background(retries);
+        } else if socket.state.get() == State::Broken {
+            self.note_connection_failure();
         }
         Ok(())
     }

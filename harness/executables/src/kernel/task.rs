@@ -5,7 +5,7 @@ use super::executor::TaskKind;
 use super::process::{Process, Status, ThreadState};
 use super::slack::TimerSlack;
 use super::time::Deadline;
-use super::{Event, Failure, Kernel, ProcessName, Result, fail};
+use super::{Event, Failure, Job, Kernel, ProcessName, Result, fail};
 use crate::stalls::Point;
 use crate::symptom::Backtrace;
 use bytemuck::Pod;
@@ -69,7 +69,7 @@ impl Task {
         tracee: Thread,
     ) {
         process.threads.borrow_mut().push(thread.clone());
-        let task = Task {
+        let task = Rc::new(Task {
             decoded: kernel
                 .machine
                 .prints_calls_of(process.id)
@@ -82,14 +82,15 @@ impl Task {
             busy_stops: Cell::new(0),
             polling_stops: Cell::new(0),
             slack: TimerSlack::new(kernel.machine.timer_slack_ns()),
-        };
+        });
+        thread.served_by.replace(Rc::downgrade(&task));
         let id = kernel
             .executor
             .spawn(TaskKind::Thread, Box::pin(task.serve()));
         thread.task.set(Some(id));
     }
 
-    async fn serve(self) {
+    async fn serve(self: Rc<Self>) {
         let mut is_polling = false;
         while !self.thread.has_exited.get() {
             self.pass_time(is_polling).await;
@@ -152,6 +153,7 @@ impl Task {
         let call = Sysno::new(number as usize);
         let began_ns = self.kernel.runtime.true_ns();
         let previous = self.call.replace(number);
+        self.thread.pending_call.set(call);
         let result = match call {
             Some(call) => {
                 self.stall_if_due(Point::BeforeCall { call, previous })
@@ -164,6 +166,10 @@ impl Task {
             }
             None => self.dispatch_unknown(number),
         };
+        self.thread.pending_call.set(None);
+        if let Err(Failure::Errno(Errno::ECONNREFUSED | Errno::ECONNRESET)) = result {
+            self.note_connection_failure();
+        }
         self.print_call(number, args, &result, began_ns);
         let value = match &result {
             Ok(value) => *value as i64,
@@ -195,6 +201,13 @@ impl Task {
             return false;
         }
         has_polled
+    }
+
+    /// Records a failed connection, unless it belongs to a health command or an operator's tool.
+    pub(super) fn note_connection_failure(&self) {
+        if self.process.state.borrow().job == Job::Main {
+            self.kernel.connections().has_failed = true;
+        }
     }
 
     /// Reports an event that ends the run.

@@ -12,7 +12,8 @@ use gamekeeper_runtime::{Accepted, Listener, Runtime, Timer};
 use gamekeeper_world::{PeerState, SimRead, SimTimer, SimWrite};
 use libc::*;
 use nix::errno::Errno;
-use std::cell::RefCell;
+use std::cell::{RefCell, RefMut};
+use std::collections::BTreeMap;
 use std::future::poll_fn;
 use std::io::ErrorKind;
 use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4};
@@ -26,7 +27,23 @@ const CHUNK_BYTES: usize = 16 << 10;
 /// How long unacknowledged data is resent with the default value of `tcp_retries2`.
 const RETRANSMISSION_MS: u64 = 924_600;
 
+/// What has happened to the connections of a machine since its command was started.
+#[derive(Default)]
+pub struct ConnectionHistory {
+    /// Whether a connection with another machine was attempted or accepted.
+    pub has_used_network: bool,
+    /// Whether a connection was refused or reset, or has timed out.
+    pub has_failed: bool,
+    /// The machines that have closed a connection, each with its start count when that was opened.
+    /// A peer closes its sockets before it exits, so only later is it known to have stopped.
+    pub closed_by: BTreeMap<Ipv4Addr, u64>,
+}
+
 impl Kernel {
+    pub(super) fn connections(&self) -> RefMut<'_, ConnectionHistory> {
+        self.machine.connections.borrow_mut()
+    }
+
     /// Makes a socket that starts to listen receive connections from other machines.
     pub(super) fn listen_on_network(self: &Rc<Self>, socket: &Rc<Socket>) -> Result<()> {
         let address = self.source_address(socket, Ipv4Addr::UNSPECIFIED)?;
@@ -116,12 +133,14 @@ impl Kernel {
         port: u16,
         to: SocketAddrV4,
     ) {
+        self.connections().has_used_network = true;
         socket.state.set(State::Connecting);
         socket.peer.replace(Some(Address::Inet(to)));
         let kernel = self.clone();
         let socket = Rc::downgrade(socket);
         self.executor.spawn_background(async move {
             let connected = kernel.runtime.connect_from(port, to.into()).await;
+            kernel.connections().has_failed |= connected.is_err();
             let Some(socket) = socket.upgrade() else {
                 return;
             };
@@ -136,7 +155,13 @@ impl Kernel {
 
     fn carry(self: &Rc<Self>, socket: &Rc<Socket>, read: SimRead, write: SimWrite) {
         socket.set_connected();
+        self.connections().has_used_network = true;
+        let peer = match &*socket.peer.borrow() {
+            Some(Address::Inet(address)) => self.machine.neighbour(*address.ip()),
+            _ => None,
+        };
         let mut connection = Connection {
+            peer: peer.map(|machine| (machine.ip, machine.starts())),
             kernel: self.clone(),
             socket: Rc::downgrade(socket),
             incoming: socket.incoming.clone(),
@@ -157,6 +182,8 @@ impl Kernel {
 
 /// One end of a connection between machines. It outlives its socket until all data is sent.
 struct Connection {
+    /// The other machine, and its start count when the connection was opened.
+    peer: Option<(Ipv4Addr, u64)>,
     kernel: Rc<Kernel>,
     socket: Weak<Socket>,
     incoming: Rc<Pipe>,
@@ -188,6 +215,7 @@ impl Connection {
         };
         let received = self.receive(cx);
         if let Err(errno) = sent.and(received).and_then(|()| self.watch(&socket, cx)) {
+            self.kernel.connections().has_failed = true;
             // Linux reports a reset after the end of the stream as a broken pipe.
             socket.set_broken(if self.has_peer_closed {
                 Errno::EPIPE
@@ -235,6 +263,13 @@ impl Connection {
                 Poll::Ready(Ok(())) if free == 0 => return Ok(()),
                 Poll::Ready(Ok(())) if into.filled().is_empty() => {
                     self.has_peer_closed = true;
+                    if let Some((ip, start)) = self.peer {
+                        self.kernel
+                            .connections()
+                            .closed_by
+                            .entry(ip)
+                            .or_insert(start);
+                    }
                     self.incoming.close_write();
                 }
                 Poll::Ready(Ok(())) => self

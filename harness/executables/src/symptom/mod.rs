@@ -19,6 +19,8 @@ mod runtimes;
 #[cfg(test)]
 mod tests;
 
+pub use runtimes::ExceptionKind;
+
 use gamekeeper_reports::rundir::Symptom;
 use gamekeeper_tracee::Location;
 use std::collections::VecDeque;
@@ -89,22 +91,44 @@ struct Line {
 
 /// The lines that a command has printed shortly before its latest one.
 #[derive(Default)]
-pub struct Tail(VecDeque<Line>);
+pub struct Tail {
+    lines: VecDeque<Line>,
+    /// The latest uncaught exception that has ended a process, and the time of that exit.
+    exception: Option<(ExceptionKind, u64)>,
+}
 
 impl Tail {
     pub fn push(&mut self, line: &str, at_ns: u64) {
         let text = line[..line.floor_char_boundary(LINE_BYTES_MAX)].into();
-        self.0.push_back(Line { text, at_ns });
-        while self.0.len() > LINES_MAX || at_ns - self.0[0].at_ns > RECENT_NS {
-            self.0.pop_front();
+        self.lines.push_back(Line { text, at_ns });
+        while self.lines.len() > LINES_MAX || at_ns - self.lines[0].at_ns > RECENT_NS {
+            self.lines.pop_front();
         }
+    }
+
+    /// Records that one of the command's processes has exited with `code`.
+    pub fn note_exit(&mut self, code: u8, now_ns: u64) {
+        let first = self
+            .lines
+            .partition_point(|line| now_ns - line.at_ns > RECENT_NS);
+        let recent = Vec::from_iter(self.lines.range(first..));
+        if let Some(kind) = runtimes::uncaught_exception(&recent, code) {
+            self.exception = Some((kind, now_ns));
+        }
+    }
+
+    /// Returns the uncaught exception that ends the command now. A wrapper script may have
+    /// outlived the process briefly, and may hide its exit code.
+    pub fn fatal_exception(&self, now_ns: u64) -> Option<ExceptionKind> {
+        let (kind, exited_ns) = self.exception?;
+        (now_ns - exited_ns <= 10 * message::BURST_NS).then_some(kind)
     }
 
     /// Returns the error with which a command has ended, at `ended_ns` or later, without
     /// any that it has survived.
     pub fn last_error(&self, ended_ns: u64) -> String {
         let lines = Vec::from_iter(
-            self.0
+            self.lines
                 .iter()
                 .filter(|line| line.at_ns + 10 * message::BURST_NS >= ended_ns),
         );
@@ -124,7 +148,7 @@ impl Tail {
 
     /// Returns the symptom of a command that fails now. `what` says how it has ended.
     pub fn symptom(&self, what: String, backtrace: Option<&Backtrace>, now_ns: u64) -> Symptom {
-        let lines = Vec::from_iter(&self.0);
+        let lines = Vec::from_iter(&self.lines);
         let with_message = |message: Option<String>| match message {
             Some(message) => format!("{what}: {message}"),
             None => what.clone(),

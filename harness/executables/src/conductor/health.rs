@@ -1,0 +1,173 @@
+//! Runs the `health` commands of the servers concurrently, and retries each until it succeeds.
+
+use super::members::Member;
+use super::output::Output;
+use super::{Checked, Conductor};
+use crate::kernel::{Job, Status};
+use gamekeeper_io::time::NS_PER_MS;
+use gamekeeper_reports::rundir::{Evidence, Symptom, TraceKind, Verdict};
+
+pub const SERVER_UNHEALTHY: &str = "server unhealthy";
+const RETRY_NS: u64 = 500 * NS_PER_MS;
+/// The timeout of the first attempt. It doubles whenever it expires, so that a slow command succeeds.
+const TIMEOUT_NS: u64 = 2_000 * NS_PER_MS;
+
+/// The health check of one server.
+#[derive(Default)]
+pub(super) struct Probe {
+    state: State,
+    /// When the next attempt begins, or the current one times out.
+    due_ns: u64,
+    timeouts: u32,
+    /// The output of the current attempt.
+    output: Output,
+    last_failure: Option<FailedAttempt>,
+}
+
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+enum State {
+    #[default]
+    Idle,
+    Running,
+    Exited(Status),
+    Passed,
+}
+
+struct FailedAttempt {
+    symptom: Symptom,
+    records: Vec<Evidence>,
+}
+
+impl Member {
+    /// Whether the server has yet to pass its health check. After bit rot it may stay down.
+    fn needs_probe(&self) -> bool {
+        self.node.health.is_some() && self.probe.state != State::Passed && !self.has_bit_rot()
+    }
+
+    pub(super) fn record_probe_output(&mut self, line: &str) {
+        self.machine
+            .log_as(TraceKind::Output, format_args!("| health: {line}"));
+        self.probe.output.push(line, self.machine.true_ns());
+    }
+
+    pub(super) fn record_probe_exit(&mut self, status: Status) {
+        // An attempt that was killed at its timeout has already failed.
+        if self.probe.state == State::Running {
+            self.probe.state = State::Exited(status);
+        }
+    }
+
+    fn advance_probe(&mut self, now_ns: u64) -> Result<(), String> {
+        match self.probe.state {
+            State::Exited(Status::Code(0)) => {
+                self.machine
+                    .log(format_args!("the health command succeeds"));
+                self.end_attempt(State::Passed);
+            }
+            State::Exited(status) => self.fail_attempt(&status.to_string(), now_ns),
+            State::Running if now_ns >= self.probe.due_ns => {
+                self.probe.timeouts += 1;
+                self.fail_attempt("timed out", now_ns);
+            }
+            State::Idle if now_ns >= self.probe.due_ns => {
+                let kernel = self.machine.kernel().filter(|_| !self.has_ended);
+                let Some((kernel, command)) = kernel.zip(self.node.health.as_ref()) else {
+                    self.probe.due_ns = now_ns + RETRY_NS;
+                    return Ok(());
+                };
+                kernel.start(Job::Health, command, &self.env, &self.node.data[0])?;
+                self.probe.state = State::Running;
+                self.probe.due_ns = now_ns + (TIMEOUT_NS << self.probe.timeouts);
+                self.probe.output = Output::default();
+            }
+            State::Idle | State::Running | State::Passed => {}
+        }
+        Ok(())
+    }
+
+    fn end_attempt(&mut self, next: State) {
+        self.machine.kernel().inspect(|it| it.kill(Job::Health));
+        self.probe.state = next;
+    }
+
+    fn fail_attempt(&mut self, how: &str, now_ns: u64) {
+        let what = format!("the health command {how}");
+        self.machine.log(format_args!("{what}"));
+        let output = &self.probe.output;
+        let lines = [format!("its last attempt {how}")]
+            .into_iter()
+            .chain(output.quote());
+        self.probe.last_failure = Some(FailedAttempt {
+            symptom: output.tail.symptom(what, None, now_ns),
+            records: lines.map(Evidence::from).collect(),
+        });
+        self.probe.due_ns = now_ns + RETRY_NS;
+        self.end_attempt(State::Idle);
+    }
+}
+
+impl Conductor<'_> {
+    /// Checks that every server becomes healthy after the faults, which ended at `healed_ns`.
+    pub(super) async fn check_health(&mut self, healed_ns: u64) -> Checked {
+        let limit_ms = self.config.phases.recovery_limit_ms;
+        if limit_ms == 0 || self.may_be_unavailable() {
+            return Ok(());
+        }
+        let has_checked = self.servers().any(Member::needs_probe);
+        self.has_checked_health = has_checked;
+        // The recovery phase may have used up the limit.
+        let end_ns = (healed_ns + limit_ms * NS_PER_MS).max(self.now_ns() + TIMEOUT_NS);
+        let limit = format!("{limit_ms} ms of the last fault (`recovery_limit_ms`)");
+        self.await_health(end_ns, SERVER_UNHEALTHY, &limit).await
+    }
+
+    /// Runs until each health command has succeeded once. Fails with `property` at `end_ns`, which
+    /// `limit` describes.
+    pub(super) async fn await_health(
+        &mut self,
+        end_ns: u64,
+        property: &str,
+        limit: &str,
+    ) -> Checked {
+        loop {
+            let now_ns = self.now_ns();
+            for server in self.members.iter_mut().filter(|it| it.needs_probe()) {
+                server
+                    .advance_probe(now_ns)
+                    .map_err(|why| Verdict::Unknown { why })?;
+            }
+            let pending = Vec::from_iter(self.servers().filter(|it| it.needs_probe()));
+            let Some(server) = pending.first() else {
+                break;
+            };
+            if now_ns >= end_ns {
+                return Err(self.with_stacks(self.unhealthy(server, property, limit), server));
+            }
+            let next_ns = pending
+                .iter()
+                .map(|it| it.probe.due_ns)
+                .fold(end_ns, u64::min);
+            let has_exited =
+                |it: &Member| it.needs_probe() && matches!(it.probe.state, State::Exited(_));
+            self.run_until(next_ns, |it| it.servers().any(has_exited))
+                .await?;
+        }
+        for member in &mut self.members {
+            member.probe = Probe::default();
+        }
+        Ok(())
+    }
+
+    fn unhealthy(&self, server: &Member, property: &str, limit: &str) -> Verdict {
+        let now_ns = self.now_ns();
+        let what = format!("the health command has not succeeded within {limit}");
+        let mut records = vec![server.cite(now_ns, what)];
+        let Some(attempt) = &server.probe.last_failure else {
+            return Verdict::invalid(property, records);
+        };
+        records.extend(attempt.records.iter().cloned());
+        let reason = server.output.reason(now_ns);
+        records.extend(reason.map(|line| format!("output of the server: {line}").into()));
+        Verdict::with_symptom(property, attempt.symptom.clone(), records)
+    }
+}

@@ -1,0 +1,186 @@
+//! Uncaught exceptions, health commands, readiness, and the reports of hangs.
+
+use super::{IDLE, run, system};
+use gamekeeper_runner::Run;
+
+const PHASES: &str = "phases = { warmup_ms = 500, faults_ms = 3000, recovery_ms = 500, \
+    recovery_limit_ms = 9000, setup_ms = 9000, finish_ms = 2000 }";
+const KILL: &str = "{ at_ms = 0, for_ms = 100, fault = { kind = 'kill', target = 'server 1', mode = 'power-cut' } }";
+const EVENT: &str = r#"echo '{"antithesis_setup": {"status": "complete", "details": null}}'"#;
+
+/// Runs a system, and requires these texts in the verdict, its records or the excused stops.
+fn expect(name: &str, text: &str, plan: &str, expected: &[&str]) -> Option<Run> {
+    let (system, _) = system(name, &format!("{PHASES}\n{text}"))?;
+    let run = run(&system, plan);
+    let outcome = &run.outcome;
+    let report = format!(
+        "[{}] {:?} {:?}",
+        outcome.verdict, outcome.verdict, outcome.excused
+    );
+    for part in expected {
+        assert!(
+            report.contains(part),
+            "no `{part}` in {report}\n{text}\n{}",
+            run.trace
+        );
+    }
+    Some(run)
+}
+
+fn traceback(function: &str, error: &str) -> String {
+    format!("Traceback (most recent call last):\n  File \"a.py\", line 1, in {function}\n{error}\n")
+}
+
+#[test]
+fn uncaught_exception_needs_an_excuse() {
+    const CRASHED: &[&str] = &["[invalid: server crashed", "uncaught exception"];
+    const EXCUSED: &[&str] = &["[valid", "after a connection failure"];
+    const HANDLED: &[&str] = &["[valid", "and was restarted"];
+    const REFUSED: &str = "bash -c ': </dev/tcp/10.0.1.1/1'";
+    let python = |error: &str| traceback("<module>", error);
+    let java =
+        |error: &str| format!("Exception in thread \"main\" {error}\n\tat A.main(A.java:1)\n");
+    let node = |error: &str| format!("{error}\n    at f (/a.js:1:1)\nNode.js v20.1.0\n");
+    let mut cases = vec![
+        (":", traceback("serve", "KeyError"), HANDLED),
+        (
+            ":",
+            format!("ERROR:root:oh\n{}", python("KeyError")),
+            HANDLED,
+        ),
+        (
+            ":",
+            "java.lang.Error\n\tat A.main(A.java:1)\n".into(),
+            HANDLED,
+        ),
+        (":", python("TimeoutError"), CRASHED),
+    ];
+    for report in [python, java, node] {
+        cases.push((":", report("StateError: x"), CRASHED));
+        cases.push((REFUSED, report("StateError: x"), EXCUSED));
+        cases.push((REFUSED, report("AssertionError: x"), CRASHED));
+    }
+    for (before, report, expected) in cases {
+        let text = format!(
+            "[[server]]
+            command = '''echo >>n; sync; [ $(wc -l <n) = 2 ] || exec sleep 99; {before}; cat report; exit 1'''
+            files.report = '''{report}'''
+            [[client]]
+            command = 'sleep 99'"
+        );
+        expect("exception", &text, KILL, expected);
+    }
+}
+
+#[test]
+fn termination_excuses_an_exception_but_no_assertion() {
+    let plan = "{ at_ms = 0, for_ms = 1000, fault = { kind = 'terminate', target = 'server 1' } }";
+    for (error, expected) in [
+        ("Shutdown", "after SIGTERM"),
+        ("AssertionError", "[invalid: server crashed"),
+    ] {
+        let report = traceback("<module>", error);
+        let text = format!(
+            "[[server]]
+            command = '''trap 'cat report; exit 1' TERM; sleep 99 & wait'''
+            files.report = '''{report}'''"
+        );
+        expect("terminated", &text, plan, &[expected]);
+    }
+}
+
+#[test]
+fn health_command_is_retried_until_the_limit() {
+    const UNHEALTHY: &str = "[invalid: server unhealthy";
+    for (health, expected) in [
+        ("[ -e tried ] || { touch tried; false; }", &["[valid"][..]),
+        ("[ -e tried ] || { touch tried; sleep 99; }", &["[valid"]),
+        ("sleep 3", &["[valid"]),
+        (
+            "echo no leader; [ {id} != 2 ]",
+            &[UNHEALTHY, "code 1: no leader"],
+        ),
+        (
+            "[ {id} != 2 ] || sleep 99",
+            &[UNHEALTHY, "timed out", "waiting in"],
+        ),
+    ] {
+        let text = format!("{IDLE}count = 3\nhealth = '{health}'");
+        if let Some(run) = expect("health", &text, KILL, expected) {
+            assert!(!run.outcome.unchecked.contains(&"server unhealthy".into()));
+        }
+    }
+}
+
+#[test]
+fn server_with_bit_rot_need_not_be_healthy() {
+    let text = format!("{IDLE}count = 3\nsetup = 'seq 99 >f'\nhealth = '[ {{id}} != 2 ]'");
+    for (id, expected) in [(2, "[valid"), (1, "[invalid: server unhealthy")] {
+        let plan =
+            format!("{{ at_ms = 0, fault = {{ kind = 'bit-rot', target = 'server {id}' }} }}");
+        expect("health-bit-rot", &text, &plan, &[expected]);
+    }
+}
+
+#[test]
+fn faults_wait_until_the_system_is_ready() {
+    let client = format!(
+        "{IDLE}[[client]]\ncommand = '''sleep 2; {EVENT} >>$ANTITHESIS_SDK_LOCAL_OUTPUT'''"
+    );
+    for text in [
+        format!("ready = 'setup_complete'\n{client}"),
+        format!("ready = 'setup_complete'\n[[server]]\ncommand = '''sleep 2; {EVENT}; sleep 99'''"),
+        "ready = 'health'\n[[server]]\ncommand = 'sleep 2; touch up; sleep 99'\nhealth = 'ls up'"
+            .into(),
+    ] {
+        if let Some(run) = expect("ready", &text, KILL, &["[valid"]) {
+            assert_eq!(run.outcome.setup_ns / 1_000_000_000, 2, "{text}");
+            assert!(!run.trace.contains("after the first fault"));
+        }
+    }
+    if let Some(run) = expect("ready", &client, KILL, &["[valid"]) {
+        assert!(run.trace.contains("after the first fault"));
+    }
+}
+
+#[test]
+fn every_hang_is_reported_with_grouped_stacks() {
+    const HANG: &str = "'for i in 1 2 3 4 5; do sleep 99 & done; wait'";
+    const ACTION: &str =
+        "{ at_ms = 0, fault = { kind = 'action', name = 'a', target = 'server 1' } }";
+    let hanging = format!("[[server]]\ncommand = {HANG}\n");
+    let invoke = r#"echo '{"type":"invoke","f":"read"}'; sleep 99"#;
+    for (text, plan, verdict) in [
+        (format!("{IDLE}setup = {HANG}"), "", "setup failed"),
+        (
+            format!("{IDLE}[setup]\ncommand = {HANG}"),
+            "",
+            "setup failed",
+        ),
+        (
+            format!("ready = 'setup_complete'\n{hanging}"),
+            "",
+            "setup failed",
+        ),
+        (
+            format!("ready = 'health'\n{hanging}health = 'false'"),
+            "",
+            "setup failed",
+        ),
+        (format!("{IDLE}[check]\ncommand = {HANG}"), "", "timeout"),
+        (
+            format!("{hanging}[[client]]\ncommand = '''{invoke}'''"),
+            KILL,
+            "recovery",
+        ),
+        (
+            format!("{IDLE}[[action]]\nname = 'a'\nsteps = [{{ run = {HANG}, on = 'operator' }}]"),
+            ACTION,
+            "action failed",
+        ),
+    ] {
+        let verdict = format!("[invalid: {verdict}");
+        let group = "5 threads of sleep waiting in `clock_nanosleep`";
+        expect("hang", &text, plan, &[&verdict, group, "  in "]);
+    }
+}
