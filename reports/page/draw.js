@@ -18,11 +18,14 @@ const SERVER_BAR = 20, CLIENT_BAR = 10, MARK_MIN = 10, GAP = 8;
 const ROUTINE_MAX = 600;
 // The rows of fault labels in one lane. Further labels appear when the reader zooms in.
 const FAULT_ROWS_MAX = 4;
+// With more servers, only those with faults reserve a row for labels.
+const SPACED_SERVERS_MAX = 12;
 
 const plan = { name: "fault plan", bar: 0 };
 for (const lane of run.lanes) lane.bar = lane.spans.length ? SERVER_BAR : CLIENT_BAR;
 const lanes = run.plan.length ? [plan, ...run.lanes] : run.lanes;
 const faults = run.entries.filter((entry) => entry.kind === "fault");
+const isCrowded = run.lanes.filter((lane) => lane.bar === SERVER_BAR).length > SPACED_SERVERS_MAX;
 
 let view = run.window;
 let selected = -1;
@@ -125,7 +128,8 @@ function layOut() {
   height = AXIS;
   for (const lane of lanes) {
     const needed = rowsOf(lane === plan ? plannedFaults(Infinity) : callouts(lane, Infinity));
-    lane.rows = Math.max(needed, lane.bar === CLIENT_BAR ? 0 : 1);
+    const isQuiet = isCrowded && lane !== plan && !faults.some((it) => run.lanes[it.lane] === lane);
+    lane.rows = Math.max(needed, lane.bar === CLIENT_BAR || isQuiet ? 0 : 1);
     lane.top = height;
     lane.base = height + PADDING + lane.rows * ROW;
     const gap = lane.rows && lane.bar ? GAP : 0;

@@ -7,7 +7,7 @@ use crate::rundir::{RunDir, seconds};
 use crate::summary::Summary;
 use crate::sweep::{SweepSummary, merge};
 use crate::system::Interpreter;
-use crate::{at, ci, html, nightly, perfetto, sweep_page, timeline};
+use crate::{at, ci, html, nightly, output, perfetto, sweep_page, timeline};
 use clap::Args;
 use std::fs;
 use std::io::{self, Write};
@@ -33,8 +33,8 @@ pub struct RunArguments {
     #[arg(long, value_name = "TIME", value_parser = time)]
     to: Option<u64>,
     /// Print only the events of this server and the messages that it sent or received.
-    #[arg(long, value_name = "N")]
-    server: Option<u16>,
+    #[arg(long, value_name = "ID|NAME")]
+    server: Option<String>,
     /// Print one JSON object instead of text.
     #[arg(long, conflicts_with_all = ["from", "to", "server"])]
     json: bool,
@@ -63,15 +63,36 @@ impl RunArguments {
 
     fn check(&self, lanes: &Lanes) -> Result<(), String> {
         let begins = self.at.or(self.from).unwrap_or(0);
-        match self.server {
-            Some(id) if lanes.servers.iter().all(|server| server.id != id) => Err(format!(
-                "there is no server {id}: the run has {}",
-                lanes.servers.len()
-            )),
-            _ if begins > lanes.end => Err(format!("the run ended at {}", seconds(lanes.end))),
-            _ if self.to.is_some_and(|to| to < begins) => Err("--to is before --from".into()),
-            _ => Ok(()),
+        if begins > lanes.end {
+            Err(format!("the run ended at {}", seconds(lanes.end)))
+        } else if self.to.is_some_and(|to| to < begins) {
+            Err("--to is before --from".into())
+        } else {
+            Ok(())
         }
+    }
+
+    /// Returns the id of the server that `--server` specifies by id, host name or name.
+    fn find_server(&self, lanes: &Lanes) -> Result<Option<u16>, String> {
+        let Some(name) = &self.server else {
+            return Ok(None);
+        };
+        let number = name.strip_prefix('s').unwrap_or(name).parse().ok();
+        let id = lanes.names.find_server(name).or(number);
+        if lanes.servers.iter().any(|lane| Some(lane.id) == id) {
+            return Ok(id);
+        }
+        let known = Vec::from_iter(
+            lanes
+                .servers
+                .iter()
+                .map(|lane| lanes.names.server_label(lane.id)),
+        );
+        Err(format!(
+            "there is no server {name}: the run has {} ({})",
+            known.len(),
+            known.join(", ")
+        ))
     }
 
     /// Prints the report and writes the requested files.
@@ -81,6 +102,7 @@ impl RunArguments {
             return Err("these servers do not report their state: use --from and --to".into());
         }
         let lanes = Lanes::of(&run);
+        let server = self.find_server(&lanes)?;
         self.check(&lanes)?;
         let summary = Summary::of(&run, &lanes);
         if let Some(file) = &self.html {
@@ -102,9 +124,9 @@ impl RunArguments {
                 let mut entries = lanes.entries;
                 entries.retain(|entry| {
                     let is_about = |server| entry.servers().any(|id| id == server);
-                    (from..=to).contains(&entry.time) && self.server.is_none_or(is_about)
+                    (from..=to).contains(&entry.time) && server.is_none_or(is_about)
                 });
-                timeline::lines(&entries)
+                timeline::lines(&entries, &lanes.names)
             }
             (None, None) if self.json => {
                 serde_json::to_string(&summary).map_err(|error| error.to_string())? + "\n"
@@ -148,6 +170,9 @@ pub struct MergeArguments {
 impl MergeArguments {
     /// Prints the summary of the sweeps, and returns its exit code.
     pub fn merge(&self, interpreter: &dyn Interpreter) -> Result<u8, String> {
+        if let Some(dir) = &self.html {
+            output::create_dir(dir).map_err(|error| format!("{}: {error}", dir.display()))?;
+        }
         let mut summary = merge(&self.paths, |_, _| ())?;
         let known = self.known.as_deref().map(nightly::listed).transpose()?;
         let earlier = match (&self.history, &self.nightly_run) {

@@ -194,8 +194,8 @@ fn write_timeline(out: &mut String, lanes: &Lanes, diagram: &Diagram) {
             *out += &format!(
                 "<tr data-entry=\"{index}\"{class}><td>{}</td><td>{}</td><td>{}</td></tr>\n",
                 timeline::seconds(entry.time),
-                escape(&entry.place()),
-                prose(&format!("{}{}", entry.text, entry.arrival()))
+                escape(&entry.place(&lanes.names)),
+                prose(&format!("{}{}", entry.text, entry.arrival(&lanes.names)))
             );
         }
         out.push_str("</table>\n</div>\n");

@@ -6,7 +6,7 @@
 
 use crate::elections::{Election, elections};
 use crate::read::Run;
-use crate::rundir::{Event, Role, ServerEvent, TraceDetail, TraceEvent, TraceKind};
+use crate::rundir::{Event, MachineNames, Role, ServerEvent, TraceDetail, TraceEvent, TraceKind};
 use crate::system::{ClientRecord, Completion, RecordKind};
 use crate::timeline::{self, TimelineEntry};
 use serde::Serialize;
@@ -20,6 +20,7 @@ pub struct Lanes {
     /// Sorted by server id.
     pub servers: Vec<ServerLane>,
     pub clients: Vec<ClientLane>,
+    pub names: MachineNames,
     pub elections: Vec<Election>,
     /// What the system under test calls [`Span::epoch`]: "epoch" or "term".
     pub epoch_noun: &'static str,
@@ -130,6 +131,7 @@ impl Lanes {
             entries,
             end,
             epoch_noun: run.vocabulary.epoch,
+            names: run.outcome.names.clone(),
             elections: elections(&run.events, &servers),
             clients: client_lanes(&run.history, end),
             servers,

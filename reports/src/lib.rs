@@ -19,6 +19,7 @@ pub mod elections;
 pub mod html;
 pub mod lanes;
 pub mod nightly;
+pub mod output;
 pub mod perfetto;
 pub mod read;
 pub mod results;

@@ -89,9 +89,7 @@ pub fn record(path: &Path, run: NightlyRun) -> Result<Vec<NightlyRun>, Error> {
     });
     // Write and rename, so that an interrupted process leaves either the old file or the new one.
     let new = path.with_extension("new");
-    if let Some(directory) = path.parent() {
-        fs::create_dir_all(directory).map_err(file_error)?;
-    }
+    crate::output::create_parents(path).map_err(file_error)?;
     fs::write(&new, lines.collect::<String>()).map_err(|error| Error::file(&new, error))?;
     fs::rename(&new, path).map_err(file_error)?;
     Ok(runs)

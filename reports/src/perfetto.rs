@@ -6,15 +6,17 @@
 use crate::lanes::Lanes;
 use crate::timeline::{Actor, TimelineEntry, us};
 use serde_json::{Value, json};
+use std::collections::BTreeSet;
 
 const SERVERS: u32 = 1;
 const CLIENTS: u32 = 2;
+const MACHINES: u32 = 3;
 
 pub fn trace(lanes: &Lanes) -> Value {
     let mut events = vec![named(SERVERS, "servers"), named(CLIENTS, "clients")];
     for server in &lanes.servers {
         let track = (SERVERS, u32::from(server.id));
-        events.push(track_name(track, Actor::Server(server.id)));
+        events.push(track_name(track, &lanes.names.server_label(server.id)));
         for span in &server.spans {
             let epoch = span.epoch.map_or(String::new(), |epoch| {
                 format!(" {} {epoch}", lanes.epoch_noun)
@@ -25,7 +27,21 @@ pub fn trace(lanes: &Lanes) -> Value {
     }
     for client in &lanes.clients {
         let track = (CLIENTS, client.process);
-        events.push(track_name(track, Actor::Client(client.process)));
+        events.push(track_name(
+            track,
+            &lanes.names.label(Actor::Client(client.process)),
+        ));
+    }
+    let machines = BTreeSet::from_iter(lanes.entries.iter().filter_map(|entry| match entry.who {
+        Actor::Machine(number) => Some(number),
+        Actor::Server(_) | Actor::Client(_) => None,
+    }));
+    if !machines.is_empty() {
+        events.push(named(MACHINES, "client machines"));
+    }
+    for number in machines {
+        let name = lanes.names.label(Actor::Machine(number));
+        events.push(track_name((MACHINES, number), &name));
     }
     for (number, entry) in lanes.entries.iter().enumerate() {
         add(&mut events, number, entry);
@@ -38,7 +54,8 @@ fn add(events: &mut Vec<Value>, number: usize, entry: &TimelineEntry) {
     const MESSAGE_NS: u64 = 1_000;
     let track = match entry.who {
         Actor::Server(id) => (SERVERS, u32::from(id)),
-        Actor::Client(number) | Actor::Machine(number) => (CLIENTS, number),
+        Actor::Client(number) => (CLIENTS, number),
+        Actor::Machine(number) => (MACHINES, number),
     };
     let name = entry.text.as_str();
     if entry.to.is_empty() {
@@ -71,8 +88,7 @@ fn named(pid: u32, name: &str) -> Value {
     json!({ "ph": "M", "name": "process_name", "pid": pid, "args": { "name": name } })
 }
 
-fn track_name((pid, tid): (u32, u32), who: Actor) -> Value {
-    let name = who.to_string();
+fn track_name((pid, tid): (u32, u32), name: &str) -> Value {
     json!({ "ph": "M", "name": "thread_name", "pid": pid, "tid": tid, "args": { "name": name } })
 }
 

@@ -7,6 +7,7 @@
 //! Files written by older versions remain readable because every new field has a default. Any other
 //! change requires a new `VERSION`.
 
+use crate::output;
 use crate::rundir::{Error, Outcome, without_position};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -263,7 +264,7 @@ impl ResultsWriter {
         resume: bool,
         known: impl FnMut(SweepRun) -> Result<(), String>,
     ) -> Result<ResultsWriter, Error> {
-        fs::create_dir_all(dir).map_err(|error| Error::file(dir, error))?;
+        output::create_dir(dir).map_err(|error| Error::file(dir, error))?;
         let path = sweep.path(dir);
         let file_error = |error: std::io::Error| Error::file(&path, error);
         let mut options = OpenOptions::new();

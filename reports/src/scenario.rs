@@ -1,7 +1,7 @@
 //! The part of `scenario.toml` that reports show. Other keys are ignored, and faults are untyped
 //! because older directories may contain kinds that the simulator no longer supports.
 
-use crate::rundir::{Cluster, Phases};
+use crate::rundir::{Cluster, MachineNames, Phases};
 use gamekeeper_io::time::NS_PER_MS;
 use serde::Deserialize;
 
@@ -44,12 +44,18 @@ impl PlannedFault {
             .unwrap_or("?")
     }
 
-    pub fn describe(&self) -> String {
+    pub fn describe(&self, names: &MachineNames) -> String {
         let mut text = self.kind().to_string();
         for (key, value) in self.fault.iter().filter(|(key, _)| *key != "kind") {
             let value = match value.as_str() {
-                Some(word) => word.to_string(),
-                None => value.to_string(),
+                Some(word) => {
+                    let id = word.strip_prefix("server ").and_then(|id| id.parse().ok());
+                    id.map_or_else(|| word.into(), |id| names.describe_server(id))
+                }
+                None => match value.clone().try_into::<Vec<u16>>() {
+                    Ok(side) => names.describe_servers(&side),
+                    Err(_) => value.to_string(),
+                },
             };
             text.push_str(&format!(", {key} {value}"));
         }

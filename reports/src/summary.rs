@@ -175,7 +175,7 @@ impl Summary {
             return text;
         }
         text += TIMELINE_HEADING;
-        let events = timeline::lines(&self.timeline);
+        let events = timeline::lines(&self.timeline, &self.outcome.names);
         let mut lines: Vec<String> = events.lines().map(String::from).collect();
         if let Some(stall_ns) = self.outcome.stall_ns() {
             let at = self.timeline.partition_point(|m| m.time < stall_ns);
@@ -190,6 +190,17 @@ impl Summary {
         let cause = self.meaning.and_then(|meaning| meaning.usual_cause);
         let cause = cause.map(|cause| ("usual cause", cause));
         requires.into_iter().chain(cause).collect()
+    }
+
+    /// Returns the label of a server, padded to the longest one and to at least `width`.
+    fn padded_label(&self, id: u16, width: usize) -> String {
+        let names = &self.outcome.names;
+        let widths = self
+            .servers
+            .iter()
+            .map(|it| names.server_label(it.id).len());
+        let width = widths.fold(width, usize::max);
+        format!("{:<width$}", names.server_label(id))
     }
 
     fn print_servers(&self, out: &mut String) {
@@ -212,22 +223,24 @@ impl Summary {
                     _ => format!("{name} {}", seconds(*ns)),
                 })
                 .collect();
-            *out += &format!("  s{:<3} |{}|\n", server.id, server.strip);
+            *out += &format!("  {} |{}|\n", self.padded_label(server.id, 4), server.strip);
             *out += &format!("       {processes}{observer}: {}\n", states.join(", "));
         }
     }
 
     fn print_elections(&self, out: &mut String) {
         let noun = self.epoch_noun;
+        let width = self.padded_label(1, 3).len() + " #1".len();
         *out += &format!(
             "\nelections   (s2 #3 means server 2 after its third start)\n  \
-             {noun:>5}  leader  established       led for   leaderless  commits  history up to  learners\n",
+             {noun:>5}  {:<width$}  established       led for   leaderless  commits  history up to  learners\n",
+            "leader",
         );
         for election in &self.elections {
             *out += &format!(
-                "  {:>5}  s{:<2} #{:<3} {:>11}  {:>12} {:>12} {:>8}  {:<13}  {}\n",
+                "  {:>5}  {} #{:<3} {:>11}  {:>12} {:>12} {:>8}  {:<13}  {}\n",
                 election.epoch,
-                election.leader,
+                self.padded_label(election.leader, 3),
                 election.process,
                 seconds(election.from),
                 seconds(election.until - election.from),

@@ -6,8 +6,8 @@
 use crate::read::Run;
 pub use crate::rundir::EntryKind;
 use crate::rundir::{
-    self, Citation, Event, Evidence, Role, ServerEvent, Source, Statement, Topic, TraceDetail,
-    TraceEvent, TraceKind, Verdict,
+    self, Citation, Event, Evidence, MachineNames, Role, ServerEvent, Source, Statement, Topic,
+    TraceDetail, TraceEvent, TraceKind, Verdict,
 };
 use crate::system::{ClientRecord, RecordKind};
 use serde::Serialize;
@@ -85,14 +85,14 @@ impl TimelineEntry {
     }
 
     /// Formats where the event occurred: `s1`, `s1 -> s2,s3` or `process 4 at s1`.
-    pub fn place(&self) -> String {
-        let mut place = self.who.to_string();
+    pub fn place(&self, names: &MachineNames) -> String {
+        let mut place = names.label(self.who);
         if let Some(server) = self.server {
-            place += &format!(" at s{server}");
+            place += &format!(" at {}", names.server_label(server));
         }
         for (index, (to, _)) in self.receivers().enumerate() {
             let arrow = if index == 0 { " -> " } else { "," };
-            place += &format!("{arrow}s{to}");
+            place += &format!("{arrow}{}", names.server_label(to));
         }
         place
     }
@@ -108,11 +108,15 @@ impl TimelineEntry {
     }
 
     /// Describes a delayed or lost message. Returns an empty string otherwise.
-    pub fn arrival(&self) -> String {
+    pub fn arrival(&self, names: &MachineNames) -> String {
         let describe = |(to, arrived): (u16, Option<u64>)| match arrived.map(|at| at - self.time) {
-            None => format!("  (not received by s{to})"),
+            None => format!("  (not received by {})", names.server_label(to)),
             Some(ns) if ns > LATENCY_NS => {
-                format!("  (reaches s{to} {} later)", rundir::seconds(ns))
+                format!(
+                    "  (reaches {} {} later)",
+                    names.server_label(to),
+                    rundir::seconds(ns)
+                )
             }
             Some(_) => String::new(),
         };
@@ -340,11 +344,19 @@ pub fn choose(run: &Run, all: &[TimelineEntry]) -> Vec<usize> {
             && entry.concerns(&servers, &clients)
     });
     chosen.extend(last.take(LAST));
-    // Always include each server's last kill. Otherwise the messages of the next election would
+    // Include each server's last kill. Otherwise the messages of the next election would
     // push the kill out of the timeline.
     let kills = (0..all.len()).filter(|index| all[*index].is_server_kill());
     let kills: BTreeMap<Actor, usize> = kills.map(|index| (all[index].who, index)).collect();
-    chosen.extend(kills.into_values());
+    // In a large cluster, the kills would fill it instead. Prefer cited servers, then recent kills.
+    let mut kills = Vec::from_iter(kills.into_values());
+    kills.sort_by_key(|index| {
+        (
+            all[*index].servers().any(|id| servers.contains(&id)),
+            *index,
+        )
+    });
+    chosen.extend(kills.into_iter().rev().take(ENTRIES_MAX / 3));
     // A disk rollback is outside the fault model, so it is the likely cause of any violation.
     let rollbacks = (0..all.len()).filter(|index| all[*index].topic == Topic::Rollback);
     take_ends(&mut chosen, rollbacks.collect(), ENTRIES_MAX / 3);
@@ -407,16 +419,16 @@ fn take_ends(chosen: &mut BTreeSet<usize>, from: Vec<usize>, most: usize) {
 }
 
 /// Formats one line per event.
-pub fn lines(entries: &[TimelineEntry]) -> String {
-    let widths = entries.iter().map(|entry| entry.place().len());
+pub fn lines(entries: &[TimelineEntry], names: &MachineNames) -> String {
+    let widths = entries.iter().map(|entry| entry.place(names).len());
     let width = widths.max().unwrap_or(0);
     let mut out = String::new();
     for entry in entries {
         let mark = if entry.evidence { '!' } else { ' ' };
         let time = seconds(entry.time);
-        let place = entry.place();
+        let place = entry.place(names);
         let text = printable(&entry.text);
-        let arrival = entry.arrival();
+        let arrival = entry.arrival(names);
         out += &format!("{mark} {time:>10}  {place:<width$}  {text}{arrival}\n");
     }
     out
@@ -547,7 +559,7 @@ mod tests {
         let timeline: Vec<TimelineEntry> = (lanes.timeline.iter())
             .map(|index| lanes.entries[*index].clone())
             .collect();
-        lines(&timeline)
+        lines(&timeline, &MachineNames::default())
     }
 
     #[test]
@@ -621,7 +633,10 @@ mod tests {
         proposals.retain(|entry| entry.text.starts_with("Propose"));
         assert_eq!(proposals.len(), 1);
         assert_eq!(proposals[0].to, [(2, Some(1_055_000_000)), (3, None)]);
-        assert_eq!(proposals[0].arrival(), "  (not received by s3)");
+        assert_eq!(
+            proposals[0].arrival(&MachineNames::default()),
+            "  (not received by s3)"
+        );
     }
 
     #[test]
@@ -643,7 +658,9 @@ mod tests {
                 text,
             )]);
             let cited = dir.lanes().entries.into_iter().filter(|it| it.evidence);
-            let cited: Vec<_> = cited.map(|it| (it.time, it.place(), it.text)).collect();
+            let cited: Vec<_> = cited
+                .map(|it| (it.time, it.place(&MachineNames::default()), it.text))
+                .collect();
             assert_eq!(cited, [(time, host.into(), marked.into())]);
         }
     }

@@ -24,7 +24,7 @@ struct Options {
 /// What a replay of executables shows in addition to the outcome.
 #[derive(Clone, PartialEq, Eq, Debug, Default, clap::Args)]
 pub struct Inspection {
-    /// Print the system calls on this machine, such as s1, or of one process, such as s1:1000.
+    /// Print the system calls on this machine, such as s1 or its name, or of one process: s1:1000.
     #[arg(long, value_name = "HOST[:PID]")]
     pub strace: Option<String>,
     /// Write the files on the disk of this machine to the directory --to.

@@ -6,7 +6,8 @@ use crate::inputs::Inputs;
 use crate::plan::Theme;
 use gamekeeper_linearizability::formats::ModelName;
 use gamekeeper_linearizability::transactions::Isolation;
-use gamekeeper_reports::rundir::{Outcome, Verdict};
+use gamekeeper_reports::rundir::{Cluster, MachineNames, Outcome, Verdict};
+use gamekeeper_reports::timeline::Actor;
 use gamekeeper_runner::plan::FaultKind;
 use gamekeeper_runner::scenario::ScenarioFile;
 use regex_lite::Regex;
@@ -19,11 +20,13 @@ use std::num::NonZeroU64;
 use std::path::{Component, Path, PathBuf};
 use strum::VariantNames;
 
-const SERVERS_MAX: usize = 9;
+const SERVERS_MAX: usize = Cluster::WITHOUT_ROLES_MAX as usize;
 const CLIENTS_MAX: usize = 100;
 /// The maximum duration of a phase: one day.
 const PHASE_MS_MAX: u64 = 86_400_000;
 const PLACEHOLDERS: [&str; 5] = ["id", "host", "ip", "dir", "target"];
+const NAME_CHARS_MAX: usize = 32;
+const RESERVED_NAMES: [&str; 5] = ["check", "setup", "operator", "leader", "localhost"];
 const TIMEOUT_MS_MAX: u64 = 1_200_000;
 
 /// The kinds of faults that are generated unless the file skips them.
@@ -64,12 +67,15 @@ const OPTIONAL_FAULTS: [FaultKind; 5] = [
     FaultKind::ReplaceDisk,
 ];
 /// The kinds that need two servers.
-const PEER_FAULTS: [FaultKind; 9] = [
+const PEER_FAULTS: [FaultKind; 5] = [
     FaultKind::PartitionHalves,
     FaultKind::PartitionRing,
     FaultKind::PartitionBridge,
     FaultKind::Isolate,
     FaultKind::Depose,
+];
+/// The kinds that need two servers that are not exempt from faults.
+const PAIR_FAULTS: [FaultKind; 4] = [
     FaultKind::PartitionLink,
     FaultKind::Clog,
     FaultKind::HalfOpen,
@@ -85,6 +91,9 @@ pub struct Config {
     /// The inputs of every run: this file, as it was parsed.
     #[serde(skip)]
     pub inputs: Inputs,
+    /// The names from the sections, and the roles of the machines that follow the clients.
+    #[serde(skip)]
+    pub names: MachineNames,
     #[serde(default, rename = "server")]
     servers: Vec<Node>,
     #[serde(default, rename = "client")]
@@ -249,6 +258,10 @@ impl Default for Phases {
 pub struct Node {
     #[serde(default = "one")]
     count: usize,
+    /// The name of the machine. The machines of a larger group are `NAME-1`, `NAME-2` and so on.
+    pub name: Option<String>,
+    /// For a server: whether faults may hit it, as they do by default.
+    faults: Option<bool>,
     pub command: String,
     /// For a server: a command that prepares its empty disk.
     pub setup: Option<String>,
@@ -365,6 +378,12 @@ impl Node {
             "`health` is empty".into()
         } else if self.allow_panics && section != "[[server]]" {
             "`allow_panics` applies only to servers".into()
+        } else if self.faults.is_some() && section != "[[server]]" {
+            "`faults` applies only to servers".into()
+        } else if self.name.is_some() && !section.starts_with("[[") {
+            "the machine is named after its section; remove `name`".into()
+        } else if let Some(Err(problem)) = self.name.as_deref().map(validate_name) {
+            problem
         } else if self.wait && section != "[[client]]" {
             "`wait` applies only to clients".into()
         } else if self.setup.is_some() && section != "[[server]]" {
@@ -376,6 +395,38 @@ impl Node {
         };
         Err(format!("{section}: {problem}"))
     }
+}
+
+fn validate_name(name: &str) -> Result<(), String> {
+    let matches = |pattern| {
+        Regex::new(pattern)
+            .expect("the pattern is well-formed")
+            .is_match(name)
+    };
+    if name.len() > NAME_CHARS_MAX || !matches("^[a-z](-*[a-z0-9])*$") {
+        Err(format!(
+            "`name`: `{name}` must be a host name of up to {NAME_CHARS_MAX} lower-case letters, digits and inner hyphens that starts with a letter"
+        ))
+    } else if RESERVED_NAMES.contains(&name) || matches("^[sc][0-9]+$") {
+        Err(format!("`name`: `{name}` is reserved; choose another name"))
+    } else {
+        Ok(())
+    }
+}
+
+/// Returns the name of each machine, if it has one.
+fn names_of(groups: &[Node]) -> impl Iterator<Item = Option<String>> {
+    groups.iter().flat_map(|group| {
+        (1..=group.count).map(|number| {
+            let name = group.name.as_ref()?;
+            // With a hyphen, the identity of a failure keeps the group and omits the number.
+            Some(if group.count > 1 {
+                format!("{name}-{number}")
+            } else {
+                name.clone()
+            })
+        })
+    })
 }
 
 fn machines(groups: &[Node]) -> impl Iterator<Item = &Node> {
@@ -399,7 +450,9 @@ impl Config {
                 toml::from_str(&text).map_err(|error| describe(&text, &error))?;
             config.path = fs::canonicalize(path).map_err(|error| error.to_string())?;
             config.inputs = Inputs::new(&config.path);
-            config.validate().map(|()| config)
+            config.validate()?;
+            config.names = config.assign_names()?;
+            Ok(config)
         };
         read().map_err(|problem| format!("{}: {problem}", path.display()))
     }
@@ -416,6 +469,55 @@ impl Config {
 
     pub fn clients(&self) -> impl Iterator<Item = &Node> {
         machines(&self.clients)
+    }
+
+    /// The ids of the servers that faults may hit. There is at least one.
+    pub fn fault_targets(&self) -> Vec<u16> {
+        let servers = (1..).zip(self.servers());
+        servers
+            .filter_map(|(id, node)| node.faults.unwrap_or(true).then_some(id))
+            .collect()
+    }
+
+    /// Returns all machines in order, each with its name if it has one.
+    fn all_machines(&self) -> impl Iterator<Item = (Actor, Option<String>)> {
+        let roles = [
+            self.check.as_ref().map(|_| "check"),
+            self.setup.as_ref().map(|_| "setup"),
+            self.operator().map(|_| "operator"),
+        ];
+        let roles = roles.into_iter().flatten().map(|role| Some(role.into()));
+        let servers = (1..).map(Actor::Server).zip(names_of(&self.servers));
+        let others = (1..)
+            .map(Actor::Machine)
+            .zip(names_of(&self.clients).chain(roles));
+        servers.chain(others)
+    }
+
+    fn assign_names(&self) -> Result<MachineNames, String> {
+        let mut names = MachineNames::default();
+        for (machine, name) in self.all_machines() {
+            let Some(name) = name else { continue };
+            if names.find_host(&name).is_some() {
+                return Err(format!("two machines are called `{name}`; rename one"));
+            }
+            names.insert(machine, name);
+        }
+        Ok(names)
+    }
+
+    /// Returns the host name of the machine with this name or host name. An error lists the machines.
+    pub fn find_host(&self, name: &str) -> Result<String, String> {
+        let host = self.names.find_host(name).unwrap_or(name);
+        let machines = || self.all_machines().map(|(machine, _)| machine);
+        if machines().any(|machine| machine.to_string() == host) {
+            return Ok(host.into());
+        }
+        let known = Vec::from_iter(machines().map(|machine| self.names.label(machine)));
+        Err(format!(
+            "there is no machine `{name}`; use one of {}",
+            known.join(", ")
+        ))
     }
 
     /// The operator's machine, if there are actions. It has no command of its own.
@@ -451,6 +553,7 @@ impl Config {
         (DEFAULT_FAULTS.contains(&kind) || self.extra_faults.contains(&kind))
             && !self.skip_faults.contains(&kind)
             && (self.servers().count() > 1 || !PEER_FAULTS.contains(&kind))
+            && (!PAIR_FAULTS.contains(&kind) || self.fault_targets().len() > 1)
             && (self.clients().count() > 0 || kind != FaultKind::PartitionClients)
     }
 
@@ -515,6 +618,12 @@ impl Config {
             return Err(format!(
                 "there must be 1 to {SERVERS_MAX} servers; each [[server]] section adds `count` of them"
             ));
+        }
+        if self.fault_targets().is_empty() {
+            return Err(
+                "every server has `faults = false`; to run without faults, use --intensity 0"
+                    .into(),
+            );
         }
         if self.clients().nth(CLIENTS_MAX).is_some() {
             return Err(format!("there must be at most {CLIENTS_MAX} clients"));

@@ -4,7 +4,7 @@ use crate::config::Config;
 use gamekeeper_linearizability::formats::{self, Format, Parsed};
 use gamekeeper_linearizability::transactions;
 use gamekeeper_linearizability::{Budget, Verdict as Checked};
-use gamekeeper_reports::rundir::{Error, Evidence, File, Ops, Symptom, Verdict};
+use gamekeeper_reports::rundir::{Error, Evidence, File, MachineNames, Ops, Symptom, Verdict};
 use gamekeeper_reports::system::{
     ClientRecord, Completion, Generic, Interpreter, Meaning, RecordKind,
 };
@@ -123,6 +123,7 @@ struct ProcessName {
 
 #[derive(Default)]
 pub struct History {
+    names: MachineNames,
     events: Vec<Event>,
     /// The number of each history process.
     processes: BTreeMap<ProcessName, usize>,
@@ -146,6 +147,13 @@ pub struct Activity {
 }
 
 impl History {
+    pub fn new(names: MachineNames) -> History {
+        History {
+            names,
+            ..History::default()
+        }
+    }
+
     /// Records the operations among `lines`, which a machine has printed with one write. Returns the
     /// other lines.
     ///
@@ -161,10 +169,11 @@ impl History {
         time_ns: u64,
         lines: Vec<String>,
     ) -> Result<Vec<String>, Verdict> {
+        let label = self.names.get(host).unwrap_or(host).to_string();
         let malformed = |what: &str, line: &str| {
             Verdict::invalid(
                 "malformed history",
-                vec![format!("{host} {what}").into(), shortened(line).into()],
+                vec![format!("{label} {what}").into(), shortened(line).into()],
             )
         };
         let mut others = Vec::new();

@@ -13,7 +13,7 @@ use crate::stalls::CpuFaults;
 use crate::symptom::Backtrace;
 use gamekeeper_io::simulated::mix;
 use gamekeeper_io::time::NS_PER_MS;
-use gamekeeper_reports::rundir::TraceKind;
+use gamekeeper_reports::rundir::{MachineNames, TraceKind};
 use gamekeeper_runner::plan::{CrashPoint, StallPlace};
 use gamekeeper_runner::scenario::Latency;
 use gamekeeper_runtime::Runtime;
@@ -39,6 +39,7 @@ const WRITE_BYTES_MIN: u64 = 4096;
 
 /// What all machines of a run share.
 pub struct Shared {
+    pub names: MachineNames,
     pub world: World,
     pub tracer: Rc<Tracer>,
     pub seed: u64,
@@ -432,6 +433,11 @@ impl Machine {
     /// How often the machine's command has been started.
     pub fn starts(&self) -> u64 {
         self.shared.world.pid(self.host)
+    }
+
+    /// The name that reports use.
+    pub fn label(&self) -> &str {
+        self.shared.names.get(&self.name).unwrap_or(&self.name)
     }
 
     pub fn true_ns(&self) -> u64 {

@@ -10,9 +10,10 @@ use crate::fs::DiskModel;
 use crate::history::JsonHistory;
 use crate::plan::{self, Theme};
 use gamekeeper_reports::cli::print_error;
-use gamekeeper_reports::rundir::{Cluster, SystemFile, Verdict};
+use gamekeeper_reports::output;
+use gamekeeper_reports::rundir::{Cluster, MachineNames, SystemFile, Verdict};
 use gamekeeper_reports::system::Interpreter;
-use gamekeeper_runner::plan::{CrashPoint, Fault, FaultKind, PlannedFault, StallPlace};
+use gamekeeper_runner::plan::{CrashPoint, Fault, FaultKind, PlannedFault, StallPlace, Target};
 use gamekeeper_runner::scenario::{Problems, Scenario, ScenarioFile, quoted};
 use gamekeeper_runner::shrink::Shrinker;
 use gamekeeper_runner::{CoverageGoals, Keep, Run, System, SystemParams};
@@ -140,6 +141,7 @@ impl Executables {
             }
         }
         run.outcome.known = self.config.known_finding(&run.outcome);
+        run.outcome.names = self.machine_names();
         run.outcome.cpu_ns = tracer.cpu_time().as_nanos() as u64;
         run.outcome.system = Some(SystemFile {
             path: self.config.path.display().to_string(),
@@ -174,26 +176,22 @@ impl Executables {
         run.map_or(Vec::new(), |_| places.try_iter().collect())
     }
 
-    /// Checks that a machine with this name exists.
-    fn check_host(&self, name: &str) -> Result<(), String> {
-        let servers = (1..=self.config.servers().count()).map(|id| format!("s{id}"));
-        let clients = self
-            .config
-            .clients()
-            .chain(&self.config.check)
-            .chain(&self.config.setup)
-            .chain(&self.config.operator())
-            .count();
-        let names: Vec<String> = servers
-            .chain((1..=clients).map(|id| format!("c{id}")))
-            .collect();
-        let is_known = names.iter().any(|known| known == name);
-        is_known.then_some(()).ok_or_else(|| {
-            format!(
-                "there is no machine `{name}`; use one of {}",
-                names.join(", ")
-            )
-        })
+    /// Reports the faults that name an exempt server. An operator action may name one.
+    fn check_exemptions(&self, plan: &[PlannedFault], problems: &mut Problems) {
+        let targets = self.config.fault_targets();
+        for id in (1..=self.smallest_cluster().voters).filter(|id| !targets.contains(id)) {
+            for (index, PlannedFault { fault, .. }) in plan.iter().enumerate() {
+                if fault.kind() != FaultKind::Action
+                    && fault.targets().contains(&Target::Server(id))
+                {
+                    let name = self.config.names.describe_server(id);
+                    let what = format!(
+                        "{name} has `faults = false` in the system file; choose another server"
+                    );
+                    problems.add(format!("plan[{index}].fault"), what);
+                }
+            }
+        }
     }
 }
 
@@ -268,6 +266,7 @@ impl System for Executables {
         if !scenario.settings.theme.suits(&self.config) {
             problems.add("theme", "the system file excludes the faults of this theme");
         }
+        self.check_exemptions(&scenario.plan, problems);
         for (index, planned) in scenario.plan.iter().enumerate() {
             if let Fault::Action {
                 name, interrupt, ..
@@ -352,6 +351,10 @@ impl System for Executables {
         false
     }
 
+    fn machine_names(&self) -> MachineNames {
+        self.config.names.clone()
+    }
+
     fn check_file(&self, file: &ScenarioFile) -> Result<(), String> {
         if file.has_key("server") {
             Err("this is a system file, not a scenario; pass it with --system".into())
@@ -384,18 +387,20 @@ impl System for Executables {
             printed_calls: inspection.strace.as_deref().map(str::parse).transpose()?,
             ..Observation::default()
         };
-        observation
-            .printed_calls
-            .iter()
-            .try_for_each(|filter| self.check_host(&filter.host))?;
+        if let Some(filter) = &mut observation.printed_calls {
+            filter.host = self.config.find_host(&filter.host)?;
+        }
         if let Some((host, to)) = inspection.export_disk.clone().zip(inspection.to.clone()) {
-            self.check_host(&host)?;
-            if fs::read_dir(&to).is_ok_and(|mut entries| entries.next().is_some()) {
+            let host = self.config.find_host(&host)?;
+            if fs::read_dir(&to)
+                .is_ok_and(|entries| entries.flatten().any(|it| it.file_name() != output::MARKER))
+            {
                 return Err(format!(
                     "{}: the directory is not empty; choose another --to",
                     to.display()
                 ));
             }
+            output::create_dir(&to).map_err(|error| format!("{}: {error}", to.display()))?;
             observation.export = Some(Export {
                 host,
                 at_ns: inspection.at,

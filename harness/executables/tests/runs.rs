@@ -10,6 +10,7 @@ mod actions;
 mod common;
 mod identity;
 mod liveness;
+mod machines;
 mod twins;
 
 use gamekeeper_executables::{Executables, Inspection, Settings};
@@ -774,7 +775,7 @@ fn invalid_system_file_gives_one_line_that_names_the_problem() {
     let path = Path::new(env!("CARGO_TARGET_TMPDIR")).join("invalid.toml");
     for (text, expected) in [
         (String::new(), "needs a [[server]] section"),
-        ("server = []".into(), "1 to 9 servers"),
+        ("server = []".into(), "1 to 50 servers"),
         ("[server]\ncommand = 'x'".into(), "double brackets"),
         (
             format!("{IDLE}model = 'set'"),

@@ -16,6 +16,7 @@ use gamekeeper_reports::cli::{
     DiffArguments, MergeArguments, RunArguments, check_output, print, print_error, write_sweep_page,
 };
 use gamekeeper_reports::lanes::Lanes;
+use gamekeeper_reports::output;
 use gamekeeper_reports::results::SHARDS_MAX;
 use gamekeeper_reports::rundir::{Outcome, RunDir, Verdict, counted, seconds};
 use gamekeeper_reports::summary::Summary;
@@ -474,6 +475,10 @@ fn run_sweep(system: &impl System, args: &SweepArgs) -> Result<u8, String> {
         resume: args.resume,
         quiet: args.json,
     };
+    // Marking an existing directory changes listings, so it must precede the runs.
+    if let Some(dir) = args.html.as_ref().filter(|dir| dir.is_dir()) {
+        output::create_dir(dir).map_err(|error| format!("{}: {error}", dir.display()))?;
+    }
     let summary = sweep::sweep(system, &options)?;
     if args.json {
         outln!("{}", summary.to_json())
@@ -604,10 +609,8 @@ fn shrink_to<S: System>(
     origin: &str,
     runs_max: u64,
 ) -> Result<(), String> {
-    if let Some(directory) = out.parent() {
-        fs::create_dir_all(directory).map_err(|e| format!("{}: {e}", directory.display()))?;
-    }
     let named = |e: std::io::Error| format!("{}: {e}", out.display());
+    output::create_parents(out).map_err(named)?;
     let keep = |text: &str| fs::write(out, text).map_err(named);
     // Check that `out` is writable without truncating it, because it may be the file from which the
     // scenario was read.

@@ -3,6 +3,7 @@
 
 use crate::scenario::Scenario;
 use crate::{Run, System};
+use gamekeeper_reports::output;
 use gamekeeper_reports::rundir::{
     self as files, EVENTS, EXPLANATION, Error, FILES, HISTORY, INPUTS, OUTCOME, Outcome, REDUCED,
     REDUCED_TEXT, RunDir, SCENARIO, TRACE, VERSION, VERSION_FILE, Verdict,
@@ -51,7 +52,7 @@ pub fn read<S: System>(system: &S, dir: &Path) -> Result<Recorded<S::Settings>, 
 /// Creates the directory if it is missing, and checks that a run can be written there without
 /// overwriting unrelated files. This reports a bad path before the run starts.
 pub fn check_writable(dir: &Path) -> Result<(), Error> {
-    fs::create_dir_all(dir).map_err(|error| Error::file(dir, error))?;
+    output::create_dir(dir).map_err(|error| Error::file(dir, error))?;
     if RunDir::open(dir).and_then(|dir| dir.outcome()).is_err()
         && let Some(name) = FILES.iter().find(|name| dir.join(name).exists())
     {
@@ -106,7 +107,7 @@ pub fn write<S: System>(
     scenario: &Scenario<S::Settings>,
     run: &Run,
 ) -> Result<(), Error> {
-    fs::create_dir_all(dir).map_err(|error| Error::file(dir, error))?;
+    output::create_dir(dir).map_err(|error| Error::file(dir, error))?;
     for name in [VERSION_FILE, EXPLANATION, REDUCED, REDUCED_TEXT, INPUTS] {
         remove(&dir.join(name))?;
     }

@@ -3,7 +3,7 @@
 use crate::plan::{CrashPoint, FaultKind, PlannedFault, generate};
 use crate::scenario::{Problems, Scenario, ScenarioFile, binary_name, cargo_command};
 use crate::shrink::Shrinker;
-use gamekeeper_reports::rundir::{Cluster, Evidence, Outcome, Symptom, Verdict};
+use gamekeeper_reports::rundir::{Cluster, Evidence, MachineNames, Outcome, Symptom, Verdict};
 use gamekeeper_reports::system::{Generic, Interpreter};
 use gamekeeper_world::Panic;
 use serde::Serialize;
@@ -74,6 +74,11 @@ pub trait System: Sync + Sized {
     /// Returns the hash that an entry of [`Run::inputs`] would have now.
     fn hash_input(&self, _name: &str) -> Option<String> {
         None
+    }
+
+    /// Returns the names by which a scenario file may refer to servers.
+    fn machine_names(&self) -> MachineNames {
+        MachineNames::default()
     }
 
     /// Rejects a file that is meant for another simulator, with the remedy.

@@ -5,6 +5,7 @@ mod violation;
 
 use crate::lanes::Lanes;
 use crate::read::Run;
+use crate::rundir::MachineNames;
 use crate::rundir::Topic;
 use crate::timeline::{Actor, EntryKind, TimelineEntry, us};
 use rows::Rows;
@@ -60,7 +61,7 @@ impl Diagram {
         let rows = Rows::of(run, lanes);
         let (origins, entries) = (lanes.entries.iter().enumerate())
             .filter(|(_, entry)| is_drawn(entry))
-            .filter_map(|(index, entry)| Some((index, Entry::of(entry, &rows)?)))
+            .filter_map(|(index, entry)| Some((index, Entry::of(entry, &rows, &lanes.names)?)))
             .unzip();
         let plan = (run.scenario.plan.iter())
             .filter(|planned| run.outcome.faults.contains_key(planned.kind()))
@@ -68,7 +69,7 @@ impl Diagram {
                 let (from, until) = planned.span(run.scenario.phases);
                 Fault {
                     kind: planned.kind().into(),
-                    interval: Interval::new(from, until, planned.describe()),
+                    interval: Interval::new(from, until, planned.describe(&lanes.names)),
                 }
             });
         Diagram {
@@ -98,7 +99,7 @@ impl Interval {
 }
 
 impl Entry {
-    fn of(entry: &TimelineEntry, rows: &Rows) -> Option<Entry> {
+    fn of(entry: &TimelineEntry, rows: &Rows, names: &MachineNames) -> Option<Entry> {
         let colour = if is_fault(entry) {
             "fault"
         } else if entry.evidence {
@@ -115,7 +116,7 @@ impl Entry {
         Some(Entry(
             us(entry.time),
             row,
-            entry.place(),
+            entry.place(names),
             text,
             colour,
             to.collect(),

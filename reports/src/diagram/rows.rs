@@ -11,6 +11,9 @@ use crate::timeline::{Actor, us};
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
 
+/// More servers than this fill a screen, so the rows that the verdict cites move to the top.
+const ORDERED_SERVERS_MAX: usize = 12;
+
 /// The servers, then the clients that the verdict cites, then the other clients.
 #[derive(Serialize)]
 #[serde(transparent)]
@@ -44,7 +47,7 @@ impl Rows {
         let cited: BTreeSet<Actor> = cited.map(|entry| entry.who).collect();
         let mut clients: Vec<Row> = clients(run, lanes)
             .iter()
-            .map(|client| Row::of_client(client, &cited))
+            .map(|client| Row::of_client(client, &cited, lanes))
             .collect();
         // A machine may have events but no operations.
         let drawn = lanes.entries.iter().filter(|entry| is_drawn(entry));
@@ -52,15 +55,16 @@ impl Rows {
         for actor in actors {
             let has_row = clients.iter().any(|row| row.actors.contains(&actor));
             if !has_row && !matches!(actor, Actor::Server(_)) {
-                clients.push(Row::new(actor));
+                clients.push(Row::new(actor, lanes));
             }
         }
-        clients.sort_by_key(|row| {
-            let is_cited = row.actors.iter().any(|actor| cited.contains(actor));
-            (!is_cited, row.actors[0])
-        });
-        let servers = (lanes.servers.iter()).map(|lane| Row::of_server(lane, lanes.epoch_noun));
-        let rows: Vec<Row> = servers.chain(clients).collect();
+        let is_cited = |row: &Row| row.actors.iter().any(|actor| cited.contains(actor));
+        clients.sort_by_key(|row| (!is_cited(row), row.actors[0]));
+        let servers = (lanes.servers.iter()).map(|lane| Row::of_server(lane, lanes));
+        let mut rows: Vec<Row> = servers.chain(clients).collect();
+        if lanes.servers.len() > ORDERED_SERVERS_MAX {
+            rows.sort_by_key(|row| !is_cited(row));
+        }
         let mut indices = BTreeMap::new();
         for (index, row) in rows.iter().enumerate() {
             for actor in &row.actors {
@@ -101,15 +105,16 @@ fn clients<'a>(run: &Run, lanes: &'a Lanes) -> Vec<Client<'a>> {
 }
 
 impl Row {
-    fn new(actor: Actor) -> Row {
+    fn new(actor: Actor, lanes: &Lanes) -> Row {
         Row {
-            name: actor.to_string(),
+            name: lanes.names.label(actor),
             actors: vec![actor],
             ..Row::default()
         }
     }
 
-    fn of_server(lane: &ServerLane, epoch_noun: &str) -> Row {
+    fn of_server(lane: &ServerLane, lanes: &Lanes) -> Row {
+        let epoch_noun = lanes.epoch_noun;
         let spans = lane.spans.iter().map(|span| {
             let state = span.state.name();
             let text = match span.epoch {
@@ -122,11 +127,11 @@ impl Row {
         Row {
             spans: spans.collect(),
             pauses: pauses.collect(),
-            ..Row::new(Actor::Server(lane.id))
+            ..Row::new(Actor::Server(lane.id), lanes)
         }
     }
 
-    fn of_client(client: &Client<'_>, cited: &BTreeSet<Actor>) -> Row {
+    fn of_client(client: &Client<'_>, cited: &BTreeSet<Actor>, lanes: &Lanes) -> Row {
         const NAMED_MAX: usize = 2;
         let numbers = client.processes.iter().map(|lane| lane.process);
         let mut named: Vec<u32> = numbers.clone().collect();
@@ -136,7 +141,7 @@ impl Row {
             names.push("…".into());
         }
         let prefix = match client.owner {
-            Actor::Machine(_) => format!("{}: ", client.owner),
+            Actor::Machine(_) => format!("{}: ", lanes.names.label(client.owner)),
             Actor::Client(_) | Actor::Server(_) => String::new(),
         };
         let operations = (client.processes.iter())

@@ -12,6 +12,9 @@ use std::fmt;
 pub struct Evidence {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cites: Option<Citation>,
+    /// The name of the cited machine, if it has one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub machine: Option<String>,
     /// What happened, without the time and the actor of the citation.
     pub text: String,
     /// What all occurrences of this failure have in common, such as the binary and the signal of a
@@ -112,6 +115,7 @@ impl<T: Into<String>> From<T> for Evidence {
     fn from(text: T) -> Evidence {
         Evidence {
             cites: None,
+            machine: None,
             text: text.into(),
             cause: None,
             dependency: None,
@@ -126,6 +130,9 @@ impl fmt::Display for Evidence {
         };
         let time = seconds(time);
         let text = &self.text;
+        if let Some(machine) = &self.machine {
+            return write!(f, "at {time} s {machine}: {text}");
+        }
         match source {
             Source::Server { id, process } => match process {
                 Some(process) => write!(f, "at {time} s server {id} (start {process}) {text}"),

@@ -25,6 +25,7 @@ mod assertion;
 mod event;
 mod evidence;
 mod identity;
+mod names;
 mod outcome;
 mod scenario;
 mod trace;
@@ -33,6 +34,7 @@ pub use assertion::{AssertionCounts, AssertionKind};
 pub use event::{EntryKind, Event, Role, ServerEvent, Statement, Topic};
 pub use evidence::{Citation, Evidence, Source};
 pub use identity::{Check, Identity, Symptom, normalize};
+pub use names::MachineNames;
 pub use outcome::{
     ExcusedStop, Ops, Outcome, SystemFile, Verdict, counted, counts, ratio, seconds,
 };

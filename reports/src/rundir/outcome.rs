@@ -3,7 +3,7 @@
 //! Every field except `cpu_ns` and `checker_ns` is a function of the scenario.
 
 use super::AssertionCounts;
-use super::{Check, Citation, Evidence, Identity, Source, Symptom, normalize};
+use super::{Check, Citation, Evidence, Identity, MachineNames, Source, Symptom, normalize};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::fmt;
@@ -246,6 +246,8 @@ pub struct Outcome {
     /// Set for a run of executables.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub system: Option<SystemFile>,
+    #[serde(default, skip_serializing_if = "MachineNames::is_empty")]
+    pub names: MachineNames,
     /// The simulator binary that can replay the run. Empty in old directories.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub binary: String,

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(try_from = "ClusterTable", into = "ClusterTable")]
 pub struct Cluster {
-    /// The number of voters, from 1 to 9.
+    /// The number of voters, from 1 to 9, or more in a cluster without roles.
     pub voters: u16,
     /// The number of observers, from 0 to 9.
     pub observers: u16,
@@ -56,6 +56,9 @@ impl TryFrom<ClusterTable> for Cluster {
 }
 
 impl Cluster {
+    /// The maximum size of a cluster without roles.
+    pub const WITHOUT_ROLES_MAX: u16 = 50;
+
     /// Creates a cluster whose servers the simulator treats alike.
     pub fn without_roles(servers: u16) -> Cluster {
         Cluster {

@@ -11,6 +11,7 @@ mod tests;
 
 use crate::html;
 use crate::lanes::Lanes;
+use crate::output;
 use crate::read::{Run, read};
 use crate::rundir::Error;
 use crate::summary::Summary;
@@ -41,7 +42,7 @@ pub fn write(
     summary: &SweepSummary,
     interpreter: &dyn Interpreter,
 ) -> Result<PathBuf, Error> {
-    fs::create_dir_all(dir).map_err(|error| Error::file(dir, error))?;
+    output::create_dir(dir).map_err(|error| Error::file(dir, error))?;
     let index = dir.join(INDEX);
     let pages: Vec<PathBuf> = (1..=summary.failures.len())
         .map(|number| dir.join(page_name(number)))

@@ -88,6 +88,6 @@ fn progress(shared: &Shared) -> String {
         seconds(shared.world.now_ns()),
         shared.calls.get(),
         busiest.calls.get(),
-        busiest.name
+        busiest.label()
     )
 }

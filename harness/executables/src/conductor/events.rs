@@ -452,7 +452,7 @@ impl Conductor<'_> {
 }
 
 fn not_simulated(member: &Member, what: &str) -> Verdict {
-    let why = format!("{NOT_SIMULATED}: {what} (on {})", member.machine.name);
+    let why = format!("{NOT_SIMULATED}: {what} (on {})", member.machine.label());
     Verdict::Unknown { why }
 }
 

@@ -49,7 +49,7 @@ fn describe_threads<'a>(members: impl IntoIterator<Item = &'a Member>) -> Vec<Ev
     let mut groups: Vec<Group> = Vec::new();
     for Member { machine, .. } in members {
         for (id, stack) in machine.kernel().iter().flat_map(|it| it.thread_stacks()) {
-            let thread = format!("{id} on {}", machine.name);
+            let thread = format!("{id} on {}", machine.label());
             match groups.iter_mut().find(|group| group.stack == stack) {
                 Some(group) => group.threads.push(thread),
                 None => groups.push(Group {

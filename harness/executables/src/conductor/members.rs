@@ -97,8 +97,10 @@ impl Member {
 
     /// Cites what happens on this machine at `time`.
     pub(super) fn cite(&self, time: u64, what: impl Into<Evidence>) -> Evidence {
+        let label = self.machine.label();
         let source = Source::of_host(&self.machine.name);
         Evidence {
+            machine: (label != self.machine.name).then(|| label.into()),
             cites: source.map(|source| Citation { time, source }),
             ..what.into()
         }
@@ -135,9 +137,12 @@ pub(super) fn create_members(
         .map(|(id, (part, node))| (part, format!("c{id}"), [1, id], node));
     let all: Vec<(Part, String, [u8; 2], &Node)> = servers.chain(others).collect();
     let ip_of = |[network, id]: [u8; 2]| Ipv4Addr::new(10, 0, network, id);
-    let hosts = all
-        .iter()
-        .map(|(_, name, place, _)| format!("{} {name}\n", ip_of(*place)));
+    // Roles such as `check` are only for reports.
+    let alias_of = |host: &str, node: &Node| node.name.as_ref().and(config.names.get(host));
+    let hosts = all.iter().map(|(_, name, place, node)| {
+        let alias = alias_of(name, node).map_or(String::new(), |alias| format!(" {alias}"));
+        format!("{} {name}{alias}\n", ip_of(*place))
+    });
     let hosts = format!("127.0.0.1 localhost\n{}", hosts.collect::<String>());
     let create = |(part, name, place, node): (Part, String, [u8; 2], &Node)| {
         let id = place[1];
@@ -154,7 +159,10 @@ pub(super) fn create_members(
             .map(|(name, value)| (name.clone(), setting_text(value)))
             .chain(built_in.map(|(name, value)| (name.into(), value)))
             .collect();
-        let node = node.expand(&placeholders);
+        let mut node = node.expand(&placeholders);
+        if let Some(alias) = alias_of(&name, &node) {
+            node.env.entry("SIM_NAME".into()).or_insert(alias.into());
+        }
         let booted = booted.clone();
         let host = shared.world.host(&name, ip.into(), move |runtime| {
             boot(runtime, booted.clone())

@@ -142,6 +142,7 @@ impl<'a> Conductor<'a> {
         observation: Observation,
     ) -> Conductor<'a> {
         let shared = Rc::new(Shared {
+            names: config.names.clone(),
             world: world.clone(),
             tracer,
             seed: scenario.seed,
@@ -175,16 +176,21 @@ impl<'a> Conductor<'a> {
             &Vec::from_iter(others.iter().map(|host| (*host, None))),
         );
         let clients = others[..config.clients().count()].to_vec();
+        // Exempt servers also have exact clocks.
+        let targets = config.fault_targets();
+        let indices = targets.iter().map(|id| usize::from(*id) - 1);
+        let skewed = Vec::from_iter(indices.clone().map(|index| servers[index]));
+        let mut drifts = vec![0; servers.len()];
+        for (index, ppm) in indices.zip(scenario.set_clocks(&world, &skewed)) {
+            drifts[index] = ppm;
+        }
         Conductor {
             config,
             scenario,
-            nemesis: Nemesis::idle(scenario, &params(scenario), clients.len() as u32),
-            injector: Injector::new(
-                &world,
-                &machines[..servers.len()],
-                clients,
-                scenario.set_clocks(&world, servers),
-            ),
+            nemesis: Nemesis::idle(scenario, &params(scenario), clients.len() as u32)
+                .with_targets(targets)
+                .with_names(config.names.clone()),
+            injector: Injector::new(&world, &machines[..servers.len()], clients, drifts),
             shared,
             members,
             booted,
@@ -196,7 +202,7 @@ impl<'a> Conductor<'a> {
             actions: Vec::new(),
             leader: None,
             roles: Vec::new(),
-            history: History::default(),
+            history: History::new(config.names.clone()),
             assertions: Assertions::default(),
             sanitizer: None,
             excused: Vec::new(),
@@ -367,7 +373,8 @@ impl<'a> Conductor<'a> {
     fn heal(&mut self) {
         self.nemesis.heal(&mut self.injector);
         self.injector.heal();
-        self.members[0].machine.log_as(
+        let first = usize::from(self.config.fault_targets()[0]) - 1;
+        self.members[first].machine.log_as(
             TraceKind::Fault,
             format_args!("all faults end on all servers"),
         );

@@ -176,7 +176,9 @@ impl<'a> Conductor<'a> {
                 _ => continue,
             };
             procedure.pending.insert(index, Progress::Due { at_ns });
-            if let Some(interruption) = interruption {
+            if let Some(interruption) = interruption
+                && self.config.fault_targets().contains(&server)
+            {
                 let fault = interruption.by.sample(server, procedure.request.random);
                 self.nemesis.inject(at_ns, &fault, &mut self.injector);
             }

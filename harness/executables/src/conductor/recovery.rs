@@ -75,8 +75,8 @@ impl Conductor<'_> {
             Evidence::from(format!("no operation succeeded within {limit_ms} ms of the last fault (`recovery_limit_ms`)")).with_cause("no operation succeeded after the last fault"),
             format!("the faults ended at {}, and {success}", seconds(healed_ns)).into(),
         ];
-        let name = &waiting.machine.name;
-        if let Some(activity) = self.history.activity(name) {
+        let name = waiting.machine.label();
+        if let Some(activity) = self.history.activity(&waiting.machine.name) {
             records.push(self.history.cite(activity.last));
             if activity.in_flight > 0 && activity.printed_ns < healed_ns {
                 records.push(
@@ -93,7 +93,7 @@ impl Conductor<'_> {
         {
             let line = member.output.reason(self.now_ns());
             records.extend(
-                line.map(|line| format!("output of {}: {line}", member.machine.name).into()),
+                line.map(|line| format!("output of {}: {line}", member.machine.label()).into()),
             );
         }
         self.with_stacks(Verdict::invalid(RECOVERY, records), waiting)

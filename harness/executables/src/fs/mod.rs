@@ -18,7 +18,7 @@ pub use sectors::SECTOR_BYTES;
 use crate::inputs::Inputs;
 use disk::{Edit, Stamp};
 use gamekeeper_io::time::NS_PER_S;
-use gamekeeper_reports::results::Sweep;
+use gamekeeper_reports::output::is_output;
 use nix::errno::Errno;
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
@@ -648,29 +648,11 @@ impl FileSystem {
     }
 }
 
-/// Returns the sorted names in a real directory, without the directories to which the simulator
-/// writes. Python lists the directory of its script, so the simulator's output directories would
-/// otherwise affect the run.
+/// Returns the sorted names in a real directory, without the simulator's own output.
 pub fn host_names(directory: &Path) -> io::Result<Vec<Name>> {
-    // Treat empty directories as output too, because a new `--out` directory is empty until its run
-    // has ended.
-    let is_output = |path: &Path| {
-        path.ends_with("runs")
-            || fs::read_dir(path).is_ok_and(|entries| {
-                let mut names = entries.flatten().map(|entry| entry.file_name()).peekable();
-                names.peek().is_none()
-                    || names.any(|name| {
-                        name == "outcome.json"
-                            || name == "failure-1.html"
-                            || Sweep::is_file_name(&name.to_string_lossy())
-                    })
-            })
-    };
-    let is_shown = |entry: &fs::DirEntry| {
-        let is_directory = entry.file_type().is_ok_and(|kind| kind.is_dir());
-        !is_directory || directory.starts_with("/usr") || !is_output(&entry.path())
-    };
-    let entries = fs::read_dir(directory)?.flatten().filter(is_shown);
+    let entries = fs::read_dir(directory)?
+        .flatten()
+        .filter(|entry| !is_output(entry));
     let mut names: Vec<Name> = entries.map(|entry| entry.file_name().into_vec()).collect();
     names.sort();
     Ok(names)

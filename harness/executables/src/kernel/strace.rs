@@ -56,7 +56,7 @@ impl Task {
     pub(super) fn print_line(&self, text: impl FnOnce() -> String) {
         if self.decoded.is_some() {
             let time = seconds(self.kernel.runtime.true_ns());
-            let host = &self.kernel.machine.name;
+            let host = self.kernel.machine.label();
             let process = self.process.id;
             let thread = self.thread.id.get();
             // The reader of a pipe, such as `head`, may close it early.

@@ -183,8 +183,11 @@ impl Planner<'_> {
         }
     }
 
+    /// All servers that faults may hit.
     fn all_servers(&self) -> Vec<Target> {
-        (1..=self.scenario.cluster.voters)
+        self.config
+            .fault_targets()
+            .into_iter()
             .map(Target::Server)
             .collect()
     }
@@ -212,8 +215,13 @@ impl Planner<'_> {
         }
     }
 
+    /// Generates faults of a random subset of all kinds.
+    fn swarm(&self, scenario: &Scenario<Settings>) -> Vec<PlannedFault> {
+        generate::generate_for(scenario, &params(scenario), self.config.fault_targets())
+    }
+
     fn mixed(&mut self) {
-        for planned in generate::generate(self.scenario, &params(self.scenario)) {
+        for planned in self.swarm(self.scenario) {
             match planned.fault {
                 Fault::Kill {
                     target,
@@ -240,7 +248,7 @@ impl Planner<'_> {
     fn network(&mut self) {
         let mut denser = self.scenario.clone();
         denser.intensity_permille *= 4;
-        for planned in generate::generate(&denser, &params(&denser)) {
+        for planned in self.swarm(&denser) {
             if matches!(
                 planned.fault.family(),
                 Family::Partition | Family::Link | Family::Clock

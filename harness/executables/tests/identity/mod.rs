@@ -7,7 +7,7 @@ use std::process::Command;
 
 /// Runs `sim-exec` in `dir`, and checks its exit code and a part of its output.
 #[track_caller]
-fn expect(dir: &Path, args: &str, code: i32, text: &str) {
+pub(super) fn expect(dir: &Path, args: &str, code: i32, text: &str) {
     let mut command = Command::new(env!("CARGO_BIN_EXE_sim-exec"));
     let output = command
         .current_dir(dir)

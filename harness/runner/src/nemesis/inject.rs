@@ -50,7 +50,8 @@ impl Nemesis {
             | Fault::Isolate { .. }
             | Fault::PartitionLink { .. }
             | Fault::PartitionClients { .. } => {
-                let blocked = self.blocked_links(fault);
+                let mut blocked = self.blocked_links(fault);
+                blocked.retain(|link| self.ends_at_target(link));
                 if blocked.is_empty() {
                     return Err(ALONE);
                 }
@@ -120,7 +121,9 @@ impl Nemesis {
                 self.begin_until(end_ns, &[Condition::NameOutage(*hangs)], injector);
             }
             Fault::KillAll { mode } => {
-                for server in self.up() {
+                let mut up = self.up();
+                up.retain(|server| self.is_target(*server));
+                for server in up {
                     let random = random ^ u64::from(server);
                     self.kill(server, *mode, random, end_ns, injector);
                 }
@@ -222,6 +225,7 @@ impl Nemesis {
     /// Describes a fault in one sentence, and returns the affected server. Returns `None` for
     /// faults that the world already logs as a single event.
     fn describe(&self, planned: &PlannedFault) -> Option<(u16, String)> {
+        let name = |server| self.names.describe_server(server);
         let apart = |others: &str, direction: &Direction| match direction {
             Direction::Both => format!("partitioned from {others}"),
             Direction::Out => format!("outbound traffic to {others} is blocked"),
@@ -234,10 +238,14 @@ impl Nemesis {
                     Direction::Out => "cannot send to the rest",
                     Direction::In => "cannot receive from the rest",
                 };
-                let what = format!("servers {side:?} and half of the clients {what}");
+                let names = self.names.describe_servers(side);
+                let what = format!("servers {names} and half of the clients {what}");
                 (*side.first()?, what)
             }
-            Fault::PartitionRing {} => (1, "each server reaches only its two neighbours".into()),
+            Fault::PartitionRing {} => (
+                self.targets[0],
+                "each server reaches only its two neighbours".into(),
+            ),
             Fault::PartitionBridge { centre } => {
                 let what = "is the only bridge between two halves of the other servers";
                 (self.resolve(*centre), what.into())
@@ -247,7 +255,7 @@ impl Nemesis {
             }
             Fault::PartitionLink { a, b, direction } => {
                 let (a, b) = self.pair(*a, *b).ok()?;
-                (a, apart(&format!("server {b}"), direction))
+                (a, apart(&name(b), direction))
             }
             Fault::PartitionClients { target, direction } => {
                 (self.resolve(*target), apart("all clients", direction))
@@ -271,15 +279,17 @@ impl Nemesis {
             }
             Fault::Clog { a, b } => {
                 let (a, b) = self.pair(*a, *b).ok()?;
-                (a, format!("traffic from and to server {b} is held"))
+                (a, format!("traffic from and to {} is held", name(b)))
             }
             Fault::BreakConnections { target } => {
                 return Some((self.resolve(*target), "all its connections break".into()));
             }
             Fault::HalfOpen { target, other } => {
                 let (server, other) = self.pair(*target, *other).ok()?;
-                let what =
-                    format!("loses its connections to server {other}, leaving them half-open");
+                let what = format!(
+                    "loses its connections to {}, leaving them half-open",
+                    name(other)
+                );
                 return Some((server, what));
             }
             Fault::RefuseConnects { target } => {
@@ -287,7 +297,7 @@ impl Nemesis {
             }
             Fault::CorruptBytes { from, to } => {
                 let (from, to) = self.pair(*from, *to).ok()?;
-                (from, format!("bits are flipped in traffic to server {to}"))
+                (from, format!("bits are flipped in traffic to {}", name(to)))
             }
             Fault::Terminate { target } => {
                 return Some((self.resolve(*target), "receives SIGTERM".into()));
@@ -411,14 +421,15 @@ impl Nemesis {
     }
 
     /// Resolves two distinct servers. If both targets resolve to the same server, the second is the
-    /// server with the next id.
+    /// next server that is not exempt.
     fn pair(&self, a: Target, b: Target) -> Result<(u16, u16), Skipped> {
-        if self.servers < 2 {
+        if self.targets.len() < 2 {
             return Err(ALONE);
         }
         let a = self.resolve(a);
         let b = self.resolve(b);
-        let other = if a == b { a % self.servers + 1 } else { b };
+        let next = self.targets.partition_point(|id| *id <= a) % self.targets.len();
+        let other = if a == b { self.targets[next] } else { b };
         Ok((a, other))
     }
 
@@ -442,7 +453,7 @@ impl Nemesis {
         let is_voter = |s: &u16| self.voters.contains(s);
         let spare = (self.voters.len() - 1) / 2;
         let mut kept = vec![server];
-        for other in self.all().into_iter().rev().filter(|s| *s != server) {
+        for other in self.targets.iter().copied().rev().filter(|s| *s != server) {
             let voters = kept.iter().filter(|s| is_voter(s)).count();
             let fits = !is_voter(&other) || voters < spare;
             if kept.len() <= usize::from(keeps) && fits {
@@ -452,6 +463,12 @@ impl Nemesis {
         let rest = self.all().into_iter().filter(|s| !kept.contains(s));
         let rest = rest.collect();
         (kept, rest)
+    }
+
+    /// True for a blocked link with at least one end that is neither a client nor exempt.
+    fn ends_at_target(&self, link: &Condition) -> bool {
+        let is_target = |end| matches!(end, Endpoint::Server(id) if self.is_target(id));
+        matches!(*link, Condition::Partitioned(a, b) if is_target(a) || is_target(b))
     }
 
     /// The links that a partition blocks.

@@ -27,7 +27,7 @@ use crate::plan::{CrashPoint, FaultKind, KillMode, PlannedFault, Target};
 use crate::scenario::Scenario;
 use corruption_budget::CorruptionBudget;
 use gamekeeper_io::time::NS_PER_MS;
-use gamekeeper_reports::rundir::Outcome;
+use gamekeeper_reports::rundir::{MachineNames, Outcome};
 use gamekeeper_world::lock;
 use gamekeeper_world::random::RandomStream;
 use std::collections::{BTreeMap, BTreeSet};
@@ -69,6 +69,9 @@ pub struct Nemesis {
     servers: u16,
     /// The current voters, sorted.
     voters: Vec<u16>,
+    /// The servers that faults may hit, sorted. The others are *exempt*.
+    targets: Vec<u16>,
+    names: MachineNames,
     clients: u32,
     restart_ns: u64,
     /// How long clients are partitioned from a deposed leader.
@@ -190,6 +193,8 @@ impl Nemesis {
             seed: scenario.seed,
             servers,
             voters: (1..=scenario.cluster.voters).collect(),
+            targets: (1..=servers).collect(),
+            names: MachineNames::default(),
             clients,
             restart_ns: params.restart_ms * NS_PER_MS,
             deposed_ns: params.election_timeout_ms.min(params.step_down_ms / 2) * NS_PER_MS,
@@ -214,6 +219,17 @@ impl Nemesis {
             tracked.stopped = true;
         }
         nemesis
+    }
+
+    /// Limits faults to these servers, which are sorted and include a voter. The caller must not
+    /// request a fault that names another server.
+    pub fn with_targets(self, targets: Vec<u16>) -> Nemesis {
+        Nemesis { targets, ..self }
+    }
+
+    /// Sets the names that the descriptions of faults use.
+    pub fn with_names(self, names: MachineNames) -> Nemesis {
+        Nemesis { names, ..self }
     }
 
     /// Schedules faults whose times are relative to `faults_start_ns`.
@@ -585,6 +601,15 @@ impl Nemesis {
         (1..=self.servers).collect()
     }
 
+    fn is_target(&self, server: u16) -> bool {
+        self.targets.contains(&server)
+    }
+
+    fn target_voters(&self) -> Vec<u16> {
+        let voters = self.voters.iter().copied();
+        voters.filter(|server| self.is_target(*server)).collect()
+    }
+
     fn server_mut(&mut self, server: u16) -> &mut TrackedServer {
         self.tracked
             .get_mut(&server)
@@ -602,7 +627,7 @@ impl Nemesis {
             Target::Leader => self.leader(),
             Target::Follower(nth) => {
                 let leader = self.leader();
-                let mut others = self.voters.clone();
+                let mut others = self.target_voters();
                 others.retain(|server| *server != leader);
                 match others.len() {
                     0 => leader,
@@ -612,15 +637,20 @@ impl Nemesis {
         }
     }
 
-    /// The leader with the latest epoch, or the first running voter if there is no leader.
+    /// The leader with the latest epoch, or the first running voter if there is no leader. Exempt
+    /// servers are ignored.
     fn leader(&self) -> u16 {
-        let led = self.tracked.iter().filter(|(_, p)| !p.down);
+        let voters = self.target_voters();
+        let led = self
+            .tracked
+            .iter()
+            .filter(|(id, p)| !p.down && self.is_target(**id));
         let latest = led.max_by_key(|(_, p)| p.leading);
         match latest {
             Some((server, p)) if p.leading.is_some() => *server,
-            Some(_) | None => (self.voters.iter().copied())
+            Some(_) | None => (voters.iter().copied())
                 .find(|s| !self.tracked[s].down)
-                .unwrap_or(self.voters[0]),
+                .unwrap_or(voters[0]),
         }
     }
 }

@@ -73,6 +73,16 @@ const MARGIN_MS: u64 = 500;
 
 /// Generates the plan for a scenario whose other parts are complete.
 pub fn generate<S>(scenario: &Scenario<S>, params: &SystemParams) -> Vec<PlannedFault> {
+    generate_for(scenario, params, (1..=scenario.cluster.servers()).collect())
+}
+
+/// Like [`generate`], with faults only for `servers`, which must not be empty. With `bare_quorum`,
+/// they must include all voters.
+pub fn generate_for<S>(
+    scenario: &Scenario<S>,
+    params: &SystemParams,
+    servers: Vec<u16>,
+) -> Vec<PlannedFault> {
     let intensity = u64::from(scenario.intensity_permille);
     if intensity == 0 {
         return Vec::new();
@@ -80,8 +90,8 @@ pub fn generate<S>(scenario: &Scenario<S>, params: &SystemParams) -> Vec<Planned
     let mut swarm = fork(scenario.seed, "swarm");
     let mut generator = PlanGenerator {
         rng: fork(scenario.seed, "plan"),
-        servers: scenario.cluster.servers(),
-        voters: scenario.cluster.voters,
+        voters: scenario.cluster.voters.min(servers.len() as u16),
+        servers,
         params: *params,
         duration_permille: intensity.clamp(200, DURATION_PERMILLE_MAX),
     };
@@ -183,7 +193,7 @@ fn swarm_weights(
 
 struct PlanGenerator {
     rng: RandomStream,
-    servers: u16,
+    servers: Vec<u16>,
     voters: u16,
     params: SystemParams,
     duration_permille: u64,
@@ -427,7 +437,7 @@ impl PlanGenerator {
             4..=6 if self.voters > 1 => {
                 Target::Follower(self.rng.range(1, u64::from(self.voters) - 1) as u16)
             }
-            _ => Target::Server(self.rng.range(1, u64::from(self.servers)) as u16),
+            _ => Target::Server(self.rng.pick(&self.servers)),
         }
     }
 
@@ -444,9 +454,9 @@ impl PlanGenerator {
 
     /// One side of a partition: not empty, and not all servers.
     fn side(&mut self) -> Vec<u16> {
-        let mut all: Vec<u16> = (1..=self.servers).collect();
+        let mut all = self.servers.clone();
         self.rng.shuffle(&mut all);
-        let most = u64::from(self.servers).saturating_sub(1).max(1);
+        let most = (all.len() as u64).saturating_sub(1).max(1);
         all.truncate(self.rng.range(1, most) as usize);
         all.sort_unstable();
         all

@@ -86,15 +86,15 @@ pub(super) fn check<S>(scenario: &Scenario<S>, problems: &mut Problems) {
     let cluster = scenario.cluster;
     let voters = cluster.voters.into();
     let observers = cluster.observers.into();
-    let voters_key = if cluster.has_roles {
-        "voters"
+    let (voters_key, voters_max) = if cluster.has_roles {
+        ("voters", SERVERS_MAX)
     } else {
-        "servers"
+        ("servers", Cluster::WITHOUT_ROLES_MAX.into())
     };
     problems.check_ranges(
         "cluster",
         &[
-            (voters_key, voters, 1, SERVERS_MAX),
+            (voters_key, voters, 1, voters_max),
             ("observers", observers, 0, SERVERS_MAX),
             ("spares", cluster.spares.into(), 0, SERVERS_MAX),
         ],
@@ -145,11 +145,13 @@ pub(super) fn check<S>(scenario: &Scenario<S>, problems: &mut Problems) {
         problems.check_ranges(&format!("network.links[{index}]"), &[round_trip]);
     }
     let faults = scenario.plan.len() as u64;
+    // Some generated faults are repeated for every server.
+    let faults_max = FAULTS_MAX * u64::from(cluster.voters).div_ceil(SERVERS_MAX).max(1);
     let intensity = scenario.intensity_permille.into();
     problems.check_ranges(
         "",
         &[
-            ("plan", faults, 0, FAULTS_MAX),
+            ("plan", faults, 0, faults_max),
             (
                 "intensity_permille",
                 intensity,

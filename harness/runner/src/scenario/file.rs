@@ -6,7 +6,8 @@
 use super::check::{Problem, Problems, check, check_effects, check_servers, check_support};
 use super::types::{INTENSITY_NORMAL, Scenario};
 use crate::System;
-use gamekeeper_reports::rundir::Cluster;
+use crate::plan::Target;
+use gamekeeper_reports::rundir::{Cluster, MachineNames};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde::de::Error as _;
@@ -168,19 +169,20 @@ impl ScenarioFile {
         seed: u64,
         intensity_permille: u32,
     ) -> Result<(Scenario<S::Settings>, Problems), ScenarioError> {
+        let table = resolve_names(self.table.clone(), &system.machine_names());
         let sampled = system.sample(seed);
         let generated = table_of(&sampled);
-        let mut problems = check_support(system, system.params(&sampled).crash_points, &self.table);
-        let mut scenario = match overlay(&generated, &self.table) {
+        let mut problems = check_support(system, system.params(&sampled).crash_points, &table);
+        let mut scenario = match overlay(&generated, &table) {
             Ok(scenario) => scenario,
             Err(error) => {
-                let mut errors = find_errors::<S::Settings>(&generated, &self.table);
+                let mut errors = find_errors::<S::Settings>(&generated, &table);
                 errors.retain(|error| problems.iter().all(|known| known.key != error.key));
                 problems.extend(errors);
                 if problems.is_empty() {
                     return Err(ScenarioError(vec![in_toml_terms(error.message())]));
                 }
-                let mut rest = self.table.clone();
+                let mut rest = table;
                 for problem in &problems {
                     take_out(&mut rest, &problem.key);
                 }
@@ -233,6 +235,34 @@ impl<T: Serialize + DeserializeOwned> Scenario<T> {
             Err(file.error(&problems.0))
         }
     }
+}
+
+/// Replaces the names of servers in the plan with their ids.
+fn resolve_names(mut file: Table, names: &MachineNames) -> Table {
+    let id_of = |value: &Value| names.find_server(value.as_str()?);
+    let plan = file.get_mut("plan").and_then(Value::as_array_mut);
+    let faults = plan
+        .into_iter()
+        .flatten()
+        .filter_map(|planned| planned.get_mut("fault")?.as_table_mut());
+    for (key, value) in faults.flatten() {
+        match (key.as_str(), value) {
+            ("side", Value::Array(side)) => {
+                for server in side {
+                    if let Some(id) = id_of(server) {
+                        *server = Value::Integer(id.into());
+                    }
+                }
+            }
+            ("target" | "other" | "centre" | "a" | "b" | "from" | "to", target) => {
+                if let Some(id) = id_of(target) {
+                    *target = Value::String(Target::Server(id).into());
+                }
+            }
+            _ => {}
+        }
+    }
+    file
 }
 
 /// Reports every required value that the file lacks. A missing list counts as empty.
