@@ -79,7 +79,16 @@ enum State {
 pub struct Kill {
     pub delay_ns: u64,
     /// Completes "a kill follows".
-    pub place: &'static str,
+    pub place: String,
+}
+
+impl Kill {
+    pub fn with_detail(self, detail: &str) -> Kill {
+        Kill {
+            place: format!("{}: {detail}", self.place),
+            ..self
+        }
+    }
 }
 
 pub struct CrashPoints {
@@ -153,7 +162,10 @@ impl CrashPoints {
             _ => return None,
         };
         self.state = State::Reached;
-        Some(Kill { delay_ns: 0, place })
+        Some(Kill {
+            delay_ns: 0,
+            place: place.into(),
+        })
     }
 
     pub fn begin_sync(&mut self) -> Option<Kill> {
@@ -175,7 +187,7 @@ impl CrashPoints {
             self.state = State::Reached;
             Kill {
                 delay_ns: 0,
-                place: "before the stalled thread continues",
+                place: "before the stalled thread continues".into(),
             }
         })
     }
@@ -184,7 +196,7 @@ impl CrashPoints {
         self.state = State::Reached;
         Kill {
             delay_ns: self.rng.log_range(HOLD_NS.0, HOLD_NS.1),
-            place,
+            place: place.into(),
         }
     }
 }

@@ -93,7 +93,7 @@ impl Image {
             copies
                 .into_iter()
                 .try_for_each(|(real, at)| install_real(&fs, real, at))?;
-            disk.finish_sync(None, disk.begin_sync(None, now.true_ns));
+            disk.sync_all(now.true_ns);
         }
         Ok(fs)
     }

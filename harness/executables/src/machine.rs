@@ -380,6 +380,14 @@ impl Machine {
         true
     }
 
+    /// Chooses after how many pages a kill ends a write that crosses this many page boundaries.
+    /// Returns `None` if the kill precedes the write.
+    pub fn pages_before_kill(&self, boundaries: u64) -> Option<u64> {
+        let mut rng = self.chance.borrow_mut();
+        let has_space = self.disk_faults().spare_bytes.is_none();
+        (boundaries > 0 && has_space && rng.chance(500)).then(|| rng.log_range(1, boundaries))
+    }
+
     /// Records that the machine has sent a message, which may depend on unsynced data.
     pub fn note_message_sent(&self) {
         if self.disk().has_unsynced_changes() {

@@ -163,7 +163,7 @@ impl Conductor<'_> {
             return Ok(());
         };
         let disk = member.machine.disk();
-        disk.finish_sync(None, disk.begin_sync(None, now_ns));
+        disk.sync_all(now_ns);
         member.machine.is_set_up.set(true);
         member.started_ns = now_ns;
         member.output = Output::default();

@@ -1,6 +1,7 @@
 //! The simulated disk: which changes to directories are durable, and the effect of a power cut.
 
-use super::contents::biased;
+use super::choices::{Choices, Sampler};
+use super::durability::WHOLE_FILE;
 use super::{Inode, InodeId, Kind, Name, Volume};
 use gamekeeper_io::time::NS_PER_MS;
 use gamekeeper_world::random::RandomStream;
@@ -8,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
 use std::ffi::OsStr;
+use std::ops::Range;
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
@@ -15,15 +17,15 @@ use std::rc::Rc;
 use std::{fs, io};
 
 /// ext4 commits its journal at this interval.
-const COMMIT_INTERVAL_NS: u64 = 5_000_000_000;
+pub(super) const COMMIT_INTERVAL_NS: u64 = 5_000_000_000;
 
 /// The guarantees that the file system gives for changes that were not synced.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize, strum::Display)]
 #[serde(rename_all = "kebab-case")]
 #[strum(serialize_all = "kebab-case")]
 pub enum DiskModel {
-    /// ext4 with its default options. Changes of metadata become durable in order, after any sync
-    /// or after five seconds. Appended data is written before the new length.
+    /// ext4 with its default options. Changes of metadata become durable in order, after a sync that
+    /// depends on them or after five seconds. A file never shows the former contents of a block.
     #[default]
     Ext4,
     /// Only what POSIX requires. A name is durable after a sync of its directory, and nothing
@@ -38,13 +40,48 @@ pub(super) struct Stamp {
     pub(super) true_ns: u64,
 }
 
-/// The parameters of a power cut that are the same for all files.
-pub(super) struct PowerCut {
-    pub(super) stamp: Stamp,
-    /// The last change that the journal holds, or `None` if the model has no journal.
-    pub(super) committed: Option<u64>,
-    /// Whether everything that may be lost is lost.
-    pub(super) is_total: bool,
+impl Stamp {
+    /// Returns a stamp between the change `sequence` and the next one. Changes have even numbers to
+    /// leave room for it.
+    pub(super) fn after(sequence: u64, true_ns: u64) -> Stamp {
+        Stamp {
+            sequence: sequence | 1,
+            true_ns,
+        }
+    }
+}
+
+/// What a sync covers.
+#[derive(Clone)]
+pub enum SyncScope {
+    /// `sync` and `syncfs`.
+    Disk,
+    /// A directory, or the pages of a file that overlap `bytes`.
+    Inode {
+        inode: Rc<Inode>,
+        bytes: Range<u64>,
+        /// Whether the sync omits the metadata that reading the data does not need, like `fdatasync`.
+        is_data_only: bool,
+    },
+}
+
+impl SyncScope {
+    pub fn inode(&self) -> Option<&Rc<Inode>> {
+        match self {
+            SyncScope::Disk => None,
+            SyncScope::Inode { inode, .. } => Some(inode),
+        }
+    }
+}
+
+/// A sync in progress. It covers only what had changed when it began.
+pub struct PendingSync {
+    inodes: Vec<Rc<Inode>>,
+    bytes: Range<u64>,
+    is_whole_disk: bool,
+    sequence: u64,
+    /// The change up to which the sync commits the journal, even if it writes no data.
+    commits: u64,
 }
 
 /// Sets or removes one directory entry.
@@ -98,6 +135,9 @@ pub struct Disk {
     sequence: Cell<u64>,
     /// The latest change that the journal is known to hold.
     committed: Cell<u64>,
+    /// The latest change by a process, and the start of the latest sync that has ended.
+    changed: Cell<u64>,
+    synced: Cell<u64>,
     /// Whether the next power cut loses everything that it may.
     pub loses_all: Cell<bool>,
     /// Whether a bit has ever been flipped.
@@ -119,8 +159,16 @@ impl Disk {
         }
     }
 
+    /// Numbers a change that a process makes.
     pub(super) fn stamp(&self, true_ns: u64) -> Stamp {
-        self.sequence.update(|sequence| sequence + 1);
+        let stamp = self.now(true_ns);
+        self.changed.set(stamp.sequence);
+        stamp
+    }
+
+    /// Returns a stamp that follows all changes so far.
+    pub(super) fn now(&self, true_ns: u64) -> Stamp {
+        self.sequence.update(|sequence| sequence + 2);
         let stamp = Stamp {
             sequence: self.sequence.get(),
             true_ns,
@@ -141,7 +189,7 @@ impl Disk {
 
     /// True if a sync is in progress, or something has changed since the latest one began.
     pub fn has_unsynced_changes(&self) -> bool {
-        self.sequence.get() > self.committed.get()
+        self.changed.get() > self.synced.get()
     }
 
     /// Flips a durable bit in one of the eligible files, and returns its path and the offset of the
@@ -165,6 +213,12 @@ impl Disk {
         flipped.inspect(|_| self.has_bit_rot.set(true))
     }
 
+    /// Returns one of the current paths of an inode.
+    pub fn path_of(&self, inode: &Inode) -> Option<PathBuf> {
+        let (path, _) = self.walk().into_iter().find(|(_, it)| it.id == inode.id)?;
+        Some(path)
+    }
+
     /// Every inode on the disk with its path, parents first.
     fn walk(&self) -> Vec<(PathBuf, Rc<Inode>)> {
         let (mut all, mut next) = (self.roots.borrow().clone(), 0);
@@ -183,36 +237,64 @@ impl Disk {
         all
     }
 
-    /// Returns `inode`, or all inodes for `None`.
-    fn select(&self, inode: Option<&Rc<Inode>>) -> Vec<Rc<Inode>> {
-        let all = || self.walk().into_iter().map(|(_, inode)| inode).collect();
-        inode.map_or_else(all, |inode| vec![inode.clone()])
-    }
-
-    /// Begins to sync one inode, or the whole disk for `None`. Returns the argument for
-    /// [`Disk::finish_sync`].
-    pub fn begin_sync(&self, inode: Option<&Rc<Inode>>, true_ns: u64) -> u64 {
+    pub fn begin_sync(&self, scope: SyncScope, true_ns: u64) -> PendingSync {
         let stamp = self.stamp(true_ns);
-        for inode in self.select(inode) {
-            if let Kind::File(contents) = &inode.kind {
-                contents.borrow_mut().absorb_mapped_writes(|| Some(stamp));
+        let mut sync = PendingSync {
+            inodes: Vec::new(),
+            bytes: WHOLE_FILE,
+            is_whole_disk: scope.inode().is_none(),
+            sequence: stamp.sequence,
+            commits: stamp.sequence,
+        };
+        match scope {
+            SyncScope::Disk => sync
+                .inodes
+                .extend(self.walk().into_iter().map(|(_, inode)| inode)),
+            SyncScope::Inode {
+                inode,
+                bytes,
+                is_data_only,
+            } => {
+                // Rule `inode-sync`: `ext4_fsync_journal` forces a commit only for a directory. For a
+                // file, it waits for the transaction that has last changed the inode.
+                if let Some(contents) = inode.contents() {
+                    sync.commits = if is_data_only {
+                        0
+                    } else {
+                        contents.durability.inode_changed
+                    };
+                }
+                sync.inodes.push(inode);
+                sync.bytes = bytes;
             }
         }
-        stamp.sequence
+        for mut contents in sync.inodes.iter().filter_map(|inode| inode.contents()) {
+            contents.absorb_mapped_writes(Some(stamp));
+        }
+        sync
     }
 
-    /// Makes durable what had changed when the sync began.
-    pub fn finish_sync(&self, inode: Option<&Rc<Inode>>, sequence: u64) {
-        for inode in self.select(inode) {
-            if let Kind::File(contents) = &inode.kind {
-                contents.borrow_mut().sync(sequence);
-            }
+    pub fn finish_sync(&self, sync: PendingSync) {
+        let mut commits = sync.commits;
+        for mut contents in sync.inodes.iter().filter_map(|inode| inode.contents()) {
+            commits = commits.max(contents.durability.sync(sync.bytes.clone(), sync.sequence));
         }
-        self.committed.update(|committed| committed.max(sequence));
-        self.recent
-            .borrow_mut()
-            .retain(|stamp| stamp.sequence > sequence);
-        let only = inode.filter(|_| self.model == DiskModel::Posix);
+        self.synced.update(|synced| synced.max(sync.sequence));
+        self.committed.update(|committed| committed.max(commits));
+        let mut recent = self.recent.borrow_mut();
+        let count = recent.partition_point(|stamp| stamp.sequence <= commits);
+        recent.drain(..count);
+        let is_journaled = self.model == DiskModel::Ext4 || sync.is_whole_disk;
+        self.persist_names(commits, sync.inodes.first().filter(|_| !is_journaled));
+    }
+
+    /// Makes everything durable immediately.
+    pub fn sync_all(&self, true_ns: u64) {
+        self.finish_sync(self.begin_sync(SyncScope::Disk, true_ns));
+    }
+
+    /// Makes the changes of names up to `sequence` durable, in all directories or `only` in one.
+    fn persist_names(&self, sequence: u64, only: Option<&Rc<Inode>>) {
         let mut changes = self.name_changes.take();
         // A directory change can become durable only together with all earlier changes to the same
         // names.
@@ -234,25 +316,33 @@ impl Disk {
 
     /// Performs the periodic writeback of the ext4 model.
     pub fn write_back(&self, true_ns: u64) {
-        for inode in self.select(None) {
-            if let (Kind::File(contents), DiskModel::Ext4) = (&inode.kind, self.model) {
-                contents
-                    .borrow_mut()
-                    .write_back(true_ns, || self.stamp(true_ns));
-            }
+        if self.model != DiskModel::Ext4 {
+            return;
+        }
+        let stamp = self.now(true_ns);
+        for mut contents in self.walk().iter().filter_map(|(_, inode)| inode.contents()) {
+            contents.absorb_mapped_writes(Some(stamp));
+            contents.durability.write_back(true_ns);
         }
     }
 
     /// Ends a sync of a file with an error.
-    pub fn fail_sync(&self, inode: &Inode) {
-        if let Kind::File(contents) = &inode.kind {
-            contents.borrow_mut().drop_dirty_pages();
+    pub fn fail_sync(&self, sync: PendingSync) {
+        for mut contents in sync.inodes.iter().filter_map(|inode| inode.contents()) {
+            contents
+                .durability
+                .fail_sync(sync.bytes.clone(), sync.sequence);
         }
     }
 
     /// Simulates a power cut, after which everything on the disk is durable. Returns a description
     /// of each loss.
     pub fn lose_power(&self, true_ns: u64, rng: &mut RandomStream) -> Vec<String> {
+        self.lose_power_with(true_ns, &mut Sampler::new(rng, self.loses_all.take()))
+    }
+
+    pub(super) fn lose_power_with(&self, true_ns: u64, choices: &mut dyn Choices) -> Vec<String> {
+        let stamp = self.now(true_ns);
         let is_old = |stamp: &&Stamp| stamp.true_ns + COMMIT_INTERVAL_NS <= true_ns;
         let old = self
             .recent
@@ -261,30 +351,15 @@ impl Disk {
             .rfind(is_old)
             .map(|stamp| stamp.sequence);
         let least = old.unwrap_or(0).max(self.committed.get());
-        let is_total = self.loses_all.take();
-        let committed = if is_total {
-            least
-        } else {
-            biased(rng, least, self.sequence.get())
-        };
-        let cut = PowerCut {
-            stamp: self.stamp(true_ns),
-            committed: (self.model == DiskModel::Ext4).then_some(committed),
-            is_total,
-        };
+        // Rule `uncommitted-name`: jbd2 replays whole transactions, in order.
+        let journal =
+            (self.model == DiskModel::Ext4).then(|| choices.commit(least, stamp.sequence - 1));
         let mut losses = Vec::new();
         let mut blocked = BTreeSet::new();
-        let keep_permille = if is_total {
-            0
-        } else {
-            rng.pick(&[0, 500, 900])
-        };
         for change in self.name_changes.take() {
-            let survives = match cut.committed {
+            let survives = match journal {
                 Some(committed) => change.stamp.sequence <= committed,
-                None => {
-                    rng.chance(keep_permille) && !change.places().any(|at| blocked.contains(&at))
-                }
+                None => !change.places().any(|at| blocked.contains(&at)) && choices.keeps_name(),
             };
             if survives {
                 change.persist();
@@ -298,13 +373,27 @@ impl Disk {
             restore_entries(root, &mut seen);
         }
         for (path, inode) in self.walk() {
-            if let Kind::File(contents) = &inode.kind
-                && let Some(loss) = contents.borrow_mut().lose_power(&cut, rng)
-            {
+            let Some(mut contents) = inode.contents() else {
+                continue;
+            };
+            contents.absorb_mapped_writes(Some(stamp));
+            let file = &mut contents.durability;
+            let committed = match (journal, file.length_changes()) {
+                (Some(committed), _) => {
+                    file.write_back(true_ns);
+                    committed
+                }
+                // Without a journal, each inode is written at a time of its own.
+                (None, Some((first, last))) => choices.commit(first - 1, last),
+                (None, None) => 0,
+            };
+            if let Some(loss) = file.lose_power(self.model, committed, choices) {
                 losses.push(format!("`{}`: {loss}", path.display()));
             }
+            contents.reload();
         }
-        self.committed.set(cut.stamp.sequence);
+        self.committed.set(stamp.sequence);
+        self.synced.set(stamp.sequence);
         losses
     }
 

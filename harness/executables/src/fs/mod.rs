@@ -5,22 +5,27 @@
 //! directories are on the simulated [`Disk`]. Paths and symbolic links are resolved here and never
 //! by the real kernel, so no path leads to a real file that could be changed.
 
+mod choices;
 mod contents;
+#[cfg(test)]
+mod differential;
 mod disk;
+mod durability;
 mod sectors;
 #[cfg(test)]
 mod tests;
 
 pub use contents::Contents;
-pub use disk::{Disk, DiskModel};
-pub use sectors::SECTOR_BYTES;
+pub use disk::{Disk, DiskModel, SyncScope};
+pub use durability::WHOLE_FILE;
+pub use sectors::{PAGE_BYTES, SECTOR_BYTES};
 
 use crate::inputs::Inputs;
 use disk::{Edit, Stamp};
 use gamekeeper_io::time::NS_PER_S;
 use gamekeeper_reports::output::is_output;
 use nix::errno::Errno;
-use std::cell::{Cell, RefCell};
+use std::cell::{Cell, RefCell, RefMut};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsStr;
 use std::os::unix::ffi::{OsStrExt, OsStringExt};
@@ -131,6 +136,13 @@ impl Inode {
         match &self.kind {
             Kind::Directory(directory) => Ok(directory),
             _ => Err(Errno::ENOTDIR),
+        }
+    }
+
+    fn contents(&self) -> Option<RefMut<'_, Contents>> {
+        match &self.kind {
+            Kind::File(contents) => Some(contents.borrow_mut()),
+            _ => None,
         }
     }
 
@@ -586,7 +598,7 @@ impl FileSystem {
                 return Ok(());
             }
             check_removable(replaced, inode.is_directory())?;
-            self.flush_before_commit(&inode);
+            self.flush_replacement(&inode);
         }
         let describe = || format!("the rename of {} to {}", from.describe(), to.describe());
         self.change(vec![from.edit(None), to.edit(Some(inode))], describe);
@@ -595,7 +607,8 @@ impl FileSystem {
 
     /// Applies edits that reach the disk atomically.
     fn change(&self, edits: Vec<Edit>, describe: impl FnOnce() -> String) {
-        if let Some(stamp) = self.stamp(&edits[0].directory) {
+        let stamp = self.stamp(&edits[0].directory);
+        if let Some(stamp) = stamp {
             self.disk.record(stamp, edits.clone(), describe());
         }
         let wall_ns = self.now.get().wall_ns;
@@ -604,6 +617,9 @@ impl FileSystem {
             let replaced = edit.directory.set_entry(&edit.name, edit.inode.clone());
             for inode in edit.inode.iter().chain(&replaced) {
                 inode.changed_ns.set(wall_ns);
+                if let Some((mut contents, stamp)) = inode.contents().zip(stamp) {
+                    contents.durability.relink(stamp);
+                }
             }
         }
     }
@@ -621,14 +637,19 @@ impl FileSystem {
     }
 
     pub fn write(&self, inode: &Inode, offset: u64, data: Vec<u8>) {
-        self.modify(inode, |contents, stamp| contents.write(offset, data, stamp));
+        self.modify(inode, |contents, stamp| {
+            contents.write(offset, &data, stamp)
+        });
     }
 
     /// Updates the times of a file that processes have changed through a mapping.
     pub fn notice_mapped_writes(&self, inode: &Inode) {
         if let Kind::File(contents) = &inode.kind {
             let mut contents = contents.borrow_mut();
-            contents.absorb_mapped_writes(|| self.stamp(inode));
+            let is_on_disk = inode.volume() == Volume::Disk;
+            let is_mapped = contents.is_mapped_writable;
+            let stamp = (is_on_disk && is_mapped).then(|| self.disk.now(self.now.get().true_ns));
+            contents.absorb_mapped_writes(stamp);
             if std::mem::take(&mut contents.is_mtime_stale) {
                 inode.touch(self.now.get().wall_ns);
             }
@@ -639,11 +660,29 @@ impl FileSystem {
         self.modify(inode, |contents, stamp| contents.resize(len, stamp));
     }
 
-    /// Records that ext4 writes the file's data before it commits any later change of metadata.
-    /// ext4 does so when a file replaces another by a rename or by truncation (`auto_da_alloc`).
-    pub fn flush_before_commit(&self, inode: &Inode) {
-        if let (Kind::File(contents), DiskModel::Ext4) = (&inode.kind, self.disk.model) {
-            contents.borrow_mut().flush_before_commit(self.stamp(inode));
+    /// Reserves the blocks of a file up to `end`, as `fallocate` does.
+    pub fn allocate(&self, inode: &Inode, end: u64, keeps_size: bool) {
+        self.modify(inode, |contents, stamp| {
+            contents.reserved = contents.reserved.max(end);
+            if keeps_size {
+                return;
+            }
+            if end > contents.size() {
+                contents.resize(end, stamp);
+            } else if let Some(stamp) = stamp {
+                contents.durability.allow_length(stamp, end);
+            }
+        });
+    }
+
+    /// Starts to write the data of a file, as ext4 does when the file replaces another by a rename or
+    /// by truncation (`auto_da_alloc`).
+    pub fn flush_replacement(&self, inode: &Inode) {
+        if self.disk.model == DiskModel::Ext4
+            && let Some(mut contents) = inode.contents()
+            && let Some(stamp) = self.stamp(inode)
+        {
+            contents.flush(stamp);
         }
     }
 }

@@ -6,6 +6,8 @@ use std::rc::Rc;
 
 /// The unit that a disk writes atomically.
 pub const SECTOR_BYTES: u64 = 512;
+/// The size of a page, and of a block of the file system.
+pub const PAGE_BYTES: u64 = 4096;
 
 /// A sequence of bytes. Missing sectors read as zeros, and clones share unchanged sectors.
 #[derive(Clone, Default)]
@@ -16,12 +18,21 @@ pub(super) struct Sectors {
 
 /// Splits a range of bytes at sector boundaries. Returns the number of each sector with its part.
 pub(super) fn split(range: Range<u64>) -> impl Iterator<Item = (u64, Range<u64>)> {
-    let numbers = range.start / SECTOR_BYTES..range.end.div_ceil(SECTOR_BYTES);
+    split_at_multiples(range, SECTOR_BYTES)
+}
+
+/// Like [`split`], for pages.
+pub(super) fn split_pages(range: Range<u64>) -> impl Iterator<Item = (u64, Range<u64>)> {
+    split_at_multiples(range, PAGE_BYTES)
+}
+
+fn split_at_multiples(range: Range<u64>, unit: u64) -> impl Iterator<Item = (u64, Range<u64>)> {
+    let numbers = range.start / unit..range.end.div_ceil(unit);
     let parts = numbers.map(move |number| {
-        let start = number * SECTOR_BYTES;
+        let start = number * unit;
         (
             number,
-            start.max(range.start)..(start + SECTOR_BYTES).min(range.end),
+            start.max(range.start)..(start + unit).min(range.end),
         )
     });
     parts.filter(|(_, part)| !part.is_empty())

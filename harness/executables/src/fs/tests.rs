@@ -7,10 +7,19 @@ use std::collections::BTreeSet;
 use DiskModel::{Ext4, Posix};
 
 /// A disk with the data directory `/d`.
-struct Machine(FileSystem);
+pub(super) struct Machine(pub(super) FileSystem);
 
 impl Machine {
-    fn entry(&self, name: &str) -> Entry {
+    pub(super) fn new(model: DiskModel) -> Machine {
+        let fs = FileSystem::new(Rc::new(Disk::new(model)), Time::default(), Rc::default());
+        let root = fs.install(Path::new("/d"), |_| {
+            fs.inode(Volume::Disk, Kind::directory(), 0o755)
+        });
+        fs.disk.roots.replace(vec![("/d".into(), root.unwrap())]);
+        Machine(fs)
+    }
+
+    pub(super) fn entry(&self, name: &str) -> Entry {
         let path = format!("/d/{name}");
         self.0.resolve(&self.0.root, path.as_bytes(), true).unwrap()
     }
@@ -24,10 +33,17 @@ impl Machine {
         self
     }
 
+    fn begin_sync(&self, name: &str) -> disk::PendingSync {
+        let scope = SyncScope::Inode {
+            inode: self.entry(name).existing().unwrap(),
+            bytes: WHOLE_FILE,
+            is_data_only: false,
+        };
+        self.0.disk.begin_sync(scope, 0)
+    }
+
     fn sync(&self, name: &str) -> &Machine {
-        let disk = &self.0.disk;
-        let inode = self.entry(name).inode;
-        disk.finish_sync(inode.as_ref(), disk.begin_sync(inode.as_ref(), 0));
+        self.0.disk.finish_sync(self.begin_sync(name));
         self
     }
 
@@ -36,7 +52,7 @@ impl Machine {
         self
     }
 
-    fn read(&self, name: &str) -> Option<Vec<u8>> {
+    pub(super) fn read(&self, name: &str) -> Option<Vec<u8>> {
         let path = format!("/d/{name}");
         match &self
             .0
@@ -59,12 +75,7 @@ fn outcomes<T: Ord>(
     observe: impl Fn(&Machine) -> T,
 ) -> BTreeSet<T> {
     let outcome = |seed| {
-        let fs = FileSystem::new(Rc::new(Disk::new(model)), Time::default(), Rc::default());
-        let root = fs.install(Path::new("/d"), |_| {
-            fs.inode(Volume::Disk, Kind::directory(), 0o755)
-        });
-        fs.disk.roots.replace(vec![("/d".into(), root.unwrap())]);
-        let machine = Machine(fs);
+        let machine = Machine::new(model);
         act(&machine);
         machine
             .0
@@ -72,7 +83,7 @@ fn outcomes<T: Ord>(
             .lose_power(after_s * 1_000_000_000, &mut fork(seed, "test"));
         observe(&machine)
     };
-    (0..400).map(outcome).collect()
+    (0..2000).map(outcome).collect()
 }
 
 fn text(contents: &str) -> Option<Vec<u8>> {
@@ -114,7 +125,11 @@ fn replacing_rename_without_a_sync_exposes_an_empty_file_only_under_posix() {
     };
     assert_eq!(
         outcomes(Ext4, 0, act, |it| it.read("a")),
-        [text("new"), text("old")].into()
+        [text("\0\0\0"), text("new"), text("old")].into()
+    );
+    assert_eq!(
+        outcomes(Ext4, 7, act, |it| it.read("a")),
+        [text("new")].into()
     );
     assert!(outcomes(Posix, 0, act, |it| it.read("a")).contains(&text("")));
 }
@@ -124,7 +139,7 @@ fn rename_to_a_new_name_can_expose_an_empty_file_under_ext4() {
     let act = |it: &Machine| _ = it.write("new", 0, b"x").rename("new", "a");
     assert_eq!(
         outcomes(Ext4, 0, act, |it| it.read("a")),
-        [None, text(""), text("x")].into()
+        [None, text(""), text("\0"), text("x")].into()
     );
 }
 
@@ -137,7 +152,7 @@ fn directory_entries_persist_in_order_only_under_ext4() {
 }
 
 #[test]
-fn appended_data_survives_as_a_prefix_only_under_ext4() {
+fn append_can_leave_zeros_but_stale_data_only_under_posix() {
     let act = |it: &Machine| {
         _ = it
             .write("a", 0, &[1; 100])
@@ -148,9 +163,9 @@ fn appended_data_survives_as_a_prefix_only_under_ext4() {
     };
     let lengths = outcomes(Ext4, 0, act, |it| it.read("a").unwrap().len());
     assert_eq!(lengths, [100, 4096, 8192, 9100, 9110].into());
-    let is_prefix = |it: &Machine| it.read("a").unwrap().iter().all(|byte| *byte == 1);
-    assert_eq!(outcomes(Ext4, 0, act, is_prefix), [true].into());
-    assert_eq!(outcomes(Posix, 0, act, is_prefix), [false, true].into());
+    let is_own_data = |it: &Machine| it.read("a").unwrap().iter().all(|byte| *byte <= 1);
+    assert_eq!(outcomes(Ext4, 0, act, is_own_data), [true].into());
+    assert_eq!(outcomes(Posix, 0, act, is_own_data), [false, true].into());
     assert_eq!(
         outcomes(Posix, 0, act, |it| it
             .read("a")
@@ -194,9 +209,12 @@ fn overwrites_are_reordered_between_sectors_but_not_within_one() {
 fn waiting_makes_changes_durable_only_under_ext4() {
     let act = |it: &Machine| _ = it.write("a", 0, b"x");
     let read = |it: &Machine| it.read("a");
-    assert_eq!(outcomes(Ext4, 6, act, read), [text(""), text("x")].into());
-    assert_eq!(outcomes(Ext4, 36, act, read), [text("x")].into());
-    assert!(outcomes(Posix, 36, act, read).contains(&None));
+    assert_eq!(
+        outcomes(Ext4, 6, act, read),
+        [text(""), text("\0"), text("x")].into()
+    );
+    assert_eq!(outcomes(Ext4, 41, act, read), [text("x")].into());
+    assert!(outcomes(Posix, 41, act, read).contains(&None));
 }
 
 #[test]
@@ -208,21 +226,20 @@ fn write_after_a_truncation_never_lands_in_the_old_contents() {
     };
     assert_eq!(
         outcomes(Ext4, 0, act, |it| it.read("a")),
-        [text(""), text("new"), text("old old")].into()
+        [text(""), text("\0\0\0"), text("new"), text("old old")].into()
     );
 }
 
 #[test]
 fn sync_does_not_cover_a_write_that_follows_its_start() {
     let act = |it: &Machine| {
-        let inode = it.write("a", 0, b"x").entry("a").inode;
-        let sequence = it.0.disk.begin_sync(inode.as_ref(), 0);
+        let sync = it.write("a", 0, b"x").begin_sync("a");
         it.write("a", 1, b"y");
-        it.0.disk.finish_sync(inode.as_ref(), sequence);
+        it.0.disk.finish_sync(sync);
     };
     assert_eq!(
         outcomes(Ext4, 0, act, |it| it.read("a")),
-        [text("x"), text("xy")].into()
+        [text("x"), text("x\0"), text("xy")].into()
     );
 }
 

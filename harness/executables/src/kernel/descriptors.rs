@@ -574,7 +574,7 @@ impl Kernel {
             Object::Node(node) if !file.has_flag(O_PATH) => {
                 self.release_process_locks(process, node.inode.id);
                 if is_last && node.has_replaced_contents.get() {
-                    self.fs().flush_before_commit(&node.inode);
+                    self.fs().flush_replacement(&node.inode);
                 }
             }
             // A fault may have stopped the process in the middle of a line.

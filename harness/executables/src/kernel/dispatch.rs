@@ -7,6 +7,7 @@ use super::paths::At;
 use super::scheduling::priorities;
 use super::task::Task;
 use super::{Result, USER, fail, unsupported};
+use crate::fs::SyncScope;
 use gamekeeper_io::time::NS_PER_S;
 use libc::{
     AT_EMPTY_PATH, AT_REMOVEDIR, AT_SYMLINK_NOFOLLOW, CLOCK_MONOTONIC, CLONE_VFORK, CLONE_VM,
@@ -67,17 +68,17 @@ impl Task {
             // Open files.
             lseek => self.sys_lseek(ia, b as i64, ic),
             fstat => self.sys_fstat(ia, b),
-            fsync | fdatasync => self.sys_fsync(ia).await,
-            sync => self.sync(None).await,
+            fsync | fdatasync => self.sys_fsync(ia, call == fdatasync).await,
+            sync => self.sync(SyncScope::Disk).await,
             syncfs => {
                 self.file_for_io(ia)?;
-                self.sync(None).await
+                self.sync(SyncScope::Disk).await
             }
             ftruncate => self.sys_ftruncate(ia, b).await,
             fallocate => self.sys_fallocate(ia, ib, c, d).await,
             getdents64 => self.sys_getdents(ia, b, c as u32),
-            // `sync_file_range` starts writeback, but guarantees no durability.
-            fadvise64 | readahead | sync_file_range => self.file(ia).map(|_| 0),
+            sync_file_range => self.sys_sync_file_range(ia),
+            fadvise64 | readahead => self.file(ia).map(|_| 0),
 
             // Paths.
             open => self.sys_openat(At::cwd(a), ib, c as u32).await,

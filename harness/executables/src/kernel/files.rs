@@ -6,7 +6,8 @@ use super::task::{Task, Wait};
 use super::time::Deadline;
 use super::{Kernel, Result, USER, fail};
 use crate::crash_points::CrashPoints;
-use crate::fs::{Device, Inode, Kind, Name, Volume};
+use crate::fs::{Device, Inode, Kind, Name, PAGE_BYTES, SyncScope, Volume, WHOLE_FILE};
+use gamekeeper_reports::rundir::TraceKind;
 use gamekeeper_runtime::Runtime;
 use libc::*;
 use nix::errno::Errno;
@@ -16,6 +17,7 @@ use std::mem::offset_of;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::rc::Rc;
+use syscalls::Sysno;
 
 /// `O_DIRECT` needs buffers, lengths and offsets that are multiples of the sector size.
 const DIRECT_ALIGNMENT: u64 = 512;
@@ -130,12 +132,18 @@ impl Task {
         if from.len() == 0 {
             return Ok(0);
         }
-        self.before_change(inode).await;
+        let is_killed = self.reaches_crash_point(inode);
         let at = if file.has_flag(O_APPEND) {
             inode.size()
         } else {
             offset.unwrap_or(node.position.get())
         };
+        if is_killed {
+            if !file.has_flag(O_DIRECT) {
+                self.write_first_pages(node, from, at);
+            }
+            self.await_kill().await;
+        }
         check_size(at.saturating_add(from.len()))?;
         check_alignment(file, from, at)?;
         let len = match inode.volume() {
@@ -155,22 +163,72 @@ impl Task {
         }
         // `O_SYNC` includes this bit.
         if file.has_flag(O_DSYNC) {
-            self.sync(Some(inode)).await?;
+            self.sync(SyncScope::Inode {
+                inode: inode.clone(),
+                bytes: at..at + len,
+                is_data_only: file.flags.get() & O_SYNC != O_SYNC,
+            })
+            .await?;
         }
         Ok(len)
+    }
+
+    /// Rule `interrupted-write`: `generic_perform_write` checks for a fatal signal before each page,
+    /// so a kill can leave only the first pages of a write.
+    fn write_first_pages(&self, node: &NodeFile, from: &Buffers, at: u64) {
+        let machine = &self.kernel.machine;
+        let boundaries = (at % PAGE_BYTES + from.len() - 1) / PAGE_BYTES;
+        let Some(pages) = machine.pages_before_kill(boundaries) else {
+            return;
+        };
+        let len = pages * PAGE_BYTES - at % PAGE_BYTES;
+        if let Ok(data) =
+            check_size(at.saturating_add(len)).and_then(|()| self.gather(from, 0, len))
+        {
+            self.kernel.fs().write(&node.inode, at, data);
+            let path = node.path.escape_ascii();
+            machine.log_as(
+                TraceKind::Loss,
+                format_args!(
+                    "writes only {len} of {} bytes at {at} of `{path}` (interrupted-write)",
+                    from.len()
+                ),
+            );
+        }
     }
 
     /// Lets the conductor kill the machine here if a crash point is due. This precedes every change
     /// to an inode and every sync.
     pub(super) async fn before_change(&self, inode: &Inode) {
-        let count = |points: &mut CrashPoints| points.before_operation(self.call.get(), inode);
-        if inode.volume() == Volume::Disk && self.kernel.machine.pass_crash_point(count) {
-            self.kernel.sleep_ns(1).await;
+        if self.reaches_crash_point(inode) {
+            self.await_kill().await;
         }
     }
 
-    /// Syncs an inode, or the whole disk for `None`.
-    pub(super) async fn sync(&self, inode: Option<&Rc<Inode>>) -> Result {
+    fn reaches_crash_point(&self, inode: &Inode) -> bool {
+        let count = |points: &mut CrashPoints| {
+            let kill = points.before_operation(self.call.get(), inode)?;
+            Some(kill.with_detail(&format!("before {}", self.describe_call(Some(inode)))))
+        };
+        inode.volume() == Volume::Disk && self.kernel.machine.pass_crash_point(count)
+    }
+
+    /// Yields to the conductor, which kills the machine unless the fault has ended.
+    async fn await_kill(&self) {
+        self.kernel.sleep_ns(1).await;
+    }
+
+    /// Names the current system call, the file or directory that it changes, and its process.
+    fn describe_call(&self, inode: Option<&Inode>) -> String {
+        let call = Sysno::new(self.call.get() as usize).map_or("?", |call| call.name());
+        match inode.and_then(|inode| self.kernel.fs.disk.path_of(inode)) {
+            Some(path) => format!("`{call}` on `{}` by {}", path.display(), self.describe()),
+            None => format!("`{call}` by {}", self.describe()),
+        }
+    }
+
+    pub(super) async fn sync(&self, scope: SyncScope) -> Result {
+        let inode = scope.inode();
         let kernel = &self.kernel;
         let machine = &self.kernel.machine;
         match inode {
@@ -179,8 +237,14 @@ impl Task {
             None => {}
         }
         let disk = &kernel.fs.disk;
-        let sequence = disk.begin_sync(inode, kernel.runtime.true_ns());
-        machine.pass_crash_point(CrashPoints::begin_sync);
+        let sync = disk.begin_sync(scope.clone(), kernel.runtime.true_ns());
+        machine.pass_crash_point(|points| {
+            Some(
+                points
+                    .begin_sync()?
+                    .with_detail(&self.describe_call(inode.map(Rc::as_ref))),
+            )
+        });
         let done_ns = kernel.runtime.now().mono.0 + machine.sync_latency_ns();
         let _ = self
             .wait(Wait::Uninterruptible, Deadline::Monotonic(done_ns), || {
@@ -196,24 +260,38 @@ impl Task {
         };
         self.wait(Wait::Uninterruptible, Deadline::Never, responds)
             .await?;
-        if let Some(file) = inode.filter(|inode| !inode.is_directory())
+        if inode.is_some_and(|inode| !inode.is_directory())
             && std::mem::take(&mut machine.disk_faults().fails_next_sync)
         {
-            disk.fail_sync(file);
+            disk.fail_sync(sync);
             machine.has_seen_disk_fault.set(true);
             return fail(Errno::EIO);
         }
-        disk.finish_sync(inode, sequence);
+        disk.finish_sync(sync);
         Ok(0)
     }
 
-    pub(super) async fn sys_fsync(&self, fd: i32) -> Result {
+    pub(super) async fn sys_fsync(&self, fd: i32, is_data_only: bool) -> Result {
         let file = self.file_for_io(fd)?;
         let inode = &file.node()?.inode;
         if matches!(inode.kind, Kind::Device(_)) {
             return fail(Errno::EINVAL);
         }
-        self.sync(Some(inode)).await
+        self.sync(SyncScope::Inode {
+            inode: inode.clone(),
+            bytes: WHOLE_FILE,
+            is_data_only,
+        })
+        .await
+    }
+
+    /// Guarantees nothing, because the call neither commits the journal nor flushes the disk's cache.
+    /// The current contents of mapped pages become a state that a power cut can leave.
+    pub(super) fn sys_sync_file_range(&self, fd: i32) -> Result {
+        if let Ok(node) = self.file(fd)?.node() {
+            self.kernel.fs().notice_mapped_writes(&node.inode);
+        }
+        Ok(0)
     }
 
     pub(super) fn sys_lseek(&self, fd: i32, offset: i64, whence: i32) -> Result {
@@ -269,25 +347,20 @@ impl Task {
         let file = self.file(fd)?;
         let inode = &file.node()?.inode;
         let end = offset.saturating_add(len);
-        let growth = end.saturating_sub(inode.size());
         match mode {
             _ if !file.is_writable() => fail(Errno::EBADF),
             _ if len == 0 => fail(Errno::EINVAL),
+            _ if !matches!(inode.kind, Kind::File(_)) => fail(Errno::ENODEV),
             0 | FALLOC_FL_KEEP_SIZE => {
+                check_size(end)?;
                 if inode.volume() == Volume::Disk {
                     self.kernel
                         .machine
                         .allocate(end.saturating_sub(allocated_len(inode)))?;
                 }
-                if let Kind::File(contents) = &inode.kind {
-                    let reserved = end.max(allocated_len(inode));
-                    contents.borrow_mut().reserved = reserved;
-                }
-                if mode == 0 && growth > 0 {
-                    self.resize(inode, end).await
-                } else {
-                    Ok(0)
-                }
+                self.before_change(inode).await;
+                self.kernel.fs().allocate(inode, end, mode != 0);
+                Ok(0)
             }
             // Behave like a file system that cannot punch holes.
             _ => self.reject(format!("fallocate({mode:#x})"), Errno::EOPNOTSUPP),

@@ -4,14 +4,12 @@
 use super::process::Process;
 use super::task::Task;
 use super::{Result, check_flags, fail};
-use crate::fs::{Device, Inode, Kind, Volume};
+use crate::fs::{Device, Inode, Kind, PAGE_BYTES, SyncScope, Volume};
 use gamekeeper_tracee::MapRequest;
 use libc::*;
 use nix::errno::Errno;
 use std::ops::Range;
 use std::rc::Rc;
-
-const PAGE_BYTES: u64 = 4096;
 
 /// A shared mapping. Anonymous memory has an inode that only serves as its identity.
 #[derive(Clone)]
@@ -185,7 +183,7 @@ impl Task {
         }
     }
 
-    /// Syncs the whole of each file that is mapped in the range.
+    /// Syncs the pages of files that are mapped in the range.
     pub(super) async fn sys_msync(&self, address: u64, len: u64, flags: i32) -> Result {
         check_flags(flags, MS_SYNC | MS_ASYNC | MS_INVALIDATE)?;
         if !address.is_multiple_of(PAGE_BYTES) || flags & MS_SYNC != 0 && flags & MS_ASYNC != 0 {
@@ -197,11 +195,20 @@ impl Task {
             self.process.state.borrow().mappings.clone(),
         );
         for Mapping {
-            addresses, inode, ..
+            addresses,
+            inode,
+            offset,
         } in mappings
         {
             if flags & MS_SYNC != 0 && addresses.start < range.end && range.start < addresses.end {
-                self.sync(Some(&inode)).await?;
+                let start = offset + range.start.saturating_sub(addresses.start);
+                let end = offset + range.end.min(addresses.end) - addresses.start;
+                self.sync(SyncScope::Inode {
+                    inode,
+                    bytes: start..end,
+                    is_data_only: true,
+                })
+                .await?;
             }
         }
         Ok(0)

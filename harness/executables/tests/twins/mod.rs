@@ -26,6 +26,11 @@ fn compile(name: &str, source: &str, argument: &str, text: &str) -> Option<Execu
 /// or `correct`. A failing run must have `fault` in its trace. The twin runs the seeds up to that
 /// one, and all seeds if `ALL_SEEDS` is set, as in the nightly run.
 fn assert_found(source: &str, bug: &str, text: &str, fault: &str) {
+    assert_found_if(source, bug, text, |trace| trace.contains(fault));
+}
+
+/// Like [`assert_found`], with any condition on the trace of the failing run.
+fn assert_found_if(source: &str, bug: &str, text: &str, is_expected: impl Fn(&str) -> bool) {
     let build = |argument: &str| {
         let system = compile(&format!("{bug}-{argument}"), source, argument, text)?;
         Some(move |seed| system.run(&system.generate(seed, INTENSITY_NORMAL), Keep::Everything))
@@ -35,7 +40,7 @@ fn assert_found(source: &str, bug: &str, text: &str, fault: &str) {
     };
     let finds = |seed: &u64| {
         let run = faulty(*seed);
-        matches!(run.outcome.verdict, Verdict::Invalid { .. }) && run.trace.contains(fault)
+        matches!(run.outcome.verdict, Verdict::Invalid { .. }) && is_expected(&run.trace)
     };
     let first = (0..SEEDS).find(finds).expect("no seed finds the bug");
     println!("{bug}: found by seed {first}");
@@ -160,4 +165,54 @@ fn bit_rot_finds_a_missing_checksum() {
 #[test]
 fn read_error_finds_recovery_that_starts_empty() {
     assert_found_in_store("ignored-read-error", "'read-error'", "fails with EIO");
+}
+
+/// The system file for one method of `durability.c`.
+fn durability(method: &str) -> String {
+    format!(
+        "initial_value = 0
+        skip_faults = ['write-error', 'disk-full']
+        phases = {{ warmup_ms = 500, faults_ms = 4000, recovery_ms = 500 }}
+        [[server]]
+        command = 'exec {{program}} {method}'"
+    )
+}
+
+#[test]
+fn power_cut_finds_a_sync_of_the_wrong_range() {
+    for method in ["msync", "dsync"] {
+        for model in ["ext4", "posix"] {
+            let text = format!("disk_model = '{model}'\n{}", durability(method));
+            assert_found("durability", method, &text, "loses `/data/file`");
+        }
+    }
+}
+
+#[test]
+fn power_cut_finds_a_rename_that_relies_on_the_sync_of_another_file() {
+    assert_found(
+        "durability",
+        "rename",
+        &durability("rename"),
+        "loses the rename",
+    );
+}
+
+#[test]
+fn power_cut_finds_a_log_that_trusts_its_length() {
+    assert_found(
+        "durability",
+        "append",
+        &durability("append"),
+        "(lost-sector)",
+    );
+}
+
+#[test]
+fn kill_without_a_power_cut_finds_a_write_that_is_assumed_to_be_atomic() {
+    assert_found_if("durability", "pages", &durability("pages"), |trace| {
+        let after_kill = trace.rsplit_once("before `pwrite64` on `/data/file`");
+        after_kill
+            .is_some_and(|(_, rest)| rest.contains("interrupted-write") && !rest.contains("loses "))
+    });
 }
