@@ -19,7 +19,7 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 
 known="sweeps logless scenarios zab coverage determinism speed criterion crashes changes leaders faults fuzz hostile waits load"
-known+=" imports takeover upgrade disks memory deployments image chart job harness alerts kerberos page published crate porcupine compare rustdoc advisories examples panel mutants"
+known+=" imports takeover upgrade disks memory deployments image chart job harness alerts kerberos page published crate porcupine compare rustdoc advisories filesystems examples panel mutants"
 if [ "$*" = --list ]; then
     tr ' ' '\n' <<<"$known"
     exit
@@ -299,6 +299,11 @@ check_advisories() {
         PATH=$(realpath -m "${CARGO_TARGET_DIR:-target}/tools/bin"):$PATH cargo deny --locked check advisories
 }
 advisories() { part advisories check_advisories; }
+
+# Compares the disk models of sim-exec with ext4 and XFS.
+filesystems() {
+    KEEP=$reports/filesystems-kept part filesystems ci/steps/disk-model.sh "$(scaled 1000 10)" "$first"
+}
 
 # Sweeps the system files in examples/, each of which states its expected result.
 examples() {

@@ -122,7 +122,7 @@ jobs:
     strategy:
       matrix:
         include:
-          - parts: chart job
+          - parts: chart job filesystems
     runs-on: ubuntu-24.04
     env:
       ACCESS_MODE: ReadWriteOnce

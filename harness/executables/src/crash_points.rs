@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 /// Upper bounds on the number of disk operations before [`CrashPoint::AmongDiskOperations`], each
 /// equally likely. The small ones cover a start or a shutdown, which has a few dozen operations.
 const OPERATIONS_MAX: [u64; 4] = [16, 32, 64, 500];
+const LARGE_WRITE_WEIGHTS: [u64; 2] = [1, 16];
 const SYNCS_MAX: u64 = 8;
 /// The range of times for which syncs hang before the kill, so that replies can arrive.
 const HOLD_NS: (u64, u64) = (2_000_000, 200_000_000);
@@ -61,6 +62,8 @@ enum State {
     Disarmed,
     Operations {
         left: u64,
+        /// As how many operations a write of several pages counts, which a kill can tear.
+        large_write_weight: u64,
     },
     Syncs {
         left: u64,
@@ -114,6 +117,7 @@ impl CrashPoints {
                 let limit = rng.pick(&OPERATIONS_MAX);
                 State::Operations {
                     left: rng.below(limit),
+                    large_write_weight: rng.pick(&LARGE_WRITE_WEIGHTS),
                 }
             }
             Some(CrashPoint::DuringSync) => State::Syncs {
@@ -134,13 +138,19 @@ impl CrashPoints {
     }
 
     /// Counts a change or a sync of an inode that the system call `call` is about to make.
-    pub fn before_operation(&mut self, call: u64, inode: &Inode) -> Option<Kill> {
+    pub fn before_operation(&mut self, call: u64, inode: &Inode, can_tear: bool) -> Option<Kill> {
         let occurrences = self.sequences.push(call, inode);
         let place = match &mut self.state {
-            State::Operations { left: 0 } => "between two disk operations",
-            State::Operations { left } => {
-                *left -= 1;
-                return None;
+            State::Operations {
+                left,
+                large_write_weight,
+            } => {
+                let weight = if can_tear { *large_write_weight } else { 1 };
+                if *left >= weight {
+                    *left -= weight;
+                    return None;
+                }
+                "between two disk operations"
             }
             State::RareSequence {
                 prefers_new_files,

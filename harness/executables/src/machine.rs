@@ -385,7 +385,7 @@ impl Machine {
     pub fn pages_before_kill(&self, boundaries: u64) -> Option<u64> {
         let mut rng = self.chance.borrow_mut();
         let has_space = self.disk_faults().spare_bytes.is_none();
-        (boundaries > 0 && has_space && rng.chance(500)).then(|| rng.log_range(1, boundaries))
+        (has_space && rng.chance(700)).then(|| rng.log_range(1, boundaries))
     }
 
     /// Records that the machine has sent a message, which may depend on unsynced data.

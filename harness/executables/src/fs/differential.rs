@@ -103,6 +103,8 @@ impl Call {
             Operation::Store => {
                 let mirror = inode.contents().unwrap().mirror(true).unwrap();
                 mirror.write_all_at(&self.data(), offset).unwrap();
+                // The program then calls `munmap`.
+                fs.notice_mapped_writes(&inode);
             }
             Operation::Replace => {
                 let had_data = inode.size() > 0;

@@ -132,14 +132,15 @@ impl Task {
         if from.len() == 0 {
             return Ok(0);
         }
-        let is_killed = self.reaches_crash_point(inode);
+
         let at = if file.has_flag(O_APPEND) {
             inode.size()
         } else {
             offset.unwrap_or(node.position.get())
         };
-        if is_killed {
-            if !file.has_flag(O_DIRECT) {
+        let can_tear = at % PAGE_BYTES + from.len() > PAGE_BYTES && !file.has_flag(O_DIRECT);
+        if self.reaches_crash_point(inode, can_tear) {
+            if can_tear {
                 self.write_first_pages(node, from, at);
             }
             self.await_kill().await;
@@ -200,14 +201,16 @@ impl Task {
     /// Lets the conductor kill the machine here if a crash point is due. This precedes every change
     /// to an inode and every sync.
     pub(super) async fn before_change(&self, inode: &Inode) {
-        if self.reaches_crash_point(inode) {
+        if self.reaches_crash_point(inode, false) {
             self.await_kill().await;
         }
     }
 
-    fn reaches_crash_point(&self, inode: &Inode) -> bool {
+    /// `can_tear` is true for a write that a kill can end in the middle.
+    fn reaches_crash_point(&self, inode: &Inode, can_tear: bool) -> bool {
+        self.notice_stores();
         let count = |points: &mut CrashPoints| {
-            let kill = points.before_operation(self.call.get(), inode)?;
+            let kill = points.before_operation(self.call.get(), inode, can_tear)?;
             Some(kill.with_detail(&format!("before {}", self.describe_call(Some(inode)))))
         };
         inode.volume() == Volume::Disk && self.kernel.machine.pass_crash_point(count)

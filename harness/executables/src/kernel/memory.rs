@@ -11,6 +11,9 @@ use nix::errno::Errno;
 use std::ops::Range;
 use std::rc::Rc;
 
+/// Noticing stores reads the whole file, so larger files are examined only by syncs and write-back.
+const WATCHED_BYTES_MAX: u64 = 64 << 10;
+
 /// A shared mapping. Anonymous memory has an inode that only serves as its identity.
 #[derive(Clone)]
 pub(super) struct Mapping {
@@ -74,6 +77,16 @@ impl Task {
     fn remap(&self, addresses: Range<u64>, shared: Option<(Rc<Inode>, u64)>) {
         self.process.remap(addresses, shared);
         self.kernel.count_attachments(self.process.id);
+    }
+
+    /// Makes the current contents of this process's small mapped files a state that a power cut can
+    /// leave, even if later stores overwrite them.
+    pub(super) fn notice_stores(&self) {
+        for Mapping { inode, .. } in &self.process.state.borrow().mappings {
+            if inode.volume() == Volume::Disk && inode.size() <= WATCHED_BYTES_MAX {
+                self.kernel.fs().notice_mapped_writes(inode);
+            }
+        }
     }
 
     /// Lets the real kernel execute the current call.
@@ -159,6 +172,9 @@ impl Task {
     }
 
     pub(super) fn sys_munmap(&self, address: u64, len: u64) -> Result {
+        if self.process.shared_location(address).is_some() {
+            self.notice_stores();
+        }
         self.execute()
             .inspect(|_| self.remap(pages(address, len), None))
     }
