@@ -18,7 +18,7 @@ use super::host_id::HostId;
 use super::latency::LatencyModel;
 use super::timers::{NEVER, Waiter};
 use gamekeeper_io::disk::{DiskSpace, Volume};
-use gamekeeper_io::simulated::{Error, Key, Store};
+use gamekeeper_io::simulated::{Error, Key, PAGE_BYTES, Store};
 use gamekeeper_io::{DiskDone, DiskError, DiskLane, DiskOp, DiskRequest, DiskValue};
 use gamekeeper_reports::rundir::TraceKind;
 use std::collections::{BTreeSet, VecDeque};
@@ -413,7 +413,8 @@ impl Directory {
     }
 
     /// Handles the death of the process (row D1). Written data stays visible. The current operation
-    /// of each lane may or may not take effect; the operations queued behind it do not.
+    /// of each lane may or may not take effect, and a write may end at a page boundary. The
+    /// operations queued behind it have no effect.
     pub(super) fn process_died(&mut self, env: &mut Env<'_>) {
         self.complete_due(env);
         self.open = None;
@@ -422,7 +423,7 @@ impl Directory {
         for lane in 0..self.lanes.len() {
             let queue = std::mem::take(&mut self.lanes[lane].queue);
             self.lanes[lane].last_due_ns = 0;
-            let Some(first) = queue.into_iter().next() else {
+            let Some(mut first) = queue.into_iter().next() else {
                 continue;
             };
             // An unfinished sync is dropped. Completing it would add no new outcome, because a
@@ -430,6 +431,9 @@ impl Directory {
             let syncs = matches!(first.request.op, DiskOp::Sync { .. } | DiskOp::SyncDir);
             let key = self.key.and(first.number).and(8);
             if !syncs && self.stuck_since_ns.is_none() && key.chance(500) {
+                if let DiskOp::Write { offset, data, .. } = &mut first.request.op {
+                    data.truncate(bytes_before_kill(*offset, data.len() as u64, key) as usize);
+                }
                 let at_ns = env.now_ns;
                 self.execute_op(env, at_ns, first);
             }
@@ -471,4 +475,17 @@ fn disk_error(error: Error) -> DiskError {
         Error::NotFound => DiskError::NotFound,
         Error::Exists => DiskError::Exists,
     }
+}
+
+/// Chooses how much of a write a dying process completes. Linux checks for a fatal signal before it
+/// copies each page (`generic_perform_write`).
+fn bytes_before_kill(offset: u64, len: u64, key: Key) -> u64 {
+    let next_page = offset / PAGE_BYTES + 1;
+    let boundaries = (offset + len)
+        .div_ceil(PAGE_BYTES)
+        .saturating_sub(next_page);
+    if boundaries == 0 || key.and(1).chance(500) {
+        return len;
+    }
+    (next_page + key.and(2).below(boundaries)) * PAGE_BYTES - offset
 }

@@ -168,6 +168,21 @@ fn d1_only_the_current_operation_of_a_killed_process_may_take_effect() {
 }
 
 #[test]
+fn d1_kill_may_end_a_write_at_a_page_boundary() {
+    let length_after_kill = |seed| {
+        with_bench(seed, async |mut bench: Bench| {
+            bench.durable("log", vec![1; 100]).await;
+            bench.submit(write("log", 100, vec![2; 9000]));
+            bench.world.crash(bench.host);
+            bench.boot().await;
+            bench.read("log").await.unwrap().len()
+        })
+    };
+    let lengths = BTreeSet::from_iter((0..60).map(length_after_kill));
+    assert_eq!(lengths, [100, 4096, 8192, 9100].into());
+}
+
+#[test]
 fn d2_power_loss_keeps_synced_data_and_may_lose_the_rest() {
     let mut lengths = BTreeSet::new();
     for seed in 0..60 {

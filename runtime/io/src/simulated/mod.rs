@@ -10,4 +10,4 @@ mod store;
 
 pub use key::{Key, mix};
 pub use power_loss::garbage;
-pub use store::{Error, SECTOR_BYTES, Store};
+pub use store::{Error, PAGE_BYTES, SECTOR_BYTES, Store};

@@ -2,18 +2,22 @@
 //! `docs/SIMULATION.md`).
 //!
 //! Each pending write is kept, dropped, or torn at sector boundaries. A dropped write may still
-//! have extended the file, with zeros or random bytes. Truncations are kept or dropped. Directory
-//! changes are either kept or dropped individually, or a prefix of them is kept, as with a journal.
-//! Synced data never changes. Everything that survives is durable.
+//! have extended the file, with zeros or random bytes. The length may also lag behind the data.
+//! Truncations are kept or dropped, and a dropped one may still have zeroed the rest of its page.
+//! Directory changes are either kept or dropped individually, or a prefix of them is kept, as with
+//! a journal. Other synced data never changes. Everything that survives is durable.
 
 use super::key::Key;
-use super::store::{Change, Error, Inode, SECTOR_BYTES, Store, put};
+use super::store::{Change, Error, Inode, PAGE_BYTES, SECTOR_BYTES, Store, put};
 use std::ops::Range;
 use std::sync::Arc;
 
 /// A sector that was allocated but never written contains random bytes with a probability of 1 /
 /// `GARBAGE_IN`.
 const GARBAGE_IN: u64 = 8;
+
+/// The probability that a torn write leaves a length that is independent of its kept sectors.
+const LAGGING_LENGTH_PERMILLE: u64 = 300;
 
 /// What happens to a pending change.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -117,18 +121,40 @@ impl Inode {
             lost += usize::from(survival != Survival::Kept);
             match (&change, survival) {
                 (_, Survival::Kept) => change.apply(durable),
-                (_, Survival::Dropped)
-                | (Change::Truncate { .. }, Survival::LengthOnly | Survival::Torn) => {}
+                (_, Survival::Dropped) | (Change::Truncate { .. }, Survival::LengthOnly) => {}
+                (Change::Truncate { len }, Survival::Torn) => zero_tail(durable, *len, key.and(3)),
                 (Change::Write { offset, data }, Survival::LengthOnly) => {
                     extend(durable, offset + data.len() as u64, key.and(1));
                 }
                 (Change::Write { offset, data }, Survival::Torn) => {
+                    let growth = durable.len() as u64..offset + data.len() as u64;
                     tear(durable, *offset, data, key.and(2));
+                    if !growth.is_empty() && key.and(4).chance(LAGGING_LENGTH_PERMILLE) {
+                        durable.resize(lagging_length(growth, key.and(5)) as usize, 0);
+                    }
                 }
             }
         }
         lost
     }
+}
+
+/// Zeroes some sectors between `len` and the end of its page. A truncation on ext4 clears them in
+/// place, and that write may reach the disk before the journal has the new length.
+fn zero_tail(durable: &mut [u8], len: u64, key: Key) {
+    let end = len.next_multiple_of(PAGE_BYTES).min(durable.len() as u64);
+    for (nth, range) in (0..).zip(sectors(len, end.saturating_sub(len))) {
+        if key.and(nth).chance(500) {
+            durable[range.start as usize..range.end as usize].fill(0);
+        }
+    }
+}
+
+/// Chooses the old length of a growing file, or a page boundary before its new length.
+fn lagging_length(growth: Range<u64>, key: Key) -> u64 {
+    let first = growth.start / PAGE_BYTES;
+    let page = first + key.below(growth.end.div_ceil(PAGE_BYTES) - first);
+    (page * PAGE_BYTES).max(growth.start)
 }
 
 /// Keeps some sectors of a write.

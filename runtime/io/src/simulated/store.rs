@@ -13,6 +13,9 @@ use std::sync::Arc;
 /// The unit that a disk writes atomically.
 pub const SECTOR_BYTES: u64 = 512;
 
+/// The unit in which the kernel copies data and allocates blocks.
+pub const PAGE_BYTES: u64 = 4096;
+
 /// Why an operation failed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Error {
