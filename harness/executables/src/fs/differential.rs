@@ -18,7 +18,7 @@ const FILES: [&str; 4] = ["a", "b", "c", "d/a"];
 const MARK_BYTES: usize = 8;
 
 /// The contents of the files, by path.
-type State = BTreeMap<String, Vec<u8>>;
+pub(super) type State = BTreeMap<String, Vec<u8>>;
 
 #[derive(Deserialize)]
 struct Observation {
@@ -29,7 +29,7 @@ struct Observation {
 }
 
 #[derive(Deserialize)]
-struct Call {
+pub(super) struct Call {
     call: Operation,
     #[serde(flatten)]
     arguments: Arguments,
@@ -69,7 +69,7 @@ struct Arguments {
 }
 
 impl Call {
-    fn data(&self) -> Vec<u8> {
+    pub(super) fn data(&self) -> Vec<u8> {
         let len = self.arguments.len as usize;
         let mut data = vec![0; len];
         data[..MARK_BYTES].fill(self.arguments.value);
@@ -209,7 +209,7 @@ fn run(model: DiskModel, calls: &[Call]) -> Machine {
     machine
 }
 
-fn state_of(machine: &Machine) -> State {
+pub(super) fn state_of(machine: &Machine) -> State {
     FILES
         .iter()
         .filter_map(|path| Some((path.to_string(), machine.read(path)?)))
@@ -217,7 +217,7 @@ fn state_of(machine: &Machine) -> State {
 }
 
 /// Returns the machine after each power cut that can follow the calls.
-fn power_cuts(model: DiskModel, calls: &[Call]) -> impl Iterator<Item = Machine> {
+pub(super) fn power_cuts(model: DiskModel, calls: &[Call]) -> impl Iterator<Item = Machine> {
     let mut choices = Some(Enumeration::default());
     std::iter::from_fn(move || {
         let machine = run(model, calls);

@@ -13,6 +13,8 @@ mod disk;
 mod durability;
 mod sectors;
 #[cfg(test)]
+mod server_model;
+#[cfg(test)]
 mod tests;
 
 pub use contents::Contents;
