@@ -501,10 +501,8 @@ impl Directory {
         // handle is closed, would stall syncs on other lanes for tens of milliseconds. A file that
         // still has a link belongs to a backup.
         let metadata = file.metadata()?;
-        let mut len = metadata.len();
-        while metadata.nlink() == 0 && len > FREED_BYTES {
-            len -= FREED_BYTES;
-            file.set_len(len)?;
+        if metadata.nlink() == 0 {
+            shrinking_lengths(metadata.len()).try_for_each(|len| file.set_len(len))?;
         }
         drop(closed);
         Ok(DiskValue::Done)
@@ -573,6 +571,14 @@ impl Directory {
     fn files(&self) -> MutexGuard<'_, Vec<OpenFile>> {
         self.open.lock().unwrap_or_else(PoisonError::into_inner)
     }
+}
+
+/// The lengths to which a deleted file is truncated in turn. They are block boundaries, because ext4
+/// zeroes the rest of a partial block in place, and a power loss may keep that but undo the deletion.
+fn shrinking_lengths(len: u64) -> impl Iterator<Item = u64> {
+    (1..len.div_ceil(FREED_BYTES))
+        .rev()
+        .map(|steps| steps * FREED_BYTES)
 }
 
 /// Measures the file system of a directory. A file system that reports no size counts as unlimited.
@@ -701,6 +707,13 @@ mod tests {
             let expected = fs::read_to_string(dir.path().join("expected-log")).expect("reads");
             assert_eq!(expected.contains("mark 0"), has_manifest, "{synced:?}");
         }
+    }
+
+    #[test]
+    fn a_deleted_file_is_truncated_only_at_block_boundaries() {
+        let lengths = |len| Vec::from_iter(shrinking_lengths(len));
+        assert_eq!(lengths(2 * FREED_BYTES + 1), [2 * FREED_BYTES, FREED_BYTES]);
+        assert!(lengths(FREED_BYTES).is_empty());
     }
 
     #[test]
