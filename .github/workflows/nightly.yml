@@ -41,7 +41,7 @@ jobs:
             setup: rustup toolchain install nightly --profile minimal && cargo install --locked cargo-fuzz@0.13.2
           - parts: criterion
           - parts: speed waits load
-          - parts: hostile
+          - parts: hostile filesystems
           - parts: crashes faults disks memory
           - parts: changes leaders upgrade
           - parts: imports takeover image compare
@@ -122,7 +122,7 @@ jobs:
     strategy:
       matrix:
         include:
-          - parts: chart job filesystems
+          - parts: chart job
     runs-on: ubuntu-24.04
     env:
       ACCESS_MODE: ReadWriteOnce
