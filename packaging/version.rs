@@ -62,7 +62,7 @@ fn date(seconds: u64) -> String {
             break;
         }
         days -= length;
-        year = year + month / 12;
+        year += month / 12;
         month = month % 12 + 1;
     }
     let day = days + 1;

@@ -535,7 +535,7 @@ impl Tree {
             self.change(
                 split(path).map_or("/", |(parent_path, _)| parent_path),
                 |parent| {
-                    parent.children = parent.children - 1;
+                    parent.children -= 1;
                     parent.pzxid = zxid;
                 },
             );
@@ -587,7 +587,7 @@ impl Tree {
                 self.put(&path, Some(created));
                 self.change(parent_path, |parent| {
                     parent.creates = parent.creates.wrapping_add(1);
-                    parent.children = parent.children + 1;
+                    parent.children += 1;
                     parent.pzxid = zxid;
                 });
                 return Ok(path);

@@ -169,7 +169,7 @@ impl Thread {
         self.remove_breakpoint()?;
         let polling = &mut self.polling;
         if stop == Stop::Spinning {
-            polling.yields = polling.yields + 1;
+            polling.yields += 1;
             polling.handlers = 0;
             if let Some((Wait::Counting(watch), _)) = &polling.wait {
                 watch.hits_left.set(IDLE_HITS_MAX);

@@ -37,7 +37,7 @@ impl CatchUp {
     /// Records that the preferred connection has had its step.
     pub fn record_step(&mut self, conn: ConnId) {
         self.position = conn.0;
-        self.steps = self.steps + 1;
+        self.steps += 1;
         if !self.waiting.contains(&conn) || self.steps == STEPS_MAX {
             self.position = conn.0 + 1;
             self.steps = 0;

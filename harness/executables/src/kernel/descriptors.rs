@@ -179,8 +179,8 @@ fn window(parts: &[Iovec], mut skip: u64, mut len: u64) -> impl Iterator<Item = 
     parts.iter().filter_map(move |part| {
         let skipped = skip.min(part.len);
         let taken = len.min(part.len - skipped);
-        skip = skip - skipped;
-        len = len - taken;
+        skip -= skipped;
+        len -= taken;
         (taken > 0).then_some(Iovec {
             address: part.address.wrapping_add(skipped),
             len: taken,

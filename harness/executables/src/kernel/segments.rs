@@ -147,7 +147,7 @@ impl Task {
             IPC_RMID => {
                 let segment = segment?;
                 segment.key = IPC_PRIVATE;
-                segment.mode = segment.mode | SHM_DEST;
+                segment.mode |= SHM_DEST;
                 drop(segments);
                 self.kernel.count_attachments(self.process.id);
             }

@@ -403,11 +403,11 @@ impl<R: Runtime> Connection<R> {
                 match completed(in_flight, &frame)? {
                     Some((zxid, true)) => {
                         *last_zxid = zxid;
-                        stats.ok = stats.ok + 1;
+                        stats.ok += 1;
                     }
                     Some((zxid, false)) => {
                         *last_zxid = zxid;
-                        stats.failed = stats.failed + 1;
+                        stats.failed += 1;
                     }
                     None => {}
                 }
