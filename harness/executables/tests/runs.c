@@ -118,6 +118,14 @@ static void time_sleeps(void) {
 }
 
 int main(int argc, char **argv) {
+    if (strcmp(argv[1], "sync-twice") == 0) {
+        int first = creat("file", 0600);
+        int second = open("file", O_WRONLY);
+        while (write(first, "x", 1) == 1 && fsync(first) == 0) sleep(1);
+        int other = fsync(second);
+        dprintf(1, "other=%d again=%d\n", other, fsync(second));
+        pause();
+    }
     if (argc == 4) escape(argv[2], atoi(argv[3]));
     if (strcmp(argv[1], "cycle") == 0) poll_flag(31, 0);
     if (strcmp(argv[1], "count") == 0) poll_flag(-1, 0);

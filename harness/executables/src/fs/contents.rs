@@ -30,6 +30,7 @@ pub struct Contents {
     pub(super) is_mtime_stale: bool,
     /// The end of the space that `fallocate` has reserved, which may be beyond the length.
     pub reserved: u64,
+    pub(super) failed_syncs: u64,
 }
 
 impl Contents {
@@ -147,6 +148,19 @@ impl Contents {
         self.absorb_stores(0..self.live.len, stamp);
         if let Some(stamp) = stamp {
             self.durability.scanned = stamp.sequence;
+            self.note_touched_pages();
+        }
+    }
+
+    /// The mirror has holes wherever no process has accessed it.
+    fn note_touched_pages(&mut self) {
+        let Some(mirror) = self.mirror.as_deref().filter(|_| self.is_mapped_writable) else {
+            return;
+        };
+        let mut end = 0;
+        while let Ok(start) = lseek(mirror, end, Whence::SeekData) {
+            end = lseek(mirror, start, Whence::SeekHole).expect(MIRROR);
+            self.durability.touch(start as u64..end as u64);
         }
     }
 

@@ -34,7 +34,7 @@ pub enum DiskModel {
 }
 
 /// The position of a change among all changes to a disk.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, Default)]
 pub(super) struct Stamp {
     pub(super) sequence: u64,
     pub(super) true_ns: u64,
@@ -332,6 +332,7 @@ impl Disk {
             contents
                 .durability
                 .fail_sync(sync.bytes.clone(), sync.sequence);
+            contents.failed_syncs += 1;
         }
     }
 

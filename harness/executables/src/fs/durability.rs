@@ -82,7 +82,10 @@ pub(super) struct Durability {
     created: u64,
     /// The latest change to the inode that only `fsync` commits: of its names or its times.
     pub(super) inode_changed: u64,
+    /// The time of the latest write.
     modified_ns: u64,
+    /// The write that has begun the current period of one tick.
+    tick: Stamp,
     /// The stores through mappings that have not been noticed yet follow this change.
     pub(super) scanned: u64,
 }
@@ -98,11 +101,7 @@ impl Durability {
 
     /// Records a write to a file that has had `old_len` bytes.
     pub(super) fn write(&mut self, stamp: Stamp, offset: u64, data: &[u8], old_len: u64) {
-        // Rule `inode-sync`: `file_update_time` leaves the inode alone within one tick.
-        if stamp.true_ns >= self.modified_ns + TICK_NS {
-            self.inode_changed = stamp.sequence;
-        }
-        self.modified_ns = stamp.true_ns;
+        self.update_time(stamp);
         let end = offset + data.len() as u64;
         // Rule `short-append`: `mpage_map_and_submit_extent` raises the length on the disk only to
         // the end of the pages that it writes.
@@ -123,6 +122,26 @@ impl Durability {
                 is_system_call: true,
             });
         }
+    }
+
+    /// Rule `inode-sync`: `file_update_time` changes the inode only once per tick.
+    fn update_time(&mut self, stamp: Stamp) {
+        if stamp.true_ns >= self.tick.true_ns + TICK_NS {
+            // Some write since the start of the period has changed the inode. After a pause, this one has.
+            let follows_pause = stamp.true_ns >= self.modified_ns + TICK_NS;
+            let change = if follows_pause { stamp } else { self.tick };
+            self.inode_changed = self.inode_changed.max(change.sequence);
+            self.tick = stamp;
+        }
+        self.modified_ns = stamp.true_ns;
+    }
+
+    /// Records that a mapping may have stored zeros to these bytes. That is invisible, but gives them
+    /// blocks, so a later sync of them needs no commit.
+    pub(super) fn touch(&mut self, bytes: Range<u64>) {
+        let pages = split_pages(bytes).map(|(page, _)| page);
+        self.written
+            .extend(pages.filter(|page| !self.dirty.contains_key(page)));
     }
 
     /// Records stores to one sector through a mapping, which have been noticed at `true_ns`.
@@ -211,6 +230,14 @@ impl Durability {
         taken
     }
 
+    fn put_back(&mut self, write: PageWrite) {
+        self.dirty_bytes += write.data.len() as u64;
+        self.dirty
+            .entry(write.offset / PAGE_BYTES)
+            .or_default()
+            .push_front(write);
+    }
+
     /// Applies the resizes up to `sequence`. Returns the last one that has certainly changed the
     /// inode, or 0.
     fn commit(&mut self, sequence: u64) -> u64 {
@@ -242,11 +269,7 @@ impl Durability {
         let writes = self.take_writes(len..u64::MAX, stamp.sequence);
         for mut write in writes.into_iter().rev().filter(|it| it.offset < len) {
             write.data.truncate((len - write.offset) as usize);
-            self.dirty_bytes += write.data.len() as u64;
-            self.dirty
-                .entry(len / PAGE_BYTES)
-                .or_default()
-                .push_front(write);
+            self.put_back(write);
         }
     }
 
@@ -276,11 +299,13 @@ impl Durability {
     /// Rule `failed-sync`: the pages remain readable, but are marked as clean and never written.
     pub(super) fn fail_sync(&mut self, bytes: Range<u64>, sequence: u64) {
         self.commit(sequence);
-        let ends = self
-            .take_writes(bytes, sequence)
-            .into_iter()
-            .map(|it| it.range().end);
-        self.durable.resize(ends.fold(self.durable.len, u64::max));
+        for write in self.take_writes(bytes, sequence).into_iter().rev() {
+            self.durable.resize(self.durable.len.max(write.range().end));
+            // Storing the same bytes again would dirty the page unnoticed, so assume that it happens.
+            if !write.is_system_call {
+                self.put_back(write);
+            }
+        }
     }
 
     /// Makes durable what Linux has written on its own by `true_ns`.

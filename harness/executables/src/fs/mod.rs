@@ -148,6 +148,11 @@ impl Inode {
         }
     }
 
+    /// The number of syncs of this file that have failed since the last power cut.
+    pub fn failed_syncs(&self) -> u64 {
+        self.contents().map_or(0, |contents| contents.failed_syncs)
+    }
+
     /// The `S_IFMT` bits of the mode.
     pub fn file_type(&self) -> u32 {
         match self.kind {

@@ -273,3 +273,46 @@ fn write_through_a_mapping_is_durable_only_after_a_sync() {
         [text("new")].into()
     );
 }
+
+#[test]
+fn fsync_after_steady_overwrites_commits_an_earlier_rename() {
+    let act = |it: &Machine| {
+        it.write("a", 0, b"")
+            .write("log", 0, b"x")
+            .sync("log")
+            .rename("a", "b");
+        for ms in 0..30 {
+            it.0.now.set(Time {
+                true_ns: ms * 1_000_000,
+                wall_ns: 0,
+            });
+            it.write("log", 0, b"y");
+        }
+        it.sync("log");
+    };
+    assert_eq!(outcomes(Ext4, 1, act, |it| it.read("b")), [text("")].into());
+}
+
+#[test]
+fn sync_of_a_block_that_a_mapping_has_zeroed_commits_no_rename() {
+    use std::os::unix::fs::FileExt;
+    let act = |it: &Machine| {
+        let log = it
+            .write("a", 0, b"")
+            .write("log", 0, b"")
+            .entry("log")
+            .existing()
+            .unwrap();
+        it.0.resize(&log, 100);
+        let mirror = log.contents().unwrap().mirror(true).unwrap();
+        mirror.write_all_at(&[0; 100], 0).unwrap();
+        it.sync("log")
+            .rename("a", "b")
+            .write("log", 0, b"x")
+            .sync("log");
+    };
+    assert_eq!(
+        outcomes(Ext4, 0, act, |it| it.read("b")),
+        [None, text("")].into()
+    );
+}

@@ -14,6 +14,7 @@ use nix::errno::Errno;
 use std::cell::{Cell, RefCell};
 use std::fs::File;
 use std::mem::offset_of;
+use std::ops::Range;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::rc::Rc;
@@ -37,6 +38,8 @@ pub(super) struct NodeFile {
     pub(super) host: Option<Rc<File>>,
     /// Whether the file had data and was truncated to length 0 through this open file description.
     pub(super) has_replaced_contents: Cell<bool>,
+    /// How many of the inode's failed syncs precede the opening, or have been reported here.
+    known_failures: Cell<u64>,
     /// The entries of a directory at the time when it was read from the start.
     listing: RefCell<Vec<(Name, Rc<Inode>)>>,
 }
@@ -68,6 +71,7 @@ impl Kernel {
         };
         let (position, has_replaced_contents, listing) = Default::default();
         let node = NodeFile {
+            known_failures: Cell::new(inode.failed_syncs()),
             inode,
             path,
             position,
@@ -164,12 +168,8 @@ impl Task {
         }
         // `O_SYNC` includes this bit.
         if file.has_flag(O_DSYNC) {
-            self.sync(SyncScope::Inode {
-                inode: inode.clone(),
-                bytes: at..at + len,
-                is_data_only: file.flags.get() & O_SYNC != O_SYNC,
-            })
-            .await?;
+            let is_data_only = file.flags.get() & O_SYNC != O_SYNC;
+            self.sync_node(node, at..at + len, is_data_only).await?;
         }
         Ok(len)
     }
@@ -280,12 +280,25 @@ impl Task {
         if matches!(inode.kind, Kind::Device(_)) {
             return fail(Errno::EINVAL);
         }
-        self.sync(SyncScope::Inode {
-            inode: inode.clone(),
-            bytes: WHOLE_FILE,
-            is_data_only,
-        })
-        .await
+        self.sync_node(file.node()?, WHOLE_FILE, is_data_only).await
+    }
+
+    /// Syncs an open file. A failure is reported once to every open file description, because it may
+    /// have dropped the writes of any (`file_check_and_advance_wb_err`).
+    async fn sync_node(&self, node: &NodeFile, bytes: Range<u64>, is_data_only: bool) -> Result {
+        let inode = node.inode.clone();
+        let synced = self
+            .sync(SyncScope::Inode {
+                inode,
+                bytes,
+                is_data_only,
+            })
+            .await;
+        let failures = node.inode.failed_syncs();
+        if node.known_failures.replace(failures) < failures {
+            return fail(Errno::EIO);
+        }
+        synced
     }
 
     /// Guarantees nothing, because the call neither commits the journal nor flushes the disk's cache.

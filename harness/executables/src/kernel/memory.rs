@@ -11,7 +11,7 @@ use nix::errno::Errno;
 use std::ops::Range;
 use std::rc::Rc;
 
-/// Noticing stores reads the whole file, so larger files are examined only by syncs and write-back.
+/// Noticing stores reads whole files. Those beyond this total are left to syncs and write-back.
 const WATCHED_BYTES_MAX: u64 = 64 << 10;
 
 /// A shared mapping. Anonymous memory has an inode that only serves as its identity.
@@ -82,8 +82,10 @@ impl Task {
     /// Makes the current contents of this process's small mapped files a state that a power cut can
     /// leave, even if later stores overwrite them.
     pub(super) fn notice_stores(&self) {
-        for Mapping { inode, .. } in &self.process.state.borrow().mappings {
-            if inode.volume() == Volume::Disk && inode.size() <= WATCHED_BYTES_MAX {
+        let mut left = WATCHED_BYTES_MAX;
+        for Mapping { inode, .. } in self.process.state.borrow().mappings.iter().rev() {
+            if inode.volume() == Volume::Disk && inode.size() <= left {
+                left -= inode.size();
                 self.kernel.fs().notice_mapped_writes(inode);
             }
         }

@@ -216,3 +216,17 @@ fn kill_without_a_power_cut_finds_a_write_that_is_assumed_to_be_atomic() {
             .is_some_and(|(_, rest)| rest.contains("interrupted-write") && !rest.contains("loses "))
     });
 }
+
+#[test]
+fn failed_sync_is_reported_once_to_each_open_file() {
+    let text = "[[server]]\ncommand = 'exec {dir}/misbehave sync-twice'";
+    let Some((system, _)) = system("failed-sync", text) else {
+        return;
+    };
+    let trace = run(
+        &system,
+        "{ at_ms = 1, fault = { kind = 'fsync-error', target = 'server 1' } }",
+    )
+    .trace;
+    assert!(trace.contains("| other=-1 again=0"), "{trace}");
+}
