@@ -163,6 +163,14 @@ impl TokioDisk {
         log_identity::with_remedy(problem, dir, log_dir.unwrap_or(dir))
     }
 
+    /// Checks the layout of a data or log directory. Changes nothing.
+    ///
+    /// # Errors
+    /// If the directory has a file that only unpublished builds wrote.
+    pub fn check_layout(dir: &Path) -> io::Result<()> {
+        log_identity::check_layout(dir)
+    }
+
     /// Checks that the log, if there is one, belongs to the data directory. Changes nothing.
     ///
     /// # Errors

@@ -8,8 +8,8 @@ use gamekeeper_core::base::Zxid;
 use gamekeeper_core::base::disk::CORRUPT_PREFIX;
 use gamekeeper_core::base::limits::DISK_RESERVE_BYTES;
 use gamekeeper_core::replication::log::{
-    FileContent, HEADERS_BYTES_MAX, MissingFile, StoreConfig, check_complete, check_format,
-    read_file,
+    FileContent, HEADERS_BYTES_MAX, MissingFile, StoreConfig, StoreError, check_complete,
+    check_format, read_file,
 };
 use gamekeeper_core::txn::{self, TxnHeader};
 use gamekeeper_tokio::disk::{TokioDisk, volume_of};
@@ -111,12 +111,15 @@ impl StoreDirs {
         check_complete(&names, |name, length| read_start(&paths[name], length))
     }
 
-    /// Rejects files in the format of another release. Call this before any check that could take
-    /// them for corrupt or misplaced.
+    /// Rejects the file formats and the layout of another release. Call this before any check that
+    /// could take the files for corrupt or misplaced.
     pub fn check_formats(&self) -> Result<(), String> {
         for (name, path) in &self.files() {
             check_format(name, &read_start(path, HEADERS_BYTES_MAX))
-                .map_err(|error| at(&self.dir, error))?;
+                .map_err(|error| at(&self.dir, explain_format(error)))?;
+        }
+        for dir in self.dirs() {
+            TokioDisk::check_layout(dir).map_err(|error| error.to_string())?;
         }
         Ok(())
     }
@@ -353,6 +356,20 @@ fn read_start(path: &Path, length: usize) -> Vec<u8> {
     let mut bytes = Vec::new();
     let read = File::open(path).and_then(|file| file.take(length as u64).read_to_end(&mut bytes));
     read.map_or_else(|_| Vec::new(), |_| bytes)
+}
+
+/// Describes a format error. The unpublished formats of the directory have a remedy of their own.
+fn explain_format(error: StoreError) -> String {
+    if let StoreError::UnknownFormat { file, found, .. } = &error
+        && file.starts_with("epoch.")
+        && matches!(found, 1 | 2)
+    {
+        return format!(
+            "{file} has format version {found}, which was never published; nothing was changed. Start the server \
+             once with a build of commit ef6d2cd5, which converts format 2 and prints the steps for format 1"
+        );
+    }
+    error.to_string()
 }
 
 #[cfg(test)]

@@ -88,14 +88,21 @@ pub fn has_data(cfg: &ZooCfg) -> bool {
     StoreDirs::of(cfg).has_data()
 }
 
-/// Checks that every file that recovery needs is present and has a known format. Changes nothing.
+/// Rejects directories with the file formats or the layout of another release. Changes nothing.
+///
+/// Call this before anything else reads, locks or changes the directories. Other functions could
+/// take such files for corrupt ones, or for an unfinished import that they may delete.
+pub fn check_formats(cfg: &ZooCfg) -> Result<(), String> {
+    StoreDirs::of(cfg).check_formats()
+}
+
+/// Checks that every file that recovery needs is present. Changes nothing.
 pub fn check_files(cfg: &ZooCfg) -> Result<(), String> {
     let dir = own_dir(&cfg.data_dir);
     let log_dir = cfg.log_dir.as_deref().map(own_dir);
     if TokioDisk::has_incomplete_import(&dir) {
         return require_data(cfg);
     }
-    StoreDirs::of(cfg).check_formats()?;
     let Err(missing) = StoreDirs::of(cfg).check_complete() else {
         return Ok(());
     };
@@ -120,7 +127,7 @@ fn require_data(cfg: &ZooCfg) -> Result<(), String> {
         ));
     }
     if has_data(cfg) {
-        return StoreDirs::of(cfg).check_formats();
+        return Ok(());
     }
     Err(format!("{} contains no data", dir.display()))
 }

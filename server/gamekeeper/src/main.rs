@@ -84,7 +84,7 @@ struct Arguments {
 
 #[derive(Subcommand)]
 enum Command {
-    /// Validate a configuration file and list the settings that have no effect
+    /// Validate a configuration file and the data's format, and list the settings that have no effect
     Check {
         #[arg(value_name = "ZOO.CFG")]
         config: PathBuf,
@@ -221,11 +221,20 @@ fn main() -> ExitCode {
     }
 }
 
+/// Reads the configuration, or takes the default one, and rejects the data directories of another
+/// release. Every command that uses the directories gets its configuration here.
+fn load(path: Option<&Path>, diagnostics: &mut Diagnostics) -> Result<ZooCfg, String> {
+    let cfg = match path {
+        Some(path) => ZooCfg::read(path, diagnostics).map_err(|error| error.to_string())?,
+        None => ZooCfg::without_file(),
+    };
+    data::check_formats(&cfg)?;
+    Ok(cfg)
+}
+
 #[tokio::main(flavor = "current_thread")]
 async fn execute(command: &Command) -> Result<ExitCode, String> {
-    let read = |path: &PathBuf| {
-        ZooCfg::read(path, &mut Diagnostics::default()).map_err(|error| error.to_string())
-    };
+    let read = |path: &PathBuf| load(Some(path), &mut Diagnostics::default());
     let store = |cfg| server_config(cfg, Now::default()).store;
     match command {
         Command::Check { config } => check(config)?,
@@ -290,7 +299,9 @@ async fn execute(command: &Command) -> Result<ExitCode, String> {
             local,
             client_configuration,
         } => {
-            let cfg = read(config)?;
+            // This command only uses the network, and the local server may run another release.
+            let cfg = ZooCfg::read(config, &mut Diagnostics::default())
+                .map_err(|error| error.to_string())?;
             let file = client_configuration.as_deref();
             let tls = file.map_or(Ok(None), Tls::load_client)?;
             let (text, healthy) = if *local {
@@ -312,7 +323,7 @@ async fn execute(command: &Command) -> Result<ExitCode, String> {
 fn check(path: &Path) -> Result<(), String> {
     let shown = path.display();
     let mut diagnostics = Diagnostics::default();
-    let cfg = ZooCfg::read(path, &mut diagnostics);
+    let cfg = load(Some(path), &mut diagnostics);
     for warning in &diagnostics.warnings {
         print_line(&format!("{shown}: {warning}"));
     }
@@ -322,7 +333,7 @@ fn check(path: &Path) -> Result<(), String> {
             "{shown}: ignored, not needed by Gamekeeper: {keys}"
         ));
     }
-    let cfg = cfg.map_err(|error| error.to_string())?;
+    let cfg = cfg?;
     check_keys(&cfg)?;
     if takeover::is_due(&cfg)? {
         print_line(&takeover::dry_run(&cfg)?);
@@ -365,8 +376,7 @@ fn check_output(written: io::Result<()>) {
 
 fn start(arguments: &Arguments) -> Result<ExitCode, String> {
     let mut diagnostics = Diagnostics::default();
-    let cfg = match &arguments.config {
-        Some(path) => ZooCfg::read(path, &mut diagnostics).map_err(|error| error.to_string())?,
+    let cfg = match arguments.config.as_deref() {
         None if let Some(dir) = std::env::var_os("ZOOCFGDIR") => {
             let file = Path::new(&dir).join("zoo.cfg");
             return Err(format!(
@@ -374,7 +384,7 @@ fn start(arguments: &Arguments) -> Result<ExitCode, String> {
                 file.display()
             ));
         }
-        None => ZooCfg::without_file(),
+        path => load(path, &mut diagnostics)?,
     };
     for warning in diagnostics.warnings {
         warn!(%warning, "configuration warning");

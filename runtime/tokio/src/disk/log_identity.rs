@@ -367,7 +367,7 @@ fn is_own(dir: &Path, log: &Path) -> io::Result<bool> {
 }
 
 /// Rejects a directory with one of the [`OBSOLETE_FILES`], whose log cannot be identified.
-fn check_layout(dir: &Path) -> io::Result<()> {
+pub(super) fn check_layout(dir: &Path) -> io::Result<()> {
     for path in OBSOLETE_FILES.map(|name| dir.join(name)) {
         if path.exists() {
             return Err(io::Error::other(format!(

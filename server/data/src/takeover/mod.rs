@@ -502,11 +502,16 @@ fn has_joined(cfg: &ZooCfg) -> bool {
     let dir = own_dir(&cfg.data_dir);
     let records = read_epochs(|name| fs::read(dir.join(name)).ok());
     if records.is_empty() {
-        // A first start creates an empty log before the epoch files, and may stop in between.
         let has_epochs = ["epoch.a", "epoch.b"]
             .iter()
             .any(|name| dir.join(name).exists());
-        let is_new = !has_epochs && crate::check_files(cfg).is_ok();
+        // An epoch file gets its name only once it is durable, so an interrupted import cannot
+        // leave a corrupt one behind.
+        if has_epochs {
+            return true;
+        }
+        // A first start creates an empty log before the epoch files, and may stop in between.
+        let is_new = crate::check_files(cfg).is_ok();
         return crate::has_data(cfg) && !TokioDisk::has_incomplete_import(&dir) && !is_new;
     }
     records.iter().any(|record| {

@@ -201,6 +201,20 @@ async fn a_crash_before_the_epoch_files_are_created_does_not_prevent_the_takeove
 }
 
 #[tokio::test]
+async fn corrupt_epoch_files_prevent_the_takeover_even_without_a_log() {
+    let [site, ..] = ensemble(TAKEOVER);
+    install(&source().await, "old", &site);
+    let own = data(&site, "gamekeeper");
+    fs::create_dir(&own).expect("makes a directory");
+    for name in ["epoch.a", "epoch.b"] {
+        fs::write(own.join(name), "corrupt").expect("writes");
+    }
+    must_fail(&["undo-takeover", &site.cfg()], "joined an epoch");
+    must_fail(&[&site.cfg()], "already has data");
+    assert_eq!(names(&own), ["epoch.a", "epoch.b"]);
+}
+
+#[tokio::test]
 async fn nothing_changes_while_zookeeper_may_be_running() {
     let election = free_addr();
     let lines = format!(

@@ -14,6 +14,7 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::io::{Read, Write};
 use std::net::TcpStream;
+use std::os::unix::fs::PermissionsExt;
 use std::process::Command;
 
 const LATEST: u32 = FeatureLevel::LATEST.0;
@@ -199,7 +200,8 @@ fn write_fixtures() {
 }
 
 /// Lets `change` edit the directory of a stopped server, and asserts that every command that reads
-/// the directory fails with `expected` and changes no file.
+/// the directory fails with `expected` and changes no file. A takeover is configured, and has data
+/// to import.
 fn assert_rejected_untouched(expected: &str, change: impl FnOnce(&str)) {
     let lines = format!(
         "standaloneEnabled=false\nserver.1={}:{}",
@@ -209,7 +211,14 @@ fn assert_rejected_untouched(expected: &str, change: impl FnOnce(&str)) {
     let site = Site::member(1, &lines);
     assert_eq!(site.start().signal("-TERM"), Some(0));
     let dir = format!("{}/data/gamekeeper", site.dir());
+    let cfg = site.cfg();
+    assert_eq!(run(&["export", &cfg]).0, Some(0));
+    let settings = fs::read_to_string(&cfg).expect("reads");
+    fs::write(&cfg, settings + "\ngamekeeper.takeover=true\n").expect("writes");
     change(&dir);
+    // Locking the directory would undo both of these changes.
+    fs::remove_file(format!("{dir}/.lock")).expect("removes");
+    fs::set_permissions(&dir, fs::Permissions::from_mode(0o755)).expect("sets");
     let files = || -> BTreeSet<_> {
         let entries = fs::read_dir(&dir).expect("lists").flatten();
         entries
@@ -217,11 +226,14 @@ fn assert_rejected_untouched(expected: &str, change: impl FnOnce(&str)) {
             .collect()
     };
     let before = files();
-    let cfg = site.cfg();
     let export = format!("{}/export", site.dir());
     let other = Site::new("");
     for command in [
-        &[cfg.as_str()][..],
+        &["check", &cfg][..],
+        &["undo-takeover", &cfg],
+        &["undo-takeover", &cfg, "--majority-undone"],
+        &["import", &cfg],
+        &[&cfg],
         &["recover", &cfg, "--accept-loss"],
         &["export", &cfg, "--to", &export, "--accept-loss"],
         &["import", &other.cfg(), "--from", &dir, "--accept-loss"],
@@ -232,6 +244,8 @@ fn assert_rejected_untouched(expected: &str, change: impl FnOnce(&str)) {
             "{command:?}: {text}"
         );
         assert!(files() == before, "{command:?} has changed a file");
+        let mode = fs::metadata(&dir).expect("exists").permissions().mode();
+        assert_eq!(mode & 0o777, 0o755, "{command:?}");
     }
 }
 
@@ -255,7 +269,8 @@ fn a_file_of_a_later_release_is_rejected_untouched() {
 #[test]
 fn formats_1_and_2_are_rejected_untouched() {
     for (format, length) in [(1, 40), (2, 52)] {
-        assert_rejected_untouched(&format!("format version {format},"), |dir| {
+        let expected = format!("format version {format}, which was never published");
+        assert_rejected_untouched(&expected, |dir| {
             set_format(&format!("{dir}/epoch.a"), format, length);
             set_format(&format!("{dir}/epoch.b"), format, length);
         });
