@@ -56,4 +56,16 @@ expect 1 'uncaught exception' "$python other; true"
 expect 1 'uncaught exception' "$python closed"
 expect 0 'after a connection failure' "$python stopped"
 expect 0 'after a connection failure' "$python timeout"
+expect 1 'symptom    java.lang.AssertionError' "$java hook"
+expect 1 'symptom    AssertionError' 'node server.js rethrown'
+modes=(multiline thread unterminated)
+# Later versions print an uncaught exception exactly as `traceback.print_exc()` does.
+if python3 -c 'import sys; sys.exit(sys.version_info >= (3, 13))'; then
+    modes+=(linger atexit)
+fi
+for mode in "${modes[@]}"; do
+    expect 1 'symptom    ValueError' "$python $mode"
+done
+expect 0 'and was restarted' "$python printed"
+expect 0 'and was restarted' "$python formatted"
 exit $failed

@@ -1,5 +1,6 @@
 import java.io.IOException;
 import java.net.Socket;
+import java.util.concurrent.locks.LockSupport;
 
 /** Ends in the way that the argument names. */
 public class Server {
@@ -17,6 +18,10 @@ public class Server {
                 System.exit(1);
             }
             case "thread" -> new Thread(() -> Integer.parseInt("x")).start();
+            case "hook" -> {
+                Runtime.getRuntime().addShutdownHook(new Thread(() -> LockSupport.parkNanos(2_000_000_000L)));
+                throw new AssertionError();
+            }
             default -> throw new IllegalStateException("bad state");
         }
     }

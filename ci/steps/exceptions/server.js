@@ -4,6 +4,12 @@ const modes = {
   assertion: () => connect().on("error", () => require("assert").strictEqual(1, 2)),
   refused: connect,
   other: () => Promise.reject(new TypeError("bad state")),
+  rethrown: () => {
+    process.on("uncaughtException", (error) => {
+      throw error;
+    });
+    require("assert").ok(false);
+  },
   handled: () => {
     console.error(new TypeError("bad state"));
     process.exit(1);

@@ -1,8 +1,12 @@
 """Ends in the way that the argument names. As `peer`, it closes a connection upon its first byte."""
 
+import atexit
 import logging
 import socket
 import sys
+import threading
+import time
+import traceback
 
 mode = sys.argv[1]
 if mode == "peer":
@@ -24,11 +28,27 @@ elif mode in ("closed", "stopped", "timeout"):
     if mode == "closed":
         link.send(b"x")
     print(link.recv(1)[0])
-elif mode == "handled":
+elif mode in ("handled", "printed", "formatted"):
     try:
         int("x")
     except ValueError:
-        logging.exception("bad state")
+        if mode == "printed":
+            traceback.print_exc()
+            print("the configuration is unusable")
+        elif mode == "formatted":
+            logging.error(traceback.format_exc())
+        else:
+            logging.exception("bad state")
         sys.exit(1)
+elif mode == "thread":
+    threading.Thread(target=lambda: int("x")).start()
+elif mode == "multiline":
+    raise ValueError("bad state\nexpected apples\nfound pears")
 else:
+    if mode == "linger":
+        threading.Thread(target=time.sleep, args=(2,)).start()
+    elif mode == "atexit":
+        atexit.register(print, "closing database")
+    elif mode == "unterminated":
+        print("working...", end="", file=sys.stderr, flush=True)
     raise ValueError("bad state")

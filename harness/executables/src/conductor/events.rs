@@ -10,7 +10,7 @@ use crate::sanitizer;
 use crate::symptom::Backtrace;
 use gamekeeper_io::time::NS_PER_MS;
 use gamekeeper_reports::rundir::{
-    self, Evidence, ExcusedStop, Role, ServerEvent, TraceKind, Verdict,
+    self, Evidence, ExcusedStop, Role, ServerEvent, Symptom, TraceKind, Verdict,
 };
 
 /// The delay before a server that has exited is restarted. It doubles with each consecutive exit.
@@ -384,7 +384,7 @@ impl Conductor<'_> {
             return Err(self.command_failure(&self.members[index], CANNOT_START, what));
         }
         // After a panic, this is the same stop, or a shell that passes it on.
-        if has_failed && !member.has_panicked {
+        if !is_expected && !member.has_panicked {
             self.excuse(index, format!("{what} and was restarted"));
         }
         self.schedule(
@@ -412,13 +412,21 @@ impl Conductor<'_> {
         property: &str,
         what: impl Into<Evidence>,
     ) -> Verdict {
-        let what = what.into();
+        self.failure_with_symptom(member, property, what.into(), None)
+    }
+
+    /// Like [`Self::command_failure`], where the symptom may be known already.
+    pub(super) fn failure_with_symptom(
+        &self,
+        member: &Member,
+        property: &str,
+        what: Evidence,
+        symptom: Option<Symptom>,
+    ) -> Verdict {
         let backtrace = member.machine.backtrace.borrow();
-        let symptom =
-            member
-                .output
-                .tail
-                .symptom(what.signature(), backtrace.as_ref(), self.now_ns());
+        let tail = &member.output.tail;
+        let symptom = symptom
+            .unwrap_or_else(|| tail.symptom(what.signature(), backtrace.as_ref(), self.now_ns()));
         // The set-up fails at its timeout, some time after its last attempt.
         let ended_ns = if member.part == Part::Setup {
             member.started_ns

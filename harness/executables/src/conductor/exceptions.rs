@@ -10,12 +10,16 @@ impl Conductor<'_> {
     /// Fails the run or lists the stop, if an exception has ended the server. `what` is its exit.
     pub(super) fn judge_exception(&mut self, index: usize, what: &Evidence) -> Checked {
         let server = &self.members[index];
-        let Some(kind) = server.output.tail.fatal_exception(self.now_ns()) else {
+        let tail = &server.output.tail;
+        let Some(exception) = tail.fatal_exception(self.now_ns(), server.is_terminating()) else {
             return Ok(());
         };
-        let Some(excuse) = server.excuse().or(self.exception_excuse(server, kind)) else {
+        let Some(excuse) = server
+            .excuse()
+            .or(self.exception_excuse(server, exception.kind))
+        else {
             let what = what.followed_by(" after an uncaught exception (see `allow_panics`)");
-            return Err(self.command_failure(server, SERVER_CRASHED, what));
+            return Err(self.failure_with_symptom(server, SERVER_CRASHED, what, exception.symptom));
         };
         self.members[index].has_panicked = true;
         self.excuse(index, format!("{what} on an uncaught exception {excuse}"));

@@ -5,7 +5,7 @@ use super::output::Output;
 use super::{Checked, Conductor};
 use crate::kernel::{Job, Status};
 use gamekeeper_io::time::NS_PER_MS;
-use gamekeeper_reports::rundir::{Evidence, Symptom, TraceKind, Verdict};
+use gamekeeper_reports::rundir::{Evidence, ExcusedStop, Symptom, TraceKind, Verdict};
 
 pub const SERVER_UNHEALTHY: &str = "server unhealthy";
 const RETRY_NS: u64 = 500 * NS_PER_MS;
@@ -107,18 +107,34 @@ impl Member {
 }
 
 impl Conductor<'_> {
-    /// Checks that every server becomes healthy after the faults, which ended at `healed_ns`.
-    pub(super) async fn check_health(&mut self, healed_ns: u64) -> Checked {
+    /// Checks that every server becomes healthy after the faults.
+    pub(super) async fn check_health(&mut self) -> Checked {
         let limit_ms = self.config.phases.recovery_limit_ms;
-        if limit_ms == 0 || self.may_be_unavailable() {
+        if limit_ms == 0 || !self.config.has_health_commands() {
             return Ok(());
+        }
+        if self.may_be_unavailable() {
+            self.list_skipped("all health commands were skipped: no majority is free of bit rot");
+            return Ok(());
+        }
+        if self
+            .servers()
+            .any(|it| it.node.health.is_some() && it.has_bit_rot())
+        {
+            self.list_skipped("the health command of a server with bit rot was skipped");
         }
         let has_checked = self.servers().any(Member::needs_probe);
         self.has_checked_health = has_checked;
-        // The recovery phase may have used up the limit.
-        let end_ns = (healed_ns + limit_ms * NS_PER_MS).max(self.now_ns() + TIMEOUT_NS);
-        let limit = format!("{limit_ms} ms of the last fault (`recovery_limit_ms`)");
+        let end_ns = self.now_ns() + limit_ms * NS_PER_MS;
+        let limit = format!("{limit_ms} ms (`recovery_limit_ms`)");
         self.await_health(end_ns, SERVER_UNHEALTHY, &limit).await
+    }
+
+    fn list_skipped(&mut self, what: &str) {
+        self.excused.push(ExcusedStop {
+            what: what.into(),
+            output: String::new(),
+        });
     }
 
     /// Runs until each health command has succeeded once. Fails with `property` at `end_ns`, which

@@ -406,7 +406,7 @@ impl<'a> Conductor<'a> {
                 .filter(|server| !(server.has_ended && server.has_bit_rot()));
             let end_ns = required.map(end_of).max().unwrap_or(0);
             if self.now_ns() >= end_ns {
-                return self.check_health(healed_ns).await;
+                return self.check_health().await;
             }
             self.run_until(end_ns, |_| false).await?;
         }

@@ -18,6 +18,7 @@ mod message;
 mod runtimes;
 #[cfg(test)]
 mod tests;
+mod uncaught;
 
 pub use runtimes::ExceptionKind;
 
@@ -84,23 +85,34 @@ impl Backtrace {
     }
 }
 
+#[derive(Clone)]
 struct Line {
     text: String,
     at_ns: u64,
 }
 
-/// The lines that a command has printed shortly before its latest one.
+impl Line {
+    fn with_text(&self, text: &str) -> Line {
+        Line {
+            text: text.into(),
+            at_ns: self.at_ns,
+        }
+    }
+}
+
+/// The lines that a command has printed shortly before its latest one, and its uncaught exceptions.
 #[derive(Default)]
 pub struct Tail {
     lines: VecDeque<Line>,
-    /// The latest uncaught exception that has ended a process, and the time of that exit.
-    exception: Option<(ExceptionKind, u64)>,
+    uncaught: uncaught::Reports,
 }
 
 impl Tail {
     pub fn push(&mut self, line: &str, at_ns: u64) {
         let text = line[..line.floor_char_boundary(LINE_BYTES_MAX)].into();
-        self.lines.push_back(Line { text, at_ns });
+        let line = Line { text, at_ns };
+        self.uncaught.push(&self.lines, &line);
+        self.lines.push_back(line);
         while self.lines.len() > LINES_MAX || at_ns - self.lines[0].at_ns > RECENT_NS {
             self.lines.pop_front();
         }
@@ -108,20 +120,13 @@ impl Tail {
 
     /// Records that one of the command's processes has exited with `code`.
     pub fn note_exit(&mut self, code: u8, now_ns: u64) {
-        let first = self
-            .lines
-            .partition_point(|line| now_ns - line.at_ns > RECENT_NS);
-        let recent = Vec::from_iter(self.lines.range(first..));
-        if let Some(kind) = runtimes::uncaught_exception(&recent, code) {
-            self.exception = Some((kind, now_ns));
-        }
+        self.uncaught.note_exit(&self.lines, code, now_ns);
     }
 
-    /// Returns the uncaught exception that ends the command now. A wrapper script may have
-    /// outlived the process briefly, and may hide its exit code.
-    pub fn fatal_exception(&self, now_ns: u64) -> Option<ExceptionKind> {
-        let (kind, exited_ns) = self.exception?;
-        (now_ns - exited_ns <= 10 * message::BURST_NS).then_some(kind)
+    /// Returns the uncaught exception that ends the command now. `is_requested` says whether the
+    /// command was told to stop.
+    pub fn fatal_exception(&self, now_ns: u64, is_requested: bool) -> Option<uncaught::Exception> {
+        self.uncaught.fatal(now_ns, is_requested)
     }
 
     /// Returns the error with which a command has ended, at `ended_ns` or later, without

@@ -16,52 +16,14 @@ pub enum ExceptionKind {
     Assertion,
 }
 
-/// Returns the uncaught exception of a process that has exited with `code` after printing `lines`.
-/// Programs also log exceptions that they handle, so this looks for what only the runtime prints.
-pub(super) fn uncaught_exception(lines: &[&Line], code: u8) -> Option<ExceptionKind> {
-    (0..lines.len()).rev().find_map(|index| {
-        let (before, report) = lines.split_at(index);
-        let line = report[0];
-        if let Some(thread) = line.text.strip_prefix("Exception in thread \"") {
-            // The JVM exits with 0 if its last thread fails after `main` has returned.
-            let is_fatal = if thread.starts_with("main\"") {
-                code == 1
-            } else {
-                code == 0 && !is_survived(report)
-            };
-            is_fatal.then(|| classify(report))
-        } else if code != 1 {
-            None
-        } else if regex!(r"^Node\.js v\d+\S*$").is_match(&line.text) {
-            // Node ends its report with its version.
-            let start = before.partition_point(|it| line.at_ns - it.at_ns > BURST_NS);
-            Some(classify(&before[start..]))
-        } else {
-            uncaught_in_python(before, report)
-        }
-    })
-}
-
-fn uncaught_in_python(before: &[&Line], report: &[&Line]) -> Option<ExceptionKind> {
-    regex!(r"^(  \+ Exception Group )?Traceback \(most").find(&report[0].text)?;
-    // A traceback begins at the frame that has caught the exception.
-    regex!(", in (<module>|_run_module_as_main)$").find(&report.get(1)?.text)?;
-    // A logger prints its message and the traceback in one write.
-    let is_logged = before.last().is_some_and(|it| it.at_ns == report[0].at_ns);
-    let kind = classify(report);
-    // Later output comes from an `except` block or from an exit handler. In both cases, an
-    // assertion error has ended the process.
-    (!is_logged && (kind == ExceptionKind::Assertion || !is_survived(report))).then_some(kind)
+/// Removes the margin that Python draws beside an exception group.
+pub(super) fn without_margin(text: &str) -> &str {
+    &text[regex!(r"^ +\| ").find(text).map_or(0, |it| it.end())..]
 }
 
 /// Classifies a report by all of its exceptions, which includes causes and the members of a group.
-fn classify(report: &[&Line]) -> ExceptionKind {
-    let margin = regex!(r"^ +\| ");
-    let texts = Vec::from_iter(
-        report
-            .iter()
-            .map(|line| &line.text[margin.find(&line.text).map_or(0, |it| it.end())..]),
-    );
+pub(super) fn classify(report: &[Line]) -> ExceptionKind {
+    let texts = Vec::from_iter(report.iter().map(|line| without_margin(&line.text)));
     let kinds = (0..texts.len()).filter_map(|start| {
         let rest = &texts[start..];
         let Symptom::Frames { what, .. } =
@@ -81,6 +43,11 @@ fn classify(report: &[&Line]) -> ExceptionKind {
 
 /// Returns the symptom of the latest report, unless the program has survived it.
 pub(super) fn last_report(lines: &[&Line]) -> Option<Symptom> {
+    last_report_if(lines, |start| !is_survived(&lines[start..]))
+}
+
+/// Returns the symptom of the latest report, if `accepts` holds for the index of its first line.
+pub(super) fn last_report_if(lines: &[&Line], accepts: impl Fn(usize) -> bool) -> Option<Symptom> {
     let texts = Vec::from_iter(lines.iter().map(|line| line.text.as_str()));
     let parsers = [
         c_assertion,
@@ -96,7 +63,7 @@ pub(super) fn last_report(lines: &[&Line]) -> Option<Symptom> {
         ))
     });
     let (mut start, mut symptom) = reports.next()?;
-    if is_survived(&lines[start..]) {
+    if !accepts(start) {
         return None;
     }
     for (earlier_start, earlier) in reports {

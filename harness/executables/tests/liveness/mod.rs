@@ -115,10 +115,62 @@ fn health_command_is_retried_until_the_limit() {
 #[test]
 fn server_with_bit_rot_need_not_be_healthy() {
     let text = format!("{IDLE}count = 3\nsetup = 'seq 99 >f'\nhealth = '[ {{id}} != 2 ]'");
-    for (id, expected) in [(2, "[valid"), (1, "[invalid: server unhealthy")] {
+    for (id, expected) in [
+        (2, "with bit rot was skipped"),
+        (1, "[invalid: server unhealthy"),
+    ] {
         let plan =
             format!("{{ at_ms = 0, fault = {{ kind = 'bit-rot', target = 'server {id}' }} }}");
         expect("health-bit-rot", &text, &plan, &[expected]);
+    }
+}
+
+#[test]
+fn skipping_all_health_commands_is_listed() {
+    let text = format!("{IDLE}setup = 'seq 99 >f'\nhealth = 'false'");
+    let plan = "{ at_ms = 0, fault = { kind = 'bit-rot', target = 'server 1' } }";
+    expect(
+        "health-skipped",
+        &text,
+        plan,
+        &["[valid", "all health commands were skipped"],
+    );
+}
+
+#[test]
+fn long_recovery_leaves_health_its_full_limit() {
+    let text = format!(
+        "phases = {{ recovery_ms = 9000, recovery_limit_ms = 9000 }}\n{IDLE}health = 'sleep 3'"
+    );
+    if let Some((system, _)) = system("health-late", &text) {
+        let verdict = run(&system, KILL).outcome.verdict.to_string();
+        assert!(verdict.starts_with("valid"), "{verdict}");
+    }
+}
+
+#[test]
+fn report_is_remembered_until_the_exit() {
+    const CRASHED: &[&str] = &["[invalid: server crashed", "what: \"StateError\""];
+    const LISTED: &[&str] = &["[valid", "and was restarted"];
+    let java = "...Exception in thread \"main\" StateError\n\tat A.main(A.java:1)\n";
+    let node = "StateError\n    at f (/a.js:1:1)\nNode.js v20.1.0\n";
+    let thread = traceback("_bootstrap_inner", "StateError");
+    let printed = traceback("<module>", "StateError");
+    for (report, then, code, expected) in [
+        (java, ":", 1, CRASHED),
+        (node, ":", 7, CRASHED),
+        (&thread, ":", 0, CRASHED),
+        (&printed, ":", 1, LISTED),
+        (java, "(exit 1)", 1, LISTED),
+        ("", ":", 0, LISTED),
+    ] {
+        let text = format!(
+            "[[server]]
+            command = '''echo >>n; sync; [ $(wc -l <n) = 2 ] || exec sleep 99
+                cat report; {then}; sleep 2; echo closing database; exit {code}'''
+            files.report = '''{report}'''"
+        );
+        expect("remembered", &text, KILL, expected);
     }
 }
 
