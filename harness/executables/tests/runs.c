@@ -127,6 +127,16 @@ int main(int argc, char **argv) {
         pause();
     }
     if (argc == 4) escape(argv[2], atoi(argv[3]));
+    if (strcmp(argv[1], "save-flags") == 0) {
+        // The loop is long enough for the tracer to step through a part of it.
+        enum { TRAP_FLAG = 0x100, STEPPED_MAX = 100000 };
+        for (long pass = 0, stepped = 0; pass < 30000000; pass++) {
+            long flags;
+            __asm__ volatile("pushf; mov (%%rsp), %0; popf" : "=r"(flags));
+            stepped = flags & TRAP_FLAG ? stepped + 1 : 0;
+            if (stepped == STEPPED_MAX) return 1;
+        }
+    }
     if (strcmp(argv[1], "cycle") == 0) poll_flag(31, 0);
     if (strcmp(argv[1], "count") == 0) poll_flag(-1, 0);
     if (strcmp(argv[1], "delay") == 0) poll_flag(0, 100000);

@@ -263,6 +263,15 @@ fn polling_loops_yield_after_the_same_iterations_in_every_run() {
 }
 
 #[test]
+fn single_steps_end_although_the_program_saves_and_restores_its_flags() {
+    let text = format!("{IDLE}[check]\ncommand = '{{dir}}/misbehave save-flags'");
+    let Some((system, _)) = system("flags", &text) else {
+        return;
+    };
+    assert_eq!(run(&system, "").outcome.verdict, Verdict::Valid);
+}
+
+#[test]
 fn crash_has_a_stack_that_crosses_libraries_and_signal_handlers() {
     let text = "[[server]]\ncommand = 'cp {dir}/misbehave .; ./misbehave handled'";
     let Some((system, _)) = system("stack", text) else {

@@ -205,6 +205,10 @@ impl Thread {
         ];
         self.registers = ptrace::getregs(self.tid)?;
         let r = &mut self.registers;
+        // After a step over `pushf` or `popf`, Linux takes the flag for the program's own and leaves
+        // it set, so that every further instruction would trap.
+        self.is_modified |= r.eflags & TRAP_FLAG != 0;
+        r.eflags &= !TRAP_FLAG;
         match status {
             Status::Call => {
                 // `syscall` copies the flags to r11, including the flag for single steps.
