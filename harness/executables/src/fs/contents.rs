@@ -44,7 +44,7 @@ impl Contents {
 
     /// The memory that the data and the unsynced changes use.
     pub fn stored_bytes(&self) -> u64 {
-        self.live.stored_bytes() + self.durability.dirty_bytes
+        self.live.stored_bytes() + self.durability.pending_bytes()
     }
 
     /// Reads up to `len` bytes.

@@ -72,7 +72,7 @@ pub(super) struct Durability {
     written: BTreeSet<u64>,
     /// The unsynced writes to each page, oldest first. No list is empty.
     dirty: BTreeMap<u64, VecDeque<PageWrite>>,
-    pub(super) dirty_bytes: u64,
+    dirty_bytes: u64,
     resizes: VecDeque<Resize>,
     /// The lengths that a write-back may put into the journal, in the order of their changes.
     lengths: VecDeque<Position>,
@@ -91,6 +91,11 @@ pub(super) struct Durability {
 }
 
 impl Durability {
+    /// The memory that the unsynced changes use.
+    pub(super) fn pending_bytes(&self) -> u64 {
+        self.dirty_bytes + (self.lengths.len() * size_of::<Position>()) as u64
+    }
+
     /// Records that the file has gained or lost a name.
     pub(super) fn relink(&mut self, stamp: Stamp) {
         if self.created == 0 {

@@ -316,3 +316,16 @@ fn sync_of_a_block_that_a_mapping_has_zeroed_commits_no_rename() {
         [None, text("")].into()
     );
 }
+
+#[test]
+fn possible_lengths_of_a_sparse_file_count_as_memory() {
+    let machine = Machine::new(Ext4);
+    let inode = machine
+        .write("a", 500 * PAGE_BYTES, b"x")
+        .entry("a")
+        .existing()
+        .unwrap();
+    assert!(inode.stored_bytes() > 500 * 8);
+    machine.sync("a");
+    assert_eq!(inode.stored_bytes(), SECTOR_BYTES);
+}
