@@ -137,6 +137,7 @@ int main(int argc, char **argv) {
             if (stepped == STEPPED_MAX) return 1;
         }
     }
+    if (strcmp(argv[1], "probe") == 0) return syscall(SYS_inotify_init) < 0;
     if (strcmp(argv[1], "cycle") == 0) poll_flag(31, 0);
     if (strcmp(argv[1], "count") == 0) poll_flag(-1, 0);
     if (strcmp(argv[1], "delay") == 0) poll_flag(0, 100000);

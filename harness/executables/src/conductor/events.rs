@@ -434,7 +434,7 @@ impl Conductor<'_> {
             self.now_ns()
         };
         if let Some(rejection) = &*member.machine.rejection.borrow()
-            && rejection.explains(&member.output.tail.last_error(ended_ns))
+            && rejection.explains(&tail.last_error(ended_ns), member.machine.calls.get())
         {
             let what = format!(
                 "{} has failed without `{}`",

@@ -8,6 +8,9 @@ use std::collections::{BTreeMap, VecDeque};
 
 /// The number of different requests that are kept for each program.
 const REQUESTS_MAX: usize = 64;
+/// Within this many system calls, shells pass on the exit of a command. Starting another program
+/// takes more.
+const PASSING_CALLS_MAX: u64 = 16;
 
 /// The rejected requests of each program, the latest first.
 #[derive(Default)]
@@ -43,15 +46,18 @@ pub struct Rejection {
 
 impl Rejection {
     /// Returns whether the program has given up because of the rejection. `message` is the error
-    /// that it has printed.
-    pub fn explains(&self, message: &str) -> bool {
+    /// that it has printed, and `calls` the machine's number of system calls now.
+    pub fn explains(&self, message: &str, calls: u64) -> bool {
+        // A script may probe for a feature, continue without it, and fail for another reason.
+        let ends_silently =
+            self.precedes_exit && message.is_empty() && calls - self.calls <= PASSING_CALLS_MAX;
         let message = message.to_lowercase();
         let mentions = |text: &str| message.contains(&text.to_lowercase());
         let mentions_errno = mentions(self.errno.desc())
             || mentions(&format!("errno {}", self.errno as i32))
             || mentions(&format!("{:?}", self.errno));
         let call = self.request.split(['(', ' ']).next().unwrap_or_default();
-        self.precedes_exit
+        ends_silently
             || match self.errno {
                 // Bugs cause these errors too.
                 Errno::EINVAL | Errno::EPERM => mentions_errno && mentions(call),

@@ -92,3 +92,18 @@ fn results_combine_across_paths_but_not_across_versions() {
     expect(&dir, &sweep("b", 1), 0, "valid 1");
     expect(&dir, "merge runs", 0, "valid 2");
 }
+
+#[test]
+fn failed_probe_for_a_missing_feature_explains_no_later_failure() {
+    for (rest, expected) in [
+        ("exit", "unknown"),
+        ("echo lost; false", "invalid"),
+        ("sleep 1; false", "invalid"),
+    ] {
+        let text = format!("{IDLE}[check]\ncommand = '{{dir}}/misbehave probe; {rest}'");
+        let Some((system, _)) = system("probe", &text) else {
+            return;
+        };
+        assert_eq!(run(&system, "").outcome.verdict.name(), expected, "{rest}");
+    }
+}
