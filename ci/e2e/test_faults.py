@@ -357,6 +357,35 @@ def stale_lease(ensemble):
     return f"the old holder was disconnected {margin:.1f} s before the lock changed hands"
 
 
+def short_partition(ensemble):
+    """A partition that lasts until the server rejects handshakes disconnects no established client."""
+    _, (follower, _) = ensemble.wait_for_leader()
+    writer = Client(follower, timeout=30).repeat(lambda client: client.set("/", b"x"), 0.02)
+    assert_progress([writer])
+    with socket.create_connection((follower.address, 2181), HANG_GUARD) as sessionless:
+        ensemble.network.partition(follower)
+        assert not sessionless.recv(1)
+    ensemble.network.partition()
+    assert_progress([writer])
+
+
+def lasting_partition(ensemble, of_leader):
+    """Idle sessions leave a partitioned server before they expire, wherever they are in their ping interval."""
+    leader, (follower, _) = ensemble.wait_for_leader()
+    isolated = leader if of_leader else follower
+    sessions = {}
+    for _ in range(14):
+        for timeout in (6, 10, 30):
+            client = Client(isolated, timeout)
+            client.set_hosts([f"{server.address}:2181" for server in ensemble.servers])
+            sessions[client] = client.client_id
+        time.sleep(0.7)
+    ensemble.network.partition(isolated)
+    wait_for(lambda: all(client.disconnects and client.connected for client in sessions), "all clients to move")
+    expired = sum(client.client_id != session for client, session in sessions.items())
+    assert not expired, f"{expired} of {len(sessions)} sessions expired"
+
+
 def busy_client(ensemble):
     """A client that sends requests more often than once per round trip keeps its session lease."""
     ensemble.network.rtt = 0.02
@@ -427,6 +456,9 @@ CASES = {
     "filtered-ipv6": (filtered_ipv6, {}),
     "stale-lease:follower": (stale_lease, {"voters": 5}),
     "stale-lease:observer": (stale_lease, {"observers": 1}),
+    "short-partition": (short_partition, {}),
+    "partition:leader": (lambda ensemble: lasting_partition(ensemble, of_leader=True), {}),
+    "partition:follower": (lambda ensemble: lasting_partition(ensemble, of_leader=False), {}),
     "busy-client": (busy_client, {}),
     "large-write": (large_write, {}),
     "hung-observer": (hung_observer, {"observers": 1}),

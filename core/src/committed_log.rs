@@ -91,7 +91,7 @@ impl Lineage {
 pub enum LeaderProspect {
     /// This server cannot expect to have a leader soon.
     None,
-    /// The peers report that this server was removed, so no leader will accept it.
+    /// This server was removed, or another ensemble has displaced its own, so no leader will accept it.
     Removed,
     /// This server has lost its leader, but the other voters may not have noticed the failure yet.
     Unknown,

@@ -242,9 +242,8 @@ pub const EPOCHS_AHEAD_MAX: u32 = 10_000;
 /// The greatest usable epoch, because clients read zxids as signed integers.
 pub const EPOCH_MAX: u32 = i32::MAX as u32;
 
-/// How long a server keeps its clients connected when it has no leader and sees no election with a
-/// quorum, in ms. It then disconnects them, because another server may have a leader. A longer
-/// wait would leave the clients of a partitioned server too little time to move their sessions.
+/// How long a server may see neither a leader nor an election with a quorum before it considers
+/// itself isolated, in ms. It then rejects handshakes, because another server may have a leader.
 pub fn leader_wait_ms(tick_ms: u64) -> u64 {
     (tick_ms / 2).max(1_000)
 }

@@ -41,6 +41,7 @@ impl ServerConfig {
                 init_limit: 10,
                 sync_limit: 5,
                 session_ms_min: 2 * u64::from(tick_ms),
+                session_ms_max: 20 * u64::from(tick_ms),
                 finalize_wait_ms: 200,
                 redial_wait_ms: (100, 2_000),
                 history_entries_max: 100_000,

@@ -236,6 +236,13 @@ impl Machine for Server {
         let is_timer = matches!(input, Input::Timer);
         let replication = &mut self.replication;
         let service = &mut self.service;
+        // A sole voter has missed no commit, however long it was paused.
+        if service.clients().may_be_stale(now.mono)
+            && let Some(zab) = replication.zab()
+            && zab.leads_alone()
+        {
+            service.confirm_current(now, zab.committed());
+        }
         service.begin_step(now, out);
         match input {
             Input::Timer => {

@@ -175,7 +175,8 @@ impl ClientConnections {
                 | ConnectionStage::Closing
                 | ConnectionStage::Disconnected => {
                     c.queue.rewind();
-                    self.send_waiting(conn, out);
+                    self.send_deferred_pongs(conn, out);
+                    self.advance(conn, out);
                 }
             }
         }
@@ -289,7 +290,7 @@ impl ClientConnections {
         let now = out.now;
         let outbox = &mut *out.outbox;
         if self.leader_wait.take_release(now.mono) {
-            self.close_all(outbox);
+            self.release(now.mono, outbox);
         }
         let has_sessions = !self.conns.sessions().is_empty();
         if self.leader_wait.take_read_only(now.mono, has_sessions) {

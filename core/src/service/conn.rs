@@ -53,6 +53,8 @@ pub struct Conn {
     pub received_at: Mono,
     /// The zxid of the last reply; initially the zxid in the connect request.
     pub seen_zxid: Zxid,
+    /// The number of pings whose responses wait for a leader.
+    pub deferred_pongs: u8,
     pub opened_at: Mono,
     /// The session lease. It starts out expired, and is set when the handshake begins.
     pub lease: SessionLease,
@@ -85,6 +87,7 @@ impl Conn {
             held: None,
             received_at: now.mono,
             seen_zxid: Zxid::ZERO,
+            deferred_pongs: 0,
             opened_at: now.mono,
             lease: SessionLease::new(now.mono, 0),
             queue,

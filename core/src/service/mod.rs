@@ -242,6 +242,13 @@ impl Service {
 
     // --- inputs -----------------------------------------------------------------------------
 
+    /// Records that no server has committed anything after `committed`. Call this before
+    /// [`Service::begin_step`], which closes all connections if the state may be stale.
+    pub fn confirm_current(&mut self, now: Now, committed: Zxid) {
+        let applied = self.database.last_zxid();
+        self.clients.confirm_current(now.mono, committed, applied);
+    }
+
     /// Must be called first in each step.
     pub fn begin_step(&mut self, now: Now, out: &mut Outbox) {
         self.meter.begin_step();

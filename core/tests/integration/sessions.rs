@@ -315,7 +315,7 @@ fn a_server_without_a_leader_disconnects_clients_in_time_to_save_their_sessions(
 }
 
 #[test]
-fn clients_are_held_while_a_leader_is_expected_and_for_a_second_after_that() {
+fn new_connections_are_held_while_a_leader_is_expected_and_for_a_second_after_that() {
     let config = ServerConfig::new(ServerId(1), Members::default(), 500, 0);
     let mut service = Service::new(ServerId(1), 500, 5, config.zab.limits, config.service);
     let mut out = Outbox::new();
@@ -859,11 +859,81 @@ fn a_server_that_notices_a_crash_immediately_waits_for_a_voter_that_needs_a_time
 }
 
 #[test]
-fn a_partitioned_server_disconnects_its_clients_after_two_leader_timeouts() {
+fn a_partitioned_server_keeps_a_connection_as_long_as_its_lease_and_sync_limit_allow() {
+    for (timeout_ms, kept_ms) in [
+        (4_000, 2_000),
+        (6_000, 3_000),
+        (9_000, 6_000),
+        (30_000, 10_000),
+    ] {
+        let (mut c, leader) = cluster_with_default_tick();
+        let follower = c.others(leader)[0];
+        let request = ConnectRequest {
+            timeout_ms,
+            ..ConnectRequest::default()
+        };
+        c.handshake(follower, &request).expect("a session");
+        c.others(follower).into_iter().for_each(|id| c.pause(id));
+        c.run(kept_ms - 300);
+        assert_eq!(
+            c.server(follower).clients().conns().len(),
+            1,
+            "{timeout_ms}"
+        );
+        c.run(310);
+        assert_eq!(
+            c.server(follower).clients().conns().len(),
+            0,
+            "{timeout_ms}"
+        );
+    }
+}
+
+#[test]
+fn an_isolated_server_rejects_handshakes_and_defers_reads_and_pings() {
     let (mut c, leader) = cluster_with_default_tick();
-    let follower = c.others(leader)[0];
-    c.connect(follower);
-    c.mute(follower);
-    c.run(2_010);
-    assert_eq!(c.server(follower).service().clients().conns().count(), 0);
+    let (conn, ..) = c.connect(leader);
+    let others = c.others(leader);
+    others.iter().for_each(|id| c.pause(*id));
+    c.run(3_500);
+    c.send(leader, conn, -2, &Request::Ping);
+    c.send(leader, conn, 1, &get("/", false));
+    c.send(leader, conn, 2, &create_node("/a", 0));
+    assert!(c.handshake(leader, &ConnectRequest::default()).is_none());
+    c.run(1_100);
+    assert_eq!(c.server(leader).clients().conns().len(), 1);
+    assert!(c.reply(conn).is_none());
+    others.iter().for_each(|id| c.resume(*id));
+    c.run(3_000);
+    for xid in [-2, 1, 2] {
+        let (header, _) = c.reply(conn).expect("a response");
+        assert_eq!((header.xid, header.err), (xid, 0));
+    }
+}
+
+#[test]
+fn only_a_sole_voter_keeps_its_clients_over_a_pause_beyond_sync_limit() {
+    for (voters, pause_ms, kept) in [(1, 12_000, 1), (1, 31_000, 0), (3, 12_000, 0)] {
+        let (mut c, leader) = Cluster::with_leader(voters);
+        c.connect(leader);
+        c.pause(leader);
+        c.run(pause_ms);
+        c.resume(leader);
+        c.run(10);
+        assert_eq!(c.server(leader).clients().conns().len(), kept);
+    }
+}
+
+#[test]
+fn a_sole_voter_waits_for_its_disk_until_the_longest_session_timeout() {
+    let mut c = Cluster::configured(1, |config| config.zab.session_ms_max = 30_000);
+    c.run(2_000);
+    let (conn, ..) = c.connect(ONE);
+    c.pause_disk(ONE);
+    c.send(ONE, conn, 1, &create_node("/a", 0));
+    c.run(25_000);
+    assert!(c.reply(conn).is_none());
+    c.expect_ok(ONE, conn, -2, &Request::Ping);
+    c.run(6_000);
+    assert_eq!(c.leader(), None);
 }

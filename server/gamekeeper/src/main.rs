@@ -665,6 +665,7 @@ fn server_config(cfg: &ZooCfg, now: Now) -> ServerConfig {
     config.zab.init_limit = cfg.init_limit;
     config.zab.sync_limit = cfg.sync_limit;
     config.zab.session_ms_min = cfg.session_timeout_ms.0.into();
+    config.zab.session_ms_max = cfg.session_timeout_ms.1.into();
     config.service.timeouts = TimeoutBounds {
         min_ms: cfg.session_timeout_ms.0,
         max_ms: cfg.session_timeout_ms.1,

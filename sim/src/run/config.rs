@@ -63,6 +63,7 @@ pub fn server_config(
             init_limit: timing.init_limit,
             sync_limit: timing.sync_limit,
             session_ms_min: timing.tick_ms * TIMEOUT_TICKS_MIN,
+            session_ms_max: timing.tick_ms * TIMEOUT_TICKS_MAX,
             finalize_wait_ms: timing.finalize_wait_ms,
             redial_wait_ms: (REDIAL_MS_MIN, timing.notify_wait_ms_max.max(REDIAL_MS_MIN)),
             history_entries_max: narrow(sizes.history_entries_max),

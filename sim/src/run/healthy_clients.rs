@@ -5,6 +5,8 @@
 //! fault, operator action or reconfiguration for some time. The checks are:
 //!
 //! * A healthy server closes no client connection. [`Exemption`] lists the exceptions.
+//! * A [`SingleFault`] disconnects no client if it and the recovery take under half of `syncLimit`
+//!   and a quarter of the session timeout. For a sole voter, only the second bound applies.
 //! * An available server responds to pings and requests within a deadline. A leadership transfer
 //!   pauses writes for up to a leader timeout and a ping interval; the deadline restarts after that.
 //! * A healthy leader applies its own removal before any other server does, so that it can reply to
@@ -16,12 +18,14 @@
 use super::healthy_quorum::{ClusterHealth, HealthyQuorum};
 use super::run_state::RunState;
 use super::session_timeouts::{Deadline, SessionTimeouts};
+use super::single_fault::SingleFault;
 use crate::exemption::Exemption;
-use crate::scenario::{Delays, Scenario, election_ms_max, meets_conditions};
+use crate::scenario::{Delays, Scenario, TIMEOUT_TICKS_MAX, election_ms_max, meets_conditions};
 use gamekeeper_core::base::event::Role;
-use gamekeeper_core::base::{Epoch, Probe, ServerId, SessionId};
+use gamekeeper_core::base::{Epoch, Probe, ServerId, SessionId, Zxid};
 use gamekeeper_io::time::NS_PER_MS;
 use gamekeeper_reports::rundir::{Evidence, Source, seconds};
+use gamekeeper_runner::plan::Fault;
 use gamekeeper_workload::{LostConnection, Outstanding};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -31,6 +35,11 @@ const RETRANSMIT_MS: u64 = 500;
 const RESPONSE_MS_MIN: u64 = 300;
 /// A request may wait behind this many commits, because the generated limits are small.
 const COMMITS_PER_REQUEST_MAX: u64 = 8;
+/// An election and a synchronisation take at most as long as this many commits.
+const COMMITS_PER_ELECTION_MAX: u64 = 4;
+/// The history that a leader retains whatever the size of the tree, unless its limits are lower.
+const HISTORY_BYTES_MIN: u64 = 8 << 20;
+const HISTORY_ENTRIES_MIN: u64 = 10_000;
 
 /// An interval in which a server was unavailable, in nanoseconds.
 #[derive(Clone, Copy, Debug)]
@@ -40,6 +49,8 @@ struct Outage {
     end: Option<u64>,
     /// The first reason for which the server need not keep its clients.
     exemption: Option<Exemption>,
+    /// The server could take part in an election with a healthy quorum throughout.
+    could_elect: bool,
 }
 
 impl Default for Outage {
@@ -49,6 +60,7 @@ impl Default for Outage {
             start: 0,
             end: None,
             exemption: Some(Exemption::Unavailable),
+            could_elect: false,
         }
     }
 }
@@ -57,6 +69,8 @@ impl Default for Outage {
 struct ServerHistory {
     breaks: u64,
     snapshots: u64,
+    /// The last zxid that the server had applied when the last fault began.
+    applied: Zxid,
     /// The time at which the server became healthy. `reachable_since` is the time at which it also
     /// became reachable by all clients.
     healthy_since: Option<u64>,
@@ -71,6 +85,7 @@ pub(super) struct Observed<'a> {
     pub cluster_health: &'a ClusterHealth,
     /// The operator is in the middle of an action.
     pub is_operator_busy: bool,
+    pub injected: Vec<Fault>,
     pub lost: Vec<LostConnection>,
     /// True if the server may have closed a connection because its session has moved.
     pub has_moved: &'a dyn Fn(&LostConnection) -> bool,
@@ -82,6 +97,8 @@ pub struct HealthyClients {
     delays: Delays,
     tick_ms: u64,
     sync_limit_ms: u64,
+    history_entries: u64,
+    history_bytes: u64,
     /// How long the cluster must be free of faults before it is stable.
     settle_ns: u64,
     meets_conditions: bool,
@@ -109,15 +126,20 @@ pub struct HealthyClients {
     stable_since_ns: u64,
     /// What last made the cluster unstable.
     disturbance: Exemption,
+    /// The last fault, if nothing else has disturbed the cluster shortly before it or since.
+    single_fault: Option<SingleFault>,
 }
 
 impl HealthyClients {
     pub fn new(scenario: &Scenario) -> HealthyClients {
         let timing = &scenario.settings.timing;
+        let sizes = &scenario.settings.sizes;
         HealthyClients {
             delays: Delays::of(scenario),
             tick_ms: timing.tick_ms,
             sync_limit_ms: timing.tick_ms * timing.sync_limit,
+            history_entries: sizes.history_entries_max.min(HISTORY_ENTRIES_MIN),
+            history_bytes: sizes.history_bytes_max.min(HISTORY_BYTES_MIN),
             settle_ns: election_ms_max(timing) / 2 * NS_PER_MS,
             meets_conditions: meets_conditions(scenario),
             servers: BTreeMap::new(),
@@ -132,6 +154,7 @@ impl HealthyClients {
             led_after_ns: None,
             stable_since_ns: 0,
             disturbance: Exemption::RecentFault,
+            single_fault: None,
         }
     }
 
@@ -144,6 +167,7 @@ impl HealthyClients {
         observed: &Observed<'_>,
         state: &RunState,
     ) -> Option<Vec<Evidence>> {
+        self.update_single_fault(now_ns, observed, state);
         self.update_health(now_ns, observed, state);
         self.update_outages(now_ns, quorum, state);
         self.update_leader(now_ns, state.leader());
@@ -256,6 +280,35 @@ impl HealthyClients {
         timeouts.set_prompt(now_ns, self.prompt(now_ns).collect(), report_ns);
     }
 
+    /// Call this first, because it needs the cluster's condition before the new faults.
+    fn update_single_fault(&mut self, now_ns: u64, observed: &Observed<'_>, state: &RunState) {
+        if !observed.injected.is_empty() {
+            let is_settled = |(server, history): (&ServerId, &ServerHistory)| {
+                let since = [history.reachable_since, history.outage.end];
+                let is_old = |ns: u64| ns + self.settle_ns / 2 <= now_ns;
+                state.statuses[server].role.is_none()
+                    || since.iter().all(|ns| ns.is_some_and(is_old))
+            };
+            let was_settled = self.is_stable(now_ns) && self.servers.iter().all(is_settled);
+            let election_ms = COMMITS_PER_ELECTION_MAX * self.delays.commit_ms();
+            let recovery_ns = self.aftermath_ns() + election_ms * NS_PER_MS;
+            let fault = SingleFault::begin(now_ns, &observed.injected, &self.before, recovery_ns);
+            self.single_fault = fault.filter(|_| was_settled);
+            for (server, history) in &mut self.servers {
+                history.applied = state.statuses[server].applied.unwrap_or_default().0;
+            }
+        }
+        if let Some(fault) = &mut self.single_fault {
+            fault.observe(now_ns, observed.cluster_health);
+        }
+    }
+
+    /// How long a fault has consequences after its end: retransmissions, and timeouts that are
+    /// about to fire.
+    fn aftermath_ns(&self) -> u64 {
+        (RETRANSMIT_MS + 2 * self.delays.leader_timeout_ms) * NS_PER_MS
+    }
+
     fn update_health(&mut self, now_ns: u64, observed: &Observed<'_>, state: &RunState) {
         let mut is_stable = true;
         for (id, health) in observed.cluster_health {
@@ -263,6 +316,9 @@ impl HealthyClients {
             let deployment = &state.deployment;
             let history = self.servers.entry(server).or_default();
             let is_broken = std::mem::replace(&mut history.breaks, health.breaks) != health.breaks;
+            if is_broken || state.statuses[&server].is_exiting {
+                self.single_fault = None;
+            }
             let is_faultless = (health.works || health.is_stopping)
                 && !is_broken
                 && deployment.moving != Some(server)
@@ -298,6 +354,9 @@ impl HealthyClients {
             + probe(Probe::CounterExhausted)
             + probe(Probe::Transferred);
         let is_planned = std::mem::replace(&mut self.causes, causes) != causes;
+        if is_planned || observed.is_operator_busy {
+            self.single_fault = None;
+        }
         if let Some(disturbance) = first_of([
             (is_planned, Exemption::PlannedRoleChange),
             (observed.is_operator_busy, Exemption::OperatorAction),
@@ -309,9 +368,7 @@ impl HealthyClients {
     }
 
     fn update_outages(&mut self, now_ns: u64, quorum: &HealthyQuorum, state: &RunState) {
-        // A fault has consequences after its end: retransmissions, and timeouts that are about to
-        // fire.
-        let recovered_ns = (RETRANSMIT_MS + 2 * self.delays.leader_timeout_ms) * NS_PER_MS;
+        let recovered_ns = self.aftermath_ns();
         let is_healthy_for = |server: ServerId, ns: u64| {
             let since = self.servers[&server].healthy_since;
             since.is_some_and(|since| since + ns <= now_ns)
@@ -335,8 +392,7 @@ impl HealthyClients {
         let leader = state.leader().filter(|leader| {
             follows(*leader, *leader) && quorum.is_met(|voter| follows(voter, *leader))
         });
-        // While a fault affects the leader, a leaderless server is allowed to disconnect clients,
-        // because other voters might still follow that leader and prevent an election.
+        // Other voters may still follow a faulty leader, and so prevent an election.
         let is_leader_faulty = state.leader().is_some_and(|leader| {
             let mut links = self.before[&leader.0].links.iter();
             let since = self.servers[&leader].faultless_since;
@@ -347,32 +403,22 @@ impl HealthyClients {
         let may_miss_crash = |voter| {
             (self.last_leader).is_some_and(|last| !is_linked_for(voter, last, self.settle_ns))
         };
-        let election_obstacle = |server: ServerId| {
+        let can_elect = |server: ServerId| {
             let is_near = |voter| {
                 is_healthy_for(voter, self.settle_ns)
                     && is_linked_for(server, voter, self.settle_ns)
             };
             let is_ready = |voter| is_near(voter) && !may_miss_crash(voter);
-            first_of([
-                (
-                    !is_near(server) || !quorum.is_met(is_near),
-                    Exemption::NoQuorumInReach,
-                ),
-                (is_leader_faulty, Exemption::FaultyLeader),
-                (
-                    !is_ready(server) || !quorum.is_met(is_ready),
-                    Exemption::MissedCrash,
-                ),
-            ])
+            !is_leader_faulty && is_ready(server) && quorum.is_met(is_ready)
         };
         let servers = self.servers.keys().copied();
         let available: BTreeSet<ServerId> = servers
             .clone()
             .filter(|server| leader.is_some_and(|leader| follows(*server, leader)))
             .collect();
-        let obstacles: Vec<Option<Exemption>> = servers.map(election_obstacle).collect();
+        let electors: BTreeSet<ServerId> = servers.filter(|server| can_elect(*server)).collect();
         let renewal_ns = self.renewal_ns();
-        for ((server, history), obstacle) in self.servers.iter_mut().zip(obstacles) {
+        for (server, history) in &mut self.servers {
             let outage = &mut history.outage;
             let snapshots = state.statuses[server].snapshots_installed;
             let has_installed = std::mem::replace(&mut history.snapshots, snapshots) != snapshots;
@@ -389,13 +435,15 @@ impl HealthyClients {
             {
                 outage.start = now_ns;
                 outage.exemption = None;
+                outage.could_elect = true;
             }
             let is_member = state.deployment.desired.contains(*server);
             let own = first_of([
                 (has_installed, Exemption::SnapshotInstalled),
                 (!is_member, Exemption::NotMember),
             ]);
-            outage.exemption = outage.exemption.or(own).or(obstacle);
+            outage.exemption = outage.exemption.or(own);
+            outage.could_elect &= electors.contains(server);
             if available.contains(server) {
                 outage.end = Some(now_ns);
             }
@@ -414,8 +462,11 @@ impl HealthyClients {
             return Err(Exemption::TimingConditions);
         }
         let history = self.servers.get(&ServerId(server as u16));
-        let intact =
-            history.filter(|it| it.reachable_since.is_some_and(|since| since <= connected));
+        // A client notices a broken connection within its session timeout.
+        let notice_ns = TIMEOUT_TICKS_MAX * self.tick_ms * NS_PER_MS + self.settle_ns;
+        let (now_ns, _) = self.checked;
+        let is_intact = |since: u64| since <= connected || since + notice_ns <= now_ns;
+        let intact = history.filter(|it| it.reachable_since.is_some_and(is_intact));
         Ok(intact.ok_or(Exemption::FaultOnConnection)?.outage)
     }
 
@@ -435,12 +486,37 @@ impl HealthyClients {
         (RESPONSE_MS_MIN + 2 * (way_ms + self.delays.commit_ms())) * NS_PER_MS
     }
 
+    /// True if a connection must survive an outage of this length even without a quorum in reach.
+    fn is_short(&self, outage_ns: u64, lost: &LostConnection, state: &RunState) -> bool {
+        let total_ms = (outage_ns + self.renewal_ns()) / NS_PER_MS;
+        let is_sole_voter = state.is_sole_voter(ServerId(lost.server as u16));
+        total_ms < lost.timeout_ms / 4 && (is_sole_voter || total_ms < self.sync_limit_ms / 2)
+    }
+
+    /// True if the server has installed a snapshot, and had missed more than the history holds.
+    fn needed_snapshot(&self, server: ServerId, state: &RunState) -> bool {
+        let history = &self.servers[&server];
+        let missed = state.ledger.sizes_after(history.applied);
+        history.outage.exemption == Some(Exemption::SnapshotInstalled)
+            && (missed.len() as u64 > self.history_entries
+                || missed.sum::<u64>() > self.history_bytes)
+    }
+
     /// Why the client was allowed to lose its connection, if it was.
     fn excuse_loss(&self, lost: &LostConnection, state: &RunState) -> Option<Exemption> {
+        let server = ServerId(lost.server as u16);
+        if let Some(fault) = &self.single_fault
+            && self.is_short(fault.duration_ns(lost.until), lost, state)
+        {
+            return self
+                .needed_snapshot(server, state)
+                .then_some(Exemption::SnapshotInstalled);
+        }
         let Outage {
             start,
             end,
             exemption,
+            could_elect,
         } = match self.outage_of(lost.server, lost.connected) {
             Ok(outage) => outage,
             Err(exemption) => return Some(exemption),
@@ -460,7 +536,6 @@ impl HealthyClients {
         if lost.timeout_ms < self.delays.session_ms_min() {
             return Some(Exemption::ShortSession);
         }
-        let server = ServerId(lost.server as u16);
         // A slow client sees the close only after it has read the responses that precede it.
         let closes = &state.statuses[&server].closed_ns;
         let closed_ns = closes.get(&SessionId(lost.session)).copied();
@@ -475,7 +550,8 @@ impl HealthyClients {
         let is_behind_leader = self.led_after_ns.is_some_and(|led_ns| {
             lost.until + self.renewal_ns() >= led_ns.max(start) + lost.timeout_ms * NS_PER_MS / 3
         });
-        let is_long = lost.until + self.renewal_ns() >= start + bridged_ms * NS_PER_MS;
+        let is_long = lost.until + self.renewal_ns() >= start + bridged_ms * NS_PER_MS
+            || !could_elect && !self.is_short(lost.until.saturating_sub(start), lost, state);
         exemption.or(first_of([
             (is_behind_leader, Exemption::BehindNewLeader),
             (is_long, Exemption::LongOutage),
@@ -607,6 +683,7 @@ mod tests {
             let mut observed = Observed {
                 cluster_health: &cluster_health,
                 is_operator_busy: false,
+                injected: Vec::new(),
                 lost: Vec::new(),
                 has_moved: &|_| false,
                 outstanding: Vec::new(),

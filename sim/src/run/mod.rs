@@ -62,6 +62,7 @@ pub mod server_monitor;
 mod service_checks;
 mod session_timeouts;
 pub mod sim_machine;
+mod single_fault;
 pub mod start_state;
 mod voter_sets;
 

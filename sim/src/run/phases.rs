@@ -395,6 +395,7 @@ impl Conductor {
         let observed = Observed {
             cluster_health: &cluster_health,
             is_operator_busy: self.operator.is_busy(),
+            injected: self.nemesis.take_injected(),
             lost,
             has_moved: &has_moved,
             outstanding: self.recorder.outstanding(),

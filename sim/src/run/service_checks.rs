@@ -16,6 +16,7 @@
 //!   committed more than `syncLimit` ago.
 //! * `StuckDiskServes`: a server whose log has not completed a write for `syncLimit` does not
 //!   serve, and a server does not take part in an election before its epoch record is durable.
+//!   A sole voter may serve for the longest session timeout instead.
 //! * `BoundedLog`: a snapshot begins after at most ten times `snapCount` transactions, unless the
 //!   snapshot would not fit on the disk.
 //! * `DiskReserve`: a server considers its disk low only while its disk reports little free space.
@@ -40,7 +41,7 @@ use gamekeeper_core::server::{Input, Output, Server};
 use gamekeeper_core::service::auth;
 use gamekeeper_core::service::conn::Conn;
 use gamekeeper_core::service::request_queue::Waiting;
-use gamekeeper_core::txn::{Txn, TxnHeader};
+use gamekeeper_core::txn::{self, Txn, TxnHeader};
 use gamekeeper_io::time::NS_PER_MS;
 use gamekeeper_reports::rundir::seconds;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -57,8 +58,7 @@ const FREE_BYTES_AMPLE: u64 = 1 << 32;
 /// The commit times and sessions, derived from the committed log.
 #[derive(Debug, Default)]
 pub struct Ledger {
-    /// When each transaction was first delivered.
-    commits: Vec<(Zxid, u64)>,
+    commits: Vec<Commit>,
     /// The passwords of the open sessions.
     sessions: BTreeMap<SessionId, Password>,
     /// When the end of each former session was committed.
@@ -74,6 +74,14 @@ pub struct Ledger {
     ephemerals: BTreeMap<Arc<str>, SessionId>,
     /// The ensemble of the last configuration, if that configuration is joint.
     joint: Option<EnsembleId>,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Commit {
+    zxid: Zxid,
+    /// When the transaction was first delivered.
+    at_ns: u64,
+    bytes: u64,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -169,7 +177,11 @@ impl Ledger {
 
     /// Records the first delivery of a transaction.
     pub fn committed(&mut self, now_ns: u64, header: &TxnHeader, txn: &Txn) {
-        self.commits.push((header.zxid, now_ns));
+        self.commits.push(Commit {
+            zxid: header.zxid,
+            at_ns: now_ns,
+            bytes: (txn::HEADER_BYTES + txn.encoded_len()) as u64,
+        });
         let session = header.session;
         match txn {
             Txn::CreateSession {
@@ -197,13 +209,19 @@ impl Ledger {
 
     /// When the last transaction was committed; 0 if none was.
     pub fn last_commit_ns(&self) -> u64 {
-        self.commits.last().map_or(0, |(_, ns)| *ns)
+        self.commits.last().map_or(0, |commit| commit.at_ns)
+    }
+
+    /// The size in bytes of each transaction after `applied`.
+    pub fn sizes_after(&self, applied: Zxid) -> impl ExactSizeIterator<Item = u64> {
+        let next = self.commits.partition_point(|it| it.zxid <= applied);
+        self.commits[next..].iter().map(|it| it.bytes)
     }
 
     /// The first transaction after `applied`, and when it was committed.
     fn next_commit(&self, applied: Zxid) -> Option<(Zxid, u64)> {
-        let next = self.commits.partition_point(|(zxid, _)| *zxid <= applied);
-        self.commits.get(next).copied()
+        let next = self.commits.partition_point(|it| it.zxid <= applied);
+        self.commits.get(next).map(|it| (it.zxid, it.at_ns))
     }
 }
 
@@ -639,7 +657,10 @@ impl ServiceChecks {
         let stuck_ms = (now_ns - self.log_progress_ns) / NS_PER_MS;
         // A server detects the stall by its next tick.
         let bound_ms = (config.zab.sync_limit + 2) * config.zab.tick_ms;
-        let is_stuck = !self.log_ops.is_empty() && stuck_ms > bound_ms;
+        let sole_bound_ms = u64::from(config.service.timeouts.max_ms) + 2 * config.zab.tick_ms;
+        let is_stuck = !self.log_ops.is_empty()
+            && stuck_ms > bound_ms
+            && (stuck_ms > sole_bound_ms || !state.is_sole_voter(self.server));
         (is_stuck && self.is_timer && server.role().serves()).then(|| {
             let stuck = seconds(stuck_ms * NS_PER_MS);
             let what =

@@ -51,6 +51,12 @@ impl RunState {
         })
     }
 
+    /// True if every configuration that may be in force has this server as its only voter.
+    pub(super) fn is_sole_voter(&self, server: ServerId) -> bool {
+        let sets = self.voter_sets();
+        !sets.is_empty() && sets.iter().all(|set| set.is_met(|id| id == server))
+    }
+
     /// The voters of every configuration that may be in force.
     fn voter_sets(&self) -> Vec<VoterSet> {
         self.voter_sets_among(|_| true)

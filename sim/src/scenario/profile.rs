@@ -38,6 +38,7 @@ const FIXED_BY_FILES: [&str; 9] = [
 const PRODUCTION_PERMILLE: u64 = 333;
 const COSTLY_PERMILLE: u64 = 40;
 const FOCUSED_PERMILLE: u64 = 100;
+const BLIPS_PERMILLE: u64 = 80;
 const INCIDENT_PERMILLE: u64 = 120;
 const PRODUCTION_TICK_MS: u32 = 2_000;
 const TICK_MS_MAX: u64 = 4_000;
@@ -84,7 +85,7 @@ pub enum Feature {
     LeaderDoesNotServe,
     /// `readonlymode.enabled`, and a client that uses it.
     ReadOnlyMode,
-    /// One server, whose only client abandons sessions, as in a developer's tests.
+    /// One server, with a client that abandons sessions, as in a developer's tests.
     SingleServer,
     /// Requests queue at a leader whose disk repeatedly stalls for longer than a session timeout.
     Stalls,
@@ -101,6 +102,8 @@ pub enum Feature {
     Snapshots,
     /// A deposed leader's successor fails before its first commit.
     DoubleFailover,
+    /// Short faults that break no connection, each after the ensemble has settled. Sessions are long.
+    Blips,
     /// After the planned faults, any number of servers restart while their reads fail.
     ReadErrors,
     /// After the planned faults, any number of servers restart with corrupt files.
@@ -190,6 +193,20 @@ pub(crate) fn apply(scenario: &mut Scenario, is_set: &dyn Fn(&str) -> bool) {
     }
     let rng = &mut fork(scenario.seed, "profile");
     scenario.settings.profile = generate_features(rng);
+    let blips = &mut fork(scenario.seed, "blips");
+    if blips.chance(BLIPS_PERMILLE) {
+        let timing = if scenario.settings.has(Feature::Production) {
+            Feature::Production
+        } else {
+            Feature::LongTick
+        };
+        let size = blips.chance(400).then_some(Feature::SingleServer);
+        scenario.settings.profile = [timing]
+            .into_iter()
+            .chain(size)
+            .chain([Feature::Blips, Feature::Calm])
+            .collect();
+    }
     let focus = &mut fork(scenario.seed, "focus");
     if focus.chance(FOCUSED_PERMILLE) {
         scenario.settings.profile = focus.pick(&FOCUSED).to_vec();
@@ -365,6 +382,20 @@ fn set_values(scenario: &mut Scenario, feature: Feature, rng: &mut RandomStream)
             sizes.snapshot_chunk_bytes = rng.range(64, 128);
             sizes.history_entries_max = 1;
             scenario.phases.faults_ms /= 2;
+        }
+        Feature::Blips => {
+            // A long run with little load, in which the ensemble settles quickly, fits many faults.
+            scenario.phases.faults_ms = scenario.phases.faults_ms * 3 / 2;
+            scenario.settings.workloads.truncate(2);
+            timing.tick_ms = timing.tick_ms.clamp(1_200, PRODUCTION_TICK_MS.into());
+            timing.init_limit = 5;
+            timing.session_timeout_ms = timing.tick_ms * rng.range(15, TIMEOUT_TICKS_MAX);
+            // A sole voter must outlast faults that are longer than `syncLimit`.
+            timing.sync_limit = if scenario.cluster.voters == 1 {
+                2
+            } else {
+                rng.range(5, 7)
+            };
         }
         Feature::DoubleFailover => scenario.cluster.voters = 3,
         Feature::LongFault | Feature::NameOutage => scenario.phases.faults_ms *= 2,
@@ -717,6 +748,17 @@ fn faults_of(feature: Feature, scenario: &Scenario, rng: &mut RandomStream) -> V
             let times = (start_ms..faults_ms).step_by(period_ms as usize);
             times.flat_map(lag).collect()
         }
+        Feature::Blips => {
+            let short_ms = timing.session_timeout_ms / 4;
+            let period_ms = short_ms * 3 / 2 + election_ms_max(timing) / 2;
+            let mut faults = Vec::new();
+            for at_ms in (start_ms..faults_ms).step_by(period_ms as usize) {
+                let for_ms = rng.range(short_ms / 4, short_ms * 5 / 4);
+                let parts = blip(scenario, rng).into_iter();
+                faults.extend(parts.map(|fault| planned(at_ms, for_ms, fault)));
+            }
+            faults
+        }
         Feature::DoubleFailover if scenario.cluster.voters > 2 => {
             let timeout_ms = Delays::of(scenario).leader_timeout_ms;
             let times = (start_ms..faults_ms).step_by(20 * timeout_ms as usize);
@@ -725,6 +767,27 @@ fn faults_of(feature: Feature, scenario: &Scenario, rng: &mut RandomStream) -> V
                 .collect()
         }
         _ => Vec::new(),
+    }
+}
+
+/// Generates a fault of one server that breaks no connection, or an outage of the whole network.
+fn blip(scenario: &Scenario, rng: &mut RandomStream) -> Vec<Fault> {
+    let members = Vec::from_iter((1..=scenario.cluster.members()).map(Target::Server));
+    let target = rng.pick(&members);
+    let direction = rng.pick(&[Direction::Both, Direction::In, Direction::Out]);
+    let unplug = |target| {
+        [
+            Fault::Isolate { target, direction },
+            Fault::PartitionClients { target, direction },
+        ]
+    };
+    let network_weight = if members.len() > 1 { 6 } else { 0 };
+    match rng.weighted(&[3, 1, 2, network_weight, network_weight]) {
+        0 => vec![Fault::StuckDisk { target }],
+        1 => vec![Fault::DiskFull { target }],
+        2 => vec![Fault::Pause { target }],
+        3 => vec![Fault::Isolate { target, direction }],
+        _ => members.into_iter().flat_map(unplug).collect(),
     }
 }
 

@@ -99,6 +99,8 @@ pub struct ZabConfig {
     pub sync_limit: u64,
     /// `minSessionTimeout`, ms.
     pub session_ms_min: u64,
+    /// `maxSessionTimeout`, ms.
+    pub session_ms_max: u64,
     /// How long an election stays open after a quorum has agreed on a candidate, in ms, in case a
     /// better candidate appears. There is no wait if all connected voters agree. The default is
     /// 200, like ZooKeeper's `finalizeWait`.

@@ -172,6 +172,8 @@ impl Zab {
     /// True if the disk has completed no write for `syncLimit` ticks, or `initLimit` during
     /// synchronisation. Such a server steps down, and is unavailable until its writes are durable
     /// (ZOOKEEPER-2247, row D8 of the fault model in `docs/SIMULATION.md`).
+    ///
+    /// A sole voter has no successor, so it also waits for the longest session timeout.
     fn is_disk_stalled(&self, now: Now) -> bool {
         let config = &self.local.config;
         let ticks = if matches!(self.role, Role::Electing { .. }) {
@@ -180,7 +182,21 @@ impl Zab {
             config.sync_limit
         };
         let since = self.local.disk_waiting_since;
-        since.is_some_and(|since| self.local.after_ticks(since, ticks) <= now.mono)
+        since.is_some_and(|since| {
+            self.local.after_ticks(since, ticks) <= now.mono
+                && (!self.leads_alone() || since.plus_ms(config.session_ms_max) <= now.mono)
+        })
+    }
+
+    /// True if this server leads as the sole voter, so that no other server can commit. It is false
+    /// from the moment at which a reconfiguration is proposed.
+    pub fn leads_alone(&self) -> bool {
+        let is_sole_voter = |last: &Configuration| last.is_sole_voter(self.local.replica());
+        matches!(self.role, Role::Leading { .. })
+            && self
+                .local
+                .delivered_configuration()
+                .is_some_and(is_sole_voter)
     }
 
     /// Notifies the service whether its clients should wait for a leader.
@@ -191,11 +207,10 @@ impl Zab {
             _ => false,
         };
         let prospect = match &self.state {
+            RoleState::Looking(_) if local.is_displaced() => LeaderProspect::Removed,
             _ if local.is_unrepaired || self.is_disk_stalled(now) => LeaderProspect::None,
             _ if self.role.serves() => LeaderProspect::Established,
-            RoleState::Looking(_) if local.is_displaced() || local.disk_full => {
-                LeaderProspect::None
-            }
+            RoleState::Looking(_) if local.disk_full => LeaderProspect::None,
             RoleState::Looking(election) if !election::has_quorum(local) => {
                 if !local.links.excluded_by.is_empty() {
                     LeaderProspect::Removed

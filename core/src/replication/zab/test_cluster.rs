@@ -141,6 +141,7 @@ impl TestCluster {
                 init_limit: 10,
                 sync_limit: 5,
                 session_ms_min: 4_000,
+                session_ms_max: 40_000,
                 finalize_wait_ms: 20,
                 redial_wait_ms: (10, 100),
                 history_entries_max: 8,

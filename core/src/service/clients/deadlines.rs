@@ -2,7 +2,7 @@
 
 use super::leader_wait::LeaderWait;
 use crate::base::limits::SESSIONLESS_CONN_MS_MAX;
-use crate::base::{ConnId, Inventory, Mono, Owner, Zxid};
+use crate::base::{ConnId, Inventory, Mono, Owner, Zxid, earlier};
 use crate::service::conn::Conn;
 use crate::service::lease::Freshness;
 use std::collections::BTreeSet;
@@ -25,15 +25,16 @@ impl Deadlines {
     pub fn of(&self, c: &Conn, wait: &LeaderWait, is_read_only: bool) -> (Mono, &'static str) {
         let lease = c.lease.expires_at();
         let freshness = self.freshness.expires_at();
+        let leaderless = earlier(
+            wait.conn_deadline(c.timeout_ms),
+            wait.move_deadline(&c.lease, c.timeout_ms),
+        );
         if !c.has_session() {
             let end = c
                 .opened_at
                 .plus_ms(SESSIONLESS_CONN_MS_MAX.max(c.timeout_ms.into()));
             (end, "the handshake timed out")
-        } else if let Some(end) = wait
-            .conn_deadline(c.timeout_ms)
-            .filter(|end| *end < lease.min(freshness))
-        {
+        } else if let Some(end) = leaderless.filter(|end| *end < lease.min(freshness)) {
             (end, "this server has no leader")
         } else if lease <= freshness || is_read_only {
             (lease, "the session lease has expired")

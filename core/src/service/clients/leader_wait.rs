@@ -1,9 +1,17 @@
 //! The timers of a server without a leader: how long its clients wait, and when it becomes
 //! read-only.
+//!
+//! A server is *isolated* once it has seen neither a leader nor an electing quorum for about a
+//! second. The other servers may then have a leader, whose session timeouts are running.
 
 use crate::base::limits::{early_leader_wait_ms, leader_wait_ms};
 use crate::base::{Mono, earlier};
 use crate::committed_log::LeaderProspect;
+use crate::service::lease::SessionLease;
+
+/// The least time that an isolated server leaves a client to move its session, in ms. The Java
+/// client sleeps for up to two seconds before it reconnects, whatever its session timeout.
+const MOVE_MS_MIN: u64 = 3_000;
 
 #[derive(Debug)]
 pub struct LeaderWait {
@@ -16,8 +24,11 @@ pub struct LeaderWait {
     /// When this server then first learned of a new established leader. Losing the link to the new
     /// leader does not reset this time.
     established_at: Option<Mono>,
-    /// When to disconnect the waiting clients.
+    /// When to consider this server isolated, and to reject the waiting handshakes.
     release_at: Option<Mono>,
+    /// When `release_at` last passed. It is cleared only once a leader has confirmed an activity
+    /// report, because rejoining the previous leader renews no lease.
+    isolated_at: Option<Mono>,
     read_only_at: Option<Mono>,
 }
 
@@ -30,6 +41,7 @@ impl LeaderWait {
             since: None,
             established_at: None,
             release_at: None,
+            isolated_at: None,
             read_only_at: None,
         }
     }
@@ -50,6 +62,15 @@ impl LeaderWait {
         self.established_at = None;
     }
 
+    /// Records that a leader has confirmed an activity report.
+    pub fn record_confirmation(&mut self) {
+        self.isolated_at = None;
+    }
+
+    pub fn is_isolated(&self) -> bool {
+        self.isolated_at.is_some()
+    }
+
     pub fn set_prospect(&mut self, prospect: LeaderProspect, now: Mono) {
         self.prospect = prospect;
         self.release_at = None;
@@ -67,7 +88,7 @@ impl LeaderWait {
     }
 
     /// Records that clients are waiting. If this server does not expect a leader soon, it starts a
-    /// timer that disconnects them, because another server may have a leader.
+    /// timer after which it is isolated.
     pub fn hold(&mut self, now: Mono) {
         let wait_ms = match self.prospect {
             LeaderProspect::None | LeaderProspect::Removed => leader_wait_ms(self.tick_ms),
@@ -93,13 +114,30 @@ impl LeaderWait {
         earlier(Some(end), catch_up_end)
     }
 
+    /// Returns the time at which an isolated server disconnects the client, which then has the last
+    /// third of its lease to reach another server. The time may be in the past.
+    pub fn move_deadline(&self, lease: &SessionLease, timeout_ms: u32) -> Option<Mono> {
+        self.isolated_at.filter(|at| lease.renewed_at() < *at)?;
+        let timeout_ms = u64::from(timeout_ms);
+        let move_ms = (timeout_ms / 3).max(MOVE_MS_MIN);
+        Some(
+            lease
+                .renewed_at()
+                .plus_ms(timeout_ms.saturating_sub(move_ms)),
+        )
+    }
+
     pub fn deadline(&self) -> Option<Mono> {
         earlier(self.release_at, self.read_only_at)
     }
 
-    /// Returns true once when the waiting clients must be disconnected.
+    /// Returns true once when the timer of [`LeaderWait::hold`] expires.
     pub fn take_release(&mut self, now: Mono) -> bool {
-        self.release_at.take_if(|at| *at <= now).is_some()
+        let is_due = self.release_at.take_if(|at| *at <= now).is_some();
+        if is_due {
+            self.isolated_at = Some(now);
+        }
+        is_due
     }
 
     /// Returns true once when read-only mode begins. It is postponed while sessions wait for a
@@ -113,6 +151,7 @@ impl LeaderWait {
             self.read_only_at = self.release_at.or(Some(later));
         } else {
             self.release_at = None;
+            self.isolated_at = None;
             self.since = None;
             self.established_at = None;
         }
@@ -137,6 +176,23 @@ mod tests {
         assert_eq!(wait.conn_deadline(9000), Some(at(3500)));
         wait.record_renewal();
         assert_eq!(wait.conn_deadline(9000), None);
+    }
+
+    #[test]
+    fn an_isolated_server_leaves_time_to_move_until_a_report_is_confirmed() {
+        let deadline =
+            |wait: &LeaderWait, ms| wait.move_deadline(&SessionLease::new(at(0), ms), ms);
+        let mut wait = LeaderWait::new(2000, None);
+        wait.record_loss(at(1000));
+        wait.hold(at(1000));
+        assert_eq!(deadline(&wait, 6000), None);
+        assert!(wait.take_release(at(2000)));
+        assert_eq!(deadline(&wait, 6000), Some(at(3000)));
+        wait.set_prospect(LeaderProspect::Established, at(2500));
+        wait.record_renewal();
+        assert_eq!(deadline(&wait, 30_000), Some(at(20_000)));
+        wait.record_confirmation();
+        assert_eq!(deadline(&wait, 30_000), None);
     }
 
     #[test]

@@ -67,6 +67,7 @@ impl ClientConnections {
                 c.lease.confirm(at, out.now.mono);
             }
         }
+        self.leader_wait.record_confirmation();
         self.deadlines
             .confirm(at, committed, out.database.last_zxid());
     }
@@ -109,6 +110,37 @@ impl ClientConnections {
         {
             self.close(conn, out.outbox);
         }
+    }
+
+    /// Closes the connections that do not wait on an isolated server: all of them if the server was
+    /// removed, and otherwise those without a session or with little of their lease left.
+    pub(super) fn release(&mut self, now: Mono, outbox: &mut Outbox) {
+        if self.leader_wait.is_removed() {
+            return self.close_all(outbox);
+        }
+        let sessionless = self.conns.iter().filter(|(_, c)| !c.has_session());
+        for conn in Vec::from_iter(sessionless.map(|(conn, _)| *conn)) {
+            self.close(conn, outbox);
+        }
+        self.reschedule_expiries();
+        self.close_expired(now, outbox);
+    }
+
+    /// True while reads and pings wait, like writes. Each response restarts the client's own
+    /// timeout, so if an isolated server responded and then froze, the client would consider
+    /// itself connected long after its session had expired.
+    pub(super) fn defers_responses(&self) -> bool {
+        self.role.is_holding() && self.leader_wait.is_isolated()
+    }
+
+    /// True if the applied state may be more than `syncLimit` old.
+    pub fn may_be_stale(&self, now: Mono) -> bool {
+        self.deadlines.freshness().expires_at() <= now
+    }
+
+    /// Records that no server has committed anything after `committed` by `now`.
+    pub fn confirm_current(&mut self, now: Mono, committed: Zxid, applied: Zxid) {
+        self.deadlines.confirm(now, committed, applied);
     }
 
     /// Keeps clients waiting while there is no leader.

@@ -57,7 +57,9 @@ impl ClientConnections {
             Request::Auth(packet) => self.authenticate(conn, header.xid, &packet, out),
             Request::Read(read) => {
                 self.enqueue(conn, header, bytes, Waiting::Read(read), out);
-                self.advance(conn, out);
+                if !self.defers_responses() {
+                    self.advance(conn, out);
+                }
             }
             Request::Ping => {
                 // Reply immediately, so that a client with a slow write can see that this server is

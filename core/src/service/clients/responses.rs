@@ -20,6 +20,10 @@ use crate::txn::{Txn, TxnHeader};
 use bytes::Bytes;
 use std::mem::take;
 
+/// Bounds the work of sending a connection's deferred pongs; further pings get an immediate response.
+/// A client library times out before it has sent this many.
+const DEFERRED_PONGS_MAX: u8 = 8;
+
 impl ClientConnections {
     pub fn leader_replied(&mut self, reply: &LeaderReply, out: &mut StepContext<'_>) {
         match reply {
@@ -599,6 +603,13 @@ impl ClientConnections {
         now: Mono,
         outbox: &mut Outbox,
     ) {
+        if self.defers_responses()
+            && let Some(c) = self.conns.get_mut(&conn)
+            && c.deferred_pongs < DEFERRED_PONGS_MAX
+        {
+            c.deferred_pongs += 1;
+            return;
+        }
         self.send(conn, reply::header(xid::PING, zxid, ErrorCode::Ok), outbox);
         let c = self.conns.get_mut(&conn).expect("the connection exists");
         c.seen_zxid = zxid;
@@ -610,6 +621,16 @@ impl ClientConnections {
             latency_ns: now.0.saturating_sub(received.0),
         };
         c.traffic.completed(last, false, &mut self.traffic);
+    }
+
+    /// Responds to the pings that arrived while this server was isolated, without revealing a new zxid.
+    pub(super) fn send_deferred_pongs(&mut self, conn: ConnId, out: &mut StepContext<'_>) {
+        let c = self.conns.get_mut(&conn).expect("the connection exists");
+        let zxid = c.seen_zxid;
+        let received = c.received_at;
+        for _ in 0..take(&mut c.deferred_pongs) {
+            self.pong(conn, zxid, received, out.now.mono, out.outbox);
+        }
     }
 
     /// Resumes reading from a connection if its queue has capacity. Closes the connection if its

@@ -26,6 +26,7 @@ impl Nemesis {
             Ok(()) if matches!(fault, Fault::KillAt { .. }) => {}
             Ok(()) => {
                 self.counts.inject(fault.kind());
+                self.injected.push(fault.clone());
                 if let Some((server, what)) = description {
                     injector.log_fault(server, &what);
                 }

@@ -23,7 +23,7 @@ pub use fault_injector::{Adjustment, Condition, Corruption, Endpoint, FaultInjec
 pub use world::{ServerFaults, WorldFaultInjector};
 
 use crate::SystemParams;
-use crate::plan::{CrashPoint, FaultKind, KillMode, PlannedFault, Target};
+use crate::plan::{CrashPoint, Fault, FaultKind, KillMode, PlannedFault, Target};
 use crate::scenario::Scenario;
 use corruption_budget::CorruptionBudget;
 use gamekeeper_io::time::NS_PER_MS;
@@ -84,6 +84,7 @@ pub struct Nemesis {
     conditions: BTreeMap<Condition, u32>,
     adjustments: BTreeMap<Adjustment, Vec<i64>>,
     counts: FaultCounts,
+    injected: Vec<Fault>,
 }
 
 /// Statistics of injected and skipped faults. Clones share the counts, which remain readable after
@@ -212,6 +213,7 @@ impl Nemesis {
             conditions: BTreeMap::new(),
             adjustments: BTreeMap::new(),
             counts: FaultCounts::default(),
+            injected: Vec::new(),
         };
         for spare in scenario.cluster.members() + 1..=servers {
             let tracked = nemesis.server_mut(spare);
@@ -258,6 +260,11 @@ impl Nemesis {
 
     pub fn counts(&self) -> FaultCounts {
         self.counts.clone()
+    }
+
+    /// Returns the faults that were injected since the last call, except kills at crash points.
+    pub fn take_injected(&mut self) -> Vec<Fault> {
+        std::mem::take(&mut self.injected)
     }
 
     fn up(&self) -> Vec<u16> {
