@@ -221,6 +221,9 @@ pub(crate) fn log(now: Now, event: &Event, limiter: &mut RateLimiter) {
                 info!("accepting all writes again");
             }
         }
+        Event::Notice(Notice::Corruption(site)) => {
+            warn!(file = %site.file, offset = site.offset, "found corrupt or missing data");
+        }
         Event::Notice(Notice::SlowRequest(slow)) => {
             if limiter.allow(now, "slow_request") {
                 warn!(

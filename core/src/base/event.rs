@@ -77,6 +77,14 @@ impl DiskCondition {
     }
 }
 
+/// The first place at which recovery found durable data invalid, unreadable or missing.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct CorruptionSite {
+    pub file: String,
+    /// The start of the log record, in bytes. It is zero if the file is rejected as a whole.
+    pub offset: u64,
+}
+
 /// A request whose latency has reached `gamekeeper.slowRequestMs`.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct SlowRequest {
@@ -150,6 +158,8 @@ pub enum Notice {
     DiskLow(bool),
     /// This leader rejects writes that grow the data (true), or accepts them again (false).
     GrowthRejected(bool),
+    /// Reported before recovery changes any file.
+    Corruption(CorruptionSite),
     SlowRequest(Box<SlowRequest>),
     /// Reported when the mismatch appears, and periodically while it lasts.
     DigestMismatch(DigestMismatch),

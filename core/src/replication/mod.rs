@@ -509,6 +509,9 @@ impl Replication {
                     self.step(now, ZabInput::Log(event));
                 }
             }
+            StoreEvent::Corruption(site) => {
+                out.push(Output::Event(Event::Notice(Notice::Corruption(site))));
+            }
             StoreEvent::SnapshotDurable { zxid } => {
                 out.push(Output::Event(Event::SnapshotTaken { zxid }));
             }

@@ -15,6 +15,7 @@
 //! | `file_faults` | corrupts the files of a server |
 //! | [`disk_corruption`] | which durable bytes may be corrupted |
 //! | `disk_use` | what servers may keep on their disks |
+//! | `file_writes` | the last write to a place that a server reports as corrupt |
 //! | `last_copies` | what servers must keep on their disks |
 //! | [`start_state`] | disks of servers that do not start empty |
 //! | `healthy_quorum`, `healthy_clients` | liveness: there is a leader; clients stay connected and get responses; the ensemble is stable |
@@ -42,6 +43,7 @@ mod divergence;
 mod evaluate;
 mod execute;
 mod file_faults;
+mod file_writes;
 mod healthy_clients;
 mod healthy_quorum;
 mod hindrances;

@@ -5,6 +5,7 @@
 
 use super::deployment::Deployment;
 use super::divergence::Inspection;
+use super::file_writes::FileWrites;
 use super::hindrances::Onset;
 use super::last_copies::LastCopies;
 use super::service_checks::Ledger;
@@ -143,6 +144,7 @@ pub struct RunState {
     pub(super) deployment: Deployment,
     /// The servers whose disks have ever reported little free space.
     pub(super) limited_disks: BTreeSet<ServerId>,
+    file_writes: BTreeMap<ServerId, FileWrites>,
     pub(super) last_copies: LastCopies,
     /// For each server, the snapshot that it loaded the last time recovery found its log corrupt.
     pub(super) repaired_from: BTreeMap<ServerId, Zxid>,
@@ -345,7 +347,18 @@ impl RunStateHandle {
             state.record(by.at_ns, by.server, by.process, event);
         }
         let known = state.invariants.configuration_count();
-        self.check(&mut state, |invariants| invariants.observe(by, event));
+        let corruption = match event {
+            Event::Recovered { condition, .. } if condition.lacks_data() => {
+                state.file_writes(by.server).corruption.clone()
+            }
+            _ => Vec::new(),
+        };
+        self.check(&mut state, |invariants| {
+            invariants.observe(by, event).map_err(|mut violation| {
+                violation.records.extend(corruption);
+                violation
+            })
+        });
         let created =
             Configuration::of(event).filter(|_| state.invariants.configuration_count() > known);
         let configured = created.map(|(_, configuration)| Signal::Configured {
@@ -388,6 +401,10 @@ impl RunState {
             server,
             process,
         }
+    }
+
+    pub(super) fn file_writes(&mut self, server: ServerId) -> &mut FileWrites {
+        self.file_writes.entry(server).or_default()
     }
 
     /// The running leader with the latest epoch.

@@ -390,6 +390,9 @@ impl Monitor for ServerMonitor {
                 }
             }
         }
+        if let Event::Notice(Notice::Corruption(site)) = event {
+            self.state.lock().file_writes(self.server).explain(by, site);
+        }
         self.state.event(by, event);
         self.check_log(event);
         self.check_epoch(event);
@@ -443,6 +446,8 @@ impl Monitor for ServerMonitor {
             }
         }
         if let Output::Disk(request) = output {
+            let by = self.source();
+            (self.state.lock().file_writes(self.server)).record(by, &request.op);
             let lost = (self.state.lock().last_copies).check(self.server, &request.op);
             if let Some(what) = lost {
                 let records = vec![self.source().cite(what)];

@@ -64,7 +64,7 @@ pub use store::Store;
 pub use version::{HEADERS_BYTES_MAX, check_format};
 
 use crate::base::disk::{DiskError, DiskRequest};
-use crate::base::event::DiskCondition;
+use crate::base::event::{CorruptionSite, DiskCondition};
 use crate::base::ids::{EnsembleId, Epoch, Incarnation, ServerId, Zxid};
 use crate::base::{FeatureLevel, Probe};
 use crate::committed_log::Entry;
@@ -194,6 +194,8 @@ pub enum LogEvent {
 pub enum StoreEvent {
     /// Recovery has finished, and the store accepts commands.
     Recovered(Recovered),
+    /// Recovery has found that data is lost.
+    Corruption(CorruptionSite),
     Log(LogEvent),
     /// A local snapshot is durable. Older log segments and snapshots may have been deleted.
     SnapshotDurable {

@@ -281,6 +281,8 @@ impl Recovery {
     fn repair(&mut self, plan: Box<RecoveryPlan>, jobs: &mut Jobs, out: &mut StoreOut) {
         if plan.condition.lacks_data() && self.on_loss != OnLoss::Repair {
             if self.on_loss == OnLoss::Report || !self.has_read_errors {
+                let site = self.contents.corruption_site(plan.condition);
+                out.events.push(StoreEvent::Corruption(site));
                 out.events
                     .push(StoreEvent::Recovered(self.report(*plan, true)));
             }

@@ -21,12 +21,13 @@
 
 use super::epochs::{self, EpochCopy};
 use super::high_water_mark::HighWaterMark;
+use super::names;
 use super::record::LogPosition;
 use super::segment::{FoundRecord, HEADER_BYTES, Scan, SegmentHeader};
 use super::writer::{Closed, Indexed};
 use super::{Entry, EpochRecord};
 use crate::base::Probe;
-use crate::base::event::DiskCondition;
+use crate::base::event::{CorruptionSite, DiskCondition};
 use crate::base::ids::{Epoch, Incarnation, Zxid};
 use bytes::Bytes;
 use std::collections::BTreeMap;
@@ -296,6 +297,40 @@ impl DiskContents {
             copy.record.current = Epoch::ZERO;
         }
         plan
+    }
+
+    /// Where the data is lost, given a `condition` that lacks data.
+    pub fn corruption_site(&self, condition: DiskCondition) -> CorruptionSite {
+        let whole_file = |file: String| CorruptionSite { file, offset: 0 };
+        if condition == DiskCondition::EpochsLost {
+            return whole_file(names::EPOCH_A.into());
+        }
+        let Some(mark) = self.mark else {
+            return whole_file(names::MARK.into());
+        };
+        match self.active_segment() {
+            Some((id, None)) => return whole_file(names::segment(id)),
+            Some((id, Some(_))) if id >= mark.position.segment => {}
+            Some(_) | None => return whole_file(names::segment(mark.position.segment)),
+        }
+        let segments = self.needed();
+        if !segments.is_empty() {
+            let end = self.walk(&segments).end;
+            return CorruptionSite {
+                file: names::segment(end.segment),
+                offset: end.offset,
+            };
+        }
+        // The log does not reach back to a valid snapshot.
+        let oldest = self.chain()[0].header;
+        let invalid_snapshot = self.snapshots.iter().rfind(|(_, is_valid)| !**is_valid);
+        whole_file(match invalid_snapshot {
+            Some(((generation, zxid), _)) => names::snapshot(*generation, *zxid),
+            None if oldest.follows == LogPosition::NONE => {
+                names::snapshot(oldest.generation, oldest.base)
+            }
+            None => names::segment(oldest.follows.segment),
+        })
     }
 
     fn condition(&self, plan: &RecoveryPlan, is_log_corrupt: bool) -> DiskCondition {

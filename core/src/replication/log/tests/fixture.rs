@@ -527,6 +527,7 @@ impl StoreFixture {
             StoreEvent::Log(event) => self.check_log_event(event),
             StoreEvent::Recovered(recovered) => self.recovered = Some(recovered.clone()),
             StoreEvent::SnapshotDurable { .. }
+            | StoreEvent::Corruption(_)
             | StoreEvent::SnapshotFailed { .. }
             | StoreEvent::Failed { .. }
             | StoreEvent::Probe(_) => {}
