@@ -1,6 +1,7 @@
 //! Gamekeeper as a system under test for the runner.
 
 use crate::coverage_goals::coverage_goals;
+use crate::replay_log::{self, Inspection};
 use crate::run::{self, ClientMain, explain_history};
 use crate::scenario::{self, Scenario, Settings};
 use gamekeeper_core::base::limits::LEADER_TIMEOUT_MS_MIN;
@@ -20,6 +21,7 @@ use std::sync::Arc;
 const EXAMPLES: &str = "  sim --seed 42                 Simulate and check one run
   sim sweep --seeds 0..100      Run 100 seeds, and group their failures
   sim shrink runs/seed-7        Shrink a failing run to a minimal scenario
+  sim replay runs/seed-7 --log  Replay a run, and print the servers' log
   sim diff runs-old runs-new    List the runs whose fingerprint has changed
 
 To test unmodified executables, use sim-exec.";
@@ -78,7 +80,7 @@ impl Gamekeeper {
 
 impl System for Gamekeeper {
     type Settings = Settings;
-    type Inspection = ();
+    type Inspection = Inspection;
 
     fn sample(&self, seed: u64) -> Scenario {
         scenario::sample(seed)
@@ -146,6 +148,12 @@ impl System for Gamekeeper {
             None => Arc::new(|task| Box::pin(run_client(task))),
         };
         run::run(scenario, &client_main, keep)
+    }
+
+    fn inspect(&self, scenario: &Scenario, inspection: &Inspection) -> Result<Run, String> {
+        let subscriber = inspection.log.map(replay_log::subscriber);
+        let _guard = subscriber.map(tracing::subscriber::set_default);
+        Ok(self.run(scenario, Keep::Everything))
     }
 
     fn explain(&self, run: &Run) -> Option<Explanation> {

@@ -68,7 +68,7 @@ pub use latency::LatencyModel;
 pub use panics::Panic;
 pub use route::NetConfig;
 pub use runtime::{SimRuntime, SimTimer};
-pub use simulation::{on_new_thread, run, run_here};
+pub use simulation::{current_host, on_new_thread, run, run_here};
 pub use state::WorldConfig;
 pub use stream::{SimListener, SimRead, SimWrite};
 pub use timers::lock;

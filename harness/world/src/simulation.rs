@@ -69,6 +69,22 @@ where
     ran
 }
 
+/// The virtual time in ns, and the name of the host whose task is running. Returns `None` in the
+/// conductor.
+///
+/// # Panics
+/// Outside the tasks of a run.
+pub fn current_host() -> Option<(u64, String)> {
+    let node = madsim::plugin::node();
+    let inner = simulator::<KillGuard>().world()?;
+    inner.with(|state, env| {
+        let is_running = |main: &HostMain| main.node.id() == node;
+        let mut hosts = state.hosts.iter();
+        let host = hosts.find(|host| host.main.as_ref().is_some_and(is_running))?;
+        Some((env.now_ns, host.name.clone()))
+    })
+}
+
 /// Runs the conductor until it returns or something panics.
 async fn conduct<T, M, F>(config: WorldConfig, main: M) -> Result<T, Panic>
 where

@@ -14,9 +14,11 @@ use gamekeeper_world::{self as world, World};
 use std::collections::BTreeMap;
 
 /// Runs a scenario on a new thread, because a run is reproducible only on a thread that has not
-/// executed another run.
+/// executed another run. The servers log to the caller's `tracing` subscriber.
 pub fn run(scenario: &Scenario, client_main: &ClientMain, keep: Keep) -> Run {
+    let subscriber = tracing::dispatcher::get_default(tracing::Dispatch::clone);
     let run = world::on_new_thread(scenario.seed, || {
+        let _guard = tracing::dispatcher::set_default(&subscriber);
         let before_ns = cpu_ns();
         let mut run = run_here(scenario, client_main, keep);
         run.outcome.cpu_ns = cpu_ns().saturating_sub(before_ns);

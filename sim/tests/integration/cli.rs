@@ -340,3 +340,23 @@ fn failed_write_of_the_output_is_an_error() {
         assert!(text.contains("standard output: No space"), "{text}");
     }
 }
+
+#[test]
+fn replay_prints_the_log_of_the_servers_and_keeps_the_fingerprint() {
+    let dir = TempDir::new().expect("a temporary directory");
+    let run = path_in(&dir, "run");
+    sim(&["--seed", "2", "--scenario", ROLLBACK, "--out", &run]);
+    let output = sim(&["replay", &run, "--log", "debug"]);
+    let text = String::from_utf8(output.stdout).expect("standard output is UTF-8");
+    assert!(text.contains("the fingerprint matches"), "{text}");
+    let recoveries = text
+        .lines()
+        .filter_map(|line| line.split_once("s2  INFO recovery complete"));
+    let times: Vec<f64> = recoveries
+        .map(|(time, _)| time.trim().parse().expect("seconds"))
+        .collect();
+    assert!(
+        times.len() > 1 && times.is_sorted_by(|a, b| a < b),
+        "{text}"
+    );
+}
