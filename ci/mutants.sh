@@ -65,8 +65,8 @@ done
 here=$PWD
 cd "$copy"
 # Favour build time over run time, because a mutant is found within a few runs.
-export CARGO_TARGET_DIR=$root/target CARGO_PROFILE_RELEASE_INCREMENTAL=true
-export CARGO_PROFILE_RELEASE_OPT_LEVEL=${MUTANT_OPT_LEVEL:-1} CARGO_PROFILE_RELEASE_DEBUG=false
+export CARGO_TARGET_DIR=$root/target CARGO_PROFILE_CHECKED_INCREMENTAL=true
+export CARGO_PROFILE_CHECKED_OPT_LEVEL=${MUTANT_OPT_LEVEL:-1} CARGO_PROFILE_CHECKED_DEBUG=false
 
 say() { printf '%-38s %-7s %-7s %s\n' "$@"; }
 missed=0
@@ -80,7 +80,7 @@ for patch in "${patches[@]}"; do
     fi
     search=$(sed -n 's/^# search: //p' "$here/$patch")
     if [ -n "$search" ]; then
-        cargo test --release --locked -p gamekeeper-core --lib "every_order_test::$search" \
+        cargo test --profile checked --locked -p gamekeeper-core --lib "every_order_test::$search" \
             >"$root/$name.log" 2>&1 || true
         tried=$(sed -n 's/^found after \([0-9]*\) states.*/\1/p' "$root/$name.log")
         if [ -n "$tried" ]; then
@@ -89,13 +89,13 @@ for patch in "${patches[@]}"; do
             say "$name" - - "NOT FOUND (see $root/$name.log)"
             missed=1
         fi
-    elif ! cargo build --quiet --release --locked --bin sim >"$root/$name.log" 2>&1; then
+    elif ! cargo build --quiet --profile checked --locked --bin sim >"$root/$name.log" 2>&1; then
         say "$name" - - "DOES NOT BUILD (see $root/$name.log)"
         missed=1
     else
         code=0
         scenario=${chosen:-$(sed -n 's/^# scenario: //p' "$here/$patch")}
-        "$root/target/release/sim" sweep --seeds "$first..$((first + seeds))" --jobs "$jobs" --stop-at-first \
+        "$root/target/checked/sim" sweep --seeds "$first..$((first + seeds))" --jobs "$jobs" --stop-at-first \
             --out "$root/runs/$name" ${scenario:+--scenario "$scenario"} >"$root/$name.log" 2>&1 || code=$?
         tried=$(sed -n 's/^runs  *\([0-9]*\):.*/\1/p' "$root/$name.log")
         # Extract the first failure that is a violation, and the seeds on the following line.

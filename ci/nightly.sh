@@ -42,7 +42,6 @@ reports=${NIGHT:-runs/night-$(date -u +%F)}
 mkdir -p "$reports"
 
 cargo build --release --quiet --locked --bins
-cp "${CARGO_TARGET_DIR:-target}/release/sim" "$reports"
 sim=$reports/sim
 failed=()
 
@@ -63,11 +62,18 @@ scaled() { echo $(($1 * scale / 100 > $2 ? $1 * scale / 100 : $2)); }
 # system may provide the same tools in another way.
 install_packages() { ci/steps/install-packages.sh "$@" || true; }
 
+# Builds the simulator with overflow checks, and keeps it beside the failures that it finds.
+build_sim() {
+    cargo build --profile checked --quiet --locked --bin sim
+    cp "${CARGO_TARGET_DIR:-target}/checked/sim" "$sim"
+}
+
 # NAME FLAG…: runs a sweep in its own directory. The verdicts of all sweeps are evaluated at the
 # end.
 sweep() {
     local name=$1
     shift
+    build_sim
     part "$name" swept "$sim" sweep --out "$reports/sweeps/$name" "$@"
 }
 # COMMAND…: runs a sweep. Exit codes 1 and 3 are verdicts, which `summary` evaluates, not errors.
@@ -105,7 +111,7 @@ scenarios() {
 # Runs the randomised Zab tests with far more seeds than ci/check.sh, and all exhaustive searches.
 zab() {
     ZAB_SEEDS=$first..$((first + 10000 * scale / 100 + 1)) \
-        part zab cargo test --release --quiet --locked -p gamekeeper-core --lib -- \
+        part zab cargo test --profile checked --quiet --locked -p gamekeeper-core --lib -- \
         --include-ignored random_runs every_order_test
 }
 
@@ -119,7 +125,7 @@ determinism() { part determinism ci/steps/determinism.sh $((200 * scale / 100 + 
 
 # Requires at least 60 seeds per minute of CPU time.
 fast_enough() {
-    swept "$sim" sweep --seeds "$((first + 95000))..$((first + 95001 + scale))" --out "$reports/speed" |
+    swept "${CARGO_TARGET_DIR:-target}/release/sim" sweep --seeds "$((first + 95000))..$((first + 95001 + scale))" --out "$reports/speed" |
         grep ^speed | tee "$reports/speed-figures"
     awk '{ exit !($2 >= 60) }' "$reports/speed-figures"
 }

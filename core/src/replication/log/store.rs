@@ -230,6 +230,10 @@ impl Store {
     /// ([`Store::snapshot_busy`]).
     pub fn snapshot_begin(&mut self, zxid: Zxid, out: &mut StoreOut) {
         self.with(|running, jobs| {
+            assert!(
+                zxid <= running.log.last(),
+                "snapshot {zxid} is ahead of the log"
+            );
             let generation = running.log.generation();
             running.snapshots.begin(zxid, generation, jobs, out);
             running.review_space(jobs, out);

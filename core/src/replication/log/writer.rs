@@ -290,6 +290,10 @@ impl LogWriter {
 
     /// Records that a snapshot at `zxid` is durable. The log is never truncated or read before it.
     pub fn raise_floor(&mut self, zxid: Zxid) {
+        assert!(
+            zxid <= self.layout.last,
+            "snapshot {zxid} is ahead of the durable log"
+        );
         while let Some(first) = self.index.front().copied().filter(|i| i.zxid <= zxid) {
             self.index.pop_front();
             self.layout.floor = first.zxid;
@@ -523,6 +527,10 @@ impl LogWriter {
         jobs: &mut Jobs,
         out: &mut StoreOut,
     ) {
+        assert!(
+            matches!(self.work, LogWork::Idle | LogWork::Full { .. }),
+            "a segment is opened while a write is in flight"
+        );
         let id = self.layout.next_segment;
         self.layout.next_segment += 1;
         let head = &self.layout.active;
@@ -595,6 +603,7 @@ impl LogWriter {
         out: &mut StoreOut,
     ) {
         let layout = &mut self.layout;
+        assert!(header.id > layout.active.id, "a segment id is reused");
         if reason == OpenReason::AfterFullDisk && header.follows.segment != layout.active.id {
             let replaced = delete_files([names::segment(layout.active.id)]);
             jobs.start(DiskLane::Log, vec![replaced], out);
@@ -645,7 +654,14 @@ impl LogWriter {
 
     fn cleared(&mut self, reason: OpenReason, out: &mut StoreOut) -> Option<Zxid> {
         self.full = false;
-        self.queue.pop_front();
+        let command = self.queue.pop_front();
+        assert!(
+            matches!(
+                command,
+                Some(LogCommand::Truncate { .. } | LogCommand::Install { .. })
+            ),
+            "records were removed without a command"
+        );
         match reason {
             OpenReason::Truncate(after) => {
                 self.report_truncation(after, out);

@@ -112,6 +112,8 @@ pub struct Leader {
 
 impl Leader {
     pub(super) fn new(local: &LocalState, now: Now) -> Leader {
+        assert!(local.is_available(), "an unavailable server leads");
+        assert!(local.may_lead(), "a server without a vote leads");
         Leader {
             phase: LeaderPhase::Discovery,
             epoch: Epoch::ZERO,
@@ -412,7 +414,9 @@ impl Leader {
                 self.synced.insert(learner.replica);
                 self.newleader_acked(local, link, now, out)
             }
-            (Message::Ack { zxid }, stage) if stage >= SyncStage::Resetting => {
+            (Message::Ack { zxid }, stage)
+                if stage >= SyncStage::Resetting && zxid <= learner.sent =>
+            {
                 if stage == SyncStage::Resetting {
                     learner.stage = SyncStage::Syncing;
                 }

@@ -95,6 +95,7 @@ impl Learner {
         now: Now,
         out: &mut Vec<ZabOutput>,
     ) -> Learner {
+        assert!(local.is_available(), "an unavailable server follows");
         let &Status {
             process, ensemble, ..
         } = local.peer(leader).expect("it was just chosen");
@@ -493,6 +494,10 @@ impl Learner {
     }
 
     fn ack_epoch(&mut self, local: &LocalState, promised: bool, out: &mut Vec<ZabOutput>) {
+        assert_eq!(
+            local.epochs.accepted, self.epoch,
+            "the promise is not durable"
+        );
         let mut history = local.log.history_undelivered();
         if local.configuration().is_none() && local.log.last() > Zxid::ZERO {
             // This server holds only imported data. Two imports can have equal zxids but different
@@ -521,6 +526,9 @@ impl Learner {
     ) -> Transition {
         if after < local.committed() {
             return self.reject_leader(local);
+        }
+        if !local.log.contains(after) {
+            return Transition::Elect(Probe::UnexpectedFromLeader);
         }
         out.push(Event::Probe(Probe::LogTruncated).into());
         local.truncate(after, out);
@@ -621,6 +629,7 @@ impl Learner {
         local: &mut LocalState,
         out: &mut Vec<ZabOutput>,
     ) -> Transition {
+        assert_eq!(local.epochs.current, self.epoch, "the epoch is not durable");
         if local.is_voter() {
             out.push(
                 Event::Acked {
@@ -663,6 +672,7 @@ impl Learner {
             local.log.last(),
             "a different truncation was requested"
         );
+        assert_eq!(self.stage, LearnerStage::Truncating);
         local.durable = last;
         out.push(Event::Truncated { zxid: last }.into());
         self.stage = LearnerStage::Syncing;
@@ -691,6 +701,7 @@ impl Learner {
         out: &mut Vec<ZabOutput>,
     ) -> Transition {
         assert_eq!(zxid, self.snapshot, "a different snapshot was requested");
+        assert_eq!(self.stage, LearnerStage::InstallingSnapshot);
         local.reset(zxid, lineage, out);
         self.committed = self.committed.max(zxid);
         self.stage = LearnerStage::Syncing;

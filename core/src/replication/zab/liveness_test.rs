@@ -5,7 +5,7 @@ use super::message::Message;
 use super::test_cluster::{Item, TestCluster};
 use super::test_disk::last_of;
 use super::{LinkKind, ZabInput};
-use crate::base::ServerId;
+use crate::base::{Epoch, ServerId, Zxid};
 use crate::members::Members;
 
 /// Crashes the leader of three voters, and stops the next election while `slow` is storing the
@@ -467,4 +467,49 @@ fn a_voter_without_an_election_link_does_not_count_toward_a_new_configuration() 
     cluster.is_blocked = |_| false;
     cluster.wait(1_000);
     assert!(cluster.servers[&leader].synced.contains_key(&voter));
+}
+
+/// Restarts a follower and replaces the messages for which `forge` returns another, for a
+/// while. The ensemble must then recover.
+fn survives_forged_messages(forge: fn(&Message) -> Option<Message>) {
+    let mut cluster = TestCluster::new(3, 0);
+    cluster.start_all();
+    cluster.wait(1_000);
+    cluster.crash(ServerId(1), 0, 0);
+    cluster.start(ServerId(1));
+    cluster.must_propose(ServerId(3));
+    let mut forged = 0;
+    for id in cluster.ids().repeat(30) {
+        cluster.finish_ops(id, usize::MAX);
+        cluster.step(id, ZabInput::Timer);
+        for link in cluster.ready(id) {
+            if let Some(end) = cluster.server(id).ends.get_mut(&link)
+                && let Some(Item::Message(message)) = end.inbox.front_mut()
+                && let Some(forgery) = forge(message)
+            {
+                *message = forgery;
+                forged += 1;
+            }
+            cluster.receive_next(id, link);
+        }
+    }
+    assert!(forged > 0);
+    cluster.run_until(10_000, "all serve", TestCluster::is_serving);
+    cluster.commit_everywhere(1_000);
+}
+
+#[test]
+fn a_truncation_beyond_the_log_is_rejected() {
+    survives_forged_messages(|message| {
+        let after = Zxid::new(Epoch(1), 1_000);
+        matches!(message, Message::Diff { .. }).then_some(Message::Trunc { after })
+    });
+}
+
+#[test]
+fn an_acknowledgement_of_unsent_entries_is_rejected() {
+    survives_forged_messages(|message| {
+        let zxid = Zxid::new(Epoch(1), 1_000);
+        matches!(message, Message::Ack { .. }).then_some(Message::Ack { zxid })
+    });
 }

@@ -617,6 +617,7 @@ impl LocalState {
     /// Appends an entry to the log on disk and in memory. A configuration that does not parse stops the server
     /// instead.
     pub(super) fn append(&mut self, entry: Entry, out: &mut Vec<ZabOutput>) {
+        assert!(!self.is_unrepaired, "an append to an unrepaired log");
         match entry.configuration() {
             Ok(None) => {}
             Ok(Some(configuration)) => {
@@ -634,6 +635,7 @@ impl LocalState {
 
     /// Removes everything after `after` from the log in memory.
     pub(super) fn truncate(&mut self, after: Zxid, out: &mut Vec<ZabOutput>) {
+        assert!(after >= self.committed(), "a committed entry is truncated");
         self.log.truncate(after);
         self.durable = self.durable.min(after);
         if self
@@ -709,6 +711,10 @@ impl LocalState {
         change(&mut record);
         record.accepted = record.accepted.max(newest.accepted);
         record.current = record.current.max(newest.current);
+        assert!(
+            record.current == newest.current || record.current <= record.accepted,
+            "an epoch becomes current before it is accepted"
+        );
         if record == newest {
             return;
         }

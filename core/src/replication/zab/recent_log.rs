@@ -92,6 +92,12 @@ impl RecentLog {
         self.delivered
     }
 
+    /// True for the floor and for the zxid of any entry.
+    pub fn contains(&self, zxid: Zxid) -> bool {
+        let found = self.entries.binary_search_by_key(&zxid, |entry| entry.zxid);
+        zxid == self.floor || found.is_ok()
+    }
+
     /// True when this zxid may come next. After a snapshot that ends an epoch, or in an empty log,
     /// that is the first zxid of any later epoch.
     pub fn accepts(&self, zxid: Zxid) -> bool {

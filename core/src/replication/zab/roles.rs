@@ -313,6 +313,7 @@ impl Zab {
                 }
             }
             LogEvent::Durable { upto } => {
+                assert!(upto <= self.local.log.last(), "{upto} was never appended");
                 self.local.durable = self.local.durable.max(upto);
                 match &mut self.state {
                     RoleState::Looking(_) => Transition::None,
@@ -376,6 +377,10 @@ impl Zab {
                 report_role_end(reason, out);
                 RoleState::Looking(Election::new(local, now.mono))
             }
+            (
+                Transition::Lead | Transition::Follow(_),
+                RoleState::Learning(_) | RoleState::Leading(_),
+            ) => unreachable!("a role begins without an election"),
             (Transition::Lead, _) => RoleState::Leading(Box::new(Leader::new(local, now))),
             (Transition::Follow(leader), _) => {
                 for link in local.links.learner_links_before(now.mono) {

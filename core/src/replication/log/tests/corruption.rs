@@ -118,6 +118,31 @@ fn any_flipped_byte_is_harmless_or_detected() {
 }
 
 #[test]
+fn corruption_is_reported_with_its_file_and_record() {
+    let fixture = fixture_with_mark();
+    let mut offsets = BTreeSet::new();
+    for (file, len) in files(&fixture) {
+        for at in (0..len).step_by(29) {
+            let mut corrupt = fixture.clone();
+            flip(&mut corrupt, &file, at, 0x10);
+            corrupt.restart(None);
+            let is_lost = corrupt.recover_corrupt().condition.lacks_data();
+            let site = corrupt.events.iter().find_map(|event| match event {
+                StoreEvent::Corruption(site) => Some(site),
+                _ => None,
+            });
+            assert_eq!(site.is_some(), is_lost, "{file} at {at}");
+            if let Some(site) = site {
+                assert_eq!(site.file, file, "at {at}");
+                assert!(site.offset <= at as u64, "{site:?} for byte {at}");
+                offsets.insert(site.offset);
+            }
+        }
+    }
+    assert!(offsets.len() > 2, "{offsets:?}");
+}
+
+#[test]
 fn any_unreadable_or_zeroed_sector_is_harmless_or_detected() {
     let fixture = fixture_with_mark();
     for (file, len) in files(&fixture) {

@@ -15,6 +15,8 @@ use crate::replication::zab::message::Message;
 impl Leader {
     /// Appends the next entry of this epoch. [`Leader::replicate`] sends it.
     pub fn propose(&mut self, local: &mut LocalState, entry: Entry, out: &mut Vec<ZabOutput>) {
+        assert!(self.is_established(), "a proposal in {:?}", self.phase);
+        assert_eq!(local.epochs.current, self.epoch, "the epoch is not current");
         let zxid = entry.zxid;
         let next = Zxid::new(self.epoch, self.next_counter);
         assert_eq!(zxid, next, "the proposal has an unexpected zxid");
@@ -97,6 +99,10 @@ impl Leader {
         let committed = local.voters().reached(|voter| self.held_by(local, voter));
         let committed = self.wait_for_own_disk(local, committed, now);
         if committed > self.committed {
+            assert!(
+                committed <= local.log.last(),
+                "{committed} was never proposed"
+            );
             self.committed = committed;
             for link in self.links_at(SyncStage::UpToDate) {
                 local.send(link, Message::Commit { zxid: committed }, out);

@@ -135,6 +135,11 @@ impl Leader {
             // epoch's whole history.
             return;
         }
+        assert_eq!(
+            local.epochs.accepted, self.epoch,
+            "the epoch is not durable"
+        );
+        assert_eq!(learner.stage, SyncStage::EpochAcked);
         let plan = syncplan::plan(&learner.history, &local.log.history());
         learner.stage = SyncStage::Resetting;
         learner.sent = match plan {
@@ -268,6 +273,8 @@ impl Leader {
     ) {
         let committed = self.committed;
         let learner = self.learners.get_mut(&link).expect("a known learner");
+        assert_eq!(self.phase, LeaderPhase::Broadcast);
+        assert_eq!(learner.stage, SyncStage::NewLeaderAcked);
         learner.stage = SyncStage::UpToDate;
         learner.up_to_date_at = Some(now.mono);
         out.push(Event::Notice(Notice::LearnerUp(learner.replica.server)).into());
