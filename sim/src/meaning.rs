@@ -19,6 +19,7 @@ const INVARIANTS: &[(&str, &str, &str)] = &[
     ("AckedLogIsDurable", "every transaction that a server acknowledges would survive a power failure at that moment", "an acknowledgement sent before the fsync, or for an entry that was never written"),
     ("CommittedLogIsDurable", "when a transaction is first delivered, a quorum of the replicas in the leader's configuration has it on disk", "a commit with too few acknowledgements, or with those of another incarnation"),
     ("EstablishedQuorum", "a quorum of the replicas in a new leader's configuration has its epoch on disk", "NEWLEADER acknowledged before the epoch is durable, or a server with a corrupt disk that counts itself toward the quorum"),
+    ("LogIsFirst", "a server completes a snapshot or applies a configuration only when its log is durable up to there", "a snapshot of transactions that the server applied before its own fsync"),
     ("EpochHasHistory", "a replica stores a current epoch only when it holds that epoch's history durably", "NEWLEADER sent to a non-voter that has only the committed entries"),
     ("ConfigurationInLog", "a server uses the last configuration in its own log", "a configuration that survived a truncation, or one taken from zoo.cfg"),
     ("CommittedIsKept", "a committed entry is never truncated or replaced by an older snapshot", "a leader that was elected without the committed history"),

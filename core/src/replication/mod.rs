@@ -216,6 +216,7 @@ impl Replication {
 
     fn step(&mut self, now: Now, input: ZabInput) {
         if let Some(zab) = &mut self.zab {
+            zab.set_disk_keeps_up(self.store.keeps_up());
             zab.step(now, input, &mut self.outputs);
             self.store.set_committed(zab.committed(), now.mono);
             if zab.role().serves() {
@@ -348,8 +349,10 @@ impl Replication {
         let is_due = self.schedule.is_due()
             || self.schedule.has_changes() && self.store.wants_snapshot(zxid);
         // Once the log is blocked by a full disk, try to write a snapshot even if it is not
-        // expected to fit, because its size is only an estimate.
-        let may_fit = || self.schedule.log_full || self.store.has_snapshot_space();
+        // expected to fit, because its size is only an estimate. That is pointless if the snapshot
+        // would have to wait for the log.
+        let may_unblock = self.schedule.log_full && zxid <= self.store.durable();
+        let may_fit = || may_unblock || self.store.has_snapshot_space();
         if !is_due || self.store.snapshot_busy() || !may_fit() {
             return None;
         }

@@ -11,6 +11,7 @@ mod removal;
 mod scaling;
 mod server;
 mod sessions;
+mod slow_disk;
 mod testbed;
 mod transfer;
 mod upgrade;

@@ -3,6 +3,7 @@
 
 use super::disk_corruption::{LOG_PREFIX, Segment};
 use super::divergence::Inspection;
+use super::log_first::LogFirst;
 use super::log_writes::LogWrites;
 use super::run_state::{RunStateHandle, Signal};
 use super::server_log::ServerLog;
@@ -112,6 +113,7 @@ pub struct ServerMonitor {
     /// The membership that the server has asked to write to its `zoo.cfg`, until that is done.
     rewritten: Option<Members>,
     waker: Option<Waker>,
+    log_first: LogFirst,
     log_writes: LogWrites,
     server_log: ServerLog,
 }
@@ -136,6 +138,7 @@ impl ServerMonitor {
             may_promise: false,
             rewritten: None,
             waker: None,
+            log_first: LogFirst::default(),
             log_writes: LogWrites::default(),
             server_log,
         }
@@ -453,6 +456,13 @@ impl Monitor for ServerMonitor {
                 let records = vec![self.source().cite(what)];
                 self.state.violated("LastCopyIsKept", records);
             }
+        }
+        if let Some((action, zxid)) = self.log_first.requirement(output)
+            && let Some(disk) = self.context.disk()
+            && let Some(lack) = self.log_writes.why_not_durable(zxid, &disk)
+        {
+            let what = format!("{action} at zxid {zxid}, but {lack}");
+            self.state.violated_by(self.server, "LogIsFirst", what);
         }
         if let Output::LinkSend { message, .. } = output {
             self.sent(message);

@@ -645,7 +645,11 @@ impl ServiceChecks {
             );
             return Some(("DiskReserve", what));
         }
-        let may_begin = self.snapshot_ops.is_empty() && (!is_limited || store.has_snapshot_space());
+        // A written snapshot still waits until the log is durable up to its zxid.
+        let waits_for_log = store.snapshot_busy() && server.zab()?.delivered() > store.durable();
+        let may_begin = self.snapshot_ops.is_empty()
+            && !waits_for_log
+            && (!is_limited || store.has_snapshot_space());
         if txns > SNAPSHOT_DELAY_MAX * config.snapshot_txns
             && !state
                 .exemptions

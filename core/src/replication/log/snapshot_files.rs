@@ -432,6 +432,13 @@ impl Snapshots {
         Some(Ok(SnapshotProgress::LocalDurable(zxid)))
     }
 
+    /// True if the local snapshot that is being written contains transactions after `durable`.
+    pub fn is_ahead_of(&self, durable: Zxid) -> bool {
+        self.local
+            .as_ref()
+            .is_some_and(|local| local.zxid > durable)
+    }
+
     /// Resumes snapshots that were waiting for the log, which is now durable up to `durable`.
     pub fn advance(&mut self, durable: Zxid, jobs: &mut Jobs, out: &mut StoreOut) {
         if let Some(local) = self.local.as_mut().filter(|w| w.zxid <= durable) {

@@ -21,6 +21,10 @@ use crate::base::time::{Mono, earlier};
 use bytes::Bytes;
 use std::collections::BTreeSet;
 
+/// The data tree is at most this many full batches ahead of the durable log. A server cannot vote
+/// until it has written them.
+const LAG_BATCHES_MAX: u64 = 2;
+
 #[derive(Clone, Debug)]
 struct RunningStore {
     log: LogWriter,
@@ -199,6 +203,16 @@ impl Store {
             running.space.configure(reserve_bytes, size);
             running.review_space(&mut self.jobs, out);
         }
+    }
+
+    /// True if the log's queue is short and the disk has ample space, so that the server may apply
+    /// committed entries before they are durable here. Otherwise it waits for the disk. That slows
+    /// a leader's proposals down, and lets a snapshot free space without waiting for the log.
+    pub fn keeps_up(&self) -> bool {
+        let lag_bytes_max = LAG_BATCHES_MAX * self.config.batch_bytes_max as u64;
+        self.running().is_some_and(|running| {
+            !self.full && !running.space.is_tight() && running.log.queued_bytes() <= lag_bytes_max
+        })
     }
 
     /// True while the free space is below the reserve.
@@ -428,7 +442,10 @@ impl RunningStore {
             self.space.update_low(usage);
         }
         let segment_bytes_max = self.space.segment_bytes_max(usage);
-        (self.log).restrict(segment_bytes_max, self.space.delays_appends(usage));
+        // The log must not wait for a snapshot that is waiting for the log.
+        let is_delayed =
+            self.space.delays_appends(usage) && !self.snapshots.is_ahead_of(self.log.durable());
+        self.log.restrict(segment_bytes_max, is_delayed);
     }
 
     /// Deletes the files that are not needed any more, and measures the free space again.

@@ -563,9 +563,9 @@ impl Learner {
         )
     }
 
-    /// True while committed and durable entries are left for [`Learner::deliver`].
+    /// True while entries are left for [`Learner::deliver`].
     pub(super) fn has_deliverable(&self, local: &LocalState) -> bool {
-        self.delivers() && local.log.delivered() < self.committed.min(local.durable)
+        self.delivers() && local.log.delivered() < local.deliverable(self.committed)
     }
 
     /// Delivers the next batch of entries, and leaves the rest to the timer. After a slow disk

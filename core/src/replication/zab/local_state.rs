@@ -57,6 +57,8 @@ pub struct LocalState {
     pub(super) durable: Zxid,
     /// True if the entries after `durable` are waiting for disk space.
     pub(super) disk_full: bool,
+    /// See [`Store::keeps_up`](crate::replication::log::Store::keeps_up).
+    pub(super) disk_keeps_up: bool,
     /// True if the files are corrupt or unreadable; see [`repair`](super::repair).
     pub(super) is_unrepaired: bool,
     /// True while the free disk space is below the reserve.
@@ -127,6 +129,7 @@ impl LocalState {
             recovered_commit: boot.committed,
             durable: log.last(),
             disk_full: false,
+            disk_keeps_up: false,
             is_unrepaired: boot.is_unrepaired,
             is_disk_low: false,
             successor: None,
@@ -660,10 +663,21 @@ impl LocalState {
         self.save_membership(out);
     }
 
-    /// Delivers, in order, the entries that are committed and durable on this server. Entries after
-    /// `needed` are retained for a connected learner.
+    /// The last entry that may be delivered. A committed entry is durable on a quorum, so it need
+    /// not wait for this server's disk, as in ZooKeeper. A configuration does wait, because its
+    /// delivery changes the epoch record and `zoo.cfg`, which must never be ahead of the log.
+    pub(super) fn deliverable(&self, committed: Zxid) -> Zxid {
+        if self.disk_keeps_up && self.undelivered.is_empty() {
+            committed.min(self.log.last())
+        } else {
+            committed.min(self.durable)
+        }
+    }
+
+    /// Delivers the deliverable entries in order. Entries after `needed` are retained for a
+    /// connected learner.
     pub(super) fn deliver(&mut self, committed: Zxid, needed: Zxid, out: &mut Vec<ZabOutput>) {
-        let upto = committed.min(self.durable);
+        let upto = self.deliverable(committed);
         let mut last = self.log.delivered();
         self.log.deliver(upto, needed, |entry| {
             let zxid = entry.zxid;

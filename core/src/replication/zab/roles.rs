@@ -789,6 +789,11 @@ impl Zab {
         committed.unwrap_or_default()
     }
 
+    /// Allows or forbids the delivery of entries that are not durable on this server yet.
+    pub fn set_disk_keeps_up(&mut self, keeps_up: bool) {
+        self.local.disk_keeps_up = keeps_up;
+    }
+
     /// Sets the size of the state, with which the in-memory history scales.
     pub fn set_state_bytes(&mut self, bytes: usize) {
         self.local.log.set_state_bytes(bytes);

@@ -1,0 +1,58 @@
+//! One disk of three is slow, and the other two form a quorum.
+
+use crate::server::{create_node, set};
+use crate::testbed::Cluster;
+use gamekeeper_core::base::{ConnId, ServerId};
+
+const BATCH_BYTES: usize = 16 << 10;
+const VALUE_BYTES: usize = 1 << 10;
+
+/// Pauses the disk of the leader or of a follower. Returns that server and a connection to it.
+fn with_paused_disk(is_leader: bool) -> (Cluster, ServerId, ConnId) {
+    let mut c = Cluster::configured(3, |config| config.store.batch_bytes_max = BATCH_BYTES);
+    c.run(2000);
+    let leader = c.leader().expect("a leader");
+    let slow = if is_leader {
+        leader
+    } else {
+        c.others(leader)[0]
+    };
+    let conn = c.connect(slow).0;
+    c.expect_ok(slow, conn, 1, &create_node("/a", 0));
+    c.pause_disk(slow);
+    (c, slow, conn)
+}
+
+#[test]
+fn a_server_replies_up_to_two_batches_ahead_of_its_disk() {
+    for is_leader in [false, true] {
+        let (mut c, slow, conn) = with_paused_disk(is_leader);
+        for xid in 0..100 {
+            c.send(slow, conn, xid, &set("/a", &"x".repeat(VALUE_BYTES)));
+            c.run_until_idle();
+        }
+        let ahead_bytes = c.inbox[&conn].len() * VALUE_BYTES;
+        assert!(
+            (BATCH_BYTES..=2 * BATCH_BYTES).contains(&ahead_bytes),
+            "{ahead_bytes}"
+        );
+        c.resume_disk(slow);
+        c.run_until_idle();
+        assert_eq!(c.inbox[&conn].len(), 100);
+        assert!(c.agrees());
+    }
+}
+
+#[test]
+fn a_write_still_needs_the_disks_of_a_quorum() {
+    for is_leader in [false, true] {
+        let (mut c, slow, conn) = with_paused_disk(is_leader);
+        c.pause_disk(c.others(slow)[0]);
+        c.send(slow, conn, 2, &set("/a", "new"));
+        c.run_until_idle();
+        assert!(c.reply(conn).is_none());
+        c.resume_disk(slow);
+        c.run_until_idle();
+        assert!(c.reply(conn).is_some());
+    }
+}
