@@ -125,8 +125,8 @@ fn corruption_is_reported_with_its_file_and_record() {
         for at in (0..len).step_by(29) {
             let mut corrupt = fixture.clone();
             flip(&mut corrupt, &file, at, 0x10);
-            corrupt.restart(None);
-            let is_lost = corrupt.recover_corrupt().condition.lacks_data();
+            corrupt.restart_without_leader(None);
+            let is_lost = corrupt.run_recovery().condition.lacks_data();
             let site = corrupt.events.iter().find_map(|event| match event {
                 StoreEvent::Corruption(site) => Some(site),
                 _ => None,
