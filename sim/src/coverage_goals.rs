@@ -6,11 +6,6 @@ use crate::run::message_counts::MESSAGES;
 use gamekeeper_core::base::Probe;
 use gamekeeper_runner::CoverageGoals;
 
-/// Probes that no generated run can reach, with the reason. A sweep does not list them as missing.
-const PROBES_UNREACHABLE: &[(Probe, &str)] = &[(Probe::LearnerFellBehind, TOO_MUCH_TRAFFIC)];
-
-const TOO_MUCH_TRAFFIC: &str = "a minute of generated traffic stays far below the bound";
-
 /// The errors with which each request type must be rejected at least once.
 const REJECTIONS: &[(&str, &[&str])] = &[
     (
@@ -51,12 +46,11 @@ pub(crate) fn coverage_goals() -> CoverageGoals {
     }
 }
 
+/// Every probe is either a goal or a violation, so none can be reached unnoticed.
 fn probes_reachable() -> Vec<String> {
-    let unreachable = PROBES_UNREACHABLE.iter().map(|(probe, _)| probe);
-    let unreachable: Vec<&Probe> = unreachable.chain(PROTOCOL_ERRORS).collect();
     let probes = Probe::ALL
         .iter()
-        .filter(|probe| !unreachable.contains(probe));
+        .filter(|probe| !PROTOCOL_ERRORS.contains(probe));
     let rejections = REJECTIONS.iter().flat_map(|(request, errors)| {
         errors
             .iter()
@@ -74,6 +68,6 @@ mod tests {
     fn reasons_to_step_down_are_goals_and_protocol_errors_are_not() {
         let is_goal = |probe: Probe| probes_reachable().contains(&probe.to_string());
         assert!(is_goal(Probe::LeaderLostQuorum) && is_goal(Probe::SnapshotNotWritten));
-        assert!(!is_goal(Probe::GapInProposals) && !is_goal(Probe::LearnerFellBehind));
+        assert!(!is_goal(Probe::GapInProposals));
     }
 }

@@ -75,6 +75,8 @@ pub enum Exemption {
     MajorityLost,
     /// Read errors or corruption exceed the fault model.
     StorageIncident,
+    /// The writes that a learner lacked exceeded the leader's backlog limit, so it synchronises again.
+    LearnerOverloaded,
     /// The final reads omit a leader with `leaderServes=no`.
     LeaderDoesNotServe,
 
@@ -91,6 +93,8 @@ pub enum Exemption {
     OtherEnsembleWiped,
 
     // Safety invariants.
+    /// A `reconfig` that fails after it has waited for removed servers leaves them as observers.
+    ObserversStay,
     /// A disk was rolled back or cloned, which suspends the invariants.
     DiskRollback,
     /// The server belongs to an ensemble that clients do not use.
@@ -127,7 +131,7 @@ pub enum Exemption {
     RaisedLimits,
     /// A write may fail with `QuotaExceeded` until the last moment at which a disk was low.
     LowDiskRejection,
-    /// The checker does not model the usage of quotas, or the memory limit for watches.
+    /// The checker does not model the usage of quotas. Only `private` clients predict it.
     UnmodelledQuota,
 }
 
@@ -164,9 +168,10 @@ impl Exemptions {
                 pending.insert((record.process, *xid), (op, record.time));
             } else if let Body::Return { xid, result, .. } = &record.body
                 && let Some((op, sent_ns)) = pending.remove(&(record.process, *xid))
+                && op.is_transaction()
                 && exceeds_quota(result)
             {
-                let was_low = op.is_transaction() && sent_ns < history.header.low_disk_until_ns;
+                let was_low = sent_ns < history.header.low_disk_until_ns;
                 self.grant_if(was_low, Exemption::LowDiskRejection);
                 self.grant_if(!was_low, Exemption::UnmodelledQuota);
             }

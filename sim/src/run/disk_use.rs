@@ -48,6 +48,16 @@ pub fn check(
     if snapshots > sizes.snapshots_kept + 2 {
         return Err(grew(by, format!("{snapshots} snapshots")));
     }
+    // A snapshot from the leader starts a new generation, which makes all earlier ones useless.
+    let finished = names.clone().filter(|name| !is_unfinished(name));
+    let generations =
+        finished.filter_map(|name| Some(name.strip_prefix(SNAPSHOT_PREFIX)?.split_once('.')?.0));
+    if generations.clone().min() != generations.max() {
+        return Err(grew(
+            by,
+            "a snapshot that one from the leader has superseded".into(),
+        ));
+    }
     // The log extends back to the oldest retained snapshot. `BoundedLog` limits the distance
     // between snapshots.
     let zxid_of = |name: &String| {

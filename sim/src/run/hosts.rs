@@ -5,6 +5,7 @@ use super::hindrances::HindranceMonitor;
 use super::leaks::LeakCheck;
 use super::message_counts::MessageCounts;
 use super::peer_checks::PeerChecks;
+use super::reconfig_checks::ReconfigChecks;
 use super::releases::ReleaseChecks;
 use super::run_state::{RunStateHandle, Signal};
 use super::server_io::ServerIo;
@@ -14,6 +15,8 @@ use super::service_checks::ServiceChecks;
 use super::session_timeouts::LeaderMonitor;
 use super::sim_machine::SimMachine;
 use super::start_state::{self, first_zxid};
+use super::sync_checks::SyncChecks;
+use super::watch_checks::WatchChecks;
 use super::{config, offline};
 use crate::scenario::Scenario;
 use gamekeeper_core::base::{ServerId, Zxid};
@@ -130,6 +133,7 @@ impl WorldBuilder {
             host,
         });
         let trigger = machine.trigger.clone();
+        let sync_checks = SyncChecks::new(server, state.clone(), server_log.clone());
         let monitor = ServerMonitor::new(server, state.clone(), trigger, context, server_log);
         let process = monitor.process();
         // Label the random stream with the machine name, so that a restored copy of a server gets
@@ -151,6 +155,7 @@ impl WorldBuilder {
             offline::recover(&runtime, dir, server_config.store, server, id).await;
             return state.lock().invariants.replace_main(id);
         }
+        let watch_limits = server_config.zab.limits.watches;
         let sim_machine = SimMachine {
             server: Box::new(gamekeeper_core::server::Server::new(server_config)),
             message_counts,
@@ -159,6 +164,9 @@ impl WorldBuilder {
             hindrances: HindranceMonitor::new(server, state.clone()),
             leader: LeaderMonitor::new(state.clone()),
             peer_checks: PeerChecks::new(server, state.clone()),
+            sync_checks,
+            reconfig_checks: ReconfigChecks::new(server, state.clone()),
+            watch_checks: WatchChecks::new(server, state.clone(), watch_limits),
             release_checks: ReleaseChecks::new(server, state.clone(), level_max),
             runtime: runtime.clone(),
             recorder,

@@ -19,6 +19,8 @@
 //! | `last_copies` | what servers must keep on their disks |
 //! | [`start_state`] | disks of servers that do not start empty |
 //! | `healthy_quorum`, `healthy_clients` | liveness: there is a leader; clients stay connected and get responses; the ensemble is stable |
+//! | `healthy_learners`, `sync_checks` | liveness: learners catch up, and the leader retains what they need |
+//! | `reconfig_checks`, `watch_checks` | the state justifies each rejection |
 //! | `session_timeouts` | liveness: sessions expire neither late nor early |
 //! | `hindrances` | why a server holds back requests, for liveness reports |
 //! | `leaks` | what servers may keep in memory for clients |
@@ -45,6 +47,7 @@ mod execute;
 mod file_faults;
 mod file_writes;
 mod healthy_clients;
+mod healthy_learners;
 mod healthy_quorum;
 mod hindrances;
 mod hosts;
@@ -57,6 +60,7 @@ mod offline;
 mod operator;
 mod peer_checks;
 mod phases;
+mod reconfig_checks;
 pub mod releases;
 pub mod run_state;
 pub mod server_io;
@@ -67,7 +71,9 @@ mod session_timeouts;
 pub mod sim_machine;
 mod single_fault;
 pub mod start_state;
+mod sync_checks;
 mod voter_sets;
+mod watch_checks;
 
 pub(crate) use evaluate::explain_history;
 pub(crate) use execute::run;

@@ -11,6 +11,7 @@ use super::divergence::DivergencePhase;
 use super::evaluate::LivenessFailure;
 use super::file_faults::FileFaults;
 use super::healthy_clients::{HealthyClients, Observed};
+use super::healthy_learners::HealthyLearners;
 use super::healthy_quorum::{self, ClusterHealth, HealthyQuorum};
 use super::hosts::{ClientMain, ClientResults, WorldBuilder};
 use super::message_counts::MessageCounts;
@@ -71,6 +72,7 @@ pub(super) struct Conductor {
     /// storage incident has begun.
     healthy_quorum: Option<HealthyQuorum>,
     healthy_clients: HealthyClients,
+    healthy_learners: HealthyLearners,
     /// The servers whose reads a storage incident has made fail.
     had_read_errors: BTreeSet<ServerId>,
     /// The liveness checks whose preconditions held at the last check, and the time of that check.
@@ -128,6 +130,7 @@ impl Conductor {
         let number = u32::try_from(clients.len()).expect("there are at most a few hundred clients");
         let faults_ns = scenario.phases.warmup_ms * NS_PER_MS;
         let healthy_quorum = Some(HealthyQuorum::new(&scenario));
+        let healthy_learners = HealthyLearners::new(&scenario);
         let healthy_clients = HealthyClients::new(&scenario);
         let params = Gamekeeper::default().params(&scenario);
         Conductor {
@@ -151,6 +154,7 @@ impl Conductor {
             clients,
             healthy_quorum,
             healthy_clients,
+            healthy_learners,
             had_read_errors: BTreeSet::new(),
             armed: (Vec::new(), 0),
             stall_ns: 0,
@@ -366,6 +370,7 @@ impl Conductor {
         self.healthy_quorum = None;
         let mut state = self.state.lock();
         state.is_stable = false;
+        state.settled.clear();
         state.exemptions.grant(exemption);
     }
 
@@ -404,6 +409,9 @@ impl Conductor {
         let violation = violation.or(self
             .healthy_clients
             .check(now_ns, quorum, &observed, &state));
+        let is_busy = observed.is_operator_busy;
+        let learners = &mut self.healthy_learners;
+        let violation = violation.or(learners.check(now_ns, &cluster_health, is_busy, &mut state));
         state.is_stable = self.healthy_clients.is_stable(now_ns);
         self.healthy_clients
             .publish_prompt(now_ns, &mut state.ledger.timeouts);

@@ -8,7 +8,9 @@ use super::divergence::Inspection;
 use super::file_writes::FileWrites;
 use super::hindrances::Onset;
 use super::last_copies::LastCopies;
+use super::reconfig_checks::ReconfigLedger;
 use super::service_checks::Ledger;
+use super::sync_checks::SyncProgress;
 use crate::exemption::{Exemption, Exemptions};
 use crate::interpreter::event as stored;
 use crate::invariants::configuration::Configuration;
@@ -70,6 +72,7 @@ pub struct ServerStatus {
     pub is_exiting: bool,
     /// The number of snapshots received from leaders, across all processes of the server.
     pub snapshots_installed: u64,
+    pub(super) sync: SyncProgress,
     /// The addresses that this process has dialled successfully.
     pub reached: BTreeSet<Arc<str>>,
     /// Where the oldest request of each session was waiting at the last sample.
@@ -158,6 +161,10 @@ pub struct RunState {
     /// How often a server has halted because its data is of a later release.
     pub(super) later_releases_rejected: u64,
     pub(super) ledger: Ledger,
+    pub(super) reconfigs: ReconfigLedger,
+    /// The servers that have served without a fault for as long as an election may take, each with
+    /// the epoch of its healthy leader.
+    pub(super) settled: BTreeMap<ServerId, Epoch>,
     /// The number of times that a running server has stopped serving, and the id of the last server
     /// to do so.
     pub(super) role_losses: (u64, u16),

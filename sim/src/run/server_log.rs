@@ -22,6 +22,8 @@ struct SeenTxns {
     proposed: BTreeMap<Zxid, Vec<Bytes>>,
     /// Delivered by some server; `None` if no matching proposal was seen.
     committed: BTreeMap<Zxid, Option<Txn>>,
+    /// The size of each committed transaction whose proposal was seen, in bytes.
+    sizes: BTreeMap<Zxid, usize>,
     /// How many of the committed transactions open each session.
     opens: BTreeMap<i64, usize>,
     is_closed: bool,
@@ -55,12 +57,23 @@ impl ServerLog {
         let mut fitting = proposed
             .iter()
             .filter(|payload| crc32fast::hash(payload) == hash);
-        let decoded = fitting.next().and_then(|payload| txn::decode(payload).ok());
+        let payload = fitting.next();
+        seen.sizes.extend(payload.map(|it| (zxid, it.len())));
+        let decoded = payload.and_then(|payload| txn::decode(payload).ok());
         seen.committed.insert(zxid, decoded.as_ref().map(txn_of));
         if let Some((header, Body::CreateSession { .. })) = &decoded {
             *seen.opens.entry(header.session.0).or_default() += 1;
         }
         decoded
+    }
+
+    /// The total size of the committed transactions after `zxid`, in bytes. Returns `None` if the log
+    /// lacks some of them.
+    pub fn bytes_after(&self, zxid: Zxid) -> Option<usize> {
+        let seen = self.lock();
+        let later = seen.committed.range(Zxid(zxid.0 + 1)..);
+        let bytes: Option<usize> = later.map(|(zxid, _)| seen.sizes.get(zxid)).sum();
+        bytes.filter(|_| !seen.is_closed)
     }
 
     /// Ends the history. Later transactions are ignored.

@@ -5,10 +5,13 @@ use super::hindrances::HindranceMonitor;
 use super::leaks::LeakCheck;
 use super::message_counts::MessageCounts;
 use super::peer_checks::PeerChecks;
+use super::reconfig_checks::ReconfigChecks;
 use super::releases::ReleaseChecks;
 use super::server_io::ServerIo;
 use super::service_checks::ServiceChecks;
 use super::session_timeouts::LeaderMonitor;
+use super::sync_checks::SyncChecks;
+use super::watch_checks::WatchChecks;
 use gamekeeper_core::base::{Mono, Now};
 use gamekeeper_core::replication::zab::{message::Message, wire};
 use gamekeeper_core::server::{Input, Machine, Outbox, Server};
@@ -28,6 +31,9 @@ pub struct SimMachine {
     pub hindrances: HindranceMonitor,
     pub leader: LeaderMonitor,
     pub peer_checks: PeerChecks,
+    pub sync_checks: SyncChecks,
+    pub reconfig_checks: ReconfigChecks,
+    pub watch_checks: WatchChecks,
     pub release_checks: ReleaseChecks,
     /// Provides the true time, which the server does not know.
     pub runtime: SimRuntime,
@@ -101,6 +107,10 @@ impl Machine for SimMachine {
         self.checks.outputs(now_ns, now.mono, &self.server, out);
         self.peer_checks.outputs(now_ns, &self.server, out);
         self.release_checks.outputs(&self.server, out);
+        self.sync_checks.step(now_ns, &input, &self.server, out);
+        self.reconfig_checks
+            .step(now.mono, &input, &self.server, out);
+        self.watch_checks.step(&input, &self.server, out);
         self.leaks.step(now_ns, &input, &self.server);
         self.hindrances
             .step(now_ns, Some(&input), peer, &self.server, out);

@@ -291,6 +291,7 @@ pub(super) fn generate_plan(scenario: &mut Scenario, is_set: &dyn Fn(&str) -> bo
         operator.plan.push(PlannedAction { at_ms, action, aim });
         at_ms += rng.range(pause_ms / 4, pause_ms * 7 / 4);
     }
+    undo_removals(&mut fork(scenario.seed, "undo"), &mut operator.plan);
     let upgrades = &mut fork(scenario.seed, "upgrades");
     if upgrades.chance(UPGRADE_PERMILLE) {
         if !is_set("operator.previous_release") {
@@ -313,6 +314,20 @@ pub(super) fn generate_plan(scenario: &mut Scenario, is_set: &dyn Fn(&str) -> bo
             action,
             aim: None,
         });
+    }
+}
+
+/// Follows some removals with an addition, because few independent actions undo each other.
+fn undo_removals(rng: &mut RandomStream, plan: &mut Vec<PlannedAction>) {
+    for planned in std::mem::take(plan) {
+        plan.push(planned);
+        if let Action::Remove { count, .. } = planned.action
+            && rng.chance(300)
+        {
+            let absentee = false;
+            let action = Action::Add { count, absentee };
+            plan.push(PlannedAction { action, ..planned });
+        }
     }
 }
 

@@ -359,6 +359,10 @@ impl Snapshots {
             out.events
                 .push(StoreEvent::SnapshotFailed { zxid: local.zxid });
             local.remove_temp(jobs, out);
+            // The rename may be in flight, so the file may get its final name nevertheless.
+            if matches!(local.stage, SnapshotStage::Finalising(_)) {
+                self.files.insert((local.generation, local.zxid));
+            }
         }
         let obsolete = std::mem::take(&mut self.files);
         let obsolete: Vec<String> = obsolete
@@ -577,6 +581,29 @@ mod tests {
             let (deleted, _) = snapshots.retire(true).expect("two snapshots");
             assert_eq!(deleted.is_empty(), error.is_some());
         }
+    }
+
+    #[test]
+    fn an_install_deletes_a_local_snapshot_that_is_being_renamed() {
+        let mut snapshots = Snapshots::new(2, 1, BTreeSet::new(), 1, 0);
+        let mut jobs = Jobs::default();
+        let mut out = StoreOut::default();
+        snapshots.begin(Zxid(1), 0, &mut jobs, &mut out);
+        snapshots.end();
+        while !matches!(out.disk[0].op, DiskOp::Rename { .. }) {
+            let token = out.disk.remove(0).token;
+            let result = Ok(crate::base::DiskValue::Done);
+            if let Some((job, result)) =
+                jobs.done(crate::base::DiskDone { token, result }, &mut out)
+            {
+                snapshots.finished(job, &result, &mut jobs, &mut out);
+                snapshots.advance(Zxid(1), &mut jobs, &mut out);
+            }
+        }
+        snapshots.install_begin(Zxid(9), &mut jobs, &mut out);
+        snapshots.installed(&mut jobs, &mut out);
+        let file = names::snapshot(0, Zxid(1));
+        assert_eq!(out.disk.pop().unwrap().op, DiskOp::Delete { file });
     }
 
     #[test]

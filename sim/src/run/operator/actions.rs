@@ -160,6 +160,10 @@ impl Situation<'_> {
 
     fn add(&mut self, count: u16, absentee: bool) -> Steps {
         let mut outsiders = self.outsiders();
+        // Most runs prefer former members, whose return takes more steps than a spare's.
+        if fork(self.scenario.seed, "former members").chance(700) {
+            outsiders.sort_by_key(|id| !self.state.statuses[id].has_served);
+        }
         outsiders.sort_by_key(|id| self.nemesis.is_corrupt(id.0));
         let count = usize::from(count).min(VOTERS_MAX.saturating_sub(self.current.voters.len()));
         let mut next = self.current.clone();
