@@ -56,7 +56,7 @@ pub(crate) async fn clients<R: Runtime>(shared: Arc<Shared<R>>, mut port: Port<R
         if shared.client_events.send(opened).await.is_err() {
             return;
         }
-        let reader = read_client(shared.clone(), read, permit, conn, slot);
+        let reader = read_client(shared.clone(), read, permit, conn, addr.ip(), slot);
         shared.runtime.spawn("client", reader);
     }
 }

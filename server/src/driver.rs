@@ -78,6 +78,10 @@ const ROUNDS_MAX: usize = 16;
 /// [`LinkPriority`] ends once no link has made progress for this long, in ms.
 const LINK_IDLE_MS: u64 = 2;
 
+/// The minimum interval at which the driver reclaims memory, in ms. It sets no timer for this,
+/// because the pings of any connection wake it.
+const RECLAIM_MS: u64 = 250;
+
 /// A period in which the driver serves no client, so that the links between servers can catch up.
 /// It follows a round in which client requests far exceeded their time budget. A link transfers
 /// little data per round, so a series of such long rounds would delay session lease renewals.
@@ -173,6 +177,8 @@ pub(crate) struct Driver<R: Runtime, M, H> {
     reports: Vec<Input>,
     inbox: Vec<IoEvent<R::Write>>,
     outbox: Outbox,
+    /// The earliest time at which memory is reclaimed again.
+    reclaim_at: Mono,
     steps: u64,
     /// Events taken from the two channels.
     io_events: u64,
@@ -217,6 +223,7 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
             reports: Vec::new(),
             inbox: Vec::new(),
             outbox: Outbox::new(),
+            reclaim_at: Mono(0),
             steps: 0,
             io_events: 0,
             started: false,
@@ -244,6 +251,10 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
     /// tasks run, and lets the simulator inject a crash.
     fn rounds(&mut self, cx: &mut Context<'_>) {
         let mut now = self.shared.runtime.now();
+        if now.mono >= self.reclaim_at {
+            self.reclaim_at = now.mono.plus_ms(RECLAIM_MS);
+            self.reclaim_memory(now);
+        }
         let ends = now.mono.plus_ms(CLIENT_MS_PER_ROUND);
         for _ in 0..ROUNDS_MAX {
             let before = (self.steps, self.io_events);

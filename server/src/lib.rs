@@ -23,6 +23,7 @@
 //! | `shared` | state shared by a server's tasks, and their events for the driver |
 //! | `read_control` | lets the driver pause or end the reading of a connection |
 //! | `reader` | turns received bytes into batches of frames |
+//! | `spill` | buffers the requests of a client that does not read while it writes |
 //! | `accept`, `dial` | connection establishment |
 //! | `probe` | reads the status of peers for offline commands |
 //! | `port` | a listener that follows reconfigurations |
@@ -53,6 +54,7 @@ mod reader;
 mod records;
 mod serve;
 mod shared;
+mod spill;
 pub mod wire;
 mod write_buffer;
 

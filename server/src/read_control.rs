@@ -17,8 +17,22 @@ struct ReadState {
     ahead: usize,
     /// The read-ahead limit: the connection is not read while this many bytes are unhandled.
     ahead_max: usize,
+    /// The reader may [spill](crate::spill) beyond the read-ahead limit.
+    may_spill: bool,
+    /// Bytes read since the reader was last asked to shrink its buffer.
+    read_since_shrink: usize,
+    must_shrink: bool,
     closed: bool,
     waker: Option<Waker>,
+}
+
+/// What the reader must do next.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum ReadAction {
+    Read,
+    Spill,
+    Shrink,
+    End,
 }
 
 type SharedReadState = Arc<Mutex<ReadState>>;
@@ -44,6 +58,29 @@ impl ReadControl {
         drop(state);
         wake(waker.flatten());
     }
+
+    /// Sets whether the reader may spill once it has reached the read-ahead limit.
+    pub(crate) fn set_may_spill(&self, may_spill: bool) {
+        let mut state = lock(&self.0);
+        let starts = may_spill && !state.may_spill && state.ahead >= state.ahead_max;
+        state.may_spill = may_spill;
+        let waker = state.waker.take_if(|_| starts);
+        drop(state);
+        wake(waker);
+    }
+
+    /// Asks the reader to shrink its buffer, unless it has read too little for the buffer to have
+    /// grown beyond `kept_bytes`.
+    pub(crate) fn shrink(&self, kept_bytes: usize) {
+        let mut state = lock(&self.0);
+        if state.read_since_shrink >= kept_bytes {
+            state.read_since_shrink = 0;
+            state.must_shrink = true;
+            let waker = state.waker.take();
+            drop(state);
+            wake(waker);
+        }
+    }
 }
 
 impl Drop for ReadControl {
@@ -59,18 +96,30 @@ impl Drop for ReadControl {
 impl ReadPermit {
     /// Records that a batch of this length is being sent to the driver.
     pub(crate) fn read(&self, bytes: usize) {
-        lock(&self.0).ahead += bytes;
+        let mut state = lock(&self.0);
+        state.ahead += bytes;
+        state.read_since_shrink += bytes;
     }
 
-    /// Pending while the read-ahead limit is reached. Otherwise true if the reader may read, and
-    /// false if it must end.
-    pub(crate) fn poll_may_read(&self, cx: &mut Context<'_>) -> Poll<bool> {
+    /// Stops spilling until the driver allows it again.
+    pub(crate) fn stop_spilling(&self) {
+        lock(&self.0).may_spill = false;
+    }
+
+    /// Pending while the read-ahead limit is reached and the reader has nothing else to do.
+    pub(crate) fn poll_action(&self, cx: &mut Context<'_>) -> Poll<ReadAction> {
         let mut state = lock(&self.0);
         register(&mut state, cx);
-        if !state.closed && state.ahead >= state.ahead_max {
-            Poll::Pending
+        if state.closed {
+            Poll::Ready(ReadAction::End)
+        } else if std::mem::take(&mut state.must_shrink) {
+            Poll::Ready(ReadAction::Shrink)
+        } else if state.ahead < state.ahead_max {
+            Poll::Ready(ReadAction::Read)
+        } else if state.may_spill {
+            Poll::Ready(ReadAction::Spill)
         } else {
-            Poll::Ready(!state.closed)
+            Poll::Pending
         }
     }
 
@@ -112,21 +161,21 @@ fn lock(shared: &SharedReadState) -> MutexGuard<'_, ReadState> {
 mod tests {
     use super::*;
 
-    fn pass(permit: &ReadPermit) -> Poll<bool> {
-        permit.poll_may_read(&mut Context::from_waker(Waker::noop()))
+    fn pass(permit: &ReadPermit) -> Poll<ReadAction> {
+        permit.poll_action(&mut Context::from_waker(Waker::noop()))
     }
 
     #[test]
     fn a_reader_waits_for_the_driver_and_ends_with_its_connection() {
         let (control, permit) = permit(READ_AHEAD_BYTES);
         permit.read(READ_AHEAD_BYTES - 1);
-        assert_eq!(pass(&permit), Poll::Ready(true));
+        assert_eq!(pass(&permit), Poll::Ready(ReadAction::Read));
         permit.read(1);
         assert_eq!(pass(&permit), Poll::Pending);
         control.handled(1);
-        assert_eq!(pass(&permit), Poll::Ready(true));
+        assert_eq!(pass(&permit), Poll::Ready(ReadAction::Read));
         permit.read(1);
         drop(control);
-        assert_eq!(pass(&permit), Poll::Ready(false));
+        assert_eq!(pass(&permit), Poll::Ready(ReadAction::End));
     }
 }

@@ -75,6 +75,7 @@ pub async fn serve<R: Runtime, M: Machine, H: Monitor>(
         is_recovering: true.into(),
         known_addresses: Default::default(),
         auth_failures: Default::default(),
+        spills: Default::default(),
         ports: Mutex::default(),
         _alive: alive,
     });

@@ -7,6 +7,7 @@ use crate::log::LinkLog;
 use crate::peer_auth::Failures;
 use crate::read_control::ReadControl;
 use crate::records::RecordCipher;
+use crate::spill::SpillPool;
 use crate::wire::FrameError;
 use bytes::Bytes;
 use gamekeeper_core::base::{Addresses, ConnId, LinkId, Mono, ServerId};
@@ -91,6 +92,7 @@ pub(crate) struct Shared<R: Runtime> {
     pub(crate) is_recovering: AtomicBool,
     pub(crate) known_addresses: KnownAddresses,
     pub(crate) auth_failures: Failures,
+    pub(crate) spills: SpillPool,
     /// Channels that send this server's `server.N` line to each listener after a reconfiguration
     /// has changed that line. (A `watch` channel wakes its receivers in a random order, which the
     /// simulator cannot replay.)

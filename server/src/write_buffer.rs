@@ -119,6 +119,18 @@ impl<W: AsyncWrite + Unpin> WriteBuffer<W> {
         self.control.handled(bytes);
     }
 
+    /// See [`ReadControl::set_may_spill`].
+    pub(crate) fn set_may_spill(&self, may_spill: bool) {
+        self.control.set_may_spill(may_spill);
+    }
+
+    /// Frees the unused capacity of the buffers of both directions, down to `kept_bytes` each.
+    pub(crate) fn shrink(&mut self, kept_bytes: usize) {
+        let staged = &mut self.outgoing.staged;
+        staged.shrink_to(kept_bytes.max(2 * staged.len()));
+        self.control.shrink(kept_bytes);
+    }
+
     pub(crate) fn socket(&self) -> &W {
         &self.outgoing.write
     }
@@ -171,5 +183,25 @@ impl<W: AsyncWrite + Unpin> WriteBuffer<W> {
     /// Stops reading, and keeps the socket to send the remaining bytes.
     pub(crate) fn into_outgoing(self) -> Outgoing<W> {
         self.outgoing
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::read_control::permit;
+    use std::task::Waker;
+
+    #[test]
+    fn shrinking_frees_the_memory_of_sent_bytes_and_keeps_the_rest() {
+        for unsent in [0, 1000] {
+            let (socket, _client) = tokio::io::duplex(1_000_000 - unsent);
+            let mut buffer = WriteBuffer::new(permit(1).0, socket, None);
+            buffer.stage(|out| out.resize(1_000_000, 0));
+            let _written = buffer.poll_write(&mut Context::from_waker(Waker::noop()));
+            buffer.shrink(4096);
+            assert_eq!(buffer.backlog(), unsent);
+            assert!(buffer.outgoing.staged.capacity() <= 4096);
+        }
     }
 }

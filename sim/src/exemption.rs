@@ -113,7 +113,8 @@ pub enum Exemption {
     LeaderlessStep,
     /// A server drains its queues for the leader only once it has a leader.
     QueuedForLeader,
-    /// Backpressure may delay a client that has received much data.
+    /// Backpressure may delay a client while its socket is full, and only if it has been sent a
+    /// sixteenth of its backlog limit.
     UnreadResponses,
     /// A snapshot is delayed by another one, or by a lack of space.
     SnapshotDelayed,

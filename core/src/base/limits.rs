@@ -62,9 +62,13 @@ impl Default for Limits {
 }
 
 impl Limits {
-    /// Divides a memory budget into fixed shares, so that no use can starve another. The recent log
-    /// gets 3/8 and watches get 1/4. Watch events and responses get 1/8 each, and requests and the
+    /// Divides a memory budget into shares, so that no use can starve another. The recent log
+    /// gets 3/8 and watches get 1/2. Watch events and responses get 1/8 each, and requests and the
     /// proposals in flight 1/16 each. A queue is capped where a longer one would only add latency.
+    ///
+    /// Watches can thus borrow a quarter of the budget, which the caps leave unused from 1 GiB on. A
+    /// smaller budget is exceeded if all shares are full, because a watch cannot be revoked and
+    /// clients must not shrink the shares of replication.
     ///
     /// Every queue admits one item of any size, so the shares do not depend on the frame size.
     pub fn within(budget_bytes: usize) -> Limits {
@@ -87,14 +91,25 @@ impl Limits {
             window_bytes: (eighth / 2).min(16 << 20),
             sync_backlog_bytes: (3 * eighth).min(128 << 20),
             watches: WatchLimits {
-                conn_bytes: quarter / 2,
-                bytes: quarter,
+                conn_bytes: quarter,
+                bytes: 2 * quarter,
                 log_bytes: eighth as u64,
                 congested_bytes: (eighth as u64 / 2).min(32 << 20),
                 unpaced_bytes: 256 << 10,
             },
             epoch_txns: u32::MAX - 1,
         }
+    }
+
+    /// Maximum payload size of the history that a leader keeps for a lagging member, in bytes.
+    pub fn history_bytes(&self) -> usize {
+        let eighth = self.budget_bytes / 8;
+        self.sync_backlog_bytes.max(eighth.min(256 << 20))
+    }
+
+    /// Maximum number of entries in that history.
+    pub fn history_entries(&self) -> usize {
+        self.history_bytes() / HISTORY_BYTES_PER_ENTRY
     }
 
     /// The work per step for responses that cannot be deferred, which also bounds their size.
@@ -201,6 +216,10 @@ pub const fn unread_bytes(client_backlog_bytes: usize) -> usize {
 pub const fn immediate_response_bytes(client_backlog_bytes: usize) -> usize {
     client_backlog_bytes / 256
 }
+
+/// The history has at most one entry per this many of its bytes, because an entry takes memory in
+/// addition to its payload.
+pub const HISTORY_BYTES_PER_ENTRY: usize = 640;
 
 /// Target size of a batch of entries sent to a learner, in bytes. A single entry may be larger.
 pub const PROPOSE_BYTES: usize = 64 << 10;

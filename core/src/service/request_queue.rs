@@ -442,6 +442,13 @@ impl RequestQueue {
         self.reserved_work_max = work;
     }
 
+    /// Frees the memory of an empty queue, which a long pipeline may have enlarged.
+    pub fn shrink_if_empty(&mut self) {
+        if self.requests.is_empty() {
+            self.requests.shrink_to_fit();
+        }
+    }
+
     /// Bytes of read responses that the client may not have read yet.
     pub fn unread_bytes(&self) -> usize {
         self.unread_bytes

@@ -560,7 +560,7 @@ mod tests {
     #[test]
     fn the_memory_budget_is_a_number_of_bytes() {
         let cfg = parse(format!("{ONE}gamekeeper.memoryBudgetBytes=100000000")).unwrap();
-        assert_eq!(cfg.limits.watches.bytes, 25_000_000);
+        assert_eq!(cfg.limits.watches.bytes, 50_000_000);
         assert!(error("gamekeeper.memoryBudgetBytes=512").contains("a number from 33554432"));
     }
 

@@ -676,7 +676,8 @@ fn server_config(cfg: &ZooCfg, now: Now) -> ServerConfig {
     config.disk_reserve_bytes = cfg.disk_reserve_bytes;
     config.service.slow_request_ms = (cfg.slow_request_ms > 0).then_some(cfg.slow_request_ms);
     config.zab.limits = cfg.limits;
-    config.zab.history_bytes_max = cfg.limits.sync_backlog_bytes / 2;
+    config.zab.history_bytes_max = cfg.limits.history_bytes();
+    config.zab.history_entries_max = cfg.limits.history_entries();
     config.service.expiry_check_ms = cfg.expiry_check_ms;
     config.service.enforces_quotas = cfg.enforces_quotas;
     // A single server must serve clients, because no other server can.

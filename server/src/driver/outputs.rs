@@ -185,6 +185,28 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
         self.reports.push(report);
     }
 
+    /// Frees the unused capacity of all connections' buffers, and fits the spills into the memory
+    /// that watches leave. Busy connections need no exception, because regrowing this rarely is cheap.
+    pub(super) fn reclaim_memory(&mut self, now: Now) {
+        let (kept_bytes, _) = self.shared.config.read_buffer_bytes;
+        let clients = self.clients.values_mut().map(|client| &mut client.buffer);
+        let links = self.links.values_mut().map(|link| &mut link.buffer);
+        for buffer in clients.chain(links) {
+            buffer.shrink(kept_bytes);
+        }
+        let Some(server) = self.machine.server() else {
+            return;
+        };
+        let unused_bytes = server.clients().watches().unused_bytes();
+        for conn in self.shared.spills.resize(unused_bytes) {
+            if let Some(client) = self.clients.get(&conn) {
+                let offender = Offender::Address(client.addr);
+                self.limiter.exceeded(now, Limit::RequestMemory, offender);
+                self.abort_connection(SocketId::Client(conn), &"spill evicted");
+            }
+        }
+    }
+
     /// Retries writes to sockets that were full.
     pub(super) fn retry_blocked(&mut self, cx: &mut Context<'_>) {
         for id in mem::take(&mut self.blocked) {
@@ -225,6 +247,10 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
         if let SocketId::Client(conn) = id
             && let Some(client) = self.clients.get_mut(&conn)
         {
+            if is_refused || client.is_refused {
+                let may_spill = is_refused && self.shared.spills.has_capacity(client.addr.ip());
+                client.buffer.set_may_spill(may_spill);
+            }
             client.is_refused = is_refused;
             if client.is_full() != client.was_full {
                 self.fill_changes.insert(conn);

@@ -40,9 +40,8 @@ const WAIT_NS_MIN: u64 = 100_000;
 const DELAY_NS_MAX: u64 = 100_000_000;
 /// Maximum CPU time for one client in a round: 64 KiB of requests, the last of which may be long.
 const TIME_SLICE_NS_MAX: u64 = 20_000_000;
-/// A client is exempt from `BoundedDelay` once the server has sent it more than this many bytes,
-/// because it may have so many unread responses that backpressure delays its requests.
-const SENT_BYTES_MAX: usize = 512 << 10;
+/// Backpressure begins when a client's unread responses exceed its backlog limit divided by this.
+const BACKPRESSURE_DIVISOR: u64 = 16;
 
 /// The total CPU time of all work submitted to a process, whether completed or not.
 pub type WorkNs = Arc<AtomicU64>;
@@ -52,6 +51,8 @@ pub struct Cpu {
     server: ServerId,
     state: RunStateHandle,
     work_ns: WorkNs,
+    /// The size of the unread responses at which backpressure begins, in bytes.
+    backpressure_bytes: u64,
     /// The start times of recent work, each with the CPU time completed before it. The oldest
     /// entries are dropped.
     begun: VecDeque<(Mono, u64)>,
@@ -63,15 +64,29 @@ struct ClientWork {
     /// The value of `work_ns` when the client became ready for its next request. That request waits
     /// from then on, or from its arrival if that is later.
     ready_ns: u64,
-    sent_bytes: usize,
+    sent_bytes: u64,
+    is_socket_full: bool,
+}
+
+impl ClientWork {
+    /// True while the socket is full, if the client has been sent enough to explain backpressure.
+    fn has_backpressure(&self, backpressure_bytes: u64) -> bool {
+        self.is_socket_full && self.sent_bytes > backpressure_bytes
+    }
 }
 
 impl Cpu {
-    pub fn new(server: ServerId, state: RunStateHandle, work_ns: WorkNs) -> Cpu {
+    pub fn new(
+        server: ServerId,
+        state: RunStateHandle,
+        work_ns: WorkNs,
+        client_backlog_bytes: u64,
+    ) -> Cpu {
         Cpu {
             server,
             state,
             work_ns,
+            backpressure_bytes: client_backlog_bytes / BACKPRESSURE_DIVISOR,
             begun: VecDeque::new(),
             clients: BTreeMap::new(),
         }
@@ -88,6 +103,13 @@ impl Cpu {
             self.request(now, *conn, frame.len(), *received);
         } else if let Input::ClientClosed { conn } = input {
             self.clients.remove(conn);
+        } else if let Input::ClientSocketFull { conn, is_full } = input
+            && let Some(client) = self.clients.get_mut(conn)
+        {
+            if client.has_backpressure(self.backpressure_bytes) {
+                client.ready_ns = self.work_ns.load(Ordering::Relaxed);
+            }
+            client.is_socket_full = *is_full;
         }
     }
 
@@ -116,7 +138,7 @@ impl Cpu {
         let client = self.clients.entry(conn).or_default();
         let delay_ns = work_ns - client.ready_ns.max(received_ns);
         client.ready_ns = work_ns + takes_ns;
-        let may_be_paused = client.sent_bytes > SENT_BYTES_MAX;
+        let may_be_paused = client.has_backpressure(self.backpressure_bytes);
         if delay_ns > self.delay_ns_max()
             && !self
                 .state
@@ -166,7 +188,7 @@ impl Cpu {
             match output {
                 Output::ClientSend { conn, frame } => {
                     if let Some(client) = self.clients.get_mut(conn) {
-                        client.sent_bytes += frame.len();
+                        client.sent_bytes += (size_of::<i32>() + frame.len()) as u64;
                     }
                 }
                 Output::ClientPause { conn, .. } => {
@@ -231,7 +253,7 @@ mod tests {
     /// other client that was received at `received_ms`. Returns true if `BoundedDelay` is violated.
     fn is_delayed(received_ms: u64, before: impl Fn(&mut Cpu)) -> bool {
         let state = RunStateHandle::new(1, 1, false);
-        let mut cpu = Cpu::new(ServerId(1), state.clone(), WorkNs::default());
+        let mut cpu = Cpu::new(ServerId(1), state.clone(), WorkNs::default(), 16_000);
         let frame = |conn, bytes, received| Input::ClientFrame {
             conn,
             frame: Bytes::from(vec![0; bytes]),
@@ -259,8 +281,21 @@ mod tests {
         let conn = OTHER;
         let pause = false;
         assert!(!outputs(&[Output::ClientPause { conn, pause }]));
-        let frame = Bytes::from(vec![0; SENT_BYTES_MAX + 1]);
-        assert!(!outputs(&[Output::ClientSend { conn, frame }]));
+    }
+
+    #[test]
+    fn only_a_full_socket_with_enough_responses_excuses_a_delay() {
+        let is_excused = |bytes: usize, is_full: bool| {
+            !is_delayed(0, |cpu| {
+                let conn = OTHER;
+                let frame = Bytes::from(vec![0; bytes]);
+                cpu.outputs(&[Output::ClientSend { conn, frame }]);
+                cpu.input(at(0), &Input::ClientSocketFull { conn, is_full });
+            })
+        };
+        assert!(is_excused(1001, true));
+        assert!(!is_excused(900, true));
+        assert!(!is_excused(1 << 20, false));
     }
 
     #[test]

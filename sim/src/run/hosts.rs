@@ -170,7 +170,12 @@ impl WorldBuilder {
             release_checks: ReleaseChecks::new(server, state.clone(), level_max),
             runtime: runtime.clone(),
             recorder,
-            cpu: Cpu::new(server, state.clone(), work_ns.clone()),
+            cpu: Cpu::new(
+                server,
+                state.clone(),
+                work_ns.clone(),
+                scenario.settings.sizes.client_backlog_bytes_max,
+            ),
             server_io: (keep == Keep::Everything)
                 .then(|| ServerIo::new(server, process, state.clone(), world.clone())),
         };

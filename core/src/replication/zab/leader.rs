@@ -76,6 +76,9 @@ pub struct Leader {
     phase: LeaderPhase,
     epoch: Epoch,
     learners: BTreeMap<LinkId, LearnerProgress>,
+    /// The resume point of each member that is away. The leader keeps the later entries,
+    /// because a snapshot would disconnect that member's clients.
+    absent: BTreeMap<ServerId, Zxid>,
     /// The replicas that have promised the epoch to this leader.
     promised: BTreeSet<ReplicaId>,
     /// The replicas that have stored the epoch and its history.
@@ -114,10 +117,17 @@ impl Leader {
     pub(super) fn new(local: &LocalState, now: Now) -> Leader {
         assert!(local.is_available(), "an unavailable server leads");
         assert!(local.may_lead(), "a server without a vote leads");
+        // The members' logs are unknown until they connect, so they may need the whole history.
+        let members = local
+            .configuration()
+            .into_iter()
+            .flat_map(|it| it.members.keys());
+        let others = members.filter(|server| **server != local.me());
         Leader {
             phase: LeaderPhase::Discovery,
             epoch: Epoch::ZERO,
             learners: BTreeMap::new(),
+            absent: others.map(|server| (*server, local.log.floor())).collect(),
             promised: BTreeSet::new(),
             synced: BTreeSet::new(),
             serves: false,
@@ -340,6 +350,12 @@ impl Leader {
         let Some(learner) = self.learners.remove(&link) else {
             return;
         };
+        if let Some(zxid) = learner.resume_point()
+            && learner.transfer.is_none()
+            && learner.dismissal.is_none()
+        {
+            self.absent.insert(learner.replica.server, zxid);
+        }
         if learner.transfer.is_some() {
             out.push(
                 Update::SnapshotCancel {

@@ -17,6 +17,7 @@
 use super::election::{can_replace, has_quorum_without, has_rival, may_follow};
 use super::local_state::{LocalState, Transition};
 use super::message::{LeaderInfo, LearnerInfo, Message};
+use super::recent_log::Needed;
 use super::status::{PeerState, Status};
 use super::{ZabConfig, ZabOutput};
 use crate::base::limits::EPOCH_ENDS_MAX;
@@ -576,7 +577,7 @@ impl Learner {
         }
         let batch_bytes = delivery_bytes(local.config.limits.step_work);
         let upto = self.committed.min(local.log.batch_end(batch_bytes));
-        local.deliver(upto, self.committed, out);
+        local.deliver(upto, Needed::after(self.committed), out);
         if let LearnerStage::CatchingUp { upto } = self.stage
             && local.log.delivered() >= upto
         {

@@ -8,7 +8,7 @@ use super::election::Penalty;
 use super::exclusion::Removals;
 use super::links::Links;
 use super::message::Message;
-use super::recent_log::{HistoryLimits, RecentLog};
+use super::recent_log::{HistoryLimits, Needed, RecentLog};
 use super::reconfiguration::waits_for_listed_voters;
 use super::status::{Origin, PeerState, Position, Status};
 use super::{Boot, ZabConfig, ZabOutput};
@@ -674,9 +674,9 @@ impl LocalState {
         }
     }
 
-    /// Delivers the deliverable entries in order. Entries after `needed` are retained for a
-    /// connected learner.
-    pub(super) fn deliver(&mut self, committed: Zxid, needed: Zxid, out: &mut Vec<ZabOutput>) {
+    /// Delivers the deliverable entries in order. The `needed` entries are retained for other
+    /// servers.
+    pub(super) fn deliver(&mut self, committed: Zxid, needed: Needed, out: &mut Vec<ZabOutput>) {
         let upto = self.deliverable(committed);
         let mut last = self.log.delivered();
         self.log.deliver(upto, needed, |entry| {

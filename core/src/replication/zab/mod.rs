@@ -39,6 +39,8 @@ mod disk_test;
 #[cfg(test)]
 mod every_order_test;
 #[cfg(test)]
+mod history_test;
+#[cfg(test)]
 mod import_test;
 #[cfg(test)]
 mod liveness_test;

@@ -7,6 +7,7 @@
 //! transactions, which are one list here.
 
 use crate::base::Zxid;
+use crate::base::limits::HISTORY_BYTES_PER_ENTRY;
 use crate::committed_log::Entry;
 use std::collections::VecDeque;
 
@@ -14,9 +15,27 @@ use std::collections::VecDeque;
 /// that a failover needs no snapshot unless the writes are large.
 const HISTORY_BYTES_MIN: usize = 8 << 20;
 
-/// The history has at most one entry per this many of its bytes, because an entry takes memory in
-/// addition to its payload.
-const BYTES_PER_ENTRY: usize = 640;
+/// The history that the largest state gets while no member lags.
+const HISTORY_BYTES_USUAL_MAX: usize = 64 << 20;
+
+/// The delivered entries that other servers still need.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Needed {
+    /// A connected learner has not been sent the entries after this zxid.
+    pub unsent_after: Zxid,
+    /// A member, connected or not, has not acknowledged the entries after this zxid.
+    pub unacked_after: Zxid,
+}
+
+impl Needed {
+    /// No server needs the entries up to `zxid`.
+    pub fn after(zxid: Zxid) -> Needed {
+        Needed {
+            unsent_after: zxid,
+            unacked_after: zxid,
+        }
+    }
+}
 
 #[derive(Clone, Debug)]
 pub struct RecentLog {
@@ -33,6 +52,7 @@ pub struct RecentLog {
 }
 
 /// How many delivered entries are retained, so that a lagging learner does not need a snapshot.
+/// Entries that every member has acknowledged get only a part of this, which depends on the state.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct HistoryLimits {
     pub entries: usize,
@@ -48,9 +68,9 @@ impl HistoryLimits {
     /// `snapshotSizeFactor`, because a longer DIFF is hardly cheaper than a snapshot. A large state
     /// takes long to transfer, so a learner needs more of the entries that are committed meanwhile.
     fn scale_to(self, state_bytes: usize) -> HistoryLimits {
-        let useful_bytes = (state_bytes / 3).max(HISTORY_BYTES_MIN);
+        let useful_bytes = (state_bytes / 3).clamp(HISTORY_BYTES_MIN, HISTORY_BYTES_USUAL_MAX);
         HistoryLimits {
-            entries: self.entries.min(useful_bytes / BYTES_PER_ENTRY),
+            entries: self.entries.min(useful_bytes / HISTORY_BYTES_PER_ENTRY),
             bytes: self.bytes.min(useful_bytes),
             bytes_for_learners: self.bytes_for_learners.max(state_bytes / 2),
         }
@@ -129,12 +149,11 @@ impl RecentLog {
         last.map_or(self.last(), |entry| entry.zxid)
     }
 
-    /// Delivers everything up to `upto`, in order. Entries after `needed` stay in memory, because a
-    /// connected learner has not been sent them yet.
+    /// Delivers everything up to `upto`, in order. The `needed` entries stay in memory longer.
     ///
     /// # Panics
     /// When `upto` is beyond the log.
-    pub fn deliver(&mut self, upto: Zxid, needed: Zxid, mut each: impl FnMut(&Entry)) {
+    pub fn deliver(&mut self, upto: Zxid, needed: Needed, mut each: impl FnMut(&Entry)) {
         if upto <= self.delivered {
             return;
         }
@@ -153,12 +172,17 @@ impl RecentLog {
         self.trim(needed);
     }
 
-    fn trim(&mut self, needed: Zxid) {
+    fn exceeds(&self, limits: HistoryLimits) -> bool {
+        self.kept > limits.entries || self.kept_bytes > limits.bytes
+    }
+
+    fn trim(&mut self, needed: Needed) {
         let limits = self.limits.scale_to(self.state_bytes);
         while let Some(first) = self.entries.front()
             && self.kept > 0
-            && (self.kept > limits.entries || self.kept_bytes > limits.bytes)
-            && (first.zxid <= needed
+            && self.exceeds(limits)
+            && (first.zxid <= needed.unacked_after || self.exceeds(self.limits))
+            && (first.zxid <= needed.unsent_after
                 || self.kept > 1 && self.kept_bytes > limits.bytes_for_learners)
         {
             let entry = self.entries.pop_front().expect("just seen");
@@ -255,12 +279,12 @@ mod tests {
     fn entries_that_a_learner_needs_are_retained_up_to_a_limit() {
         let tail = (1..=9).map(|counter| entry(1, counter)).collect();
         let mut log = RecentLog::new(Zxid::ZERO, tail, limits(2));
-        log.deliver(z(1, 5), z(1, 2), |_| {});
+        log.deliver(z(1, 5), Needed::after(z(1, 2)), |_| {});
         assert_eq!(log.floor(), z(1, 2));
-        log.deliver(z(1, 9), z(1, 2), |_| {});
+        log.deliver(z(1, 9), Needed::after(z(1, 2)), |_| {});
         assert_eq!(log.floor(), z(1, 5), "four bytes are kept for it");
         log.push(entry(2, 1));
-        log.deliver(z(2, 1), z(2, 1), |_| {});
+        log.deliver(z(2, 1), Needed::after(z(2, 1)), |_| {});
         assert_eq!(log.floor(), z(1, 8));
     }
 
@@ -278,7 +302,7 @@ mod tests {
         let mut log = RecentLog::new(Zxid::ZERO, tail, limits(2));
         let mut seen = Vec::new();
         for upto in [z(1, 2), z(1, 1), z(1, 3)] {
-            log.deliver(upto, upto, |e| seen.push(e.zxid));
+            log.deliver(upto, Needed::after(upto), |e| seen.push(e.zxid));
         }
         assert_eq!(seen, [z(1, 1), z(1, 2), z(1, 3)]);
         assert_eq!(log.floor(), z(1, 1));
@@ -289,7 +313,7 @@ mod tests {
     #[should_panic(expected = "truncation after")]
     fn delivered_entries_are_never_truncated() {
         let mut log = RecentLog::new(Zxid::ZERO, vec![entry(1, 1), entry(1, 2)], limits(2));
-        log.deliver(z(1, 2), z(1, 2), |_| {});
+        log.deliver(z(1, 2), Needed::after(z(1, 2)), |_| {});
         log.truncate(z(1, 1));
     }
 
@@ -308,7 +332,7 @@ mod tests {
             });
             let mut log = RecentLog::new(Zxid::ZERO, tail.collect(), limits);
             log.set_state_bytes(state_mib << 20);
-            log.deliver(z(1, 300), needed, |_| {});
+            log.deliver(z(1, 300), Needed::after(needed), |_| {});
             log.after(log.floor()).count()
         };
         let states = [0, 60, 400];

@@ -798,6 +798,12 @@ impl Zab {
     pub fn set_state_bytes(&mut self, bytes: usize) {
         self.local.log.set_state_bytes(bytes);
     }
+
+    /// The number of entries in memory.
+    #[cfg(test)]
+    pub(super) fn history_len(&self) -> usize {
+        self.local.log.after(self.local.log.floor()).count()
+    }
 }
 
 fn report_role_end(reason: Probe, out: &mut Vec<ZabOutput>) {

@@ -499,7 +499,7 @@ impl TestCluster {
         self.propose_payload(id, payload)
     }
 
-    fn propose_payload(&mut self, id: ServerId, payload: Bytes) -> Option<Zxid> {
+    pub fn propose_payload(&mut self, id: ServerId, payload: Bytes) -> Option<Zxid> {
         let clock = self.clock();
         let server = self.server(id);
         let last = server.proposed?;

@@ -621,6 +621,8 @@ impl ClientConnections {
             latency_ns: now.0.saturating_sub(received.0),
         };
         c.traffic.completed(last, false, &mut self.traffic);
+        // Clients ping when they are idle.
+        c.queue.shrink_if_empty();
     }
 
     /// Responds to the pings that arrived while this server was isolated, without revealing a new zxid.

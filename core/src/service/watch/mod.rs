@@ -212,6 +212,11 @@ impl WatchTable {
         self.bytes
     }
 
+    /// The part of the watches' memory limit that is not in use, in bytes.
+    pub fn unused_bytes(&self) -> usize {
+        self.limits.bytes.saturating_sub(self.bytes)
+    }
+
     /// How many watches were rejected since the start.
     pub fn rejected(&self) -> u64 {
         self.rejected

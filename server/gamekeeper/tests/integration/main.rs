@@ -12,6 +12,7 @@ mod floods;
 mod free_addr;
 mod identity;
 mod membership;
+mod memory;
 mod monitoring;
 mod operator;
 mod quorum_auth;

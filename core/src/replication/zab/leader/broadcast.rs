@@ -11,6 +11,7 @@ use crate::committed_log::Entry;
 use crate::replication::zab::ZabOutput;
 use crate::replication::zab::local_state::{LocalState, Transition};
 use crate::replication::zab::message::Message;
+use crate::replication::zab::recent_log::Needed;
 
 impl Leader {
     /// Appends the next entry of this epoch. [`Leader::replicate`] sends it.
@@ -134,8 +135,21 @@ impl Leader {
     pub fn deliver(&self, local: &mut LocalState, out: &mut Vec<ZabOutput>) {
         let learners = self.learners.values();
         let served = learners.filter(|learner| learner.stage >= SyncStage::Resetting);
-        let needed = served.map(|learner| learner.sent).min();
-        local.deliver(self.committed, needed.unwrap_or(self.committed), out);
+        let sent = served.map(|learner| learner.sent).min();
+        let connected = self
+            .learners
+            .values()
+            .filter_map(LearnerProgress::resume_point);
+        let resume_points = connected.chain(self.absent.values().copied());
+        // A member that is behind the history needs a snapshot anyway, so it retains nothing.
+        let acked = resume_points
+            .filter(|zxid| *zxid >= local.log.floor())
+            .min();
+        let needed = Needed {
+            unsent_after: sent.unwrap_or(self.committed),
+            unacked_after: acked.unwrap_or(self.committed),
+        };
+        local.deliver(self.committed, needed, out);
     }
 
     /// The last zxid that a replica holds durably in this epoch.

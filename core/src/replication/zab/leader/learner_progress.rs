@@ -121,6 +121,15 @@ impl LearnerProgress {
         std::mem::replace(&mut self.is_stalled, is_stalled) != is_stalled
     }
 
+    /// The zxid from which the learner would need a DIFF if its link broke now, or `None` before its
+    /// synchronisation has begun.
+    pub(super) fn resume_point(&self) -> Option<Zxid> {
+        if self.stage == SyncStage::Resetting {
+            return Some(self.sent);
+        }
+        (self.stage >= SyncStage::Syncing).then_some(self.acked)
+    }
+
     /// True if the window allows more entries. An empty window admits one entry of any size.
     pub(super) fn has_capacity(&self, window_bytes: usize) -> bool {
         self.stage >= SyncStage::Syncing && self.bytes_in_flight < window_bytes

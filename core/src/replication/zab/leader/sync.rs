@@ -166,6 +166,7 @@ impl Leader {
                 zxid
             }
         };
+        self.absent.remove(&learner.replica.server);
         self.transfer(local, link, out);
     }
 
