@@ -19,6 +19,7 @@ import random
 import re
 import select
 import shutil
+import signal
 import socket
 import struct
 import subprocess
@@ -357,6 +358,21 @@ def stale_lease(ensemble):
     return f"the old holder was disconnected {margin:.1f} s before the lock changed hands"
 
 
+def frozen_holder(ensemble):
+    """A lock holder notices in time that its server has frozen after holding the connection for a long time."""
+    leader, (follower, _) = ensemble.wait_for_leader()
+    holder, contender = Client(follower, timeout=15), Client(leader, timeout=30)
+    holder.create("/lock", ephemeral=True)
+    assert_progress([holder.repeat(lambda client: client.get("/lock"), 0.05)])
+    ensemble.network.partition(follower)
+    contender.repeat(lambda client: client.create("/lock", ephemeral=True), 0.05)
+    time.sleep(8.5)
+    follower.process.send_signal(signal.SIGSTOP)
+    wait_for(lambda: contender.responses, "the contender to acquire the lock")
+    assert holder.disconnects, "the old holder was still connected when another client acquired the lock"
+    return f"the holder noticed {contender.responses[0] - holder.disconnects[0]:.1f} s before the lock changed hands"
+
+
 def short_partition(ensemble):
     """A partition that lasts until the server rejects handshakes disconnects no established client."""
     _, (follower, _) = ensemble.wait_for_leader()
@@ -456,6 +472,7 @@ CASES = {
     "filtered-ipv6": (filtered_ipv6, {}),
     "stale-lease:follower": (stale_lease, {"voters": 5}),
     "stale-lease:observer": (stale_lease, {"observers": 1}),
+    "frozen-holder": (frozen_holder, {}),
     "short-partition": (short_partition, {}),
     "partition:leader": (lambda ensemble: lasting_partition(ensemble, of_leader=True), {}),
     "partition:follower": (lambda ensemble: lasting_partition(ensemble, of_leader=False), {}),
