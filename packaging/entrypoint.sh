@@ -151,7 +151,7 @@ server() {
   case $file in */*) cfg=$file ;; ?*) cfg=$ZOOCFGDIR/$file ;; esac
   case ${1:-} in
     start-foreground)
-      [ -e "$cfg" ] || fail "${file:-$ZOOCFGDIR/zoo.cfg} is missing: mount it, or let /docker-entrypoint.sh run this command"
+      [ -e "$cfg" ] || fail "${file:-$ZOOCFGDIR/zoo.cfg} is missing: mount it, or write it in the entrypoint"
       check_settings
       check_data
       # A custom command stays root, as in the `zookeeper` image. The server runs as the directory's owner.

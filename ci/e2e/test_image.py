@@ -62,7 +62,7 @@ class Host:
 
 
 class Container:
-    def __init__(self, host, volumes=(), name="zk1", user="0:0", command=None, **variables):
+    def __init__(self, host, volumes=(), name="zk1", user="0:0", command=None, entrypoint=None, **variables):
         config, home = host.config, pathlib.Path(tempfile.mkdtemp(dir=host.directory))
         self.log = home / "log"
         (home / "hosts").write_text(host.hosts)
@@ -72,6 +72,9 @@ class Container:
             mount -t overlay -o lowerdir={IMAGE}/root,upperdir=layer/upper,workdir=layer/work none root
             mount --rbind /dev root/dev; mount --rbind /proc root/proc; cp hosts root/etc\n"""
         script += "".join(f"mount --mkdir --bind {host.volume(path, name)} root{path}\n" for path in volumes)
+        if entrypoint:
+            (home / "entrypoint").write_text(entrypoint)
+            script += "cp entrypoint root/docker-entrypoint.sh\n"
         start = ["unshare", "-mu", "sh", "-ec", script + 'exec "$@"', "sh", *self.enter, *config["Entrypoint"]]
         with open(self.log, "w") as log:
             self.process = host.spawn(name, start + (command or config["Cmd"]), stdout=log, stderr=log)
@@ -189,6 +192,17 @@ def test_data_in_a_subdirectory_stops_the_start(host):
 
 def test_a_custom_command_stays_root(host):
     Container(host, ["/datalog"], command=["sh", "-c", "exec zkServer.sh start-foreground"]).write_and_stop()
+
+
+@pytest.mark.parametrize("user", ["0:0", "1000:1000"])
+def test_a_derived_image_may_replace_the_entrypoint(host, user):
+    entrypoint = """#!/bin/sh -e
+        printf '%s\\n' dataDir=/data dataLogDir=/datalog clientPort=2181 > /conf/zoo.cfg
+        exec "$@"
+    """
+    server = Container(host, user=user, entrypoint=entrypoint).ready()
+    assert server.exec("zkServer.sh status") == "Mode: standalone\n"
+    server.write_and_stop()
 
 
 def test_defaults_and_published_health_checks(host):

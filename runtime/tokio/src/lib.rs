@@ -6,6 +6,7 @@
 
 mod certificate;
 pub mod disk;
+mod listening_socket;
 mod signature;
 mod store;
 mod subject;
@@ -15,6 +16,8 @@ pub mod tls;
 mod trust;
 mod version1;
 
+pub use listening_socket::ListeningSocket;
+
 use crate::disk::TokioDisk;
 use crate::tls::{Connection, Tls};
 use crate::trust::Identity;
@@ -23,14 +26,14 @@ use gamekeeper_runtime::{Accepted, Listener, Runtime, Timer};
 use std::collections::BTreeMap;
 use std::future::{Future, poll_fn};
 use std::io;
-use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::net::SocketAddr;
 use std::pin::{Pin, pin};
 use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll, Waker, ready};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt, ReadBuf, ReadHalf, WriteHalf, split};
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
-use tokio::net::{TcpListener, TcpStream, lookup_host};
+use tokio::net::{TcpStream, lookup_host};
 use tokio::runtime::Handle;
 use tokio::task::coop::unconstrained;
 use tokio::time::{Instant, Sleep};
@@ -146,13 +149,12 @@ impl Runtime for TokioRuntime {
         }
     }
 
-    /// `[::]` accepts IPv4 as well. On a host without IPv6 it falls back to `0.0.0.0`.
     async fn listen(&self, addr: SocketAddr) -> io::Result<TokioListener> {
         let plain = [(addr, Encryption::Plain)];
         let listed = self.encrypted.listen.get(&addr);
         let mut sockets = Vec::new();
         for (addr, encryption) in listed.map_or(&plain[..], |sockets| &sockets[..]) {
-            sockets.push((bind(*addr).await?, encryption.clone()));
+            sockets.push((ListeningSocket::bind(*addr).await?, encryption.clone()));
         }
         Ok(TokioListener {
             sockets,
@@ -163,7 +165,7 @@ impl Runtime for TokioRuntime {
 
     /// Moves only the listener's first socket, which keeps its encryption setting.
     async fn rebind(&self, listener: &mut TokioListener, addr: SocketAddr) -> io::Result<()> {
-        listener.sockets[0].0 = bind(addr).await?;
+        listener.sockets[0].0 = ListeningSocket::bind(addr).await?;
         Ok(())
     }
 
@@ -217,17 +219,6 @@ fn wall_ms() -> i64 {
     match SystemTime::now().duration_since(UNIX_EPOCH) {
         Ok(since) => millis(since),
         Err(before) => -millis(before.duration()),
-    }
-}
-
-async fn bind(addr: SocketAddr) -> io::Result<TcpListener> {
-    match TcpListener::bind(addr).await {
-        Err(error)
-            if addr.ip() == Ipv6Addr::UNSPECIFIED && error.kind() != io::ErrorKind::AddrInUse =>
-        {
-            TcpListener::bind((Ipv4Addr::UNSPECIFIED, addr.port())).await
-        }
-        bound => bound,
     }
 }
 
@@ -308,7 +299,7 @@ impl AsyncWrite for TokioWrite {
 /// One or more listening sockets, which are polled round-robin.
 #[derive(Debug)]
 pub struct TokioListener {
-    sockets: Vec<(TcpListener, Encryption)>,
+    sockets: Vec<(ListeningSocket, Encryption)>,
     /// The index of the socket to poll first.
     first: usize,
     runtime: TokioRuntime,
@@ -336,10 +327,8 @@ impl Listener for TokioListener {
 
     async fn accept(&mut self) -> io::Result<Accepted<TokioRead, TokioWrite>> {
         let (at, accepted) = poll_fn(|cx| self.poll_accept(cx)).await;
-        let (stream, mut addr) = accepted?;
+        let (stream, addr) = accepted?;
         stream.set_nodelay(true)?;
-        // Keeps the address of an IPv4 client on an IPv6 socket in IPv4 form.
-        addr.set_ip(addr.ip().to_canonical());
         let encryption = &self.sockets[at].1;
         let accepts_plaintext = matches!(encryption, Encryption::Both(_));
         let (read, write) = match encryption {

@@ -29,8 +29,8 @@ use gamekeeper_core::server::Server;
 use gamekeeper_core::service::auth::digest_id;
 use gamekeeper_data as data;
 use gamekeeper_server::{Query, Report};
-use gamekeeper_tokio::Encryption;
 use gamekeeper_tokio::tls::{Connection, Tls};
+use gamekeeper_tokio::{Encryption, ListeningSocket};
 use http_body_util::{Either, Full};
 use hyper::body::{Body, Frame, Incoming};
 use hyper::header::{AUTHORIZATION, CONTENT_TYPE};
@@ -40,13 +40,15 @@ use hyper::{Method, Request, Response, StatusCode};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use std::collections::VecDeque;
 use std::convert::Infallible;
+use std::future::poll_fn;
+use std::io;
 use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll};
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::TcpStream;
 use tokio::runtime::Handle;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot, watch};
 use tokio::task::{AbortHandle, spawn_blocking};
@@ -118,22 +120,36 @@ fn whole(bytes: impl Into<Bytes>) -> Content {
 
 impl Admin {
     /// Opens a port and serves it as long as the process runs.
+    ///
+    /// # Errors
+    /// If the port cannot be opened, unless it is optional and in use.
     pub async fn listen(&self, port: &HttpPort) -> Result<(), String> {
         let addr = port.addr;
         let commands = port.commands;
         let encryption = encryption(port)?;
+        let key = port.key;
+        let listener = match ListeningSocket::bind(addr).await {
+            Ok(listener) => listener,
+            Err(error) if port.is_optional && error.kind() == io::ErrorKind::AddrInUse => {
+                tracing::warn!(%addr, %error, "running without the admin server: set {key} to a free port");
+                return Ok(());
+            }
+            Err(error) => {
+                let setting = format!("{key}={}", addr.port());
+                return Err(format!(
+                    "{setting}: cannot listen on {addr}: {error}: choose another port"
+                ));
+            }
+        };
         self.certificates.add(&encryption);
-        let listener = TcpListener::bind(addr).await.map_err(|error| {
-            let setting = format!("{}={}", port.key, addr.port());
-            format!("{setting}: cannot listen on {addr}: {error}: choose another port")
-        })?;
+        tracing::info!(url = %port.url(), "serving HTTP");
         let admin = self.clone();
         tokio::spawn(async move {
             // The connections are ordered oldest first. Snapshot downloads are exempt from
             // eviction.
             let mut open = VecDeque::<(AbortHandle, Download)>::new();
             loop {
-                let Ok((stream, client)) = listener.accept().await else {
+                let Ok((stream, client)) = poll_fn(|cx| listener.poll_accept(cx)).await else {
                     // Usually the process is out of file descriptors.
                     sleep(Duration::from_millis(50)).await;
                     continue;

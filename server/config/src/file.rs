@@ -427,6 +427,7 @@ impl File<'_> {
             None if is_public => ("0.0.0.0".to_string(), Commands::Public),
             None => ("127.0.0.1".to_string(), Commands::All),
         };
+        let is_default_port = self.peek("admin.serverPort").is_none();
         let port = self.property("admin.serverPort", 8080, 0..=u16::MAX);
         let mut ports = Vec::new();
         if admin {
@@ -435,6 +436,7 @@ impl File<'_> {
                 key: "admin.serverPort",
                 commands,
                 tls: self.admin_tls()?,
+                is_optional: is_default_port,
             });
         }
         let provider = self.take("metricsProvider.className");
@@ -463,6 +465,7 @@ impl File<'_> {
                 key: "metricsProvider.httpsPort",
                 commands: Commands::None,
                 tls: Some(self.metrics_tls()?),
+                is_optional: false,
             });
         }
         let shared = admin && metrics_port == port;
@@ -472,12 +475,15 @@ impl File<'_> {
             Some(host) => host,
         };
         let addr = resolve("metricsProvider.httpHost", &metrics_host, metrics_port)?;
-        if metrics_port != 0 && !ports.iter().any(|port| port.addr == addr) {
+        if let Some(same) = ports.iter_mut().find(|port| port.addr == addr) {
+            same.is_optional = false;
+        } else if metrics_port != 0 {
             ports.push(HttpPort {
                 addr,
                 key: "metricsProvider.httpPort",
                 commands: Commands::None,
                 tls: None,
+                is_optional: false,
             });
         }
         Ok(ports)

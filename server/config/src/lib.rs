@@ -126,6 +126,20 @@ pub struct HttpPort {
     pub key: &'static str,
     pub commands: Commands,
     pub tls: Option<HttpTls>,
+    /// True if the server runs without this port when another process has it.
+    pub is_optional: bool,
+}
+
+impl HttpPort {
+    /// The URL of the port's main page.
+    pub fn url(&self) -> String {
+        let scheme = if self.tls.is_some() { "https" } else { "http" };
+        let page = match self.commands {
+            Commands::None => "metrics",
+            Commands::Public | Commands::All => "commands",
+        };
+        format!("{scheme}://{}/{page}", self.addr)
+    }
 }
 
 /// Diagnostics about a file, collected even if it is invalid.
@@ -660,6 +674,15 @@ mod tests {
         assert_eq!(ports(&both).len(), 2);
         let same = ports(&format!("{both}metricsProvider.httpPort=8080"));
         assert_eq!(same, [at("127.0.0.1:8080", true)]);
+        for (line, expected) in [
+            ("", &[true, false][..]),
+            ("admin.serverPort=8080", &[false, false]),
+            ("metricsProvider.httpPort=8080", &[false]),
+        ] {
+            let http = parse(format!("{ONE}{both}{line}")).unwrap().http;
+            let optional: Vec<_> = http.iter().map(|port| port.is_optional).collect();
+            assert_eq!(optional, expected, "{line}");
+        }
     }
 
     #[test]

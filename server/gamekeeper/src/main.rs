@@ -13,7 +13,7 @@ use gamekeeper_admin::certificates::Certificates;
 use gamekeeper_admin::environment::{ENVIRONMENT, user};
 use gamekeeper_admin::http::{self, Admin};
 use gamekeeper_admin::{four_letter_commands, log_level, status};
-use gamekeeper_config::{AuditTarget, Commands, Diagnostics, ZooCfg, memory, own_dir};
+use gamekeeper_config::{AuditTarget, Diagnostics, ZooCfg, memory, own_dir};
 use gamekeeper_core::base::event::{Notice, Role};
 use gamekeeper_core::base::limits::{FRAME_BYTES_CEILING, peer_frame_bytes_max};
 use gamekeeper_core::base::{Event, Input, Now, Zxid};
@@ -793,16 +793,6 @@ impl Monitor for ProductionMonitor {
             };
             let reach = SocketAddr::new(host, port);
             info!(addr = %clients, data_dir = %data_dir.display(), "serving clients");
-            for port in &self.cfg.http {
-                let page = if port.commands == Commands::None {
-                    "metrics"
-                } else {
-                    "commands"
-                };
-                let scheme = if port.tls.is_some() { "https" } else { "http" };
-                let url = format!("{scheme}://{}/{page}", port.addr);
-                info!(%url, "serving HTTP");
-            }
             let shell = format!("zkCli.sh -server {reach}");
             let stats = format!("echo srvr | nc {host} {port}");
             info!(shell, stats, "ready for connections");

@@ -331,3 +331,13 @@ fn removing_data_log_dir_from_the_configuration_fails_the_start() {
     let text = String::from_utf8(site.fail().stderr).expect("text");
     assert!(text.contains("/log/gamekeeper: set dataLogDir"), "{text}");
 }
+
+#[test]
+fn a_busy_default_admin_port_is_only_a_warning() {
+    // If this fails, another process keeps the port busy.
+    let _taken = TcpListener::bind("127.0.0.1:8080");
+    let site = Site::new("admin.enableServer=true");
+    let mut server = site.start();
+    server.logs("running without the admin server");
+    assert_eq!(server.signal("-TERM"), Some(0));
+}
