@@ -265,7 +265,7 @@ pub(crate) fn log(now: Now, event: &Event, limiter: &mut RateLimiter) {
                 DiskCondition::Intact | DiskCondition::Empty => {}
                 DiskCondition::Corrupt { mark } => warn!(
                     logged_zxid = %mark,
-                    "the transaction log is corrupt; this server cannot vote until it has caught \
+                    "the transaction log is corrupt or was lost; this server cannot vote until it has caught \
                      up with a leader"
                 ),
                 DiskCondition::EpochsLost => warn!(

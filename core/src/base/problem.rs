@@ -8,10 +8,10 @@ use thiserror::Error;
 #[derive(Clone, PartialEq, Eq, Debug, Error)]
 pub enum Problem {
     #[error(
-        "this server's files are corrupt or unreadable. It retries failed reads, and neither votes nor changes the \
-         files until a leader can replace their data. If the other voters cannot elect one, fix the disks or restore \
-         a backup. As a last resort, stop all servers, compare the output of `gamekeeper recover` on each, and \
-         recover the one with the highest zxid"
+        "this server's files are missing, corrupt or unreadable. It retries failed reads, and neither votes nor changes \
+         the files until a leader can replace their data. If the other voters cannot elect one, mount or fix the disks \
+         and restart, or restore a backup. As a last resort, stop all servers, compare the output of `gamekeeper \
+         recover` on each, and recover the one with the highest zxid"
     )]
     Unrepaired,
     #[error(

@@ -25,7 +25,7 @@ use std::os::unix::fs::{FileExt, MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc as queue;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::task::{Context, Poll};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
@@ -53,14 +53,31 @@ pub struct TokioDisk {
     done: mpsc::UnboundedReceiver<DiskDone>,
     stop: Arc<AtomicBool>,
     directory: Arc<Directory>,
+}
+
+/// This process's hold on the directories.
+#[derive(Debug, Default)]
+struct Ownership {
+    lock: DirectoryLock,
     claim: Option<Claim>,
-    _lock: DirectoryLock,
+    /// The directory of a lost log. It is created, locked and claimed before the first write.
+    lost_log: Option<PathBuf>,
+}
+
+impl Ownership {
+    fn new(lock: DirectoryLock, claim: Claim) -> Ownership {
+        Ownership {
+            lock,
+            claim: Some(claim),
+            lost_log: None,
+        }
+    }
 }
 
 /// Excludes other processes from a server's directories until it is dropped.
 #[derive(Debug, Default)]
 pub struct DirectoryLock {
-    _files: Vec<File>,
+    files: Vec<File>,
 }
 
 impl DirectoryLock {
@@ -79,7 +96,7 @@ impl DirectoryLock {
                 tracing::warn!(%dir, %error, "cannot make the data unreadable to other users");
             }
         }
-        Ok(DirectoryLock { _files: locks })
+        Ok(DirectoryLock { files: locks })
     }
 }
 
@@ -92,7 +109,33 @@ impl TokioDisk {
     pub fn open(dir: &Path, log_dir: Option<&Path>) -> io::Result<TokioDisk> {
         let lock = DirectoryLock::acquire(dir, log_dir)?;
         let claim = Claim::new(dir, log_dir.unwrap_or(dir))?;
-        TokioDisk::start(dir, log_dir, lock, Some(claim))
+        TokioDisk::start(dir, log_dir, Ownership::new(lock, claim))
+    }
+
+    /// Like [`TokioDisk::open`], but accepts a data directory whose log is lost. Both directories
+    /// then stay unchanged until the caller's first write, so that the log is still valid if it was
+    /// only not mounted. The write fails if a log has appeared meanwhile.
+    ///
+    /// # Errors
+    /// As for [`TokioDisk::open`].
+    pub fn open_without_log(dir: &Path, log_dir: Option<&Path>) -> io::Result<TokioDisk> {
+        let lock = DirectoryLock::acquire(dir, None)?;
+        if !TokioDisk::is_log_lost(dir, log_dir) {
+            drop(lock);
+            return TokioDisk::open(dir, log_dir);
+        }
+        let ownership = Ownership {
+            lock,
+            claim: None,
+            lost_log: Some(log_dir.unwrap_or(dir).into()),
+        };
+        TokioDisk::start(dir, None, ownership)
+    }
+
+    /// True if the data directory has been used, and is known to have no log in the given place or
+    /// in its previous one. Changes nothing.
+    pub fn is_log_lost(dir: &Path, log_dir: Option<&Path>) -> bool {
+        log_identity::is_lost(dir, log_dir.unwrap_or(dir)).unwrap_or(false)
     }
 
     /// Opens empty directories for an import. No server can open them until they have an epoch
@@ -103,7 +146,7 @@ impl TokioDisk {
     pub fn open_for_import(dir: &Path, log_dir: Option<&Path>) -> io::Result<TokioDisk> {
         let lock = DirectoryLock::acquire(dir, log_dir)?;
         let claim = Claim::for_import(dir, log_dir.unwrap_or(dir))?;
-        TokioDisk::start(dir, log_dir, lock, Some(claim))
+        TokioDisk::start(dir, log_dir, Ownership::new(lock, claim))
     }
 
     /// True if an import into this data directory has begun and not finished.
@@ -126,17 +169,12 @@ impl TokioDisk {
     /// # Errors
     /// If the directory cannot be opened.
     pub fn open_copy(dir: &Path) -> io::Result<TokioDisk> {
-        TokioDisk::start(dir, None, DirectoryLock::default(), None)
+        TokioDisk::start(dir, None, Ownership::default())
     }
 
-    fn start(
-        dir: &Path,
-        log_dir: Option<&Path>,
-        lock: DirectoryLock,
-        claim: Option<Claim>,
-    ) -> io::Result<TokioDisk> {
+    fn start(dir: &Path, log_dir: Option<&Path>, ownership: Ownership) -> io::Result<TokioDisk> {
         let log_dir = log_dir.filter(|log_dir| *log_dir != dir);
-        let directory = Arc::new(Directory::open(dir, log_dir)?);
+        let directory = Arc::new(Directory::open(dir, log_dir, ownership)?);
         let stop = Arc::new(AtomicBool::new(false));
         let (done_tx, done) = mpsc::unbounded_channel();
         let start = |lane| {
@@ -149,8 +187,6 @@ impl TokioDisk {
             done,
             stop,
             directory,
-            claim,
-            _lock: lock,
         })
     }
 
@@ -199,7 +235,7 @@ impl Drop for TokioDisk {
     fn drop(&mut self) {
         self.stop.store(true, Ordering::Relaxed);
         self.lanes.iter_mut().for_each(Lane::join);
-        if let Some(claim) = self.claim.take() {
+        if let Some(claim) = self.directory.ownership().claim.take() {
             let directory = &self.directory;
             if directory.has_failed_sync.load(Ordering::Relaxed) {
                 claim.release_without_manifest("a sync has failed since the start");
@@ -363,8 +399,9 @@ impl Lane {
 struct Directory {
     path: PathBuf,
     handle: File,
-    /// The log's own directory, if it has one.
-    log: Option<(PathBuf, File)>,
+    /// The log's own directory, if it has one that is locked.
+    log: OnceLock<(PathBuf, File)>,
+    ownership: Mutex<Ownership>,
     open: Mutex<Vec<OpenFile>>,
     has_failed_sync: AtomicBool,
     has_synced: AtomicBool,
@@ -383,14 +420,15 @@ struct OpenFile {
 }
 
 impl Directory {
-    fn open(path: &Path, log: Option<&Path>) -> io::Result<Directory> {
+    fn open(path: &Path, log: Option<&Path>, ownership: Ownership) -> io::Result<Directory> {
         Ok(Directory {
             path: path.to_path_buf(),
             handle: File::open(path)?,
             log: match log {
-                Some(log) => Some((log.to_path_buf(), File::open(log)?)),
-                None => None,
+                Some(log) => OnceLock::from((log.to_path_buf(), File::open(log)?)),
+                None => OnceLock::new(),
             },
+            ownership: Mutex::new(ownership),
             open: Mutex::new(Vec::new()),
             has_failed_sync: AtomicBool::new(false),
             has_synced: AtomicBool::new(false),
@@ -398,8 +436,31 @@ impl Directory {
         })
     }
 
+    fn ownership(&self) -> MutexGuard<'_, Ownership> {
+        self.ownership
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Claims the directory of a lost log, if there is one. After an error, the next call retries.
+    fn claim_lost_log(&self) -> io::Result<()> {
+        let mut ownership = self.ownership();
+        let Some(log) = ownership.lost_log.clone() else {
+            return Ok(());
+        };
+        if log != self.path && self.log.get().is_none() {
+            let lock = DirectoryLock::acquire(&log, None)?;
+            let handle = File::open(&log)?;
+            ownership.lock.files.extend(lock.files);
+            self.log.get_or_init(|| (log.clone(), handle));
+        }
+        ownership.claim = Some(Claim::for_replacement(&self.path, &log)?);
+        ownership.lost_log = None;
+        Ok(())
+    }
+
     fn path_of(&self, name: &str) -> PathBuf {
-        match &self.log {
+        match self.log.get() {
             Some((log, _)) if is_beside_log(name) => log.join(name),
             Some(_) | None => self.path.join(name),
         }
@@ -407,13 +468,22 @@ impl Directory {
 
     fn sync_dir(&self) -> io::Result<DiskValue> {
         self.handle.sync_all()?;
-        if let Some((_, handle)) = &self.log {
+        if let Some((_, handle)) = self.log.get() {
             handle.sync_all()?;
         }
         Ok(DiskValue::Done)
     }
 
     fn execute(&self, op: &DiskOp) -> Result<DiskValue, DiskError> {
+        if !matches!(op, DiskOp::Read { .. } | DiskOp::List | DiskOp::Space)
+            && let Err(error) = self.claim_lost_log()
+        {
+            let known = disk_error(&error);
+            if known != DiskError::NoSpace {
+                tracing::warn!(%error, "cannot create a new log in dataLogDir");
+            }
+            return Err(known);
+        }
         let result = match op {
             DiskOp::Create { file } => self.create(file),
             DiskOp::Write { file, offset, data } => self.write(file, *offset, data),
@@ -536,7 +606,7 @@ impl Directory {
 
     fn list(&self) -> io::Result<DiskValue> {
         let mut listing = files_of(&self.path)?;
-        if let Some((log, _)) = &self.log {
+        if let Some((log, _)) = self.log.get() {
             listing.retain(|(name, _)| !is_beside_log(name));
             listing.extend(
                 files_of(log)?
@@ -550,7 +620,7 @@ impl Directory {
     }
 
     fn space(&self) -> io::Result<DiskValue> {
-        let log = match &self.log {
+        let log = match self.log.get() {
             Some((_, log)) if log.metadata()?.dev() != self.handle.metadata()?.dev() => Some(log),
             Some(_) | None => None,
         };
@@ -727,7 +797,7 @@ mod tests {
     #[test]
     fn a_file_with_another_link_is_never_shortened() {
         let dir = tempfile::tempdir().expect("makes a directory");
-        let directory = Directory::open(dir.path(), None).expect("opens");
+        let directory = Directory::open(dir.path(), None, Ownership::default()).expect("opens");
         let backup = dir.path().join("backup");
         let len = 2 * FREED_BYTES;
         directory.create("log.1").expect("creates");

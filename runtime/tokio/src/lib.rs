@@ -75,6 +75,7 @@ pub struct TokioRuntime {
     handle: Handle,
     origin: Instant,
     encrypted: Arc<Encrypted>,
+    accepts_lost_log: bool,
 }
 
 impl TokioRuntime {
@@ -86,6 +87,7 @@ impl TokioRuntime {
             handle: Handle::current(),
             origin: Instant::now(),
             encrypted: Arc::default(),
+            accepts_lost_log: false,
         }
     }
 
@@ -94,6 +96,11 @@ impl TokioRuntime {
             encrypted: Arc::new(encrypted),
             ..TokioRuntime::new()
         }
+    }
+
+    /// Makes [`Runtime::disk`] use [`TokioDisk::open_without_log`].
+    pub fn accept_lost_log(&mut self) {
+        self.accepts_lost_log = true;
     }
 
     /// Returns the tokio runtime on which handshakes with these TLS settings run.
@@ -209,7 +216,12 @@ impl Runtime for TokioRuntime {
     }
 
     fn disk(&self, dir: &str, log_dir: Option<&str>) -> io::Result<TokioDisk> {
-        TokioDisk::open(dir.as_ref(), log_dir.map(AsRef::as_ref))
+        let log_dir = log_dir.map(AsRef::as_ref);
+        if self.accepts_lost_log {
+            TokioDisk::open_without_log(dir.as_ref(), log_dir)
+        } else {
+            TokioDisk::open(dir.as_ref(), log_dir)
+        }
     }
 }
 

@@ -24,7 +24,7 @@ use gamekeeper_config::{ZooCfg, own_dir};
 use gamekeeper_core::base::disk::SnapshotSize;
 use gamekeeper_core::base::limits::{EPOCH_MAX, EPOCHS_AHEAD_MAX};
 use gamekeeper_core::base::{Epoch, SessionId, Zxid};
-use gamekeeper_core::replication::log::{EpochRecord, StoreConfig, import_bytes};
+use gamekeeper_core::replication::log::{EpochRecord, MissingFile, StoreConfig, import_bytes};
 use gamekeeper_core::replication::zab::status::{Origin, Position};
 use gamekeeper_core::server::recover::close_sessions;
 use gamekeeper_core::service::database::Database;
@@ -115,6 +115,16 @@ pub fn check_files(cfg: &ZooCfg) -> Result<(), String> {
         &dir,
         explanation.unwrap_or_else(|error| error.to_string()),
     ))
+}
+
+/// True if the log is lost, and the server may start without it and wait for a leader. Offline
+/// commands must use [`check_files`] regardless, because the remaining data is outdated.
+pub fn may_replace_log(cfg: &ZooCfg) -> bool {
+    let dirs = StoreDirs::of(cfg);
+    cfg.creates_dir
+        && cfg.servers.len() > 1
+        && TokioDisk::is_log_lost(&dirs.dir, dirs.log_dir.as_deref())
+        && dirs.check_complete() == Err(MissingFile::ReplaceableLog)
 }
 
 fn require_data(cfg: &ZooCfg) -> Result<(), String> {

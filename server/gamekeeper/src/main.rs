@@ -399,7 +399,17 @@ fn start(arguments: &Arguments) -> Result<ExitCode, String> {
     }
     check_data_dir(&cfg)?;
     data::become_owner(&cfg)?;
-    data::check_files(&cfg)?;
+    let is_log_lost = data::may_replace_log(&cfg);
+    if is_log_lost {
+        warn!(
+            dir = %cfg.log_dir.as_ref().unwrap_or(&cfg.data_dir).display(),
+            "the log is missing: if its disk is not mounted, mount it and restart. Otherwise this server \
+             rejoins once a leader has a quorum without it. Keep the log on a persistent volume, because \
+             writes are lost if a majority loses its logs"
+        );
+    } else {
+        data::check_files(&cfg)?;
+    }
     let threads = |kind: &mut Builder| {
         let started = kind.enable_all().build();
         started.map_err(|error| format!("cannot start a thread: {error}"))
@@ -414,7 +424,7 @@ fn start(arguments: &Arguments) -> Result<ExitCode, String> {
     let mut encrypted = encrypted(&cfg)?;
     encrypted.peer_handshakes = Some(peer_handshakes.handle().clone());
     encrypted.handshakes = Some(handshakes.handle().clone());
-    let result = serving.block_on(run(&cfg, encrypted, operators.handle()));
+    let result = serving.block_on(run(&cfg, encrypted, is_log_lost, operators.handle()));
     operators.shutdown_background();
     handshakes.shutdown_background();
     peer_handshakes.shutdown_background();
@@ -486,7 +496,12 @@ fn warn_of_unknown_names(cfg: &ZooCfg) {
 }
 
 /// Serves until a signal arrives (exit code 0) or the server cannot continue (1).
-async fn run(cfg: &ZooCfg, encrypted: Encrypted, operators: &Handle) -> Result<ExitCode, String> {
+async fn run(
+    cfg: &ZooCfg,
+    encrypted: Encrypted,
+    is_log_lost: bool,
+    operators: &Handle,
+) -> Result<ExitCode, String> {
     let signals = [
         SignalKind::terminate(),
         SignalKind::interrupt(),
@@ -512,7 +527,10 @@ async fn run(cfg: &ZooCfg, encrypted: Encrypted, operators: &Handle) -> Result<E
         1024
     });
     let certificates = Certificates::of(&encrypted);
-    let runtime = TokioRuntime::with_tls(encrypted);
+    let mut runtime = TokioRuntime::with_tls(encrypted);
+    if is_log_lost {
+        runtime.accept_lost_log();
+    }
     let mut settings = server_config(cfg, runtime.now());
     settings.service.accounts.gssapi = cfg.kerberos.as_ref().map(kerberos::start).transpose()?;
     settings.zab.origin = takeover::origin::reported(cfg)?;

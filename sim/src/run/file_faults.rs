@@ -6,6 +6,7 @@ use super::disk_corruption::{
 use super::run_state::RunStateHandle;
 use super::server_monitor::Trigger;
 use gamekeeper_core::base::ServerId;
+use gamekeeper_core::replication::log::read_epochs;
 use gamekeeper_io::simulated::SECTOR_BYTES;
 use gamekeeper_runner::nemesis::{Corruption, ServerFaults};
 use gamekeeper_runner::plan::CrashPoint;
@@ -180,6 +181,16 @@ impl ServerFaults for FileFaults {
             Corruption::Snapshot => self.corrupt_snapshot(server, disk, random),
             Corruption::Epoch => self.corrupt_epoch(server, disk, random),
             Corruption::Misdirect => self.misdirect(server, disk, random),
+            Corruption::LoseLog => {
+                let may_lose = may_lose_log(disk);
+                if may_lose {
+                    unmount_log(disk);
+                    // The new log reuses the names of the lost segments.
+                    let sites = self.corruption_sites.entry(server).or_default();
+                    sites.retain(|site| !is_on_log_volume(&site.file));
+                }
+                may_lose
+            }
             Corruption::SaveImage | Corruption::Rollback | Corruption::Replace => {
                 unreachable!("{corruption:?} affects the whole disk")
             }
@@ -197,6 +208,7 @@ impl ServerFaults for FileFaults {
             self.state.disk_replaced(ServerId(server));
         }
         let mut state = self.state.lock();
+        state.status(ServerId(server)).has_lost_log |= corruption == Corruption::LoseLog;
         state.invariants.disk_corrupted(ServerId(server));
     }
 
@@ -213,6 +225,27 @@ impl ServerFaults for FileFaults {
     fn suspend_invariants(&mut self) {
         self.state.lock().invariants.suspend();
     }
+}
+
+/// True if the server has recorded that it belongs to an ensemble with another voter. Any other
+/// server does not start without its log.
+pub fn may_lose_log(disk: &DiskControl) -> bool {
+    let mut records = read_epochs(|name| disk.durable_bytes(name));
+    let is_durable = !records.is_empty();
+    records.extend(read_epochs(|name| disk.visible_bytes(name)));
+    is_durable
+        && records
+            .iter()
+            .all(|it| it.ensemble.is_some() && !it.is_sole_voter)
+}
+
+/// Removes the files that a stopped server would have in its `dataLogDir`.
+pub fn unmount_log(disk: &DiskControl) {
+    disk.unmount("log", is_on_log_volume);
+}
+
+fn is_on_log_volume(name: &str) -> bool {
+    name.contains(LOG_PREFIX) || name.starts_with("mark")
 }
 
 fn pattern_of(random: u64) -> CorruptionPattern {

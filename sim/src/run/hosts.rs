@@ -20,7 +20,7 @@ use super::watch_checks::WatchChecks;
 use super::{config, offline};
 use crate::scenario::Scenario;
 use gamekeeper_core::base::{ServerId, Zxid};
-use gamekeeper_core::replication::log::check_complete;
+use gamekeeper_core::replication::log::{MissingFile, check_complete};
 use gamekeeper_io::time::NS_PER_MS;
 use gamekeeper_runner::Keep;
 use gamekeeper_runtime::Runtime;
@@ -198,7 +198,10 @@ impl WorldBuilder {
             let prefix = |bytes: &[u8]| bytes[..len.min(bytes.len())].to_vec();
             disk.inspect_visible(name, prefix).unwrap_or_default()
         };
-        if let Err(missing) = check_complete(&files, read) {
+        let has_lost_log = state.lock().status(server).has_lost_log;
+        if let Err(missing) = check_complete(&files, read)
+            && !(has_lost_log && missing == MissingFile::ReplaceableLog)
+        {
             let what = state
                 .source(server)
                 .cite(format!("cannot start: {missing}"));

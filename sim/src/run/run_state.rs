@@ -56,6 +56,8 @@ pub struct ServerStatus {
     pub role: Option<Role>,
     /// The import that prepares the disk is still running, so the server has not started yet.
     pub is_importing: bool,
+    /// True if a fault has removed the log at some time.
+    pub has_lost_log: bool,
     /// Some process of this server has served clients since its disk was last replaced.
     pub has_served: bool,
     /// The recovery in progress has discarded a corrupt log that the snapshot covers.
@@ -274,6 +276,7 @@ impl RunStateHandle {
             snapshots_installed: status.snapshots_installed,
             halted: status.halted.take(),
             has_served: status.has_served,
+            has_lost_log: status.has_lost_log,
             ..ServerStatus::default()
         };
         status.process

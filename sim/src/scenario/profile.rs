@@ -40,6 +40,8 @@ const COSTLY_PERMILLE: u64 = 40;
 const FOCUSED_PERMILLE: u64 = 100;
 const BLIPS_PERMILLE: u64 = 80;
 const INCIDENT_PERMILLE: u64 = 120;
+const UNMOUNTED_LOGS_PERMILLE: u64 = 40;
+const LOST_LOG_PERMILLE: u64 = 250;
 const PRODUCTION_TICK_MS: u32 = 2_000;
 const TICK_MS_MAX: u64 = 4_000;
 /// Faults have their usual length and spacing with ticks in this range of milliseconds. Outside it,
@@ -108,6 +110,9 @@ pub enum Feature {
     ReadErrors,
     /// After the planned faults, any number of servers restart with corrupt files.
     WideCorruption,
+    /// After the planned faults, too many servers for a quorum restart without their logs, which
+    /// return later.
+    UnmountedLogs,
 }
 
 /// An upper bound for the fsyncs of the import that prepares a disk.
@@ -216,6 +221,8 @@ pub(crate) fn apply(scenario: &mut Scenario, is_set: &dyn Fn(&str) -> bool) {
         let both = [Feature::ReadErrors, Feature::WideCorruption];
         let features = [&both[..1], &both[1..], &both][incident.weighted(&[2, 2, 1])];
         scenario.settings.profile.extend(features);
+    } else if scenario.intensity_permille > 0 && incident.chance(UNMOUNTED_LOGS_PERMILLE) {
+        scenario.settings.profile.push(Feature::UnmountedLogs);
     }
     if fork(scenario.seed, "costly").chance(COSTLY_PERMILLE) {
         scenario.settings.profile = vec![Feature::Production, Feature::Costly];
@@ -407,6 +414,7 @@ fn set_values(scenario: &mut Scenario, feature: Feature, rng: &mut RandomStream)
         | Feature::Overload
         | Feature::ReadErrors
         | Feature::WideCorruption
+        | Feature::UnmountedLogs
         | Feature::LeaderDoesNotServe
         | Feature::ReadOnlyMode => {}
     }
@@ -586,6 +594,7 @@ pub(crate) fn plan(scenario: &Scenario, params: &SystemParams) -> Vec<PlannedFau
         ..*params
     };
     let mut plan = generate(&usual, &usual_params);
+    lose_logs(&mut plan, scenario.seed);
     let rng = &mut fork(scenario.seed, "profile plan");
     // Other faults would mask the effect of a long fault.
     if settings.has(Feature::LongFault) || settings.has(Feature::NameOutage) {
@@ -828,6 +837,19 @@ fn fail_over_twice(at_ms: u64, timeout_ms: u64, rng: &mut RandomStream) -> Vec<P
         faults.push(planned(first_ms, 0, Fault::HalfOpen { target, other }));
     }
     faults
+}
+
+/// Turns some of the faults that destroy a server's data into the loss of its log. The runner does
+/// not generate that fault, because other systems have no separate volume for a log.
+fn lose_logs(plan: &mut [PlannedFault], seed: u64) {
+    let rng = &mut fork(seed, "lost logs");
+    for planned in plan.iter_mut().filter(|planned| planned.for_ms > 0) {
+        if let Fault::ReplaceDisk { target } | Fault::CorruptLog { target } = planned.fault
+            && rng.chance(LOST_LOG_PERMILLE)
+        {
+            planned.fault = Fault::LoseLog { target };
+        }
+    }
 }
 
 #[cfg(test)]

@@ -3,9 +3,12 @@
 //! missing file as corruption, and could not tell the operator what to move back. A server
 //! therefore checks its files before it starts.
 //!
-//! A file that exists but is corrupt is left to recovery.
+//! A file that exists but is corrupt is left to recovery, and so is the loss of a member's whole
+//! log.
 
+use super::epochs::COPY_BYTES_MAX;
 use super::high_water_mark::{FILE_BYTES, HighWaterMark};
+use super::inspect::read_epochs;
 use super::names::{self, FileKind};
 use super::segment::{HEADER_BYTES, SegmentHeader};
 use crate::base::ids::Zxid;
@@ -17,6 +20,10 @@ pub enum MissingFile {
     Epochs,
     #[error("the log is missing, or is incomplete")]
     Log,
+    /// There is no log segment, but another voter of the ensemble has the data. A server may start
+    /// nevertheless, because recovery reports corruption and waits for a leader.
+    #[error("the log is missing")]
+    ReplaceableLog,
     #[error("{0} is missing")]
     Segment(String),
     #[error("a snapshot is missing, or the log segment before {0} is missing")]
@@ -57,6 +64,16 @@ pub fn check_complete(
         // The first start writes the epoch files before it stores any transaction.
         let is_new = !has_records && snapshots.is_empty();
         return is_new.then_some(()).ok_or(MissingFile::Epochs);
+    }
+    // The high-water mark may exist, because a repair creates it before the first segment.
+    if headers.is_empty() {
+        let records = read_epochs(|name| has(name).then(|| read(name, COPY_BYTES_MAX as usize)));
+        let is_replicated = records
+            .iter()
+            .all(|it| it.ensemble.is_some() && !it.is_sole_voter);
+        if is_replicated && !records.is_empty() {
+            return Err(MissingFile::ReplaceableLog);
+        }
     }
     let last = headers.last_key_value().filter(|_| has(names::MARK));
     let (&last, &(mut next)) = last.ok_or(MissingFile::Log)?;

@@ -141,17 +141,18 @@ impl Boot {
         if self.epochs.is_retired {
             return Err(BootError::Retired);
         }
-        let Some(last) = self.configuration() else {
-            return Ok(());
-        };
-        match self.epochs.server {
-            Some(owner) if owner != config.me => Err(BootError::OtherServer(owner)),
-            _ if config.file.is_standalone() && !last.is_sole_voter(self.replica) => {
+        // The epoch record still names the ensemble if the configurations were lost with the log.
+        if let Some(owner) = self.epochs.server
+            && owner != config.me
+            && self.ensemble().is_some()
+        {
+            return Err(BootError::OtherServer(owner));
+        }
+        match self.configuration().filter(|_| config.file.is_standalone()) {
+            Some(last) if !last.is_sole_voter(self.replica) => {
                 Err(BootError::NotStandalone(last.roles()))
             }
-            _ if config.file.is_standalone() && !last.retired.is_empty() => {
-                Err(BootError::RecoveredWithoutLine)
-            }
+            Some(last) if !last.retired.is_empty() => Err(BootError::RecoveredWithoutLine),
             Some(_) | None => Ok(()),
         }
     }

@@ -1,4 +1,4 @@
-//! Decides when a server whose files are corrupt or unreadable may repair them.
+//! Decides when a server whose files are missing, corrupt or unreadable may repair them.
 //!
 //! A repair ends the server's incarnation, so a majority that repaired could never elect a leader
 //! again, even if the errors were transient. The server therefore writes nothing, and is
@@ -9,10 +9,31 @@ use super::local_state::LocalState;
 use super::status::{PeerState, Status};
 use crate::base::{Mono, Zxid};
 
-/// True if a status that has just arrived shows that the peers can replace this server's data.
-pub(super) fn may_repair(local: &LocalState, status: &Status, now: Mono) -> bool {
-    // By then, a leader whose quorum depended on this server's previous process has stepped down.
-    let conclusive_at = (local.started_at).plus_ms(2 * local.config.quorum_timeout_ms());
+/// Measures for how long the peers have been offering to replace this server's data.
+#[derive(Clone, Debug, Default)]
+pub(super) struct RepairWait {
+    last_offer_at: Option<Mono>,
+    observed_ns: u64,
+}
+
+impl RepairWait {
+    /// Handles a status that has just arrived. Returns true if the server may repair its files.
+    pub fn observe(&mut self, local: &LocalState, status: &Status, now: Mono) -> bool {
+        if !can_replace_data(local, status) {
+            return false;
+        }
+        // A leader whose quorum depended on this server's previous process steps down after it has
+        // run for one quorum timeout. It may have been paused before its first status or between
+        // two, so the wait starts at that status, and a single gap cannot complete it.
+        let timeout_ns = Mono(0).plus_ms(local.config.quorum_timeout_ms()).0;
+        let previous = self.last_offer_at.replace(now).unwrap_or(now);
+        self.observed_ns += now.0.saturating_sub(previous.0).min(timeout_ns);
+        self.observed_ns >= 2 * timeout_ns
+    }
+}
+
+/// True if the peers can replace this server's data, provided that `status` is not outdated.
+fn can_replace_data(local: &LocalState, status: &Status) -> bool {
     let leads = matches!(status.state, PeerState::Leading { .. })
         && local.peer(status.replica) == Some(status)
         && may_follow(local, status);
@@ -25,7 +46,7 @@ pub(super) fn may_repair(local: &LocalState, status: &Status, now: Mono) -> bool
     };
     let is_imported =
         local.ensemble().is_none() && local.config.file.roles().has_majority(has_import);
-    now >= conclusive_at && (leads || is_imported)
+    leads || is_imported
 }
 
 #[cfg(test)]
@@ -34,8 +55,60 @@ mod tests {
     use super::super::test_cluster::TestCluster;
     use super::super::{Boot, LinkKind, ServerFile, Zab, ZabConfig, ZabInput, ZabOutput};
     use super::*;
-    use crate::base::{EnsembleId, Incarnation, Output, ServerId};
+    use crate::base::{EnsembleId, Incarnation, LinkId, Now, Output, ServerId};
     use crate::replication::log::StoreCommand;
+
+    /// Completes the dial to `peer` that is in `out`.
+    fn connect(zab: &mut Zab, peer: ServerId, now: Now, out: &mut Vec<ZabOutput>) -> LinkId {
+        let link = out.iter().find_map(|output| match output {
+            ZabOutput::Out(Output::Dial { link, to, .. }) if *to == peer => Some(*link),
+            _ => None,
+        });
+        let link = link.expect("it dials");
+        let up = ZabInput::LinkUp {
+            link,
+            peer,
+            kind: LinkKind::Election,
+            source: None,
+        };
+        zab.step(now, up, out);
+        link
+    }
+
+    #[test]
+    fn the_time_for_which_a_leader_was_paused_does_not_permit_a_repair() {
+        let mut cluster = TestCluster::new(3, 0);
+        cluster.start_all();
+        cluster.wait(1_000);
+        let running = cluster.servers.values().filter_map(|it| it.zab.as_ref());
+        let mut statuses = running.map(Zab::status);
+        let leading = statuses
+            .find(|it| it.state.is_leader())
+            .expect("a leader")
+            .clone();
+        let peer = leading.replica.server;
+        let me = ServerId(peer.0 % 3 + 1);
+        cluster.crash(me, 0, 0);
+        let mut config = cluster.config.clone();
+        config.me = me;
+        config.file = ServerFile::new(me, cluster.files[&me].clone());
+        let timeout_ms = config.quorum_timeout_ms();
+        let mut boot = cluster.server(me).disk.recover(me, Incarnation::new(9));
+        boot.is_unrepaired = true;
+        let mut now = cluster.clock();
+        let mut out = Vec::new();
+        let mut zab = Zab::new(config, boot, now, &mut out);
+        let link = connect(&mut zab, peer, now, &mut out);
+
+        // The leader is paused before its first status, and again after its second.
+        for gap_ms in [10 * timeout_ms, 1, 10 * timeout_ms, 1, timeout_ms] {
+            assert!(!out.contains(&StoreCommand::Repair.into()));
+            now.mono = now.mono.plus_ms(gap_ms);
+            let message = Message::Status(leading.clone().into());
+            zab.step(now, ZabInput::Message { link, message }, &mut out);
+        }
+        assert!(out.contains(&StoreCommand::Repair.into()));
+    }
 
     #[test]
     fn an_unrepaired_server_records_its_retirement_even_if_the_peer_has_left() {
@@ -69,23 +142,8 @@ mod tests {
         let now = cluster.clock();
         let mut out = Vec::new();
         let mut zab = Zab::new(config.clone(), unreadable, now, &mut out);
-        let link = out.iter().find_map(|output| match output {
-            ZabOutput::Out(Output::Dial { link, to, .. }) if *to == peer => Some(*link),
-            _ => None,
-        });
-        let link = link.expect("it dials");
-        let kind = LinkKind::Election;
+        let link = connect(&mut zab, peer, now, &mut out);
         let message = Message::Status(retires.into());
-        zab.step(
-            now,
-            ZabInput::LinkUp {
-                link,
-                peer,
-                kind,
-                source: None,
-            },
-            &mut out,
-        );
         zab.step(now, ZabInput::Message { link, message }, &mut out);
         zab.step(now, ZabInput::LinkDown { link }, &mut out);
         assert!(!out.contains(&StoreCommand::Repair.into()));

@@ -6,7 +6,7 @@ use super::learner::Learner;
 use super::local_state::{LocalState, Transition};
 use super::message::Message;
 use super::problems::diagnose;
-use super::repair::may_repair;
+use super::repair::RepairWait;
 use super::status::{PeerState, Status};
 use super::{Boot, LinkKind, ServerFile, ZabConfig, ZabInput, ZabOutput};
 use crate::base::event::{Event, Notice, Role};
@@ -50,6 +50,7 @@ pub struct Zab {
     tick_at: Mono,
     /// The problems that were reported, and when to repeat each.
     reported: Vec<(Problem, Mono)>,
+    repair_wait: RepairWait,
     halted: bool,
 }
 
@@ -66,6 +67,7 @@ impl Zab {
             role: Role::Recovering,
             prospect: Some(LeaderProspect::None),
             reported: Vec::new(),
+            repair_wait: RepairWait::default(),
             halted: false,
         };
         zab.report_role(out);
@@ -490,7 +492,7 @@ impl Zab {
             local.suspects.remove(&peer);
             local.is_changed = true;
         }
-        if local.is_unrepaired && may_repair(local, &status, now.mono) {
+        if local.is_unrepaired && self.repair_wait.observe(local, &status, now.mono) {
             out.push(StoreCommand::Repair.into());
         }
         // A peer that has abandoned this leader ignores the leader's last status, so resend it.

@@ -68,7 +68,9 @@ fn part_of(fault: &Fault) -> DiskPart {
         Fault::CorruptLog { .. } | Fault::Misdirect { .. } => DiskPart::Log,
         Fault::CorruptSnapshot { .. } => DiskPart::Snapshots,
         Fault::CorruptEpoch { .. } => DiskPart::Epochs,
-        Fault::ReplaceDisk { .. } | Fault::Rollback { .. } => DiskPart::Everything,
+        Fault::ReplaceDisk { .. } | Fault::LoseLog { .. } | Fault::Rollback { .. } => {
+            DiskPart::Everything
+        }
         other => unreachable!("{} does not corrupt a disk", other.kind()),
     }
 }

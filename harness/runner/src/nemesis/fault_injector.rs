@@ -75,6 +75,8 @@ pub enum Corruption {
     Rollback,
     /// Replaces the disk with an empty one (D15).
     Replace,
+    /// Removes the log, as if its volume were lost (D15).
+    LoseLog,
 }
 
 pub trait FaultInjector {

@@ -211,6 +211,9 @@ impl Nemesis {
                 self.corruption_budget.record_corruption(server, fault);
                 self.schedule_action(end_ns, Action::Rollback(server));
             }
+            Fault::LoseLog { target } => {
+                self.corrupt(planned, *target, Corruption::LoseLog, end_ns, injector)?;
+            }
             Fault::ReplaceDisk { target } => {
                 self.corrupt(planned, *target, Corruption::Replace, end_ns, injector)?;
             }
@@ -322,6 +325,7 @@ impl Nemesis {
             | Fault::CorruptSnapshot { .. }
             | Fault::CorruptEpoch { .. }
             | Fault::Misdirect { .. }
+            | Fault::LoseLog { .. }
             | Fault::ReplaceDisk { .. }
             | Fault::WallJump { .. }
             | Fault::Drift { .. }
@@ -385,7 +389,7 @@ impl Nemesis {
         self.may_corrupt(server, fault, injector)?;
         let random = self.sample(planned.at_ms, fault.kind());
         let dies = planned.for_ms > 0
-            || corruption == Corruption::Replace
+            || matches!(corruption, Corruption::Replace | Corruption::LoseLog)
             || fault.is_outside_fault_model();
         if dies && !self.server_mut(server).down {
             self.kill(server, KillMode::Crash, random, end_ns, injector);

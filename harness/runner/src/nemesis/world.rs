@@ -250,10 +250,13 @@ impl<F: ServerFaults> FaultInjector for WorldFaultInjector<F> {
                 disk.wipe();
                 true
             }
-            Corruption::Log | Corruption::Snapshot | Corruption::Epoch | Corruption::Misdirect => {
-                self.server_faults
-                    .corrupt(server, &disk, corruption, random)
-            }
+            Corruption::Log
+            | Corruption::Snapshot
+            | Corruption::Epoch
+            | Corruption::Misdirect
+            | Corruption::LoseLog => self
+                .server_faults
+                .corrupt(server, &disk, corruption, random),
         };
         if done {
             self.server_faults.corrupted(server, corruption);

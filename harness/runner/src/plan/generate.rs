@@ -305,6 +305,7 @@ impl PlanGenerator {
             | Fault::DiskFull { .. }
             | Fault::SlowDisk { .. }
             | Fault::StuckDisk { .. }
+            | Fault::LoseLog { .. }
             | Fault::ReplaceDisk { .. }
             | Fault::Drift { .. }
             | Fault::NameOutage { .. }
@@ -407,6 +408,7 @@ impl PlanGenerator {
             FaultKind::CorruptSnapshot => Fault::CorruptSnapshot { target },
             FaultKind::CorruptEpoch => Fault::CorruptEpoch { target },
             FaultKind::Misdirect => Fault::Misdirect { target },
+            FaultKind::LoseLog => Fault::LoseLog { target },
             FaultKind::ReplaceDisk => Fault::ReplaceDisk { target },
             FaultKind::WallJump => Fault::WallJump {
                 target,

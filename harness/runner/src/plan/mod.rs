@@ -317,6 +317,8 @@ pub enum Fault {
     Misdirect { target: Target },
     /// Kills the server and restarts it with an empty disk (row D15).
     ReplaceDisk { target: Target },
+    /// Kills the server and restarts it without its log, but with its other files (row D15).
+    LoseLog { target: Target },
     /// Moves the wall clock.
     WallJump {
         target: Target,
@@ -403,6 +405,7 @@ impl FaultKind {
             | FaultKind::CorruptSnapshot
             | FaultKind::CorruptEpoch
             | FaultKind::Misdirect
+            | FaultKind::LoseLog
             | FaultKind::ReplaceDisk
             | FaultKind::WallJump
             | FaultKind::Drift
@@ -452,6 +455,7 @@ impl Fault {
             | Fault::CorruptSnapshot { .. }
             | Fault::CorruptEpoch { .. }
             | Fault::Misdirect { .. }
+            | Fault::LoseLog { .. }
             | Fault::ReplaceDisk { .. }
             | Fault::Rollback { .. } => Family::Disk,
             Fault::WallJump { .. } | Fault::Drift { .. } => Family::Clock,
@@ -467,6 +471,7 @@ impl Fault {
                 | Fault::CorruptSnapshot { .. }
                 | Fault::CorruptEpoch { .. }
                 | Fault::Misdirect { .. }
+                | Fault::LoseLog { .. }
                 | Fault::ReplaceDisk { .. }
                 | Fault::Rollback { .. }
         )
@@ -514,6 +519,7 @@ impl Fault {
             | Fault::CorruptSnapshot { target }
             | Fault::CorruptEpoch { target }
             | Fault::Misdirect { target }
+            | Fault::LoseLog { target }
             | Fault::ReplaceDisk { target }
             | Fault::WallJump { target, .. }
             | Fault::Drift { target, .. }

@@ -256,6 +256,7 @@ fn check_parameters(key: &str, fault: &Fault, problems: &mut Problems) {
         | Fault::CorruptSnapshot { .. }
         | Fault::CorruptEpoch { .. }
         | Fault::Misdirect { .. }
+        | Fault::LoseLog { .. }
         | Fault::ReplaceDisk { .. }
         | Fault::Rollback { .. }
         | Fault::Action { .. } => {}
@@ -348,6 +349,7 @@ fn needs_duration(fault: &Fault) -> bool {
         | Fault::CorruptSnapshot { .. }
         | Fault::CorruptEpoch { .. }
         | Fault::Misdirect { .. }
+        | Fault::LoseLog { .. }
         | Fault::ReplaceDisk { .. }
         | Fault::WallJump { .. } => false,
         Fault::PartitionHalves { .. }

@@ -258,6 +258,26 @@ impl DiskControl {
         });
     }
 
+    /// Removes the files for which `is_on_volume` is true (row D15). The host must be down.
+    pub fn unmount(&self, volume: &str, is_on_volume: fn(&str) -> bool) {
+        self.with(|directory, env| {
+            assert!(
+                directory.open.is_none(),
+                "cannot unmount a directory that is open"
+            );
+            let event = format_args!("the {volume} volume is missing");
+            Self::trace(env, self.host, event);
+            self.log(env, TraceKind::DiskFault, &event.to_string());
+            directory.store.lose_files(is_on_volume);
+        });
+    }
+
+    /// Undoes [`DiskControl::unmount`], given the image from before it. The host must be down, and
+    /// must not have written since.
+    pub fn remount(&self, image: &DiskImage) {
+        self.replace(image, TraceKind::Adjust, "all volumes are mounted again");
+    }
+
     pub fn image(&self) -> DiskImage {
         let store = self.with(|directory, _| directory.store.clone());
         DiskImage(store.unwrap_or_default())
@@ -265,14 +285,18 @@ impl DiskControl {
 
     /// Restores the directory (row D16). The host must be down.
     pub fn restore(&self, image: &DiskImage) {
+        let text = "the disk is rolled back to an earlier state";
+        self.replace(image, TraceKind::Rollback, text);
+    }
+
+    fn replace(&self, image: &DiskImage, kind: TraceKind, text: &str) {
         self.with(|directory, env| {
             assert!(
                 directory.open.is_none(),
                 "cannot restore a directory that is open"
             );
             Self::trace(env, self.host, format_args!("restored {image:?}"));
-            let text = "the disk is rolled back to an earlier state";
-            self.log(env, TraceKind::Rollback, text);
+            self.log(env, kind, text);
             directory.store = image.0.clone();
         });
     }

@@ -238,6 +238,18 @@ impl Store {
         Ok(())
     }
 
+    /// Durably removes the files for which `is_lost` is true. Pending changes to other files stay
+    /// pending.
+    pub fn lose_files(&mut self, is_lost: impl Fn(&str) -> bool) {
+        self.names.retain(|name, _| !is_lost(name));
+        self.durable_names.retain(|name, _| !is_lost(name));
+        self.name_changes.retain(|change| match change {
+            NameChange::Link { name, .. }
+            | NameChange::Unlink { name }
+            | NameChange::Rename { to: name, .. } => !is_lost(name),
+        });
+    }
+
     fn change_names(&mut self, change: NameChange) {
         change.apply(&mut self.names);
         self.name_changes.push(change);

@@ -202,6 +202,19 @@ pub(super) fn check(dir: &Path, log: &Path) -> io::Result<()> {
     Err(io::Error::other(with_remedy(&problem, dir, log)?))
 }
 
+/// True if the data directory has been used, and there is no log in `log` or where the log last
+/// was. Changes nothing.
+pub(super) fn is_lost(dir: &Path, log: &Path) -> io::Result<bool> {
+    if !has_file(dir, is_epoch)? || has_file(log, is_segment)? {
+        return Ok(false);
+    }
+    check_owner(dir, log)?;
+    Ok(match Expected::read(dir)? {
+        Some(last) => !(has_file(&last.log, is_segment)? && last.matches(&last.log)?),
+        None => true,
+    })
+}
+
 /// A process's exclusive use of the data and log directories, while it holds their locks.
 #[derive(Debug)]
 pub(super) struct Claim {
@@ -221,6 +234,26 @@ impl Claim {
         renew(dir, log, stage(dir)?, &[])?;
         Ok(Claim {
             needs_recovery,
+            ..Claim::current(dir, log)?
+        })
+    }
+
+    /// Prepares the replacement of a lost log. The new id makes the lost log outdated, because that
+    /// log would lack what the server acknowledges from now on.
+    pub(super) fn for_replacement(dir: &Path, log: &Path) -> io::Result<Claim> {
+        if !is_lost(dir, log)? {
+            return Err(io::Error::other(
+                "a log has appeared since the server started without one: restart the server",
+            ));
+        }
+        if log != dir {
+            // Recovery has not listed this directory, so it would not delete the temporary files
+            // of an interrupted replacement.
+            remove_files(log, |name| is_log(name) && name.ends_with(".tmp"))?;
+        }
+        renew(dir, log, Stage::Used, &[])?;
+        Ok(Claim {
+            needs_recovery: true,
             ..Claim::current(dir, log)?
         })
     }

@@ -11,6 +11,7 @@ mod floods;
 #[path = "../../../tests/integration/free_addr.rs"]
 mod free_addr;
 mod identity;
+mod lost_log;
 mod membership;
 mod memory;
 mod monitoring;

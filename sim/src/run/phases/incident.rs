@@ -1,10 +1,11 @@
-//! A *storage incident*: read errors and corruption on any number of servers, which exceeds the
-//! fault model. The clients keep running, and all safety invariants still apply. The ensemble must
-//! recover if the errors were transient, or if they spared a majority of the voters.
+//! A *storage incident*: read errors, corruption or unmounted logs on any number of servers, which
+//! exceeds the fault model. The clients keep running, and all safety invariants still apply. The
+//! ensemble must recover if the errors were transient, or if they spared a majority of the voters.
 
 use super::Conductor;
 use crate::exemption::Exemption;
 use crate::run::disk_corruption::{LOG_PREFIX, SNAPSHOT_PREFIX};
+use crate::run::file_faults::{may_lose_log, unmount_log};
 use crate::scenario::{Feature, election_ms_max};
 use gamekeeper_core::base::ServerId;
 use gamekeeper_io::time::NS_PER_MS;
@@ -19,7 +20,10 @@ impl Conductor {
     /// has failed or because corruption has destroyed the quorum.
     pub(super) async fn run_incident(&mut self) -> bool {
         let settings = &self.scenario.settings;
-        if !settings.has(Feature::ReadErrors) && !settings.has(Feature::WideCorruption) {
+        let has_bad_disks =
+            settings.has(Feature::ReadErrors) || settings.has(Feature::WideCorruption);
+        let has_unmounted_logs = settings.has(Feature::UnmountedLogs);
+        if !has_bad_disks && !has_unmounted_logs {
             return true;
         }
         let election_ms = election_ms_max(&settings.timing);
@@ -34,6 +38,12 @@ impl Conductor {
         self.run_until_done(self.converge_deadline(), has_success)
             .await;
         self.end_liveness_checks(Exemption::StorageIncident);
+        if has_unmounted_logs && !self.run_without_logs(election_ms).await {
+            return false;
+        }
+        if !has_bad_disks {
+            return true;
+        }
         let desired = self.state.lock().deployment.desired.clone();
         let disks = desired.members().map(|id| (id, self.disk(id))).collect();
         self.state.lock().last_copies.disks = disks;
@@ -71,11 +81,70 @@ impl Conductor {
         has_recovered
     }
 
+    /// Restarts so many voters without their logs that no quorum remains, and remounts the logs
+    /// later. The others may be paused meanwhile, so that a leader outlasts its quorum. Returns
+    /// false if the run has failed.
+    async fn run_without_logs(&mut self, election_ms: u64) -> bool {
+        let rng = &mut fork(self.scenario.seed, "unmounted logs");
+        let mut voters = Vec::from_iter(self.state.lock().deployment.desired.voters.clone());
+        rng.shuffle(&mut voters);
+        let spared_max = voters.len() as u64 / 2;
+        let spared_count = rng.range(0, 2 * spared_max).min(spared_max);
+        let (spared, affected) = voters.split_at(spared_count as usize);
+        if !affected.iter().all(|id| may_lose_log(&self.disk(*id))) {
+            return true;
+        }
+        let pause_ms = rng.range(0, 1) * rng.range(1, election_ms);
+        for server in spared.iter().filter(|_| pause_ms > 0) {
+            let target = Target::Server(server.0);
+            self.inject_now(pause_ms, Fault::Pause { target });
+        }
+        let mut mounted = Vec::new();
+        let mut unmounted = Vec::new();
+        for &server in affected {
+            self.cut_power(server, rng);
+            let disk = self.disk(server);
+            mounted.push(disk.image());
+            unmount_log(&disk);
+            unmounted.push(disk.image());
+            self.state.lock().status(server).has_lost_log = true;
+            self.state.lock().invariants.disk_corrupted(server);
+        }
+        self.run_until(self.world.now_ns() + (pause_ms + election_ms) * NS_PER_MS)
+            .await;
+        for (index, &server) in affected.iter().enumerate() {
+            if self.disk(server).image() != unmounted[index] {
+                let what = self.state.source(server).cite(
+                    "changed its files without its log, although no leader had a quorum"
+                        .to_string(),
+                );
+                self.state.violated("RepairNeedsQuorum", vec![what]);
+            }
+            if self.is_violated() {
+                return false;
+            }
+            self.cut_power(server, rng);
+            self.disk(server).remount(&mounted[index]);
+        }
+        self.end_faults();
+        self.await_members("the logs were remounted").await
+    }
+
+    fn cut_power(&mut self, server: ServerId, rng: &mut RandomStream) {
+        let target = Target::Server(server.0);
+        let mode = KillMode::PowerLoss;
+        self.inject_now(rng.log_range(1, 500), Fault::Kill { target, mode });
+    }
+
+    fn inject_now(&mut self, for_ms: u64, fault: Fault) {
+        let planned = PlannedFault::new(0, for_ms, fault);
+        (self.nemesis).inject(self.world.now_ns(), &planned, &mut self.injector);
+    }
+
     fn restart_on_bad_disk(&mut self, server: ServerId, rng: &mut RandomStream) {
         let target = Target::Server(server.0);
         let mode = rng.pick(&[KillMode::Crash, KillMode::PowerLoss]);
-        let kill = PlannedFault::new(0, rng.log_range(1, 500), Fault::Kill { target, mode });
-        (self.nemesis).inject(self.world.now_ns(), &kill, &mut self.injector);
+        self.inject_now(rng.log_range(1, 500), Fault::Kill { target, mode });
         if self.scenario.settings.has(Feature::WideCorruption) {
             (self.nemesis).corrupt_beyond_budget(server.0, rng, &mut self.injector);
         }
