@@ -15,6 +15,8 @@ pub enum Effect {
     Request(usize),
     /// The end of the session with this id, by expiry or by a close without a reply.
     End(i64),
+    /// The servers deleted these ephemeral nodes of a session that they close in batches.
+    CloseBatch { session: i64, paths: Vec<Path> },
     /// The servers removed the container or TTL node at this path.
     DeleteContainer(Path),
 }

@@ -19,7 +19,7 @@
 
 use crate::certificate::{Effect, Step};
 use crate::history::{
-    Body, ErrorCode, History, Op, Record, Reply, ServerDeletion, SessionEvent, Start, Stat,
+    Body, ErrorCode, History, Op, Path, Record, Reply, ServerDeletion, SessionEvent, Start, Stat,
     SubReply, SyncGuarantee, Value,
 };
 use rustc_hash::FxHashMap;
@@ -91,6 +91,10 @@ pub fn certify(history: &History, order: &[Step]) -> Result<(), Rejection> {
             Effect::End(session) => {
                 check.advance(step.zxid, 0)?;
                 check.end(*session, step.zxid)?;
+            }
+            Effect::CloseBatch { session, paths } => {
+                check.advance(step.zxid, 0)?;
+                check.close_batch(*session, paths, step.zxid)?;
             }
             Effect::DeleteContainer(path) => {
                 check.advance(step.zxid, 0)?;
@@ -257,6 +261,8 @@ impl ReadOrder {
 #[derive(Default)]
 struct Session {
     ended: bool,
+    /// The servers have begun to close the session in batches.
+    is_closing: bool,
     /// The request number of the session's last write, plus one.
     written: usize,
     /// The session's reads, by zxid.
@@ -313,6 +319,23 @@ impl Check {
         Ok(())
     }
 
+    fn close_batch(&mut self, session: i64, paths: &[Path], zxid: i64) -> Result<(), Rejection> {
+        let why = "only Gamekeeper closes a session in batches";
+        require(self.sync == SyncGuarantee::Quorum, "form", 0, why)?;
+        self.sessions.entry(session).or_default().is_closing = true;
+        for path in paths {
+            let is_owned = self.tree.ephemerals.contains(&(session, path.to_string()));
+            require(
+                is_owned,
+                "form",
+                0,
+                "the closing session does not own the node",
+            )?;
+            self.tree.remove(path, zxid);
+        }
+        Ok(())
+    }
+
     fn write(
         &mut self,
         request: &Invocation<'_>,
@@ -325,7 +348,8 @@ impl Check {
         let session = self.sessions.entry(request.session).or_default();
         if request.session != 0 {
             let why = "the write is ordered before an earlier write of its session, or after the session's end";
-            let follows = number >= session.written && (close || !session.ended);
+            let follows =
+                number >= session.written && (close || !(session.ended || session.is_closing));
             require(follows, "W2", record, why)?;
             session.written = number + 1;
         }
@@ -697,7 +721,7 @@ impl Tree {
         }
     }
 
-    fn has_names(&self, path: &str, seen: &[crate::history::Path]) -> bool {
+    fn has_names(&self, path: &str, seen: &[Path]) -> bool {
         let names: BTreeSet<&str> = seen.iter().map(|name| &**name).collect();
         let known = self.names.get(path).into_iter().flatten();
         names.len() == seen.len() && names.into_iter().eq(known.map(String::as_str))

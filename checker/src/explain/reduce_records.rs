@@ -77,7 +77,8 @@ pub fn reduce(
     let mut reducer = Reducer::new(whole, required, budget, fails)?;
     let last = original.records.last().copied().unwrap_or_default();
     reducer.remove_by(|number| (unit(number).first as usize > last).then_some(()));
-    if !history.txns.is_empty() {
+    // Without the log, a correct close in batches would look like a violation.
+    if !history.txns.is_empty() && !history.has_batched_close() {
         let mut part = reducer.part.clone();
         part.rest.log = false;
         reducer.try_part(part);

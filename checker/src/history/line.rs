@@ -3,8 +3,8 @@
 use super::op::server_deletion;
 use super::read::Entry;
 use super::{
-    Acl, Body, ErrorCode, EventType, Identity, Op, Path, Record, Reply, SessionEvent, Stat, Txn,
-    TxnKind, Value, WatchKind, WatchMode,
+    Acl, Body, CloseBatch, ErrorCode, EventType, Identity, Op, Path, Record, Reply, SessionEvent,
+    Stat, Txn, TxnKind, Value, WatchKind, WatchMode,
 };
 use serde::Deserialize;
 use std::borrow::Cow;
@@ -52,6 +52,7 @@ pub struct Line<'a> {
     #[serde(borrow)]
     event: Option<Text<'a>>,
     path: Option<Path>,
+    paths: Option<Vec<Path>>,
     value: Option<Value>,
     version: Option<i32>,
     watch: Option<bool>,
@@ -120,6 +121,9 @@ impl Line<'_> {
             kind: match &*need(self.f.take(), "f")? {
                 "open" => TxnKind::Open,
                 "close" => TxnKind::Close,
+                "close_batch" => TxnKind::CloseBatch(CloseBatch {
+                    paths: need(self.paths.take(), "paths")?,
+                }),
                 "write" => TxnKind::Write,
                 "rejected" => TxnKind::Rejected,
                 "delete_container" => TxnKind::DeleteContainer(need(self.path.take(), "path")?),

@@ -56,6 +56,12 @@ impl History {
         }
     }
 
+    /// True if the service is Gamekeeper, and its log shows a session that closed in batches.
+    pub fn has_batched_close(&self) -> bool {
+        let is_batch = |txn: &Txn| matches!(txn.kind, TxnKind::CloseBatch(_));
+        self.header.sync == SyncGuarantee::Quorum && self.txns.iter().any(is_batch)
+    }
+
     /// True if [`History::txns`] has every committed transaction, according to the header.
     pub fn has_complete_log(&self) -> bool {
         self.header.txns == Some(self.txns.len() as u64)
@@ -273,6 +279,18 @@ pub enum TxnKind {
     Rejected,
     /// The servers deleted the container or TTL node at this path.
     DeleteContainer(Path),
+    /// One step of Gamekeeper's close of a large session. The first batch ends the session, each
+    /// deletes some of its ephemeral nodes, and [`TxnKind::Close`] deletes the rest.
+    #[serde(untagged)]
+    CloseBatch(CloseBatch),
+}
+
+/// The content of a [`TxnKind::CloseBatch`].
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[serde(tag = "f", rename = "close_batch")]
+pub struct CloseBatch {
+    /// The deleted nodes; possibly none.
+    pub paths: Vec<Path>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]

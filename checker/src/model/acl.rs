@@ -208,7 +208,7 @@ impl AclTable {
                 let known = self
                     .identities(identities.certain)
                     .iter()
-                    .filter(|identity| &*identity.scheme != "ip");
+                    .filter(|identity| !matches!(&*identity.scheme, "ip" | "super"));
                 list.extend(known.map(|identity| Acl {
                     perms: entry.perms,
                     identity: identity.clone(),

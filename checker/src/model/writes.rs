@@ -124,16 +124,33 @@ impl Tree<'_> {
 
     /// Ends a session in the current transaction: its ephemeral nodes are deleted.
     pub fn end(&mut self, session: SessionIndex) {
-        let Some(&old) = self.ended.get(session as usize) else {
-            return;
-        };
         let gone: Vec<PathId> = self.ephemerals_of(session).collect();
         for id in gone {
             if self.node(id).exists {
                 self.remove(id);
             }
         }
-        if old == i64::MAX {
+        self.mark_ended(session);
+    }
+
+    /// Ends a session in the current transaction, but deletes only the ephemeral nodes in `batch`.
+    ///
+    /// # Errors
+    /// The first node that the session does not own.
+    pub fn close_batch(&mut self, session: SessionIndex, batch: &[PathId]) -> Result<(), Diff> {
+        for &id in batch {
+            let node = self.node(id);
+            if !node.exists || node.owner != session {
+                return Err(Diff::should_fail(id, ErrorCode::NO_NODE));
+            }
+            self.remove(id);
+        }
+        self.mark_ended(session);
+        Ok(())
+    }
+
+    fn mark_ended(&mut self, session: SessionIndex) {
+        if let Some(&old @ i64::MAX) = self.ended.get(session as usize) {
             self.undo.push((self.zxid, Undo::End { session, old }));
             self.ended[session as usize] = self.zxid;
         }

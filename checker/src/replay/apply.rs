@@ -90,6 +90,7 @@ impl<'c, 'h> Replay<'c, 'h> {
         let mut ops = prepared.requests.iter().map(|request| request.op);
         let uncertain = !unattributed.is_empty()
             || candidates.list.iter().any(is_write)
+            || !candidates.batches.is_empty()
             || ops.any(creates_ephemeral)
             || prepared.has_removable_nodes();
         if uncertain {
@@ -135,7 +136,17 @@ impl<'c, 'h> Replay<'c, 'h> {
             let effect = match (candidate.request, candidate.removed) {
                 (Some(request), _) => effect_of(request),
                 (None, Some(path)) => Effect::DeleteContainer(self.tree.paths.name(path).into()),
-                (None, None) => Effect::End(self.prepared.sessions[candidate.session as usize].id),
+                (None, None) => {
+                    let session = self.prepared.sessions[candidate.session as usize].id;
+                    let name = |path: &PathId| self.tree.paths.name(*path).into();
+                    match &candidate.batch {
+                        Some(batch) => Effect::CloseBatch {
+                            session,
+                            paths: batch.iter().map(name).collect(),
+                        },
+                        None => Effect::End(session),
+                    }
+                }
             };
             order.push(Step { zxid, effect });
         }
@@ -250,6 +261,9 @@ impl<'c, 'h> Replay<'c, 'h> {
         if let Some(path) = candidate.removed {
             let unused = self.prepared.history.header.container_unused_ms > 0;
             return self.tree.delete_by_server(path, unused).map_err(Some);
+        }
+        if let Some(batch) = &candidate.batch {
+            return self.tree.close_batch(session, batch).map_err(Some);
         }
         let Some(request) = request else {
             self.tree.end(session);

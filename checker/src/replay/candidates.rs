@@ -27,6 +27,8 @@ pub struct Candidate {
     pub request: Option<RequestIndex>,
     /// The container or TTL node that the servers removed.
     pub removed: Option<PathId>,
+    /// The ephemeral nodes that one batch of the session's close deletes.
+    pub batch: Option<Box<[PathId]>>,
     /// [`NO_SESSION`] for the expiry of a container or TTL node.
     pub session: SessionIndex,
     /// Exclusive lower bound of the zxid.
@@ -41,11 +43,12 @@ pub struct Candidate {
 
 impl Candidate {
     /// Creates an unassigned candidate for the end of `session`. The other kinds of candidate
-    /// override `request` or `removed`.
+    /// override `request`, `removed` or `batch`.
     fn new(session: SessionIndex, low: i64, high: i64) -> Self {
         Candidate {
             request: None,
             removed: None,
+            batch: None,
             session,
             low,
             high,
@@ -61,7 +64,7 @@ impl Candidate {
 
     /// True if the candidate is the end of a session.
     pub fn is_end(&self) -> bool {
-        self.request.is_none() && self.removed.is_none()
+        self.request.is_none() && self.removed.is_none() && self.batch.is_none()
     }
 }
 
@@ -74,6 +77,8 @@ pub struct Candidates {
     pub of_session: Vec<Vec<CandidateIndex>>,
     /// The candidate that ends each session.
     pub end_of: Vec<CandidateIndex>,
+    /// The batches in which the servers closed large sessions, by their zxids in the log.
+    pub batches: Placements,
 }
 
 /// Collects the candidates of a history.
@@ -87,6 +92,7 @@ pub fn collect<'h>(
         providing: FxHashMap::default(),
         of_session: vec![Vec::new(); prepared.sessions.len()],
         end_of: Vec::new(),
+        batches: Placements::new(),
     };
     let known_before = |time| times.known_before(time).max(prepared.start_zxid);
     let mut last_seen = vec![0i64; prepared.sessions.len()];
@@ -141,6 +147,22 @@ pub fn collect<'h>(
         let low = known_before(begin).max(last_write[session]);
         let end = Candidate::new(session as SessionIndex, low, close[session]);
         candidates.list.push(end);
+    }
+    for txn in &prepared.history.txns {
+        if let TxnKind::CloseBatch(batch) = &txn.kind
+            && prepared.is_gamekeeper()
+            && let Some(&session) = prepared.session_index.get(&txn.session)
+        {
+            let known = &prepared.sessions[session as usize];
+            let expiry = prepared.earliest_expiry(known);
+            let begin = known.close_sent.map_or(expiry, |sent| sent.min(expiry));
+            let number = candidates.list.len() as CandidateIndex;
+            candidates.batches.insert(txn.zxid, number);
+            candidates.list.push(Candidate {
+                batch: Some(batch.paths.iter().map(|path| paths.id(path)).collect()),
+                ..Candidate::new(session, known_before(begin), close[session as usize])
+            });
+        }
     }
     let mut removals: Vec<(&Path, i64, i64)> = Vec::new();
     for txn in &prepared.history.txns {
@@ -222,7 +244,10 @@ fn live_until(prepared: &PreparedHistory<'_>, path: &str, zxid: i64) -> u64 {
     let mut ttl_ms = 0;
     let mut changed = 0;
     let writes = prepared.with_role(Role::Transaction);
-    for request in writes.filter(|request| request.zxid < zxid) {
+    let mut writes: Vec<_> = writes.filter(|request| request.zxid < zxid).collect();
+    // The last create determines the TTL, and it need not be the one that was sent last.
+    writes.sort_by_key(|request| request.zxid);
+    for request in writes {
         for (op, reply) in each_part(request) {
             let is_created = reply
                 .created_path()

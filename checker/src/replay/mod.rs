@@ -102,6 +102,9 @@ pub fn check_with_certificate(
 /// Reason for an unknown verdict on a history with containers or TTL nodes.
 const UNOBSERVED_DELETION: &str = "servers remove containers and TTL nodes without a client request, which may explain the history";
 
+/// Reason for an unknown verdict on a history in which a session closed in batches.
+const UNEXPLAINED_BATCHES: &str = "a session closed in batches, which only the servers' log can order, but the log is incomplete or ambiguous";
+
 /// Reason for an unknown verdict on a history without zxids, such as one that was recorded through
 /// the API of a client library.
 const NO_ZXIDS: &str = "no response has a zxid, so the order of writes is unknown; record the reply headers, as `zkcli record` and `zkcli proxy` do";
@@ -187,6 +190,13 @@ fn find_order(
             Ok(notifications) => return Ok(notifications),
             Err(violation) => contradicted = violation.filter(|_| history.has_complete_log()),
         }
+    }
+    // The search ends every session atomically, so it would blame the batches.
+    if history.has_batched_close() {
+        return Err(match contradicted {
+            Some(violation) => Verdict::Invalid(server_log::decided_by_log(violation)),
+            None => Verdict::Unknown(UNEXPLAINED_BATCHES.into()),
+        });
     }
     if contradicted.is_some() {
         steps_max /= BUDGET_DIVISOR;

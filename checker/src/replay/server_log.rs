@@ -70,6 +70,7 @@ impl Reading<'_, '_> {
             let number = match (&txn.kind, session) {
                 _ if completed.contains_key(&txn.zxid) => None,
                 (TxnKind::DeleteContainer(_), _) => self.removal(txn.zxid),
+                (TxnKind::CloseBatch(_), _) => self.candidates.batches.get(&txn.zxid).copied(),
                 (TxnKind::Write, Some(&session)) => self.request((session, txn.xid), txn.zxid),
                 (TxnKind::Close, Some(&session)) if is_first_end => {
                     Some(self.candidates.end_of[session as usize])
@@ -278,7 +279,7 @@ fn misplaced(
 }
 
 /// Adds to the reason of `violation` that it is based on the servers' complete log. The caller
-/// reports such a violation only if the search was inconclusive.
+/// reports such a violation only if the search cannot decide the history.
 pub fn decided_by_log(mut violation: Box<Violation>) -> Box<Violation> {
     violation.reason = format!(
         "according to the servers' own log, which has every transaction: {}",

@@ -83,6 +83,15 @@ pub fn of_mismatch(
             finding_of(replay, zxid, request, false, diff)
         }
         (Mismatch::Differs(diff), ItemKind::Read(request)) => of_read(replay, zxid, request, diff),
+        (Mismatch::Misplaced(number, Some(Diff::Outcome { path, .. })), _)
+            if replay.candidate(*number).batch.is_some() =>
+        {
+            let name = replay.tree.paths.name(*path);
+            let reason = format!(
+                "the close of a session deleted {name} at {zxid:#x}, but the session did not own it"
+            );
+            Finding::new(Property::EphemeralsEnd, *path, reason)
+        }
         (Mismatch::Misplaced(..) | Mismatch::NothingPlaced | Mismatch::OtherChange(_), _) => {
             let path = request.map_or(NO_PATH, |request| replay.prepared.request(request).path);
             let of = match path {

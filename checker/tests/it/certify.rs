@@ -53,7 +53,7 @@ fn forged_certificates_are_rejected() {
         let mut forged = genuine.clone();
         let gone = forged.remove(place);
         let needed = match gone.effect {
-            Effect::End(_) | Effect::DeleteContainer(_) => false,
+            Effect::End(_) | Effect::CloseBatch { .. } | Effect::DeleteContainer(_) => false,
             Effect::Request(record) => completed(&history, record),
         };
         assert!(

@@ -169,6 +169,9 @@ fn sample() -> History {
         TxnKind::Write,
         TxnKind::Rejected,
         TxnKind::DeleteContainer("/s".into()),
+        TxnKind::CloseBatch(CloseBatch {
+            paths: vec!["/e".into()],
+        }),
         TxnKind::Close,
     ];
     history.txns = (1..)

@@ -3,6 +3,7 @@
 
 mod agree;
 mod apache;
+mod batched_close;
 mod certify;
 mod clocks;
 mod explain;

@@ -182,6 +182,7 @@ fn describe_transaction(history: &History, zxid: Zxid) -> Option<String> {
     let what = match &txn.kind {
         TxnKind::Open => format!("session {:#x} was opened", txn.session),
         TxnKind::Close => format!("session {:#x} ended", txn.session),
+        TxnKind::CloseBatch(_) => format!("a batch of the close of session {:#x}", txn.session),
         TxnKind::DeleteContainer(path) => format!("the servers removed {path}"),
         TxnKind::Write | TxnKind::Rejected => {
             let mut records = history.records.iter();

@@ -8,13 +8,62 @@
 //! them could be decoded.
 
 use bytes::Bytes;
-use gamekeeper_checker::history::{History, Txn, TxnKind};
+use gamekeeper_checker::history::{CloseBatch, History, Path, Txn, TxnKind};
 use gamekeeper_core::base::Zxid;
 use gamekeeper_core::txn::{self, Txn as Body, TxnHeader};
 use gamekeeper_workload::COSTLY_ROOTS;
 use gamekeeper_world::lock;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
+
+/// A session that has created at most this many ephemeral nodes must close atomically.
+const SMALL_SESSION_NODES_MAX: usize = 8;
+
+/// Attributes the batches of a close to their session, which their headers do not name.
+#[derive(Debug, Default)]
+struct Ephemerals {
+    /// The session that last created an ephemeral node at each path.
+    owners: BTreeMap<Path, i64>,
+    /// How many ephemeral nodes each session has created.
+    created: BTreeMap<i64, usize>,
+}
+
+impl Ephemerals {
+    fn record(&mut self, session: i64, body: &Body) {
+        match body {
+            Body::Create(create) if create.ephemeral => {
+                self.owners.insert(create.path.clone(), session);
+                *self.created.entry(session).or_default() += 1;
+            }
+            Body::Multi(parts) if !is_costly(body) => {
+                parts.iter().for_each(|part| self.record(session, part));
+            }
+            _ => {}
+        }
+    }
+
+    /// Returns the transaction as a batch if it is a step in the close of a large session.
+    fn batch_of(&self, header: &TxnHeader, body: &Body) -> Option<Txn> {
+        let deleted = |part: &Body| match part {
+            Body::Delete { path } => Some(path.clone()),
+            _ => None,
+        };
+        let (session, paths) = match body {
+            Body::CreateSession { timeout_ms: 0, .. } => (header.session.0, Vec::new()),
+            Body::Multi(parts) if header.session.0 == 0 => {
+                let paths: Vec<Path> = parts.iter().map(deleted).collect::<Option<_>>()?;
+                (*self.owners.get(paths.first()?)?, paths)
+            }
+            _ => return None,
+        };
+        (*self.created.get(&session)? > SMALL_SESSION_NODES_MAX).then(|| Txn {
+            zxid: header.zxid.to_wire(),
+            session,
+            xid: header.cxid,
+            kind: TxnKind::CloseBatch(CloseBatch { paths }),
+        })
+    }
+}
 
 #[derive(Debug, Default)]
 struct SeenTxns {
@@ -26,6 +75,7 @@ struct SeenTxns {
     sizes: BTreeMap<Zxid, usize>,
     /// How many of the committed transactions open each session.
     opens: BTreeMap<i64, usize>,
+    ephemerals: Ephemerals,
     is_closed: bool,
 }
 
@@ -60,7 +110,12 @@ impl ServerLog {
         let payload = fitting.next();
         seen.sizes.extend(payload.map(|it| (zxid, it.len())));
         let decoded = payload.and_then(|payload| txn::decode(payload).ok());
-        seen.committed.insert(zxid, decoded.as_ref().map(txn_of));
+        let txn = decoded.as_ref().map(|decoded @ (header, body)| {
+            seen.ephemerals.record(header.session.0, body);
+            let batch = seen.ephemerals.batch_of(header, body);
+            batch.unwrap_or_else(|| txn_of(decoded))
+        });
+        seen.committed.insert(zxid, txn);
         if let Some((header, Body::CreateSession { .. })) = &decoded {
             *seen.opens.entry(header.session.0).or_default() += 1;
         }
