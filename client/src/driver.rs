@@ -39,6 +39,9 @@ pub(crate) enum Command {
         reply: oneshot::Sender<Outcome>,
     },
     SwitchServer,
+    PauseReads {
+        ms: u64,
+    },
 }
 
 /// A caller that waits for a result.
@@ -56,6 +59,8 @@ struct Connection<R: Runtime> {
     unsent: BytesMut,
     /// The stream has ended. Frames received before are still handled.
     ended: bool,
+    /// The connection is not read until this timer fires.
+    read_pause: Option<R::Timer>,
 }
 
 pub(crate) struct Driver<R: Runtime, T: Tap> {
@@ -192,6 +197,7 @@ impl<R: Runtime, T: Tap> Driver<R, T> {
                     frame_decoder: FrameDecoder::default(),
                     unsent: BytesMut::new(),
                     ended: false,
+                    read_pause: None,
                 });
                 self.step(Input::Connected);
             }
@@ -211,6 +217,12 @@ impl<R: Runtime, T: Tap> Driver<R, T> {
             let Some(connection) = &mut self.connection else {
                 return progressed;
             };
+            connection
+                .read_pause
+                .take_if(|timer| timer.poll_due(cx).is_ready());
+            if connection.read_pause.is_some() {
+                return progressed;
+            }
             if connection.ended {
                 if self.shared.has_capacity(cx) {
                     self.step(Input::Disconnected);
@@ -286,6 +298,12 @@ impl<R: Runtime, T: Tap> Driver<R, T> {
                 self.step(Input::Close { id });
             }
             Some(Command::SwitchServer) => self.step(Input::SwitchServer),
+            Some(Command::PauseReads { ms }) => {
+                if let Some(connection) = &mut self.connection {
+                    let timer = connection.read_pause.get_or_insert_with(|| self.rt.timer());
+                    timer.arm(self.rt.now().mono.plus_ms(ms));
+                }
+            }
             // The last handle was dropped, so the session can no longer be closed.
             None => self.step(Input::Abandon),
         }

@@ -159,6 +159,16 @@ impl Client {
         self.command(Command::SwitchServer).await
     }
 
+    /// Stops reading from the current connection for `ms`, to test a server's backpressure.
+    /// Requests are still sent, and the read timeout still runs. A pause in progress is not extended.
+    ///
+    /// # Errors
+    ///
+    /// The session has ended.
+    pub async fn pause_reads(&self, ms: u64) -> Result<(), ClientError> {
+        self.command(Command::PauseReads { ms }).await
+    }
+
     /// Closes the session after all previously submitted requests.
     ///
     /// # Errors

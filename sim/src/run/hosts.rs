@@ -229,7 +229,7 @@ impl WorldBuilder {
         let mut clients = Vec::new();
         for (number, client) in config::clients_of(&self.scenario).into_iter().enumerate() {
             let number = number as u32;
-            let recorder = self.recorder.clone();
+            let recorder = self.recorder.with_address(config::client_ip(number));
             let stop = stop.clone();
             let results = results.clone();
             let client_main = client_main.clone();

@@ -8,7 +8,9 @@
 use super::conditions::Delays;
 use super::constraints::{client_bytes_min, link_bytes_min};
 use super::limits::REQUEST_WORK_MIN;
-use super::{Scenario, Sizes, TIMEOUT_TICKS_MAX, TIMEOUT_TICKS_MIN, Workload, election_ms_max};
+use super::{
+    Scenario, Settings, Sizes, TIMEOUT_TICKS_MAX, TIMEOUT_TICKS_MIN, Workload, election_ms_max,
+};
 use gamekeeper_core::base::ServerId;
 use gamekeeper_core::base::limits::LINK_BACKLOG_BYTES_MAX;
 use gamekeeper_core::members::Members;
@@ -42,6 +44,10 @@ const BLIPS_PERMILLE: u64 = 80;
 const INCIDENT_PERMILLE: u64 = 120;
 const UNMOUNTED_LOGS_PERMILLE: u64 = 40;
 const LOST_LOG_PERMILLE: u64 = 250;
+const SWARM_PERMILLE: u64 = 500;
+/// The probability that a run with a swarm gets one of [`INTERLEAVINGS`], if it has room for it.
+const INTERLEAVING_PERMILLE: u64 = 600;
+const LAG_FAULTS_MAX: usize = 150;
 const PRODUCTION_TICK_MS: u32 = 2_000;
 const TICK_MS_MAX: u64 = 4_000;
 /// Faults have their usual length and spacing with ticks in this range of milliseconds. Outside it,
@@ -106,6 +112,10 @@ pub enum Feature {
     DoubleFailover,
     /// Short faults that break no connection, each after the ensemble has settled. Sessions are long.
     Blips,
+    /// An epoch has few zxids, so the leader changes between any two transactions.
+    ShortEpochs,
+    /// One follower at a time applies transactions long after their commit, but keeps serving.
+    Lag,
     /// After the planned faults, any number of servers restart while their reads fail.
     ReadErrors,
     /// After the planned faults, any number of servers restart with corrupt files.
@@ -146,6 +156,10 @@ const FOCUSED: [&[Feature]; 4] = [
     &[Feature::Production, Feature::DoubleFailover, Feature::Calm],
 ];
 
+/// Features that separate steps which usually follow each other immediately. A run gets the first that
+/// fits its profile.
+const INTERLEAVINGS: [Feature; 2] = [Feature::ShortEpochs, Feature::Lag];
+
 fn generate_features(rng: &mut RandomStream) -> Vec<Feature> {
     let is_production = rng.chance(PRODUCTION_PERMILLE);
     let mut features = Vec::from_iter(is_production.then_some(Feature::Production));
@@ -179,16 +193,26 @@ fn generate_features(rng: &mut RandomStream) -> Vec<Feature> {
 /// conditions.
 fn conflict(a: Feature, b: Feature) -> bool {
     use Feature::*;
-    let groups: [&[Feature]; 6] = [
+    let groups: [&[Feature]; 7] = [
         &[Production, ShortTick, LongTick],
         &[ShortTick, Wan, LargeValues],
         &[ShortTick, SlowFsync],
         &[Idle, Busy, Bursts, LargeValues],
         &[Wan, Bursts],
+        &[Calm, Costly, ShortEpochs, Lag],
         &[Calm, LongFault, Overload, NameOutage],
     ];
     let has_both = |group: &&[Feature]| group.contains(&a) && group.contains(&b);
-    a == b || groups.iter().any(has_both)
+    // An epoch must outlast a learner's synchronisation, and production's epochs are long.
+    let needs_long_epochs = |feature| {
+        matches!(
+            feature,
+            Production | Wan | SlowFsync | LargeValues | Bursts | Snapshots
+        )
+    };
+    let shortens_epochs =
+        [a, b].contains(&ShortEpochs) && [a, b].into_iter().any(needs_long_epochs);
+    a == b || shortens_epochs || groups.iter().any(has_both)
 }
 
 /// Generates and applies the profile of a scenario. The operator's plan is generated afterwards.
@@ -227,6 +251,10 @@ pub(crate) fn apply(scenario: &mut Scenario, is_set: &dyn Fn(&str) -> bool) {
     if fork(scenario.seed, "costly").chance(COSTLY_PERMILLE) {
         scenario.settings.profile = vec![Feature::Production, Feature::Costly];
     }
+    let swarm = &mut fork(scenario.seed, "swarm");
+    if swarm.chance(SWARM_PERMILLE) {
+        add_swarm(&mut scenario.settings, swarm);
+    }
     for feature in scenario.settings.profile.clone() {
         set_values(scenario, feature, rng);
     }
@@ -240,6 +268,40 @@ pub(crate) fn apply(scenario: &mut Scenario, is_set: &dyn Fn(&str) -> bool) {
     }
     add_clients(scenario, rng);
     meet_conditions(scenario);
+}
+
+/// Replaces one workload with a swarm that takes as many steps per second.
+fn add_swarm(settings: &mut Settings, rng: &mut RandomStream) {
+    let replaced = &settings.workloads[1];
+    let clients = rng.range(3, 4);
+    settings.workloads[1] = Workload {
+        kind: WorkloadKind::Swarm,
+        clients,
+        think_ms_min: replaced.think_ms_min * clients / replaced.clients,
+        think_ms_max: replaced.think_ms_max * clients / replaced.clients,
+        pipeline: rng.log_range(6, 24),
+        ..replaced.clone()
+    };
+    // With a small limit on work, dozens of ephemeral nodes suffice for a close in batches. The
+    // requests of hostile clients could exceed that limit.
+    let is_hostile = |workload: &Workload| workload.kind == WorkloadKind::Hostile;
+    if !settings.workloads.iter().any(is_hostile) {
+        settings.sizes.request_work_max = REQUEST_WORK_MIN;
+    }
+    let extremes = settings
+        .profile
+        .iter()
+        .filter(|it| **it != Feature::Production);
+    if extremes.count() < 2 && rng.chance(INTERLEAVING_PERMILLE) {
+        let fits = |feature: &Feature| {
+            !settings
+                .profile
+                .iter()
+                .any(|other| conflict(*other, *feature))
+        };
+        let feature = INTERLEAVINGS.into_iter().find(fits);
+        settings.profile.extend(feature);
+    }
 }
 
 /// Sets what depends on the size of the cluster, which the operator's plan may have changed.
@@ -404,10 +466,17 @@ fn set_values(scenario: &mut Scenario, feature: Feature, rng: &mut RandomStream)
                 rng.range(5, 7)
             };
         }
+        Feature::ShortEpochs => {
+            sizes.epoch_txns_max = rng.log_range(20, 80);
+            // Elections are expensive to simulate.
+            scenario.phases.faults_ms /= 2;
+            sizes.snapshot_chunk_bytes = sizes.snapshot_chunk_bytes.max(4 << 10);
+        }
         Feature::DoubleFailover => scenario.cluster.voters = 3,
         Feature::LongFault | Feature::NameOutage => scenario.phases.faults_ms *= 2,
         Feature::Idle
         | Feature::Busy
+        | Feature::Lag
         | Feature::EarlyFaults
         | Feature::Calm
         | Feature::Restarts
@@ -767,6 +836,23 @@ fn faults_of(feature: Feature, scenario: &Scenario, rng: &mut RandomStream) -> V
                 faults.extend(parts.map(|fault| planned(at_ms, for_ms, fault)));
             }
             faults
+        }
+        Feature::Lag if scenario.cluster.voters > 1 => {
+            // The leader's messages are held and retransmitted within the follower's timeout.
+            let timeout_ms = Delays::of(scenario).leader_timeout_ms;
+            let a = Target::Leader;
+            let direction = Direction::Out;
+            let hold = |at_ms| {
+                let b =
+                    Target::Follower(rng.range(1, u64::from(scenario.cluster.voters) - 1) as u16);
+                planned(
+                    at_ms,
+                    timeout_ms * 2 / 5,
+                    Fault::PartitionLink { a, b, direction },
+                )
+            };
+            let times = (0..faults_ms).step_by(timeout_ms as usize);
+            times.take(LAG_FAULTS_MAX).map(hold).collect()
         }
         Feature::DoubleFailover if scenario.cluster.voters > 2 => {
             let timeout_ms = Delays::of(scenario).leader_timeout_ms;

@@ -28,6 +28,7 @@ use std::net::SocketAddr;
 use std::ops::AddAssign;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Server {
@@ -161,8 +162,12 @@ impl<R: Runtime> Actor<R> {
         let us = self
             .rng
             .random_range(u64::from(low) * 1000..=u64::from(high) * 1000);
-        let at = self.rt.now().mono + std::time::Duration::from_micros(us.max(1));
-        self.rt.sleep_until(at).await;
+        self.think_for(Duration::from_micros(us.max(1))).await;
+    }
+
+    /// Like [`Actor::think`], with a pause that the caller chooses.
+    pub(crate) async fn think_for(&mut self, pause: Duration) {
+        self.rt.sleep_until(self.rt.now().mono + pause).await;
         let roams =
             self.spec.roam_permille > 0 && self.rng.random_range(0..1000) < self.spec.roam_permille;
         if roams && let Some((client, _)) = &self.session {
@@ -346,6 +351,15 @@ impl<R: Runtime> Actor<R> {
     /// Sends all requests without waiting in between, and returns the outcomes in order. There are
     /// fewer outcomes than requests if the session ended.
     pub(crate) async fn submit_all(&mut self, requests: Vec<Request>) -> Vec<Outcome> {
+        self.submit_with_pauses(requests, &[]).await
+    }
+
+    /// Like [`Actor::submit_all`], but waits for `pauses[n]`, if there is one, before request `n`.
+    pub(crate) async fn submit_with_pauses(
+        &mut self,
+        requests: Vec<Request>,
+        pauses: &[Duration],
+    ) -> Vec<Outcome> {
         let Some(client) = self.attached().await else {
             return Vec::new();
         };
@@ -355,7 +369,10 @@ impl<R: Runtime> Actor<R> {
             self.drain_events().await;
         }
         let mut flights: Vec<InFlight> = Vec::with_capacity(requests.len());
-        for mut request in requests {
+        for (nth, mut request) in requests.into_iter().enumerate() {
+            if let Some(pause) = pauses.get(nth).filter(|pause| !pause.is_zero()) {
+                self.rt.sleep_until(self.rt.now().mono + *pause).await;
+            }
             if !waits && self.ops.is_multiple_of(WATCHED_EVERY) {
                 requests::set_watch(&mut request);
             }
@@ -382,6 +399,12 @@ impl<R: Runtime> Actor<R> {
             outcomes.push(outcome.map(inward));
         }
         outcomes
+    }
+
+    /// True if the current session has added this digest credential.
+    pub(crate) fn has_digest_auth(&self, user: &str, password: &str) -> bool {
+        self.application
+            .has_credential(&format!("{user}:{password}").into())
     }
 
     /// Adds a digest credential. Returns false if there was no connection.

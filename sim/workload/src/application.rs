@@ -56,6 +56,10 @@ impl Application {
         self.lock().credentials.push(secret);
     }
 
+    pub(crate) fn has_credential(&self, secret: &Bytes) -> bool {
+        self.lock().credentials.contains(secret)
+    }
+
     /// Records a completed handshake. `granted` is the range of timeouts that servers grant.
     ///
     /// # Errors

@@ -15,6 +15,7 @@
 use crate::actor::Server;
 use crate::application::{Application, WatchModel};
 use crate::convert;
+use crate::kinds::members::SUPER_CREDENTIALS;
 use gamekeeper_checker::history::{
     Body, Header, History, Identity, Record, SessionEvent, WatchMode, digest_identity,
 };
@@ -25,6 +26,7 @@ use gamekeeper_runtime::Runtime;
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
 use std::mem::replace;
+use std::net::IpAddr;
 use std::ops::RangeInclusive;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -39,6 +41,8 @@ pub struct Recorder {
     clock: Arc<dyn Fn() -> u64 + Send + Sync>,
     /// The work of the most expensive step since [`Recorder::take_step_work`].
     step_work: Arc<AtomicUsize>,
+    /// The address from which the clients of this clone connect, if it is known.
+    pub(crate) address: Option<IpAddr>,
 }
 
 struct Recording {
@@ -105,6 +109,7 @@ impl Recorder {
     pub fn new(header: Header, clock: impl Fn() -> u64 + Send + Sync + 'static) -> Recorder {
         Recorder {
             step_work: Arc::default(),
+            address: None,
             recording: Arc::new(Mutex::new(Recording {
                 history: History::new(header),
                 processes: NO_PROCESS,
@@ -115,6 +120,19 @@ impl Recorder {
             })),
             clock: Arc::new(clock),
         }
+    }
+
+    /// Returns a clone for clients that connect from `address`, so that `ip` ACLs can be checked.
+    pub fn with_address(&self, address: IpAddr) -> Recorder {
+        Recorder {
+            address: Some(address),
+            ..self.clone()
+        }
+    }
+
+    /// The time on the clock that all clients share.
+    pub(crate) fn now_ns(&self) -> u64 {
+        (self.clock)()
     }
 
     /// Reports the work of a server's step to the clients that search for expensive requests.
@@ -156,6 +174,7 @@ impl Recorder {
             closed: false,
             session: SessionId::NONE,
             pings: VecDeque::new(),
+            pending_identities: VecDeque::new(),
             pending_requests: VecDeque::new(),
             connected: 0,
             last_received: 0,
@@ -279,6 +298,8 @@ pub struct SessionRecorder {
     /// Send times of the pending pings on this connection. The client closes an unresponsive
     /// connection after two of them.
     pings: VecDeque<u64>,
+    /// For each pending auth packet on this connection, the number of identities that it adds.
+    pending_identities: VecDeque<usize>,
     /// Requests that were sent and have neither completed nor been reported as lost.
     pending_requests: VecDeque<(Xid, OpCode)>,
     /// When the client began to connect.
@@ -398,8 +419,12 @@ impl SessionRecorder {
                 if let Some(application) = &self.application {
                     self.report_library_error(application.check_credential_sent(secret));
                 }
-                let identity = identity(scheme, secret);
-                Body::Session(SessionEvent::Auth { identity })
+                let identities = identities(scheme, secret);
+                self.pending_identities.push_back(identities.len());
+                for identity in identities {
+                    self.write(Body::Session(SessionEvent::Auth { identity }));
+                }
+                return;
             }
             Sent::Ping => {
                 self.pings.push_back((self.recorder.clock)());
@@ -492,7 +517,7 @@ impl SessionRecorder {
                     session: session.0,
                     timeout_ms,
                     reattached,
-                    address: None,
+                    address: self.recorder.address.map(|ip| ip.to_string().into()),
                 }
             }
             State::Expired => SessionEvent::Expired {
@@ -511,10 +536,14 @@ impl SessionRecorder {
     }
 }
 
-fn identity(scheme: &str, secret: &[u8]) -> Identity {
-    match scheme {
-        "digest" => digest_identity(&String::from_utf8_lossy(secret)),
-        other => Identity::new(other, ""),
+/// The identities that a credential authenticates.
+fn identities(scheme: &str, secret: &[u8]) -> Vec<Identity> {
+    match (scheme, &*String::from_utf8_lossy(secret)) {
+        ("digest", secret @ SUPER_CREDENTIALS) => {
+            vec![digest_identity(secret), Identity::new("super", "")]
+        }
+        ("digest", secret) => vec![digest_identity(secret)],
+        (other, _) => vec![Identity::new(other, "")],
     }
 }
 
@@ -546,6 +575,7 @@ impl Tap for SessionRecorder {
                 self.handshake_sent = false;
                 self.timeout_ms = 0;
                 self.pings.clear();
+                self.pending_identities.clear();
             }
             Output::Send { what, .. } => self.sent(what),
             Output::Drop { reason, .. } => {
@@ -587,7 +617,9 @@ impl Tap for SessionRecorder {
             }
             Output::AuthReply { error, .. } => {
                 let ok = error.is_none();
-                self.write(Body::Session(SessionEvent::AuthDone { ok }));
+                for _ in 0..self.pending_identities.pop_front().unwrap_or(1) {
+                    self.write(Body::Session(SessionEvent::AuthDone { ok }));
+                }
             }
             Output::SetWatchesReply { zxid } => {
                 let zxid = zxid.to_wire();

@@ -24,6 +24,8 @@ pub enum WorkloadKind {
     Multi,
     /// Digest identities and protected nodes.
     Acls,
+    /// The whole protocol, with weights and timing that depend on the seed. Gamekeeper only.
+    Swarm,
     /// Long pipelines of reads between two writes.
     Bursts,
     /// Recursive watchers of a subtree that changes in bulk.

@@ -15,6 +15,7 @@ mod read_only;
 mod reader;
 mod register;
 mod sessions;
+mod swarm;
 mod watches;
 
 use crate::actor::Actor;
@@ -30,6 +31,7 @@ pub(crate) async fn work<R: Runtime>(actor: &mut Actor<R>) {
         WorkloadKind::Watches => watches::work(actor).await,
         WorkloadKind::Multi => multi::work(actor).await,
         WorkloadKind::Acls => acls::work(actor).await,
+        WorkloadKind::Swarm => swarm::work(actor).await,
         WorkloadKind::Bursts => bursts::work(actor).await,
         WorkloadKind::Caches => caches::work(actor).await,
         WorkloadKind::Reader | WorkloadKind::SyncReader => reader::work(actor).await,
