@@ -65,6 +65,7 @@ const INVARIANTS: &[(&str, &str, &str)] = &[
     ("PromisedOnce", "a server promises each epoch to at most one leader", "a comparison that accepts an equal epoch as new"),
     ("EpochIsDurable", "both copies of the epoch record are durable before a server acts on it", "a missing fsync"),
     ("BoundedHold", "a server without a leader disconnects its clients in time for them to move their sessions", "a server that responds to pings while it cannot report them to a leader"),
+    ("CurrentSync", "a sync completes only after everything that was committed before it arrived", "a sync that a deposed leader, an old ping or an earlier write confirms"),
     ("BoundedStaleness", "a server that serves clients is at most syncLimit behind", "a server that keeps serving without a leader, or with a hung disk"),
     ("StuckDiskServes", "a server whose disk hangs stops serving after syncLimit (a sole voter: maxSessionTimeout), and joins no election", "a disk timeout that is reset by an unrelated event"),
     ("RepairNeedsQuorum", "a server without its log changes no file until a leader has a quorum without it", "a repair that trusts a leader whose quorum is gone"),

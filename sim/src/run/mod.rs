@@ -59,6 +59,7 @@ pub mod message_counts;
 mod offline;
 mod operator;
 mod peer_checks;
+mod pending_syncs;
 mod phases;
 mod reconfig_checks;
 pub mod releases;

@@ -14,6 +14,7 @@
 //!   session timeout.
 //! * `BoundedStaleness`: a server that sends a client a frame has applied everything that was
 //!   committed more than `syncLimit` ago.
+//! * `CurrentSync`: a `sync` completes only after everything that was committed before it arrived.
 //! * `StuckDiskServes`: a server whose log has not completed a write for `syncLimit` does not
 //!   serve, and a server does not take part in an election before its epoch record is durable.
 //!   A sole voter may serve for the longest session timeout instead.
@@ -22,6 +23,7 @@
 //! * `DiskReserve`: a server considers its disk low only while its disk reports little free space.
 //! * `BoundedWindow`: a leader sends a learner no entries while that learner's window is full.
 
+use super::pending_syncs::{CompletedSync, PendingSyncs};
 use super::run_state::{RunState, RunStateHandle};
 use super::server_monitor::{ACK, PROPOSE, STATUS, file_of};
 use super::session_timeouts::SessionTimeouts;
@@ -267,6 +269,7 @@ pub struct ServiceChecks {
     is_timer: bool,
     /// The connection and the xid of the request that this step handles.
     request: Option<(ConnId, i32)>,
+    syncs: PendingSyncs,
 }
 
 impl ServiceChecks {
@@ -290,6 +293,7 @@ impl ServiceChecks {
             describe_ns: 0,
             is_timer: false,
             request: None,
+            syncs: PendingSyncs::default(),
         }
     }
 
@@ -325,6 +329,7 @@ impl ServiceChecks {
                         && let Ok((header, _)) = RequestHeader::split(frame)
                     {
                         self.request = Some((*conn, header.xid));
+                        self.syncs.record_request(now_ns, *conn, &header);
                         if header.op == OpCode::CloseSession.to_wire() {
                             timeouts.request_close(granted.session);
                         }
@@ -382,6 +387,7 @@ impl ServiceChecks {
             must_close.extend(conns.map(|(conn, granted)| (*conn, granted.session)));
         }
         let mut served = None;
+        let mut syncs = Vec::new();
         for output in outputs {
             if let Output::ClientClose { conn } = output {
                 let closed = self.conns.get(conn).map(|open| (open.session, now_ns));
@@ -391,6 +397,7 @@ impl ServiceChecks {
                 }
             }
             self.record_response(now_ns, output, &mut state);
+            syncs.extend(self.syncs.complete(output));
             served = self.output(now_ns, output).or(served);
         }
         let since = self.leaderless_since.unwrap_or(now);
@@ -418,6 +425,7 @@ impl ServiceChecks {
             .or_else(|| self.check_candidacy(server, outputs))
             .or_else(|| self.check_restored_watches(server, outputs))
             .or_else(|| check_staleness(now_ns, &state, server, served?))
+            .or_else(|| syncs.iter().find_map(|sync| check_sync(&state, sync)))
             .or_else(|| self.check_disk(now_ns, &state, server))
             .or_else(|| {
                 outputs
@@ -676,6 +684,17 @@ impl ServiceChecks {
 
 fn is_send_to(output: &Output, to: ConnId) -> bool {
     matches!(output, Output::ClientSend { conn, .. } if *conn == to)
+}
+
+fn check_sync(state: &RunState, sync: &CompletedSync) -> Option<(&'static str, String)> {
+    let (missing, committed_ns) = state.ledger.next_commit(sync.zxid)?;
+    (committed_ns < sync.arrived_ns).then(|| {
+        let what = format!(
+            "completes a sync (xid {}) at zxid {}, but zxid {missing} was committed before it arrived",
+            sync.xid, sync.zxid
+        );
+        ("CurrentSync", what)
+    })
 }
 
 fn check_staleness(
