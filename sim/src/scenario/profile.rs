@@ -472,11 +472,20 @@ fn set_values(scenario: &mut Scenario, feature: Feature, rng: &mut RandomStream)
             scenario.phases.faults_ms /= 2;
             sizes.snapshot_chunk_bytes = sizes.snapshot_chunk_bytes.max(4 << 10);
         }
+        Feature::Lag => {
+            // Lag shows only if a client of another server writes meanwhile, so the run has more
+            // clients and longer pipelines, for a shorter time.
+            let swarm = &mut scenario.settings.workloads[1];
+            swarm.clients *= 2;
+            swarm.pipeline = swarm.pipeline.max(20);
+            swarm.think_ms_max = swarm.think_ms_max.min(800);
+            swarm.think_ms_min = swarm.think_ms_min.min(200);
+            scenario.phases.faults_ms /= 4;
+        }
         Feature::DoubleFailover => scenario.cluster.voters = 3,
         Feature::LongFault | Feature::NameOutage => scenario.phases.faults_ms *= 2,
         Feature::Idle
         | Feature::Busy
-        | Feature::Lag
         | Feature::EarlyFaults
         | Feature::Calm
         | Feature::Restarts
