@@ -253,7 +253,7 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
         let mut now = self.shared.runtime.now();
         if now.mono >= self.reclaim_at {
             self.reclaim_at = now.mono.plus_ms(RECLAIM_MS);
-            self.reclaim_memory(now);
+            self.reclaim_memory();
         }
         let ends = now.mono.plus_ms(CLIENT_MS_PER_ROUND);
         for _ in 0..ROUNDS_MAX {

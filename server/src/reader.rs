@@ -167,7 +167,7 @@ pub(crate) async fn read_client<R: Runtime>(
     let framing = ClientFraming {
         bytes_max: shared.config.client_frame_bytes_max,
     };
-    let spill = Spill::new(shared.spills.clone(), conn, addr);
+    let spill = Spill::new(shared.spills.clone(), addr);
     let read_bytes = shared.config.read_buffer_bytes;
     let reader = FrameReader::new(&mut read, permit, framing, read_bytes, Some(spill));
     let batch = |frames| IoEvent::ClientFrames {
@@ -271,7 +271,7 @@ mod tests {
         client.write_all(&input).await.unwrap();
         let (control, permit) = permit(usize::MAX);
         let framing = ClientFraming { bytes_max: 1 << 20 };
-        let spill = Spill::new(SpillPool::default(), ConnId(1), [10, 0, 0, 1].into());
+        let spill = Spill::new(SpillPool::default(), [10, 0, 0, 1].into());
         let mut reader = FrameReader::new(socket, permit, framing, (4096, 64 << 10), Some(spill));
         let batch = reader.batch().await.unwrap();
         if is_asked_to_shrink {

@@ -8,10 +8,10 @@
 //!
 //! Spills borrow the memory that watches do not use. An address gets at most half of what the others
 //! leave. At that limit the client blocks; a request whose turn has come needs no spill, so it can
-//! always be read to its end.
+//! always be read to its end. If watches grow, spills stop growing but keep their memory, because
+//! evicting them would let one client disconnect another.
 
 use bytes::{BufMut, BytesMut};
-use gamekeeper_core::base::ConnId;
 use gamekeeper_core::base::fair_queue::client_key;
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
@@ -24,13 +24,12 @@ use tokio::io::{AsyncRead, AsyncReadExt};
 /// The unit in which a spill is allocated and charged, in bytes.
 const CHUNK_BYTES: usize = 16 << 10;
 
-/// The borrowed memory, in chunks. The maps have no zero values.
+/// The borrowed memory, in chunks. The map has no zero values.
 #[derive(Default)]
 struct Accounts {
     limit: usize,
     total: usize,
     by_host: BTreeMap<IpAddr, usize>,
-    by_conn: BTreeMap<ConnId, usize>,
 }
 
 impl Accounts {
@@ -54,29 +53,15 @@ impl SpillPool {
         self.lock().has_capacity(addr)
     }
 
-    /// Sets the size of the pool. Returns the connections, largest spill first, that the caller must
-    /// close for the rest to fit.
-    pub(crate) fn resize(&self, bytes: usize) -> Vec<ConnId> {
-        let mut accounts = self.lock();
-        accounts.limit = bytes / CHUNK_BYTES;
-        let mut spills = Vec::from_iter(&accounts.by_conn);
-        spills.sort_by_key(|(_, chunks)| **chunks);
-        let mut total = accounts.total;
-        let mut evicted = Vec::new();
-        while total > accounts.limit
-            && let Some((conn, chunks)) = spills.pop()
-        {
-            total -= chunks;
-            evicted.push(*conn);
-        }
-        evicted
+    /// Sets the size of the pool. Existing spills may exceed it.
+    pub(crate) fn resize(&self, bytes: usize) {
+        self.lock().limit = bytes / CHUNK_BYTES;
     }
 }
 
 /// The spilled bytes of one connection. Dropping it returns their memory to the pool.
 pub(crate) struct Spill {
     pool: SpillPool,
-    conn: ConnId,
     addr: IpAddr,
     /// All chunks but the last are full. The last may be empty.
     chunks: VecDeque<Vec<u8>>,
@@ -85,10 +70,9 @@ pub(crate) struct Spill {
 }
 
 impl Spill {
-    pub(crate) fn new(pool: SpillPool, conn: ConnId, addr: IpAddr) -> Spill {
+    pub(crate) fn new(pool: SpillPool, addr: IpAddr) -> Spill {
         Spill {
             pool,
-            conn,
             addr,
             chunks: VecDeque::new(),
             end: None,
@@ -142,7 +126,6 @@ impl Spill {
         }
         accounts.total += 1;
         *accounts.by_host.entry(client_key(self.addr)).or_default() += 1;
-        *accounts.by_conn.entry(self.conn).or_default() += 1;
         self.chunks.push_back(Vec::with_capacity(CHUNK_BYTES));
         true
     }
@@ -150,23 +133,19 @@ impl Spill {
     fn release(&self, chunks: usize) {
         let mut accounts = self.pool.lock();
         accounts.total -= chunks;
-        subtract(&mut accounts.by_host, &client_key(self.addr), chunks);
-        subtract(&mut accounts.by_conn, &self.conn, chunks);
+        let host = client_key(self.addr);
+        if let Some(count) = accounts.by_host.get_mut(&host) {
+            *count -= chunks;
+            if *count == 0 {
+                accounts.by_host.remove(&host);
+            }
+        }
     }
 }
 
 impl Drop for Spill {
     fn drop(&mut self) {
         self.release(self.chunks.len());
-    }
-}
-
-fn subtract<K: Ord>(counts: &mut BTreeMap<K, usize>, key: &K, amount: usize) {
-    if let Some(count) = counts.get_mut(key) {
-        *count -= amount;
-        if *count == 0 {
-            counts.remove(key);
-        }
     }
 }
 
@@ -182,8 +161,8 @@ mod tests {
     }
 
     /// Spills `input` until it ends or the pool has no capacity.
-    fn spill(pool: &SpillPool, conn: u64, host: u8, mut input: &[u8]) -> Spill {
-        let mut spill = Spill::new(pool.clone(), ConnId(conn), [10, 0, 0, host].into());
+    fn spill(pool: &SpillPool, host: u8, mut input: &[u8]) -> Spill {
+        let mut spill = Spill::new(pool.clone(), [10, 0, 0, host].into());
         let mut cx = Context::from_waker(Waker::noop());
         while spill.end.is_none() && spill.poll_fill(&mut cx, &mut input).is_pending() {}
         spill
@@ -194,7 +173,7 @@ mod tests {
         let pool = pool(16);
         for bytes in [0, 1, CHUNK_BYTES, 3 * CHUNK_BYTES + 1] {
             let input: Vec<u8> = (0..251).cycle().take(bytes).collect();
-            let mut spill = spill(&pool, 1, 1, &input);
+            let mut spill = spill(&pool, 1, &input);
             let mut output = BytesMut::new();
             while spill.read(&mut output).unwrap().unwrap() > 0 {}
             assert_eq!(output, input);
@@ -203,18 +182,16 @@ mod tests {
     }
 
     #[test]
-    fn an_address_borrows_half_of_the_rest_and_the_largest_spill_is_evicted() {
+    fn an_address_borrows_half_of_the_rest_and_a_shrunk_pool_lends_no_more() {
         let pool = pool(16);
         let input = vec![0; 20 * CHUNK_BYTES];
-        let clients = [(1, 1), (2, 1), (3, 2), (4, 3)];
-        let spills = clients.map(|(conn, host)| spill(&pool, conn, host, &input));
+        let spills = [1, 1, 2, 3].map(|host| spill(&pool, host, &input));
         assert_eq!(spills.each_ref().map(|it| it.chunks.len()), [8, 0, 4, 2]);
-        assert_eq!(pool.resize(14 * CHUNK_BYTES), []);
-        assert_eq!(pool.resize(6 * CHUNK_BYTES), [ConnId(1)]);
-        assert_eq!(pool.resize(5 * CHUNK_BYTES), [ConnId(1), ConnId(3)]);
+        pool.resize(5 * CHUNK_BYTES);
+        assert!(spill(&pool, 4, &input).chunks.is_empty());
         drop(spills);
         let accounts = pool.lock();
-        assert!(accounts.by_host.is_empty() && accounts.by_conn.is_empty());
+        assert!(accounts.by_host.is_empty());
         assert_eq!(accounts.total, 0);
     }
 }

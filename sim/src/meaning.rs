@@ -68,7 +68,7 @@ const INVARIANTS: &[(&str, &str, &str)] = &[
     ("CurrentSync", "a sync completes only after everything that was committed before it arrived", "a sync that a deposed leader, an old ping or an earlier write confirms"),
     ("BoundedStaleness", "a server that serves clients is at most syncLimit behind", "a server that keeps serving without a leader, or with a hung disk"),
     ("StuckDiskServes", "a server whose disk hangs stops serving after syncLimit (a sole voter: maxSessionTimeout), and joins no election", "a disk timeout that is reset by an unrelated event"),
-    ("RepairNeedsQuorum", "a server without its log changes no file until a leader has a quorum without it", "a repair that trusts a leader whose quorum is gone"),
+    ("RepairNeedsQuorum", "a server without its log changes no file until a leader has had a quorum without it", "a repair that trusts a leader whose quorum is gone"),
     ("FilesComplete", "no crash or disk fault removes a file that a server needs in order to start", "a file that is deleted before its replacement is durable"),
     ("BoundedLog", "a snapshot begins after at most ten times snapCount transactions", "a snapshot that is never due"),
     ("BoundedWindow", "a leader sends a learner no entries while that learner's window is full", "a synchronisation that bypasses flow control"),

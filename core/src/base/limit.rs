@@ -47,8 +47,6 @@ limits! {
         "rejected a client: its address has too many connections";
     ResponseMemory: "response_memory", BUDGET,
         "disconnected a client: its unread responses take too much memory";
-    RequestMemory: "request_memory", BUDGET,
-        "disconnected a client: watches need the memory of the requests that it sent without reading";
     NotificationMemory: "notification_memory", BUDGET,
         "disconnected a client: its undelivered watch events take too much memory";
     WatchMemory: "watch_memory", BUDGET,

@@ -103,8 +103,7 @@ impl Limits {
 
     /// Maximum payload size of the history that a leader keeps for a lagging member, in bytes.
     pub fn history_bytes(&self) -> usize {
-        let eighth = self.budget_bytes / 8;
-        self.sync_backlog_bytes.max(eighth.min(256 << 20))
+        self.sync_backlog_bytes.min(64 << 20)
     }
 
     /// Maximum number of entries in that history.
@@ -290,7 +289,10 @@ pub const SNAPSHOT_RECORD_BYTES_MAX: usize = 4 * FRAME_BYTES_CEILING;
 /// The memory charged for each watch of a connection, and the overhead charged for each watched
 /// path on top of the path's length, in bytes.
 pub const WATCH_BYTES: usize = 40;
-pub const WATCHED_PATH_BYTES: usize = 140;
+pub const WATCHED_PATH_BYTES: usize = 170;
+
+/// The additional memory charged for a recursive watch, in bytes.
+pub const RECURSIVE_WATCH_BYTES: usize = 64;
 
 /// Maximum number of one client's watches that the server registers in one step, or removes in one
 /// step after the client's connection has closed.

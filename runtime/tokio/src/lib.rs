@@ -76,6 +76,7 @@ pub struct TokioRuntime {
     origin: Instant,
     encrypted: Arc<Encrypted>,
     accepts_lost_log: bool,
+    prefers_ipv4: bool,
 }
 
 impl TokioRuntime {
@@ -88,6 +89,7 @@ impl TokioRuntime {
             origin: Instant::now(),
             encrypted: Arc::default(),
             accepts_lost_log: false,
+            prefers_ipv4: false,
         }
     }
 
@@ -101,6 +103,11 @@ impl TokioRuntime {
     /// Makes [`Runtime::disk`] use [`TokioDisk::open_without_log`].
     pub fn accept_lost_log(&mut self) {
         self.accepts_lost_log = true;
+    }
+
+    /// Makes listeners on a wildcard address accept only IPv4.
+    pub fn prefer_ipv4(&mut self) {
+        self.prefers_ipv4 = true;
     }
 
     /// Returns the tokio runtime on which handshakes with these TLS settings run.
@@ -161,7 +168,8 @@ impl Runtime for TokioRuntime {
         let listed = self.encrypted.listen.get(&addr);
         let mut sockets = Vec::new();
         for (addr, encryption) in listed.map_or(&plain[..], |sockets| &sockets[..]) {
-            sockets.push((ListeningSocket::bind(*addr).await?, encryption.clone()));
+            let socket = ListeningSocket::bind(*addr, self.prefers_ipv4).await?;
+            sockets.push((socket, encryption.clone()));
         }
         Ok(TokioListener {
             sockets,
@@ -172,7 +180,7 @@ impl Runtime for TokioRuntime {
 
     /// Moves only the listener's first socket, which keeps its encryption setting.
     async fn rebind(&self, listener: &mut TokioListener, addr: SocketAddr) -> io::Result<()> {
-        listener.sockets[0].0 = ListeningSocket::bind(addr).await?;
+        listener.sockets[0].0 = ListeningSocket::bind(addr, self.prefers_ipv4).await?;
         Ok(())
     }
 

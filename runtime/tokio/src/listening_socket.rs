@@ -15,18 +15,20 @@ const BACKLOG: u32 = 128;
 pub struct ListeningSocket(TcpListener);
 
 impl ListeningSocket {
-    /// Opens a socket that listens on `addr`.
+    /// Opens a socket that listens on `addr`. With `prefers_ipv4`, a wildcard accepts only IPv4.
     ///
     /// # Errors
     /// If the port is in use, or the address does not belong to this host.
-    pub async fn bind(addr: SocketAddr) -> io::Result<ListeningSocket> {
+    pub async fn bind(addr: SocketAddr, prefers_ipv4: bool) -> io::Result<ListeningSocket> {
         if !addr.ip().to_canonical().is_unspecified() {
             return TcpListener::bind(addr).await.map(ListeningSocket);
         }
+        let ipv4 = (Ipv4Addr::UNSPECIFIED, addr.port());
+        if prefers_ipv4 {
+            return TcpListener::bind(ipv4).await.map(ListeningSocket);
+        }
         let listener = match bind_dual_stack(addr.port()) {
-            Err(error) if error.kind() != io::ErrorKind::AddrInUse => {
-                TcpListener::bind((Ipv4Addr::UNSPECIFIED, addr.port())).await
-            }
+            Err(error) if error.kind() != io::ErrorKind::AddrInUse => TcpListener::bind(ipv4).await,
             bound => bound,
         };
         listener.map(ListeningSocket)
@@ -72,7 +74,7 @@ mod tests {
         }
         for wildcard in ["0.0.0.0:0", "[::]:0", "[::ffff:0.0.0.0]:0"] {
             let addr = wildcard.parse().expect("parses");
-            let socket = ListeningSocket::bind(addr).await.expect("binds");
+            let socket = ListeningSocket::bind(addr, false).await.expect("binds");
             let port = socket.local_addr().expect("is bound").port();
             for host in &hosts {
                 let client = TcpStream::connect((*host, port)).await.expect(wildcard);

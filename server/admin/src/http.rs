@@ -128,7 +128,7 @@ impl Admin {
         let commands = port.commands;
         let encryption = encryption(port)?;
         let key = port.key;
-        let listener = match ListeningSocket::bind(addr).await {
+        let listener = match ListeningSocket::bind(addr, self.cfg.prefers_ipv4).await {
             Ok(listener) => listener,
             Err(error) if port.is_optional && error.kind() == io::ErrorKind::AddrInUse => {
                 tracing::warn!(%addr, %error, "running without the admin server: set {key} to a free port");

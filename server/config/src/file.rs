@@ -417,6 +417,7 @@ impl File<'_> {
         // Setting the port or address enables the admin server. ZooKeeper enables it by default, so
         // a file written for ZooKeeper may set these keys without `admin.enableServer`.
         let keys = ["admin.serverPort", "admin.serverAddress"];
+        let is_optional = keys.iter().all(|key| self.peek(key).is_none());
         let is_public = self.flag("gamekeeper.publicAdminServer")?;
         let admin = match self.text("admin.enableServer") {
             Some(value) => value != "false",
@@ -427,7 +428,6 @@ impl File<'_> {
             None if is_public => ("0.0.0.0".to_string(), Commands::Public),
             None => ("127.0.0.1".to_string(), Commands::All),
         };
-        let is_default_port = self.peek("admin.serverPort").is_none();
         let port = self.property("admin.serverPort", 8080, 0..=u16::MAX);
         let mut ports = Vec::new();
         if admin {
@@ -436,7 +436,7 @@ impl File<'_> {
                 key: "admin.serverPort",
                 commands,
                 tls: self.admin_tls()?,
-                is_optional: is_default_port,
+                is_optional,
             });
         }
         let provider = self.take("metricsProvider.className");

@@ -35,8 +35,9 @@ const SCRIPTS: [&str; 2] = ["zookeeper-env.sh", "java.env"];
 const DEBIAN_SCRIPTS: [&str; 2] = ["environment", "/etc/default/zookeeper"];
 
 /// Prefixes of the settings whose properties do not begin with `zookeeper.`.
-const UNPREFIXED: [&str; 10] = [
+const UNPREFIXED: [&str; 11] = [
     "com.sun.net.ssl.checkRevocation",
+    "java.net.preferIPv4Stack",
     "java.security.auth.login.config",
     "java.security.krb5.conf",
     "java.security.krb5.realm",

@@ -36,6 +36,7 @@ pub(crate) const SUPPORTED: &[&str] = &[
     "gamekeeper.slowRequestMs",
     "gamekeeper.takeover",
     "initLimit",
+    "java.net.preferIPv4Stack",
     "java.security.auth.login.config",
     "java.security.krb5.conf",
     "java.security.krb5.realm",

@@ -175,6 +175,8 @@ pub struct ZooCfg {
     pub log_dir: Option<PathBuf>,
     /// `datadir.autocreate`: a missing directory is created.
     pub creates_dir: bool,
+    /// `java.net.preferIPv4Stack`: wildcard addresses accept only IPv4.
+    pub prefers_ipv4: bool,
     /// `tickTime`, ms.
     pub tick_ms: u32,
     /// `initLimit`, ticks.
@@ -327,6 +329,7 @@ impl ZooCfg {
                 !is_same_dir(dir, &data_dir) && !is_same_dir(&own_dir(dir), &own_dir(&data_dir))
             }),
             data_dir,
+            prefers_ipv4: file.switch("java.net.preferIPv4Stack"),
             creates_dir: file.flag_or("datadir.autocreate", true)?,
             tick_ms,
             init_limit,
@@ -676,6 +679,8 @@ mod tests {
         assert_eq!(same, [at("127.0.0.1:8080", true)]);
         for (line, expected) in [
             ("", &[true, false][..]),
+            ("gamekeeper.publicAdminServer=true", &[true, false]),
+            ("admin.serverAddress=127.0.0.1", &[false, false]),
             ("admin.serverPort=8080", &[false, false]),
             ("metricsProvider.httpPort=8080", &[false]),
         ] {

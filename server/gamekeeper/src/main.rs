@@ -528,6 +528,9 @@ async fn run(
     });
     let certificates = Certificates::of(&encrypted);
     let mut runtime = TokioRuntime::with_tls(encrypted);
+    if cfg.prefers_ipv4 {
+        runtime.prefer_ipv4();
+    }
     if is_log_lost {
         runtime.accept_lost_log();
     }

@@ -185,9 +185,9 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
         self.reports.push(report);
     }
 
-    /// Frees the unused capacity of all connections' buffers, and fits the spills into the memory
+    /// Frees the unused capacity of all connections' buffers, and limits new spills to the memory
     /// that watches leave. Busy connections need no exception, because regrowing this rarely is cheap.
-    pub(super) fn reclaim_memory(&mut self, now: Now) {
+    pub(super) fn reclaim_memory(&mut self) {
         let (kept_bytes, _) = self.shared.config.read_buffer_bytes;
         let clients = self.clients.values_mut().map(|client| &mut client.buffer);
         let links = self.links.values_mut().map(|link| &mut link.buffer);
@@ -198,13 +198,7 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
             return;
         };
         let unused_bytes = server.clients().watches().unused_bytes();
-        for conn in self.shared.spills.resize(unused_bytes) {
-            if let Some(client) = self.clients.get(&conn) {
-                let offender = Offender::Address(client.addr);
-                self.limiter.exceeded(now, Limit::RequestMemory, offender);
-                self.abort_connection(SocketId::Client(conn), &"spill evicted");
-            }
-        }
+        self.shared.spills.resize(unused_bytes);
     }
 
     /// Retries writes to sockets that were full.

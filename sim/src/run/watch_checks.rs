@@ -19,7 +19,9 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 /// The most that a connection's watches on one path may cost in addition to the path, in bytes.
-const OVERHEAD_BYTES: usize = 200;
+const OVERHEAD_BYTES: usize = 220;
+/// The same if one of the watches is recursive.
+const RECURSIVE_OVERHEAD_BYTES: usize = 290;
 const REPLY_HEADER_BYTES: usize = 16;
 
 /// The kinds of watches, as bits.
@@ -95,8 +97,16 @@ struct Connection {
 impl Connection {
     fn bytes(&self) -> usize {
         let requested = self.pending.iter().flat_map(|it| &it.watches);
-        let paths = requested.map(|(path, _)| path).chain(self.watches.keys());
-        paths.map(|path| path.len() + OVERHEAD_BYTES).sum()
+        let requested = requested.map(|(path, kinds)| (path, kinds));
+        let overhead = |kinds: u8| {
+            if kinds & RECURSIVE == 0 {
+                OVERHEAD_BYTES
+            } else {
+                RECURSIVE_OVERHEAD_BYTES
+            }
+        };
+        let all = requested.chain(&self.watches);
+        all.map(|(path, kinds)| path.len() + overhead(*kinds)).sum()
     }
 
     fn remove(&mut self, path: &str, kinds: u8) {

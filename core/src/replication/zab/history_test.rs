@@ -1,5 +1,6 @@
 //! The leader keeps a longer history while a member is away.
 
+use super::removal_test::roles;
 use super::test_cluster::TestCluster;
 use crate::base::ServerId;
 use bytes::Bytes;
@@ -11,6 +12,7 @@ fn serving() -> TestCluster {
     cluster.config.history_bytes_max = 16 << 20;
     // The test cluster expects a learner to deliver its backlog in one step.
     cluster.config.limits.step_work = usize::MAX;
+    cluster.reconfig_enabled = true;
     cluster.start_all();
     cluster.wait(1_000);
     cluster.commit_everywhere(1_000);
@@ -58,4 +60,14 @@ fn a_member_that_has_missed_too_much_retains_nothing() {
     cluster.crash(ServerId(1), 0, 0);
     assert_eq!(write(&mut cluster, 16), 16);
     assert_eq!(write(&mut cluster, 2), 8);
+}
+
+#[test]
+fn a_removed_member_retains_nothing() {
+    let mut cluster = serving();
+    cluster.crash(ServerId(1), 0, 0);
+    assert!(write(&mut cluster, 10) >= 10);
+    assert!(cluster.reconfigure(ServerId(3), &roles(&[2, 3])));
+    cluster.wait(2_000);
+    assert!(write(&mut cluster, 1) < 10);
 }

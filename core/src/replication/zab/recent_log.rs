@@ -15,8 +15,9 @@ use std::collections::VecDeque;
 /// that a failover needs no snapshot unless the writes are large.
 const HISTORY_BYTES_MIN: usize = 8 << 20;
 
-/// The history that the largest state gets while no member lags.
-const HISTORY_BYTES_USUAL_MAX: usize = 64 << 20;
+/// The history that a small state gets while a member lags. It is not longer, because a DIFF must fit
+/// on that member's disk, and takes far longer than the snapshot of a small state.
+const UNACKED_BYTES_MIN: usize = 32 << 20;
 
 /// The delivered entries that other servers still need.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -52,7 +53,7 @@ pub struct RecentLog {
 }
 
 /// How many delivered entries are retained, so that a lagging learner does not need a snapshot.
-/// Entries that every member has acknowledged get only a part of this, which depends on the state.
+/// A small state gets only a part of this.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct HistoryLimits {
     pub entries: usize,
@@ -67,8 +68,8 @@ impl HistoryLimits {
     /// The limits for a state of this size. The history is a third of the state, like ZooKeeper's
     /// `snapshotSizeFactor`, because a longer DIFF is hardly cheaper than a snapshot. A large state
     /// takes long to transfer, so a learner needs more of the entries that are committed meanwhile.
-    fn scale_to(self, state_bytes: usize) -> HistoryLimits {
-        let useful_bytes = (state_bytes / 3).clamp(HISTORY_BYTES_MIN, HISTORY_BYTES_USUAL_MAX);
+    fn scale_to(self, state_bytes: usize, bytes_min: usize) -> HistoryLimits {
+        let useful_bytes = (state_bytes / 3).max(bytes_min);
         HistoryLimits {
             entries: self.entries.min(useful_bytes / HISTORY_BYTES_PER_ENTRY),
             bytes: self.bytes.min(useful_bytes),
@@ -177,11 +178,12 @@ impl RecentLog {
     }
 
     fn trim(&mut self, needed: Needed) {
-        let limits = self.limits.scale_to(self.state_bytes);
+        let limits = self.limits.scale_to(self.state_bytes, HISTORY_BYTES_MIN);
+        let unacked_limits = self.limits.scale_to(self.state_bytes, UNACKED_BYTES_MIN);
         while let Some(first) = self.entries.front()
             && self.kept > 0
             && self.exceeds(limits)
-            && (first.zxid <= needed.unacked_after || self.exceeds(self.limits))
+            && (first.zxid <= needed.unacked_after || self.exceeds(unacked_limits))
             && (first.zxid <= needed.unsent_after
                 || self.kept > 1 && self.kept_bytes > limits.bytes_for_learners)
         {
@@ -332,14 +334,16 @@ mod tests {
             });
             let mut log = RecentLog::new(Zxid::ZERO, tail.collect(), limits);
             log.set_state_bytes(state_mib << 20);
-            log.deliver(z(1, 300), Needed::after(needed), |_| {});
+            log.deliver(z(1, 300), needed, |_| {});
             log.after(log.floor()).count()
         };
-        let states = [0, 60, 400];
-        assert_eq!(states.map(|mib| retained_mib(mib, z(1, 300))), [8, 20, 64]);
-        assert_eq!(
-            states.map(|mib| retained_mib(mib, Zxid::ZERO)),
-            [128, 128, 200]
-        );
+        let by_state = |needed| [0, 60, 120, 400].map(|mib| retained_mib(mib, needed));
+        let unacked = Needed {
+            unsent_after: z(1, 300),
+            unacked_after: Zxid::ZERO,
+        };
+        assert_eq!(by_state(Needed::after(z(1, 300))), [8, 20, 40, 64]);
+        assert_eq!(by_state(unacked), [32, 32, 40, 64]);
+        assert_eq!(by_state(Needed::after(Zxid::ZERO)), [128, 128, 128, 200]);
     }
 }

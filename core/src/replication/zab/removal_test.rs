@@ -28,7 +28,7 @@ fn four_voters(identifies_peers: bool) -> TestCluster {
     cluster
 }
 
-fn roles(ids: &[u16]) -> Roles {
+pub(super) fn roles(ids: &[u16]) -> Roles {
     ids.iter().map(|id| (ServerId(*id), false)).collect()
 }
 

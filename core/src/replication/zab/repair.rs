@@ -7,11 +7,21 @@
 use super::election::may_follow;
 use super::local_state::LocalState;
 use super::status::{PeerState, Status};
-use crate::base::{Mono, Zxid};
+use crate::base::{Epoch, Mono, Zxid};
 
-/// Measures for how long the peers have been offering to replace this server's data.
+/// The source that can replace this server's data.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Offer {
+    /// The leader of this established epoch. A leader that steps down never resumes its epoch.
+    Leader(Epoch),
+    /// The imported data of a majority of the voters.
+    Import,
+}
+
+/// Measures for how long one source has been offering to replace this server's data.
 #[derive(Clone, Debug, Default)]
 pub(super) struct RepairWait {
+    offer: Option<Offer>,
     last_offer_at: Option<Mono>,
     observed_ns: u64,
 }
@@ -19,8 +29,15 @@ pub(super) struct RepairWait {
 impl RepairWait {
     /// Handles a status that has just arrived. Returns true if the server may repair its files.
     pub fn observe(&mut self, local: &LocalState, status: &Status, now: Mono) -> bool {
-        if !can_replace_data(local, status) {
+        let offer = find_offer(local, status);
+        if offer.is_none() {
             return false;
+        }
+        if offer != self.offer {
+            *self = RepairWait {
+                offer,
+                ..RepairWait::default()
+            };
         }
         // A leader whose quorum depended on this server's previous process steps down after it has
         // run for one quorum timeout. It may have been paused before its first status or between
@@ -32,8 +49,8 @@ impl RepairWait {
     }
 }
 
-/// True if the peers can replace this server's data, provided that `status` is not outdated.
-fn can_replace_data(local: &LocalState, status: &Status) -> bool {
+/// Returns the source that can replace this server's data, provided that `status` is not outdated.
+fn find_offer(local: &LocalState, status: &Status) -> Option<Offer> {
     let leads = matches!(status.state, PeerState::Leading { .. })
         && local.peer(status.replica) == Some(status)
         && may_follow(local, status);
@@ -46,7 +63,10 @@ fn can_replace_data(local: &LocalState, status: &Status) -> bool {
     };
     let is_imported =
         local.ensemble().is_none() && local.config.file.roles().has_majority(has_import);
-    leads || is_imported
+    if is_imported {
+        return Some(Offer::Import);
+    }
+    leads.then_some(Offer::Leader(status.state.epoch()))
 }
 
 #[cfg(test)]
@@ -76,13 +96,13 @@ mod tests {
     }
 
     #[test]
-    fn the_time_for_which_a_leader_was_paused_does_not_permit_a_repair() {
+    fn neither_earlier_epochs_nor_a_leaders_pauses_count_toward_a_repair() {
         let mut cluster = TestCluster::new(3, 0);
         cluster.start_all();
         cluster.wait(1_000);
         let running = cluster.servers.values().filter_map(|it| it.zab.as_ref());
         let mut statuses = running.map(Zab::status);
-        let leading = statuses
+        let mut leading = statuses
             .find(|it| it.state.is_leader())
             .expect("a leader")
             .clone();
@@ -99,6 +119,16 @@ mod tests {
         let mut out = Vec::new();
         let mut zab = Zab::new(config, boot, now, &mut out);
         let link = connect(&mut zab, peer, now, &mut out);
+
+        // The first epoch ends just before the wait would.
+        for gap_ms in [0, 0, timeout_ms, timeout_ms - 1] {
+            now.mono = now.mono.plus_ms(gap_ms);
+            let message = Message::Status(leading.clone().into());
+            zab.step(now, ZabInput::Message { link, message }, &mut out);
+        }
+        let epoch = Epoch(leading.state.epoch().0 + 1);
+        leading.state = PeerState::Leading { epoch };
+        leading.sequence += 1;
 
         // The leader is paused before its first status, and again after its second.
         for gap_ms in [10 * timeout_ms, 1, 10 * timeout_ms, 1, timeout_ms] {

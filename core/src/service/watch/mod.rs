@@ -24,7 +24,10 @@ mod listing;
 
 pub use listing::ListedWatch;
 
-use crate::base::limits::{WATCH_BYTES, WATCHED_PATH_BYTES, WATCHES_PER_STEP, WatchLimits};
+use crate::base::fair_queue::client_key;
+use crate::base::limits::{
+    RECURSIVE_WATCH_BYTES, WATCH_BYTES, WATCHED_PATH_BYTES, WATCHES_PER_STEP, WatchLimits,
+};
 use crate::base::work::{self, Meter};
 use crate::base::{ConnId, Zxid};
 use crate::base::{Inventory, Owner};
@@ -142,6 +145,7 @@ struct WatchedPath {
 /// What one connection watches.
 #[derive(Clone, Debug)]
 struct Client {
+    /// The [`client_key`] of its address.
     addr: IpAddr,
     paths: BTreeSet<PathId>,
     /// The memory that its watches would use if no other connection watched the same paths.
@@ -231,6 +235,7 @@ impl WatchTable {
 
     /// Registers a connection, so that it can set watches.
     pub fn add_conn(&mut self, conn: ConnId, addr: IpAddr) {
+        let addr = client_key(addr);
         let paths = BTreeSet::new();
         let bytes = 0;
         self.clients.insert(conn, Client { addr, paths, bytes });
@@ -268,13 +273,28 @@ impl WatchTable {
             .clients
             .get_mut(&conn)
             .expect("the connection is registered");
-        if !client.paths.contains(&id) {
-            let alone = path_bytes(path) + WATCH_BYTES;
-            let more = if self.paths.contains_key(&id) {
+        let recursive = RecursiveWatch {
+            path_len: path.len(),
+            id,
+            conn,
+        };
+        let is_new = !client.paths.contains(&id);
+        // The connection is charged for a path that others watch too, but the table is not.
+        let mut alone = 0;
+        let mut more = 0;
+        if is_new {
+            alone += path_bytes(path) + WATCH_BYTES;
+            more += if self.paths.contains_key(&id) {
                 WATCH_BYTES
             } else {
                 alone
             };
+        }
+        if modes == Modes::RECURSIVE && !self.recursive.contains(&recursive) {
+            alone += RECURSIVE_WATCH_BYTES;
+            more += RECURSIVE_WATCH_BYTES;
+        }
+        if more > 0 {
             let of_addr = self.addr_bytes.get(&client.addr).copied().unwrap_or(0);
             let after = self.bytes + more;
             let is_scarce = after > self.limits.bytes / 2;
@@ -284,15 +304,17 @@ impl WatchTable {
                 self.rejected += 1;
                 return Err(TooManyWatches);
             }
-            self.log.add_watcher(conn);
-            client.paths.insert(id);
             client.bytes += alone;
             self.addr_bytes.insert(client.addr, of_addr + alone);
             self.bytes = after;
         }
+        if is_new {
+            self.log.add_watcher(conn);
+            client.paths.insert(id);
+        }
         let watched = self.paths.entry(id).or_insert_with(|| WatchedPath {
             path: path.into(),
-            watchers: Vec::new(),
+            watchers: Vec::with_capacity(1),
         });
         let watchers = &mut watched.watchers;
         let found = watchers.binary_search_by_key(&conn, |watcher| watcher.conn);
@@ -307,11 +329,7 @@ impl WatchTable {
             self.len += watchers[at].add(modes);
         }
         if modes == Modes::RECURSIVE {
-            self.recursive.insert(RecursiveWatch {
-                path_len: path.len(),
-                id,
-                conn,
-            });
+            self.recursive.insert(recursive);
         }
         Ok(())
     }
@@ -334,35 +352,39 @@ impl WatchTable {
         let Ok(at) = watchers.binary_search_by_key(&conn, |watcher| watcher.conn) else {
             return false;
         };
-        let len = path.len();
+        let recursive = RecursiveWatch {
+            path_len: path.len(),
+            id,
+            conn,
+        };
         let path_bytes = path_bytes(path);
         let before = watchers[at].modes;
         let after = Modes(before.0 & !modes.0);
         watchers[at].modes = after;
         self.len -= before.tables() - after.tables();
-        if before.has(Modes::RECURSIVE) && !after.has(Modes::RECURSIVE) {
-            self.recursive.remove(&RecursiveWatch {
-                path_len: len,
-                id,
-                conn,
-            });
+        let mut refund = 0;
+        if before.has(Modes::RECURSIVE)
+            && !after.has(Modes::RECURSIVE)
+            && self.recursive.remove(&recursive)
+        {
+            refund += RECURSIVE_WATCH_BYTES;
+            self.bytes -= RECURSIVE_WATCH_BYTES;
         }
+        let client = self.clients.get_mut(&conn);
+        let client = client.expect("a watcher's connection is registered");
         if after == Modes(0) && !self.deferred.contains(conn, id) {
             self.meter.charge(work::CHANGE);
             watchers.remove(at);
-            let client = self
-                .clients
-                .get_mut(&conn)
-                .expect("a watcher's connection is registered");
             client.paths.remove(&id);
-            client.bytes -= path_bytes + WATCH_BYTES;
+            refund += path_bytes + WATCH_BYTES;
             self.bytes -= WATCH_BYTES;
-            let of_addr = self.addr_bytes.get_mut(&client.addr);
-            let of_addr = of_addr.expect("a watcher's address is accounted for");
-            *of_addr -= path_bytes + WATCH_BYTES;
-            if *of_addr == 0 {
-                self.addr_bytes.remove(&client.addr);
-            }
+        }
+        client.bytes -= refund;
+        let of_addr = self.addr_bytes.get_mut(&client.addr);
+        let of_addr = of_addr.expect("a watcher's address is accounted for");
+        *of_addr -= refund;
+        if *of_addr == 0 {
+            self.addr_bytes.remove(&client.addr);
         }
         if watchers.is_empty() {
             self.paths.remove(&id);
@@ -554,7 +576,7 @@ mod tests {
 
     const A: ConnId = ConnId(1);
     const B: ConnId = ConnId(2);
-    /// A connection from a different address than `A` and `B`.
+    /// A connection from outside the /64 prefix that `A` and `B` share.
     const C: ConnId = ConnId(3);
 
     impl WatchTable {
@@ -570,8 +592,8 @@ mod tests {
 
     fn table(limits: WatchLimits) -> WatchTable {
         let mut table = WatchTable::new(limits, 7, Meter::default());
-        for (conn, addr) in [(A, 1), (B, 1), (C, 2)] {
-            table.add_conn(conn, [127, 0, 0, addr].into());
+        for (conn, addr) in [(A, "2001:db8::1"), (B, "2001:db8::2"), (C, "127.0.0.1")] {
+            table.add_conn(conn, addr.parse().unwrap());
         }
         table
     }
@@ -738,5 +760,27 @@ mod tests {
         assert!(w.contains(A, "/n", WatcherType::Persistent));
         assert!(w.remove(A, "/n", WatcherType::Any));
         assert!(w.is_empty());
+    }
+
+    #[test]
+    fn a_recursive_watch_is_charged_for_its_index_entry() {
+        let plain = path_bytes("/n") + WATCH_BYTES;
+        let conn_bytes = 2 * plain + RECURSIVE_WATCH_BYTES;
+        let mut w = table(WatchLimits {
+            conn_bytes,
+            ..WatchLimits::default()
+        });
+        let mode = AddWatchMode::PersistentRecursive;
+        w.add(A, "/m", WatchKind::Data).unwrap();
+        for _ in 0..2 {
+            w.add_persistent(A, "/n", mode).unwrap();
+            assert_eq!(w.bytes(), conn_bytes);
+        }
+        assert_eq!(w.add_persistent(A, "/m", mode), Err(TooManyWatches));
+        assert!(w.remove(A, "/n", WatcherType::Any));
+        w.add_persistent(A, "/m", mode).unwrap();
+        assert!(w.remove(A, "/m", WatcherType::PersistentRecursive));
+        assert_eq!(w.bytes(), plain);
+        assert_eq!(w.addr_bytes.values().sum::<usize>(), plain);
     }
 }

@@ -341,3 +341,18 @@ fn a_busy_default_admin_port_is_only_a_warning() {
     server.logs("running without the admin server");
     assert_eq!(server.signal("-TERM"), Some(0));
 }
+
+#[test]
+fn wildcards_accept_only_ipv4_if_the_jvm_flag_prefers_it() {
+    let admin = free_addr().port();
+    let site = Site::new(&format!(
+        "clientPortAddress=0.0.0.0\nadmin.serverAddress=0.0.0.0\nadmin.serverPort={admin}"
+    ));
+    let mut command = gamekeeper(&[&site.cfg()]);
+    let server = site.run(command.env("JVMFLAGS", "-Djava.net.preferIPv4Stack=true"));
+    server.wait();
+    for port in [site.clients.port(), admin] {
+        assert!(TcpStream::connect(("127.0.0.1", port)).is_ok());
+        assert!(TcpStream::connect(("::1", port)).is_err());
+    }
+}

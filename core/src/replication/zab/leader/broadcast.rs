@@ -132,7 +132,10 @@ impl Leader {
     }
 
     /// Delivers committed entries, and retains those that learners still need.
-    pub fn deliver(&self, local: &mut LocalState, out: &mut Vec<ZabOutput>) {
+    pub fn deliver(&mut self, local: &mut LocalState, out: &mut Vec<ZabOutput>) {
+        if let Some(last) = local.configuration() {
+            self.absent.retain(|id, _| last.members.contains_key(id));
+        }
         let learners = self.learners.values();
         let served = learners.filter(|learner| learner.stage >= SyncStage::Resetting);
         let sent = served.map(|learner| learner.sent).min();
