@@ -91,8 +91,9 @@ impl Lineage {
 pub enum LeaderProspect {
     /// This server cannot expect to have a leader soon.
     None,
-    /// This server was removed, or another ensemble has displaced its own, so no leader will accept it.
-    Removed,
+    /// This server cannot serve under any leader: it was removed, another ensemble has displaced its
+    /// own, or its disk has stalled. Its clients should move immediately.
+    Unfit,
     /// This server has lost its leader, but the other voters may not have noticed the failure yet.
     Unknown,
     /// This server takes part in an election with a quorum of the voters, or in establishing the

@@ -64,6 +64,7 @@ const INVARIANTS: &[(&str, &str, &str)] = &[
     ("SerialReconfig", "no reconfig request takes effect while the configuration is joint", "a check for a reconfiguration in progress that ignores uncommitted entries"),
     ("PromisedOnce", "a server promises each epoch to at most one leader", "a comparison that accepts an equal epoch as new"),
     ("EpochIsDurable", "both copies of the epoch record are durable before a server acts on it", "a missing fsync"),
+    ("LateResponse", "a server that has lost its leader does not restart a client's own timeout beyond the end of the session", "a response on an old lease before a leader has renewed it"),
     ("BoundedHold", "a server without a leader disconnects its clients in time for them to move their sessions", "a server that responds to pings while it cannot report them to a leader"),
     ("CurrentSync", "a sync completes only after everything that was committed before it arrived", "a sync that a deposed leader, an old ping or an earlier write confirms"),
     ("BoundedStaleness", "a server that serves clients is at most syncLimit behind", "a server that keeps serving without a leader, or with a hung disk"),

@@ -243,6 +243,10 @@ impl Machine for Server {
         {
             service.confirm_current(now, zab.committed());
         }
+        let stalled_since = replication
+            .zab()
+            .and_then(|zab| zab.sole_disk_stalled_since(now));
+        service.set_disk_stall(now, stalled_since);
         service.begin_step(now, out);
         match input {
             Input::Timer => {

@@ -17,6 +17,7 @@
 mod attempts;
 mod catch_up;
 mod deadlines;
+mod deferral;
 mod forwarder;
 mod handshake;
 mod heartbeats;
@@ -138,7 +139,7 @@ impl ClientConnections {
     pub fn leader_found(&mut self, leads: bool, out: &mut StepContext<'_>) {
         self.close_readers(out.outbox);
         self.role.change_leader(leads);
-        self.leader_wait.record_leader();
+        self.leader_wait.record_leader(out.now.mono);
         self.forwarder.reset_credit(&self.limits);
         let at = out.now.mono;
         out.requests.push(ForwardedRequest::Begin { at });
@@ -148,6 +149,9 @@ impl ClientConnections {
     pub fn leader_lost(&mut self, now: Now) {
         if self.role.is_read_only() {
             return;
+        }
+        for (_, c) in self.conns.iter_mut() {
+            c.deferral.is_in_doubt = c.has_session();
         }
         self.role.change_leader(false);
         self.leader_wait.record_loss(now.mono);
@@ -175,7 +179,6 @@ impl ClientConnections {
                 | ConnectionStage::Closing
                 | ConnectionStage::Disconnected => {
                     c.queue.rewind();
-                    self.send_deferred_pongs(conn, out);
                     self.advance(conn, out);
                 }
             }

@@ -249,6 +249,13 @@ impl Service {
         self.clients.confirm_current(now.mono, committed, applied);
     }
 
+    /// See [`session::SessionTracker::set_disk_stall`].
+    pub fn set_disk_stall(&mut self, now: Now, since: Option<Mono>) {
+        if let Leader::This(proposer) = &mut self.leader {
+            proposer.set_disk_stall(now, since);
+        }
+    }
+
     /// Must be called first in each step.
     pub fn begin_step(&mut self, now: Now, out: &mut Outbox) {
         self.meter.begin_step();

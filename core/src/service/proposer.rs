@@ -254,6 +254,11 @@ impl Proposer {
         inventory
     }
 
+    /// See [`SessionTracker::set_disk_stall`].
+    pub fn set_disk_stall(&mut self, now: Now, since: Option<Mono>) {
+        self.tracker.set_disk_stall(now.mono, since);
+    }
+
     /// Must be called in each step; see [`SessionTracker::detect_pause`].
     pub fn detect_pause(&mut self, now: Now) {
         self.tracker.detect_pause(now.mono);

@@ -859,12 +859,12 @@ fn a_server_that_notices_a_crash_immediately_waits_for_a_voter_that_needs_a_time
 }
 
 #[test]
-fn a_partitioned_server_keeps_a_connection_as_long_as_its_lease_and_sync_limit_allow() {
+fn a_partitioned_server_keeps_a_connection_only_as_long_as_the_fault_may_be_short() {
     for (timeout_ms, kept_ms) in [
         (4_000, 2_000),
-        (6_000, 3_000),
-        (9_000, 6_000),
-        (30_000, 10_000),
+        (10_000, 2_700),
+        (30_000, 7_700),
+        (40_000, 10_000),
     ] {
         let (mut c, leader) = cluster_with_default_tick();
         let follower = c.others(leader)[0];
@@ -890,24 +890,96 @@ fn a_partitioned_server_keeps_a_connection_as_long_as_its_lease_and_sync_limit_a
 }
 
 #[test]
-fn an_isolated_server_rejects_handshakes_and_defers_reads_and_pings() {
+fn an_isolated_server_rejects_handshakes_immediately() {
     let (mut c, leader) = cluster_with_default_tick();
-    let (conn, ..) = c.connect(leader);
-    let others = c.others(leader);
-    others.iter().for_each(|id| c.pause(*id));
+    c.connect(leader);
+    c.others(leader).into_iter().for_each(|id| c.pause(id));
     c.run(3_500);
-    c.send(leader, conn, -2, &Request::Ping);
-    c.send(leader, conn, 1, &get("/", false));
-    c.send(leader, conn, 2, &create_node("/a", 0));
     assert!(c.handshake(leader, &ConnectRequest::default()).is_none());
-    c.run(1_100);
     assert_eq!(c.server(leader).clients().conns().len(), 1);
+}
+
+#[test]
+fn after_losing_its_leader_a_server_sends_nothing_on_an_old_lease_until_it_is_renewed() {
+    // The follower rejoins either before or after it considers itself isolated.
+    for absent_ms in [100, 1_500] {
+        let (mut c, leader) = cluster_with_default_tick();
+        let follower = c.others(leader)[0];
+        let (writer, ..) = c.connect(leader);
+        let (old, session, _) = c.connect(follower);
+        c.expect_ok(follower, old, 1, &create_node("/watched", 0));
+        c.expect_ok(follower, old, 2, &get("/watched", true));
+        c.run(9_500);
+        let (recent, ..) = c.connect(follower);
+        c.partition(Some(follower));
+        c.run(1_100);
+        c.expect_ok(leader, writer, 1, &set("/watched", "new"));
+        c.expect_ok(follower, recent, 1, &get("/", false));
+        let asked_at = c.now().mono;
+        c.send(follower, old, -2, &Request::Ping);
+        c.send_raw(
+            follower,
+            old,
+            -4,
+            100,
+            b"\0\0\0\0\0\0\0\x06digest\0\0\0\x03a:b",
+        );
+        c.send_raw(follower, old, 3, 4, b"?");
+        c.send(follower, old, 4, &get("/a", false));
+        c.send(follower, old, 5, &create_node("/a", 0));
+        c.run(absent_ms);
+        c.partition(None);
+        for _ in 0..3_000 {
+            let clients = c.server(follower).clients();
+            let conn = clients.conns().find(|it| it.session == session);
+            let lease = conn.expect("it is open").lease;
+            assert!(c.inbox[&old].is_empty() || lease.renewed_at() >= asked_at);
+            c.run(1);
+        }
+        let replies = Vec::from_iter(std::iter::from_fn(|| Some(c.reply(old)?.0)));
+        let xids = Vec::from_iter(replies.iter().map(|it| it.xid));
+        assert_eq!(xids, [-2, -4, -1, 3, 4, 5]);
+        assert_ne!(replies[4].err, 0, "the read must not see the later write");
+    }
+}
+
+#[test]
+fn a_deferred_ping_gets_its_response_once_a_quorum_is_electing() {
+    let (mut c, leader) = cluster_with_default_tick();
+    let [here, other] = c.others(leader)[..] else {
+        panic!("two followers")
+    };
+    let (conn, ..) = c.connect(here);
+    c.run(10_500);
+    c.pause(other);
+    c.pause_disk(other);
+    c.crash(leader);
+    c.run(100);
+    c.send(here, conn, -2, &Request::Ping);
+    c.run(100);
     assert!(c.reply(conn).is_none());
-    others.iter().for_each(|id| c.resume(*id));
-    c.run(3_000);
-    for xid in [-2, 1, 2] {
-        let (header, _) = c.reply(conn).expect("a response");
-        assert_eq!((header.xid, header.err), (xid, 0));
+    c.resume(other);
+    c.run(100);
+    assert!(c.leader().is_none() && c.reply(conn).is_some());
+}
+
+#[test]
+fn a_stall_of_a_sole_voters_disk_postpones_an_expiry_once() {
+    let mut c = Cluster::configured(1, |config| config.zab.session_ms_max = 30_000);
+    c.run(2_000);
+    let (writer, ..) = c.connect(ONE);
+    let request = attach_request(SessionId::NONE, &[]);
+    let (_, session, _) = c.handshake(ONE, &request).expect("a session");
+    for (xid, survives) in [(1, true), (2, false)] {
+        c.pause_disk(ONE);
+        c.send(ONE, writer, xid, &set("/", "x"));
+        c.run(20_000);
+        c.resume_disk(ONE);
+        c.run(600);
+        assert_eq!(
+            c.server(ONE).database().sessions().contains(session),
+            survives
+        );
     }
 }
 

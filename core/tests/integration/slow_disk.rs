@@ -3,6 +3,7 @@
 use crate::server::{create_node, set};
 use crate::testbed::Cluster;
 use gamekeeper_core::base::{ConnId, ServerId};
+use gamekeeper_core::server::Input;
 
 const BATCH_BYTES: usize = 16 << 10;
 const VALUE_BYTES: usize = 1 << 10;
@@ -55,4 +56,29 @@ fn a_write_still_needs_the_disks_of_a_quorum() {
         c.run_until_idle();
         assert!(c.reply(conn).is_some());
     }
+}
+
+#[test]
+fn a_server_releases_its_clients_when_its_disk_has_stalled_for_sync_limit() {
+    for is_leader in [false, true] {
+        let (mut c, slow, conn) = with_paused_disk(is_leader);
+        c.send(slow, conn, 2, &set("/a", "new"));
+        c.run(4_900);
+        assert_eq!(c.server(slow).clients().conns().len(), 1);
+        c.run(300);
+        assert_eq!(c.server(slow).clients().conns().len(), 0);
+    }
+}
+
+#[test]
+fn a_leadership_transfer_waits_for_the_leaders_own_disk() {
+    let (mut c, leader, conn) = with_paused_disk(true);
+    let to = c.others(leader)[0];
+    c.expect_ok(leader, conn, 2, &set("/a", "new"));
+    c.input(leader, Input::TransferLeadership(to));
+    c.run(100);
+    assert_eq!(c.leader(), Some(leader));
+    c.resume_disk(leader);
+    c.run_until_idle();
+    assert_eq!(c.leader(), Some(to));
 }

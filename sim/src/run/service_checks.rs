@@ -23,6 +23,7 @@
 //! * `DiskReserve`: a server considers its disk low only while its disk reports little free space.
 //! * `BoundedWindow`: a leader sends a learner no entries while that learner's window is full.
 
+use super::late_response::LateResponse;
 use super::pending_syncs::{CompletedSync, PendingSyncs};
 use super::run_state::{RunState, RunStateHandle};
 use super::server_monitor::{ACK, PROPOSE, STATUS, file_of};
@@ -265,6 +266,7 @@ pub struct ServiceChecks {
     dialled: BTreeMap<LinkId, Arc<str>>,
     /// The last zxid and the size of each unacknowledged batch of entries, by link.
     unacked: BTreeMap<LinkId, VecDeque<(Zxid, usize)>>,
+    late_response: LateResponse,
     describe_ns: u64,
     is_timer: bool,
     /// The connection and the xid of the request that this step handles.
@@ -290,6 +292,7 @@ impl ServiceChecks {
             free_bytes: u64::MAX,
             dialled: BTreeMap::new(),
             unacked: BTreeMap::new(),
+            late_response: LateResponse::default(),
             describe_ns: 0,
             is_timer: false,
             request: None,
@@ -301,6 +304,7 @@ impl ServiceChecks {
     pub fn input(&mut self, now_ns: u64, input: &Input) {
         self.is_timer = *input == Input::Timer;
         self.request = None;
+        self.late_response.input(input);
         // Check the previous step's expiry reports here, because the ledger receives a step's
         // commits only after that step's outputs have been executed.
         while let Some(request) = self.denied.pop() {
@@ -409,6 +413,10 @@ impl ServiceChecks {
             let waiting = conns.filter_map(|c| Some((c.session, describe_wait(server, c, now)?)));
             state.status(self.server).waiting = waiting.collect();
         }
+        let timeouts = &state.ledger.timeouts;
+        let late = self
+            .late_response
+            .check(now_ns, server.role(), outputs, timeouts);
         if !self.is_checked(&state) {
             return;
         }
@@ -420,6 +428,7 @@ impl ServiceChecks {
             ("SessionLease", what)
         });
         let violation = lease
+            .or(late.map(|what| ("LateResponse", what)))
             .or_else(|| self.check_hold(now))
             .or_else(|| self.check_grants(server))
             .or_else(|| self.check_candidacy(server, outputs))

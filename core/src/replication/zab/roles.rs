@@ -193,12 +193,18 @@ impl Zab {
     /// True if this server leads as the sole voter, so that no other server can commit. It is false
     /// from the moment at which a reconfiguration is proposed.
     pub fn leads_alone(&self) -> bool {
-        let is_sole_voter = |last: &Configuration| last.is_sole_voter(self.local.replica());
-        matches!(self.role, Role::Leading { .. })
-            && self
-                .local
-                .delivered_configuration()
-                .is_some_and(is_sole_voter)
+        matches!(self.role, Role::Leading { .. }) && self.is_sole_voter()
+    }
+
+    fn is_sole_voter(&self) -> bool {
+        let last = self.local.delivered_configuration();
+        last.is_some_and(|last| last.is_sole_voter(self.local.replica()))
+    }
+
+    /// If this server leads alone and has waited more than a tick for its disk, when the wait began.
+    pub fn sole_disk_stalled_since(&self, now: Now) -> Option<Mono> {
+        let since = self.local.disk_waiting_since?;
+        (self.local.after_ticks(since, 1) < now.mono && self.leads_alone()).then_some(since)
     }
 
     /// Notifies the service whether its clients should wait for a leader.
@@ -209,13 +215,14 @@ impl Zab {
             _ => false,
         };
         let prospect = match &self.state {
-            RoleState::Looking(_) if local.is_displaced() => LeaderProspect::Removed,
+            RoleState::Looking(_) if local.is_displaced() => LeaderProspect::Unfit,
+            _ if self.is_disk_stalled(now) && !self.is_sole_voter() => LeaderProspect::Unfit,
             _ if local.is_unrepaired || self.is_disk_stalled(now) => LeaderProspect::None,
             _ if self.role.serves() => LeaderProspect::Established,
             RoleState::Looking(_) if local.disk_full => LeaderProspect::None,
             RoleState::Looking(election) if !election::has_quorum(local) => {
                 if !local.links.excluded_by.is_empty() {
-                    LeaderProspect::Removed
+                    LeaderProspect::Unfit
                 } else if election.is_early {
                     LeaderProspect::Unknown
                 } else {

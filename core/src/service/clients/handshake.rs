@@ -30,7 +30,9 @@ impl ClientConnections {
             }
         }
         if self.role.is_holding() {
-            self.release_if_removed(conn, out);
+            if self.leader_wait.rejects_handshakes() {
+                return self.close(conn, out.outbox);
+            }
             return self.hold(out.now.mono);
         }
         if self.role.serves_writes() && !self.forwarder.has_credit() {

@@ -29,6 +29,10 @@ pub struct LeaderWait {
     /// When `release_at` last passed. It is cleared only once a leader has confirmed an activity
     /// report, because rejoining the previous leader renews no lease.
     isolated_at: Option<Mono>,
+    /// When this server last found a leader or was pinged by one.
+    pinged_at: Mono,
+    /// The latest time at which the fault that isolated this server can have begun.
+    fault_at: Mono,
     read_only_at: Option<Mono>,
 }
 
@@ -42,6 +46,8 @@ impl LeaderWait {
             established_at: None,
             release_at: None,
             isolated_at: None,
+            pinged_at: Mono(0),
+            fault_at: Mono(0),
             read_only_at: None,
         }
     }
@@ -52,7 +58,12 @@ impl LeaderWait {
         self.read_only_at = self.read_only_at.or(read_only_at);
     }
 
-    pub fn record_leader(&mut self) {
+    pub fn record_ping(&mut self, now: Mono) {
+        self.pinged_at = now;
+    }
+
+    pub fn record_leader(&mut self, now: Mono) {
+        self.record_ping(now);
         self.read_only_at = None;
     }
 
@@ -67,6 +78,25 @@ impl LeaderWait {
         self.isolated_at = None;
     }
 
+    /// True if a new client is better off trying another server than waiting here.
+    pub fn rejects_handshakes(&self) -> bool {
+        match self.prospect {
+            LeaderProspect::Unfit => true,
+            LeaderProspect::None | LeaderProspect::Unknown => self.is_isolated(),
+            LeaderProspect::Election | LeaderProspect::Established => false,
+        }
+    }
+
+    /// True if output on an old lease must wait for a renewal. It need not in an ordinary failover,
+    /// because the winner restarts all timeouts, nor if the connection is about to be closed.
+    pub fn needs_renewals(&self) -> bool {
+        match self.prospect {
+            LeaderProspect::Unfit => false,
+            LeaderProspect::Election => self.is_isolated(),
+            LeaderProspect::None | LeaderProspect::Unknown | LeaderProspect::Established => true,
+        }
+    }
+
     pub fn is_isolated(&self) -> bool {
         self.isolated_at.is_some()
     }
@@ -75,7 +105,7 @@ impl LeaderWait {
         self.prospect = prospect;
         self.release_at = None;
         self.established_at = match prospect {
-            LeaderProspect::None | LeaderProspect::Removed | LeaderProspect::Unknown => {
+            LeaderProspect::None | LeaderProspect::Unfit | LeaderProspect::Unknown => {
                 self.established_at
             }
             LeaderProspect::Election => None,
@@ -83,15 +113,15 @@ impl LeaderWait {
         };
     }
 
-    pub fn is_removed(&self) -> bool {
-        self.prospect == LeaderProspect::Removed
+    pub fn is_unfit(&self) -> bool {
+        self.prospect == LeaderProspect::Unfit
     }
 
     /// Records that clients are waiting. If this server does not expect a leader soon, it starts a
     /// timer after which it is isolated.
     pub fn hold(&mut self, now: Mono) {
         let wait_ms = match self.prospect {
-            LeaderProspect::None | LeaderProspect::Removed => leader_wait_ms(self.tick_ms),
+            LeaderProspect::None | LeaderProspect::Unfit => leader_wait_ms(self.tick_ms),
             LeaderProspect::Unknown => early_leader_wait_ms(self.tick_ms),
             LeaderProspect::Election | LeaderProspect::Established => return,
         };
@@ -114,17 +144,17 @@ impl LeaderWait {
         earlier(Some(end), catch_up_end)
     }
 
-    /// Returns the time at which an isolated server disconnects the client, which then has the last
-    /// third of its lease to reach another server. The time may be in the past.
+    /// Returns the time at which an isolated server disconnects the client: once the fault has
+    /// lasted a quarter of the session timeout and so is not short, or when the client needs the rest
+    /// of its lease to reach another server. The time may be in the past.
     pub fn move_deadline(&self, lease: &SessionLease, timeout_ms: u32) -> Option<Mono> {
         self.isolated_at.filter(|at| lease.renewed_at() < *at)?;
         let timeout_ms = u64::from(timeout_ms);
         let move_ms = (timeout_ms / 3).max(MOVE_MS_MIN);
-        Some(
-            lease
-                .renewed_at()
-                .plus_ms(timeout_ms.saturating_sub(move_ms)),
-        )
+        let latest = lease
+            .renewed_at()
+            .plus_ms(timeout_ms.saturating_sub(move_ms));
+        Some(latest.min(self.fault_at.plus_ms(timeout_ms / 4)))
     }
 
     pub fn deadline(&self) -> Option<Mono> {
@@ -136,6 +166,9 @@ impl LeaderWait {
         let is_due = self.release_at.take_if(|at| *at <= now).is_some();
         if is_due {
             self.isolated_at = Some(now);
+            // A leader pings at least five times within this wait.
+            let missed_at = self.pinged_at.plus_ms(leader_wait_ms(self.tick_ms) / 5);
+            self.fault_at = missed_at.min(self.since.unwrap_or(now));
         }
         is_due
     }
@@ -187,10 +220,10 @@ mod tests {
         wait.hold(at(1000));
         assert_eq!(deadline(&wait, 6000), None);
         assert!(wait.take_release(at(2000)));
-        assert_eq!(deadline(&wait, 6000), Some(at(3000)));
+        assert_eq!(deadline(&wait, 4000), Some(at(1000)));
         wait.set_prospect(LeaderProspect::Established, at(2500));
         wait.record_renewal();
-        assert_eq!(deadline(&wait, 30_000), Some(at(20_000)));
+        assert_eq!(deadline(&wait, 30_000), Some(at(7700)));
         wait.record_confirmation();
         assert_eq!(deadline(&wait, 30_000), None);
     }

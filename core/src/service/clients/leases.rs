@@ -48,6 +48,7 @@ impl ClientConnections {
     /// Reports the active sessions to the leader.
     pub fn report_activity(&mut self, out: &mut StepContext<'_>) {
         let now = out.now.mono;
+        self.leader_wait.record_ping(now);
         let has_sessions = !self.conns.sessions().is_empty();
         let next = self.deadlines.freshness().next_check(now);
         self.heartbeats
@@ -60,11 +61,13 @@ impl ClientConnections {
         sessions: &[SessionId],
         at: Mono,
         committed: Zxid,
-        out: &StepContext<'_>,
+        out: &mut StepContext<'_>,
     ) {
         for session in sessions {
-            if let Some((_, c)) = self.conns.of_session(*session) {
+            if let Some((conn, c)) = self.conns.of_session(*session) {
                 c.lease.confirm(at, out.now.mono);
+                c.deferral.is_in_doubt = false;
+                self.retry_deferred(conn, out);
             }
         }
         self.leader_wait.record_confirmation();
@@ -74,7 +77,12 @@ impl ClientConnections {
 
     /// See [`LeaderReply::Begun`](crate::service::forwarding::LeaderReply::Begun). Reports to the
     /// previous leader may have been lost, so they are repeated.
-    pub(super) fn renew_all(&mut self, led_at: Mono, last_proposed: Zxid, out: &StepContext<'_>) {
+    pub(super) fn renew_all(
+        &mut self,
+        led_at: Mono,
+        last_proposed: Zxid,
+        out: &mut StepContext<'_>,
+    ) {
         for (_, c) in self.conns.iter_mut().filter(|(_, c)| c.has_session()) {
             c.lease.confirm(led_at, out.now.mono);
             if c.lease.has_unconfirmed_activity() {
@@ -85,6 +93,9 @@ impl ClientConnections {
         self.leader_wait.record_renewal();
         self.deadlines
             .confirm(led_at, last_proposed, out.database.last_zxid());
+        for conn in self.conns.keys().copied().collect::<Vec<_>>() {
+            self.retry_deferred(conn, out);
+        }
     }
 
     /// See [`Update::Prospect`](crate::committed_log::Update::Prospect).
@@ -94,15 +105,16 @@ impl ClientConnections {
         self.reschedule_expiries();
         self.hold(now);
         for conn in self.conns.keys().copied().collect::<Vec<_>>() {
-            self.release_if_removed(conn, out);
+            self.retry_deferred(conn, out);
+            self.release_if_unfit(conn, out);
         }
     }
 
-    /// On a removed server, closes a connection once it has no notification or ready response left
+    /// On an unfit server, closes a connection once it has no notification or ready response left
     /// to send. The timer that [`ClientConnections::hold`] starts limits the time for sending them.
-    pub(super) fn release_if_removed(&mut self, conn: ConnId, out: &mut StepContext<'_>) {
+    pub(super) fn release_if_unfit(&mut self, conn: ConnId, out: &mut StepContext<'_>) {
         let applied = out.database.last_zxid();
-        if self.leader_wait.is_removed()
+        if self.leader_wait.is_unfit()
             && self.role.is_holding()
             && let Some(c) = self.conns.get(&conn)
             && !c.queue.front().is_some_and(|next| next.is_ready(applied))
@@ -112,10 +124,10 @@ impl ClientConnections {
         }
     }
 
-    /// Closes the connections that do not wait on an isolated server: all of them if the server was
-    /// removed, and otherwise those without a session or with little of their lease left.
+    /// Closes the connections that do not wait on an isolated server: all of them if the server is
+    /// unfit, and otherwise those without a session or whose time to move has come.
     pub(super) fn release(&mut self, now: Mono, outbox: &mut Outbox) {
-        if self.leader_wait.is_removed() {
+        if self.leader_wait.is_unfit() {
             return self.close_all(outbox);
         }
         let sessionless = self.conns.iter().filter(|(_, c)| !c.has_session());
@@ -124,13 +136,6 @@ impl ClientConnections {
         }
         self.reschedule_expiries();
         self.close_expired(now, outbox);
-    }
-
-    /// True while reads and pings wait, like writes. Each response restarts the client's own
-    /// timeout, so if an isolated server responded and then froze, the client would consider
-    /// itself connected long after its session had expired.
-    pub(super) fn defers_responses(&self) -> bool {
-        self.role.is_holding() && self.leader_wait.is_isolated()
     }
 
     /// True if the applied state may be more than `syncLimit` old.

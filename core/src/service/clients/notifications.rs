@@ -12,8 +12,10 @@ use crate::service::forwarding::ForwardedRequest;
 impl ClientConnections {
     /// See [`Input::ClientSocketFull`](crate::base::Input::ClientSocketFull).
     pub fn set_socket_full(&mut self, conn: ConnId, is_full: bool) {
-        if self.conns.contains_key(&conn) {
-            self.watches.set_socket_full(conn, is_full);
+        if let Some(c) = self.conns.get_mut(&conn) {
+            c.is_socket_full = is_full;
+            self.watches
+                .set_socket_full(conn, is_full || c.deferral.holds_queue);
         }
     }
 

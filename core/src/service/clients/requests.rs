@@ -57,9 +57,7 @@ impl ClientConnections {
             Request::Auth(packet) => self.authenticate(conn, header.xid, &packet, out),
             Request::Read(read) => {
                 self.enqueue(conn, header, bytes, Waiting::Read(read), out);
-                if !self.defers_responses() {
-                    self.advance(conn, out);
-                }
+                self.advance(conn, out);
             }
             Request::Ping => {
                 // Reply immediately, so that a client with a slow write can see that this server is
@@ -226,17 +224,20 @@ impl ClientConnections {
         match self.authenticator.authenticate(c, packet) {
             Ok(()) => {
                 let done = reply::header(xid, Zxid::ZERO, ErrorCode::Ok);
-                self.send(conn, done, out.outbox);
+                self.reply_unqueued(conn, done, out.now.mono, out.outbox);
             }
             Err(denial) => self.deny(conn, xid, denial, out.outbox),
         }
     }
 
-    /// Handles one step of the SASL exchange. As for an auth packet, the reply is sent immediately.
+    /// Handles one step of the SASL exchange. As for an auth packet, the reply bypasses the queue.
     fn sasl(&mut self, conn: ConnId, xid: i32, body: &[u8], out: &mut StepContext<'_>) {
         let c = self.conns.get_mut(&conn).expect("a known connection");
         match self.authenticator.step_sasl(c, body, out.now.wall_ms) {
-            Ok(token) => self.send(conn, reply::sasl(xid, token.as_deref()), out.outbox),
+            Ok(token) => {
+                let frame = reply::sasl(xid, token.as_deref());
+                self.reply_unqueued(conn, frame, out.now.mono, out.outbox);
+            }
             Err(denial) => self.deny(conn, xid, denial, out.outbox),
         }
     }

@@ -20,10 +20,6 @@ use crate::txn::{Txn, TxnHeader};
 use bytes::Bytes;
 use std::mem::take;
 
-/// Bounds the work of sending a connection's deferred pongs; further pings get an immediate response.
-/// A client library times out before it has sent this many.
-const DEFERRED_PONGS_MAX: u8 = 8;
-
 impl ClientConnections {
     pub fn leader_replied(&mut self, reply: &LeaderReply, out: &mut StepContext<'_>) {
         match reply {
@@ -257,13 +253,17 @@ impl ClientConnections {
         let is_closed =
             c.stage == ConnectionStage::Closing && c.queue.next_to_evaluate() == c.queue.len();
         let is_urgent = is_closed || c.queue.is_overtaken(out.database.last_zxid());
+        let reserved_work = c.queue.reserved_work();
+        if self.update_deferral(conn, is_urgent, out) {
+            return;
+        }
         let is_full = self.watches.is_socket_full(conn);
         let budget = if is_full { 0 } else { budget };
         let shared = self.step.urgent_left(self.limits.urgent_work());
         let begun = self.meter.spent();
         let end = begun
             + if is_urgent {
-                budget.max(shared).max(c.queue.reserved_work())
+                budget.max(shared).max(reserved_work)
             } else {
                 budget
             };
@@ -300,7 +300,7 @@ impl ClientConnections {
             out.outbox
                 .push(Output::Event(Event::Probe(Probe::SocketHoldsEvents)));
         }
-        self.release_if_removed(conn, out);
+        self.release_if_unfit(conn, out);
         self.resume_reading(conn, out.outbox);
         self.send_waiting(conn, out);
     }
@@ -603,14 +603,8 @@ impl ClientConnections {
         now: Mono,
         outbox: &mut Outbox,
     ) {
-        if self.defers_responses()
-            && let Some(c) = self.conns.get_mut(&conn)
-            && c.deferred_pongs < DEFERRED_PONGS_MAX
-        {
-            c.deferred_pongs += 1;
-            return;
-        }
-        self.send(conn, reply::header(xid::PING, zxid, ErrorCode::Ok), outbox);
+        let frame = reply::header(xid::PING, zxid, ErrorCode::Ok);
+        self.reply_unqueued(conn, frame, now, outbox);
         let c = self.conns.get_mut(&conn).expect("the connection exists");
         c.seen_zxid = zxid;
         let last = LastResponse {
@@ -623,16 +617,6 @@ impl ClientConnections {
         c.traffic.completed(last, false, &mut self.traffic);
         // Clients ping when they are idle.
         c.queue.shrink_if_empty();
-    }
-
-    /// Responds to the pings that arrived while this server was isolated, without revealing a new zxid.
-    pub(super) fn send_deferred_pongs(&mut self, conn: ConnId, out: &mut StepContext<'_>) {
-        let c = self.conns.get_mut(&conn).expect("the connection exists");
-        let zxid = c.seen_zxid;
-        let received = c.received_at;
-        for _ in 0..take(&mut c.deferred_pongs) {
-            self.pong(conn, zxid, received, out.now.mono, out.outbox);
-        }
     }
 
     /// Resumes reading from a connection if its queue has capacity. Closes the connection if its

@@ -36,12 +36,16 @@ struct Tracked {
     deadline: Mono,
     owner: Option<SessionOwner>,
     closing: bool,
+    /// A disk stall has postponed the deadline since the last heartbeat.
+    is_postponed: bool,
 }
 
 #[derive(Clone, Debug)]
 pub struct SessionTracker {
     tick_ns: u64,
     last_step_at: Mono,
+    /// The length of the current disk stall so far, in ns.
+    stall_ns: Option<u64>,
     sessions: BTreeMap<SessionId, Tracked>,
     buckets: BTreeMap<Mono, BTreeSet<SessionId>>,
 }
@@ -56,6 +60,7 @@ impl SessionTracker {
         SessionTracker {
             tick_ns: tick_ms * NS_PER_MS,
             last_step_at: now,
+            stall_ns: None,
             sessions: BTreeMap::new(),
             buckets: BTreeMap::new(),
         }
@@ -77,6 +82,7 @@ impl SessionTracker {
             deadline,
             owner: None,
             closing: false,
+            is_postponed: false,
         };
         self.sessions.insert(session, tracked);
         self.buckets.entry(deadline).or_default().insert(session);
@@ -124,7 +130,8 @@ impl SessionTracker {
             return false;
         }
         let deadline = self.bucket(now, tracked.timeout_ms);
-        if deadline > tracked.deadline {
+        if deadline > tracked.deadline || tracked.is_postponed {
+            tracked.is_postponed = false;
             self.leave_bucket(session, tracked.deadline);
             self.buckets.entry(deadline).or_default().insert(session);
             tracked.deadline = deadline;
@@ -217,12 +224,30 @@ impl SessionTracker {
         let gap = now.0.saturating_sub(self.last_step_at.0);
         self.last_step_at = now;
         if gap > self.tick_ns {
-            self.postpone(gap / self.tick_ns + 2, now);
+            self.postpone(gap / self.tick_ns + 2, now, |_| true);
+        }
+    }
+
+    /// Records since when a sole voter's disk has been stalled, or that it is not. Call it in each
+    /// step. A stall hides live clients, because a reattachment needs a write and pings wait behind
+    /// pipelined writes. No session expires meanwhile, and afterwards the deadlines are postponed by
+    /// the length of the stall. That happens only once between two heartbeats of a session, so that
+    /// dead sessions expire even if every write stalls.
+    pub fn set_disk_stall(&mut self, now: Mono, since: Option<Mono>) {
+        if let Some(since) = since {
+            self.stall_ns = Some(now.0 - since.0);
+        } else if let Some(stall_ns) = self.stall_ns.take() {
+            self.postpone(stall_ns.div_ceil(self.tick_ns), now, |tracked| {
+                !std::mem::replace(&mut tracked.is_postponed, true)
+            });
         }
     }
 
     /// Marks expired sessions as closing, at most [`EXPIRED_PER_STEP`], and returns them in order.
     pub fn expire_due(&mut self, now: Mono) -> Vec<SessionId> {
+        if self.stall_ns.is_some() {
+            return Vec::new();
+        }
         let due = self.buckets.range(..=now);
         let due = due.flat_map(|(_, sessions)| sessions).copied();
         let due: Vec<SessionId> = due.take(EXPIRED_PER_STEP).collect();
@@ -230,12 +255,14 @@ impl SessionTracker {
         due
     }
 
-    fn postpone(&mut self, ticks: u64, now: Mono) {
+    fn postpone(&mut self, ticks: u64, now: Mono, select: fn(&mut Tracked) -> bool) {
         let mut sessions = std::mem::take(&mut self.sessions);
         let mut buckets: BTreeMap<Mono, Vec<SessionId>> = BTreeMap::new();
         for (session, tracked) in sessions.iter_mut().filter(|(_, tracked)| !tracked.closing) {
-            let later = Mono(tracked.deadline.0 + ticks * self.tick_ns);
-            tracked.deadline = later.min(self.bucket(now, tracked.timeout_ms));
+            if select(tracked) {
+                let later = Mono(tracked.deadline.0 + ticks * self.tick_ns);
+                tracked.deadline = later.min(self.bucket(now, tracked.timeout_ms));
+            }
             buckets.entry(tracked.deadline).or_default().push(*session);
         }
         self.sessions = sessions;
@@ -276,6 +303,9 @@ impl SessionTracker {
 
     /// The time at which [`SessionTracker::expire_due`] must next be called.
     pub fn deadline(&self) -> Option<Mono> {
+        if self.stall_ns.is_some() {
+            return Some(self.pause_check_at());
+        }
         self.buckets.keys().next().copied()
     }
 
@@ -285,6 +315,7 @@ impl SessionTracker {
             buckets,
             tick_ns: _,
             last_step_at: _,
+            stall_ns: _,
         } = self;
         inventory.add("tracker.sessions", Owner::Session, sessions.keys());
         inventory.add(

@@ -133,6 +133,10 @@ pub struct Cluster {
     paused: BTreeMap<ServerId, Vec<Input>>,
     /// The other end of each link.
     links: BTreeMap<(ServerId, LinkId), (ServerId, LinkId)>,
+    /// The server that is partitioned from the others.
+    partitioned: Option<ServerId>,
+    /// The inputs that the partition delays.
+    delayed: Vec<(ServerId, Input)>,
     accepted: u64,
     conns: u64,
     /// The source address of new client connections.
@@ -177,6 +181,8 @@ impl Cluster {
             queue: VecDeque::new(),
             paused: BTreeMap::new(),
             links: BTreeMap::new(),
+            partitioned: None,
+            delayed: Vec::new(),
             accepted: 0,
             conns: 0,
             client_ip: IpAddr::from([10, 0, 0, 9]),
@@ -304,6 +310,12 @@ impl Cluster {
             .retain(|(at, _), (other, _)| *at != id && *other != id);
     }
 
+    /// Delays everything that a server receives from its peers. `None` ends the partition.
+    pub fn partition(&mut self, id: Option<ServerId>) {
+        self.partitioned = id;
+        self.queue.extend(self.delayed.drain(..));
+    }
+
     /// Sets the highest feature level that a server supports from its next start.
     pub fn install(&mut self, id: ServerId, level_max: FeatureLevel) {
         let config = &mut self.host(id).config;
@@ -373,6 +385,14 @@ impl Cluster {
     }
 
     pub fn step(&mut self, to: ServerId, input: Input) {
+        if self.partitioned == Some(to)
+            && matches!(
+                input,
+                Input::LinkUp { .. } | Input::LinkMessage { .. } | Input::LinkDown { .. }
+            )
+        {
+            return self.delayed.push((to, input));
+        }
         if let Some(waiting) = self.paused.get_mut(&to) {
             waiting.push(input);
             return;

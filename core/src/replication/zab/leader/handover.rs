@@ -143,6 +143,7 @@ impl Leader {
             (self.learners.values()).filter(|it| it.stage == SyncStage::UpToDate && !it.is_stalled);
         if !is_ready(successor)
             || local.log.delivered() < last
+            || !local.is_log_durable()
             || voters.is_joint()
             || self.last_confirmed_ping(local, now).0 < round
             || elapsed_ms < timeout_ms / 2 && !serving.all(is_ready)
