@@ -138,7 +138,15 @@ impl Replication {
     }
 
     pub fn disk_done(&mut self, now: Now, done: DiskDone) {
+        let install_writes = self.store.install_writes();
         self.store.step(now.mono, done, &mut self.store_out);
+        // The leader's snapshot may arrive much faster than the disk writes it, and the log reports
+        // nothing until all of it is durable.
+        if self.store.install_writes() < install_writes
+            && let Some(zab) = &mut self.zab
+        {
+            zab.record_disk_progress(now);
+        }
     }
 
     pub fn link_up(

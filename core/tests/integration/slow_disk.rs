@@ -2,7 +2,8 @@
 
 use crate::server::{create_node, set};
 use crate::testbed::Cluster;
-use gamekeeper_core::base::{ConnId, ServerId};
+use gamekeeper_core::base::event::Role;
+use gamekeeper_core::base::{ConnId, Event, Probe, ServerId};
 use gamekeeper_core::server::Input;
 
 const BATCH_BYTES: usize = 16 << 10;
@@ -81,4 +82,38 @@ fn a_leadership_transfer_waits_for_the_leaders_own_disk() {
     c.resume_disk(leader);
     c.run_until_idle();
     assert_eq!(c.leader(), Some(to));
+}
+
+#[test]
+fn writing_the_leaders_snapshot_may_take_longer_than_init_limit() {
+    let mut c = Cluster::configured(3, |config| {
+        config.zab.history_entries_max = 1;
+        config.zab.snapshot_chunk_bytes = VALUE_BYTES;
+    });
+    c.run(2000);
+    let leader = c.leader().expect("a leader");
+    let slow = c.others(leader)[0];
+    c.crash(slow);
+    let conn = c.connect(leader).0;
+    for node in 0..50 {
+        let path = format!("/{node}");
+        c.expect_ok(leader, conn, 1, &create_node(&path, 0));
+        c.expect_ok(leader, conn, 2, &set(&path, &"x".repeat(VALUE_BYTES)));
+    }
+    c.events.clear();
+    c.boot(slow);
+    let has_reported = |c: &Cluster, probe| c.events.contains(&(slow, Event::Probe(probe)));
+    assert!(c.run_until(|c| has_reported(c, Probe::SnapshotReceived)));
+    c.pause_disk(slow);
+    let config = c.server(slow).config().zab.clone();
+    for _ in 0..3 * config.init_limit {
+        c.run(config.tick_ms);
+        c.step_disk(slow);
+    }
+    assert!(!c.server(slow).role().serves());
+    c.events.clear();
+    c.resume_disk(slow);
+    c.run_until_idle();
+    assert!(c.server(slow).role().serves());
+    assert!(!c.events.contains(&(slow, Event::Role(Role::Looking))));
 }

@@ -273,6 +273,11 @@ impl Snapshots {
         both.flat_map(|w| w.writes.values()).sum()
     }
 
+    /// The number of outstanding writes of the leader's snapshot.
+    pub fn install_writes(&self) -> usize {
+        self.install.as_ref().map_or(0, |it| it.writes.len())
+    }
+
     /// Starts a local snapshot.
     pub fn begin(&mut self, zxid: Zxid, generation: u64, jobs: &mut Jobs, out: &mut StoreOut) {
         assert!(self.local.is_none(), "a snapshot is already being written");

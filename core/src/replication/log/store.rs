@@ -281,6 +281,12 @@ impl Store {
             .map_or(0, |running| running.snapshots.backlog_bytes())
     }
 
+    /// The number of outstanding writes of the leader's snapshot.
+    pub fn install_writes(&self) -> usize {
+        self.running()
+            .map_or(0, |running| running.snapshots.install_writes())
+    }
+
     /// The last zxid of the log, including queued commands.
     pub fn last(&self) -> Zxid {
         self.running()

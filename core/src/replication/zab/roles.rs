@@ -798,6 +798,13 @@ impl Zab {
         committed.unwrap_or_default()
     }
 
+    /// Restarts the timeout for a stalled disk.
+    pub fn record_disk_progress(&mut self, now: Now) {
+        if let Some(since) = &mut self.local.disk_waiting_since {
+            *since = now.mono;
+        }
+    }
+
     /// Allows or forbids the delivery of entries that are not durable on this server yet.
     pub fn set_disk_keeps_up(&mut self, keeps_up: bool) {
         self.local.disk_keeps_up = keeps_up;

@@ -289,6 +289,15 @@ impl Cluster {
         self.host(id).paused_disk.get_or_insert_default();
     }
 
+    /// Completes the oldest operation of a paused disk, if there is one.
+    pub fn step_disk(&mut self, id: ServerId) {
+        let waiting = self.host(id).paused_disk.as_mut().expect("it is paused");
+        if !waiting.is_empty() {
+            let done = waiting.remove(0);
+            self.input(id, Input::Disk(done));
+        }
+    }
+
     pub fn resume_disk(&mut self, id: ServerId) {
         for done in self.host(id).paused_disk.take().expect("it is paused") {
             self.input(id, Input::Disk(done));
