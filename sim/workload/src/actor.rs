@@ -19,7 +19,7 @@ use gamekeeper_client::{
     Client, ClientConfig, ClientError, Events, InFlight, Outcome, ReceivedEvent, State,
 };
 use gamekeeper_protocol::ids::SessionId;
-use gamekeeper_protocol::{ErrorCode, Request};
+use gamekeeper_protocol::{ErrorCode, FRAME_BYTES_MAX, Request, WriteRequest};
 use gamekeeper_runtime::Runtime;
 use rand::RngExt;
 use rand::seq::SliceRandom;
@@ -222,7 +222,12 @@ impl<R: Runtime> Actor<R> {
 
     async fn send(&mut self, client: &Client, request: Request) -> Result<InFlight, ClientError> {
         let request = self.root.outward(request);
-        self.application.record_request(request.clone());
+        // Every value fits a frame, but several may not. The library must not send such a request.
+        let is_too_large = matches!(request, Request::Write(WriteRequest::Multi(_)))
+            && request.frame(0).len() > FRAME_BYTES_MAX;
+        if !is_too_large {
+            self.application.record_request(request.clone());
+        }
         client.send(request).await
     }
 
