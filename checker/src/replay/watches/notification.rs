@@ -263,10 +263,14 @@ impl<'h> Watcher<'_, 'h> {
             let how = format!("a notification for zxid {zxid:#x}");
             return Err(self.missed_notification(process, key, &[index], &how));
         }
-        if let (Some(order), Some(identities), Some(acl)) =
-            (self.order, identities, of.and_then(|of| of.acl))
-            && order.tree.acls.access(acl, READ, identities) == Access::No
-        {
+        let (Some(order), Some(identities), Some(of)) = (self.order, identities, of) else {
+            return Ok(());
+        };
+        let is_denied = |acl| order.tree.acls.access(acl, READ, identities) == Access::No;
+        // A multi that deletes and recreates a node can cause one event under several ACLs.
+        let events = order.tree.events(of.path).iter();
+        let mut causes = events.filter(|it| (it.zxid, it.event) == (of.zxid, of.event));
+        if of.acl.is_some_and(is_denied) && causes.all(|cause| is_denied(cause.acl)) {
             let reason = "a client was notified of a node that it may not read".to_string();
             return Err(self.violation(Property::AccessControl, &[record, index], reason));
         }
