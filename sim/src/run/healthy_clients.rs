@@ -68,6 +68,8 @@ impl Default for Outage {
 #[derive(Clone, Copy, Debug, Default)]
 struct ServerHistory {
     breaks: u64,
+    /// The last time at which the server was down, or a fault broke its connections.
+    broken_ns: u64,
     snapshots: u64,
     /// The last zxid that the server had applied when the last fault began.
     applied: Zxid,
@@ -336,6 +338,9 @@ impl HealthyClients {
                     .insert((server, ServerId(*other)), now_ns);
             }
             let is_down = state.statuses[&server].role.is_none();
+            if is_down || is_broken {
+                history.broken_ns = now_ns;
+            }
             let is_unchanged = self.before.get(id).is_some_and(|before| {
                 (before.works, before.is_stopping, &before.links)
                     == (health.works, health.is_stopping, &health.links)
@@ -505,7 +510,9 @@ impl HealthyClients {
     /// Why the client was allowed to lose its connection, if it was.
     fn excuse_loss(&self, lost: &LostConnection, state: &RunState) -> Option<Exemption> {
         let server = ServerId(lost.server as u16);
+        // A client may notice an earlier power loss only during the fault.
         if let Some(fault) = &self.single_fault
+            && (self.servers.get(&server)).is_some_and(|it| it.broken_ns <= lost.connected)
             && self.is_short(fault.duration_ns(lost.until), lost, state)
         {
             return self
