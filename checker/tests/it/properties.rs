@@ -341,6 +341,32 @@ fn p20_reads_require_permission() {
 }
 
 #[test]
+fn p20_a_notification_needs_one_readable_cause() {
+    let create_for = |scheme: &str, id: &str| {
+        let mut create = op::create("/n", "");
+        if let Op::Create { acl, .. } = &mut create {
+            *acl = vec![Acl::new(31, scheme, id)];
+        }
+        create
+    };
+    let hidden = create_for("digest", "owner:hash");
+    let recreate = |second: Op| {
+        let ops = vec![hidden.clone(), op::delete("/n", -1), second];
+        let created = Ok(Reply::Path("/n".into()));
+        let results = vec![created.clone(), Ok(Reply::Done), created];
+        let watch = op::add_watch("/", WatchMode::Recursive);
+        [
+            connected_from(2, 0, 4000, Some("10.0.0.1")),
+            request(2, (1, 2), watch, 4, Ok(Reply::Done)),
+            request(1, (10, 20), Op::Multi { ops }, 5, Ok(Reply::Multi(results))),
+            notify(2, 21, EventType::NodeCreated, "/n", 5),
+        ]
+    };
+    assert_valid(&recreate(create_for("world", "anyone")));
+    assert_violates(Property::AccessControl, &recreate(hidden.clone()), &[3]);
+}
+
+#[test]
 fn each_part_of_a_multi_is_checked_against_the_known_identities() {
     // The auth packet is still in flight. Its identity permits the multi's `check`, but not its
     // `set`.
