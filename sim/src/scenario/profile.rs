@@ -39,8 +39,8 @@ const FIXED_BY_FILES: [&str; 9] = [
 
 const PRODUCTION_PERMILLE: u64 = 333;
 const COSTLY_PERMILLE: u64 = 40;
-const FOCUSED_PERMILLE: u64 = 100;
-const BLIPS_PERMILLE: u64 = 80;
+const FOCUSED_PERMILLE: u64 = 125;
+const BLIPS_PERMILLE: u64 = 110;
 const INCIDENT_PERMILLE: u64 = 120;
 const UNMOUNTED_LOGS_PERMILLE: u64 = 40;
 const LOST_LOG_PERMILLE: u64 = 250;
@@ -110,6 +110,8 @@ pub enum Feature {
     Snapshots,
     /// A deposed leader's successor fails before its first commit.
     DoubleFailover,
+    /// A voter is down while other voters are replaced, and is then needed for the quorum.
+    Absence,
     /// Short faults that break no connection, each after the ensemble has settled. Sessions are long.
     Blips,
     /// An epoch has few zxids, so the leader changes between any two transactions.
@@ -149,7 +151,8 @@ const EXTREMES: [(Feature, u64); 16] = [
 ];
 
 /// Whole profiles, each for a situation that independent choices almost never produce.
-const FOCUSED: [&[Feature]; 4] = [
+const FOCUSED: [&[Feature]; 5] = [
+    &[Feature::Absence, Feature::Calm],
     &[Feature::Pacing],
     &[Feature::FanOut],
     &[Feature::Snapshots],
@@ -229,7 +232,7 @@ pub(crate) fn apply(scenario: &mut Scenario, is_set: &dyn Fn(&str) -> bool) {
         } else {
             Feature::LongTick
         };
-        let size = blips.chance(400).then_some(Feature::SingleServer);
+        let size = blips.chance(500).then_some(Feature::SingleServer);
         scenario.settings.profile = [timing]
             .into_iter()
             .chain(size)
@@ -482,6 +485,7 @@ fn set_values(scenario: &mut Scenario, feature: Feature, rng: &mut RandomStream)
             swarm.think_ms_min = swarm.think_ms_min.min(200);
             scenario.phases.faults_ms /= 4;
         }
+        Feature::Absence => scenario.cluster.voters = 5,
         Feature::DoubleFailover => scenario.cluster.voters = 3,
         Feature::LongFault | Feature::NameOutage => scenario.phases.faults_ms *= 2,
         Feature::Idle
@@ -862,6 +866,21 @@ fn faults_of(feature: Feature, scenario: &Scenario, rng: &mut RandomStream) -> V
             };
             let times = (0..faults_ms).step_by(timeout_ms as usize);
             times.take(LAG_FAULTS_MAX).map(hold).collect()
+        }
+        Feature::Absence if scenario.cluster.voters > 4 => {
+            let mut voters = Vec::from_iter(members.take(scenario.cluster.voters.into()));
+            rng.shuffle(&mut voters);
+            let tenth_ms = faults_ms / 10;
+            let mode = KillMode::Crash;
+            let kill = |target| Fault::Kill { target, mode };
+            let replace = |target| Fault::ReplaceDisk { target };
+            vec![
+                planned(3 * tenth_ms, 3 * tenth_ms, kill(voters[0])),
+                planned(3 * tenth_ms + 1, 1, replace(voters[1])),
+                planned(4 * tenth_ms, 1, replace(voters[2])),
+                planned(5 * tenth_ms, faults_ms, kill(voters[3])),
+                planned(5 * tenth_ms, faults_ms, kill(voters[4])),
+            ]
         }
         Feature::DoubleFailover if scenario.cluster.voters > 2 => {
             let timeout_ms = Delays::of(scenario).leader_timeout_ms;

@@ -51,7 +51,7 @@ impl Habits {
         use SessionStep::*;
         Habits {
             session_step_percent: pick(rng, &[3, 10, 20]),
-            session_steps: Weights::sample(rng, &[Authenticate, Grow, End]),
+            session_steps: Weights::sample(rng, &[Authenticate, Grow, Grow, End]),
             pause_percent: pick(rng, &[0, 30, 50, 70, 100]),
             read_pause_percent: pick(rng, &[0, 10, 60]),
             is_aligned: rng.random(),
