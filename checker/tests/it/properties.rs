@@ -345,7 +345,7 @@ fn p20_a_notification_needs_one_readable_cause() {
     let create_for = |scheme: &str, id: &str| {
         let mut create = op::create("/n", "");
         if let Op::Create { acl, .. } = &mut create {
-            *acl = vec![Acl::new(31, scheme, id)];
+            *acl = [Acl::new(31, scheme, id)].into();
         }
         create
     };

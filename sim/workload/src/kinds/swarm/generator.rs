@@ -276,7 +276,7 @@ impl Generator {
 
     fn manage_watch<R: Runtime>(&mut self, actor: &mut Actor<R>) -> Request {
         let path = self.read_path(actor);
-        let kind = pick(&mut actor.rng, &WatcherType::ALL);
+        let kind = pick(&mut actor.rng, WatcherType::ALL);
         match actor.rng.random_range(0..8) {
             0 => requests::add_watch(&path, AddWatchMode::Persistent),
             1 => requests::add_watch(&path, AddWatchMode::PersistentRecursive),
