@@ -364,7 +364,7 @@ impl ClientConnections {
         let Some(c) = self.conns.get_mut(&conn) else {
             return;
         };
-        if c.held.is_some() {
+        if c.held.is_some() || c.deferral.credentials.is_some() {
             // The connection is paused, so no frame should arrive.
             return self.close(conn, out.outbox);
         }

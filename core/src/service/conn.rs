@@ -38,6 +38,8 @@ pub struct Deferral {
     pub holds_queue: bool,
     /// The waiting replies to requests that bypass the queue.
     pub replies: Vec<Bytes>,
+    /// An `auth` or SASL frame that waits behind deferred responses. The connection is paused.
+    pub credentials: Option<Bytes>,
 }
 
 #[derive(Debug)]

@@ -256,6 +256,13 @@ impl Service {
         }
     }
 
+    /// See [`session::SessionTracker::set_grace`].
+    pub fn set_expiry_grace(&mut self, ms: u64) {
+        if let Leader::This(proposer) = &mut self.leader {
+            proposer.set_expiry_grace(ms);
+        }
+    }
+
     /// Must be called first in each step.
     pub fn begin_step(&mut self, now: Now, out: &mut Outbox) {
         self.meter.begin_step();

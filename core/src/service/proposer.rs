@@ -259,6 +259,11 @@ impl Proposer {
         self.tracker.set_disk_stall(now.mono, since);
     }
 
+    /// See [`SessionTracker::set_grace`].
+    pub fn set_expiry_grace(&mut self, ms: u64) {
+        self.tracker.set_grace(ms);
+    }
+
     /// Must be called in each step; see [`SessionTracker::detect_pause`].
     pub fn detect_pause(&mut self, now: Now) {
         self.tracker.detect_pause(now.mono);

@@ -1009,3 +1009,45 @@ fn a_sole_voter_waits_for_its_disk_until_the_longest_session_timeout() {
     c.run(6_000);
     assert_eq!(c.leader(), None);
 }
+
+#[test]
+fn authentication_does_not_overtake_a_deferred_read() {
+    let (mut c, leader) = cluster_with_default_tick();
+    let follower = c.others(leader)[0];
+    let (conn, ..) = c.connect(follower);
+    c.run(9_500);
+    c.partition(Some(follower));
+    c.run(1_100);
+    c.send(follower, conn, 1, &get("/", false));
+    let auth = b"\0\0\0\0\0\0\0\x06digest\0\0\0\x03a:b";
+    c.send_raw(follower, conn, -4, 100, auth);
+    c.run(100);
+    assert!(c.inbox[&conn].is_empty());
+    c.partition(None);
+    c.run(3_000);
+    let xids = Vec::from_iter(std::iter::from_fn(|| Some(c.reply(conn)?.0.xid)));
+    assert_eq!(xids, [1, -4]);
+    c.expect_ok(follower, conn, 2, &get("/", false));
+}
+
+#[test]
+fn a_session_outlives_its_clients_timeout_if_a_partitioned_server_responds_and_freezes() {
+    // Expiry is rounded to ticks, so try every phase.
+    for phase_ms in (0..2_000).step_by(200) {
+        let (mut c, leader) = cluster_with_default_tick();
+        let follower = c.others(leader)[0];
+        c.run(phase_ms);
+        let (conn, session, _) = c.connect(follower);
+        c.run(9_990);
+        c.partition(Some(follower));
+        c.run(750);
+        c.expect_ok(follower, conn, 1, &get("/", false));
+        c.pause(follower);
+        let exists = |c: &Cluster| c.server(leader).database().sessions().contains(session);
+        // The client's timeout is two thirds of the session timeout.
+        c.run(20_000);
+        assert!(exists(&c), "{phase_ms}");
+        c.run(3_500);
+        assert!(!exists(&c), "{phase_ms}");
+    }
+}

@@ -608,9 +608,11 @@ impl HealthyClients {
             return timeouts.premature.clone();
         }
         let (epoch, available_ns) = self.expiring_leader(state)?;
+        // One tick for rounding, and the grace for an unresponsive member.
+        let late_ms = self.tick_ms + self.tick_ms.max(2 * self.delays.leader_timeout_ms);
         let available = Deadline {
             since_ns: available_ns.max(self.transfer_deadline_ns),
-            decide_ns: 2 * self.tick_ms * NS_PER_MS + self.renewal_ns() + self.response_ns_max(),
+            decide_ns: late_ms * NS_PER_MS + self.renewal_ns() + self.response_ns_max(),
             commit_ns: self.request_ns_max(),
         };
         // A stable cluster has no backlog, so it gets no extra time to commit.

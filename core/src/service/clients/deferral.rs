@@ -9,7 +9,8 @@
 //! renewal takes a third of their timeout.
 
 use super::ClientConnections;
-use crate::base::{ConnId, Mono, Outbox};
+use crate::base::{ConnId, Mono, Outbox, Output};
+use crate::proto::{OpCode, RequestHeader};
 use crate::service::StepContext;
 use crate::service::conn::{Conn, ConnectionStage};
 use bytes::Bytes;
@@ -42,9 +43,39 @@ impl ClientConnections {
         if must_defer && c.deferral.replies.len() < DEFERRED_REPLIES_MAX {
             return c.deferral.replies.push(frame);
         }
-        for frame in take(&mut c.deferral.replies).into_iter().chain([frame]) {
+        self.send_deferred_replies(conn, outbox);
+        self.send(conn, frame, outbox);
+    }
+
+    pub(super) fn send_deferred_replies(&mut self, conn: ConnId, outbox: &mut Outbox) {
+        let c = self.conns.get_mut(&conn).expect("the connection exists");
+        for frame in take(&mut c.deferral.replies) {
             self.send(conn, frame, outbox);
         }
+    }
+
+    /// Holds an `auth` or SASL frame behind deferred responses, and returns true if it does.
+    /// Otherwise the earlier reads would gain its identity, and its reply would overtake theirs.
+    pub(super) fn try_defer_credentials(
+        &mut self,
+        conn: ConnId,
+        frame: &Bytes,
+        outbox: &mut Outbox,
+    ) -> bool {
+        let c = self.conns.get_mut(&conn).expect("the connection exists");
+        if !c.deferral.holds_queue || c.queue.is_empty() {
+            return false;
+        }
+        let header = RequestHeader::split(frame).ok();
+        let op = header.and_then(|(header, _)| OpCode::from_wire(header.op));
+        if !matches!(op, Some(OpCode::Auth | OpCode::Sasl)) {
+            return false;
+        }
+        c.deferral.credentials = Some(frame.clone());
+        if !replace(&mut c.paused, true) {
+            outbox.push(Output::ClientPause { conn, pause: true });
+        }
+        true
     }
 
     /// Begins or ends the deferral of a connection's responses and notifications. Returns true if
@@ -66,9 +97,7 @@ impl ClientConnections {
             c.queue.set_awaits_notifications(true);
             self.catch_up.remove(conn);
         } else {
-            for frame in take(&mut c.deferral.replies) {
-                self.send(conn, frame, out.outbox);
-            }
+            self.send_deferred_replies(conn, out.outbox);
         }
         must_defer
     }
@@ -78,6 +107,13 @@ impl ClientConnections {
         let is_deferred = |c: &Conn| c.deferral.holds_queue || !c.deferral.replies.is_empty();
         if self.conns.get(&conn).is_some_and(is_deferred) {
             self.advance(conn, out);
+        }
+        if let Some(c) = self.conns.get_mut(&conn)
+            && c.stage == ConnectionStage::Open
+            && let Some(frame) = c.deferral.credentials.take()
+        {
+            self.admit(conn, frame, out);
+            self.resume_reading(conn, out.outbox);
         }
     }
 }

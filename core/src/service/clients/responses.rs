@@ -638,6 +638,7 @@ impl ClientConnections {
         } else if c.paused
             && has_capacity
             && c.held.is_none()
+            && c.deferral.credentials.is_none()
             && !self.role.is_stopping()
             && c.stage == ConnectionStage::Open
         {

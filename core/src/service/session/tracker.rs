@@ -46,6 +46,8 @@ pub struct SessionTracker {
     last_step_at: Mono,
     /// The length of the current disk stall so far, in ns.
     stall_ns: Option<u64>,
+    /// See [`SessionTracker::set_grace`].
+    grace_ns: u64,
     sessions: BTreeMap<SessionId, Tracked>,
     buckets: BTreeMap<Mono, BTreeSet<SessionId>>,
 }
@@ -61,6 +63,7 @@ impl SessionTracker {
             tick_ns: tick_ms * NS_PER_MS,
             last_step_at: now,
             stall_ns: None,
+            grace_ns: 0,
             sessions: BTreeMap::new(),
             buckets: BTreeMap::new(),
         }
@@ -243,12 +246,19 @@ impl SessionTracker {
         }
     }
 
+    /// Lets all sessions expire this much later, until the next call.
+    pub fn set_grace(&mut self, ms: u64) {
+        self.grace_ns = ms * NS_PER_MS;
+    }
+
     /// Marks expired sessions as closing, at most [`EXPIRED_PER_STEP`], and returns them in order.
     pub fn expire_due(&mut self, now: Mono) -> Vec<SessionId> {
         if self.stall_ns.is_some() {
             return Vec::new();
         }
-        let due = self.buckets.range(..=now);
+        let due = self
+            .buckets
+            .range(..=Mono(now.0.saturating_sub(self.grace_ns)));
         let due = due.flat_map(|(_, sessions)| sessions).copied();
         let due: Vec<SessionId> = due.take(EXPIRED_PER_STEP).collect();
         due.iter().for_each(|session| self.set_closing(*session));
@@ -306,7 +316,8 @@ impl SessionTracker {
         if self.stall_ns.is_some() {
             return Some(self.pause_check_at());
         }
-        self.buckets.keys().next().copied()
+        let first = self.buckets.keys().next()?;
+        Some(Mono(first.0 + self.grace_ns))
     }
 
     pub(crate) fn add_to(&self, inventory: &mut Inventory) {
@@ -316,6 +327,7 @@ impl SessionTracker {
             tick_ns: _,
             last_step_at: _,
             stall_ns: _,
+            grace_ns: _,
         } = self;
         inventory.add("tracker.sessions", Owner::Session, sessions.keys());
         inventory.add(

@@ -153,6 +153,15 @@ impl Leader {
         (local.voters()).is_quorum(|voter| voter == local.replica() || is_responsive(voter))
     }
 
+    /// True if every other member is up to date and has responded within the leader timeout.
+    pub fn reaches_all_members(&self, local: &LocalState, now: Now) -> bool {
+        let within_ms = local.config.leader_timeout_ms();
+        local.voters().members.keys().all(|member| {
+            let learner = self.app_link(*member).map(|link| &self.learners[&link]);
+            *member == local.me() || learner.is_some_and(|it| it.is_responsive(within_ms, now.mono))
+        })
+    }
+
     /// True if a quorum is synchronised and has responded within the last `within_ms`.
     pub fn can_commit(&self, local: &LocalState, within_ms: u64, now: Now) -> bool {
         local.voters().is_quorum(|voter| {
