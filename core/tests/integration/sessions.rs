@@ -1019,6 +1019,8 @@ fn authentication_does_not_overtake_a_deferred_read() {
     c.partition(Some(follower));
     c.run(1_100);
     c.send(follower, conn, 1, &get("/", false));
+    c.send(follower, conn, 2, &set("/", "x"));
+    c.send(follower, conn, 3, &get("/", false));
     let auth = b"\0\0\0\0\0\0\0\x06digest\0\0\0\x03a:b";
     c.send_raw(follower, conn, -4, 100, auth);
     c.run(100);
@@ -1026,8 +1028,8 @@ fn authentication_does_not_overtake_a_deferred_read() {
     c.partition(None);
     c.run(3_000);
     let xids = Vec::from_iter(std::iter::from_fn(|| Some(c.reply(conn)?.0.xid)));
-    assert_eq!(xids, [1, -4]);
-    c.expect_ok(follower, conn, 2, &get("/", false));
+    assert_eq!(xids, [1, 2, 3, -4]);
+    c.expect_ok(follower, conn, 4, &get("/", false));
 }
 
 #[test]
@@ -1042,7 +1044,10 @@ fn a_session_outlives_its_clients_timeout_if_a_partitioned_server_responds_and_f
         c.partition(Some(follower));
         c.run(750);
         c.expect_ok(follower, conn, 1, &get("/", false));
-        c.pause(follower);
+        // The client does not notice that another process replaces the frozen one.
+        c.crash(follower);
+        c.partition(None);
+        c.boot(follower);
         let exists = |c: &Cluster| c.server(leader).database().sessions().contains(session);
         // The client's timeout is two thirds of the session timeout.
         c.run(20_000);

@@ -608,7 +608,7 @@ impl HealthyClients {
             return timeouts.premature.clone();
         }
         let (epoch, available_ns) = self.expiring_leader(state)?;
-        // One tick for rounding, and the grace for an unresponsive member.
+        // One tick for rounding, and the grace after the loss of a learner.
         let late_ms = self.tick_ms + self.tick_ms.max(2 * self.delays.leader_timeout_ms);
         let available = Deadline {
             since_ns: available_ns.max(self.transfer_deadline_ns),

@@ -111,6 +111,10 @@ pub struct Leader {
     handover: Option<Handover>,
     /// The last [`Update::RejectGrowth`].
     rejects_growth: bool,
+    /// The link of a serving learner has ended since the last ping.
+    has_lost_learner: bool,
+    /// See [`Leader::may_have_missed_activity`].
+    missed_activity_until: Mono,
 }
 
 impl Leader {
@@ -144,6 +148,8 @@ impl Leader {
             removal_deadline: None,
             handover: None,
             rejects_growth: false,
+            has_lost_learner: false,
+            missed_activity_until: Mono(0),
         }
     }
 
@@ -365,6 +371,7 @@ impl Leader {
             );
         }
         if learner.stage == SyncStage::UpToDate {
+            self.has_lost_learner = true;
             let notice = Notice::LearnerDown(learner.replica.server);
             out.push(Event::Notice(notice).into());
         }

@@ -723,12 +723,12 @@ impl Zab {
         }
     }
 
-    /// How much later this leader lets sessions expire, in ms. A member that is unresponsive may
+    /// How much later this leader lets sessions expire, in ms. A learner that lost contact may
     /// have responded to clients until it noticed a partition, without being able to report them.
     /// If it then froze, their own timeouts must still end before their sessions.
     pub fn expiry_grace_ms(&self, now: Now) -> u64 {
         match &self.state {
-            RoleState::Leading(leader) if !leader.reaches_all_members(&self.local, now) => {
+            RoleState::Leading(leader) if leader.may_have_missed_activity(now) => {
                 self.local.config.quorum_timeout_ms()
             }
             RoleState::Looking(_) | RoleState::Learning(_) | RoleState::Leading(_) => 0,

@@ -108,12 +108,16 @@ impl ClientConnections {
         if self.conns.get(&conn).is_some_and(is_deferred) {
             self.advance(conn, out);
         }
+    }
+
+    /// Handles deferred credentials once all earlier requests have completed.
+    pub(super) fn admit_deferred_credentials(&mut self, conn: ConnId, out: &mut StepContext<'_>) {
         if let Some(c) = self.conns.get_mut(&conn)
+            && c.queue.is_empty()
             && c.stage == ConnectionStage::Open
             && let Some(frame) = c.deferral.credentials.take()
         {
             self.admit(conn, frame, out);
-            self.resume_reading(conn, out.outbox);
         }
     }
 }

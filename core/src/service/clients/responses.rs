@@ -301,6 +301,7 @@ impl ClientConnections {
                 .push(Output::Event(Event::Probe(Probe::SocketHoldsEvents)));
         }
         self.release_if_unfit(conn, out);
+        self.admit_deferred_credentials(conn, out);
         self.resume_reading(conn, out.outbox);
         self.send_waiting(conn, out);
     }

@@ -36,6 +36,7 @@ impl Leader {
         self.ping(now, out);
         out.push(Update::Pinged.into());
         self.count_pongs(local, now, out);
+        self.detect_lost_contact(local, now);
         self.drop_unresponsive(local, now, out);
         self.detect_stalls(local, now);
         if self.removal_deadline.is_some() {
@@ -153,13 +154,25 @@ impl Leader {
         (local.voters()).is_quorum(|voter| voter == local.replica() || is_responsive(voter))
     }
 
-    /// True if every other member is up to date and has responded within the leader timeout.
-    pub fn reaches_all_members(&self, local: &LocalState, now: Now) -> bool {
-        let within_ms = local.config.leader_timeout_ms();
-        local.voters().members.keys().all(|member| {
-            let learner = self.app_link(*member).map(|link| &self.learners[&link]);
-            *member == local.me() || learner.is_some_and(|it| it.is_responsive(within_ms, now.mono))
-        })
+    /// Records that a serving learner has disconnected or missed two pings. That takes at most
+    /// half of the shortest session timeout.
+    fn detect_lost_contact(&mut self, local: &LocalState, now: Now) {
+        let config = &local.config;
+        let is_unresponsive = self.learners.values().any(|learner| {
+            learner.stage == SyncStage::UpToDate
+                && !learner.is_responsive(2 * config.ping_ms(), now.mono)
+        });
+        if std::mem::take(&mut self.has_lost_learner) || is_unresponsive {
+            self.missed_activity_until = now
+                .mono
+                .plus_ms(config.session_ms_max + config.quorum_timeout_ms());
+        }
+    }
+
+    /// True while a client may still rely on a response from a learner that lost contact, even if
+    /// that learner has since been replaced or removed.
+    pub fn may_have_missed_activity(&self, now: Now) -> bool {
+        now.mono < self.missed_activity_until
     }
 
     /// True if a quorum is synchronised and has responded within the last `within_ms`.
