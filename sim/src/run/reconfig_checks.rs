@@ -206,7 +206,7 @@ impl ReconfigChecks {
                     self.record_leader(*zxid, server, is_reconfiguring);
                 }
                 Output::ClientSend { conn, frame } if !self.pending.is_empty() => {
-                    if let Some(records) = self.check_reply(*conn, frame) {
+                    if let Some(records) = self.check_reply(*conn, frame, server) {
                         self.state.violated("ReconfigReason", records);
                     }
                 }
@@ -272,11 +272,20 @@ impl ReconfigChecks {
     }
 
     /// Returns the violation, if the frame is an unjustified reply to a `reconfig`.
-    fn check_reply(&mut self, conn: ConnId, frame: &[u8]) -> Option<Vec<Evidence>> {
+    fn check_reply(
+        &mut self,
+        conn: ConnId,
+        frame: &[u8],
+        server: &Server,
+    ) -> Option<Vec<Evidence>> {
         let header = ReplyHeader::from_slice(frame).ok()?;
         let pending = self.pending.remove(&(conn, header.xid))?;
         let code = ErrorCode::from_wire(header.err)?;
-        let zxid = Zxid::from_wire(header.zxid);
+        let zxid = match code {
+            // As in ZooKeeper, this reply carries no zxid.
+            ErrorCode::Unimplemented => server.database().last_zxid(),
+            _ => Zxid::from_wire(header.zxid),
+        };
         let mut state = self.state.lock();
         state.reconfigs.requests[pending.index].replied_at = Some(zxid);
         if state.invariants.is_suspended() {
