@@ -4,7 +4,7 @@
 #   ci/mutants.sh                   run every mutant in ci/mutants
 #   ci/mutants.sh 04 12a            run the mutants whose names start with these prefixes
 #   ci/mutants.sh --check           only check that every patch still applies (takes seconds)
-#   ci/mutants.sh --seeds 50        set the number of seeds per mutant (default 100, from seed 0)
+#   ci/mutants.sh --seeds 50        set the number of seeds per mutant (default 300, from seed 0)
 #   ci/mutants.sh --scenario PATH   run these scenario files instead of generated ones
 #
 # A patch with a line "# search: NAME" is run against that test in every_order_test.rs instead.
@@ -16,7 +16,7 @@
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
-seeds=100 first=0 jobs=2 check=no names=() chosen=''
+seeds=300 first=0 jobs=2 check=no names=() chosen=''
 while [ $# -gt 0 ]; do
     case $1 in
     --check) check=yes ;;

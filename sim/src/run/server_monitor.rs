@@ -488,7 +488,9 @@ impl Monitor for ServerMonitor {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::invariants::testing::recovered_as;
     use gamekeeper_checker::history::History;
+    use gamekeeper_core::base::event::{CorruptionSite, DiskCondition};
     use gamekeeper_core::base::{DiskToken, Epoch, LinkId, SessionId, Zxid};
     use gamekeeper_core::txn::{self, Txn, TxnHeader};
 
@@ -550,6 +552,36 @@ mod tests {
         let mut history = History::default();
         monitor.server_log.add_to(&mut history);
         assert_eq!(history.txns.len(), 2);
+    }
+
+    #[test]
+    fn unexplained_corruption_cites_the_file_and_the_last_write() {
+        let (mut monitor, _, state) = monitor();
+        let now = Now::default();
+        let file = || "epoch.a".to_string();
+        let write = Output::Disk(DiskRequest {
+            token: DiskToken(1),
+            lane: DiskLane::Log,
+            op: DiskOp::Write {
+                file: file(),
+                offset: 0,
+                data: vec![0; 64].into(),
+            },
+        });
+        monitor.before(now, &write);
+        let site = CorruptionSite {
+            file: file(),
+            offset: 0,
+        };
+        monitor.event(now, &Event::Notice(Notice::Corruption(site)));
+        let recovered = recovered_as(DiskCondition::EpochsLost, Zxid::ZERO, Zxid::ZERO, 1);
+        monitor.event(now, &recovered);
+        let report = format!("{:?}", state.lock().violation);
+        assert!(
+            report.contains("found epoch.a corrupt at offset 0"),
+            "{report}"
+        );
+        assert!(report.contains("wrote bytes 0..64 of epoch.a"), "{report}");
     }
 
     #[test]
