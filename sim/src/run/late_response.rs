@@ -76,6 +76,7 @@ impl LateResponse {
         &mut self,
         now_ns: u64,
         role: Role,
+        is_sole_voter: bool,
         outputs: &[Output],
         timeouts: &SessionTimeouts,
     ) -> Option<String> {
@@ -83,8 +84,9 @@ impl LateResponse {
             Role::Following { epoch, .. } | Role::Observing { epoch, .. } => Some(epoch),
             _ => None,
         };
-        let sees_no_election =
-            followed.is_some() || role == Role::Looking && self.electing.is_empty();
+        // A learner that has become the sole voter elects itself.
+        let sees_no_election = followed.is_some()
+            || role == Role::Looking && self.electing.is_empty() && !is_sole_voter;
         let mut late = BTreeMap::new();
         for output in outputs {
             match output {

@@ -414,9 +414,10 @@ impl ServiceChecks {
             state.status(self.server).waiting = waiting.collect();
         }
         let timeouts = &state.ledger.timeouts;
-        let late = self
-            .late_response
-            .check(now_ns, server.role(), outputs, timeouts);
+        let is_sole_voter = server.role() == Role::Looking && state.is_sole_voter(self.server);
+        let late =
+            self.late_response
+                .check(now_ns, server.role(), is_sole_voter, outputs, timeouts);
         if !self.is_checked(&state) {
             return;
         }
