@@ -251,8 +251,9 @@ impl Machine for Server {
         match input {
             Input::Timer => {
                 replication.timer(now);
-                let grace_ms = replication.zab().map_or(0, |zab| zab.expiry_grace_ms(now));
-                service.set_expiry_grace(grace_ms);
+                if let Some(zab) = replication.zab() {
+                    service.set_expiry_grace(|timeout_ms| zab.expiry_grace_ms(timeout_ms, now));
+                }
                 service.timer(now, out);
             }
             Input::ClientOpened { conn, addr } => service.client_opened(now, conn, addr),

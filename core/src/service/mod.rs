@@ -256,10 +256,11 @@ impl Service {
         }
     }
 
-    /// See [`session::SessionTracker::set_grace`].
-    pub fn set_expiry_grace(&mut self, ms: u64) {
+    /// See [`session::SessionTracker::set_grace`]. `grace_ms` receives the longest session timeout.
+    pub fn set_expiry_grace(&mut self, grace_ms: impl FnOnce(u64) -> u64) {
         if let Leader::This(proposer) = &mut self.leader {
-            proposer.set_expiry_grace(ms);
+            let timeout_ms_max = proposer.sessions().timeout_ms_max();
+            proposer.set_expiry_grace(grace_ms(timeout_ms_max.into()));
         }
     }
 

@@ -1015,6 +1015,7 @@ fn authentication_does_not_overtake_a_deferred_read() {
     let (mut c, leader) = cluster_with_default_tick();
     let follower = c.others(leader)[0];
     let (conn, ..) = c.connect(follower);
+    let (oversized, ..) = c.connect(follower);
     c.run(9_500);
     c.partition(Some(follower));
     c.run(1_100);
@@ -1023,7 +1024,10 @@ fn authentication_does_not_overtake_a_deferred_read() {
     c.send(follower, conn, 3, &get("/", false));
     let auth = b"\0\0\0\0\0\0\0\x06digest\0\0\0\x03a:b";
     c.send_raw(follower, conn, -4, 100, auth);
+    c.send(follower, oversized, 1, &get("/", false));
+    c.send_raw(follower, oversized, -4, 100, &[0; 100_000]);
     c.run(100);
+    assert_eq!(c.server(follower).clients().conns().len(), 1);
     assert!(c.inbox[&conn].is_empty());
     c.partition(None);
     c.run(3_000);
@@ -1036,7 +1040,13 @@ fn authentication_does_not_overtake_a_deferred_read() {
 fn a_session_outlives_its_clients_timeout_if_a_partitioned_server_responds_and_freezes() {
     // Expiry is rounded to ticks, so try every phase.
     for phase_ms in (0..2_000).step_by(200) {
-        let (mut c, leader) = cluster_with_default_tick();
+        let mut c = Cluster::configured(3, |config| {
+            config.zab.tick_ms = 2_000;
+            // A follower may grant a longer session than the leader would.
+            config.zab.session_ms_max = 6_000;
+        });
+        c.run(2_000);
+        let leader = c.leader().expect("a leader");
         let follower = c.others(leader)[0];
         c.run(phase_ms);
         let (conn, session, _) = c.connect(follower);

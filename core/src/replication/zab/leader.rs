@@ -113,8 +113,8 @@ pub struct Leader {
     rejects_growth: bool,
     /// The link of a serving learner has ended since the last ping.
     has_lost_learner: bool,
-    /// See [`Leader::may_have_missed_activity`].
-    missed_activity_until: Mono,
+    /// When a serving learner was last found disconnected or unresponsive.
+    contact_lost_at: Option<Mono>,
 }
 
 impl Leader {
@@ -149,7 +149,7 @@ impl Leader {
             handover: None,
             rejects_growth: false,
             has_lost_learner: false,
-            missed_activity_until: Mono(0),
+            contact_lost_at: None,
         }
     }
 

@@ -20,6 +20,9 @@ use std::mem::{replace, take};
 /// library times out before it has sent this many pings.
 const DEFERRED_REPLIES_MAX: usize = 8;
 
+/// A larger frame is rejected without delay, because it exceeds the largest Kerberos token.
+const DEFERRED_CREDENTIALS_BYTES_MAX: usize = 65 << 10;
+
 impl ClientConnections {
     fn must_defer(&self, c: &Conn, now: Mono) -> bool {
         c.deferral.is_in_doubt
@@ -63,7 +66,10 @@ impl ClientConnections {
         outbox: &mut Outbox,
     ) -> bool {
         let c = self.conns.get_mut(&conn).expect("the connection exists");
-        if !c.deferral.holds_queue || c.queue.is_empty() {
+        if !c.deferral.holds_queue
+            || c.queue.is_empty()
+            || frame.len() > DEFERRED_CREDENTIALS_BYTES_MAX
+        {
             return false;
         }
         let header = RequestHeader::split(frame).ok();

@@ -48,6 +48,7 @@ pub struct SessionTracker {
     stall_ns: Option<u64>,
     /// See [`SessionTracker::set_grace`].
     grace_ns: u64,
+    timeout_ms_max: u32,
     sessions: BTreeMap<SessionId, Tracked>,
     buckets: BTreeMap<Mono, BTreeSet<SessionId>>,
 }
@@ -64,6 +65,7 @@ impl SessionTracker {
             last_step_at: now,
             stall_ns: None,
             grace_ns: 0,
+            timeout_ms_max: 0,
             sessions: BTreeMap::new(),
             buckets: BTreeMap::new(),
         }
@@ -78,6 +80,7 @@ impl SessionTracker {
     /// Adds a session with its full timeout and no owner.
     pub fn add(&mut self, session: SessionId, timeout_ms: u32, password: Password, now: Mono) {
         self.remove(session);
+        self.timeout_ms_max = self.timeout_ms_max.max(timeout_ms);
         let deadline = self.bucket(now, timeout_ms);
         let tracked = Tracked {
             timeout_ms,
@@ -160,6 +163,7 @@ impl SessionTracker {
         if tracked.closing || tracked.timeout_ms == 0 || tracked.password != password {
             return false;
         }
+        self.timeout_ms_max = self.timeout_ms_max.max(timeout_ms);
         tracked.owner = Some(owner);
         tracked.timeout_ms = tracked.timeout_ms.max(timeout_ms);
         self.touch(session, now)
@@ -246,6 +250,11 @@ impl SessionTracker {
         }
     }
 
+    /// The longest timeout that any tracked session has had.
+    pub fn timeout_ms_max(&self) -> u32 {
+        self.timeout_ms_max
+    }
+
     /// Lets all sessions expire this much later, until the next call.
     pub fn set_grace(&mut self, ms: u64) {
         self.grace_ns = ms * NS_PER_MS;
@@ -328,6 +337,7 @@ impl SessionTracker {
             last_step_at: _,
             stall_ns: _,
             grace_ns: _,
+            timeout_ms_max: _,
         } = self;
         inventory.add("tracker.sessions", Owner::Session, sessions.keys());
         inventory.add(

@@ -163,16 +163,15 @@ impl Leader {
                 && !learner.is_responsive(2 * config.ping_ms(), now.mono)
         });
         if std::mem::take(&mut self.has_lost_learner) || is_unresponsive {
-            self.missed_activity_until = now
-                .mono
-                .plus_ms(config.session_ms_max + config.quorum_timeout_ms());
+            self.contact_lost_at = Some(now.mono);
         }
     }
 
-    /// True while a client may still rely on a response from a learner that lost contact, even if
-    /// that learner has since been replaced or removed.
-    pub fn may_have_missed_activity(&self, now: Now) -> bool {
-        now.mono < self.missed_activity_until
+    /// True if this leader has lost contact with a serving learner within the last `within_ms`,
+    /// even if that learner has since been replaced or removed.
+    pub fn has_lost_contact(&self, within_ms: u64, now: Now) -> bool {
+        self.contact_lost_at
+            .is_some_and(|at| now.mono < at.plus_ms(within_ms))
     }
 
     /// True if a quorum is synchronised and has responded within the last `within_ms`.
