@@ -7,7 +7,8 @@
 use super::election::may_follow;
 use super::local_state::LocalState;
 use super::status::{PeerState, Status};
-use crate::base::{Epoch, Mono, Zxid};
+use crate::base::{Epoch, Mono, ServerId, Zxid};
+use std::collections::BTreeMap;
 
 /// The source that can replace this server's data.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -24,6 +25,8 @@ pub(super) struct RepairWait {
     offer: Option<Offer>,
     last_offer_at: Option<Mono>,
     observed_ns: u64,
+    /// The first epoch that each peer was seen to lead.
+    first_epochs: BTreeMap<ServerId, Epoch>,
 }
 
 impl RepairWait {
@@ -33,11 +36,21 @@ impl RepairWait {
         if offer.is_none() {
             return false;
         }
+        // A peer that leads again has won a whole election since this process started, and so has
+        // a quorum without it. Frequent elections would otherwise restart the wait for ever.
+        if let Some(Offer::Leader(epoch)) = offer
+            && *self
+                .first_epochs
+                .entry(status.replica.server)
+                .or_insert(epoch)
+                < epoch
+        {
+            return true;
+        }
         if offer != self.offer {
-            *self = RepairWait {
-                offer,
-                ..RepairWait::default()
-            };
+            self.offer = offer;
+            self.last_offer_at = None;
+            self.observed_ns = 0;
         }
         // A leader whose quorum depended on this server's previous process steps down after it has
         // run for one quorum timeout. It may have been paused before its first status or between
@@ -95,8 +108,9 @@ mod tests {
         link
     }
 
-    #[test]
-    fn neither_earlier_epochs_nor_a_leaders_pauses_count_toward_a_repair() {
+    /// Sends an unrepaired server a leader's statuses, each given as its delay in percent of the
+    /// quorum timeout and its epoch. Asserts that only the last one permits the repair.
+    fn assert_repairs_after(statuses_sent: &[(u64, u32)]) {
         let mut cluster = TestCluster::new(3, 0);
         cluster.start_all();
         cluster.wait(1_000);
@@ -120,24 +134,28 @@ mod tests {
         let mut zab = Zab::new(config, boot, now, &mut out);
         let link = connect(&mut zab, peer, now, &mut out);
 
-        // The first epoch ends just before the wait would.
-        for gap_ms in [0, 0, timeout_ms, timeout_ms - 1] {
-            now.mono = now.mono.plus_ms(gap_ms);
-            let message = Message::Status(leading.clone().into());
-            zab.step(now, ZabInput::Message { link, message }, &mut out);
-        }
-        let epoch = Epoch(leading.state.epoch().0 + 1);
-        leading.state = PeerState::Leading { epoch };
-        leading.sequence += 1;
-
-        // The leader is paused before its first status, and again after its second.
-        for gap_ms in [10 * timeout_ms, 1, 10 * timeout_ms, 1, timeout_ms] {
+        for &(percent, epoch) in statuses_sent {
+            let gap_ms = timeout_ms * percent / 100;
+            leading.state = PeerState::Leading {
+                epoch: Epoch(epoch),
+            };
+            leading.sequence = epoch.into();
             assert!(!out.contains(&StoreCommand::Repair.into()));
             now.mono = now.mono.plus_ms(gap_ms);
             let message = Message::Status(leading.clone().into());
             zab.step(now, ZabInput::Message { link, message }, &mut out);
         }
         assert!(out.contains(&StoreCommand::Repair.into()));
+    }
+
+    #[test]
+    fn a_leaders_pauses_do_not_count_toward_a_repair() {
+        assert_repairs_after(&[(1_000, 1), (1, 1), (1_000, 1), (1, 1), (100, 1)]);
+    }
+
+    #[test]
+    fn a_leader_that_is_elected_again_permits_a_repair() {
+        assert_repairs_after(&[(0, 1), (1, 1), (1, 2), (1, 2)]);
     }
 
     #[test]
