@@ -26,7 +26,7 @@ pub enum Exemption {
     /// The server has installed a snapshot, which does not reveal the outcome of single writes.
     /// After a short single fault, the missed writes must exceed the history.
     SnapshotInstalled,
-    /// The operator is removing the server.
+    /// The operator is removing the server, or has not finished adding it again.
     NotMember,
     /// The server needed a third of the session timeout to join the new leader.
     BehindNewLeader,

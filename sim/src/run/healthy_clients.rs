@@ -442,7 +442,8 @@ impl HealthyClients {
                 outage.exemption = None;
                 outage.could_elect = true;
             }
-            let is_member = state.deployment.desired.contains(*server);
+            let is_member =
+                state.deployment.desired.contains(*server) && state.statuses[server].is_member;
             let own = first_of([
                 (has_installed, Exemption::SnapshotInstalled),
                 (!is_member, Exemption::NotMember),

@@ -12,8 +12,8 @@ use gamekeeper_world::random::{RandomStream, fork};
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
-/// Share of the seeds that have an operator plan.
-const OPERATED_PERMILLE: u64 = 800;
+/// Share of the seeds that have an operator plan, unless their profile is calm.
+const OPERATED_PERMILLE: u64 = 860;
 /// Share of the operator plans whose run has no warm-up.
 const NO_WARMUP_PERMILLE: u64 = 400;
 /// Share of the operator plans that have upgrades.
