@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use std::fmt;
 
 /// Share of the seeds that have an operator plan, unless their profile is calm.
-const OPERATED_PERMILLE: u64 = 860;
+const OPERATED_PERMILLE: u64 = 800;
 /// Share of the operator plans whose run has no warm-up.
 const NO_WARMUP_PERMILLE: u64 = 400;
 /// Share of the operator plans that have upgrades.

@@ -6,10 +6,10 @@ use gamekeeper_runner::{Keep, System};
 use gamekeeper_sim::Gamekeeper;
 use gamekeeper_sim::scenario::{Feature, INTENSITY_NORMAL};
 
-/// Runs those of the first 300 seeds that have the feature, until one reaches the probe.
+/// Runs those of the first 1,000 seeds that have the feature, until one reaches the probe.
 fn assert_reaches(feature: Feature, probe: Probe) {
     let system = Gamekeeper::default();
-    let is_reached = (0..300)
+    let is_reached = (0..1_000)
         .map(|seed| system.generate(seed, INTENSITY_NORMAL))
         .filter(|scenario| scenario.settings.has(feature))
         .any(|scenario| {
