@@ -834,7 +834,7 @@ fn faults_of(feature: Feature, scenario: &Scenario, rng: &mut RandomStream) -> V
                     let full_ms = break_ms + rng.below(period_ms / 4);
                     faults.push(planned(full_ms, period_ms / 2, Fault::DiskFull { target }));
                 } else if rng.chance(500) {
-                    // A follower that reconnects at once is still writing its own snapshot.
+                    // A follower that reconnects immediately is still writing its own snapshot.
                     let times = (at_ms..at_ms + period_ms).step_by(2 * timing.tick_ms as usize);
                     faults
                         .extend(times.map(|ms| planned(ms, 0, Fault::BreakConnections { target })));

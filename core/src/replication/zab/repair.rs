@@ -37,7 +37,7 @@ impl RepairWait {
             return false;
         }
         // A peer that leads again has won a whole election since this process started, and so has
-        // a quorum without it. Frequent elections would otherwise restart the wait for ever.
+        // a quorum without it. Frequent elections would otherwise restart the wait indefinitely.
         if let Some(Offer::Leader(epoch)) = offer
             && *self
                 .first_epochs
