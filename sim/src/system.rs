@@ -51,7 +51,7 @@ impl Gamekeeper {
             interpreter: self,
             reports_states: true,
         };
-        cli::main(&simulator, |options: &Options, _| match &options.system {
+        cli::main::<_, Options, ()>(&simulator, &|options, _| match &options.system {
             Some(file) => Err(format!(
                 "{}: --system runs executables; {USE_SIM_EXEC}",
                 file.display()

@@ -47,15 +47,16 @@ pub fn main() -> ExitCode {
         interpreter: &JsonHistory,
         reports_states: false,
     };
-    cli::main(&simulator, |options: &Options, recorded| {
-        match (&options.system, recorded.and_then(|outcome| outcome.system)) {
-            (Some(path), _) => Executables::open(path),
-            (None, Some(recorded)) => Executables::open(recorded.path.as_ref()).map_err(|error| {
-                format!("{error}; if the system file has moved, specify --system FILE")
-            }),
-            (None, None) => {
-                Err("specify --system FILE (see --help); to simulate Gamekeeper, use `sim`".into())
-            }
+    cli::main::<_, Options, ()>(&simulator, &|options, recorded| match (
+        &options.system,
+        recorded.and_then(|outcome| outcome.system),
+    ) {
+        (Some(path), _) => Executables::open(path),
+        (None, Some(recorded)) => Executables::open(recorded.path.as_ref()).map_err(|error| {
+            format!("{error}; if the system file has moved, specify --system FILE")
+        }),
+        (None, None) => {
+            Err("specify --system FILE (see --help); to simulate Gamekeeper, use `sim`".into())
         }
     })
 }

@@ -20,6 +20,7 @@ use gamekeeper_reports::output;
 use gamekeeper_reports::results::SHARDS_MAX;
 use gamekeeper_reports::rundir::{Outcome, RunDir, Verdict, counted, seconds};
 use gamekeeper_reports::summary::Summary;
+use gamekeeper_reports::sweep::SweepSummary;
 use gamekeeper_reports::system::Interpreter;
 use indicatif::{ProgressBar, ProgressStyle};
 use signal_hook::consts::{SIGINT, SIGTERM};
@@ -77,20 +78,60 @@ pub struct Simulator<'a> {
     pub reports_states: bool,
 }
 
-// `O` are the options that select the system, and `I` is its `System::Inspection`.
+/// The subcommands that a simulator adds to the common ones, or `()`. `O` are the options that
+/// select the system; a subcommand that needs a system includes them with `#[command(flatten)]`.
+pub trait Extension<S, O>: Subcommand {
+    /// Executes the subcommand. Returns the exit code, or one line about invalid input.
+    fn execute(&self, context: &Context<'_, S, O>) -> Result<u8, String>;
+}
+
+impl<S, O> Extension<S, O> for () {
+    fn execute(&self, _: &Context<'_, S, O>) -> Result<u8, String> {
+        unreachable!("no command line is parsed as `()`")
+    }
+}
+
+/// Creates a system from the simulator's options and, if the command reads a run directory, from
+/// the recorded outcome. The error is one line.
+pub type Open<'a, S, O> = &'a dyn Fn(&O, Option<Outcome>) -> Result<S, String>;
+
+/// Gives a subcommand access to the system that the command line selects.
+pub struct Context<'a, S, O> {
+    simulator: &'a Simulator<'a>,
+    /// The options that precede the subcommand.
+    options: &'a O,
+    open: Open<'a, S, O>,
+}
+
+impl<S, O: Default + PartialEq> Context<'_, S, O> {
+    /// Opens the system that `options` select, which follow the subcommand. The fallbacks are the
+    /// options that precede it, and then the system that has recorded the run directory `dir`.
+    pub fn open(&self, options: &O, dir: Option<&Path>) -> Result<S, String> {
+        let recorded = dir.map(|dir| self.simulator.read_own_outcome(dir));
+        let recorded = recorded.transpose()?;
+        if *options == O::default() {
+            (self.open)(self.options, recorded)
+        } else {
+            (self.open)(options, recorded)
+        }
+    }
+}
+
+// `O` are the options that select the system, `I` is its `System::Inspection`, and `E` is the
+// simulator's `Extension`.
 #[derive(Parser, Debug)]
 #[command(version = crate::VERSION)]
-struct Cli<O: Args, I: Args> {
+struct Cli<O: Args, I: Args, E: Subcommand> {
     #[command(flatten)]
     options: O,
     #[command(subcommand)]
-    command: Option<Command<O, I>>,
+    command: Option<Command<O, I, E>>,
     #[command(flatten)]
     run: RunArgs,
 }
 
 #[derive(Subcommand, Debug)]
-enum Command<O: Args, I: Args> {
+enum Command<O: Args, I: Args, E: Subcommand> {
     /// Run a range of seeds, each on its own thread, and print a summary.
     ///
     /// Each finished run is appended to results.jsonl in the --out directory; `merge` reads
@@ -118,6 +159,8 @@ enum Command<O: Args, I: Args> {
         #[command(flatten)]
         args: ShrinkArgs,
     },
+    #[command(flatten)]
+    Extension(E),
     /// Report the events of a run directory, as text or as an HTML page.
     Report(RunArguments),
     /// Merge and summarise the results of several sweeps, or of all shards of one sweep.
@@ -181,15 +224,22 @@ struct SweepArgs {
     /// Run this half-open range of seeds: 0..100 is 0 to 99.
     #[arg(long, value_name = "A..B", value_parser = parse_seeds)]
     seeds: (u64, u64),
-    /// Run only this shard of the seeds: 0/4 is the first of four shards, 3/4 the last.
-    #[arg(long, value_name = "I/N", value_parser = parse_shard, default_value = "0/1", hide_default_value = true)]
-    shard: (u64, u64),
     /// Run this scenario file (TOML), or each file in this directory, with every seed.
     #[arg(long, value_name = "FILE|DIR")]
     scenario: Option<PathBuf>,
     /// Scale the number of faults: 1 is normal, 0 disables faults.
     #[arg(long, value_name = "X", value_parser = parse_intensity)]
     intensity: Option<u32>,
+    #[command(flatten)]
+    batch: BatchArgs,
+}
+
+// The options of every command that executes many runs. A doc comment would appear in `--help`.
+#[derive(Args, Debug)]
+pub struct BatchArgs {
+    /// Run only this shard of the runs: 0/4 is the first of four shards, 3/4 the last.
+    #[arg(long, value_name = "I/N", value_parser = parse_shard, default_value = "0/1", hide_default_value = true)]
+    shard: (u64, u64),
     /// Execute this many runs in parallel (default: the number of CPUs).
     #[arg(long, value_parser = clap::value_parser!(u64).range(1..=1024))]
     jobs: Option<u64>,
@@ -217,13 +267,12 @@ struct SweepArgs {
     json: bool,
 }
 
-/// The `main` of a simulator. `open` creates the system from the simulator's own options and, if
-/// the command reads a run directory, from the recorded outcome. Its error is one line.
-pub fn main<S: System, O: Args + Default + PartialEq>(
+/// The `main` of a simulator with the options `O` and the additional subcommands `E`.
+pub fn main<S: System, O: Args + Default + PartialEq, E: Extension<S, O>>(
     simulator: &Simulator<'_>,
-    open: impl FnOnce(&O, Option<Outcome>) -> Result<S, String>,
+    open: Open<'_, S, O>,
 ) -> ExitCode {
-    let mut command = Cli::<O, S::Inspection>::command()
+    let mut command = Cli::<O, S::Inspection, E>::command()
         .name(&*binary_name().leak())
         .about(simulator.summary.to_string())
         .after_help(format!("Examples:\n{}\n\n{EXIT_CODES}", simulator.examples))
@@ -232,7 +281,7 @@ pub fn main<S: System, O: Args + Default + PartialEq>(
         });
     let parsed = command.try_get_matches_from_mut(std::env::args_os());
     let done = match parsed.and_then(|matches| Cli::from_arg_matches(&matches)) {
-        Ok(cli) => simulator.execute(&cli, open),
+        Ok(cli) => simulator.execute::<S, O, E>(&cli, open),
         // `--help` and `--version` are not errors.
         Err(error) if !error.use_stderr() => check_output(error.print()).map(|()| 0),
         Err(error) => Err(parse_error_line(&error.to_string())),
@@ -244,10 +293,10 @@ pub fn main<S: System, O: Args + Default + PartialEq>(
 
 impl Simulator<'_> {
     /// Executes a command, and returns the exit code.
-    fn execute<S: System, O: Args + Default + PartialEq>(
+    fn execute<S: System, O: Args + Default + PartialEq, E: Extension<S, O>>(
         &self,
-        cli: &Cli<O, S::Inspection>,
-        open: impl FnOnce(&O, Option<Outcome>) -> Result<S, String>,
+        cli: &Cli<O, S::Inspection, E>,
+        open: Open<'_, S, O>,
     ) -> Result<u8, String> {
         let Some(command) = &cli.command else {
             return run(&open(&cli.options, None)?, &cli.run);
@@ -255,25 +304,22 @@ impl Simulator<'_> {
         if cli.run != RunArgs::default() {
             return Err("the options of a subcommand must follow it (see --help)".into());
         }
-        // The options that select the system may precede or follow the subcommand.
-        let open = |options: &O, dir: Option<&Path>| {
-            let recorded = dir.map(|dir| self.read_own_outcome(dir)).transpose()?;
-            if *options == O::default() {
-                open(&cli.options, recorded)
-            } else {
-                open(options, recorded)
-            }
+        let context = Context {
+            simulator: self,
+            options: &cli.options,
+            open,
         };
         match command {
-            Command::Sweep { options, args } => run_sweep(&open(options, None)?, args),
+            Command::Sweep { options, args } => run_sweep(&context.open(options, None)?, args),
             Command::Replay {
                 dir,
                 options,
                 inspection,
-            } => replay(&open(options, Some(dir))?, dir, inspection),
+            } => replay(&context.open(options, Some(dir))?, dir, inspection),
             Command::Shrink { options, args } => {
-                run_shrink(&open(options, args.dir.as_deref())?, args)
+                run_shrink(&context.open(options, args.dir.as_deref())?, args)
             }
+            Command::Extension(command) => command.execute(&context),
             Command::Report(args) => {
                 self.read_own_outcome(&args.dir)?;
                 args.report(self.interpreter).map(|()| 0)
@@ -463,23 +509,44 @@ fn run_sweep(system: &impl System, args: &SweepArgs) -> Result<u8, String> {
         command.push_str(&format!(" --intensity {}", permille(intensity)));
     }
     let options = SweepOptions {
-        command,
-        seeds: args.seeds,
-        shard: args.shard,
         scenarios,
         intensity_permille: args.intensity,
-        jobs: args.jobs.map_or_else(default_jobs, |jobs| jobs as usize),
-        minutes_max: args.minutes,
-        stop_at_first: args.stop_at_first,
-        out: args.out.clone(),
-        resume: args.resume,
-        quiet: args.json,
+        ..args.batch.prepare(command, args.seeds)?
     };
-    // Marking an existing directory changes listings, so it must precede the runs.
-    if let Some(dir) = args.html.as_ref().filter(|dir| dir.is_dir()) {
-        output::create_dir(dir).map_err(|error| format!("{}: {error}", dir.display()))?;
+    report_batch(system, &args.batch, sweep::sweep(system, &options)?)
+}
+
+impl BatchArgs {
+    /// Prepares the output directories, and returns the options of a sweep of generated scenarios.
+    /// `command` is the command line that repeats the sweep.
+    pub fn prepare(&self, command: String, seeds: (u64, u64)) -> Result<SweepOptions, String> {
+        // Marking an existing directory changes listings, so it must precede the runs.
+        if let Some(dir) = self.html.as_ref().filter(|dir| dir.is_dir()) {
+            output::create_dir(dir).map_err(|error| format!("{}: {error}", dir.display()))?;
+        }
+        Ok(SweepOptions {
+            command,
+            seeds,
+            shard: self.shard,
+            scenarios: Vec::new(),
+            intensity_permille: None,
+            jobs: self.jobs.map_or_else(default_jobs, |jobs| jobs as usize),
+            minutes_max: self.minutes,
+            stop_at_first: self.stop_at_first,
+            out: self.out.clone(),
+            resume: self.resume,
+            quiet: self.json,
+        })
     }
-    let summary = sweep::sweep(system, &options)?;
+}
+
+/// Prints the summary of many runs, writes its page, and shows or shrinks its first failure.
+/// Returns the exit code.
+pub fn report_batch(
+    system: &impl System,
+    args: &BatchArgs,
+    summary: SweepSummary,
+) -> Result<u8, String> {
     if args.json {
         outln!("{}", summary.to_json())
     } else {
@@ -763,7 +830,7 @@ mod tests {
 
     #[test]
     fn command_line_is_consistent() {
-        Cli::<(), ()>::command().debug_assert();
+        Cli::<(), (), ()>::command().debug_assert();
     }
 
     #[test]
@@ -800,7 +867,7 @@ mod tests {
             vec!["sim", "sweep", "--seeds", "9"],
             vec!["sim", "replay"],
         ] {
-            let error = Cli::<(), ()>::try_parse_from(&args).unwrap_err();
+            let error = Cli::<(), (), ()>::try_parse_from(&args).unwrap_err();
             assert_eq!(error.exit_code(), 2, "{args:?}");
             let line = parse_error_line(&error.to_string());
             assert!(!line.contains('\n') && line.len() > 20, "{line}");
