@@ -6,7 +6,7 @@
 use crate::checks::Checks;
 use crate::nightly::{NightlyRun, Streak};
 use crate::results::{Results, Sweep, SweepRun};
-use crate::rundir::{Error, ExcusedStop, Identity, counted, counts, ratio};
+use crate::rundir::{Error, ExcusedStop, Identity, Outcome, counted, counts, cpu_shares, ratio};
 use serde::{Deserialize, Serialize};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -87,6 +87,9 @@ pub struct SweepSummary {
     pub cpu_ns: u64,
     /// The part of `cpu_ns` spent in the checker.
     pub checker_ns: u64,
+    /// The part of `cpu_ns` spent in the processes of each machine.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub machine_cpu_ns: BTreeMap<String, u64>,
     /// Injected faults, by kind.
     pub faults: BTreeMap<String, u64>,
     /// Faults that were not injected, by kind and reason.
@@ -254,14 +257,19 @@ impl Tally {
     /// Returns whether a run directory should be written for this run: the run failed, and is among
     /// the first few with its signature.
     pub fn wants_directory(&self, run: &SweepRun) -> bool {
-        let Some(identity) = run.outcome.identity() else {
+        self.is_early_failure(&run.outcome, run.scenario.as_deref())
+    }
+
+    /// Returns whether a run of this scenario file is among the first few with its failure.
+    pub fn is_early_failure(&self, outcome: &Outcome, scenario: Option<&str>) -> bool {
+        let Some(identity) = outcome.identity() else {
             return false;
         };
         let runs = self.failures.get(&identity);
         let before = runs
             .into_iter()
             .flatten()
-            .filter(|other| other.sort_key() < run.sort_key());
+            .filter(|other| other.sort_key() < (outcome.seed, scenario));
         before.count() < KEPT_PER_SIGNATURE
     }
 
@@ -279,6 +287,7 @@ impl Tally {
         s.virtual_ns += outcome.virtual_ns;
         s.cpu_ns += outcome.cpu_ns;
         s.checker_ns += outcome.checker_ns;
+        add_all(&mut s.machine_cpu_ns, &outcome.machine_cpu_ns);
         add_all(&mut s.faults, &outcome.faults);
         add_all(&mut s.skipped, &outcome.skipped);
         add_all(&mut s.armed_ns, &outcome.armed_ns);
@@ -584,6 +593,9 @@ impl fmt::Display for SweepSummary {
         }
         if let Some(why) = &self.save_error {
             writeln!(f, "not saved  {why}")?;
+        }
+        if let Some(shares) = cpu_shares(self.cpu_ns, &self.machine_cpu_ns) {
+            writeln!(f, "CPU time   {shares}")?;
         }
         writeln!(f, "speed      {}", self.speed())
     }

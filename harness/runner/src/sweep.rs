@@ -281,7 +281,8 @@ fn run_one(
     let scenario = scenario_of(system, options, named, seed)?;
     let mut run = system.run(&scenario, first_keep(system));
     let is_sampled = (seed - options.seeds.0).is_multiple_of(REPEATED_ONE_IN);
-    if run.outcome.verdict != Verdict::Valid || is_sampled && !system.is_hermetic() {
+    let is_kept = (lock(results).tally).is_early_failure(&run.outcome, file.as_deref());
+    if is_kept || is_sampled && !system.is_hermetic() {
         if let Some(identity) = run.outcome.identity()
             && !options.quiet
             && lock(results).announced.insert(identity.clone())
@@ -364,8 +365,9 @@ pub(crate) fn first_keep(system: &impl System) -> Keep {
 }
 
 /// Repeats a run and records everything. If the fingerprint differs, that is reported instead of
-/// the original verdict, because the simulator must be deterministic.
-pub fn run_again<S: System>(system: &S, scenario: &Scenario<S::Settings>, first: Run) -> Run {
+/// the original verdict, because the simulator must be deterministic. The result has the CPU time
+/// of both runs.
+pub fn run_again<S: System>(system: &S, scenario: &Scenario<S::Settings>, mut first: Run) -> Run {
     let is_unfinished =
         |run: &Run| !system.is_hermetic() && matches!(run.outcome.verdict, Verdict::Unknown { .. });
     if is_unfinished(&first) {
@@ -373,8 +375,10 @@ pub fn run_again<S: System>(system: &S, scenario: &Scenario<S::Settings>, first:
     }
     let mut again = system.run(scenario, Keep::Everything);
     if is_unfinished(&again) {
+        first.outcome.add_cpu_time(&again.outcome);
         return first;
     }
+    again.outcome.add_cpu_time(&first.outcome);
     let was = &first.outcome.fingerprint;
     let is = &again.outcome.fingerprint;
     if was != is {

@@ -36,7 +36,7 @@ pub use evidence::{Citation, Evidence, Source};
 pub use identity::{Check, Identity, Symptom, normalize};
 pub use names::MachineNames;
 pub use outcome::{
-    ExcusedStop, Ops, Outcome, SystemFile, Verdict, counted, counts, ratio, seconds,
+    ExcusedStop, Ops, Outcome, SystemFile, Verdict, counted, counts, cpu_shares, ratio, seconds,
 };
 pub use scenario::{Cluster, Phases};
 pub use trace::{TraceDetail, TraceEvent, TraceKind};

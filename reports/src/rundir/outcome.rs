@@ -1,6 +1,6 @@
 //! `outcome.json`: the result of a run, with verdict, counts and fingerprint.
 //!
-//! Every field except `cpu_ns` and `checker_ns` is a function of the scenario.
+//! Every field except the CPU times is a function of the scenario.
 
 use super::AssertionCounts;
 use super::{Check, Citation, Evidence, Identity, MachineNames, Source, Symptom, normalize};
@@ -251,15 +251,27 @@ pub struct Outcome {
     /// The simulator binary that can replay the run. Empty in old directories.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub binary: String,
-    /// CPU time of the run; not a function of the scenario.
+    /// CPU time of the run and of its repetitions; not a function of the scenario.
     #[serde(default)]
     pub cpu_ns: u64,
     /// The part of `cpu_ns` spent in the checker.
     #[serde(default)]
     pub checker_ns: u64,
+    /// The part of `cpu_ns` spent in the processes of each machine.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub machine_cpu_ns: BTreeMap<String, u64>,
 }
 
 impl Outcome {
+    /// Adds the CPU time of another simulation that this run has needed.
+    pub fn add_cpu_time(&mut self, other: &Outcome) {
+        self.cpu_ns += other.cpu_ns;
+        self.checker_ns += other.checker_ns;
+        for (machine, ns) in &other.machine_cpu_ns {
+            *self.machine_cpu_ns.entry(machine.clone()).or_default() += ns;
+        }
+    }
+
     /// Returns the identity of the failure, or `None` for a valid run.
     pub fn identity(&self) -> Option<Identity> {
         Some(Identity {
@@ -396,6 +408,9 @@ impl Outcome {
             );
         }
         line("time", &self.time());
+        if let Some(shares) = cpu_shares(self.cpu_ns, &self.machine_cpu_ns) {
+            line("CPU time", &shares);
+        }
         line("fingerprint", &self.fingerprint);
         line("replay", replay);
         out
@@ -413,6 +428,22 @@ impl Outcome {
         }
         text
     }
+}
+
+/// Formats a CPU time with the shares of the machines. The rest is the simulator's share. Returns
+/// `None` if no machine has processes of its own.
+pub fn cpu_shares(total_ns: u64, machine_ns: &BTreeMap<String, u64>) -> Option<String> {
+    if machine_ns.is_empty() {
+        return None;
+    }
+    let percent_ns = (total_ns / 100).max(1);
+    let share = |name: &str, ns: u64| format!("{name} {} %", (ns + percent_ns / 2) / percent_ns);
+    let mut shares = Vec::from_iter(machine_ns.iter().map(|(name, ns)| share(name, *ns)));
+    shares.push(share(
+        "simulator",
+        total_ns.saturating_sub(machine_ns.values().sum()),
+    ));
+    Some(format!("{}: {}", seconds(total_ns), shares.join(", ")))
 }
 
 /// Formats a quotient, with two decimals if it is below ten.
