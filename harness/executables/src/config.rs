@@ -10,6 +10,7 @@ use gamekeeper_reports::rundir::{Cluster, MachineNames, Outcome, Verdict};
 use gamekeeper_reports::timeline::Actor;
 use gamekeeper_runner::plan::FaultKind;
 use gamekeeper_runner::scenario::ScenarioFile;
+use gamekeeper_tracee::DeclaredLoop;
 use regex_lite::Regex;
 use serde::de::Error;
 use serde::{Deserialize, Deserializer};
@@ -137,6 +138,9 @@ pub struct Config {
     /// The real CPU time that a thread may use between two system calls.
     #[serde(default = "default_compute_limit_s")]
     pub compute_limit_s: u16,
+    /// The loops in which threads yield without first exceeding `compute_limit_s`.
+    #[serde(default, deserialize_with = "declared_loops")]
+    pub polling_loops: Vec<DeclaredLoop>,
     /// The limit on the real memory of all processes of a run. The same limit applies separately to
     /// its files.
     #[serde(default = "default_memory_limit_mb")]
@@ -183,6 +187,19 @@ fn selective_pattern<'de, D: Deserializer<'de>>(from: D) -> Result<Regex, D::Err
             "`pattern` is not a regular expression: {error}"
         ))),
     }
+}
+
+fn declared_loops<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<DeclaredLoop>, D::Error> {
+    let explain = |problem: String| {
+        D::Error::custom(format!(
+            "`polling_loops`: {problem}; copy the line that a run prints"
+        ))
+    };
+    let texts = Vec::<String>::deserialize(from)?;
+    texts
+        .iter()
+        .map(|text| text.parse().map_err(explain))
+        .collect()
 }
 
 fn default_kinds<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<FaultKind>, D::Error> {

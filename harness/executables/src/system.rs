@@ -26,7 +26,6 @@ use std::fmt;
 use std::fs::{self, File};
 use std::path::Path;
 use std::sync::mpsc;
-use std::time::Duration;
 use syscalls::Sysno;
 
 /// The timeouts that the generated faults assume. They are typical of replicated systems.
@@ -102,12 +101,7 @@ impl Executables {
         observation: Observation,
         loops: &[CountingLoop],
     ) -> Result<Attempt, String> {
-        let tracer = Tracer::new(Limits {
-            compute: Duration::from_secs(self.config.compute_limit_s.into()),
-            memory_bytes: u64::from(self.config.memory_limit_mb) << 20,
-        });
-        let tracer = tracer.map_err(|errno| format!("cannot create a tracer: {errno}"))?;
-        tracer.yield_in(loops);
+        let tracer = attempts::create_tracer(&self.config, loops)?;
         let ran = world::run_here(scenario.world((1, u16::MAX), keep), async |world: World| {
             Conductor::new(&self.config, scenario, world, tracer.clone(), observation)
                 .run()
@@ -142,7 +136,6 @@ impl Executables {
         }
         run.outcome.known = self.config.known_finding(&run.outcome);
         run.outcome.names = self.machine_names();
-        run.outcome.cpu_ns = tracer.cpu_time().as_nanos() as u64;
         run.outcome.system = Some(SystemFile {
             path: self.config.path.display().to_string(),
             disk_model: scenario.settings.disk_model.to_string(),
@@ -157,7 +150,7 @@ impl Executables {
         keep: Keep,
         observation: Observation,
     ) -> Result<Run, String> {
-        attempts::run(observation, |observation, loops| {
+        attempts::run(&self.config, observation, |observation, loops| {
             let run = world::on_new_thread(scenario.seed, || {
                 self.simulate(scenario, keep, observation, loops)
             });
@@ -215,6 +208,7 @@ fn check_tracing() -> Result<(), String> {
         env: &[],
         random: [0; 16],
         user: 0,
+        owner: "",
     };
     let started = Tracer::new(Limits::default()).and_then(|tracer| tracer.spawn(&program));
     started.map(drop).map_err(|errno| errno.to_string())

@@ -8,6 +8,7 @@
 
 mod actions;
 mod common;
+mod costs;
 mod identity;
 mod liveness;
 mod machines;
@@ -805,6 +806,10 @@ fn invalid_system_file_gives_one_line_that_names_the_problem() {
                 "{IDLE}[[action]]\nname = 'a'\nsteps = [{{ run = 'x' }}]\ntargets = ['server 2']"
             ),
             "there is no server 2",
+        ),
+        (
+            format!("polling_loops = ['db']\n{IDLE}"),
+            "`db` does not have the form",
         ),
         (format!("{IDLE}data = ['relative']"), "absolute path"),
     ] {

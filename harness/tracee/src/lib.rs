@@ -29,6 +29,8 @@
 #![deny(clippy::undocumented_unsafe_blocks)]
 
 mod breakpoints;
+mod declared;
+mod launch;
 mod process;
 mod rdrand;
 mod sites;
@@ -41,6 +43,7 @@ mod symbols;
 mod thread;
 mod tracer;
 
+pub use declared::DeclaredLoop;
 pub use process::{Process, Region};
 pub use sites::Site;
 pub use spawn::Program;

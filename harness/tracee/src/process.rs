@@ -1,11 +1,12 @@
 //! A traced process: its memory and its lifetime.
 
 use crate::breakpoints::Breakpoints;
-use crate::thread::{Status, wait};
+use crate::thread::reap;
 use crate::{Result, Tracer, errno_of};
 use nix::errno::Errno;
 use nix::sys::signal::{Signal, kill};
 use nix::sys::uio::{RemoteIoVec, process_vm_readv, process_vm_writev};
+use nix::time::clock_getcpuclockid;
 use nix::unistd::Pid;
 use std::cell::{Cell, RefCell};
 use std::fs;
@@ -17,11 +18,15 @@ use std::time::Duration;
 /// A real process. It is killed when the last reference to it is dropped.
 pub struct Process {
     pub(crate) tracer: Rc<Tracer>,
+    /// See [`crate::Program::owner`].
+    pub(crate) owner: String,
     /// The threads that have not been reaped, starting with the thread group leader. Empty after
     /// `kill`.
     pub(crate) threads: RefCell<Vec<Pid>>,
     /// The number of counting loops for which the code of this process has been searched.
     pub(crate) watches_applied: Cell<usize>,
+    /// Whether code has been mapped since the last search for declared loops.
+    pub(crate) may_have_declared_loops: Cell<bool>,
     /// Shared by the processes of one address space.
     pub(crate) breakpoints: Rc<RefCell<Breakpoints>>,
 }
@@ -57,12 +62,15 @@ impl Process {
     pub(crate) fn new(
         tracer: Rc<Tracer>,
         pid: Pid,
+        owner: String,
         breakpoints: Rc<RefCell<Breakpoints>>,
     ) -> Rc<Process> {
         let threads = RefCell::new(vec![pid]);
         let process = Rc::new(Process {
             tracer,
+            owner,
             threads,
+            may_have_declared_loops: Cell::new(true),
             watches_applied: Cell::new(0),
             breakpoints,
         });
@@ -144,10 +152,17 @@ impl Process {
         self.stat_fields([28])[0]
     }
 
-    /// The real CPU time of all threads, with a resolution of 10 ms.
+    /// The real CPU time of all threads, or zero after `kill`.
     pub(crate) fn cpu_time(&self) -> Duration {
-        let [user_ticks, system_ticks] = self.stat_fields([14, 15]);
-        Duration::from_millis(10 * (user_ticks + system_ticks))
+        let mut time = libc::timespec {
+            tv_sec: 0,
+            tv_nsec: 0,
+        };
+        if let Ok(clock) = self.pid().and_then(clock_getcpuclockid) {
+            // SAFETY: `time` is valid for writes. (A simulation replaces the C library's function.)
+            unsafe { libc::syscall(libc::SYS_clock_gettime, clock.as_raw(), &raw mut time) };
+        }
+        Duration::new(time.tv_sec as u64, time.tv_nsec as u32)
     }
 
     pub(crate) fn resident_bytes(&self) -> u64 {
@@ -170,12 +185,13 @@ impl Process {
         let Ok(pid) = self.pid() else {
             return;
         };
-        self.tracer.ended_cpu.update(|sum| sum + self.cpu_time());
         let _ = kill(pid, Signal::SIGKILL);
         // The thread group leader can be reaped only after all other threads.
-        for tid in self.threads.take().into_iter().rev() {
-            while wait(tid) != Status::Gone {}
+        for tid in self.threads.take().into_iter().skip(1) {
+            reap(tid);
         }
+        let mut ended = self.tracer.ended_cpu.borrow_mut();
+        *ended.entry(self.owner.clone()).or_default() += reap(pid);
     }
 }
 

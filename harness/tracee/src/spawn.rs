@@ -1,30 +1,19 @@
 //! Starts a program, and confines it before its first instruction.
 
+use crate::launch::launch;
 use crate::thread::{MapRequest, Status, wait};
-use crate::{Process, Result, Thread, Tracer, errno_of, stub};
+use crate::{Process, Result, Thread, Tracer, stub};
 use nix::errno::Errno;
-use nix::sys::personality::{self, Persona};
-use nix::sys::prctl;
 use nix::sys::ptrace::{self, Options};
-use nix::sys::resource::{Resource, setrlimit};
-use nix::sys::signal::{SigSet, Signal};
-use nix::unistd::Pid;
 use seccompiler::{
     BpfProgram, SeccompAction, SeccompCmpArgLen, SeccompCmpOp, SeccompCondition, SeccompFilter,
-    SeccompRule, TargetArch,
+    SeccompRule, TargetArch, sock_filter,
 };
-use std::ffi::OsStr;
 use std::fs::File;
-use std::io;
 use std::os::fd::AsRawFd;
-use std::os::unix::ffi::OsStrExt;
-use std::os::unix::process::CommandExt;
-use std::process::{Command, Stdio};
 use std::rc::Rc;
 use std::sync::LazyLock;
 
-/// The stack limit, which also determines the addresses of memory mappings.
-const STACK_BYTES: u64 = 8 << 20;
 /// The length of the path with which a program is executed. The path is copied to the stack, so a
 /// varying length would change the addresses of stack variables.
 const PATH_BYTES: usize = 255;
@@ -43,6 +32,8 @@ pub struct Program<'a> {
     pub random: [u8; 16],
     /// The user id and group id in the auxiliary vector.
     pub user: u32,
+    /// The name under which the CPU time of the process and its children is counted.
+    pub owner: &'a str,
 }
 
 /// The path with which a traced process opens a file that the tracer has open.
@@ -59,26 +50,9 @@ impl Tracer {
     /// `EPERM` or `ENOSYS` if the system forbids ptrace, seccomp or disabling address space
     /// randomisation, and otherwise the errors of `execve`.
     pub fn spawn(self: &Rc<Self>, program: &Program<'_>) -> Result<Thread> {
-        let mut command = Command::new(path_of(program.file));
-        let mut args = program.args.iter().map(|arg| OsStr::from_bytes(arg));
-        command.arg0(args.next().unwrap_or_default()).args(args);
-        command
-            .env_clear()
-            .envs(program.env.iter().filter_map(|entry| {
-                let equals = entry.iter().position(|byte| *byte == b'=')?;
-                let name = &entry[..equals];
-                let value = &entry[equals + 1..];
-                Some((OsStr::from_bytes(name), OsStr::from_bytes(value)))
-            }));
-        // A separate process group keeps the terminal's signals away from the process.
-        command.current_dir("/").process_group(0);
-        (command.stdin(Stdio::null()).stdout(Stdio::null())).stderr(Stdio::null());
-        // SAFETY: `prepare_child` only makes system calls. It neither allocates nor takes a lock,
-        // so it may run between `fork` and `execve` in a multithreaded process.
-        unsafe { command.pre_exec(|| prepare_child().map_err(io::Error::from)) };
+        let pid = launch(program)?;
         // `Process` reaps the child.
-        let pid = Pid::from_raw(command.spawn().map_err(errno_of)?.id() as i32);
-        let process = Process::new(self.clone(), pid, Rc::default());
+        let process = Process::new(self.clone(), pid, program.owner.into(), Rc::default());
         loop {
             match wait(pid) {
                 Status::Signal(libc::SIGTRAP) => break,
@@ -106,20 +80,6 @@ impl Tracer {
     }
 }
 
-fn prepare_child() -> Result<()> {
-    prctl::set_pdeathsig(Signal::SIGKILL)?;
-    prctl::set_no_new_privs()?;
-    // Huge pages would make each small stack or heap cost megabytes.
-    prctl::set_thp_disable(true)?;
-    personality::set(Persona::ADDR_NO_RANDOMIZE)?;
-    setrlimit(Resource::RLIMIT_CORE, 0, 0)?;
-    setrlimit(Resource::RLIMIT_STACK, STACK_BYTES, STACK_BYTES)?;
-    SigSet::empty().thread_set_mask()?;
-    ptrace::traceme()?;
-    // SAFETY: this option takes an integer and accesses no memory.
-    Errno::result(unsafe { libc::prctl(libc::PR_SET_TSC, libc::PR_TSC_SIGSEGV as u64) }).map(drop)
-}
-
 impl Thread {
     fn install_stub(&mut self) -> Result<()> {
         // The stub is not mapped yet, so temporarily write its `syscall; int3` instructions to the
@@ -132,7 +92,7 @@ impl Thread {
         let flags = libc::MAP_PRIVATE | libc::MAP_ANONYMOUS | libc::MAP_FIXED_NOREPLACE;
         let len = stub::CLOCK - stub::CODE;
         let args = [stub::CODE, len, access as u64, flags as u64, u64::MAX, 0];
-        self.inject_at(entry, libc::SYS_mmap, args)?;
+        self.inject_at(entry, stub::SYSCALL, libc::SYS_mmap, args)?;
         self.poke(entry, original)?;
         self.process.write(stub::CODE, stub::code())?;
         let request = MapRequest {
@@ -243,5 +203,29 @@ fn filter() -> std::result::Result<BpfProgram, seccompiler::BackendError> {
     ];
     let otherwise = SeccompAction::Trace(0);
     let if_listed = SeccompAction::Allow;
-    SeccompFilter::new(allowed.into(), otherwise, if_listed, TargetArch::x86_64)?.try_into()
+    let rules: BpfProgram =
+        SeccompFilter::new(allowed.into(), otherwise, if_listed, TargetArch::x86_64)?.try_into()?;
+    Ok(allow_map_file().into_iter().chain(rules).collect())
+}
+
+/// Returns instructions that allow the calls of [`stub::MAP_FILE`], and otherwise fall through.
+/// `seccompiler` has no conditions on the instruction pointer.
+fn allow_map_file() -> [sock_filter; 6] {
+    use libc::{BPF_ABS, BPF_JEQ, BPF_JGE, BPF_JMP, BPF_LD, BPF_RET, BPF_W};
+    const POINTER: u32 = std::mem::offset_of!(libc::seccomp_data, instruction_pointer) as u32;
+    // `jt` and `jf` are the numbers of instructions to skip if a comparison is true or false.
+    let op = |code: u32, k, jt, jf| sock_filter {
+        code: code as u16,
+        jt,
+        jf,
+        k,
+    };
+    [
+        op(BPF_LD | BPF_W | BPF_ABS, POINTER + 4, 0, 0),
+        op(BPF_JMP | BPF_JEQ, 0, 0, 4),
+        op(BPF_LD | BPF_W | BPF_ABS, POINTER, 0, 0),
+        op(BPF_JMP | BPF_JGE, stub::MAP_FILE.start as u32, 0, 2),
+        op(BPF_JMP | BPF_JGE, stub::MAP_FILE.end as u32, 1, 0),
+        op(BPF_RET, libc::SECCOMP_RET_ALLOW, 0, 0),
+    ]
 }

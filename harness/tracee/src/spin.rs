@@ -7,11 +7,12 @@
 //!   advanced to the least state of the cycle, and yields there.
 //! * Otherwise the thread reaches the limit on CPU time, and its loop is a [`CountingLoop`]. The
 //!   caller can repeat the run with a breakpoint in that loop, which yields after a fixed number of
-//!   hits.
+//!   hits. A [`DeclaredLoop`] has that breakpoint from the start.
 //!
 //! From then on the thread runs to a different instruction of the loop each time, because it might
 //! hold a lock at any fixed one.
 
+use crate::declared::{Declarations, DeclaredLoop};
 use crate::sites::INT3;
 use crate::steps::{Recording, State};
 use crate::thread::{Status, Stop};
@@ -41,7 +42,7 @@ const YIELDS_MAX: u64 = 2_500;
 /// A loop in which a thread has exceeded the limit on CPU time, although its state did not recur.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct CountingLoop {
-    /// The number of the call of [`Thread::resume`] that did not end.
+    /// The number of the call of [`Thread::resume`] that did not end, or 0 for a declared loop.
     turn: u64,
     address: u64,
     /// The code at `address`, which identifies the loop in other processes.
@@ -58,13 +59,26 @@ struct Watch {
     has_ended: Cell<bool>,
 }
 
+impl Watch {
+    fn new(place: CountingLoop) -> Rc<Watch> {
+        Rc::new(Watch {
+            place,
+            sites: OnceCell::new(),
+            hits_left: Cell::new(IDLE_HITS_MAX),
+            has_ended: Cell::new(false),
+        })
+    }
+}
+
 /// What a tracer knows about loops.
 #[derive(Default)]
 pub(crate) struct Loops {
     turn: Cell<u64>,
-    /// Ordered by turn.
+    /// In the order in which they become active.
     watches: RefCell<Vec<Rc<Watch>>>,
     endless: Cell<Option<CountingLoop>>,
+    endless_name: RefCell<Option<DeclaredLoop>>,
+    pub(crate) declarations: RefCell<Declarations>,
     /// The lengths of earlier cycles, by instruction. They only speed up the detection.
     cycle_steps: RefCell<BTreeMap<u64, usize>>,
 }
@@ -100,15 +114,14 @@ impl Tracer {
         self.loops.endless.get()
     }
 
+    /// Returns the declaration of [`Tracer::endless_loop`], unless its code is not from a file.
+    pub fn endless_loop_name(&self) -> Option<DeclaredLoop> {
+        self.loops.endless_name.borrow().clone()
+    }
+
     /// Makes threads yield in the loops that earlier attempts at the same run have found.
     pub fn yield_in(&self, loops: &[CountingLoop]) {
-        let watch = |place: &CountingLoop| Watch {
-            place: *place,
-            sites: OnceCell::new(),
-            hits_left: Cell::new(IDLE_HITS_MAX),
-            has_ended: Cell::new(false),
-        };
-        (self.loops.watches).replace(loops.iter().map(watch).map(Rc::new).collect());
+        (self.loops.watches).replace(loops.iter().copied().map(Watch::new).collect());
     }
 
     /// True if yielding has let a thread leave the loop, which therefore polls.
@@ -121,6 +134,21 @@ impl Tracer {
 }
 
 impl Loops {
+    /// Adds an active watch for a declared loop, unless it has one at this address.
+    pub(crate) fn watch_now(&self, address: u64, code: [u8; 8]) {
+        let place = CountingLoop {
+            turn: 0,
+            address,
+            code,
+        };
+        let active = self.active();
+        if !active.iter().any(|it| it.place == place) {
+            self.watches
+                .borrow_mut()
+                .insert(active.len(), Watch::new(place));
+        }
+    }
+
     /// The watches whose turn has come. Until then, the run must equal the earlier one.
     fn active(&self) -> Vec<Rc<Watch>> {
         let watches = self.watches.borrow();
@@ -141,6 +169,7 @@ impl Thread {
     /// Sets the breakpoints before the thread runs. Where that fails, the timer finds the loop.
     pub(crate) fn begin_turn(&mut self) {
         let loops = &self.process.tracer.loops;
+        self.process.watch_declared_loops();
         loops.turn.update(|turn| turn + 1);
         let active = loops.active();
         for watch in &active[self.process.watches_applied.replace(active.len())..] {
@@ -310,6 +339,8 @@ impl Thread {
         }
         self.remove_breakpoint()?;
         let loops = &self.process.tracer.loops;
+        let name = address.and_then(|address| self.process.name_loop(address));
+        loops.endless_name.replace(name);
         loops.endless.set(address.and_then(|address| {
             let code = self.process.read_code(address)?;
             Some(CountingLoop {

@@ -1,15 +1,16 @@
 //! Unwinds the stack of a thread, and names the functions on it.
 
-use crate::tracer::version_of;
-use crate::{Function, Process, Region, Symbols, Thread};
+use crate::tracer::{FileVersion, version_of};
+use crate::{Function, Process, Region, Symbols, Thread, Tracer};
 use gimli::{
     BaseAddresses, CfaRule, EhFrame, EhFrameHdr, LittleEndian, RegisterRule, UnwindContext,
     UnwindSection, X86_64,
 };
+use std::collections::BTreeMap;
 use std::fmt;
 use std::fs::File;
 use std::os::unix::fs::MetadataExt;
-use std::rc::Rc;
+use std::sync::{Arc, Mutex, PoisonError};
 
 const FRAMES_MAX: usize = 16;
 /// `mov rax, SYS_rt_sigreturn; syscall`, to which a signal handler returns.
@@ -17,13 +18,16 @@ const RESTORER: [u8; 9] = [0x48, 0xc7, 0xc0, 0x0f, 0, 0, 0, 0x0f, 0x05];
 /// The offset of the registers in a `ucontext_t`.
 const CONTEXT_REGISTERS: u64 = 40;
 
+/// The symbols of real files, which all runs of a sweep share.
+static SYMBOLS: Mutex<BTreeMap<FileVersion, Option<Arc<Symbols>>>> = Mutex::new(BTreeMap::new());
+
 /// A place in the code of a process.
 #[derive(Clone)]
 pub struct Location {
     /// The address as `addr2line` expects it, or the real address if the code is not from a file.
     pub address: u64,
     /// The name of the file and its symbols.
-    pub file: Option<(String, Rc<Symbols>)>,
+    pub file: Option<(String, Arc<Symbols>)>,
     /// In a backtrace, whether a signal has interrupted this frame to run the handler above it.
     pub is_interrupted: bool,
 }
@@ -54,6 +58,24 @@ struct Frame {
     is_interrupted: bool,
 }
 
+impl Tracer {
+    fn symbols_of(&self, file: &File) -> Option<Arc<Symbols>> {
+        let status = file.metadata().ok()?;
+        let mut of_all_runs = SYMBOLS.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut of_this_run = self.symbols.borrow_mut();
+        let known = if status.nlink() > 0 {
+            &mut *of_all_runs
+        } else {
+            &mut *of_this_run
+        };
+        let read = || Symbols::read(file).map(Arc::new);
+        known
+            .entry(version_of(&status)?)
+            .or_insert_with(read)
+            .clone()
+    }
+}
+
 impl Process {
     pub fn locate(&self, address: u64) -> Location {
         self.locate_among(&self.regions().unwrap_or_default(), address)
@@ -80,11 +102,7 @@ impl Process {
     fn locate_in_file(&self, regions: &[Region], address: u64) -> Option<Location> {
         let region = regions.iter().find(|it| it.addresses.contains(&address))?;
         let (file, name) = self.open_mapped(region)?;
-        let mut known = self.tracer.symbols.borrow_mut();
-        let symbols = known.entry(version_of(&file.metadata().ok()?)?);
-        let symbols = symbols
-            .or_insert_with(|| Symbols::read(&file).map(Rc::new))
-            .clone()?;
+        let symbols = self.tracer.symbols_of(&file)?;
         Some(Location {
             address: symbols.address_of(address - region.addresses.start + region.offset)?,
             file: Some((name.into(), symbols)),

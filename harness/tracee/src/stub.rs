@@ -5,12 +5,15 @@
 
 use crate::{Process, Result};
 use nix::errno::Errno;
+use std::ops::Range;
 
 /// The lowest address that Linux lets a process map by default. No executable is linked there.
 pub(crate) const CODE: u64 = 0x1_0000;
 /// `syscall; int3`, with which the tracer makes a system call on behalf of the process.
-pub(crate) const SYSCALL: u64 = CODE;
-pub(crate) const SYSCALL_BYTES: usize = 3;
+pub(crate) const SYSCALL: Range<u64> = CODE..CODE + 3;
+/// Opens the file whose path is at [`SCRATCH`], maps it and closes it, all with a single stop. The
+/// arguments are those of `mmap`, with the flags of `open` in place of the descriptor.
+pub(crate) const MAP_FILE: Range<u64> = CODE + 0x10..CODE + 0x60;
 const CLOCK_GETTIME: u64 = CODE + 0x80;
 const GETTIMEOFDAY: u64 = CODE + 0x100;
 const CODE_BYTES: usize = 0x180;
@@ -29,6 +32,13 @@ std::arch::global_asm!(
     ".p2align 7",
     "gamekeeper_stub:",
     "syscall; int3",
+    ".org gamekeeper_stub + {map_file}, 0xcc",
+    "mov r12, rdi; mov r13, rsi; mov edi, {scratch}; mov rsi, r8; mov eax, {open}; syscall",
+    "test rax, rax; js 2f",
+    "mov r8, rax; mov rdi, r12; mov rsi, r13; mov eax, {mmap}; syscall",
+    "mov r12, rax; mov rdi, r8; mov eax, {close}; syscall; mov rax, r12",
+    "2: int3",
+    ".org gamekeeper_stub + {map_file_end}, 0xcc",
     // clock_gettime(edi, rsi). The CPU-time clocks 2 and 3, and clocks above 7, need the kernel.
     ".p2align 7",
     "mov ecx, {clock}; dec qword ptr [rcx]; js 4f",
@@ -49,6 +59,12 @@ std::arch::global_asm!(
     "4: mov eax, {gettimeofday}; syscall; ret",
     ".org gamekeeper_stub + {bytes}",
     ".popsection",
+    map_file = const MAP_FILE.start - CODE,
+    map_file_end = const MAP_FILE.end - CODE,
+    scratch = const SCRATCH,
+    open = const libc::SYS_open,
+    mmap = const libc::SYS_mmap,
+    close = const libc::SYS_close,
     clock = const CLOCK,
     step = const NS_PER_READ,
     clock_gettime = const libc::SYS_clock_gettime,
@@ -65,6 +81,11 @@ unsafe extern "C" {
 /// The machine code that belongs at [`CODE`].
 pub(crate) fn code() -> &'static [u8] {
     &gamekeeper_stub
+}
+
+/// The machine code of [`SYSCALL`] or [`MAP_FILE`].
+pub(crate) fn code_of(routine: Range<u64>) -> &'static [u8] {
+    &code()[(routine.start - CODE) as usize..(routine.end - CODE) as usize]
 }
 
 /// Returns the addresses of the vDSO functions of a process, each with the eight bytes of code

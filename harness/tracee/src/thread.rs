@@ -6,6 +6,7 @@
 
 use crate::spawn::path_of;
 use crate::spin::Polling;
+use crate::tracer::TICK;
 use crate::{Process, Result, SignalInfo, stub};
 use libc::user_regs_struct as Registers;
 use nix::errno::Errno;
@@ -13,7 +14,9 @@ use nix::sys::ptrace;
 use nix::unistd::Pid;
 use std::arch::x86_64::__cpuid_count;
 use std::fs::File;
+use std::ops::Range;
 use std::rc::Rc;
+use std::time::Duration;
 
 /// The offset of `uc_sigmask` in a `ucontext_t`.
 const SIGNAL_MASK_OFFSET: u64 = 296;
@@ -24,8 +27,9 @@ const TRAP_FLAG: u64 = 1 << 8;
 /// The number of ticks of the tracer's timer before a running thread is first inspected, and the
 /// maximum number between inspections. The interval doubles after each inspection.
 const INSPECT_TICKS: (u32, u32) = (2, 256);
-/// The number of single steps of an inspection, for each tick before it.
-const STEPS_PER_TICK: usize = 128;
+/// The number of single steps of an inspection, for each tick before it. A step takes tens of
+/// microseconds, so inspections slow a long computation down by about a tenth.
+const STEPS_PER_TICK: usize = 32;
 
 /// Why a thread has stopped.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -106,6 +110,25 @@ pub(crate) fn wait(tid: Pid) -> Status {
     }
 }
 
+/// Waits for the end of a thread. For a thread group leader, returns the CPU time of the process.
+pub(crate) fn reap(tid: Pid) -> Duration {
+    let mut status = 0;
+    // SAFETY: the structure consists of integers.
+    let mut usage: libc::rusage = unsafe { std::mem::zeroed() };
+    loop {
+        // SAFETY: `status` and `usage` are valid for writes.
+        let result = unsafe { libc::wait4(tid.as_raw(), &mut status, libc::__WALL, &mut usage) };
+        match Errno::result(result) {
+            Err(Errno::EINTR) => {}
+            Ok(_) if libc::WIFSTOPPED(status) => {}
+            Ok(_) | Err(_) => break,
+        }
+    }
+    let duration =
+        |time: libc::timeval| Duration::new(time.tv_sec as u64, time.tv_usec as u32 * 1000);
+    duration(usage.ru_utime) + duration(usage.ru_stime)
+}
+
 /// A stopped thread. Every method fails with `ESRCH` if its process has been killed.
 pub struct Thread {
     pub(crate) process: Rc<Process>,
@@ -179,15 +202,22 @@ impl Thread {
     /// the status and whether the signal was sent.
     pub(crate) fn wait_or_interrupt(&self, timeout_ticks: u32) -> Result<(Status, bool)> {
         let mut ticks = 0;
+        let mut cpu_at_first = None;
         loop {
             if self.process.tracer.measure_memory() {
                 self.process.kill();
                 return Err(Errno::ENOMEM);
             }
-            match wait(self.tid) {
-                Status::Tick => ticks += 1,
-                status => return Ok((status, ticks >= timeout_ticks)),
+            let status = wait(self.tid);
+            if status != Status::Tick {
+                return Ok((status, ticks >= timeout_ticks));
             }
+            // On a busy machine, the thread may only have waited for the CPU.
+            let cpu = self.process.cpu_time();
+            if cpu.saturating_sub(*cpu_at_first.get_or_insert(cpu)) < TICK * ticks {
+                continue;
+            }
+            ticks += 1;
             if ticks == timeout_ticks {
                 self.send(libc::SIGSTOP)?;
             }
@@ -316,7 +346,6 @@ impl Thread {
         } else {
             libc::O_RDONLY
         };
-        let fd = self.inject(libc::SYS_open, [stub::SCRATCH, access as u64, 0, 0, 0, 0])?;
         let protection = request.protection as u64;
         let flags = request.flags as u64;
         let args = [
@@ -324,15 +353,14 @@ impl Thread {
             request.len,
             protection,
             flags,
-            fd,
+            access as u64,
             request.offset,
         ];
-        let mapped = self.inject(libc::SYS_mmap, args);
-        self.inject(libc::SYS_close, [fd, 0, 0, 0, 0, 0])?;
-        let address = mapped?;
+        let address = self.inject_at(stub::MAP_FILE.start, stub::MAP_FILE, libc::SYS_mmap, args)?;
         let kind = request.flags & libc::MAP_TYPE;
         if request.protection & libc::PROT_EXEC != 0 && kind == libc::MAP_PRIVATE {
             self.process.watches_applied.set(0);
+            self.process.may_have_declared_loops.set(true);
             self.process.breakpoints.borrow_mut().has_new_code = true;
             self.trap_rdrand(file, request.offset, address..address + request.len)?;
         }
@@ -365,7 +393,12 @@ impl Thread {
             if !request.shares_memory {
                 breakpoints = Rc::new((*breakpoints).clone());
             }
-            Process::new(self.process.tracer.clone(), tid, breakpoints)
+            Process::new(
+                self.process.tracer.clone(),
+                tid,
+                self.process.owner.clone(),
+                breakpoints,
+            )
         };
         while wait(tid) == Status::Tick {}
         let mut child = Thread::new(process, tid)?;
@@ -435,14 +468,21 @@ impl Thread {
 
     /// Makes a real system call in this thread, without changing its registers.
     pub(crate) fn inject(&mut self, number: i64, args: [u64; 6]) -> Result<u64> {
-        self.inject_at(stub::SYSCALL, number, args)
+        self.inject_at(stub::SYSCALL.start, stub::SYSCALL, number, args)
     }
 
-    /// Like `inject`, with the instructions `syscall; int3` at `code`.
-    pub(crate) fn inject_at(&mut self, code: u64, number: i64, args: [u64; 6]) -> Result<u64> {
+    /// Like `inject`, with a routine of the stub that is at the address `code`.
+    pub(crate) fn inject_at(
+        &mut self,
+        code: u64,
+        routine: Range<u64>,
+        number: i64,
+        args: [u64; 6],
+    ) -> Result<u64> {
         // Check that the process has not replaced these instructions, because the real kernel
         // executes every system call until the thread reaches `int3`.
-        if self.process.read(code, stub::SYSCALL_BYTES)? != stub::code()[..stub::SYSCALL_BYTES] {
+        let expected = stub::code_of(routine);
+        if self.process.read(code, expected.len())? != expected {
             return Err(Errno::EFAULT);
         }
         let mut r = self.registers;

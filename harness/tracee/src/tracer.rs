@@ -27,7 +27,7 @@ use std::time::Duration;
 
 const PAGE_BYTES: NonZeroUsize = NonZeroUsize::new(4096).unwrap();
 /// The period of the real timer that interrupts the wait for a thread that does not stop.
-const TICK: Duration = Duration::from_millis(10);
+pub(crate) const TICK: Duration = Duration::from_millis(10);
 /// After this many reads of the clock, the next read is a system call. A loop that polls the clock
 /// thus lets other threads run.
 const READS_PER_STOP: u64 = 128;
@@ -84,14 +84,15 @@ pub struct Tracer {
     clock: NonNull<ClockPage>,
     pub limits: Limits,
     pub(crate) processes: RefCell<Vec<Weak<Process>>>,
-    /// The CPU time of the processes that have ended.
-    pub(crate) ended_cpu: Cell<Duration>,
+    /// The CPU time of the processes that have ended, by owner.
+    pub(crate) ended_cpu: RefCell<BTreeMap<String, Duration>>,
     /// The state of the emulated `rdrand`. `None` if the instruction is hidden instead.
     pub(crate) rdrand: Cell<Option<u64>>,
     /// The value of `TICKS` when the memory in use was last measured.
     measured_ticks: Cell<u64>,
     pub(crate) loops: Loops,
-    pub(crate) symbols: RefCell<BTreeMap<FileVersion, Option<Rc<Symbols>>>>,
+    /// The symbols of the files that exist only in this run.
+    pub(crate) symbols: RefCell<BTreeMap<FileVersion, Option<Arc<Symbols>>>>,
     /// The sites of the files that exist only in this run.
     pub(crate) sites: RefCell<BTreeMap<FileVersion, Arc<Sites>>>,
     cpu: usize,
@@ -126,7 +127,7 @@ impl Tracer {
             clock: clock.cast(),
             limits,
             processes: RefCell::default(),
-            ended_cpu: Cell::default(),
+            ended_cpu: RefCell::default(),
             rdrand: Cell::default(),
             measured_ticks: Cell::default(),
             loops: Loops::default(),
@@ -189,12 +190,16 @@ impl Tracer {
         let own_us = getrusage(UsageWho::RUSAGE_THREAD).map_or(0, |usage| {
             (usage.user_time() + usage.system_time()).num_microseconds()
         });
-        let processes = self.processes.borrow();
-        let running = processes
-            .iter()
-            .filter_map(Weak::upgrade)
-            .map(|it| it.cpu_time());
-        running.sum::<Duration>() + self.ended_cpu.get() + Duration::from_micros(own_us as u64)
+        self.cpu_time_by_owner().values().sum::<Duration>() + Duration::from_micros(own_us as u64)
+    }
+
+    /// Returns the real CPU time of the processes of each [`crate::Program::owner`].
+    pub fn cpu_time_by_owner(&self) -> BTreeMap<String, Duration> {
+        let mut times = self.ended_cpu.borrow().clone();
+        for process in self.processes.borrow().iter().filter_map(Weak::upgrade) {
+            *times.entry(process.owner.clone()).or_default() += process.cpu_time();
+        }
+        times
     }
 }
 

@@ -174,6 +174,7 @@ impl Kernel {
                 env,
                 random: std::array::from_fn(|index| random[index]),
                 user: USER,
+                owner: self.machine.label(),
             };
             let executable = entry.path();
             return match self.machine.tracer().spawn(&program) {
