@@ -111,6 +111,7 @@ pub(crate) const SUPPORTED: &[&str] = &[
     "superUser",
     "syncLimit",
     "tickTime",
+    "txnLogSizeLimitInKb",
     "znode.container.checkIntervalMs",
 ];
 
@@ -225,7 +226,7 @@ const IRRELEVANT: &str = "
     ssl.keyStore.type ssl.quorum.handshakeDetectionTimeoutMillis ssl.quorum.keyStore.type
     ssl.quorum.reloadCertFiles ssl.quorum.sslProvider ssl.quorum.trustStore.type ssl.sslProvider
     ssl.trustStore.type sslQuorumReloadCertFiles
-    syncEnabled tcpKeepAlive throttledOpWaitTime throttled_op_wait_time txnLogSizeLimitInKb version
+    syncEnabled tcpKeepAlive throttledOpWaitTime throttled_op_wait_time version
     watchManagerName watcherCleanIntervalInSeconds watcherCleanThreadsNum watcherCleanThreshold
 ";
 
