@@ -2,6 +2,7 @@
 
 An increment creates a sequential znode, and a read counts the znodes after a sync. The client speaks
 the wire protocol, because a library's threads cost more system calls than the servers.
+The optional argument is the pause between operations, in seconds.
 """
 
 import json
@@ -9,6 +10,7 @@ import os
 import random
 import socket
 import struct
+import sys
 import time
 
 CREATE, GET_CHILDREN, SYNC = 1, 8, 9
@@ -71,6 +73,7 @@ def perform(stream, operation):
         raise
 
 
+pause = float(sys.argv[1]) if sys.argv[1:] else 0.15
 addresses = [(socket.gethostbyname(host), 2181) for host in os.environ["SIM_SERVERS"].split(",")]
 while True:
     try:
@@ -78,6 +81,6 @@ while True:
             exchange(stream, struct.pack(">iqiq", 0, 0, 4000, 0) + string("\0" * 16))
             for _ in range(8):
                 perform(stream, random.choice([increment, increment, read]))
-                time.sleep(0.15)
+                time.sleep(pause)
     except (OSError, struct.error):
-        time.sleep(0.15)
+        time.sleep(pause)
