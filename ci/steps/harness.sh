@@ -49,7 +49,7 @@ while read -r command; do
     command=${command/runs\/shrunk-1/${failures[0]/seed/shrunk}}
     echo "$command"
     case $command in
-    */sync.toml* | 'sim-exec report'* | 'sim-exec shrink'*) code=0 ;;
+    */sync.toml* | 'sim-exec report'* | 'sim-exec shrink'* | 'sim-exec export'*) code=0 ;;
     *) code=1 ;;
     esac
     case $command in
@@ -60,6 +60,7 @@ while read -r command; do
     esac
     expect $code "$text" "${user[@]}" sh -c "$command"
 done <"$work/commands"
+expect 0 counter.sh "${user[@]}" bug/01-*/open.sh ls
 expect 0 failure-1.html cat report/index.html
 expect 0 'shrunk to' "${user[@]}" sh -c "$(grep -o '^sim-exec .* shrink [^<]*' report/failure-1.html) --runs 2"
 
@@ -86,6 +87,7 @@ done
 expect 1 ::error run_action merge MODE=merge
 expect 0 'runs       8:' cat "$work/merge/summary"
 expect 0 '<failure' cat "$work/merge/gamekeeper/sweep/report/junit.xml"
+expect 0 counter.sh "${user[@]}" bug/01-*/open.sh ls
 expect 0 failure-1.html cat "$work/merge/gamekeeper/sweep/report/index.html"
 truncate --size +1 "$release"/*.tar.gz
 expect 2 checksum run_action corrupt

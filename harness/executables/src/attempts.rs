@@ -12,7 +12,6 @@ use gamekeeper_runner::Run;
 use gamekeeper_tracee::{CountingLoop, DeclaredLoop, Limits, Tracer};
 use gamekeeper_world::lock;
 use std::collections::BTreeSet;
-use std::fs;
 use std::io::{self, Write};
 use std::rc::Rc;
 use std::sync::Mutex;
@@ -89,17 +88,19 @@ pub fn run(
         accepted = next;
         loops = more;
     }
-    if !loops.is_empty() && (observation.export.is_some() || observation.printed_calls.is_some()) {
+    let has_output = observation.export.is_some()
+        || observation.printed_calls.is_some()
+        || observation.recorder.is_some();
+    if !loops.is_empty() && has_output {
         let _ = writeln!(
             io::stdout(),
             "the run starts again, because a polling loop has to yield"
         );
         if let Some(export) = &observation.export {
-            // The directory was empty before the first attempt.
-            let clear = |entry: io::Result<fs::DirEntry>| fs::remove_dir_all(entry?.path());
-            let mut entries = fs::read_dir(&export.to).into_iter().flatten();
-            (entries.try_for_each(clear))
-                .map_err(|error| format!("{}: {error}", export.to.display()))?;
+            crate::export::clear(&export.to)?;
+        }
+        if let Some(recorder) = &observation.recorder {
+            recorder.reset()?;
         }
         let earlier = accepted.run.outcome;
         accepted = attempt(observation, &loops)?;

@@ -1,8 +1,9 @@
 //! The command line of `sim-exec`: what it adds to that of every simulator.
 
+use crate::export::ExportArgs;
 use crate::history::JsonHistory;
 use crate::system::Executables;
-use gamekeeper_runner::cli::{self, Simulator};
+use gamekeeper_runner::cli::{self, Context, Extension, Simulator};
 use std::path::PathBuf;
 use std::process::ExitCode;
 
@@ -12,6 +13,7 @@ const EXAMPLES: &str =
   sim-exec --system db.toml sweep --seeds 0..100      Run 100 seeds, and group their failures
   sim-exec shrink runs/seed-7                         Shrink a failing run to a minimal scenario
   sim-exec replay runs/seed-7 --strace s1             Print the system calls of a server
+  sim-exec export runs/seed-7 --to bug                Write a bug report that needs no simulator
   sim-exec merge runs --html page                     Combine shards into an HTML page";
 
 #[derive(clap::Args, Default, PartialEq)]
@@ -19,6 +21,33 @@ struct Options {
     /// Run the executables that this system file (TOML) describes.
     #[arg(long, value_name = "FILE")]
     system: Option<PathBuf>,
+}
+
+#[derive(clap::Subcommand)]
+enum Command {
+    /// Write a bug report for a run, which its reader can examine without the simulator.
+    ///
+    /// The report has a README, and a numbered state for each crash, exit or first disk error of a
+    /// server, and for the end of the run. A state has the server's files, the calls that led to
+    /// them, the acknowledged operations, and a script that starts the server on a copy of the
+    /// files. Exit code: 0 whatever the verdict, and 2 if the replay differs from the recorded run.
+    Export {
+        #[command(flatten)]
+        options: Options,
+        #[command(flatten)]
+        args: ExportArgs,
+    },
+}
+
+impl Extension<Executables, Options> for Command {
+    fn execute(&self, context: &Context<'_, Executables, Options>) -> Result<u8, String> {
+        match self {
+            Command::Export { options, args } => {
+                let system = context.open(options, Some(&args.run))?;
+                args.export(&system).map(|()| 0)
+            }
+        }
+    }
 }
 
 /// What a replay of executables shows in addition to the outcome.
@@ -47,7 +76,7 @@ pub fn main() -> ExitCode {
         interpreter: &JsonHistory,
         reports_states: false,
     };
-    cli::main::<_, Options, ()>(&simulator, &|options, recorded| match (
+    cli::main::<_, Options, Command>(&simulator, &|options, recorded| match (
         &options.system,
         recorded.and_then(|outcome| outcome.system),
     ) {

@@ -1,6 +1,7 @@
 //! Applies the faults of the nemesis to machines. Network and clock faults are passed to the
 //! simulated world (`harness/world`), as for any other system under test.
 
+use crate::export::Occasion;
 use crate::machine::Machine;
 use crate::read_error::ReadError;
 use crate::stalls::{Slowdown, Stalls};
@@ -161,10 +162,16 @@ impl FaultInjector for Injector {
         // connections.
         self.world.kill(server, mode, random);
         let machine = self.servers.get(server);
+        let occasion = match machine.kernel() {
+            _ if mode == KillMode::PowerLoss => Occasion::PowerCut,
+            Some(kernel) if !kernel.has_live_process() => Occasion::Exit,
+            _ => Occasion::Kill,
+        };
         machine.stop();
         if mode == KillMode::PowerLoss {
             machine.lose_power();
         }
+        machine.export_state(occasion);
     }
 
     fn terminate(&mut self, server: u16) -> bool {

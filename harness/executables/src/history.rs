@@ -8,7 +8,7 @@ use gamekeeper_reports::rundir::{Error, Evidence, File, MachineNames, Ops, Sympt
 use gamekeeper_reports::system::{
     ClientRecord, Completion, Generic, Interpreter, Meaning, RecordKind,
 };
-use gamekeeper_reports::timeline::Actor;
+use gamekeeper_reports::timeline::{Actor, seconds};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
@@ -47,6 +47,12 @@ struct Event {
 
 impl Event {
     fn record(&self) -> ClientRecord {
+        let mut record = self.unabridged_record();
+        record.text = shortened(&record.text);
+        record
+    }
+
+    fn unabridged_record(&self) -> ClientRecord {
         let completed = |completion| RecordKind::Complete { id: 0, completion };
         let (word, kind) = match self.r#type {
             Type::Invoke => (
@@ -83,7 +89,7 @@ impl Event {
                 .map(Actor::Machine),
             server: None,
             kind,
-            text: shortened(&format!("{word} {}{key}{value}{error}", self.f)),
+            text: format!("{word} {}{key}{value}{error}", self.f),
         }
     }
 }
@@ -94,6 +100,38 @@ pub fn property(config: &Config) -> &'static str {
         Some("list-append") => "isolation",
         _ => "linearizability",
     }
+}
+
+/// Lists the operations that were acknowledged by `at_ns`, and those whose outcome was unknown then.
+/// `history` comes from [`History::to_json_lines`].
+pub fn operations_at(history: &[u8], at_ns: u64) -> String {
+    let mut acknowledged = String::new();
+    let mut unknown = String::new();
+    let mut in_flight = BTreeMap::<u32, String>::new();
+    for event in serde_json::Deserializer::from_slice(history).into_iter::<Event>() {
+        let event = event.expect("the simulator has written the history");
+        let ClientRecord {
+            time,
+            process,
+            text,
+            ..
+        } = event.unabridged_record();
+        let line = format!("{:>10}  process {process}  {text}\n", seconds(time));
+        let invocation = in_flight.remove(&process);
+        match event.r#type {
+            // A response can reach its client after the server has crashed.
+            _ if time > at_ns => unknown.extend(invocation.map(|invocation| invocation + &line)),
+            Type::Invoke => _ = in_flight.insert(process, line),
+            Type::Ok => acknowledged += &line,
+            Type::Info => unknown.extend(invocation),
+            Type::Fail => {}
+        }
+    }
+    unknown.extend(in_flight.into_values());
+    let time = seconds(at_ns);
+    format!(
+        "# Acknowledged by {time} s:\n{acknowledged}\n# Unknown outcome at that time, each with its later result if it has one:\n{unknown}"
+    )
 }
 
 /// Keeps both ends of a long text.

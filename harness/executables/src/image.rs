@@ -214,13 +214,18 @@ fn install(
         .map_err(|errno| format!("cannot create {}: {errno}", path.display()))
 }
 
-/// Installs a file, which is executable if it is a script.
-pub fn install_text(fs: &FileSystem, path: &Path, text: &[u8]) -> Result<()> {
-    let mode = if text.starts_with(b"#!") {
+/// The mode of a file with this text, which is executable if it is a script.
+pub fn text_mode(text: &[u8]) -> u32 {
+    if text.starts_with(b"#!") {
         0o755
     } else {
         0o644
-    };
+    }
+}
+
+/// Installs a file with the mode [`text_mode`].
+pub fn install_text(fs: &FileSystem, path: &Path, text: &[u8]) -> Result<()> {
+    let mode = text_mode(text);
     let inode = install(fs, path, |volume| fs.inode(volume, Kind::file(), mode))?;
     fs.write(&inode, 0, text.to_vec());
     Ok(())

@@ -14,6 +14,7 @@
 //! | `faults`, `crash_points`, `read_error` | apply the faults of the nemesis to the machines |
 //! | `history`, `assertions`, `sanitizer`, `inputs` | interpret what the processes print and read |
 //! | `symptom` | tells the failures of commands apart, by their output and their stacks |
+//! | `export` | writes a bug report that needs no simulator |
 //! | `machine`, `image` | one machine and its initial files |
 //! | `kernel` | the system calls |
 //! | `fs` | the file system, the disk and its power cuts |
@@ -29,6 +30,7 @@ mod cli;
 mod conductor;
 mod config;
 mod crash_points;
+mod export;
 mod faults;
 mod fs;
 mod history;

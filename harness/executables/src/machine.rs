@@ -2,6 +2,7 @@
 //! needs from the rest of the run.
 
 use crate::crash_points::{CrashPoints, Kill};
+use crate::export::{Occasion, Recorder};
 use crate::fs::{Disk, DiskModel, FileSystem, Inode, InodeId, SECTOR_BYTES, Time};
 use crate::image::Image;
 use crate::inputs::Inputs;
@@ -29,6 +30,7 @@ use std::net::Ipv4Addr;
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 use std::rc::{Rc, Weak};
+use std::sync::Arc;
 use std::sync::mpsc::Sender;
 use std::task::Waker;
 
@@ -48,6 +50,7 @@ pub struct Shared {
     pub timer_slack_ns: u64,
     /// Added to the wall clocks of the world.
     pub wall_offset_ms: i64,
+    pub recorder: Option<Arc<Recorder>>,
     pub printed_calls: Option<SyscallFilter>,
     pub stalled_places: Option<Sender<StallPlace>>,
     pub machines: RefCell<BTreeMap<Ipv4Addr, Weak<Machine>>>,
@@ -474,6 +477,18 @@ impl Machine {
             .flatten()
             .take(len)
             .collect()
+    }
+
+    /// `None` unless the run is being exported.
+    pub fn recorder(&self) -> Option<&Recorder> {
+        self.shared.recorder.as_deref()
+    }
+
+    /// Saves the disk, if the run is being exported.
+    pub fn export_state(&self, occasion: Occasion) {
+        if let Some(recorder) = self.recorder() {
+            recorder.save(self, occasion);
+        }
     }
 
     pub fn prints_calls_of(&self, process: i32) -> bool {

@@ -10,7 +10,6 @@ use crate::fs::DiskModel;
 use crate::history::JsonHistory;
 use crate::plan::{self, Theme};
 use gamekeeper_reports::cli::print_error;
-use gamekeeper_reports::output;
 use gamekeeper_reports::rundir::{Cluster, MachineNames, SystemFile, Verdict};
 use gamekeeper_reports::system::Interpreter;
 use gamekeeper_runner::plan::{CrashPoint, Fault, FaultKind, PlannedFault, StallPlace, Target};
@@ -23,7 +22,7 @@ use gamekeeper_world::{self as world, World};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::fmt;
-use std::fs::{self, File};
+use std::fs::File;
 use std::path::Path;
 use std::sync::mpsc;
 use syscalls::Sysno;
@@ -73,7 +72,7 @@ impl fmt::Display for Settings {
 }
 
 pub struct Executables {
-    config: Config,
+    pub(crate) config: Config,
 }
 
 impl Executables {
@@ -144,7 +143,7 @@ impl Executables {
         Ok(Attempt::new(run, &tracer, loops))
     }
 
-    fn simulate_on_new_thread(
+    pub(crate) fn simulate_on_new_thread(
         &self,
         scenario: &Scenario<Settings>,
         keep: Keep,
@@ -386,15 +385,7 @@ impl System for Executables {
         }
         if let Some((host, to)) = inspection.export_disk.clone().zip(inspection.to.clone()) {
             let host = self.config.find_host(&host)?;
-            if fs::read_dir(&to)
-                .is_ok_and(|entries| entries.flatten().any(|it| it.file_name() != output::MARKER))
-            {
-                return Err(format!(
-                    "{}: the directory is not empty; choose another --to",
-                    to.display()
-                ));
-            }
-            output::create_dir(&to).map_err(|error| format!("{}: {error}", to.display()))?;
+            crate::export::create_empty(&to)?;
             observation.export = Some(Export {
                 host,
                 at_ns: inspection.at,

@@ -9,6 +9,7 @@
 mod actions;
 mod common;
 mod costs;
+mod exports;
 mod identity;
 mod liveness;
 mod machines;

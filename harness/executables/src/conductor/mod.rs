@@ -20,6 +20,7 @@ pub use recovery::RECOVERY;
 
 use crate::assertions::Assertions;
 use crate::config::Config;
+use crate::export::{Occasion, Recorder};
 use crate::faults::Injector;
 use crate::history::History;
 use crate::image::install_text;
@@ -60,6 +61,7 @@ const SETUP_RETRY_NS: u64 = 1_000 * NS_PER_MS;
 /// Options for inspecting a run during a replay. They have no effect on the run.
 #[derive(Clone, Default)]
 pub struct Observation {
+    pub recorder: Option<Arc<Recorder>>,
     pub printed_calls: Option<SyscallFilter>,
     pub export: Option<Export>,
     /// Receives the place of each stall.
@@ -152,6 +154,7 @@ impl<'a> Conductor<'a> {
             wall_offset_ms: config
                 .start_time
                 .map_or(0, |seconds| i64::from(seconds) * 1000 - EPOCH_WALL_MS),
+            recorder: observation.recorder,
             printed_calls: observation.printed_calls,
             stalled_places: observation.stalled_places,
             machines: Default::default(),
@@ -222,6 +225,9 @@ impl<'a> Conductor<'a> {
         let checked = self.run_phases().await;
         self.export_if_due(u64::MAX);
         self.exported.clone()?;
+        for server in self.servers() {
+            server.machine.export_state(Occasion::End);
+        }
         let world = &self.shared.world;
         let mut run = Run::new(self.scenario.seed);
         let outcome = &mut run.outcome;
@@ -561,6 +567,9 @@ impl<'a> Conductor<'a> {
         let (kernel, fs) = member.machine.boot(runtime, waker)?;
         if member.part == Part::Check {
             install_text(&fs, Path::new(HISTORY), &self.history.to_json_lines())?;
+        }
+        if let (Some(recorder), Part::Server(id)) = (&self.shared.recorder, member.part) {
+            recorder.observe_start(id, &member.machine, &member.node, &member.env);
         }
         if member.service != Service::Enabled {
             return Ok(());

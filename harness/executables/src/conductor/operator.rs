@@ -6,6 +6,7 @@ use super::output::Ending;
 use super::{Action, Checked, Conductor};
 use crate::action::{Command, Machines, OperatorAction, Step, Work};
 use crate::config::expand;
+use crate::export::Occasion;
 use crate::faults::ActionRequest;
 use crate::image::install_text;
 use crate::kernel::{Job, Kernel, ProcessName, Status};
@@ -246,6 +247,7 @@ impl<'a> Conductor<'a> {
         // This bypasses the nemesis, so that an armed crash point applies to the new process.
         self.shared.world.exit(member.machine.host);
         member.machine.stop();
+        member.machine.export_state(Occasion::Exit);
         self.shared.world.start(member.machine.host);
         None
     }

@@ -1,5 +1,6 @@
 //! The simulated disk: which changes to directories are durable, and the effect of a power cut.
 
+use super::call_log::CallLog;
 use super::choices::{Choices, Sampler};
 use super::durability::WHOLE_FILE;
 use super::{Inode, InodeId, Kind, Name, Volume};
@@ -11,10 +12,8 @@ use std::collections::BTreeSet;
 use std::ffi::OsStr;
 use std::ops::Range;
 use std::os::unix::ffi::OsStrExt;
-use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
-use std::{fs, io};
 
 /// ext4 commits its journal at this interval.
 pub(super) const COMMIT_INTERVAL_NS: u64 = 5_000_000_000;
@@ -41,6 +40,11 @@ pub(super) struct Stamp {
 }
 
 impl Stamp {
+    /// True for a stamp from [`Stamp::after`].
+    pub(super) fn is_between_changes(self) -> bool {
+        self.sequence % 2 == 1
+    }
+
     /// Returns a stamp between the change `sequence` and the next one. Changes have even numbers to
     /// leave room for it.
     pub(super) fn after(sequence: u64, true_ns: u64) -> Stamp {
@@ -146,6 +150,7 @@ pub struct Disk {
     /// kept.
     recent: RefCell<Vec<Stamp>>,
     name_changes: RefCell<Vec<NameChange>>,
+    pub log: RefCell<CallLog>,
 }
 
 impl Disk {
@@ -180,6 +185,7 @@ impl Disk {
     }
 
     pub(super) fn record(&self, stamp: Stamp, edits: Vec<Edit>, description: String) {
+        self.log.borrow_mut().record_change(stamp, None);
         (self.name_changes.borrow_mut()).push(NameChange {
             stamp,
             edits,
@@ -220,7 +226,7 @@ impl Disk {
     }
 
     /// Every inode on the disk with its path, parents first.
-    fn walk(&self) -> Vec<(PathBuf, Rc<Inode>)> {
+    pub(super) fn walk(&self) -> Vec<(PathBuf, Rc<Inode>)> {
         let (mut all, mut next) = (self.roots.borrow().clone(), 0);
         while let Some((path, inode)) = all.get(next).cloned() {
             if let Ok(directory) = inode.directory() {
@@ -329,9 +335,10 @@ impl Disk {
     /// Ends a sync of a file with an error.
     pub fn fail_sync(&self, sync: PendingSync) {
         for mut contents in sync.inodes.iter().filter_map(|inode| inode.contents()) {
-            contents
+            let dropped = contents
                 .durability
                 .fail_sync(sync.bytes.clone(), sync.sequence);
+            self.log.borrow_mut().lose_data(&dropped);
             contents.failed_syncs += 1;
         }
     }
@@ -344,6 +351,8 @@ impl Disk {
 
     pub(super) fn lose_power_with(&self, true_ns: u64, choices: &mut dyn Choices) -> Vec<String> {
         let stamp = self.now(true_ns);
+        self.mark_unsynced_calls();
+        let mut log = self.log.borrow_mut();
         let is_old = |stamp: &&Stamp| stamp.true_ns + COMMIT_INTERVAL_NS <= true_ns;
         let old = self
             .recent
@@ -366,6 +375,7 @@ impl Disk {
                 change.persist();
             } else {
                 blocked.extend(change.places());
+                log.lose_name(change.stamp);
                 losses.push(change.description);
             }
         }
@@ -388,41 +398,39 @@ impl Disk {
                 (None, Some((first, last))) => choices.commit(first - 1, last),
                 (None, None) => 0,
             };
-            if let Some(loss) = file.lose_power(self.model, committed, choices) {
+            let lost = file.lose_power(self.model, committed, choices);
+            log.lose_data(&lost.parts);
+            log.lose_stores(true_ns, &path, &lost.parts);
+            if let Some(loss) = lost.describe(file.durable.len) {
                 losses.push(format!("`{}`: {loss}", path.display()));
             }
             contents.reload();
         }
+        log.end_power_cut(&seen);
         self.committed.set(stamp.sequence);
         self.synced.set(stamp.sequence);
         losses
     }
 
-    /// Copies the directories, files and symbolic links to the real directory `to`, under their
-    /// absolute paths and with their modes.
-    pub fn export(&self, to: &Path) -> io::Result<()> {
-        let mut modes = Vec::new();
-        for (path, inode) in self.walk() {
-            let path = to.join(path.strip_prefix("/").unwrap_or(&path));
-            if matches!(inode.kind, Kind::Directory(_) | Kind::File(_)) {
-                // The copy has another owner, whose privileges an executable must not gain.
-                let kept = if inode.is_directory() { 0o7777 } else { 0o1777 };
-                modes.push((path.clone(), inode.permissions.get() & kept));
-            }
-            match &inode.kind {
-                Kind::Directory(_) => fs::create_dir_all(path)?,
-                Kind::File(contents) => contents.borrow().copy_to(&fs::File::create_new(path)?)?,
-                Kind::Symlink(target) => {
-                    std::os::unix::fs::symlink(OsStr::from_bytes(target), path)?
-                }
-                Kind::HostFile { .. } | Kind::Device(_) | Kind::Socket | Kind::Fifo => {}
+    /// Updates which calls in the log are marked as unsynced.
+    pub fn mark_unsynced_calls(&self) {
+        let mut log = self.log.borrow_mut();
+        if log.calls.is_empty() {
+            return;
+        }
+        let committed = match self.model {
+            DiskModel::Ext4 => self.committed.get(),
+            DiskModel::Posix => 0,
+        };
+        let names = self.name_changes.borrow();
+        let mut unsynced = BTreeSet::from_iter(names.iter().map(|it| it.stamp.sequence));
+        let named = self.walk().into_iter().map(|(_, inode)| inode);
+        for inode in named.chain(log.unlinked()) {
+            if let Some(contents) = inode.contents() {
+                unsynced.extend(contents.durability.unsynced(committed));
             }
         }
-        // A directory comes after its contents, because its mode may deny access to them.
-        for (path, mode) in modes.into_iter().rev() {
-            fs::set_permissions(path, fs::Permissions::from_mode(mode))?;
-        }
-        Ok(())
+        log.mark_unsynced(&unsynced);
     }
 }
 

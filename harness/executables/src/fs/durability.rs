@@ -216,6 +216,21 @@ impl Durability {
         });
     }
 
+    /// Returns the numbers of the changes that are not durable, if the journal holds `committed`.
+    pub(super) fn unsynced(&self, committed: u64) -> BTreeSet<u64> {
+        let writes = self.dirty.values().flatten();
+        let mut unsynced = BTreeSet::from_iter(writes.map(|it| it.stamp.sequence));
+        for sequence in self.resizes.iter().map(|it| it.stamp.sequence) {
+            if sequence > committed {
+                unsynced.insert(sequence);
+            } else {
+                // A truncation also counts as a write, which clears the rest of its last block.
+                unsynced.remove(&sequence);
+            }
+        }
+        unsynced
+    }
+
     pub(super) fn is_dirty(&self, offset: u64) -> bool {
         let mut writes = self.dirty.get(&(offset / PAGE_BYTES)).into_iter().flatten();
         writes.any(|write| write.range().contains(&offset))
@@ -302,15 +317,20 @@ impl Durability {
     }
 
     /// Rule `failed-sync`: the pages remain readable, but are marked as clean and never written.
-    pub(super) fn fail_sync(&mut self, bytes: Range<u64>, sequence: u64) {
+    /// Returns the writes that are dropped.
+    pub(super) fn fail_sync(&mut self, bytes: Range<u64>, sequence: u64) -> Vec<LostPart> {
+        let mut dropped = Losses::default();
         self.commit(sequence);
         for write in self.take_writes(bytes, sequence).into_iter().rev() {
             self.durable.resize(self.durable.len.max(write.range().end));
             // Storing the same bytes again would dirty the page unnoticed, so assume that it happens.
-            if !write.is_system_call {
+            if write.is_system_call {
+                dropped.add(Rule::FailedSync, write.stamp, write.range());
+            } else {
                 self.put_back(write);
             }
         }
+        dropped.parts
     }
 
     /// Makes durable what Linux has written on its own by `true_ns`.
@@ -338,14 +358,13 @@ impl Durability {
         all.clone().min().zip(all.max())
     }
 
-    /// Simulates a power cut that keeps the metadata up to the change `committed`. Returns a
-    /// description of what is lost, if anything is.
+    /// Simulates a power cut that keeps the metadata up to the change `committed`.
     pub(super) fn lose_power(
         &mut self,
         model: DiskModel,
         committed: u64,
         choices: &mut dyn Choices,
-    ) -> Option<String> {
+    ) -> Losses {
         self.commit(committed);
         // Rule `unwritten-block` also applies to `auto_da_alloc`, which does not wait for the data.
         if let Some(flush) = self.flush.take()
@@ -400,7 +419,7 @@ impl Durability {
         self.resizes.clear();
         self.lengths.clear();
         self.dirty_bytes = 0;
-        losses.describe(len)
+        losses
     }
 
     fn choose_length(&self, committed: u64, choices: &mut dyn Choices) -> u64 {
@@ -500,28 +519,30 @@ impl Durability {
 /// The rule by which a change to a file is lost.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, strum::Display)]
 #[strum(serialize_all = "kebab-case")]
-enum Rule {
+pub(super) enum Rule {
     LostSector,
     UnwrittenBlock,
     ShortAppend,
     UncommittedResize,
+    FailedSync,
 }
 
-/// Sums up what a file loses, for the timeline.
+/// A part of a change that does not reach the disk.
+pub(super) struct LostPart {
+    pub(super) rule: Rule,
+    pub(super) stamp: Stamp,
+    pub(super) bytes: Range<u64>,
+}
+
+/// What a file loses.
 #[derive(Default)]
-struct Losses {
-    /// The time of each change, by its number.
-    changes: BTreeMap<u64, u64>,
-    bytes: Option<Range<u64>>,
-    rules: BTreeSet<Rule>,
+pub(super) struct Losses {
+    pub(super) parts: Vec<LostPart>,
 }
 
 impl Losses {
     fn add(&mut self, rule: Rule, stamp: Stamp, bytes: Range<u64>) {
-        self.changes.insert(stamp.sequence, stamp.true_ns);
-        self.rules.insert(rule);
-        let all = self.bytes.get_or_insert(bytes.clone());
-        *all = all.start.min(bytes.start)..all.end.max(bytes.end);
+        self.parts.push(LostPart { rule, stamp, bytes });
     }
 
     fn add_writes(&mut self, rule: Rule, writes: &[PageWrite]) {
@@ -530,11 +551,16 @@ impl Losses {
         }
     }
 
-    fn describe(self, len: u64) -> Option<String> {
-        let bytes = self.bytes?;
-        let since = seconds(*self.changes.values().min()?);
-        let changes = counted(self.changes.len() as u64, "change");
-        let rules = Vec::from_iter(self.rules.iter().map(Rule::to_string)).join(", ");
+    /// Sums up the losses of a file that now has `len` bytes, if there are any.
+    pub(super) fn describe(&self, len: u64) -> Option<String> {
+        let parts = || self.parts.iter();
+        let bytes =
+            parts().map(|it| it.bytes.start).min()?..parts().map(|it| it.bytes.end).max()?;
+        let times = BTreeMap::from_iter(parts().map(|it| (it.stamp.sequence, it.stamp.true_ns)));
+        let since = seconds(*times.values().min()?);
+        let changes = counted(times.len() as u64, "change");
+        let rules = BTreeSet::from_iter(parts().map(|it| it.rule));
+        let rules = Vec::from_iter(rules.iter().map(Rule::to_string)).join(", ");
         Some(format!(
             "{changes} to bytes {bytes:?}, made since {since} s; the length is now {len} ({rules})"
         ))

@@ -5,21 +5,25 @@
 //! directories are on the simulated [`Disk`]. Paths and symbolic links are resolved here and never
 //! by the real kernel, so no path leads to a real file that could be changed.
 
+mod call_log;
 mod choices;
 mod contents;
 #[cfg(test)]
 mod differential;
 mod disk;
 mod durability;
+mod export;
 mod sectors;
 #[cfg(test)]
 mod server_model;
 #[cfg(test)]
 mod tests;
 
+pub use call_log::LoggedCall;
 pub use contents::Contents;
 pub use disk::{Disk, DiskModel, SyncScope};
 pub use durability::WHOLE_FILE;
+pub use export::below;
 pub use sectors::{PAGE_BYTES, SECTOR_BYTES};
 
 use crate::inputs::Inputs;
@@ -622,6 +626,9 @@ impl FileSystem {
         for edit in edits {
             edit.directory.touch(wall_ns);
             let replaced = edit.directory.set_entry(&edit.name, edit.inode.clone());
+            if let Some(inode) = &replaced {
+                self.disk.log.borrow_mut().record_unlink(inode);
+            }
             for inode in edit.inode.iter().chain(&replaced) {
                 inode.changed_ns.set(wall_ns);
                 if let Some((mut contents, stamp)) = inode.contents().zip(stamp) {
@@ -639,12 +646,23 @@ impl FileSystem {
     fn modify(&self, inode: &Inode, change: impl FnOnce(&mut Contents, Option<Stamp>)) {
         if let Kind::File(contents) = &inode.kind {
             inode.touch(self.now.get().wall_ns);
-            change(&mut contents.borrow_mut(), self.stamp(inode));
+            let stamp = self.stamp(inode);
+            if let Some(stamp) = stamp {
+                self.disk
+                    .log
+                    .borrow_mut()
+                    .record_change(stamp, Some(inode.id));
+            }
+            change(&mut contents.borrow_mut(), stamp);
         }
     }
 
     pub fn write(&self, inode: &Inode, offset: u64, data: Vec<u8>) {
         self.modify(inode, |contents, stamp| {
+            if stamp.is_some() {
+                let bytes = offset..offset + data.len() as u64;
+                self.disk.log.borrow_mut().record_write(bytes);
+            }
             contents.write(offset, &data, stamp)
         });
     }

@@ -209,6 +209,7 @@ impl Task {
     /// `can_tear` is true for a write that a kill can end in the middle.
     fn reaches_crash_point(&self, inode: &Inode, can_tear: bool) -> bool {
         self.notice_stores();
+        self.log_call_on(inode);
         let count = |points: &mut CrashPoints| {
             let kill = points.before_operation(self.call.get(), inode, can_tear)?;
             Some(kill.with_detail(&format!("before {}", self.describe_call(Some(inode)))))
@@ -218,7 +219,9 @@ impl Task {
 
     /// Yields to the conductor, which kills the machine unless the fault has ended.
     async fn await_kill(&self) {
+        self.log_crash_point(true);
         self.kernel.sleep_ns(1).await;
+        self.log_crash_point(false);
     }
 
     /// Names the current system call, the file or directory that it changes, and its process.
@@ -237,7 +240,7 @@ impl Task {
         match inode {
             Some(inode) if inode.volume() != Volume::Disk => return Ok(0),
             Some(inode) => self.before_change(inode).await,
-            None => {}
+            None => _ = self.log_disk_call(None),
         }
         let disk = &kernel.fs.disk;
         let sync = disk.begin_sync(scope.clone(), kernel.runtime.true_ns());
@@ -305,6 +308,7 @@ impl Task {
     /// The current contents of mapped pages become a state that a power cut can leave.
     pub(super) fn sys_sync_file_range(&self, fd: i32) -> Result {
         if let Ok(node) = self.file(fd)?.node() {
+            self.log_call_on(&node.inode);
             self.kernel.fs().notice_mapped_writes(&node.inode);
         }
         Ok(0)

@@ -10,6 +10,7 @@
 mod abi;
 mod control;
 mod descriptors;
+mod disk_calls;
 mod dispatch;
 mod edges;
 mod environment;

@@ -145,6 +145,7 @@ impl Task {
 
     pub(super) fn create(&self, entry: &Entry, kind: Kind, mode: u32) -> Result<Rc<Inode>> {
         if entry.inode.is_none() && entry.parent.volume() == Volume::Disk {
+            self.log_call_on(&entry.parent);
             self.kernel.machine.allocate(1)?;
         }
         let created =

@@ -223,6 +223,13 @@ impl Kernel {
         process
     }
 
+    /// True if some process has not ended.
+    pub fn has_live_process(&self) -> bool {
+        !self
+            .processes_where(|it| it.status.get().is_none())
+            .is_empty()
+    }
+
     /// Returns the processes that match, including those that have ended and are not reaped yet.
     pub(super) fn processes_where(&self, matches: impl Fn(&Process) -> bool) -> Vec<Rc<Process>> {
         let all = self.processes.borrow();

@@ -8,7 +8,7 @@ use std::str::FromStr;
 use syscalls::Sysno;
 
 /// The number of bytes that are shown of a buffer.
-const SHOWN_BYTES: usize = 64;
+pub(super) const SHOWN_BYTES: usize = 64;
 
 /// Selects the processes whose calls are printed: `s1` for all on a machine, or `s1:1002` for one.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -43,13 +43,7 @@ impl Task {
     }
 
     pub(super) fn decode_buffer(&self, address: u64, data: &[u8]) {
-        let more = if data.len() > SHOWN_BYTES { "..." } else { "" };
-        self.decode(address, || {
-            format!(
-                "\"{}\"{more}",
-                data[..data.len().min(SHOWN_BYTES)].escape_ascii()
-            )
-        });
+        self.decode(address, || buffer_text(data));
     }
 
     /// Prints a line with the current time and thread, if the calls of this process are printed.
@@ -91,13 +85,7 @@ impl Task {
             ) {
                 shown.extend(decoded.into_iter().map(|(_, text)| text));
             }
-            let result = match result {
-                Ok(value) => number_text(*value),
-                Err(Failure::Errno(errno)) => format!("-1 {errno:?}"),
-                Err(Failure::Interrupted) => "? (interrupted)".into(),
-                Err(Failure::NoReturn) => "?".into(),
-                Err(Failure::Unsupported(_)) => "? (not simulated)".into(),
-            };
+            let result = result_text(result);
             let waited = match self.kernel.runtime.true_ns() - began_ns {
                 ..1_000 => String::new(),
                 ns => format!(" <{}>", seconds(ns)),
@@ -105,6 +93,22 @@ impl Task {
             let name = call.map_or(format!("syscall_{number}"), |call| call.to_string());
             format!("{name}({}) = {result}{waited}", shown.join(", "))
         });
+    }
+}
+
+pub(super) fn buffer_text(data: &[u8]) -> String {
+    let more = if data.len() > SHOWN_BYTES { "..." } else { "" };
+    let shown = data[..data.len().min(SHOWN_BYTES)].escape_ascii();
+    format!("\"{shown}\"{more}")
+}
+
+pub(super) fn result_text(result: &Result) -> String {
+    match result {
+        Ok(value) => number_text(*value),
+        Err(Failure::Errno(errno)) => format!("-1 {errno:?}"),
+        Err(Failure::Interrupted) => "? (interrupted)".into(),
+        Err(Failure::NoReturn) => "?".into(),
+        Err(Failure::Unsupported(_)) => "? (not simulated)".into(),
     }
 }
 

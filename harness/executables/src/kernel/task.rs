@@ -1,6 +1,7 @@
 //! The task that serves one thread: its main loop, its waits, and access to its memory.
 
 use super::abi;
+use super::disk_calls::DiskCall;
 use super::executor::TaskKind;
 use super::process::{Process, Status, ThreadState};
 use super::slack::TimerSlack;
@@ -40,6 +41,7 @@ pub(super) struct Task {
     pub(super) decoded: Option<RefCell<Vec<(u64, String)>>>,
     /// The number of the current system call.
     pub(super) call: Cell<u64>,
+    pub(super) disk_call: Cell<DiskCall>,
     /// The number of ptrace stops since the thread last waited.
     busy_stops: Cell<u64>,
     /// The number of consecutive stops at which the thread only polled.
@@ -79,6 +81,7 @@ impl Task {
             thread: thread.clone(),
             tracee: RefCell::new(tracee),
             call: Cell::new(0),
+            disk_call: Cell::default(),
             busy_stops: Cell::new(0),
             polling_stops: Cell::new(0),
             slack: TimerSlack::new(kernel.machine.timer_slack_ns()),
@@ -158,7 +161,9 @@ impl Task {
             Some(call) => {
                 self.stall_if_due(Point::BeforeCall { call, previous })
                     .await;
+                self.begin_call(args);
                 let result = self.dispatch(call, args).await;
+                self.end_call(&result);
                 if result.is_ok() && !self.thread.has_exited.get() {
                     self.stall_if_due(Point::AfterCall { call, previous }).await;
                 }
