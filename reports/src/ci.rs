@@ -87,6 +87,8 @@ mod tests {
             verdict: "invalid".into(),
             count: 1,
             seeds: vec![1],
+            is_trial: false,
+            kept_by_fault: Default::default(),
             replay: "100%".into(),
             kept: Vec::new(),
             seen: None,

@@ -27,7 +27,8 @@ pub struct Difference {
 /// Identifies a run, wherever the simulator and the system are installed.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct RunKey {
-    seed: u64,
+    number: u64,
+    search: Option<u64>,
     scenario: Option<String>,
     system: Option<String>,
     intensity_permille: Option<u32>,
@@ -36,7 +37,8 @@ struct RunKey {
 impl RunKey {
     fn of(sweep: &Sweep, run: &SweepRun) -> RunKey {
         RunKey {
-            seed: run.outcome.seed,
+            number: run.number(),
+            search: sweep.search,
             scenario: run.scenario.clone(),
             system: sweep.system.clone(),
             intensity_permille: sweep.intensity_permille,
@@ -59,9 +61,8 @@ impl Difference {
         let mut new = merge(&[new_path], |sweep, run| {
             if let Some(before) = before.remove(&RunKey::of(sweep, run)) {
                 in_both += 1;
-                changed.extend(
-                    (before != result_of(run)).then(|| (run.outcome.seed, run.replay.clone())),
-                );
+                changed
+                    .extend((before != result_of(run)).then(|| (run.number(), run.replay.clone())));
             }
         })?;
         changed.sort();

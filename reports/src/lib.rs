@@ -25,6 +25,7 @@ pub mod read;
 pub mod results;
 pub mod rundir;
 pub mod scenario;
+pub mod search;
 pub mod summary;
 pub mod sweep;
 pub mod sweep_page;

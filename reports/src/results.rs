@@ -9,6 +9,7 @@
 
 use crate::output;
 use crate::rundir::{Error, Outcome, without_position};
+use crate::search::TrialRecord;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -33,6 +34,9 @@ pub struct Sweep {
     /// The hash of each scenario file, by base name.
     pub scenarios: BTreeMap<String, String>,
     pub intensity_permille: Option<u32>,
+    /// The seed of a systematic search, whose range of seeds is empty.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub search: Option<u64>,
     /// The half-open range of seeds.
     pub seeds: (u64, u64),
     /// The zero-based index of this shard, and the number n of shards. A shard runs every n-th
@@ -55,6 +59,8 @@ pub struct SweepRun {
     /// The base name of the scenario file.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub scenario: Option<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub trial: Option<TrialRecord>,
     /// The coverage goals of the sweep that this run reached.
     pub coverage: Vec<String>,
     /// The command that replays the run.
@@ -70,6 +76,15 @@ pub struct SweepRun {
     pub inputs: BTreeMap<String, String>,
 }
 
+impl SweepRun {
+    /// Returns the seed, or the number of a trial.
+    pub fn number(&self) -> u64 {
+        self.trial
+            .as_ref()
+            .map_or(self.outcome.seed, |it| it.number)
+    }
+}
+
 impl Sweep {
     pub fn new(command: String, revision: &str, seeds: (u64, u64), shard: (u64, u64)) -> Sweep {
         Sweep {
@@ -80,6 +95,7 @@ impl Sweep {
             system: None,
             scenarios: BTreeMap::new(),
             intensity_permille: None,
+            search: None,
             shard,
             properties: Vec::new(),
             probes: Vec::new(),
@@ -120,6 +136,7 @@ impl Sweep {
     /// Returns whether a seed means the same runs in both sweeps, provided that no file has changed.
     pub(crate) fn has_options_of(&self, other: &Sweep) -> bool {
         self.system == other.system
+            && self.search == other.search
             && self.intensity_permille == other.intensity_permille
             && self.scenarios.keys().eq(other.scenarios.keys())
     }

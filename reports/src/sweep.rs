@@ -6,7 +6,8 @@
 use crate::checks::Checks;
 use crate::nightly::{NightlyRun, Streak};
 use crate::results::{Results, Sweep, SweepRun};
-use crate::rundir::{Error, ExcusedStop, Identity, Outcome, counted, counts, cpu_shares, ratio};
+use crate::rundir::{Error, ExcusedStop, Identity, counted, counts, cpu_shares, ratio};
+use crate::search::{SearchSummary, SearchTally};
 use serde::{Deserialize, Serialize};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -31,6 +32,9 @@ pub struct Failure {
     pub count: u64,
     /// The smallest seeds, sorted.
     pub seeds: Vec<u64>,
+    /// Whether `seeds` are the numbers of trials.
+    #[serde(default)]
+    pub is_trial: bool,
     /// The position of its first run among all runs in the order of their seeds, from 1.
     pub first_run: u64,
     /// The evidence of its first run.
@@ -39,10 +43,24 @@ pub struct Failure {
     pub replay: String,
     /// The run directories that were written, starting with the run that `replay` reproduces.
     pub kept: Vec<String>,
+    /// For a search, a run directory for each kind of fault that has led to the failure.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub kept_by_fault: BTreeMap<String, String>,
     /// The most recent streak of earlier nightly runs that had this failure.
     pub seen: Option<Streak>,
     /// Whether this is a listed known failure, which does not fail the sweep.
     pub known: bool,
+}
+
+impl Failure {
+    /// The word for an element of `seeds`.
+    pub fn unit(&self) -> &'static str {
+        unit(self.is_trial)
+    }
+}
+
+fn unit(is_trial: bool) -> &'static str {
+    if is_trial { "trial" } else { "seed" }
 }
 
 /// All excused stops with the same signature.
@@ -74,6 +92,8 @@ pub struct SweepSummary {
     #[serde(default)]
     pub empty_files: Vec<String>,
     pub verdicts: BTreeMap<String, u64>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub searches: Vec<SearchSummary>,
     /// For each coverage goal, such as a leader change or a disk fault, the share of runs that
     /// reached it, per mille.
     pub coverage_permille: BTreeMap<String, u64>,
@@ -156,7 +176,13 @@ impl SweepSummary {
         if self.runs == 0 && self.not_run.is_empty() {
             gaps.push("there is no seed to run; use more seeds or fewer shards".into());
         }
+        gaps.extend(self.searches.iter().flat_map(SearchSummary::gaps));
         gaps
+    }
+
+    /// The word for the number of a run.
+    pub(crate) fn unit(&self) -> &'static str {
+        unit(!self.searches.is_empty())
     }
 
     pub fn to_json(&self) -> String {
@@ -207,6 +233,7 @@ struct Part {
     /// The results directory of each shard.
     places: BTreeMap<u64, PathBuf>,
     done: BTreeSet<(u64, Option<String>)>,
+    search: SearchTally,
 }
 
 /// Aggregates runs, in any order.
@@ -233,6 +260,7 @@ impl Tally {
                 shards,
                 places: BTreeMap::new(),
                 done: BTreeSet::new(),
+                search: SearchTally::default(),
             });
             self.parts.len() - 1
         });
@@ -250,34 +278,44 @@ impl Tally {
         self.summary.runs
     }
 
+    pub fn cpu_ns(&self) -> u64 {
+        self.summary.cpu_ns
+    }
+
+    /// Summarises a part if it is a search.
+    pub fn search(&self, part: usize) -> Option<SearchSummary> {
+        self.parts[part].search()
+    }
+
     pub fn failed(&self) -> usize {
         self.failures.values().map(Vec::len).sum()
     }
 
     /// Returns whether a run directory should be written for this run: the run failed, and is among
-    /// the first few with its signature.
+    /// the first few with its signature. Of a search, the first trial with each kind of fault is
+    /// kept, because two defects can have one symptom.
     pub fn wants_directory(&self, run: &SweepRun) -> bool {
-        self.is_early_failure(&run.outcome, run.scenario.as_deref())
-    }
-
-    /// Returns whether a run of this scenario file is among the first few with its failure.
-    pub fn is_early_failure(&self, outcome: &Outcome, scenario: Option<&str>) -> bool {
-        let Some(identity) = outcome.identity() else {
+        let Some(identity) = run.outcome.identity() else {
             return false;
         };
-        let runs = self.failures.get(&identity);
-        let before = runs
-            .into_iter()
-            .flatten()
-            .filter(|other| other.sort_key() < (outcome.seed, scenario));
-        before.count() < KEPT_PER_SIGNATURE
+        let runs = self.failures.get(&identity).into_iter().flatten();
+        let mut before = runs.filter(|other| other.sort_key() < run.sort_key());
+        match run.tried_state() {
+            Some(state) => before.all(|other| other.tried_state() != Some(state)),
+            None => before.count() < KEPT_PER_SIGNATURE,
+        }
     }
 
     /// Adds a run. Duplicates are ignored.
     pub fn add(&mut self, part: usize, run: SweepRun) {
-        let id = (run.outcome.seed, run.scenario.clone());
+        let id = (run.number(), run.scenario.clone());
         if !self.parts[part].done.insert(id) {
             return;
+        }
+        if let Some(trial) = &run.trial {
+            self.parts[part]
+                .search
+                .add(trial, run.outcome.identity().is_some());
         }
         let s = &mut self.summary;
         let outcome = &run.outcome;
@@ -304,13 +342,13 @@ impl Tally {
         for stop in &outcome.excused {
             let first = || Excused {
                 runs: 0,
-                seed: outcome.seed,
+                seed: run.number(),
                 stop: stop.clone(),
             };
             let excused = self.excused.entry(stop.signature()).or_insert_with(first);
             excused.runs += 1;
-            if outcome.seed < excused.seed {
-                excused.seed = outcome.seed;
+            if run.number() < excused.seed {
+                excused.seed = run.number();
                 excused.stop = stop.clone();
             }
         }
@@ -339,6 +377,7 @@ impl Tally {
             .map(|it| it.sweep.command.clone())
             .collect();
         s.messages_not_delivered = missing(|sweep| &sweep.messages, &s.messages);
+        s.searches = self.parts.iter().filter_map(Part::search).collect();
         s.not_run = self.parts.iter().flat_map(Part::not_run).collect();
         s.failures = self
             .failures
@@ -353,13 +392,30 @@ impl Tally {
 }
 
 impl SweepRun {
+    fn tried_state(&self) -> Option<&str> {
+        Some(&self.trial.as_ref()?.attempt.as_ref()?.state)
+    }
+
     /// Returns the sort key of the run, which is independent of the order of completion.
     fn sort_key(&self) -> (u64, Option<&str>) {
-        (self.outcome.seed, self.scenario.as_deref())
+        (self.number(), self.scenario.as_deref())
     }
 }
 
 impl Part {
+    fn search(&self) -> Option<SearchSummary> {
+        self.sweep.search?;
+        let missing = self
+            .shards
+            .clone()
+            .filter(|it| !self.places.contains_key(it));
+        let missing = missing
+            .map(|shard| self.resume(shard))
+            .take(SHARDS_LISTED)
+            .collect();
+        Some(self.search.summary(self.sweep.command.clone(), missing))
+    }
+
     fn not_run(&self) -> BTreeMap<String, u64> {
         let first = self.sweep.seeds.0;
         let shards = self.sweep.shard.1;
@@ -391,21 +447,27 @@ impl Part {
 
 fn failure((identity, mut runs): (Identity, Vec<SweepRun>), parts: &[Part]) -> Failure {
     runs.sort_by(|a, b| a.sort_key().cmp(&b.sort_key()));
-    let mut seeds: Vec<u64> = runs.iter().map(|run| run.outcome.seed).collect();
+    let mut seeds: Vec<u64> = runs.iter().map(SweepRun::number).collect();
     seeds.dedup();
     seeds.truncate(SEEDS_LISTED);
     let first = runs.first().expect("a failure has a run");
-    let id = (first.outcome.seed, first.scenario.clone());
+    let id = (first.number(), first.scenario.clone());
     let earlier: usize = parts.iter().map(|it| it.done.range(..&id).count()).sum();
     Failure {
         signature: identity.to_string(),
         verdict: first.outcome.verdict.name().into(),
         count: runs.len() as u64,
         seeds,
+        is_trial: first.trial.is_some(),
         first_run: earlier as u64 + 1,
         records: first.outcome.records(),
         replay: first.replay.clone(),
         known: first.outcome.known.is_some(),
+        kept_by_fault: runs
+            .iter()
+            .rev()
+            .filter_map(|run| Some((run.tried_state()?.into(), run.dir.clone()?)))
+            .collect(),
         kept: runs
             .into_iter()
             .filter_map(|run| run.dir)
@@ -567,6 +629,7 @@ impl fmt::Display for SweepSummary {
         for gap in self.other_gaps() {
             writeln!(f, "not run    {gap}")?;
         }
+        self.searches.iter().try_for_each(|search| search.fmt(f))?;
         // Coverage is printed only if there is no new failure. `--json` always includes it.
         if self.failures.iter().all(|failure| failure.known) {
             self.print_coverage(f)?;
@@ -574,8 +637,9 @@ impl fmt::Display for SweepSummary {
         for Excused { runs, seed, stop } in &self.excused {
             writeln!(
                 f,
-                "excused    {}, first seed {seed}: {stop}",
-                counted(*runs, "run")
+                "excused    {}, first {} {seed}: {stop}",
+                counted(*runs, "run"),
+                self.unit()
             )?;
         }
         for failure in &self.failures {
@@ -604,9 +668,12 @@ impl fmt::Display for SweepSummary {
 impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(f, "{} x {}", self.count, self.signature)?;
-        writeln!(f, "           seeds {:?}", self.seeds)?;
+        writeln!(f, "           {}s {:?}", self.unit(), self.seeds)?;
         write!(f, "           {}", self.replay)?;
-        for dir in self.kept.iter().take(1) {
+        for (fault, dir) in &self.kept_by_fault {
+            write!(f, "\n           run directory {dir}, after {fault}")?;
+        }
+        if let Some(dir) = self.kept.first().filter(|_| self.kept_by_fault.is_empty()) {
             write!(f, "\n           run directory {dir}")?;
         }
         if let Some(seen) = &self.seen {
@@ -692,8 +759,9 @@ impl SweepSummary {
             percent => format!("; {percent} % of the CPU time in the checker"),
         };
         format!(
-            "{} seeds and {} events per CPU minute, {} times real time{checker}",
+            "{} {}s and {} events per CPU minute, {} times real time{checker}",
             self.runs * 60_000 / cpu_ms,
+            self.unit(),
             self.events * 60_000 / cpu_ms,
             ratio(self.virtual_ns, self.cpu_ns)
         )

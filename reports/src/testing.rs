@@ -79,6 +79,7 @@ const TRACE: &str = "# 2 older lines were dropped
 
 pub fn sweep_run(seed: u64, verdict: Verdict) -> SweepRun {
     SweepRun {
+        trial: None,
         outcome: Outcome {
             verdict,
             ..Outcome::new(seed)

@@ -70,6 +70,7 @@ pub fn run(
 ) -> Result<Run, String> {
     let silent = Observation {
         stalled_places: observation.stalled_places.clone(),
+        recording: observation.recording.clone(),
         ..Observation::default()
     };
     let mut loops = Vec::new();

@@ -1,5 +1,6 @@
 //! The command line of `sim-exec`: what it adds to that of every simulator.
 
+use crate::explore;
 use crate::export::ExportArgs;
 use crate::history::JsonHistory;
 use crate::system::Executables;
@@ -11,6 +12,7 @@ pub(crate) const NAME: &str = "sim-exec";
 const EXAMPLES: &str =
     "  sim-exec --system db.toml --seed 0 --intensity 0    Try a system file without faults
   sim-exec --system db.toml sweep --seeds 0..100      Run 100 seeds, and group their failures
+  sim-exec --system db.toml explore --budget 5m       Try crashes and disk errors systematically
   sim-exec shrink runs/seed-7                         Shrink a failing run to a minimal scenario
   sim-exec replay runs/seed-7 --strace s1             Print the system calls of a server
   sim-exec export runs/seed-7 --to bug                Write a bug report that needs no simulator
@@ -25,6 +27,17 @@ struct Options {
 
 #[derive(clap::Subcommand)]
 enum Command {
+    /// Try kills, power cuts and disk errors at every place where a server changes its disk.
+    ///
+    /// The search lists these sites in fault-free runs and in recoveries. Each trial injects a fault
+    /// at one of them, lets the system recover and work, and restarts it once more. Results, run
+    /// directories and exit codes are those of `sweep`; untried states do not affect the exit code.
+    Explore {
+        #[command(flatten)]
+        options: Options,
+        #[command(flatten)]
+        args: explore::Arguments,
+    },
     /// Write a bug report for a run, which its reader can examine without the simulator.
     ///
     /// The report has a README, and a numbered state for each crash, exit or first disk error of a
@@ -42,6 +55,7 @@ enum Command {
 impl Extension<Executables, Options> for Command {
     fn execute(&self, context: &Context<'_, Executables, Options>) -> Result<u8, String> {
         match self {
+            Command::Explore { options, args } => args.explore(&context.open(options, None)?),
             Command::Export { options, args } => {
                 let system = context.open(options, Some(&args.run))?;
                 args.export(&system).map(|()| 0)

@@ -303,6 +303,18 @@ impl History {
         self.last_success_ns
     }
 
+    /// The names of the operations whose `ok` is not among the first `lines` lines.
+    pub fn successes_since(&self, lines: usize) -> impl Iterator<Item = &str> {
+        let successes = self.events[lines..]
+            .iter()
+            .filter(|it| it.r#type == Type::Ok);
+        successes.map(|it| it.f.as_str())
+    }
+
+    pub fn len(&self) -> usize {
+        self.events.len()
+    }
+
     pub fn is_empty(&self) -> bool {
         self.events.is_empty()
     }

@@ -11,6 +11,7 @@
 //! | `attempts` | repeats a run in which a polling loop has to yield |
 //! | `conductor` | runs the phases of one run, restarts servers, and decides the verdict |
 //! | `plan` | generates the faults of a seed |
+//! | `sites`, `explore` | place faults at exact calls, and search those places systematically |
 //! | `faults`, `crash_points`, `read_error` | apply the faults of the nemesis to the machines |
 //! | `history`, `assertions`, `sanitizer`, `inputs` | interpret what the processes print and read |
 //! | `symptom` | tells the failures of commands apart, by their output and their stacks |
@@ -30,6 +31,7 @@ mod cli;
 mod conductor;
 mod config;
 mod crash_points;
+mod explore;
 mod export;
 mod faults;
 mod fs;
@@ -41,6 +43,7 @@ mod machine;
 mod plan;
 mod read_error;
 mod sanitizer;
+mod sites;
 mod stalls;
 mod symptom;
 mod system;

@@ -10,6 +10,7 @@ use crate::kernel::{
     ConnectionHistory, Event, Kernel, Rejection, Segments, SyscallFilter, TimeWait, Unimplemented,
 };
 use crate::read_error::ReadError;
+use crate::sites::{Access, Call, Counter, Effect, SiteFault};
 use crate::stalls::CpuFaults;
 use crate::symptom::Backtrace;
 use gamekeeper_io::simulated::mix;
@@ -61,6 +62,7 @@ pub struct Shared {
     /// The real files and directories that were read.
     pub inputs: Rc<RefCell<Inputs>>,
     pub written: RefCell<Written>,
+    pub sites: RefCell<Counter>,
     pub unimplemented: RefCell<Unimplemented>,
 }
 
@@ -90,6 +92,18 @@ pub struct DiskFaults {
 }
 
 impl DiskFaults {
+    /// Makes the next call fail that a disk error applies to. A crash has no effect here.
+    pub fn begin(&mut self, effect: Effect) {
+        match effect {
+            Effect::WriteError => self.fails_next_write = Some(0),
+            Effect::ShortWrite => self.fails_next_write = Some(500),
+            Effect::DiskFull => self.spare_bytes = Some(0),
+            Effect::FsyncError => self.fails_next_sync = true,
+            Effect::ReadError => self.read_error = Some(ReadError::new(0, 0, 1)),
+            Effect::Kill | Effect::KillInWrite(_) | Effect::PowerCut(_) => {}
+        }
+    }
+
     fn allocate(&mut self, bytes: u64) -> Result<(), Errno> {
         let left = self
             .spare_bytes
@@ -381,6 +395,19 @@ impl Machine {
             .set(delay_ns > 0 && self.chance.borrow_mut().chance(650));
         self.report(Event::CrashPoint(delay_ns));
         true
+    }
+
+    /// Counts a call that is about to access the disk. Returns the site fault if it is due.
+    pub fn pass_site(&self, access: Access, describe: impl FnOnce() -> Call) -> Option<SiteFault> {
+        let server = self.host.index() as u16;
+        let fault = self
+            .shared
+            .sites
+            .borrow_mut()
+            .count_call(server, access, describe)?;
+        self.disk_faults().begin(fault.fault);
+        self.report(Event::SiteFault);
+        Some(fault)
     }
 
     /// Chooses after how many pages a kill ends a write that crosses this many page boundaries.

@@ -3,12 +3,14 @@
 use crate::attempts::{self, Attempt};
 use crate::cli::{self, Inspection};
 use crate::conductor::{
-    Conductor, Export, NOT_SIMULATED, Observation, RECOVERY, SERVER_UNHEALTHY, properties,
+    Conductor, Export, NOT_SIMULATED, Observation, RECOVERY, Recording, SERVER_UNHEALTHY,
+    properties,
 };
 use crate::config::Config;
 use crate::fs::DiskModel;
 use crate::history::JsonHistory;
 use crate::plan::{self, Theme};
+use crate::sites::{Occurrence, SiteFault};
 use gamekeeper_reports::cli::print_error;
 use gamekeeper_reports::rundir::{Cluster, MachineNames, SystemFile, Verdict};
 use gamekeeper_reports::system::Interpreter;
@@ -50,6 +52,9 @@ pub struct Settings {
         skip_serializing_if = "BTreeMap::is_empty"
     )]
     pub values: BTreeMap<String, serde_json::Value>,
+    /// Faults at exact calls, instead of a plan.
+    #[serde(default)]
+    pub site_faults: Vec<SiteFault>,
 }
 
 impl Settings {
@@ -62,7 +67,12 @@ impl Settings {
 
 impl fmt::Display for Settings {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        writeln!(f, "theme      {}", self.theme)?;
+        if self.site_faults.is_empty() {
+            writeln!(f, "theme      {}", self.theme)?;
+        }
+        for fault in &self.site_faults {
+            writeln!(f, "site fault {fault}")?;
+        }
         writeln!(f, "timeouts   up to {} µs late", self.timer_slack_us)?;
         for assignment in self.assignments() {
             writeln!(f, "setting    {assignment}")?;
@@ -168,6 +178,47 @@ impl Executables {
         run.map_or(Vec::new(), |_| places.try_iter().collect())
     }
 
+    /// Runs a scenario. An error of the simulator becomes the verdict `unknown`.
+    fn observe(&self, scenario: &Scenario<Settings>, keep: Keep, observation: Observation) -> Run {
+        self.simulate_on_new_thread(scenario, keep, observation)
+            .unwrap_or_else(|why| {
+                let mut run = Run::new(scenario.seed);
+                run.outcome.verdict = Verdict::Unknown { why };
+                run
+            })
+    }
+
+    /// Runs a scenario, and lists the sites that follow its first `phase` site faults.
+    pub(crate) fn record_sites(
+        &self,
+        scenario: &Scenario<Settings>,
+        phase: usize,
+    ) -> (Run, Vec<Occurrence>) {
+        let (occurrences, attempts) = mpsc::channel();
+        let observation = Observation {
+            recording: Some(Recording { phase, occurrences }),
+            ..Observation::default()
+        };
+        let run = self.observe(scenario, Keep::Everything, observation);
+        (run, attempts.try_iter().last().unwrap_or_default())
+    }
+
+    fn check_site_faults(&self, scenario: &Scenario<Settings>, problems: &mut Problems) {
+        let faults = &scenario.settings.site_faults;
+        if !faults.is_empty() && !scenario.plan.is_empty() {
+            problems.add(
+                "site_faults",
+                "a scenario cannot also have a `plan`; remove one of them",
+            );
+        }
+        let targets = self.config.fault_targets();
+        for (index, fault) in faults.iter().enumerate() {
+            if let Err(what) = fault.check(&targets) {
+                problems.add(format!("site_faults[{index}]"), what);
+            }
+        }
+    }
+
     /// Reports the faults that name an exempt server. An operator action may name one.
     fn check_exemptions(&self, plan: &[PlannedFault], problems: &mut Problems) {
         let targets = self.config.fault_targets();
@@ -224,6 +275,7 @@ impl System for Executables {
         });
         let settings = Settings {
             values: values.collect(),
+            site_faults: Vec::new(),
             disk_model: self.config.disk_model,
             timer_slack_us: fork(seed, "timer slack").pick(&TIMER_SLACKS_US),
             theme: Theme::of(seed, &self.config),
@@ -240,7 +292,7 @@ impl System for Executables {
     fn adjust(&self, scenario: &mut Scenario<Settings>, is_set: &dyn Fn(&str) -> bool) {
         let is_generated =
             !is_set("phases.warmup_ms") && !is_set("phases.faults_ms") && !is_set("plan");
-        if is_generated {
+        if is_generated && scenario.settings.site_faults.is_empty() {
             plan::adjust_phases(scenario, &self.config);
         }
     }
@@ -260,6 +312,7 @@ impl System for Executables {
             problems.add("theme", "the system file excludes the faults of this theme");
         }
         self.check_exemptions(&scenario.plan, problems);
+        self.check_site_faults(scenario, problems);
         for (index, planned) in scenario.plan.iter().enumerate() {
             if let Fault::Action {
                 name, interrupt, ..
@@ -304,6 +357,12 @@ impl System for Executables {
     }
 
     fn shrink(&self, shrinker: &mut Shrinker<'_, Self>) {
+        for index in (0..shrinker.best().settings.site_faults.len()).rev() {
+            if !shrinker.try_with(|it| _ = it.settings.site_faults.remove(index)) {
+                shrinker.try_with(|it| it.settings.site_faults[index].all_servers = false);
+                shrinker.try_with(|it| it.settings.site_faults[index].hold_ms = 0);
+            }
+        }
         for (name, values) in &self.config.settings {
             shrinker.try_with(|it| _ = it.settings.values.insert(name.clone(), values[0].clone()));
         }
@@ -363,12 +422,7 @@ impl System for Executables {
     }
 
     fn run(&self, scenario: &Scenario<Settings>, keep: Keep) -> Run {
-        self.simulate_on_new_thread(scenario, keep, Observation::default())
-            .unwrap_or_else(|why| {
-                let mut run = Run::new(scenario.seed);
-                run.outcome.verdict = Verdict::Unknown { why };
-                run
-            })
+        self.observe(scenario, keep, Observation::default())
     }
 
     fn inspect(

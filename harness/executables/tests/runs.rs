@@ -9,6 +9,7 @@
 mod actions;
 mod common;
 mod costs;
+mod explore;
 mod exports;
 mod identity;
 mod liveness;

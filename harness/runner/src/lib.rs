@@ -9,6 +9,7 @@ pub mod nemesis;
 pub mod plan;
 pub mod rundir;
 pub mod scenario;
+pub mod search;
 pub mod shrink;
 pub mod sweep;
 mod system;

@@ -6,7 +6,8 @@
 
 use crate::plan::Family;
 use crate::rundir::{self, REVISION};
-use crate::scenario::{INTENSITY_NORMAL, Scenario, ScenarioFile, binary_name, replay_line};
+use crate::scenario::{INTENSITY_NORMAL, Scenario, ScenarioFile, binary_name, quoted, replay_line};
+use crate::search::{SearchOptions, Trial};
 use crate::{Keep, Run, System};
 use gamekeeper_reports::cli::print_error;
 use gamekeeper_reports::results::{ResultsWriter, Sweep, SweepRun};
@@ -65,8 +66,49 @@ pub struct SweepOptions {
 
 /// Runs every scenario with every seed of the shard.
 pub fn sweep(system: &impl System, options: &SweepOptions) -> Result<SweepSummary, String> {
+    let jobs = runs(options).map(|(seed, named)| Job::Seed(seed, named));
+    run_jobs(system, options, None, jobs)
+}
+
+/// One run of a sweep or of a search.
+pub(crate) enum Job<'a, S> {
+    Seed(u64, Option<&'a Named>),
+    Trial(Box<Trial<S>>),
+}
+
+impl<'a, S> Job<'a, S> {
+    fn number(&self) -> u64 {
+        match self {
+            Job::Seed(seed, _) => *seed,
+            Job::Trial(trial) => trial.record.number,
+        }
+    }
+
+    fn scenario_file(&self) -> Option<&'a str> {
+        match self {
+            Job::Seed(_, Some((name, _))) => Some(name),
+            Job::Seed(_, None) | Job::Trial(_) => None,
+        }
+    }
+
+    fn label(&self) -> String {
+        match self {
+            Job::Seed(seed, None) => format!("seed {seed}"),
+            Job::Seed(seed, Some((name, _))) => format!("seed {seed} of {name}"),
+            Job::Trial(trial) => format!("trial {}", trial.record.number),
+        }
+    }
+}
+
+pub(crate) fn run_jobs<'a, S: System>(
+    system: &S,
+    options: &SweepOptions,
+    search: Option<SearchOptions>,
+    jobs: impl Iterator<Item = Job<'a, S::Settings>> + Send,
+) -> Result<SweepSummary, String> {
     let shard = options.shard;
     let mut sweep = Sweep::new(options.command.clone(), &REVISION, options.seeds, shard);
+    sweep.search = search.map(|it| it.seed);
     sweep.system = system.file().map(base_name);
     sweep.intensity_permille = options.intensity_permille;
     for (name, file) in &options.scenarios {
@@ -92,7 +134,7 @@ pub fn sweep(system: &impl System, options: &SweepOptions) -> Result<SweepSummar
     };
     let writer = ResultsWriter::open(&options.out, &sweep, options.resume, known)?;
     let left = sweep.runs(shard.0).saturating_sub(tally.runs());
-    let bar = progress_bar(left, options.quiet);
+    let bar = progress_bar(search.is_none().then_some(left), options.quiet);
     let results = Mutex::new(SweepResults {
         writer,
         tally,
@@ -100,17 +142,18 @@ pub fn sweep(system: &impl System, options: &SweepOptions) -> Result<SweepSummar
         inputs,
         announced: BTreeSet::new(),
         is_stopped: false,
+        budget: search.and_then(|it| it.budget),
     });
 
     let deadline = options
         .minutes_max
         .map(|minutes| Instant::now() + Duration::from_secs(minutes * 60));
-    let todo = Mutex::new(runs(options));
+    let todo = Mutex::new(jobs);
     let exits = Arc::new(AtomicBool::new(false));
     let interrupted =
         interruption(&exits).map_err(|error| format!("cannot install signal handlers: {error}"))?;
     let should_continue = || {
-        let is_stopped = interrupted.load(Ordering::Relaxed) || lock(&results).is_stopped;
+        let is_stopped = interrupted.load(Ordering::Relaxed) || lock(&results).has_ended();
         !is_stopped && deadline.is_none_or(|at| Instant::now() < at)
     };
     let running = Mutex::new(BTreeSet::new());
@@ -118,13 +161,13 @@ pub fn sweep(system: &impl System, options: &SweepOptions) -> Result<SweepSummar
     let work = || {
         while should_continue() {
             let next = todo.lock().expect("a worker does not panic").next();
-            let Some((seed, named)) = next else {
+            let Some(job) = next else {
                 break;
             };
-            let run = (seed, named.map(|(name, _)| name.as_str()));
-            running().insert(run);
-            let done = run_one(system, options, seed, named, &results, &bar);
-            running().remove(&run);
+            let label = job.label();
+            running().insert(label.clone());
+            let done = run_one(system, options, job, &results, &bar);
+            running().remove(&label);
             done?;
         }
         Ok(())
@@ -146,11 +189,10 @@ pub fn sweep(system: &impl System, options: &SweepOptions) -> Result<SweepSummar
         while ended.recv_timeout(INTERRUPTION_POLL) == Err(RecvTimeoutError::Timeout) {
             if bar.is_hidden() && !options.quiet && shown.elapsed() >= PROGRESS_INTERVAL {
                 shown = Instant::now();
-                print_error(&format!(
-                    "{} of {left} runs, {}",
-                    bar.position(),
-                    bar.message()
-                ));
+                let of = bar
+                    .length()
+                    .map_or(String::new(), |left| format!(" of {left}"));
+                print_error(&format!("{}{of} runs, {}", bar.position(), bar.message()));
             }
             if interrupted.load(Ordering::Relaxed) {
                 bar.suspend(|| report_running(&running()));
@@ -173,13 +215,10 @@ pub fn sweep(system: &impl System, options: &SweepOptions) -> Result<SweepSummar
 
 /// Prints the runs that are in progress, because the process may be killed before a stalled run
 /// ends.
-fn report_running(running: &BTreeSet<(u64, Option<&str>)>) {
-    for (seed, file) in running {
-        let file = file.map_or(String::new(), |file| format!(" of {file}"));
+fn report_running(running: &BTreeSet<String>) {
+    for run in running {
         let name = binary_name();
-        print_error(&format!(
-            "{name}: interrupted; waiting for seed {seed}{file} to end"
-        ));
+        print_error(&format!("{name}: interrupted; waiting for {run} to end"));
     }
 }
 
@@ -225,9 +264,33 @@ struct SweepResults {
     announced: BTreeSet<Identity>,
     /// Whether no further run may start.
     is_stopped: bool,
+    budget: Option<Duration>,
 }
 
 impl SweepResults {
+    fn cpu_time(&self) -> Duration {
+        Duration::from_nanos(self.tally.cpu_ns())
+    }
+
+    fn has_ended(&self) -> bool {
+        self.is_stopped || self.budget.is_some_and(|it| self.cpu_time() >= it)
+    }
+
+    fn progress(&self) -> String {
+        let mut text = format!("{} failures", self.tally.failed());
+        if let Some(search) = self.tally.search(self.part) {
+            text += &format!(", {}", search.progress());
+        }
+        if let Some(budget) = self.budget {
+            text += &format!(
+                ", {} of {} s of CPU time",
+                self.cpu_time().as_secs(),
+                budget.as_secs()
+            );
+        }
+        text
+    }
+
     /// Names an input of the run of which the sweep has, or is about to get, another version.
     fn changed_input(&self, system: &impl System, run: &Run) -> Option<String> {
         let mut new = run.inputs.clone();
@@ -263,31 +326,52 @@ fn base_name(path: impl AsRef<Path>) -> String {
     name.to_string_lossy().into_owned()
 }
 
-/// Runs a seed unless it already has a result.
-fn run_one(
-    system: &impl System,
+/// Runs a job unless it already has a result.
+fn run_one<S: System>(
+    system: &S,
     options: &SweepOptions,
-    seed: u64,
-    named: Option<&Named>,
+    job: Job<'_, S::Settings>,
     results: &Mutex<SweepResults>,
     bar: &ProgressBar,
 ) -> Result<(), String> {
-    let name = named.map(|(name, _)| name.as_str());
+    let number = job.number();
+    let label = job.label();
+    let name = job.scenario_file();
     let file = name.map(base_name);
     let part = lock(results).part;
-    if lock(results).tally.has(part, seed, file.as_deref()) {
+    if lock(results).tally.has(part, number, file.as_deref()) {
         return Ok(());
     }
-    let scenario = scenario_of(system, options, named, seed)?;
-    let mut run = system.run(&scenario, first_keep(system));
-    let is_sampled = (seed - options.seeds.0).is_multiple_of(REPEATED_ONE_IN);
-    let is_kept = (lock(results).tally).is_early_failure(&run.outcome, file.as_deref());
+    let (scenario, trial, run) = match job {
+        Job::Seed(seed, named) => (scenario_of(system, options, named, seed)?, None, None),
+        Job::Trial(trial) => (trial.scenario, Some(trial.record), trial.run),
+    };
+    let mut run = run.unwrap_or_else(|| system.run(&scenario, first_keep(system)));
+    let (dir_name, replay) = match trial {
+        Some(_) => (
+            format!("trial-{number}"),
+            format!("{}   # {label}", options.command),
+        ),
+        None => (run_name(number, name), replay_line(system, &scenario, name)),
+    };
+    let mut result = SweepRun {
+        outcome: run.outcome.clone(),
+        scenario: file,
+        coverage: coverage(&scenario, &run.outcome),
+        trial,
+        replay,
+        dir: None,
+        save_error: None,
+        inputs: BTreeMap::new(),
+    };
+    let is_sampled = (number - options.seeds.0).is_multiple_of(REPEATED_ONE_IN);
+    let is_kept = lock(results).tally.wants_directory(&result);
     if is_kept || is_sampled && !system.is_hermetic() {
         if let Some(identity) = run.outcome.identity()
             && !options.quiet
             && lock(results).announced.insert(identity.clone())
         {
-            bar.suspend(|| print_error(&format!("seed {seed}: {identity}")));
+            bar.suspend(|| print_error(&format!("{label}: {identity}")));
         }
         let first_inputs = run.inputs.clone();
         run = run_again(system, &scenario, run);
@@ -299,7 +383,7 @@ fn run_one(
         lock(results).is_stopped = true;
         let remedy = "restore it and use --resume, or sweep again";
         let line = format!(
-            "seed {seed} is not counted, because {input} has changed during the sweep: {remedy}"
+            "{label} is not counted, because {input} has changed during the sweep: {remedy}"
         );
         bar.suspend(|| print_error(&line));
         return Ok(());
@@ -307,25 +391,22 @@ fn run_one(
     let is_violation =
         matches!(run.outcome.verdict, Verdict::Invalid { .. }) && run.outcome.known.is_none();
     lock(results).is_stopped |= is_violation && options.stop_at_first;
-    let mut result = SweepRun {
-        outcome: run.outcome.clone(),
-        scenario: file,
-        coverage: coverage(&scenario, &run.outcome),
-        replay: replay_line(system, &scenario, name),
-        dir: None,
-        save_error: None,
-        inputs: run.inputs.clone(),
-    };
+    result.outcome = run.outcome.clone();
+    result.inputs = run.inputs.clone();
     if lock(results).tally.wants_directory(&result) {
-        let dir = rundir::choose_dir(system, &options.out, &run_name(seed, name), &scenario);
+        let dir = rundir::choose_dir(system, &options.out, &dir_name, &scenario);
         match rundir::write(system, &dir, &scenario, &run) {
             Ok(()) => result.dir = Some(dir.display().to_string()),
             Err(error) => result.save_error = Some(error.to_string()),
         }
     }
     let dir = result.dir.clone();
+    // No seed generates the scenario of a trial.
+    if let Some(dir) = dir.as_ref().filter(|_| result.trial.is_some()) {
+        result.replay = format!("{} replay {}", system.command(), quoted(dir));
+    }
     lock(results).add(result);
-    bar.set_message(format!("{} failures", lock(results).tally.failed()));
+    bar.set_message(lock(results).progress());
     bar.inc(1);
     if let Some(dir) = dir
         && let Err(error) = rundir::explain(system, Path::new(&dir), &run)
@@ -434,12 +515,18 @@ fn scenario_of<S: System>(
     scenario.map_err(|error| format!("{name}: {error}"))
 }
 
-fn progress_bar(runs: u64, quiet: bool) -> ProgressBar {
-    let bar = ProgressBar::new(runs).with_message("0 failures");
+/// The number of runs of a search is not known in advance.
+fn progress_bar(runs: Option<u64>, quiet: bool) -> ProgressBar {
+    let bar = runs
+        .map_or_else(ProgressBar::no_length, ProgressBar::new)
+        .with_message("0 failures");
     if quiet {
         bar.set_draw_target(ProgressDrawTarget::hidden());
     }
-    let template = "{bar:40} {pos}/{len} seeds, {per_sec}, {msg}, {eta} left";
+    let template = match runs {
+        Some(_) => "{bar:40} {pos}/{len} seeds, {per_sec}, {msg}, {eta} left",
+        None => "{pos} trials, {msg}",
+    };
     bar.set_style(ProgressStyle::with_template(template).expect("the template is well-formed"));
     bar
 }

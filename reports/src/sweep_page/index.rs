@@ -22,6 +22,7 @@ pub fn page(summary: &SweepSummary, reports: &[Report], interpreter: &dyn Interp
             "New failures over the sweep",
             plot::discovery(summary),
         ),
+        ("sites", "Sites and states", tables::searches(summary)),
         ("assertions", "Assertions", tables::assertions(summary)),
         (
             "properties",
@@ -84,7 +85,7 @@ fn totals(summary: &SweepSummary) -> String {
         let since = counted(summary.runs.saturating_sub(last.first_run), "run");
         tile(
             "Last new failure",
-            format!("seed {seed}"),
+            format!("{} {seed}", last.unit()),
             format!("{since} since then"),
         );
     }
@@ -160,11 +161,19 @@ fn card(summary: &SweepSummary, number: usize, failure: &Failure, report: &Repor
         counted(failure.count, "run")
     )];
     if let Some((first, others)) = failure.seeds.split_first() {
-        facts.push(format!("first seed <b>{first}</b>"));
+        let unit = failure.unit();
+        facts.push(format!("first {unit} <b>{first}</b>"));
         if !others.is_empty() {
             let others: Vec<String> = others.iter().map(u64::to_string).collect();
-            facts.push(format!("next seeds {}", others.join(", ")));
+            facts.push(format!("next {unit}s {}", others.join(", ")));
         }
+    }
+    for (fault, dir) in &failure.kept_by_fault {
+        facts.push(format!(
+            "after {}: <code>{}</code>",
+            escape(fault),
+            escape(dir)
+        ));
     }
     match &failure.seen {
         Some(streak) => facts.push(escape(&streak.to_string())),
@@ -172,10 +181,9 @@ fn card(summary: &SweepSummary, number: usize, failure: &Failure, report: &Repor
         None => {}
     }
     facts.push(match report {
-        Report::Written { seed } => format!(
-            "<a href=\"{}\">Report of seed {seed}</a>",
-            page_name(number)
-        ),
+        Report::Written { name } => {
+            format!("<a href=\"{}\">Report of {name}</a>", page_name(number))
+        }
         Report::Missing { reason } => format!("no report: {}", escape(reason)),
     });
     out += &format!("<p>{}</p>\n<ul class=\"records\">\n", facts.join(" · "));

@@ -41,7 +41,11 @@ pub fn discovery(summary: &SweepSummary) -> String {
     out += &label(
         LEFT.midpoint(RIGHT),
         BOTTOM + 32.0,
-        "runs, in the order of their seeds",
+        if summary.searches.is_empty() {
+            "runs, in the order of their seeds"
+        } else {
+            "trials"
+        },
     );
     let vertical = label(-TOP.midpoint(BOTTOM), 8.0, "distinct failures");
     out += &format!("<g transform=\"rotate(-90)\">{vertical}</g>\n");

@@ -2,6 +2,7 @@
 
 use crate::html::{escape, prose};
 use crate::rundir::AssertionCounts;
+use crate::search::{SiteSummary, StateCounts};
 use crate::sweep::SweepSummary;
 use crate::system::Interpreter;
 use std::cmp::Reverse;
@@ -211,6 +212,40 @@ pub fn faults(summary: &SweepSummary) -> String {
     ])
 }
 
+pub fn searches(summary: &SweepSummary) -> String {
+    let counts = |it: StateCounts| number_cells(&[it.listed, it.tried, it.failed]);
+    let sites = |title: &str, sites: Vec<&SiteSummary>| {
+        let row = |it: &&SiteSummary| {
+            name_cell(&it.call, &it.functions)
+                + &number_cells(&[it.occurrences])
+                + &counts(it.states)
+        };
+        let columns = ["Site", "Occurrences", "States", "Tried", "Failed"];
+        let rows = Vec::from_iter(sites.iter().map(row));
+        folded(
+            &format!("{title}: {}", sites.len()),
+            &table("stops", &columns, &rows),
+        )
+    };
+    let mut out = String::new();
+    for search in &summary.searches {
+        out += &format!(
+            "<p><code>{}</code> has tried {}.</p>\n",
+            escape(&search.command),
+            search.progress()
+        );
+        let states = search.states.iter();
+        let rows = Vec::from_iter(states.map(|(name, it)| name_cell(name, "") + &counts(*it)));
+        out += &table("stops", &["Fault", "States", "Tried", "Failed"], &rows);
+        let (mut tried, untried): (Vec<_>, _) =
+            search.sites.iter().partition(|it| it.states.tried > 0);
+        tried.sort_by_key(|it| Reverse(it.states.failed));
+        out += &sites("Sites tried", tried);
+        out += &sites("Sites not tried", untried);
+    }
+    out
+}
+
 pub fn excused(summary: &SweepSummary) -> String {
     let rows: Vec<String> = summary
         .excused
@@ -222,7 +257,7 @@ pub fn excused(summary: &SweepSummary) -> String {
         &[
             "Panic or error exit that did not fail the run",
             "Runs",
-            "First seed",
+            &format!("First {}", summary.unit()),
         ],
         &rows,
     )

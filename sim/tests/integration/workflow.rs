@@ -64,6 +64,7 @@ fn results(dir: &Path, valid: &[bool]) {
             ..Outcome::new(seed)
         };
         let run = SweepRun {
+            trial: None,
             outcome,
             scenario: None,
             coverage: Vec::new(),

@@ -151,7 +151,13 @@ impl Conductor<'_> {
                 self.members[index].has_ended = true;
                 Ok(())
             }
-            (Event::Exited { .. } | Event::CrashPoint(_) | Event::FatalAccess(_), _) => Ok(()),
+            (
+                Event::Exited { .. }
+                | Event::CrashPoint(_)
+                | Event::SiteFault
+                | Event::FatalAccess(_),
+                _,
+            ) => Ok(()),
         }
     }
 
@@ -226,6 +232,7 @@ impl Conductor<'_> {
     fn handle_output(&mut self, index: usize, lines: Vec<String>) -> Checked {
         let machine = self.members[index].machine.clone();
         let count = lines.len();
+        let recorded = self.history.len();
         let others = self.history.record(
             &machine.name,
             machine.starts(),
@@ -236,6 +243,7 @@ impl Conductor<'_> {
             // For the crash point `AfterUnsyncedMessage`, printing an invocation or a completion
             // counts as sending a message, even if nothing crosses the network.
             machine.note_message_sent();
+            self.count_acknowledgements(recorded);
         }
         for line in others.iter().filter(|line| !line.trim().is_empty()) {
             if self.handle_assertion(index, line)? {

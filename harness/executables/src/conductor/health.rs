@@ -85,6 +85,11 @@ impl Member {
         Ok(())
     }
 
+    pub(super) fn abandon_probe(&mut self) {
+        self.end_attempt(State::Idle);
+        self.probe = Probe::default();
+    }
+
     fn end_attempt(&mut self, next: State) {
         self.machine.kernel().inspect(|it| it.kill(Job::Health));
         self.probe.state = next;

@@ -12,11 +12,13 @@ mod output;
 mod properties;
 mod readiness;
 mod recovery;
+mod site_faults;
 
 pub use events::NOT_SIMULATED;
 pub use health::SERVER_UNHEALTHY;
 pub use properties::properties;
 pub use recovery::RECOVERY;
+pub use site_faults::Recording;
 
 use crate::assertions::Assertions;
 use crate::config::Config;
@@ -44,7 +46,7 @@ use gamekeeper_world::{EPOCH_WALL_MS, HostId, SimRuntime, World, lock};
 use members::{Booted, HISTORY, Member, Part, Service, create_members};
 use operator::Procedure;
 use output::Output;
-use std::future::poll_fn;
+use std::future::{pending, poll_fn};
 use std::path::{Path, PathBuf};
 use std::pin::pin;
 use std::rc::Rc;
@@ -66,6 +68,7 @@ pub struct Observation {
     pub export: Option<Export>,
     /// Receives the place of each stall.
     pub stalled_places: Option<Sender<StallPlace>>,
+    pub recording: Option<Recording>,
 }
 
 /// A request to copy a machine's disk to a real directory.
@@ -131,6 +134,7 @@ pub struct Conductor<'a> {
     /// When the set-up ended and the warm-up began.
     setup_ns: u64,
     budget: Budget,
+    recording: Option<Recording>,
     export: Option<Export>,
     exported: Result<(), String>,
 }
@@ -163,6 +167,7 @@ impl<'a> Conductor<'a> {
             calls: Default::default(),
             inputs: Rc::new(config.inputs.clone().into()),
             written: Default::default(),
+            sites: Default::default(),
             unimplemented: Default::default(),
         });
         let booted = Arc::default();
@@ -211,6 +216,7 @@ impl<'a> Conductor<'a> {
             excused: Vec::new(),
             setup_ns: 0,
             budget: Budget::default(),
+            recording: observation.recording,
             export: observation.export,
             exported: Ok(()),
         }
@@ -295,12 +301,7 @@ impl<'a> Conductor<'a> {
         let ready = self.become_ready().await;
         self.setup_ns = self.now_ns();
         ready?;
-        let faults_ns = self.setup_ns + phases.warmup_ms * NS_PER_MS;
-        self.nemesis.schedule_plan(&self.scenario.plan, faults_ns);
-        self.run_until(faults_ns, |_| false).await?;
-        self.has_faults = !self.scenario.plan.is_empty();
-        self.run_until(faults_ns + phases.faults_ms * NS_PER_MS, |_| false)
-            .await?;
+        self.run_faults().await?;
         self.heal();
         self.finish_action().await?;
         if self.procedure.is_some() {
@@ -310,6 +311,12 @@ impl<'a> Conductor<'a> {
         if self.may_be_unavailable() && self.servers().any(|server| server.has_ended) {
             return Ok(());
         }
+        // A site fault ends the fault phase early, but a client may work until its planned end.
+        let planned_ns =
+            self.setup_ns + (phases.warmup_ms + phases.faults_ms + phases.recovery_ms) * NS_PER_MS;
+        let is_working = |member: &Member| member.node.wait && !member.has_ended;
+        self.run_until(planned_ns, |it| !it.members.iter().any(is_working))
+            .await?;
         self.wait_for(|member| member.node.wait).await?;
         for client in self.machines(Part::Client) {
             world.exit(client.host);
@@ -320,6 +327,17 @@ impl<'a> Conductor<'a> {
             world.start(check.host);
         }
         self.wait_for(|member| member.part == Part::Check).await
+    }
+
+    /// Runs the warm-up and the fault phase.
+    async fn run_plan(&mut self) -> Checked {
+        let phases = self.scenario.phases;
+        let faults_ns = self.setup_ns + phases.warmup_ms * NS_PER_MS;
+        self.nemesis.schedule_plan(&self.scenario.plan, faults_ns);
+        self.run_until(faults_ns, |_| false).await?;
+        self.has_faults = !self.scenario.plan.is_empty();
+        self.run_until(faults_ns + phases.faults_ms * NS_PER_MS, |_| false)
+            .await
     }
 
     /// True if bit rot has hit more servers than a majority can do without.
@@ -444,6 +462,10 @@ impl<'a> Conductor<'a> {
 
     async fn run_until(&mut self, end_ns: u64, is_done: impl Fn(&Self) -> bool) -> Checked {
         loop {
+            if self.shared.sites.borrow().is_due {
+                // `run_faults` drops the phase here.
+                return pending().await;
+            }
             let now_ns = self.now_ns();
             if now_ns >= end_ns || is_done(self) {
                 return Ok(());

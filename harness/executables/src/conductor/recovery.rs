@@ -13,6 +13,9 @@ impl Conductor<'_> {
     /// ended.
     pub(super) async fn await_success(&mut self) -> Checked {
         let healed_ns = self.now_ns();
+        if !self.scenario.settings.site_faults.is_empty() {
+            self.await_workload(healed_ns).await?;
+        }
         let limit_ms = self.config.phases.recovery_limit_ms;
         // A workload that has never worked, although there was no fault, is vacuous instead.
         let is_vacuous =

@@ -1,6 +1,7 @@
 //! The decisions that a power cut leaves open. The disk model asks the questions, and so defines
 //! which states are possible. A run samples the answers, and the tests enumerate them.
 
+use super::InodeId;
 use super::sectors::SECTOR_BYTES;
 use gamekeeper_world::random::RandomStream;
 
@@ -22,6 +23,12 @@ pub(super) trait Choices {
 
     /// Returns whether a write-back that a system call has started had time to end.
     fn ends_write_back(&mut self) -> bool;
+
+    /// Names the file that the next questions are about.
+    fn announce_file(&mut self, _file: InodeId) {}
+
+    /// Names the sector or block that the next question is about, by its first byte.
+    fn announce_offset(&mut self, _offset: u64) {}
 
     /// Announces the questions about a file with these unsynced writes, which are sorted.
     fn begin_file(&mut self, _writes: &[Position]) {}

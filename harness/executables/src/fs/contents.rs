@@ -5,6 +5,7 @@
 use super::disk::Stamp;
 use super::durability::Durability;
 use super::sectors::{PAGE_BYTES, Sectors, split, within};
+use super::states::Part;
 use gamekeeper_tracee::Tracer;
 use gamekeeper_world::random::RandomStream;
 use nix::errno::Errno;
@@ -199,6 +200,23 @@ impl Contents {
             }
         }
         Some(offset)
+    }
+
+    /// Returns the dirty pages or sectors that differ from their durable version.
+    pub(super) fn changed_parts(&self, part_bytes: u64) -> Vec<Part> {
+        let mut parts = Vec::new();
+        for Part { sequence, bytes } in self.durability.dirty_pages() {
+            for start in bytes.step_by(part_bytes as usize) {
+                let new = self.live.read(start, part_bytes);
+                let mut old = self.durability.durable.read(start, part_bytes);
+                old.resize(new.len(), 0);
+                if old != new {
+                    let bytes = start..start + part_bytes;
+                    parts.push(Part { sequence, bytes });
+                }
+            }
+        }
+        parts
     }
 
     /// Discards the page cache and the mappings after a power cut.

@@ -3,7 +3,7 @@
 use super::call_log::CallLog;
 use super::choices::{Choices, Sampler};
 use super::durability::WHOLE_FILE;
-use super::{Inode, InodeId, Kind, Name, Volume};
+use super::{Contents, Inode, InodeId, Kind, Name, PowerCutState, Unsynced, Volume};
 use gamekeeper_io::time::NS_PER_MS;
 use gamekeeper_world::random::RandomStream;
 use serde::{Deserialize, Serialize};
@@ -144,6 +144,8 @@ pub struct Disk {
     synced: Cell<u64>,
     /// Whether the next power cut loses everything that it may.
     pub loses_all: Cell<bool>,
+    /// The result of the next power cut, if the scenario prescribes it.
+    pub next_state: Cell<Option<PowerCutState>>,
     /// Whether a bit has ever been flipped.
     pub has_bit_rot: Cell<bool>,
     /// The stamps of the changes since `committed`. Only the last stamp of each millisecond is
@@ -196,6 +198,47 @@ impl Disk {
     /// True if a sync is in progress, or something has changed since the latest one began.
     pub fn has_unsynced_changes(&self) -> bool {
         self.changed.get() > self.synced.get()
+    }
+
+    /// A number that increases with every change and every sync.
+    pub fn version(&self) -> u64 {
+        self.changed.get()
+    }
+
+    /// Estimates what a power cut could lose now. This has no effect on the disk.
+    pub fn unsynced(&self) -> Unsynced {
+        /// Looking for stores would change what the model knows about their order.
+        const ASSUMED_MAPPED_PAGES: u32 = 4;
+        let mut total = Unsynced {
+            names: self.name_changes.borrow().len() as u32,
+            ..Unsynced::default()
+        };
+        self.for_each_file(&mut |_, file| {
+            file.durability.add_unsynced(&mut total);
+            if file.is_mapped_writable {
+                total.pages += ASSUMED_MAPPED_PAGES;
+                total.has_overwrites = true;
+            }
+        });
+        total
+    }
+
+    /// Visits the regular files, without the cost of building their paths.
+    pub(super) fn for_each_file(&self, visit: &mut dyn FnMut(InodeId, &mut Contents)) {
+        let mut left = Vec::from_iter(self.roots.borrow().iter().map(|(_, root)| root.clone()));
+        while let Some(inode) = left.pop() {
+            if let Ok(directory) = inode.directory() {
+                let entries = &directory.borrow().entries;
+                left.extend(
+                    entries
+                        .values()
+                        .filter(|it| it.volume() == Volume::Disk)
+                        .cloned(),
+                );
+            } else if let Some(mut contents) = inode.contents() {
+                visit(inode.id, &mut contents);
+            }
+        }
     }
 
     /// Flips a durable bit in one of the eligible files, and returns its path and the offset of the
@@ -346,7 +389,10 @@ impl Disk {
     /// Simulates a power cut, after which everything on the disk is durable. Returns a description
     /// of each loss.
     pub fn lose_power(&self, true_ns: u64, rng: &mut RandomStream) -> Vec<String> {
-        self.lose_power_with(true_ns, &mut Sampler::new(rng, self.loses_all.take()))
+        match self.next_state.take() {
+            Some(state) => self.lose_power_as(true_ns, state),
+            None => self.lose_power_with(true_ns, &mut Sampler::new(rng, self.loses_all.take())),
+        }
     }
 
     pub(super) fn lose_power_with(&self, true_ns: u64, choices: &mut dyn Choices) -> Vec<String> {
@@ -388,6 +434,7 @@ impl Disk {
                 continue;
             };
             contents.absorb_mapped_writes(Some(stamp));
+            choices.announce_file(inode.id);
             let file = &mut contents.durability;
             let committed = match (journal, file.length_changes()) {
                 (Some(committed), _) => {

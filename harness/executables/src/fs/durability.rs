@@ -8,6 +8,7 @@
 use super::choices::{Choices, Position};
 use super::disk::{COMMIT_INTERVAL_NS, DiskModel, Stamp};
 use super::sectors::{PAGE_BYTES, SECTOR_BYTES, Sectors, split, split_pages, within};
+use super::states::{Part, Unsynced};
 use gamekeeper_io::time::{NS_PER_MS, NS_PER_S};
 use gamekeeper_reports::rundir::counted;
 use gamekeeper_reports::timeline::seconds;
@@ -236,6 +237,49 @@ impl Durability {
         writes.any(|write| write.range().contains(&offset))
     }
 
+    pub(super) fn add_unsynced(&self, total: &mut Unsynced) {
+        let is_overwrite = |(page, writes): (&u64, &VecDeque<PageWrite>)| {
+            self.written.contains(page) && writes[0].offset < self.durable.len
+        };
+        let growth = self.lengths.iter().filter(|it| it.end > self.durable.len);
+        total.names += self.resizes.len() as u32;
+        total.pages += self.dirty.len() as u32;
+        total.lengths += growth.count() as u32;
+        total.has_overwrites |= self.dirty.iter().any(is_overwrite);
+    }
+
+    /// Returns each dirty page with its latest write.
+    pub(super) fn dirty_pages(&self) -> impl Iterator<Item = Part> {
+        self.dirty.iter().map(|(page, writes)| Part {
+            sequence: writes.back().map_or(0, |it| it.stamp.sequence),
+            bytes: page * PAGE_BYTES..(page + 1) * PAGE_BYTES,
+        })
+    }
+
+    /// Whether the sectors of the page at `offset` reach the disk independently.
+    pub(super) fn can_tear(&self, model: DiskModel, offset: u64) -> bool {
+        model == DiskModel::Posix || self.written.contains(&(offset / PAGE_BYTES))
+    }
+
+    /// Returns the tails that a file of `len` bytes can lose, starting with the shortest.
+    pub(super) fn tails(&self, len: u64) -> Vec<Part> {
+        let resize = self.resizes.back();
+        let mut kept = resize.map_or(self.durable.len, |it| it.len);
+        let resized = resize.map_or(0, |it| it.stamp.sequence);
+        let mut tails = Vec::new();
+        for length in &self.lengths {
+            if length.sequence > resized && length.end > kept {
+                tails.push(Part {
+                    sequence: length.sequence,
+                    bytes: kept..len,
+                });
+                kept = length.end;
+            }
+        }
+        tails.reverse();
+        tails
+    }
+
     /// Removes the writes up to `sequence` from the pages that overlap `bytes`.
     fn take_writes(&mut self, bytes: Range<u64>, sequence: u64) -> Vec<PageWrite> {
         let mut taken = Vec::new();
@@ -402,6 +446,7 @@ impl Durability {
             } else if !self.written.contains(&page) {
                 // Rule `unwritten-block`: with `dioread_nolock`, a new block reads as zeros until
                 // the journal records that all of it has been written (`ext4_end_io_end`).
+                choices.announce_offset(page * PAGE_BYTES);
                 if first.stamp.sequence > committed || choices.kept_writes(&[first.position()]) == 0
                 {
                     losses.add_writes(Rule::UnwrittenBlock, open);
@@ -504,6 +549,7 @@ impl Durability {
                 differs
             });
             let positions = Vec::from_iter(parts.iter().map(|(write, _)| write.position()));
+            choices.announce_offset(start);
             let (kept, lost) = parts.split_at(choices.kept_writes(&positions));
             for (write, part) in kept {
                 self.durable

@@ -16,6 +16,7 @@ mod export;
 mod sectors;
 #[cfg(test)]
 mod server_model;
+mod states;
 #[cfg(test)]
 mod tests;
 
@@ -25,6 +26,7 @@ pub use disk::{Disk, DiskModel, SyncScope};
 pub use durability::WHOLE_FILE;
 pub use export::below;
 pub use sectors::{PAGE_BYTES, SECTOR_BYTES};
+pub use states::{PowerCutState, Unsynced};
 
 use crate::inputs::Inputs;
 use disk::{Edit, Stamp};

@@ -329,3 +329,36 @@ fn possible_lengths_of_a_sparse_file_count_as_memory() {
     machine.sync("a");
     assert_eq!(inode.stored_bytes(), SECTOR_BYTES);
 }
+
+#[test]
+fn named_state_loses_exactly_what_it_names() {
+    use PowerCutState::*;
+    // One character for each sector of a file: two old pages are overwritten, and two appended.
+    for (state, expected, has_new_name) in [
+        (AllKept, "nnnnnnnn nnnnnnnn aaaaaaaa aaaaaaaa", true),
+        (AllLost, "oooooooo oooooooo", false),
+        (DataLost, "oooooooo oooooooo", true),
+        (DataZeroed, "oooooooo oooooooo 00000000 00000000", true),
+        (NamesLost, "nnnnnnnn nnnnnnnn", false),
+        (PageLost(0), "nnnnnnnn nnnnnnnn 00000000 aaaaaaaa", true),
+        (PageLost(1), "oooooooo nnnnnnnn aaaaaaaa aaaaaaaa", true),
+        (SectorLost(9), "nnnnnnnn nonnnnnn aaaaaaaa aaaaaaaa", true),
+        (ShortAppend(0), "nnnnnnnn nnnnnnnn aaaaaaaa", true),
+    ] {
+        let machine = Machine::new(Ext4);
+        machine.write("a", 0, &[b'o'; 8192]).sync("a");
+        machine
+            .write("a", 0, &[b'n'; 8192])
+            .write("a", 8192, &[b'a'; 8192])
+            .rename("a", "b");
+        machine.0.disk.lose_power_as(0, state);
+        let bytes = machine.read(if has_new_name { "b" } else { "a" }).unwrap();
+        let sectors =
+            |page: &[u8]| String::from_iter(page.chunks(512).map(|it| char::from(it[0].max(b'0'))));
+        assert_eq!(
+            Vec::from_iter(bytes.chunks(4096).map(sectors)).join(" "),
+            expected,
+            "{state:?}"
+        );
+    }
+}

@@ -6,7 +6,8 @@ use super::task::{Task, Wait};
 use super::time::Deadline;
 use super::{Kernel, Result, USER, fail};
 use crate::crash_points::CrashPoints;
-use crate::fs::{Device, Inode, Kind, Name, PAGE_BYTES, SyncScope, Volume, WHOLE_FILE};
+use crate::fs::{Device, Entry, Inode, Kind, Name, PAGE_BYTES, SyncScope, Volume, WHOLE_FILE};
+use crate::sites::{Access, Call, Effect};
 use gamekeeper_reports::rundir::TraceKind;
 use gamekeeper_runtime::Runtime;
 use libc::*;
@@ -96,6 +97,7 @@ impl Task {
             (Kind::File(contents), _) => {
                 let data = contents.borrow().read(at, len);
                 if node.inode.volume() == Volume::Disk && !data.is_empty() {
+                    self.pass_site(Access::Read, || node.path.clone());
                     self.kernel.machine.admit_read(&node.path, at)?;
                 }
                 data
@@ -142,13 +144,7 @@ impl Task {
         } else {
             offset.unwrap_or(node.position.get())
         };
-        let can_tear = at % PAGE_BYTES + from.len() > PAGE_BYTES && !file.has_flag(O_DIRECT);
-        if self.reaches_crash_point(inode, can_tear) {
-            if can_tear {
-                self.write_first_pages(node, from, at);
-            }
-            self.await_kill().await;
-        }
+        self.before_write(file, node, from, at).await;
         check_size(at.saturating_add(from.len()))?;
         check_alignment(file, from, at)?;
         let len = match inode.volume() {
@@ -174,14 +170,43 @@ impl Task {
         Ok(len)
     }
 
-    /// Rule `interrupted-write`: `generic_perform_write` checks for a fatal signal before each page,
-    /// so a kill can leave only the first pages of a write.
-    fn write_first_pages(&self, node: &NodeFile, from: &Buffers, at: u64) {
-        let machine = &self.kernel.machine;
-        let boundaries = (at % PAGE_BYTES + from.len() - 1) / PAGE_BYTES;
-        let Some(pages) = machine.pages_before_kill(boundaries) else {
+    /// Like [`Task::before_change`], for a write, which a kill can end in the middle.
+    async fn before_write(&self, file: &OpenFile, node: &NodeFile, from: &Buffers, at: u64) {
+        let inode = &node.inode;
+        let boundaries = if file.has_flag(O_DIRECT) {
+            0
+        } else {
+            (at % PAGE_BYTES + from.len() - 1) / PAGE_BYTES
+        };
+        let can_tear = boundaries > 0;
+        let access = Access::Write {
+            boundaries,
+            overwrites: at < inode.size(),
+            needs_space: at.saturating_add(from.len()) > allocated_len(inode),
+        };
+        let pages = if self.reaches_crash_point(inode, can_tear) {
+            can_tear
+                .then(|| self.kernel.machine.pages_before_kill(boundaries))
+                .flatten()
+        } else if inode.volume() == Volume::Disk {
+            match self.pass_site(access, || node.path.clone()) {
+                Some(Effect::KillInWrite(pages)) => Some(boundaries.min(pages.into())),
+                Some(_) => None,
+                None => return,
+            }
+        } else {
             return;
         };
+        if let Some(pages @ 1..) = pages {
+            self.write_first_pages(node, from, at, pages);
+        }
+        self.await_kill().await;
+    }
+
+    /// Rule `interrupted-write`: `generic_perform_write` checks for a fatal signal before each page,
+    /// so a kill can leave only the first pages of a write.
+    fn write_first_pages(&self, node: &NodeFile, from: &Buffers, at: u64, pages: u64) {
+        let machine = &self.kernel.machine;
         let len = pages * PAGE_BYTES - at % PAGE_BYTES;
         if let Ok(data) =
             check_size(at.saturating_add(len)).and_then(|()| self.gather(from, 0, len))
@@ -198,12 +223,58 @@ impl Task {
         }
     }
 
-    /// Lets the conductor kill the machine here if a crash point is due. This precedes every change
-    /// to an inode and every sync.
-    pub(super) async fn before_change(&self, inode: &Inode) {
-        if self.reaches_crash_point(inode, false) {
+    /// Lets the conductor kill the machine here if a crash point or a site fault is due. This
+    /// precedes every change to an inode and every sync.
+    async fn before_change(&self, inode: &Inode, access: Access) {
+        let path = || {
+            let path = self.kernel.fs.disk.path_of(inode);
+            path.map_or("(deleted)".into(), |it| {
+                it.into_os_string().into_encoded_bytes()
+            })
+        };
+        self.before_change_at(inode, access, path).await;
+    }
+
+    pub(super) async fn before_entry_change(&self, entry: &Entry, access: Access) {
+        self.before_change_at(&entry.parent, access, || entry.path())
+            .await;
+    }
+
+    async fn before_change_at(&self, inode: &Inode, access: Access, path: impl Fn() -> Vec<u8>) {
+        if self.reaches_crash_point(inode, false)
+            || inode.volume() == Volume::Disk && self.pass_site(access, path).is_some()
+        {
             self.await_kill().await;
         }
+    }
+
+    /// Counts the current call as a site. Returns the crash that must precede the call, if any.
+    fn pass_site(&self, access: Access, path: impl Fn() -> Vec<u8>) -> Option<Effect> {
+        let machine = &self.kernel.machine;
+        let disk = &self.kernel.fs.disk;
+        let path = || path().escape_ascii().to_string();
+        let fault = machine.pass_site(access, || Call {
+            name: self.call_name(),
+            path: path(),
+            stack: self.tracee.borrow().backtrace().collect(),
+            time_ns: machine.true_ns(),
+            disk_version: disk.version(),
+            unsynced: disk.unsynced(),
+        })?;
+        machine.log_as(
+            TraceKind::Fault,
+            format_args!(
+                "{fault}: `{}` on `{}` by {}",
+                self.call_name(),
+                path(),
+                self.describe()
+            ),
+        );
+        (fault.fault.is_crash() && fault.hold_ms == 0).then_some(fault.fault)
+    }
+
+    fn call_name(&self) -> &'static str {
+        Sysno::new(self.call.get() as usize).map_or("?", |call| call.name())
     }
 
     /// `can_tear` is true for a write that a kill can end in the middle.
@@ -226,7 +297,7 @@ impl Task {
 
     /// Names the current system call, the file or directory that it changes, and its process.
     fn describe_call(&self, inode: Option<&Inode>) -> String {
-        let call = Sysno::new(self.call.get() as usize).map_or("?", |call| call.name());
+        let call = self.call_name();
         match inode.and_then(|inode| self.kernel.fs.disk.path_of(inode)) {
             Some(path) => format!("`{call}` on `{}` by {}", path.display(), self.describe()),
             None => format!("`{call}` by {}", self.describe()),
@@ -237,9 +308,12 @@ impl Task {
         let inode = scope.inode();
         let kernel = &self.kernel;
         let machine = &self.kernel.machine;
+        let is_of_file = inode.is_some_and(|inode| !inode.is_directory());
+        let access = Access::Sync { is_of_file };
         match inode {
             Some(inode) if inode.volume() != Volume::Disk => return Ok(0),
-            Some(inode) => self.before_change(inode).await,
+            Some(inode) => self.before_change(inode, access).await,
+            None if self.pass_site(access, || "/".into()).is_some() => self.await_kill().await,
             None => _ = self.log_disk_call(None),
         }
         let disk = &kernel.fs.disk;
@@ -266,9 +340,7 @@ impl Task {
         };
         self.wait(Wait::Uninterruptible, Deadline::Never, responds)
             .await?;
-        if inode.is_some_and(|inode| !inode.is_directory())
-            && std::mem::take(&mut machine.disk_faults().fails_next_sync)
-        {
+        if is_of_file && std::mem::take(&mut machine.disk_faults().fails_next_sync) {
             disk.fail_sync(sync);
             machine.has_seen_disk_fault.set(true);
             return fail(Errno::EIO);
@@ -341,7 +413,7 @@ impl Task {
             Kind::File(_) => check_size(len)?,
             _ => return fail(Errno::EINVAL),
         }
-        self.before_change(inode).await;
+        self.before_change(inode, Access::Metadata).await;
         self.kernel.fs().resize(inode, len);
         Ok(0)
     }
@@ -373,12 +445,12 @@ impl Task {
             _ if !matches!(inode.kind, Kind::File(_)) => fail(Errno::ENODEV),
             0 | FALLOC_FL_KEEP_SIZE => {
                 check_size(end)?;
+                self.before_change(inode, Access::Allocation).await;
                 if inode.volume() == Volume::Disk {
                     self.kernel
                         .machine
                         .allocate(end.saturating_sub(allocated_len(inode)))?;
                 }
-                self.before_change(inode).await;
                 self.kernel.fs().allocate(inode, end, mode != 0);
                 Ok(0)
             }

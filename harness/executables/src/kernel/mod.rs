@@ -128,6 +128,8 @@ pub enum Event {
     FatalAccess(ProcessName),
     /// The machine has reached its crash point, and is to be killed after this many nanoseconds.
     CrashPoint(u64),
+    /// A thread has reached the call at which a site fault is due.
+    SiteFault,
     /// A process has done something that cannot be simulated. The text names the process.
     Unsupported(Evidence),
     /// A thread has run for too long without a system call. The text names the thread.

@@ -7,6 +7,7 @@ use super::process::Process;
 use super::task::Task;
 use super::{Event, Result, USER, check_flags, fail, unimplemented, unsupported};
 use crate::fs::{Device, Entry, Inode, Kind, Volume, without_trailing_slash};
+use crate::sites::Access;
 use libc::*;
 use nix::errno::Errno;
 use std::rc::Rc;
@@ -129,15 +130,16 @@ impl Task {
     }
 
     /// Like `resolve_last`, for an entry that is about to be changed.
-    async fn entry_to_change(&self, at: At) -> Result<(Entry, bool)> {
-        self.before_change(&self.resolve_last(at)?.0.parent).await;
+    async fn entry_to_change(&self, at: At, access: Access) -> Result<(Entry, bool)> {
+        self.before_entry_change(&self.resolve_last(at)?.0, access)
+            .await;
         // Resolve the path again, because other threads may have changed it during the wait.
         self.resolve_last(at)
     }
 
     /// Resolves the path at which something other than a directory is about to be created.
     async fn entry_for_file(&self, at: At) -> Result<Entry> {
-        match self.entry_to_change(at).await? {
+        match self.entry_to_change(at, Access::Allocation).await? {
             (Entry { inode: None, .. }, true) => fail(Errno::ENOENT),
             (entry, _) => Ok(entry),
         }
@@ -184,7 +186,7 @@ impl Task {
         let follows = !has(O_NOFOLLOW) && !has(O_CREAT | O_EXCL);
         let mut entry = self.resolve(at, follows)?;
         if entry.inode.is_none() && has(O_CREAT) {
-            self.before_change(&entry.parent).await;
+            self.before_entry_change(&entry, Access::Allocation).await;
             entry = self.resolve(at, follows)?;
         }
         let file = match &entry.inode {
@@ -318,7 +320,7 @@ impl Task {
     }
 
     pub(super) async fn sys_mkdirat(&self, at: At, mode: u32) -> Result {
-        let (entry, _) = self.entry_to_change(at).await?;
+        let (entry, _) = self.entry_to_change(at, Access::Allocation).await?;
         check_depth(&entry.parent, 1)?;
         self.create(&entry, Kind::directory(), mode & 0o1777)
             .map(|_| 0)
@@ -363,7 +365,7 @@ impl Task {
 
     pub(super) async fn sys_unlinkat(&self, at: At, flags: i32) -> Result {
         check_flags(flags, AT_REMOVEDIR)?;
-        let (entry, has_slash) = self.entry_to_change(at).await?;
+        let (entry, has_slash) = self.entry_to_change(at, Access::Metadata).await?;
         match &entry.name[..] {
             b"." | b".." if flags == 0 => return fail(Errno::EISDIR),
             b".." => return fail(Errno::ENOTEMPTY),
@@ -376,7 +378,7 @@ impl Task {
     }
 
     pub(super) async fn sys_renameat(&self, from: At, to: At, flags: u32) -> Result {
-        let (to, to_has_slash) = self.entry_to_change(to).await?;
+        let (to, to_has_slash) = self.entry_to_change(to, Access::Metadata).await?;
         let (from, from_has_slash) = self.resolve_last(from)?;
         if [&from, &to]
             .iter()

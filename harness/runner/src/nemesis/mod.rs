@@ -121,7 +121,8 @@ impl FaultCounts {
         lock(&self.0).injected.is_empty()
     }
 
-    fn inject(&self, kind: FaultKind) {
+    /// Counts an injected fault.
+    pub fn inject(&self, kind: FaultKind) {
         *lock(&self.0).injected.entry(kind.to_string()).or_default() += 1;
     }
 }
@@ -588,7 +589,8 @@ impl Nemesis {
         }
     }
 
-    fn skip(&mut self, kind: FaultKind, reason: &str) {
+    /// Counts a fault that could not be injected.
+    pub fn skip(&mut self, kind: FaultKind, reason: &str) {
         let name = format!("{kind} ({reason})");
         *lock(&self.counts.0).skipped.entry(name).or_default() += 1;
     }
