@@ -2,7 +2,7 @@
 
 use crate::config::{Config, Node, setting_text};
 use crate::fs::{Device, Disk, FileSystem, Inode, Kind, Time, Volume};
-use crate::inputs::Inputs;
+use crate::inputs::{Inputs, observe};
 use crate::kernel::{CPUS, MEMORY_BYTES, USER};
 use nix::errno::Errno;
 use std::cell::RefCell;
@@ -44,6 +44,16 @@ impl Image {
             node: node.clone(),
             real,
         }
+    }
+
+    /// Describes the real files that the machine shows in other places. No lookup records how their
+    /// symbolic links are resolved.
+    pub fn describe_mounts(&self) -> String {
+        let describe = |(real, at): &(PathBuf, PathBuf)| {
+            let target = real.canonicalize().unwrap_or_default();
+            format!("{at:?} {target:?} {:?}", observe(&target))
+        };
+        Vec::from_iter(self.real.iter().map(describe)).join("\n")
     }
 
     /// True if the system file supplies the contents of this file.

@@ -5,7 +5,9 @@
 //! source file's metadata with its bytecode, and a missing library may appear in a search path.
 
 use crate::fs::host_names;
+use gamekeeper_reports::output::is_output;
 use gamekeeper_world::lock;
+use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 use std::collections::BTreeMap;
 use std::fs::{self, Metadata};
@@ -43,6 +45,63 @@ pub struct Inputs {
     /// The directory of the system file.
     directory: PathBuf,
     hashes: BTreeMap<String, String>,
+    /// Collected only for a set-up that is to be cached.
+    pub observed: Option<Observed>,
+}
+
+/// Everything that a simulation can have learned about real files.
+///
+/// The hashes of [`Inputs`] omit what differs between checkouts, such as modification times and
+/// bytecode. A cached result must equal a new simulation exactly, so it depends on those too.
+#[derive(Clone, Default, Serialize, Deserialize)]
+pub struct Observed {
+    /// `None` stands for a missing path.
+    paths: BTreeMap<PathBuf, Option<String>>,
+    listings: BTreeMap<PathBuf, Option<String>>,
+}
+
+impl Observed {
+    /// True if a simulation would observe the same now.
+    pub fn is_current(&self) -> bool {
+        self.paths
+            .iter()
+            .all(|(path, state)| observe(path) == *state)
+            && (self.listings.iter()).all(|(path, state)| observe_listing(path) == *state)
+    }
+}
+
+/// Describes what a machine can see of a real path.
+pub fn observe(path: &Path) -> Option<String> {
+    let metadata = fs::symlink_metadata(path).ok()?;
+    let mode = metadata.mode();
+    Some(if metadata.is_file() {
+        let hash = hash_file(path, &metadata).unwrap_or_default();
+        format!("{mode:o} {} {} {hash}", metadata.len(), metadata.mtime())
+    } else if metadata.is_symlink() {
+        format!("link {:?}", fs::read_link(path).ok()?)
+    } else {
+        format!("{mode:o}")
+    })
+}
+
+fn observe_listing(path: &Path) -> Option<String> {
+    let entries = fs::read_dir(path)
+        .ok()?
+        .flatten()
+        .filter(|it| !is_output(it));
+    let types = BTreeMap::from_iter(entries.map(|entry| {
+        let kind = entry.file_type().ok();
+        (
+            entry.file_name(),
+            kind.map(|it| [it.is_file(), it.is_dir(), it.is_symlink()]),
+        )
+    }));
+    Some(hash_text(&format!("{types:?}")))
+}
+
+/// Returns the SHA-256 of a text.
+pub fn hash_text(text: &str) -> String {
+    hex(&Sha256::digest(text))
 }
 
 impl Inputs {
@@ -51,15 +110,29 @@ impl Inputs {
         let directory = path.parent().unwrap_or(path);
         let mut inputs = Inputs {
             directory: directory.into(),
-
-            hashes: BTreeMap::new(),
+            ..Inputs::default()
         };
         inputs.record(path);
         inputs
     }
 
+    /// Records the inputs of a simulation whose result this run uses.
+    pub fn record_all(&mut self, observed: &Observed) {
+        observed.paths.keys().for_each(|path| self.record(path));
+        observed
+            .listings
+            .keys()
+            .for_each(|path| self.record_listing(path));
+    }
+
     /// Records a path that the run has looked up.
     pub fn record(&mut self, path: &Path) {
+        if let Some(observed) = &mut self.observed {
+            observed
+                .paths
+                .entry(path.into())
+                .or_insert_with(|| observe(path));
+        }
         // The directories above the system file differ between checkouts.
         if !self.directory.starts_with(path) {
             self.record_name(self.name_of(path));
@@ -68,6 +141,12 @@ impl Inputs {
 
     /// Records the names in a directory.
     pub fn record_listing(&mut self, path: &Path) {
+        if let Some(observed) = &mut self.observed {
+            observed
+                .listings
+                .entry(path.into())
+                .or_insert_with(|| observe_listing(path));
+        }
         if path == self.directory {
             self.record_name(OWN_LISTING.into());
         } else if !self.directory.starts_with(path) {

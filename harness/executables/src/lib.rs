@@ -10,6 +10,7 @@
 //! | `system` | implements the runner's `System`, so that sweeps, replay and shrinking work |
 //! | `attempts` | repeats a run in which a polling loop has to yield |
 //! | `conductor` | runs the phases of one run, restarts servers, and decides the verdict |
+//! | `setup` | simulates a server's set-up once for all seeds, and caches it |
 //! | `plan` | generates the faults of a seed |
 //! | `sites`, `explore` | place faults at exact calls, and search those places systematically |
 //! | `faults`, `crash_points`, `read_error` | apply the faults of the nemesis to the machines |
@@ -43,6 +44,7 @@ mod machine;
 mod plan;
 mod read_error;
 mod sanitizer;
+mod setup;
 mod sites;
 mod stalls;
 mod symptom;

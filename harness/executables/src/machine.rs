@@ -10,6 +10,7 @@ use crate::kernel::{
     ConnectionHistory, Event, Kernel, Rejection, Segments, SyscallFilter, TimeWait, Unimplemented,
 };
 use crate::read_error::ReadError;
+use crate::setup::RecordedSetup;
 use crate::sites::{Access, Call, Counter, Effect, SiteFault};
 use crate::stalls::CpuFaults;
 use crate::symptom::Backtrace;
@@ -141,6 +142,8 @@ pub struct Machine {
     pub has_seen_disk_fault: Cell<bool>,
     /// Whether the `setup` command has completed on this disk.
     pub is_set_up: Cell<bool>,
+    /// Whether a process has tried to reach another machine.
+    pub has_addressed_neighbour: Cell<bool>,
     /// When a process last called `connect`.
     pub connected_ns: Cell<Option<u64>>,
     /// The number of system calls.
@@ -185,6 +188,7 @@ impl Machine {
             is_terminating: Cell::new(false),
             has_seen_disk_fault: Cell::new(false),
             is_set_up: Cell::new(false),
+            has_addressed_neighbour: Cell::new(false),
             connected_ns: Cell::new(None),
             calls: Cell::new(0),
             backtrace: RefCell::default(),
@@ -299,6 +303,17 @@ impl Machine {
         self.time_wait.take();
         self.disk
             .replace(Rc::new(Disk::new(self.shared.disk_model)));
+    }
+
+    /// Gives a stopped machine the files of a set-up, which becomes a part of the fingerprint.
+    pub fn restore(&self, setup: &RecordedSetup) {
+        let fs = setup.files.restore(self.shared.inputs.clone());
+        self.disk.replace(fs.disk.clone());
+        self.file_system.replace(Some(Rc::new(fs)));
+        self.shared
+            .digest
+            .update(|digest| mix(digest ^ setup.digest));
+        self.unimplemented().add_all(&setup.unimplemented);
     }
 
     pub fn disk(&self) -> Rc<Disk> {
@@ -461,6 +476,7 @@ impl Machine {
     /// Returns the kernel that a datagram reaches and its latency, or `None` if it is lost.
     pub fn datagram_route(&self, to: Ipv4Addr) -> Option<(Rc<Kernel>, u64)> {
         let there = self.neighbour(to)?;
+        self.has_addressed_neighbour.set(true);
         let latency_ns =
             self.shared
                 .world

@@ -10,6 +10,7 @@ use crate::config::Config;
 use crate::fs::DiskModel;
 use crate::history::JsonHistory;
 use crate::plan::{self, Theme};
+use crate::setup::{Prepared, Setups};
 use crate::sites::{Occurrence, SiteFault};
 use gamekeeper_reports::cli::print_error;
 use gamekeeper_reports::rundir::{Cluster, MachineNames, SystemFile, Verdict};
@@ -83,6 +84,7 @@ impl fmt::Display for Settings {
 
 pub struct Executables {
     pub(crate) config: Config,
+    setups: Setups,
 }
 
 impl Executables {
@@ -100,7 +102,10 @@ impl Executables {
                  allow ({reason}); in Docker, use --security-opt seccomp=unconfined"
             )
         })?;
-        Ok(Executables { config })
+        Ok(Executables {
+            config,
+            setups: Setups::default(),
+        })
     }
 
     fn simulate(
@@ -109,10 +114,12 @@ impl Executables {
         keep: Keep,
         observation: Observation,
         loops: &[CountingLoop],
+        prepared: &Prepared,
     ) -> Result<Attempt, String> {
         let tracer = attempts::create_tracer(&self.config, loops)?;
         let ran = world::run_here(scenario.world((1, u16::MAX), keep), async |world: World| {
             Conductor::new(&self.config, scenario, world, tracer.clone(), observation)
+                .with_setups(prepared)
                 .run()
                 .await
         });
@@ -143,6 +150,12 @@ impl Executables {
                 run.outcome.verdict = Verdict::Unknown { why };
             }
         }
+        self.describe(scenario, &mut run);
+        Ok(Attempt::new(run, &tracer, loops))
+    }
+
+    /// Adds what the system file says about a run to its outcome.
+    fn describe(&self, scenario: &Scenario<Settings>, run: &mut Run) {
         run.outcome.known = self.config.known_finding(&run.outcome);
         run.outcome.names = self.machine_names();
         run.outcome.system = Some(SystemFile {
@@ -150,7 +163,6 @@ impl Executables {
             disk_model: scenario.settings.disk_model.to_string(),
             settings: scenario.settings.assignments().collect(),
         });
-        Ok(Attempt::new(run, &tracer, loops))
     }
 
     pub(crate) fn simulate_on_new_thread(
@@ -159,12 +171,29 @@ impl Executables {
         keep: Keep,
         observation: Observation,
     ) -> Result<Run, String> {
-        attempts::run(&self.config, observation, |observation, loops| {
+        let mut setup = Run::new(scenario.seed);
+        let printed_calls = observation.printed_calls.as_ref();
+        let prepared =
+            match self
+                .setups
+                .prepare(&self.config, scenario, printed_calls, &mut setup.outcome)
+            {
+                Ok(prepared) => prepared,
+                Err(why) if observation.export.is_some() => return Err(why),
+                Err(why) => {
+                    setup.outcome.verdict = Verdict::Unknown { why };
+                    self.describe(scenario, &mut setup);
+                    return Ok(setup);
+                }
+            };
+        let mut run = attempts::run(&self.config, observation, |observation, loops| {
             let run = world::on_new_thread(scenario.seed, || {
-                self.simulate(scenario, keep, observation, loops)
+                self.simulate(scenario, keep, observation, loops, &prepared)
             });
             run.unwrap_or_else(|| Err("the simulator has panicked".into()))
-        })
+        })?;
+        run.outcome.add_cpu_time(&setup.outcome);
+        Ok(run)
     }
 
     /// Runs a scenario, and returns the places of its stalls in order.

@@ -14,6 +14,7 @@ mod exports;
 mod identity;
 mod liveness;
 mod machines;
+mod setups;
 mod twins;
 
 use gamekeeper_executables::{Executables, Inspection, Settings};

@@ -59,6 +59,7 @@ impl Conductor<'_> {
             (Event::Assertions(lines), _) => lines
                 .iter()
                 .try_for_each(|line| self.handle_assertion(index, line).map(drop)),
+            (Event::SetupReplayed, _) => self.finish_setup(index),
             (Event::Unsupported(what), _) => Err(not_simulated(member, &what.signature())),
             (Event::Computing(what), _) => {
                 let limit_s = self.config.compute_limit_s;

@@ -5,6 +5,7 @@ use super::output::Output;
 use crate::config::{Config, Node, setting_text};
 use crate::image::{ASSERTIONS, Image};
 use crate::machine::{Machine, Shared};
+use crate::setup::Entry;
 use crate::system::Settings;
 use gamekeeper_reports::rundir::{Citation, Evidence, Source};
 use gamekeeper_runner::scenario::Scenario;
@@ -21,6 +22,7 @@ use std::task::Waker;
 /// The delay between the start of a machine and the start of its command, so that a fault at time
 /// zero precedes the command.
 const BOOT_MS: u64 = 2;
+const FAULTS_END: &str = "SIM_FAULTS_END_MS";
 /// Where the final check finds the history.
 pub(super) const HISTORY: &str = "/run/history.jsonl";
 
@@ -64,6 +66,8 @@ pub(super) struct Member {
     pub(super) has_panicked: bool,
     pub(super) output: Output,
     pub(super) probe: Probe,
+    /// The shared result of the set-up, until the first start.
+    pub(super) prepared: Option<Arc<Entry>>,
 }
 
 impl Member {
@@ -73,6 +77,15 @@ impl Member {
             .setup
             .as_deref()
             .filter(|_| !self.machine.is_set_up.get())
+    }
+
+    /// The environment of the main job. That of a set-up omits what depends on the seed.
+    pub(super) fn main_env(&self) -> Vec<String> {
+        let mut env = self.env.clone();
+        if self.pending_setup().is_some() {
+            env.retain(|entry| entry.split('=').next() != Some(FAULTS_END));
+        }
+        env
     }
 
     /// True if the nemesis or the operator has sent `SIGTERM`.
@@ -147,18 +160,7 @@ pub(super) fn create_members(
     let create = |(part, name, place, node): (Part, String, [u8; 2], &Node)| {
         let id = place[1];
         let ip = ip_of(place);
-        let directory = config.directory().display().to_string();
-        let built_in = [
-            ("id", id.to_string()),
-            ("host", name.clone()),
-            ("ip", ip.to_string()),
-            ("dir", directory),
-        ];
-        // The settings come first, because their values may contain the other placeholders.
-        let placeholders: Vec<_> = (scenario.settings.values.iter())
-            .map(|(name, value)| (name.clone(), setting_text(value)))
-            .chain(built_in.map(|(name, value)| (name.into(), value)))
-            .collect();
+        let placeholders = placeholders(config, &scenario.settings, &name, ip);
         let mut node = node.expand(&placeholders);
         if let Some(alias) = alias_of(&name, &node) {
             node.env.entry("SIM_NAME".into()).or_insert(alias.into());
@@ -193,9 +195,32 @@ pub(super) fn create_members(
             has_panicked: false,
             output: Output::default(),
             probe: Probe::default(),
+            prepared: None,
         }
     };
     all.into_iter().map(create).collect()
+}
+
+/// The values of the placeholders on one machine.
+pub fn placeholders(
+    config: &Config,
+    settings: &Settings,
+    host: &str,
+    ip: Ipv4Addr,
+) -> Vec<(String, String)> {
+    let [.., id] = ip.octets();
+    let directory = config.directory().display().to_string();
+    let built_in = [
+        ("id", id.to_string()),
+        ("host", host.into()),
+        ("ip", ip.to_string()),
+        ("dir", directory),
+    ];
+    // The settings come first, because their values may contain the other placeholders.
+    (settings.values.iter())
+        .map(|(name, value)| (name.clone(), setting_text(value)))
+        .chain(built_in.map(|(name, value)| (name.into(), value)))
+        .collect()
 }
 
 /// The main task of a host, which only hands its runtime to the conductor.
@@ -239,7 +264,7 @@ fn environment(
         ("SIM_HOST", name),
         ("SIM_SERVERS", &servers.join(",")),
         (
-            "SIM_FAULTS_END_MS",
+            FAULTS_END,
             &(scenario.phases.warmup_ms + scenario.phases.faults_ms).to_string(),
         ),
     ];

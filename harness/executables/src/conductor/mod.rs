@@ -12,10 +12,12 @@ mod output;
 mod properties;
 mod readiness;
 mod recovery;
+mod setup;
 mod site_faults;
 
 pub use events::NOT_SIMULATED;
 pub use health::SERVER_UNHEALTHY;
+pub use members::placeholders;
 pub use properties::properties;
 pub use recovery::RECOVERY;
 pub use site_faults::Recording;
@@ -563,6 +565,7 @@ impl<'a> Conductor<'a> {
             member.started_ns = now_ns;
             member.has_ended = false;
             member.signalled = None;
+            member.prepared = None;
             member.has_panicked = false;
             member.output = Output::default();
             if member.service == Service::Stopping {
@@ -582,8 +585,11 @@ impl<'a> Conductor<'a> {
         runtime: SimRuntime,
         waker: Waker,
     ) -> Result<(), String> {
-        // A fault can interrupt the set-up of a replaced disk, which then begins again.
-        if member.pending_setup().is_some() {
+        let recorded = member.prepared.as_ref().and_then(|it| it.setup.as_ref());
+        if let Some(setup) = recorded {
+            member.machine.restore(setup);
+        } else if member.pending_setup().is_some() {
+            // A fault can interrupt the set-up of a replaced disk, which then begins again.
             member.machine.replace_disk();
         }
         let (kernel, fs) = member.machine.boot(runtime, waker)?;
@@ -596,8 +602,12 @@ impl<'a> Conductor<'a> {
         if member.service != Service::Enabled {
             return Ok(());
         }
+        if let Some(setup) = recorded {
+            kernel.replay(setup);
+            return Ok(());
+        }
         let command = member.pending_setup().unwrap_or(&member.node.command);
-        kernel.start(Job::Main, command, &member.env, &member.node.data[0])?;
+        kernel.start(Job::Main, command, &member.main_env(), &member.node.data[0])?;
         if member.machine.is_terminating.get() {
             kernel.terminate();
         }

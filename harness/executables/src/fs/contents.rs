@@ -20,7 +20,7 @@ const MIRROR: &str = "the simulator has memory for a mapped file";
 
 #[derive(Default)]
 pub struct Contents {
-    live: Sectors,
+    pub(super) live: Sectors,
     pub(super) durability: Durability,
     /// A real file in memory with the same bytes as `live`, which processes map or execute.
     mirror: Option<Rc<File>>,

@@ -70,7 +70,7 @@ pub(super) struct Durability {
     /// The bytes and the length that every power cut keeps, unless later changes replace them.
     pub(super) durable: Sectors,
     /// The pages that durably have a written block. Holes and preallocated blocks read as zeros.
-    written: BTreeSet<u64>,
+    pub(super) written: BTreeSet<u64>,
     /// The unsynced writes to each page, oldest first. No list is empty.
     dirty: BTreeMap<u64, VecDeque<PageWrite>>,
     dirty_bytes: u64,

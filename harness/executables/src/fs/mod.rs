@@ -16,6 +16,7 @@ mod export;
 mod sectors;
 #[cfg(test)]
 mod server_model;
+mod snapshot;
 mod states;
 #[cfg(test)]
 mod tests;
@@ -26,6 +27,7 @@ pub use disk::{Disk, DiskModel, SyncScope};
 pub use durability::WHOLE_FILE;
 pub use export::below;
 pub use sectors::{PAGE_BYTES, SECTOR_BYTES};
+pub use snapshot::Snapshot;
 pub use states::{PowerCutState, Unsynced};
 
 use crate::inputs::Inputs;
@@ -33,6 +35,7 @@ use disk::{Edit, Stamp};
 use gamekeeper_io::time::NS_PER_S;
 use gamekeeper_reports::output::is_output;
 use nix::errno::Errno;
+use serde::{Deserialize, Serialize};
 use std::cell::{Cell, RefCell, RefMut};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsStr;
@@ -50,7 +53,7 @@ pub type Name = Vec<u8>;
 const NAME_BYTES_MAX: usize = 255;
 const SYMLINKS_MAX: u32 = 40;
 
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 pub enum Volume {
     /// The read-only files of the real machine.
     Host = 1,
@@ -85,7 +88,7 @@ pub enum Kind {
     Fifo,
 }
 
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Device {
     Null,
     Zero,

@@ -44,6 +44,22 @@ pub(super) fn within(part: &Range<u64>, base: u64) -> Range<usize> {
 }
 
 impl Sectors {
+    /// The inverse of [`Sectors::stored`].
+    pub(super) fn from_stored<'a>(
+        len: u64,
+        stored: impl Iterator<Item = (u64, &'a [u8])>,
+    ) -> Sectors {
+        let sectors = stored.map(|(offset, bytes)| {
+            let mut sector = [0; SECTOR_BYTES as usize];
+            sector[..bytes.len()].copy_from_slice(bytes);
+            (offset / SECTOR_BYTES, Rc::new(sector))
+        });
+        Sectors {
+            len,
+            sectors: sectors.collect(),
+        }
+    }
+
     /// Reads up to `len` bytes.
     pub(super) fn read(&self, offset: u64, len: u64) -> Vec<u8> {
         let len = len.min(self.len.saturating_sub(offset));

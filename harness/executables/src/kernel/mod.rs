@@ -57,6 +57,7 @@ pub use waiting::ThreadStack;
 
 use crate::fs::{FileSystem, InodeId, Time};
 use crate::machine::Machine;
+use crate::setup::RecordedSetup;
 use executor::{Executor, WaitQueue};
 use gamekeeper_io::time::NS_PER_MS;
 use gamekeeper_reports::rundir::Evidence;
@@ -114,6 +115,8 @@ pub enum Event {
     HealthOutput(Vec<String>),
     /// Complete lines on the device for assertions.
     Assertions(Vec<String>),
+    /// A recorded set-up has reached its end.
+    SetupReplayed,
     Exited {
         process: ProcessName,
         status: Status,
@@ -198,6 +201,34 @@ impl Kernel {
             .executor
             .spawn_background(kernel.clone().write_back());
         kernel
+    }
+
+    /// Reports the output and the end of a set-up at their recorded times, without running it.
+    pub fn replay(self: &Rc<Self>, setup: &RecordedSetup) {
+        self.last_id.set(setup.last_id);
+        let output = setup.output.iter().map(|it| {
+            let event = if it.is_assertion {
+                Event::Assertions
+            } else {
+                Event::Output
+            };
+            (it.at_ns, event(it.lines.clone()))
+        });
+        let events = Vec::from_iter(output.chain([(setup.ended_ns, Event::SetupReplayed)]));
+        let kernel = self.clone();
+        self.executor.spawn_background(async move {
+            for (at_ns, event) in events {
+                kernel
+                    .sleep_ns(at_ns.saturating_sub(kernel.runtime.true_ns()))
+                    .await;
+                kernel.machine.report(event);
+            }
+        });
+    }
+
+    /// The last id of a process or thread.
+    pub fn last_id(&self) -> i32 {
+        self.last_id.get()
     }
 
     /// Runs one task. Returns false if none is ready.

@@ -134,6 +134,9 @@ impl Kernel {
         to: SocketAddrV4,
     ) {
         self.connections().has_used_network = true;
+        if self.machine.neighbour(*to.ip()).is_some() {
+            self.machine.has_addressed_neighbour.set(true);
+        }
         socket.state.set(State::Connecting);
         socket.peer.replace(Some(Address::Inet(to)));
         let kernel = self.clone();

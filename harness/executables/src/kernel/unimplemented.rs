@@ -4,6 +4,7 @@
 use super::task::Task;
 use super::{Result, fail};
 use nix::errno::Errno;
+use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, VecDeque};
 
 /// The number of different requests that are kept for each program.
@@ -13,7 +14,7 @@ const REQUESTS_MAX: usize = 64;
 const PASSING_CALLS_MAX: u64 = 16;
 
 /// The rejected requests of each program, the latest first.
-#[derive(Default)]
+#[derive(Default, Serialize, Deserialize)]
 pub struct Unimplemented(BTreeMap<String, VecDeque<String>>);
 
 impl Unimplemented {
@@ -22,6 +23,14 @@ impl Unimplemented {
         requests.retain(|known| *known != request);
         requests.push_front(request);
         requests.truncate(REQUESTS_MAX);
+    }
+
+    pub fn add_all(&mut self, other: &Unimplemented) {
+        for (program, requests) in &other.0 {
+            for request in requests.iter().rev() {
+                self.add(program.clone(), request.clone());
+            }
+        }
     }
 
     /// Returns one line for each program.

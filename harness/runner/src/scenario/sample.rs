@@ -5,6 +5,9 @@ use super::types::{ClockSkew, DiskLatency, INTENSITY_NORMAL, Latency, Network, S
 use gamekeeper_reports::rundir::{Cluster, Phases};
 use gamekeeper_world::random::{RandomStream, fork};
 
+/// The largest initial offset of a wall clock that a seed generates.
+pub const WALL_OFFSET_MS_MAX: u64 = 600_000;
+
 impl<S> Scenario<S> {
     /// Generates the network, disks, clocks and phases. The fault plan is left empty.
     pub fn sample(seed: u64, cluster: Cluster, settings: S) -> Scenario<S> {
@@ -64,7 +67,7 @@ fn clock(rng: &mut RandomStream) -> ClockSkew {
         wall_offset_ms_max: if rng.chance(500) {
             0
         } else {
-            rng.log_range(10, 600_000)
+            rng.log_range(10, WALL_OFFSET_MS_MAX)
         },
         drift_ppm_max: if rng.chance(400) {
             0
