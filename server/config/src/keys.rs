@@ -111,7 +111,6 @@ pub(crate) const SUPPORTED: &[&str] = &[
     "superUser",
     "syncLimit",
     "tickTime",
-    "txnLogSizeLimitInKb",
     "znode.container.checkIntervalMs",
 ];
 
@@ -226,7 +225,7 @@ const IRRELEVANT: &str = "
     ssl.keyStore.type ssl.quorum.handshakeDetectionTimeoutMillis ssl.quorum.keyStore.type
     ssl.quorum.reloadCertFiles ssl.quorum.sslProvider ssl.quorum.trustStore.type ssl.sslProvider
     ssl.trustStore.type sslQuorumReloadCertFiles
-    syncEnabled tcpKeepAlive throttledOpWaitTime throttled_op_wait_time version
+    syncEnabled tcpKeepAlive throttledOpWaitTime throttled_op_wait_time txnLogSizeLimitInKb version
     watchManagerName watcherCleanIntervalInSeconds watcherCleanThreadsNum watcherCleanThreshold
 ";
 

@@ -193,8 +193,6 @@ pub struct ZooCfg {
     pub snapshot_txns: u64,
     /// `snapSizeLimitInKb`, in bytes; `u64::MAX` when there is none.
     pub snapshot_log_bytes: u64,
-    /// `txnLogSizeLimitInKb`, in bytes; `u64::MAX` when there is none.
-    pub segment_bytes_max: u64,
     /// `znode.container.checkIntervalMs`.
     pub expiry_check_ms: u64,
     /// `leaderServes`: the leader accepts clients too.
@@ -341,8 +339,10 @@ impl ZooCfg {
             clients_max: unbounded(file.property("maxCnxns", 0, ANY)),
             connect_ms_max: file.property("cnxTimeout", 5000, 1..=3_600_000),
             snapshot_txns: file.property("snapCount", 100_000, 0..=u64::MAX).max(2),
-            snapshot_log_bytes: limit_bytes(file.property("snapSizeLimitInKb", 4 << 20, ANY)),
-            segment_bytes_max: limit_bytes(file.property("txnLogSizeLimitInKb", 0, ANY)),
+            snapshot_log_bytes: match file.property("snapSizeLimitInKb", 4 << 20, ANY) {
+                ..=0 => u64::MAX,
+                kilobytes => (kilobytes as u64).saturating_mul(1024),
+            },
             expiry_check_ms: file.property(
                 "znode.container.checkIntervalMs",
                 60_000,
@@ -489,14 +489,6 @@ fn unbounded(number: i64) -> usize {
     match usize::try_from(number) {
         Ok(0) | Err(_) => usize::MAX,
         Ok(bound) => bound,
-    }
-}
-
-/// Converts a size limit from KiB to bytes. As in ZooKeeper, zero or less means unlimited.
-fn limit_bytes(kibibytes: i64) -> u64 {
-    match kibibytes {
-        ..=0 => u64::MAX,
-        _ => (kibibytes as u64).saturating_mul(1024),
     }
 }
 

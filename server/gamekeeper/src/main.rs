@@ -692,7 +692,6 @@ fn server_config(cfg: &ZooCfg, now: Now) -> ServerConfig {
         max_ms: cfg.session_timeout_ms.1,
     };
     config.store.snapshots_kept = cfg.snapshots_kept;
-    config.store.segment_bytes = config.store.segment_bytes.min(cfg.segment_bytes_max);
     config.snapshot_txns = cfg.snapshot_txns;
     config.snapshot_log_bytes = cfg.snapshot_log_bytes;
     config.disk_reserve_bytes = cfg.disk_reserve_bytes;

@@ -173,19 +173,6 @@ async fn disk_usage_is_bounded_across_writes_and_restarts() {
     assert!(counts[3] <= counts[1] + 1, "{counts:?}");
 }
 
-#[tokio::test]
-async fn the_log_size_limit_bounds_each_segment() {
-    let site = Site::new("txnLogSizeLimitInKb=4");
-    let mut server = site.start();
-    let client = connect(&server).await;
-    for _ in 0..20 {
-        client.set("/", vec![b'x'; 1000], -1).await.expect("writes");
-    }
-    server.signal("-KILL");
-    let largest = files(&site).values().map(Vec::len).max();
-    assert!(largest.expect("has files") <= 16 << 10, "{largest:?} bytes");
-}
-
 #[test]
 fn other_users_cannot_read_data_logs_and_exports() {
     let dir = temp_dir();
