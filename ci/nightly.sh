@@ -19,7 +19,7 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 
 known="sweeps logless scenarios zab coverage determinism speed criterion crashes changes leaders faults fuzz hostile waits load"
-known+=" imports takeover upgrade disks memory deployments image chart job harness alerts kerberos page published crate porcupine compare rustdoc advisories filesystems examples panel mutants"
+known+=" imports takeover upgrade disks memory deployments image chart job harness alerts kerberos page published crate porcupine compare rustdoc advisories filesystems examples explore panel mutants"
 if [ "$*" = --list ]; then
     tr ' ' '\n' <<<"$known"
     exit
@@ -318,6 +318,9 @@ examples() {
     KEEP=$reports/examples-kept \
         part examples ci/steps/examples.sh $((500 * scale / 100 + 1)) "$first"
 }
+
+# Tries the crash points of the server and of the stores in examples/.
+explore() { SEED=$first SCALE=$scale KEEP=$reports/explore-kept part explore ci/steps/explore.sh; }
 
 # Measures the CPU time to find published bugs in other systems. SCALE reduces the number of bugs and
 # not their budget, because a miss fails the part.

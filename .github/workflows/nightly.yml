@@ -35,6 +35,8 @@ jobs:
           - parts: examples
             micromamba: true
             setup: rustup component add clippy
+          - parts: explore
+            micromamba: true
           - parts: panel
             micromamba: true
           - parts: fuzz
