@@ -37,7 +37,7 @@ finds() {
         explore "$1" "$2" $budget --resume --json >/dev/null || [ $? != 2 ]
         seconds=$(jq --slurp --arg fault "$3" --arg text "$4" '
             .[1:] | sort_by(.trial.number)
-            | (map(.verdict == "invalid" and (.trial.attempt.state // "" | test($fault))
+            | (map(.verdict == "invalid" and (.trial.attempt.faults // "" | test($fault))
                 and ([.property, .records] | tostring | test($text))) | index(true)) as $first
             | select($first) | .[:$first + 1] | map(.cpu_ns) | add / 1e9 | ceil' "$runs/$1/results.jsonl")
         [ -z "$seconds" ] || { echo "$1, $3, $4: found after $seconds CPU seconds"; return; }
@@ -76,9 +76,9 @@ defects() {
     finds git examples/stores/git.toml power-cut SIGSEGV
     finds duckdb examples/stores/duckdb.toml 'kill|power-cut' 'Corrupt database'
     finds zodb examples/stores/zodb.toml data-lost 'is not empty'
-    finds zodb examples/stores/zodb.toml kill 'is not empty'
+    finds zodb examples/stores/zodb.toml '^kill$' 'is not empty'
     finds tantivy examples/stores/tantivy.toml power-cut linearizability
-    finds tantivy examples/stores/tantivy.toml kill FileAlreadyExists
+    finds tantivy examples/stores/tantivy.toml '^kill$' FileAlreadyExists
 }
 
 sound() {

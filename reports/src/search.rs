@@ -25,6 +25,8 @@ pub struct Attempt {
     pub site: usize,
     /// A key of [`ListedSite::states`].
     pub state: String,
+    /// The same, with a mention of a worse fault elsewhere in the trial.
+    pub faults: String,
 }
 
 /// A place at which faults can be tried, as one run has seen it.
@@ -84,7 +86,7 @@ impl SearchTally {
                 self.states.entry(state.clone()).or_default().listed += count;
             }
         }
-        if let Some(Attempt { site, state }) = &trial.attempt {
+        if let Some(Attempt { site, state, .. }) = &trial.attempt {
             let of_site = &mut self.sites.entry(*site).or_default().states;
             for counts in [of_site, self.states.entry(state.clone()).or_default()] {
                 counts.tried += 1;

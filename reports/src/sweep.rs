@@ -300,8 +300,8 @@ impl Tally {
         };
         let runs = self.failures.get(&identity).into_iter().flatten();
         let mut before = runs.filter(|other| other.sort_key() < run.sort_key());
-        match run.tried_state() {
-            Some(state) => before.all(|other| other.tried_state() != Some(state)),
+        match run.tried_faults() {
+            Some(faults) => before.all(|other| other.tried_faults() != Some(faults)),
             None => before.count() < KEPT_PER_SIGNATURE,
         }
     }
@@ -392,8 +392,8 @@ impl Tally {
 }
 
 impl SweepRun {
-    fn tried_state(&self) -> Option<&str> {
-        Some(&self.trial.as_ref()?.attempt.as_ref()?.state)
+    fn tried_faults(&self) -> Option<&str> {
+        Some(&self.trial.as_ref()?.attempt.as_ref()?.faults)
     }
 
     /// Returns the sort key of the run, which is independent of the order of completion.
@@ -466,7 +466,7 @@ fn failure((identity, mut runs): (Identity, Vec<SweepRun>), parts: &[Part]) -> F
         kept_by_fault: runs
             .iter()
             .rev()
-            .filter_map(|run| Some((run.tried_state()?.into(), run.dir.clone()?)))
+            .filter_map(|run| Some((run.tried_faults()?.into(), run.dir.clone()?)))
             .collect(),
         kept: runs
             .into_iter()
@@ -671,7 +671,7 @@ impl fmt::Display for Failure {
         writeln!(f, "           {}s {:?}", self.unit(), self.seeds)?;
         write!(f, "           {}", self.replay)?;
         for (fault, dir) in &self.kept_by_fault {
-            write!(f, "\n           run directory {dir}, after {fault}")?;
+            write!(f, "\n           run directory {dir}: {fault}")?;
         }
         if let Some(dir) = self.kept.first().filter(|_| self.kept_by_fault.is_empty()) {
             write!(f, "\n           run directory {dir}")?;

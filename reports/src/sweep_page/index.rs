@@ -169,11 +169,7 @@ fn card(summary: &SweepSummary, number: usize, failure: &Failure, report: &Repor
         }
     }
     for (fault, dir) in &failure.kept_by_fault {
-        facts.push(format!(
-            "after {}: <code>{}</code>",
-            escape(fault),
-            escape(dir)
-        ));
+        facts.push(format!("{}: <code>{}</code>", escape(fault), escape(dir)));
     }
     match &failure.seen {
         Some(streak) => facts.push(escape(&streak.to_string())),

@@ -226,7 +226,20 @@ impl Explorer<'_> {
         let restarts = self.system.config.generates(FaultKind::KillAt);
         faults.extend(restarts.then(|| self.last_restart(fault)));
         let state = kind_name(&fault);
-        let mut trial = self.trial(scenario, Some(Attempt { site, state }));
+        let is_power_cut = |it: &SiteFault| matches!(it.fault, Effect::PowerCut(_));
+        let faults = if faults.iter().any(is_power_cut) && !is_power_cut(&fault) {
+            format!("{state}, in a scenario with a power cut")
+        } else {
+            state.clone()
+        };
+        let mut trial = self.trial(
+            scenario,
+            Some(Attempt {
+                site,
+                state,
+                faults,
+            }),
+        );
         if is_first && restarts && self.recorded_recoveries < self.trials.isqrt() {
             self.recorded_recoveries += 1;
             self.record(&mut trial, 1);

@@ -205,7 +205,12 @@ fn file_pattern(path: &str) -> String {
         let is_hexadecimal = word.chars().all(|c| c.is_ascii_hexdigit());
         let has_mixed_case =
             word.contains(char::is_lowercase) && word.chars().skip(1).any(char::is_uppercase);
+        // `mkstemp` appends six letters and digits.
+        let is_template = word.len() == 6
+            && word.contains(char::is_uppercase)
+            && !word.chars().all(char::is_uppercase);
         let is_random = has_mixed_case
+            || is_template
             || stem.contains(|c: char| c.is_ascii_digit())
             || word.starts_with("tmp") && word != "tmp";
         if is_random || is_hexadecimal && !matches!(word, "" | "db") {
@@ -228,6 +233,7 @@ mod tests {
         for (path, pattern) in [
             ("/data/db/000012.sst", "/data/db/#.sst"),
             ("/data/MANIFEST-000005", "/data/MANIFEST-#"),
+            ("/data/new.Ppxwbc", "/data/new.#"),
             ("/data/wal17", "/data/wal#"),
             ("/data/log.a", "/data/log.#"),
             (
