@@ -21,17 +21,35 @@ pub struct Entry {
 
 /// The entries with the same site, kind of fault and rank.
 struct Lane {
-    group: usize,
+    groups: [usize; 3],
     trials: u64,
     entries: Vec<Entry>,
 }
 
-/// A kind of fault at the sites that differ only in their callers and earlier calls.
+/// Sites that resemble each other. One loop over many files has many sites, and so has one function
+/// with many callers. Neither may use up the budget.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
-struct Group {
-    kind: usize,
-    call: String,
-    previous: String,
+enum Group {
+    Call(String),
+    Sequence { call: String, previous: String },
+    Code { stack: u64, previous_name: String },
+}
+
+impl Group {
+    fn of(site: &Site) -> [Group; 3] {
+        let previous = &site.recent[0];
+        [
+            Group::Call(site.call.clone()),
+            Group::Sequence {
+                call: site.call.clone(),
+                previous: previous.clone(),
+            },
+            Group::Code {
+                stack: site.stack,
+                previous_name: previous.split(' ').take(1).collect(),
+            },
+        ]
+    }
 }
 
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
@@ -70,7 +88,8 @@ impl<K: Ord + Clone> Counts<K> {
 pub struct Queue {
     sites: Counts<Site>,
     kinds: Counts<String>,
-    groups: Counts<Group>,
+    /// By kind of fault.
+    groups: Counts<(usize, Group)>,
     lanes: BTreeMap<LaneKey, Lane>,
     /// What has been added since [`Queue::take_listing`].
     listing: BTreeMap<usize, ListedSite>,
@@ -102,11 +121,7 @@ impl Queue {
                 rank,
             };
             let lane = self.lanes.entry(key).or_insert_with(|| Lane {
-                group: self.groups.number(&Group {
-                    kind,
-                    call: site.call.clone(),
-                    previous: site.recent[0].clone(),
-                }),
+                groups: Group::of(site).map(|group| self.groups.number(&(kind, group))),
                 trials: 0,
                 entries: Vec::new(),
             });
@@ -131,17 +146,17 @@ impl Queue {
             .filter(|(_, lane)| !lane.entries.is_empty());
         let (key, lane) = open.min_by_key(|(key, lane)| {
             // Earlier trials count the more, the more they resemble this one.
-            let repetition = 2
-                + self.sites.trials[key.site]
-                + 4 * self.groups.trials[lane.group]
-                + 8 * lane.trials;
+            let similar: u64 = lane.groups.iter().map(|it| self.groups.trials[*it]).sum();
+            let repetition = 2 + self.sites.trials[key.site] + 2 * similar + 8 * lane.trials;
             let delay = key.rank * repetition * (KIND_TRIALS + self.kinds.trials[key.kind]);
             (delay, lane.entries.len())
         })?;
         lane.trials += 1;
         self.sites.trials[key.site] += 1;
         self.kinds.trials[key.kind] += 1;
-        self.groups.trials[lane.group] += 1;
+        for group in lane.groups {
+            self.groups.trials[group] += 1;
+        }
         // The earlier of two random occurrences is cheaper, and still varies.
         let two = [(); 2].map(|()| rng.below(lane.entries.len() as u64) as usize);
         let index = two.into_iter().min_by_key(|it| lane.entries[*it].time_ns)?;
