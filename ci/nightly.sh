@@ -314,6 +314,7 @@ filesystems() {
 # Sweeps the system files in examples/, each of which states its expected result.
 examples() {
     ALL_SEEDS=1 part twins cargo test --quiet --locked -p gamekeeper-executables --test runs twins
+    part setup-cache ci/steps/setup-cache.sh "$(scaled 20 2)" "$first"
     part exceptions ci/steps/exceptions.sh
     KEEP=$reports/examples-kept \
         part examples ci/steps/examples.sh $((500 * scale / 100 + 1)) "$first"

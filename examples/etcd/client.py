@@ -1,13 +1,12 @@
 """Reads, writes and compares-and-sets two keys through etcd's JSON gateway, on random servers."""
 
 import base64
-import http.client
 import itertools
 import json
 import os
 import random
+import socket
 import time
-import urllib.request
 
 SERVERS = os.environ["SIM_SERVERS"].split(",")
 
@@ -21,9 +20,14 @@ def encode(text):
 
 
 def call(method, request):
-    url = f"http://{random.choice(SERVERS)}:2379/v3/kv/{method}"
-    with urllib.request.urlopen(url, json.dumps(request).encode(), timeout=1) as response:
-        return json.load(response)
+    """Sends one HTTP/1.0 request. `urllib` would take a tenth of a run's CPU time."""
+    body = json.dumps(request)
+    with socket.create_connection((random.choice(SERVERS), 2379), timeout=1) as connection:
+        connection.sendall(f"POST /v3/kv/{method} HTTP/1.0\r\nContent-Length: {len(body)}\r\n\r\n{body}".encode())
+        head, _, body = connection.makefile("rb").read().decode().partition("\r\n\r\n")
+    if not head.startswith("HTTP/1.0 200"):
+        raise OSError(body or "the server has closed the connection")
+    return json.loads(body)
 
 
 last_read = {}
@@ -46,6 +50,6 @@ for number in itertools.count():
             compare = {"key": encode(key), "target": "VALUE", "value": encode(old)}
             response = call("txn", {"compare": [compare], "success": [{"request_put": put}]})
             record("ok" if response.get("succeeded") else "fail", operation)
-    except (OSError, http.client.HTTPException) as error:
+    except (OSError, json.JSONDecodeError) as error:
         record("info", operation, error=str(error))
     time.sleep(0.2)

@@ -1,24 +1,24 @@
 """Checks a SQLite database, and then updates it forever. The arguments are pragmas.
 
 SQLite is embedded, so this process is both the server and its client. After an I/O error it exits,
-and the simulator restarts it.
+and the simulator restarts it. Restarts are most of a run's cost, so it does not import `json`.
 """
 
-import json
 import random
 import sqlite3
 import sys
 import time
 
 
-def record(type, f, value=None):
-    print(json.dumps({"type": type, "f": f, "value": value}), flush=True)
+def record(type, f, value="null"):
+    sys.stdout.write(f'{{"type": "{type}", "f": "{f}", "value": {value}}}\n')
 
 
-def check(assert_type, message, condition, details=None):
+def check(assert_type, message, condition, details=""):
     """Prints an assertion in the format of the Antithesis SDKs."""
-    fields = dict(assert_type=assert_type, message=message, condition=condition, details=details)
-    print(json.dumps({"antithesis_assert": fields}), flush=True)
+    escaped = "".join(f"\\u{byte:04x}" for byte in details.encode())
+    fields = f'"assert_type": "{assert_type}", "message": "{message}", "condition": {str(condition).lower()}'
+    sys.stdout.write(f'{{"antithesis_assert": {{{fields}, "details": "{escaped}"}}}}\n')
 
 
 db = sqlite3.connect("test.db", isolation_level=None)

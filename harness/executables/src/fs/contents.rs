@@ -50,10 +50,11 @@ impl Contents {
 
     /// Reads up to `len` bytes.
     pub fn read(&self, offset: u64, len: u64) -> Vec<u8> {
-        let mut bytes = self.live.read(offset, len);
-        if let Some(mirror) = self.mirror.as_ref().filter(|_| self.is_mapped_writable) {
-            mirror.read_exact_at(&mut bytes, offset).expect(MIRROR);
-        }
+        let Some(mirror) = self.mirror.as_ref().filter(|_| self.is_mapped_writable) else {
+            return self.live.read(offset, len);
+        };
+        let mut bytes = vec![0; len.min(self.live.len.saturating_sub(offset)) as usize];
+        mirror.read_exact_at(&mut bytes, offset).expect(MIRROR);
         bytes
     }
 
@@ -126,7 +127,8 @@ impl Contents {
         };
         let mut writes = Vec::new();
         let mut offset = bytes.start;
-        while let Ok(start) = lseek(mirror, offset as i64, Whence::SeekData)
+        while offset < bytes.end
+            && let Ok(start) = lseek(mirror, offset as i64, Whence::SeekData)
             && (start as u64) < bytes.end
         {
             let start = start as u64;

@@ -64,11 +64,14 @@ impl Sectors {
     pub(super) fn read(&self, offset: u64, len: u64) -> Vec<u8> {
         let len = len.min(self.len.saturating_sub(offset));
         let mut bytes = vec![0; len as usize];
-        for (number, part) in split(offset..offset + len) {
-            if let Some(sector) = self.sectors.get(&number) {
-                let source = &sector[within(&part, number * SECTOR_BYTES)];
-                bytes[within(&part, offset)].copy_from_slice(source);
-            }
+        let end = offset + len;
+        for (number, sector) in self
+            .sectors
+            .range(offset / SECTOR_BYTES..end.div_ceil(SECTOR_BYTES))
+        {
+            let start = number * SECTOR_BYTES;
+            let part = start.max(offset)..end.min(start + SECTOR_BYTES);
+            bytes[within(&part, offset)].copy_from_slice(&sector[within(&part, start)]);
         }
         bytes
     }
