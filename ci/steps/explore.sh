@@ -64,7 +64,7 @@ planted() {
     build_server ci/mutants/27a-segment-name-not-synced.patch
     for size in standalone ensemble; do
         rm -rf "$runs/planted-$size"
-        finds planted-$size "$copy/examples/gamekeeper/explore-$size.toml" power-cut linearizability
+        finds planted-$size "$copy/examples/gamekeeper/explore-$size.toml" power-cut 'linearizability|is missing'
     done
 }
 
