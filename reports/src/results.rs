@@ -329,8 +329,13 @@ impl ResultsWriter {
         if !sweep.includes(&results.sweep) {
             let found = &results.sweep.command;
             let wanted = &sweep.command;
+            let limit = if sweep.search.is_some() {
+                "the budget"
+            } else {
+                "the end of --seeds"
+            };
             let reason = format!(
-                "contains the runs of `{found}`, but this sweep is `{wanted}`: change only the end of --seeds \
+                "contains the runs of `{found}`, but this sweep is `{wanted}`: change only {limit} \
              to extend them, choose another --out, or omit --resume to overwrite them"
             );
             return Err(Error::file(&path, reason));

@@ -415,11 +415,11 @@ impl Machine {
     /// Counts a call that is about to access the disk. Returns the site fault if it is due.
     pub fn pass_site(&self, access: Access, describe: impl FnOnce() -> Call) -> Option<SiteFault> {
         let server = self.host.index() as u16;
-        let fault = self
-            .shared
-            .sites
-            .borrow_mut()
-            .count_call(server, access, describe)?;
+        let fault =
+            self.shared
+                .sites
+                .borrow_mut()
+                .count_call(self.true_ns(), server, access, describe)?;
         self.disk_faults().begin(fault.fault);
         self.report(Event::SiteFault);
         Some(fault)

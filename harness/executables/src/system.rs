@@ -16,7 +16,7 @@ use gamekeeper_reports::cli::print_error;
 use gamekeeper_reports::rundir::{Cluster, MachineNames, SystemFile, Verdict};
 use gamekeeper_reports::system::Interpreter;
 use gamekeeper_runner::plan::{CrashPoint, Fault, FaultKind, PlannedFault, StallPlace, Target};
-use gamekeeper_runner::scenario::{Problems, Scenario, ScenarioFile, quoted};
+use gamekeeper_runner::scenario::{MS_MAX, Problems, Scenario, ScenarioFile, quoted};
 use gamekeeper_runner::shrink::Shrinker;
 use gamekeeper_runner::{CoverageGoals, Keep, Run, System, SystemParams};
 use gamekeeper_tracee::{CountingLoop, Limits, Program, Tracer};
@@ -56,6 +56,9 @@ pub struct Settings {
     /// Faults at exact calls, instead of a plan.
     #[serde(default)]
     pub site_faults: Vec<SiteFault>,
+    /// For how long after the fault phase these faults may last, because each waits for a recovery.
+    #[serde(default)]
+    pub overtime_ms: u32,
 }
 
 impl Settings {
@@ -305,6 +308,7 @@ impl System for Executables {
         let settings = Settings {
             values: values.collect(),
             site_faults: Vec::new(),
+            overtime_ms: 0,
             disk_model: self.config.disk_model,
             timer_slack_us: fork(seed, "timer slack").pick(&TIMER_SLACKS_US),
             theme: Theme::of(seed, &self.config),
@@ -321,7 +325,11 @@ impl System for Executables {
     fn adjust(&self, scenario: &mut Scenario<Settings>, is_set: &dyn Fn(&str) -> bool) {
         let is_generated =
             !is_set("phases.warmup_ms") && !is_set("phases.faults_ms") && !is_set("plan");
-        if is_generated && scenario.settings.site_faults.is_empty() {
+        let has_site_faults = !scenario.settings.site_faults.is_empty();
+        if has_site_faults && !is_set("overtime_ms") {
+            allow_overtime(scenario);
+        }
+        if is_generated && !has_site_faults {
             plan::adjust_phases(scenario, &self.config);
         }
     }
@@ -403,6 +411,10 @@ impl System for Executables {
             });
         }
         plan::shrink_stalls(self, shrinker);
+    }
+
+    fn count_faults(&self, scenario: &Scenario<Settings>) -> usize {
+        scenario.plan.len() + scenario.settings.site_faults.len()
     }
 
     fn name(&self) -> String {
@@ -495,6 +507,18 @@ impl System for Executables {
     fn interpreter(&self) -> &dyn Interpreter {
         &JsonHistory
     }
+}
+
+/// Leaves time for two slow recoveries between site faults.
+pub fn allow_overtime(scenario: &mut Scenario<Settings>) {
+    const RESTART_MS: u64 = 10_000;
+    let recovery_ms = scenario.phases.recovery_ms.min(MS_MAX);
+    scenario.settings.overtime_ms = 2 * (RESTART_MS + recovery_ms) as u32;
+}
+
+/// The time from the start of the warm-up after which there is no fault.
+pub fn faults_end_ms(scenario: &Scenario<Settings>) -> u64 {
+    scenario.phases.warmup_ms + scenario.phases.faults_ms + u64::from(scenario.settings.overtime_ms)
 }
 
 pub fn params(scenario: &Scenario<Settings>) -> SystemParams {

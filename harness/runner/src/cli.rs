@@ -243,7 +243,7 @@ pub struct BatchArgs {
     /// Execute this many runs in parallel (default: the number of CPUs).
     #[arg(long, value_parser = clap::value_parser!(u64).range(1..=1024))]
     jobs: Option<u64>,
-    /// Skip the runs that are already in the results file. --seeds may extend its range. Fails if a
+    /// Skip the runs that are already in the results file. The seeds or the budget may grow. Fails if a
     /// file that those runs have read has changed.
     #[arg(long)]
     resume: bool,
@@ -694,8 +694,8 @@ fn shrink_to<S: System>(
     let shrunk = shrunk?;
     keep(&shrink::to_file(&shrunk, origin))?;
     outln!("{}", shrunk.scenario);
-    outln!("before     {}", sizes(scenario));
-    outln!("after      {}", sizes(&shrunk.scenario));
+    outln!("before     {}", sizes(system, scenario));
+    outln!("after      {}", sizes(system, &shrunk.scenario));
     outln!("fails      {}", shrunk.verdict.signature());
     let end = if shrunk.reached_limit {
         "; stopped by --runs, the scenario could be smaller"
@@ -712,8 +712,8 @@ fn shrink_to<S: System>(
     Ok(())
 }
 
-fn sizes<S>(scenario: &Scenario<S>) -> String {
-    let faults = counted(scenario.plan.len() as u64, "fault");
+fn sizes<S: System>(system: &S, scenario: &Scenario<S::Settings>) -> String {
+    let faults = counted(system.count_faults(scenario) as u64, "fault");
     let servers = counted(scenario.cluster.servers(), "server");
     let duration = seconds(scenario.phases.faults_ms * 1_000_000);
     format!("{faults}, {servers}, a fault phase of {duration}")
@@ -738,10 +738,10 @@ fn shrink_with_bar<S: System>(
         if best.scenario == smallest {
             return;
         }
-        let before = sizes(&smallest);
+        let before = sizes(system, &smallest);
         smallest = best.scenario.clone();
         on_smaller(best);
-        let after = sizes(&smallest);
+        let after = sizes(system, &smallest);
         if bar.is_hidden() && after != before {
             print_error(&format!("run {}: still fails with {after}", best.runs));
         }

@@ -108,6 +108,11 @@ pub trait System: Sync + Sized {
         &Generic
     }
 
+    /// Counts the faults of a scenario, including those in its settings.
+    fn count_faults(&self, scenario: &Scenario<Self::Settings>) -> usize {
+        scenario.plan.len()
+    }
+
     /// Tries smaller settings with [`Shrinker::try_with`].
     fn shrink(&self, _shrinker: &mut Shrinker<'_, Self>) {}
 

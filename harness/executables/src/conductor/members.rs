@@ -6,7 +6,7 @@ use crate::config::{Config, Node, setting_text};
 use crate::image::{ASSERTIONS, Image};
 use crate::machine::{Machine, Shared};
 use crate::setup::Entry;
-use crate::system::Settings;
+use crate::system::{Settings, faults_end_ms};
 use gamekeeper_reports::rundir::{Citation, Evidence, Source};
 use gamekeeper_runner::scenario::Scenario;
 use gamekeeper_runtime::Runtime;
@@ -263,10 +263,7 @@ fn environment(
         ("SIM_ID", &id.to_string()),
         ("SIM_HOST", name),
         ("SIM_SERVERS", &servers.join(",")),
-        (
-            FAULTS_END,
-            &(scenario.phases.warmup_ms + scenario.phases.faults_ms).to_string(),
-        ),
+        (FAULTS_END, &faults_end_ms(scenario).to_string()),
     ];
     let mut env = BTreeMap::from(defaults);
     env.extend((part == Part::Check).then_some(("SIM_HISTORY", HISTORY)));

@@ -32,7 +32,7 @@ use crate::inputs::Inputs;
 use crate::kernel::{Job, SyscallFilter};
 use crate::machine::{Machine, Shared};
 use crate::sanitizer;
-use crate::system::{Settings, params};
+use crate::system::{Settings, faults_end_ms, params};
 use budget::{Budget, Overrun};
 use gamekeeper_io::simulated::mix;
 use gamekeeper_io::time::NS_PER_MS;
@@ -315,7 +315,7 @@ impl<'a> Conductor<'a> {
         }
         // A site fault ends the fault phase early, but a client may work until its planned end.
         let planned_ns =
-            self.setup_ns + (phases.warmup_ms + phases.faults_ms + phases.recovery_ms) * NS_PER_MS;
+            self.setup_ns + (faults_end_ms(self.scenario) + phases.recovery_ms) * NS_PER_MS;
         let is_working = |member: &Member| member.node.wait && !member.has_ended;
         self.run_until(planned_ns, |it| !it.members.iter().any(is_working))
             .await?;

@@ -53,6 +53,12 @@ impl Conductor<'_> {
             let connected_ns = machine.connected_ns.get().filter(|_| is_client);
             match self.history.activity(&machine.name) {
                 _ if is_client && member.has_ended => None,
+                // A server that prints the history may hang before it has opened its store.
+                Some(it)
+                    if it.start != machine.starts() && matches!(member.part, Part::Server(_)) =>
+                {
+                    Some(self.now_ns())
+                }
                 Some(it) if it.in_flight > 0 && it.start == machine.starts() => Some(self.now_ns()),
                 Some(it) if it.has_succeeded => connected_ns.filter(|ns| *ns > it.printed_ns),
                 Some(it) => connected_ns.max(Some(it.printed_ns)),
@@ -81,7 +87,9 @@ impl Conductor<'_> {
         let name = waiting.machine.label();
         if let Some(activity) = self.history.activity(&waiting.machine.name) {
             records.push(self.history.cite(activity.last));
-            if activity.in_flight > 0 && activity.printed_ns < healed_ns {
+            if activity.start != waiting.machine.starts() {
+                records.push(format!("{name} has printed no operation since its restart; if its workload has ended, let it read after every start").into());
+            } else if activity.in_flight > 0 && activity.printed_ns < healed_ns {
                 records.push(
                     format!(
                         "{name} has waited since then; a client needs a timeout on every request"

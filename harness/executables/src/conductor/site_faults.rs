@@ -3,6 +3,7 @@
 use super::{Checked, Conductor};
 use crate::machine::{Machine, Shared};
 use crate::sites::{Counter, Effect, Occurrence, Recorder, SiteFault, Trigger};
+use crate::system::faults_end_ms;
 use gamekeeper_io::time::NS_PER_MS;
 use gamekeeper_reports::rundir::TraceKind;
 use gamekeeper_runner::plan::{Fault, FaultKind, KillMode, PlannedFault, Target};
@@ -38,14 +39,28 @@ impl Conductor<'_> {
             } else {
                 until_due(&shared, self.recover_from_site_fault()).await
             };
-            let counter = shared.sites.take();
+            let mut counter = shared.sites.take();
+            let is_open = counter.is_open(self.now_ns());
+            if let Some(recorder) = counter
+                .recorder
+                .as_mut()
+                .filter(|_| is_open && !counter.is_due)
+            {
+                self.record_event(recorder, Trigger::End, "the end of the phase");
+            }
             if let Some((recording, recorder)) = self.recording.as_ref().zip(counter.recorder) {
                 let sent = recording.occurrences.send(recorder.finish());
                 sent.expect("the observer outlives the run");
             }
             checked?;
-            if let Some(fault) = fault {
-                self.inject_at_site(fault, counter.is_due).await?;
+            match fault {
+                Some(fault) if is_open || counter.is_due => {
+                    self.inject_at_site(fault, counter.is_due).await?
+                }
+                Some(fault) => self
+                    .nemesis
+                    .skip(fault.fault.kind(), "`overtime_ms` had passed"),
+                None => {}
             }
         }
         if !faults.is_empty() {
@@ -59,7 +74,10 @@ impl Conductor<'_> {
         let beginning = if phase == 0 { "the start" } else { "a fault" };
         let records_reads = self.config.generates(FaultKind::ReadError);
         let recorder = recording.map(|_| Recorder::new(beginning, records_reads));
-        let counter = Counter::new(self.now_ns(), &self.config.fault_targets(), fault, recorder);
+        // A workload may rely on `SIM_FAULTS_END_MS`. The margin covers a fault and a hanging sync.
+        let last_ms = faults_end_ms(self.scenario).saturating_sub(2 * FAULT_MS);
+        let window_ns = self.now_ns()..self.setup_ns + last_ms * NS_PER_MS;
+        let counter = Counter::new(window_ns, &self.config.fault_targets(), fault, recorder);
         self.shared.sites.replace(counter);
     }
 
@@ -68,14 +86,27 @@ impl Conductor<'_> {
         let mut counter = self.shared.sites.borrow_mut();
         let invoked_ns = self.history.last_success_ns().unwrap_or(0);
         for operation in self.history.successes_since(since) {
-            if let Some(trigger) = counter.count_acknowledgement(invoked_ns)
+            if let Some(trigger) = counter.count_acknowledgement(self.now_ns(), invoked_ns)
                 && let Some(recorder) = &mut counter.recorder
             {
-                for id in self.config.fault_targets() {
-                    let disk = self.server_machine(id).disk();
-                    recorder.add_acknowledgement(id, trigger, operation, &disk, self.now_ns());
-                }
+                self.record_event(
+                    recorder,
+                    trigger,
+                    &format!("acknowledgement of {operation}"),
+                );
             }
+        }
+    }
+
+    fn record_event(&self, recorder: &mut Recorder, trigger: Trigger, event: &str) {
+        for id in self.config.fault_targets() {
+            recorder.add_event(
+                id,
+                trigger,
+                event,
+                &self.server_machine(id).disk(),
+                self.now_ns(),
+            );
         }
     }
 
@@ -155,7 +186,11 @@ impl Conductor<'_> {
     pub(super) async fn await_workload(&mut self, healed_ns: u64) -> Checked {
         let has_history = self.config.model.is_some() || !self.history.is_empty();
         let phases = self.scenario.phases;
-        let end_ns = healed_ns + (phases.warmup_ms + phases.faults_ms) * NS_PER_MS;
+        let mut limit_ms = phases.warmup_ms + phases.faults_ms;
+        if self.history.last_success_ns().is_none() {
+            limit_ms += self.config.phases.recovery_limit_ms;
+        }
+        let end_ns = healed_ns + limit_ms * NS_PER_MS;
         let has_returned =
             |it: &Self| !has_history || it.history.last_success_ns() >= Some(healed_ns);
         self.run_until(end_ns, has_returned).await

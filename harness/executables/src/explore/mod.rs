@@ -13,7 +13,7 @@ pub use cli::Arguments;
 
 use crate::fs::PowerCutState;
 use crate::sites::{Access, Effect, Occurrence, SiteFault, Trigger};
-use crate::system::{Executables, Settings};
+use crate::system::{Executables, Settings, allow_overtime};
 use gamekeeper_reports::rundir::Verdict;
 use gamekeeper_reports::search::{Attempt, TrialRecord};
 use gamekeeper_runner::System;
@@ -79,6 +79,7 @@ impl Explorer<'_> {
     fn fault_free_scenario(&self) -> Scenario<Settings> {
         let index = self.fault_free_runs;
         let mut scenario = self.system.sample(self.seed.wrapping_add(index));
+        allow_overtime(&mut scenario);
         // Later runs have the random combinations of their seeds.
         if index < self.covering_runs() {
             for (name, values) in &self.system.config.settings {
@@ -108,10 +109,7 @@ impl Explorer<'_> {
     }
 
     fn queue_fault_free(&mut self, occurrences: &[Occurrence]) {
-        let first = occurrences
-            .iter()
-            .find(|it| it.access == Access::Acknowledgement);
-        let acknowledged_ns = first.map_or(0, |it| it.time_ns);
+        let acknowledged_ns = first_acknowledgement_ns(occurrences);
         for occurrence in occurrences {
             let factor = if occurrence.time_ns < acknowledged_ns {
                 UNACKNOWLEDGED_FACTOR
@@ -125,10 +123,7 @@ impl Explorer<'_> {
 
     /// Skips the known sites once the workload has resumed, because a single fault reaches them.
     fn queue_recovery(&mut self, occurrences: &[Occurrence]) {
-        let first = occurrences
-            .iter()
-            .find(|it| it.access == Access::Acknowledgement);
-        let resumed_ns = first.map_or(0, |it| it.time_ns);
+        let resumed_ns = first_acknowledgement_ns(occurrences);
         for occurrence in occurrences {
             let number = self.queue.site_number(&occurrence.site);
             if !number.is_some_and(|it| self.fault_free_sites.contains(&it)) {
@@ -227,8 +222,8 @@ impl Explorer<'_> {
         faults.extend(restarts.then(|| self.last_restart(fault)));
         let state = kind_name(&fault);
         let is_power_cut = |it: &SiteFault| matches!(it.fault, Effect::PowerCut(_));
-        let faults = if faults.iter().any(is_power_cut) && !is_power_cut(&fault) {
-            format!("{state}, in a scenario with a power cut")
+        let faults = if faults.iter().any(|it| *it != fault && is_power_cut(it)) {
+            format!("{state}, in a scenario with a separate power cut")
         } else {
             state.clone()
         };
@@ -278,4 +273,12 @@ impl Iterator for Explorer<'_> {
         self.trials += 1;
         Some(trial)
     }
+}
+
+/// Returns 0 if there is none.
+fn first_acknowledgement_ns(occurrences: &[Occurrence]) -> u64 {
+    let first = occurrences
+        .iter()
+        .find(|it| matches!(it.trigger, Trigger::Acknowledgement(_)));
+    first.map_or(0, |it| it.time_ns)
 }

@@ -21,6 +21,7 @@ use gamekeeper_runner::rundir::REVISION;
 use gamekeeper_runner::scenario::{Scenario, WALL_OFFSET_MS_MAX};
 use gamekeeper_runner::{Keep, Run};
 use gamekeeper_tracee::CountingLoop;
+use gamekeeper_world::random::fork;
 use gamekeeper_world::{self as world, World, lock};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -181,7 +182,9 @@ struct Request<'a> {
 
 impl<'a> Request<'a> {
     fn new(config: &'a Config, run: &Scenario<Settings>, index: usize) -> Request<'a> {
-        let mut scenario = Scenario::sample(index as u64, run.cluster, run.settings.clone());
+        // A run with the same seed would repeat the random bytes of its set-up.
+        let seed = fork(index as u64, "set-up").word();
+        let mut scenario = Scenario::sample(seed, run.cluster, run.settings.clone());
         scenario.settings.timer_slack_us = 0;
         scenario.clock.wall_offset_ms_max = 0;
         scenario.clock.drift_ppm_max = 0;

@@ -11,6 +11,7 @@ use gamekeeper_runner::plan::FaultKind;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::fmt;
+use std::ops::Range;
 
 /// An element of a scenario's `site_faults`. The first interrupts the warm-up or the fault phase,
 /// and each further one the recovery from its predecessor.
@@ -113,7 +114,8 @@ impl fmt::Display for SiteFault {
 /// Counts the occurrences of sites within one phase, until the fault that ends it is due.
 #[derive(Default)]
 pub struct Counter {
-    since_ns: u64,
+    /// The times at which the fault may begin.
+    window_ns: Range<u64>,
     fault: Option<SiteFault>,
     pub is_due: bool,
     pub recorder: Option<Recorder>,
@@ -130,13 +132,13 @@ struct Calls {
 
 impl Counter {
     pub fn new(
-        since_ns: u64,
+        window_ns: Range<u64>,
         servers: &[u16],
         fault: Option<SiteFault>,
         recorder: Option<Recorder>,
     ) -> Counter {
         Counter {
-            since_ns,
+            window_ns,
             fault,
             recorder,
             servers: servers.iter().map(|id| (*id, Calls::default())).collect(),
@@ -144,14 +146,22 @@ impl Counter {
         }
     }
 
+    pub fn is_open(&self, at_ns: u64) -> bool {
+        self.window_ns.contains(&at_ns)
+    }
+
     /// Counts a call that a server is about to make. Returns the fault if it is due now.
     /// `describe` is called only for a recording.
     pub fn count_call(
         &mut self,
+        now_ns: u64,
         server: u16,
         access: Access,
         describe: impl FnOnce() -> Call,
     ) -> Option<SiteFault> {
+        if !self.is_open(now_ns) {
+            return None;
+        }
         let calls = self.servers.get_mut(&server)?;
         let trigger = if access == Access::Read {
             calls.reads += 1;
@@ -172,8 +182,8 @@ impl Counter {
 
     /// Counts an `ok`, and returns its trigger. `invoked_ns` is the latest invocation of a successful
     /// operation, because a late reply from before the last fault does not show a recovery.
-    pub fn count_acknowledgement(&mut self, invoked_ns: u64) -> Option<Trigger> {
-        if invoked_ns < self.since_ns {
+    pub fn count_acknowledgement(&mut self, now_ns: u64, invoked_ns: u64) -> Option<Trigger> {
+        if !self.is_open(invoked_ns) || !self.is_open(now_ns) {
             return None;
         }
         self.acknowledgements += 1;

@@ -25,6 +25,7 @@ pub enum Access {
         is_of_file: bool,
     },
     Read,
+    /// Also the end of the phase, because stores through a mapping need no call.
     Acknowledgement,
 }
 
@@ -127,19 +128,16 @@ impl Recorder {
         }
     }
 
-    /// Adds the acknowledgement of `operation`, as it finds the disk of one server.
-    pub fn add_acknowledgement(
-        &mut self,
-        id: u16,
-        trigger: Trigger,
-        operation: &str,
-        disk: &Disk,
-        time_ns: u64,
-    ) {
+    /// Adds an acknowledgement or the end of the phase, as it finds the disk of one server.
+    pub fn add_event(&mut self, id: u16, trigger: Trigger, event: &str, disk: &Disk, time_ns: u64) {
         let recent = self.settle(id, disk.version()).recent.clone();
+        let unsynced = disk.unsynced();
+        if trigger == Trigger::End && unsynced == Unsynced::default() {
+            return;
+        }
         self.occurrences.push(Occurrence {
             site: Site {
-                call: format!("acknowledgement of {operation}"),
+                call: event.into(),
                 recent,
                 stack: 0,
                 functions: String::new(),
@@ -148,7 +146,7 @@ impl Recorder {
             trigger,
             access: Access::Acknowledgement,
             time_ns,
-            unsynced: disk.unsynced(),
+            unsynced,
         });
     }
 

@@ -236,3 +236,15 @@ fn every_hang_is_reported_with_grouped_stacks() {
         expect("hang", &text, plan, &[&verdict, group, "  in "]);
     }
 }
+
+#[test]
+fn embedded_store_must_open_again_however_slowly() {
+    for (seconds, verdict) in [(5, "[valid"), (999, "[invalid: recovery")] {
+        let text = format!(
+            r#"[[server]]
+            command = '''[ -e lock ] && sleep {seconds}; touch lock; sync
+            for type in invoke ok; do echo '{{"type":"'$type'","f":"read"}}'; done; sleep 999'''"#
+        );
+        expect("stale-lock", &text, KILL, &[verdict]);
+    }
+}

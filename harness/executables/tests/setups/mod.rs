@@ -211,3 +211,14 @@ fn set_up_beyond_a_limit_is_unknown() {
         "{verdict}"
     );
 }
+
+#[test]
+fn server_does_not_repeat_the_random_bytes_of_its_setup() {
+    let command = "od -N8 -An /dev/urandom; sleep";
+    let text = format!("[[server]]\nsetup = '{command} 0'\ncommand = '{command} 999'");
+    let Some((system, _)) = system("setup-random", &text) else {
+        return;
+    };
+    let run = system.run(&system.generate(0, 0), Keep::Everything);
+    assert_ne!(output(&run)[0], output(&run)[1]);
+}
