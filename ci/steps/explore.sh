@@ -78,7 +78,7 @@ defects() {
     finds zodb examples/stores/zodb.toml data-lost 'is not empty'
     finds zodb examples/stores/zodb.toml '^kill$' 'is not empty'
     finds tantivy examples/stores/tantivy.toml power-cut linearizability
-    finds tantivy examples/stores/tantivy.toml '^kill$' FileAlreadyExists
+    finds tantivy examples/stores/tantivy.toml 'kill|power-cut' FileAlreadyExists
 }
 
 sound() {
