@@ -65,9 +65,10 @@ pub fn create_tracer(config: &Config, loops: &[CountingLoop]) -> Result<Rc<Trace
 /// yields, the result is the run that has reported it as endless.
 pub fn run(
     config: &Config,
-    observation: Observation,
+    mut observation: Observation,
     attempt: impl Fn(Observation, &[CountingLoop]) -> Result<Attempt, String>,
 ) -> Result<Run, String> {
+    let visit = observation.visit.take();
     let silent = Observation {
         stalled_places: observation.stalled_places.clone(),
         recording: observation.recording.clone(),
@@ -91,6 +92,7 @@ pub fn run(
     }
     let has_output = observation.export.is_some()
         || observation.printed_calls.is_some()
+        || observation.printed_messages.is_some()
         || observation.recorder.is_some();
     if !loops.is_empty() && has_output {
         let _ = writeln!(
@@ -106,6 +108,16 @@ pub fn run(
         let earlier = accepted.run.outcome;
         accepted = attempt(observation, &loops)?;
         accepted.run.outcome.add_cpu_time(&earlier);
+    }
+    // Only a complete run shows which loops have to yield.
+    if visit.is_some() {
+        attempt(
+            Observation {
+                visit,
+                ..Observation::default()
+            },
+            &loops,
+        )?;
     }
     advise(config, &discovered, &accepted.stale);
     Ok(accepted.run)

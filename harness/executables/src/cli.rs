@@ -1,5 +1,6 @@
 //! The command line of `sim-exec`: what it adds to that of every simulator.
 
+use crate::exec::ExecArgs;
 use crate::explore;
 use crate::export::ExportArgs;
 use crate::history::JsonHistory;
@@ -38,6 +39,16 @@ enum Command {
         #[command(flatten)]
         args: explore::Arguments,
     },
+    /// Replay a run up to a time, run a command inside one machine, and end.
+    ///
+    /// All other processes are paused, and no further fault begins. The command has the environment
+    /// of the machine's own command, and no input. Exit code: that of the command, or 2 after an error.
+    Exec {
+        #[command(flatten)]
+        options: Options,
+        #[command(flatten)]
+        args: ExecArgs,
+    },
     /// Write a bug report for a run, which its reader can examine without the simulator.
     ///
     /// The report has a README, and a numbered state for each crash, exit or first disk error of a
@@ -56,6 +67,9 @@ impl Extension<Executables, Options> for Command {
     fn execute(&self, context: &Context<'_, Executables, Options>) -> Result<u8, String> {
         match self {
             Command::Explore { options, args } => args.explore(&context.open(options, None)?),
+            Command::Exec { options, args } => {
+                args.exec(&context.open(options, Some(&args.run))?, &args.run)
+            }
             Command::Export { options, args } => {
                 let system = context.open(options, Some(&args.run))?;
                 args.export(&system).map(|()| 0)
@@ -70,6 +84,9 @@ pub struct Inspection {
     /// Print the system calls on this machine, such as s1 or its name, or of one process: s1:1000.
     #[arg(long, value_name = "HOST[:PID]")]
     pub strace: Option<String>,
+    /// Print the contents of the messages between this machine and others.
+    #[arg(long, value_name = "HOST")]
+    pub messages: Option<String>,
     /// Write the files on the disk of this machine to the directory --to.
     #[arg(long, value_name = "HOST", requires = "to")]
     pub export_disk: Option<String>,

@@ -32,6 +32,7 @@ mod cli;
 mod conductor;
 mod config;
 mod crash_points;
+mod exec;
 mod explore;
 mod export;
 mod faults;

@@ -16,7 +16,9 @@ use crate::stalls::CpuFaults;
 use crate::symptom::Backtrace;
 use gamekeeper_io::simulated::mix;
 use gamekeeper_io::time::NS_PER_MS;
+use gamekeeper_reports::cli::print;
 use gamekeeper_reports::rundir::{MachineNames, TraceKind};
+use gamekeeper_reports::timeline::seconds;
 use gamekeeper_runner::plan::{CrashPoint, StallPlace};
 use gamekeeper_runner::scenario::Latency;
 use gamekeeper_runtime::Runtime;
@@ -28,7 +30,7 @@ use std::cell::{Cell, RefCell, RefMut};
 use std::collections::{BTreeMap, VecDeque};
 use std::ffi::OsStr;
 use std::fmt;
-use std::net::Ipv4Addr;
+use std::net::{Ipv4Addr, SocketAddrV4};
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 use std::rc::{Rc, Weak};
@@ -54,6 +56,7 @@ pub struct Shared {
     pub wall_offset_ms: i64,
     pub recorder: Option<Arc<Recorder>>,
     pub printed_calls: Option<SyscallFilter>,
+    pub printed_messages: Option<String>,
     pub stalled_places: Option<Sender<StallPlace>>,
     pub machines: RefCell<BTreeMap<Ipv4Addr, Weak<Machine>>>,
     pub events: RefCell<VecDeque<(HostId, Event)>>,
@@ -537,6 +540,21 @@ impl Machine {
     pub fn prints_calls_of(&self, process: i32) -> bool {
         let filter = self.shared.printed_calls.as_ref();
         filter.is_some_and(|it| it.host == self.name && it.process.is_none_or(|id| id == process))
+    }
+
+    /// Prints a datagram or a part of a stream, if the replay asks for this machine's messages.
+    pub fn print_message(&self, verb: &str, [from, to]: [SocketAddrV4; 2], data: &[u8]) {
+        if self.shared.printed_messages.as_ref() != Some(&self.name) {
+            return;
+        }
+        let [from, to] = [from, to].map(|address| match self.neighbour(*address.ip()) {
+            Some(machine) => format!("{}:{}", machine.label(), address.port()),
+            None => address.to_string(),
+        });
+        let time = seconds(self.true_ns());
+        let text = data.escape_ascii();
+        // The reader of a pipe, such as `head`, may close it early.
+        let _ = print(&format!("{time:>10} {verb:<8} {from} > {to} \"{text}\"\n"));
     }
 
     pub fn report(&self, event: Event) {

@@ -475,6 +475,9 @@ impl System for Executables {
             printed_calls: inspection.strace.as_deref().map(str::parse).transpose()?,
             ..Observation::default()
         };
+        if let Some(host) = &inspection.messages {
+            observation.printed_messages = Some(self.config.find_host(host)?);
+        }
         if let Some(filter) = &mut observation.printed_calls {
             filter.host = self.config.find_host(&filter.host)?;
         }

@@ -735,7 +735,7 @@ fn replay_exports_a_disk_and_names_changed_files() {
             export_disk: Some("s1".into()),
             at,
             to: Some(to.clone()),
-            strace: None,
+            ..Inspection::default()
         };
         let replayed = system.inspect(&scenario, &inspection).unwrap();
         assert_eq!(replayed.outcome.fingerprint, recorded.outcome.fingerprint);
@@ -863,5 +863,31 @@ fn binary_replays_its_own_runs_and_points_to_sim_for_others() {
     ] {
         let error = String::from_utf8(sim_exec(line).stderr).unwrap();
         assert!(error.contains("use `sim"), "{line}: {error}");
+    }
+}
+
+#[test]
+fn replay_prints_messages_and_runs_a_command_at_a_time() {
+    let text = r#"[[server]]
+        files.later = 'sleep 2.3; cat n; exit 7'
+        command = "for n in 0 1 2 3 4 5; do echo n=$n > n; sleep 1; done; bash -c 'echo hello >/dev/udp/10.0.1.1/9'; sleep 999"
+        [[client]]
+        command = 'sleep 999'"#;
+    let Some((_, dir)) = system("exec", text) else {
+        return;
+    };
+    for (args, code, text) in [
+        (
+            "--system system.toml --seed 0 --intensity 0 --out run",
+            0,
+            "valid",
+        ),
+        ("replay run --messages s1", 0, r#"> c1:9 "hello\n""#),
+        ("exec run --at 1.5 -- sh later", 7, "n=1"),
+        ("exec run --at 1.5 --live -- sh later", 7, "n=4"),
+        ("exec run -- cat n", 0, "n=5"),
+        ("exec run --at 9999 -- true", 2, "the run ends at"),
+    ] {
+        identity::expect(&dir, args, code, text);
     }
 }

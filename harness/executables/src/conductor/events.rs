@@ -156,6 +156,7 @@ impl Conductor<'_> {
                 Event::Exited { .. }
                 | Event::CrashPoint(_)
                 | Event::SiteFault
+                | Event::VisitOutput(_)
                 | Event::FatalAccess(_),
                 _,
             ) => Ok(()),

@@ -14,6 +14,7 @@ mod readiness;
 mod recovery;
 mod setup;
 mod site_faults;
+mod visit;
 
 pub use events::NOT_SIMULATED;
 pub use health::SERVER_UNHEALTHY;
@@ -21,6 +22,7 @@ pub use members::placeholders;
 pub use properties::properties;
 pub use recovery::RECOVERY;
 pub use site_faults::Recording;
+pub use visit::Visit;
 
 use crate::assertions::Assertions;
 use crate::config::Config;
@@ -67,6 +69,10 @@ const SETUP_RETRY_NS: u64 = 1_000 * NS_PER_MS;
 pub struct Observation {
     pub recorder: Option<Arc<Recorder>>,
     pub printed_calls: Option<SyscallFilter>,
+    /// The machine whose messages are printed.
+    pub printed_messages: Option<String>,
+    /// A command that ends an additional replay.
+    pub visit: Option<Visit>,
     pub export: Option<Export>,
     /// Receives the place of each stall.
     pub stalled_places: Option<Sender<StallPlace>>,
@@ -136,6 +142,7 @@ pub struct Conductor<'a> {
     /// When the set-up ended and the warm-up began.
     setup_ns: u64,
     budget: Budget,
+    visit: Option<Visit>,
     recording: Option<Recording>,
     export: Option<Export>,
     exported: Result<(), String>,
@@ -162,6 +169,7 @@ impl<'a> Conductor<'a> {
                 .map_or(0, |seconds| i64::from(seconds) * 1000 - EPOCH_WALL_MS),
             recorder: observation.recorder,
             printed_calls: observation.printed_calls,
+            printed_messages: observation.printed_messages,
             stalled_places: observation.stalled_places,
             machines: Default::default(),
             events: Default::default(),
@@ -218,6 +226,7 @@ impl<'a> Conductor<'a> {
             excused: Vec::new(),
             setup_ns: 0,
             budget: Budget::default(),
+            visit: observation.visit,
             recording: observation.recording,
             export: observation.export,
             exported: Ok(()),
@@ -233,6 +242,7 @@ impl<'a> Conductor<'a> {
         let checked = self.run_phases().await;
         self.export_if_due(u64::MAX);
         self.exported.clone()?;
+        self.perform_visit().await;
         for server in self.servers() {
             server.machine.export_state(Occasion::End);
         }
@@ -483,6 +493,10 @@ impl<'a> Conductor<'a> {
                 .chain(self.procedure.as_ref().and_then(|it| it.next_ns(now_ns)))
                 .chain(self.sanitizer.as_ref().map(sanitizer::Report::due_ns));
             self.run_machines(times.fold(end_ns, u64::min)).await;
+            if self.is_visit_due() {
+                let why = "`exec` has ended the run".into();
+                return Err(Verdict::Unknown { why });
+            }
             self.boot_machines()?;
             for (host, event) in self.shared.events.take() {
                 self.handle(host.index() - 1, event)?;
@@ -515,7 +529,7 @@ impl<'a> Conductor<'a> {
                 booted.conductor.get_or_insert_with(|| cx.waker().clone());
                 !booted.runtimes.is_empty()
             };
-            if has_booted || sleep.as_mut().poll(cx).is_ready() {
+            if has_booted || self.is_visit_due() || sleep.as_mut().poll(cx).is_ready() {
                 return Poll::Ready(());
             }
             while self.shared.events.borrow().is_empty() && self.budget.overrun.is_none() {

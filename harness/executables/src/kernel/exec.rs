@@ -94,6 +94,7 @@ impl Kernel {
         let event = match job {
             Job::Main | Job::Step => Event::Output,
             Job::Health => Event::HealthOutput,
+            Job::Visit => Event::VisitOutput,
         };
         let output = || OpenFile::new(Object::Output(Output::new(event)), libc::O_WRONLY);
         let descriptors = (0..).zip([input, output(), output()]);

@@ -19,6 +19,8 @@ pub(super) enum TaskKind {
     Thread,
     /// Work of the kernel itself, such as a timer.
     Background,
+    /// Serves a thread that never runs again.
+    Frozen,
 }
 
 struct Slot {
@@ -115,11 +117,23 @@ impl Executor {
         self.wake_all();
     }
 
+    pub(super) fn freeze(&self) {
+        for slot in self.tasks.borrow_mut().values_mut() {
+            if slot.kind == TaskKind::Thread {
+                slot.kind = TaskKind::Frozen;
+            }
+        }
+    }
+
     pub(super) fn run_next(&self) -> bool {
         let Some(id) = lock(&self.ready.queue).pop_front() else {
             return false;
         };
-        let may_run = |slot: &&mut Slot| slot.kind == TaskKind::Background || !self.is_paused.get();
+        let may_run = |slot: &&mut Slot| match slot.kind {
+            TaskKind::Thread => !self.is_paused.get(),
+            TaskKind::Background => true,
+            TaskKind::Frozen => false,
+        };
         let take = |slot: &mut Slot| Some((slot.future.take()?, slot.waker.clone()));
         let task = self
             .tasks

@@ -62,6 +62,8 @@ impl Kernel {
         if let Some(socket) = &socket
             && socket.incoming.free() >= data.len() as u64
         {
+            self.machine
+                .print_message("receives", [packet.from, packet.to], &data);
             socket.incoming.push(
                 data,
                 Envelope {
@@ -76,6 +78,8 @@ impl Kernel {
 
     /// Sends a datagram. It is lost if the route is blocked or the receiver's buffer is full.
     fn send_datagram(&self, sender: &Rc<Socket>, packet: Packet, data: Vec<u8>) {
+        self.machine
+            .print_message("sends", [packet.from, packet.to], &data);
         // By default, only a connected socket learns that the port is closed.
         let connected = if sender.peer.borrow().is_some() || sender.queues_errors() {
             Rc::downgrade(sender)

@@ -113,6 +113,8 @@ pub enum Event {
     Output(Vec<String>),
     /// The same for a health command.
     HealthOutput(Vec<String>),
+    /// The same for the command of `sim-exec exec`.
+    VisitOutput(Vec<String>),
     /// Complete lines on the device for assertions.
     Assertions(Vec<String>),
     /// A recorded set-up has reached its end.
@@ -239,6 +241,11 @@ impl Kernel {
     /// Pauses or resumes all threads. Connections continue to receive data.
     pub fn set_paused(&self, is_paused: bool) {
         self.executor.set_paused(is_paused);
+    }
+
+    /// Stops the existing threads for good. New ones run.
+    pub fn freeze(&self) {
+        self.executor.freeze();
     }
 
     /// Makes all waits evaluate their deadlines again, after a change to the machine's clocks or

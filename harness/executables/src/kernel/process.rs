@@ -82,6 +82,8 @@ pub enum Job {
     Step,
     /// The health command of a server.
     Health,
+    /// The command of `sim-exec exec`.
+    Visit,
 }
 
 pub(super) struct Process {

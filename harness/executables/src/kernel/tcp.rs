@@ -163,7 +163,13 @@ impl Kernel {
             Some(Address::Inet(address)) => self.machine.neighbour(*address.ip()),
             _ => None,
         };
+        let inet = |address: Option<&Address>| match address {
+            Some(Address::Inet(address)) => *address,
+            _ => SocketAddrV4::new(Ipv4Addr::UNSPECIFIED, 0),
+        };
         let mut connection = Connection {
+            local: inet(Some(&socket.local.borrow())),
+            remote: inet(socket.peer.borrow().as_ref()),
             peer: peer.map(|machine| (machine.ip, machine.starts())),
             kernel: self.clone(),
             socket: Rc::downgrade(socket),
@@ -185,6 +191,8 @@ impl Kernel {
 
 /// One end of a connection between machines. It outlives its socket until all data is sent.
 struct Connection {
+    local: SocketAddrV4,
+    remote: SocketAddrV4,
     /// The other machine, and its start count when the connection was opened.
     peer: Option<(Ipv4Addr, u64)>,
     kernel: Rc<Kernel>,
@@ -242,8 +250,11 @@ impl Connection {
             let Poll::Ready(written) = Pin::new(&mut self.write).poll_write(cx, &data) else {
                 return Ok(());
             };
-            self.outgoing
-                .discard(written.map_err(|_| Errno::ECONNRESET)?);
+            let written = written.map_err(|_| Errno::ECONNRESET)?;
+            self.outgoing.discard(written);
+            self.kernel
+                .machine
+                .print_message("sends", [self.local, self.remote], &data[..written]);
             self.kernel.machine.note_message_sent();
             let since_ns = self.unacknowledged_ns.unwrap_or(self.kernel.monotonic_ns());
             self.unacknowledged_ns =
@@ -275,9 +286,15 @@ impl Connection {
                     }
                     self.incoming.close_write();
                 }
-                Poll::Ready(Ok(())) => self
-                    .incoming
-                    .push(into.filled().to_vec(), Envelope::default()),
+                Poll::Ready(Ok(())) => {
+                    self.kernel.machine.print_message(
+                        "receives",
+                        [self.remote, self.local],
+                        into.filled(),
+                    );
+                    self.incoming
+                        .push(into.filled().to_vec(), Envelope::default());
+                }
             }
             self.alive_ns = self.kernel.monotonic_ns();
             self.failed_probes = 0;
