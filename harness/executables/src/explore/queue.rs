@@ -9,6 +9,8 @@ use std::collections::BTreeMap;
 /// A kind of fault has half its initial priority after this many trials. Otherwise a kind that
 /// applies to many sites would use up a small budget.
 const KIND_TRIALS: u64 = 4;
+/// One trial in this many goes to an untried site, however unpromising its faults are.
+const NEW_SITE_ONE_IN: u64 = 3;
 
 /// A fault at one occurrence of a site.
 pub struct Entry {
@@ -140,6 +142,8 @@ impl Queue {
 
     /// Removes the next fault, and returns it with the number of its site.
     pub fn pop(&mut self, rng: &mut RandomStream) -> Option<(usize, Entry)> {
+        let trials: u64 = self.kinds.trials.iter().sum();
+        let wants_new_site = trials.is_multiple_of(NEW_SITE_ONE_IN);
         let open = self
             .lanes
             .iter_mut()
@@ -149,7 +153,8 @@ impl Queue {
             let similar: u64 = lane.groups.iter().map(|it| self.groups.trials[*it]).sum();
             let repetition = 2 + self.sites.trials[key.site] + 2 * similar + 8 * lane.trials;
             let delay = key.rank * repetition * (KIND_TRIALS + self.kinds.trials[key.kind]);
-            (delay, lane.entries.len())
+            let is_passed_over = wants_new_site && self.sites.trials[key.site] > 0;
+            (is_passed_over, delay, lane.entries.len())
         })?;
         lane.trials += 1;
         self.sites.trials[key.site] += 1;

@@ -76,6 +76,11 @@ fn correct_store_passes_and_every_trial_reaches_its_site() {
     };
     let summary = explore(&dir, "--trials 200");
     assert_eq!(summary.exit_code(), 0, "{summary}");
+    let first_sites = &summary.searches[0].sites[..20];
+    assert!(
+        first_sites.iter().all(|it| it.states.tried > 0),
+        "{summary}"
+    );
     assert!(
         !summary.skipped.keys().any(|it| it.contains("site")),
         "{summary}"
