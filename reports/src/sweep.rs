@@ -143,6 +143,9 @@ pub struct SweepSummary {
     /// Sorted by frequency.
     #[serde(default)]
     pub excused: Vec<Excused>,
+    /// The number of runs with each note about a limit of the simulator.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub notes: BTreeMap<String, u64>,
     /// The last error from writing a run directory.
     pub save_error: Option<String>,
     /// Whether the summary was compared with earlier nightly runs.
@@ -337,6 +340,9 @@ impl Tally {
         s.checks.add(&self.parts[part].sweep.properties, outcome);
         count_each(&mut self.coverage, &run.coverage);
         s.save_error = run.save_error.clone().or(s.save_error.take());
+        for note in &outcome.notes {
+            *s.notes.entry(note.clone()).or_default() += 1;
+        }
         self.faults_ns.push(outcome.faults_ns);
         self.commits.push(outcome.commits);
         for stop in &outcome.excused {
@@ -633,6 +639,9 @@ impl fmt::Display for SweepSummary {
         // Coverage is printed only if there is no new failure. `--json` always includes it.
         if self.failures.iter().all(|failure| failure.known) {
             self.print_coverage(f)?;
+        }
+        for (note, runs) in &self.notes {
+            writeln!(f, "note       {}: {note}", counted(*runs, "run"))?;
         }
         for Excused { runs, seed, stop } in &self.excused {
             writeln!(

@@ -11,7 +11,8 @@ use std::process::ExitCode;
 
 pub(crate) const NAME: &str = "sim-exec";
 const EXAMPLES: &str =
-    "  sim-exec --system db.toml --seed 0 --intensity 0    Try a system file without faults
+    "  sim-exec run -- ./my-test                           Run a test under 50 thread schedules
+  sim-exec --system db.toml --seed 0 --intensity 0    Try a system file without faults
   sim-exec --system db.toml sweep --seeds 0..100      Run 100 seeds, and group their failures
   sim-exec --system db.toml explore --budget 5m       Try crashes and disk errors systematically
   sim-exec shrink runs/seed-7                         Shrink a failing run to a minimal scenario
@@ -28,6 +29,12 @@ struct Options {
 
 #[derive(clap::Subcommand)]
 enum Command {
+    /// Run a command, such as an existing test, under many thread schedules.
+    ///
+    /// The command needs no system file. It sees the current directory, PATH and the variables of
+    /// --env, and its writes stay in the simulator. A run is invalid if the command fails or
+    /// deadlocks. Results, run directories and exit codes are those of `sweep`.
+    Run(crate::run::Arguments),
     /// Try kills, power cuts and disk errors at every place where a server changes its disk.
     ///
     /// The search lists these sites in fault-free runs and in recoveries. Each trial injects a fault
@@ -66,6 +73,7 @@ enum Command {
 impl Extension<Executables, Options> for Command {
     fn execute(&self, context: &Context<'_, Executables, Options>) -> Result<u8, String> {
         match self {
+            Command::Run(args) => args.run(),
             Command::Explore { options, args } => args.explore(&context.open(options, None)?),
             Command::Exec { options, args } => {
                 args.exec(&context.open(options, Some(&args.run))?, &args.run)

@@ -13,7 +13,7 @@ use gamekeeper_runner::scenario::ScenarioFile;
 use gamekeeper_tracee::DeclaredLoop;
 use regex_lite::Regex;
 use serde::de::Error;
-use serde::{Deserialize, Deserializer};
+use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::fs;
@@ -28,6 +28,18 @@ const PHASE_MS_MAX: u64 = 86_400_000;
 const PLACEHOLDERS: [&str; 5] = ["id", "host", "ip", "dir", "target"];
 const NAME_CHARS_MAX: usize = 32;
 const RESERVED_NAMES: [&str; 5] = ["check", "setup", "operator", "leader", "localhost"];
+/// The keys that a file with a `[test]` may have.
+const TEST_KEYS: [&str; 9] = [
+    "test",
+    "known",
+    "cpu",
+    "start_time",
+    "compute_limit_s",
+    "polling_loops",
+    "memory_limit_mb",
+    "syscall_limit",
+    "cpu_limit_s",
+];
 const TIMEOUT_MS_MAX: u64 = 1_200_000;
 
 /// The kinds of faults that are generated unless the file skips them.
@@ -99,6 +111,8 @@ pub struct Config {
     servers: Vec<Node>,
     #[serde(default, rename = "client")]
     clients: Vec<Node>,
+    /// Replaces all other sections. Its machine is the only server.
+    pub test: Option<Test>,
     pub check: Option<Node>,
     /// A machine whose command runs after the servers have started, and before clients and faults.
     pub setup: Option<Node>,
@@ -155,6 +169,17 @@ pub struct Config {
 
 fn default_limit<const LIMIT: u64>() -> NonZeroU64 {
     const { NonZeroU64::new(LIMIT).unwrap() }
+}
+
+/// A command that runs once, without faults, under the thread schedule of the seed.
+#[derive(Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Test {
+    pub command: String,
+    /// The working directory: a real one, whose changes stay in the simulator.
+    pub directory: String,
+    #[serde(default)]
+    pub env: BTreeMap<String, String>,
 }
 
 /// What the warm-up and the faults wait for, after the set-up commands.
@@ -457,7 +482,9 @@ impl Config {
     pub fn read(path: &Path) -> Result<Config, String> {
         let read = || {
             let text = fs::read_to_string(path).map_err(|error| error.to_string())?;
-            if ScenarioFile::parse(&text).is_ok_and(|file| !file.has_key("server")) {
+            if ScenarioFile::parse(&text)
+                .is_ok_and(|file| !file.has_key("server") && !file.has_key("test"))
+            {
                 let remedy = "if this is a scenario for Gamekeeper, use `sim --scenario FILE`";
                 return Err(format!(
                     "a system file needs a [[server]] section; {remedy}"
@@ -467,11 +494,40 @@ impl Config {
                 toml::from_str(&text).map_err(|error| describe(&text, &error))?;
             config.path = fs::canonicalize(path).map_err(|error| error.to_string())?;
             config.inputs = Inputs::new(&config.path);
-            config.validate()?;
+            if config.test.is_some() {
+                config.add_test_machine(&text)?;
+            } else {
+                config.validate()?;
+            }
             config.names = config.assign_names()?;
             Ok(config)
         };
         read().map_err(|problem| format!("{}: {problem}", path.display()))
+    }
+
+    /// Validates the `text` of a file with a `[test]`, and creates its machine.
+    fn add_test_machine(&mut self, text: &str) -> Result<(), String> {
+        let table: toml::Table = toml::from_str(text).map_err(|error| describe(text, &error))?;
+        if let Some(key) = table.keys().find(|key| !TEST_KEYS.contains(&key.as_str())) {
+            return Err(format!("`{key}` does not apply to a [test]; remove it"));
+        }
+        let test = self.test.as_ref().expect("the file has a test");
+        if !test.directory.starts_with('/') {
+            return Err("[test]: `directory` must be an absolute path".into());
+        }
+        self.servers = vec![Node {
+            count: 1,
+            command: test.command.clone(),
+            env: test.env.clone(),
+            data: vec![test.directory.clone()],
+            ..Node::default()
+        }];
+        self.themes = vec![Theme::Races];
+        // A test has no phases, but a scenario needs them.
+        self.phases.warmup_ms = 1;
+        self.phases.faults_ms = 1;
+        self.phases.recovery_ms = 1;
+        Ok(())
     }
 
     /// The directory of the system file.

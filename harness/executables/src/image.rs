@@ -23,6 +23,8 @@ pub struct Image {
     /// The contents of `/etc/hosts`.
     hosts: String,
     node: Node,
+    /// Whether the working directory is a writable view of the real one, instead of a disk.
+    is_test: bool,
     /// Real files, with the paths at which they appear.
     real: Vec<(PathBuf, PathBuf)>,
 }
@@ -42,6 +44,7 @@ impl Image {
             name: name.into(),
             hosts: hosts.into(),
             node: node.clone(),
+            is_test: config.test.is_some(),
             real,
         }
     }
@@ -72,6 +75,9 @@ impl Image {
         inputs: &Rc<RefCell<Inputs>>,
     ) -> Result<FileSystem> {
         let fs = FileSystem::new(disk.clone(), now, inputs.clone());
+        if self.is_test {
+            return self.mount_for_test(fs);
+        }
         let is_new = disk.roots.borrow().is_empty();
         self.install_system_files(&fs)?;
         let is_on_disk = |path: &Path| self.node.data.iter().any(|data| path.starts_with(data));
@@ -104,6 +110,31 @@ impl Image {
                 .into_iter()
                 .try_for_each(|(real, at)| install_real(&fs, real, at))?;
             disk.sync_all(now.true_ns);
+        }
+        Ok(fs)
+    }
+
+    fn mount_for_test(&self, mut fs: FileSystem) -> Result<FileSystem> {
+        let directory = Path::new(&self.node.data[0]);
+        fs.inputs.borrow_mut().record(directory);
+        let view = fs
+            .host_inode(directory, Volume::Memory)
+            .filter(|it| it.is_directory());
+        let view = view.ok_or_else(|| format!("{} is not a directory", directory.display()))?;
+        // The view hides a temporary directory, but not the system files below it.
+        let is_temporary = TEMPORARY.iter().any(|it| directory.starts_with(it));
+        if directory.parent().is_none() {
+            view.links.set(1);
+            fs.root = view.clone();
+        } else if !is_temporary {
+            install(&fs, directory, |_| view.clone())?;
+        }
+        self.install_system_files(&fs)?;
+        for (real, at) in &self.real {
+            install_real(&fs, real, at)?;
+        }
+        if is_temporary {
+            install(&fs, directory, |_| view)?;
         }
         Ok(fs)
     }
@@ -246,7 +277,7 @@ fn install_real(fs: &FileSystem, real: &Path, at: &Path) -> Result<()> {
     let inode = real
         .canonicalize()
         .ok()
-        .and_then(|real| fs.host_inode(&real));
+        .and_then(|real| fs.host_inode(&real, Volume::Host));
     let inode =
         inode.ok_or_else(|| format!("cannot read {}: {}", real.display(), Errno::ENOENT))?;
     install(fs, at, |_| inode).map(drop)
@@ -256,7 +287,7 @@ fn install_real(fs: &FileSystem, real: &Path, at: &Path) -> Result<()> {
 /// the simulated machine's temporary directories hide the real ones. Such an entry is, or contains,
 /// one of the following:
 ///
-/// * the system file;
+/// * the system file, or the directory of its test;
 /// * a file named in a command, a setting, the environment or the contents of `node.files`;
 /// * a directory on a search path such as `PATH`.
 fn hidden_inputs(config: &Config, node: &Node) -> BTreeSet<PathBuf> {
@@ -279,7 +310,10 @@ fn hidden_inputs(config: &Config, node: &Node) -> BTreeSet<PathBuf> {
         .map(Path::new);
     let needed = files
         .chain(directories.filter(|path| path.is_dir()))
-        .chain([config.path.as_path()]);
+        .chain([config
+            .test
+            .as_ref()
+            .map_or(config.path.as_path(), |it| it.directory.as_ref())]);
     let is_hidden = |path: &&Path| {
         path.parent()
             .is_some_and(|parent| TEMPORARY.iter().any(|it| parent == Path::new(it)))

@@ -12,6 +12,7 @@
 //! | `conductor` | runs the phases of one run, restarts servers, and decides the verdict |
 //! | `setup` | simulates a server's set-up once for all seeds, and caches it |
 //! | `plan` | generates the faults of a seed |
+//! | `run`, `schedule` | run one command under many thread schedules |
 //! | `sites`, `explore` | place faults at exact calls, and search those places systematically |
 //! | `faults`, `crash_points`, `read_error` | apply the faults of the nemesis to the machines |
 //! | `history`, `assertions`, `sanitizer`, `inputs` | interpret what the processes print and read |
@@ -44,7 +45,9 @@ mod kernel;
 mod machine;
 mod plan;
 mod read_error;
+mod run;
 mod sanitizer;
+mod schedule;
 mod setup;
 mod sites;
 mod stalls;
@@ -53,4 +56,5 @@ mod system;
 
 pub use cli::{Inspection, main};
 pub use history::JsonHistory;
+pub use schedule::Schedule;
 pub use system::{Executables, Settings};

@@ -10,6 +10,7 @@ use crate::kernel::{
     ConnectionHistory, Event, Kernel, Rejection, Segments, SyscallFilter, TimeWait, Unimplemented,
 };
 use crate::read_error::ReadError;
+use crate::schedule::Scheduler;
 use crate::setup::RecordedSetup;
 use crate::sites::{Access, Call, Counter, Effect, SiteFault};
 use crate::stalls::CpuFaults;
@@ -159,6 +160,8 @@ pub struct Machine {
     pub connections: RefCell<ConnectionHistory>,
     pub segments: RefCell<Segments>,
     pub time_wait: RefCell<TimeWait>,
+    /// Set on the machine of a `[test]`.
+    pub scheduler: RefCell<Option<Scheduler>>,
     shared: Rc<Shared>,
     image: Image,
     disk: RefCell<Rc<Disk>>,
@@ -199,6 +202,7 @@ impl Machine {
             connections: RefCell::default(),
             segments: RefCell::default(),
             time_wait: RefCell::default(),
+            scheduler: RefCell::default(),
             shared: shared.clone(),
             image,
             disk: RefCell::new(Rc::new(Disk::new(shared.disk_model))),
@@ -216,6 +220,12 @@ impl Machine {
             .borrow_mut()
             .insert(ip, Rc::downgrade(&machine));
         machine
+    }
+
+    /// Preempts threads with `scheduler`, and gives processes the same random bytes with every seed.
+    pub fn vary_only(&self, scheduler: Scheduler) {
+        self.scheduler.replace(Some(scheduler));
+        self.random.replace(fork(0, "randomness of a test"));
     }
 
     /// Creates a kernel, and mounts the file system if the power was off.

@@ -4,12 +4,13 @@ use crate::attempts::{self, Attempt};
 use crate::cli::{self, Inspection};
 use crate::conductor::{
     Conductor, Export, NOT_SIMULATED, Observation, RECOVERY, Recording, SERVER_UNHEALTHY,
-    properties,
+    excuse_limits, properties,
 };
 use crate::config::Config;
 use crate::fs::DiskModel;
 use crate::history::JsonHistory;
 use crate::plan::{self, Theme};
+use crate::schedule::{self, Schedule};
 use crate::setup::{Prepared, Setups};
 use crate::sites::{Occurrence, SiteFault};
 use gamekeeper_reports::cli::print_error;
@@ -59,6 +60,9 @@ pub struct Settings {
     /// For how long after the fault phase these faults may last, because each waits for a recovery.
     #[serde(default)]
     pub overtime_ms: u32,
+    /// Set if the system file has a `[test]`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub schedule: Option<Schedule>,
 }
 
 impl Settings {
@@ -71,6 +75,9 @@ impl Settings {
 
 impl fmt::Display for Settings {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if let Some(schedule) = &self.schedule {
+            return writeln!(f, "schedule   {schedule}");
+        }
         if self.site_faults.is_empty() {
             writeln!(f, "theme      {}", self.theme)?;
         }
@@ -196,6 +203,9 @@ impl Executables {
             run.unwrap_or_else(|| Err("the simulator has panicked".into()))
         })?;
         run.outcome.add_cpu_time(&setup.outcome);
+        if self.config.test.is_some() {
+            excuse_limits(&mut run.outcome.verdict);
+        }
         Ok(run)
     }
 
@@ -309,11 +319,21 @@ impl System for Executables {
             values: values.collect(),
             site_faults: Vec::new(),
             overtime_ms: 0,
+            schedule: None,
             disk_model: self.config.disk_model,
             timer_slack_us: fork(seed, "timer slack").pick(&TIMER_SLACKS_US),
             theme: Theme::of(seed, &self.config),
         };
         let mut scenario = Scenario::sample(seed, self.smallest_cluster(), settings);
+        if self.config.test.is_some() {
+            // Only the schedule depends on the seed.
+            scenario = Scenario::sample(0, scenario.cluster, scenario.settings);
+            scenario.seed = seed;
+            scenario.clock.wall_offset_ms_max = 0;
+            scenario.clock.drift_ppm_max = 0;
+            scenario.settings.timer_slack_us = 0;
+            scenario.settings.schedule = Some(Schedule::sample(seed));
+        }
         let phases = &mut scenario.phases;
         let wanted = self.config.phases;
         phases.warmup_ms = wanted.warmup_ms;
@@ -347,6 +367,17 @@ impl System for Executables {
         }
         if !scenario.settings.theme.suits(&self.config) {
             problems.add("theme", "the system file excludes the faults of this theme");
+        }
+        match (&scenario.settings.schedule, &self.config.test) {
+            (Some(_), Some(_)) if self.count_faults(scenario) > 0 => {
+                problems.add("plan", "a [test] has no faults; remove them")
+            }
+            (Some(schedule), Some(_)) => schedule.check(problems),
+            (None, None) => {}
+            _ => problems.add(
+                "schedule",
+                "set it if and only if the system file has a [test]",
+            ),
         }
         self.check_exemptions(&scenario.plan, problems);
         self.check_site_faults(scenario, problems);
@@ -411,6 +442,7 @@ impl System for Executables {
             });
         }
         plan::shrink_stalls(self, shrinker);
+        schedule::shrink(shrinker);
     }
 
     fn count_faults(&self, scenario: &Scenario<Settings>) -> usize {
@@ -449,7 +481,7 @@ impl System for Executables {
     }
 
     fn check_file(&self, file: &ScenarioFile) -> Result<(), String> {
-        if file.has_key("server") {
+        if file.has_key("server") || file.has_key("test") {
             Err("this is a system file, not a scenario; pass it with --system".into())
         } else if file.has_key("workloads") {
             Err("this scenario has workloads for Gamekeeper; use `sim`".into())

@@ -803,7 +803,8 @@ fn parse_intensity(text: &str) -> Result<u32, String> {
     }
 }
 
-fn parse_seeds(text: &str) -> Result<(u64, u64), String> {
+/// Parses a half-open range of seeds, such as `0..100`.
+pub fn parse_seeds(text: &str) -> Result<(u64, u64), String> {
     match text.split_once("..").map(|(a, b)| (a.parse(), b.parse())) {
         Some((Ok(first), Ok(end))) if first < end => Ok((first, end)),
         _ => Err(format!(

@@ -85,6 +85,15 @@ impl Process {
             .try_for_each(|it| self.patch(it, |site| (site.first_byte, INT3)))
     }
 
+    /// True if the process has executable memory that is anonymous or shared, as a JIT compiler needs.
+    pub fn has_generated_code(&self) -> bool {
+        self.regions().unwrap_or_default().iter().any(|it| {
+            it.access.contains('x')
+                && (it.path.is_empty() || it.access.ends_with('s'))
+                && !it.addresses.contains(&crate::stub::CODE)
+        })
+    }
+
     /// True if code has been mapped since [`Process::set_breakpoints`].
     pub fn has_new_code(&self) -> bool {
         self.breakpoints.borrow().has_new_code

@@ -31,6 +31,7 @@
 mod breakpoints;
 mod declared;
 mod launch;
+mod load;
 mod process;
 mod rdrand;
 mod sites;
@@ -44,6 +45,7 @@ mod thread;
 mod tracer;
 
 pub use declared::DeclaredLoop;
+pub use load::Load;
 pub use process::{Process, Region};
 pub use sites::Site;
 pub use spawn::Program;

@@ -20,6 +20,7 @@ pub struct Site {
     /// The address that the linker has assigned.
     pub address: u64,
     pub is_atomic: bool,
+    pub is_in_go_runtime: bool,
     pub(crate) first_byte: u8,
 }
 
@@ -43,7 +44,7 @@ impl Sites {
         let (offset, len) = text.file_range()?;
         let index = |at: u64| at.wrapping_sub(address) as usize;
         let go = go_functions_of(&elf).unwrap_or_default();
-        let mut functions = Vec::from_iter(go.into_iter().map(|it| it.addresses));
+        let mut functions = Vec::from_iter(go.iter().map(|it| it.addresses.clone()));
         // The base address of Go's table can be a guess. If it is right, most functions end in padding.
         let is_padded = |it: &&Range<u64>| code.get(index(it.end).wrapping_sub(1)) == Some(&INT3);
         if functions.iter().filter(is_padded).count() < functions.len() * 3 / 4 {
@@ -57,6 +58,17 @@ impl Sites {
         let mut all = Vec::from_iter(functions.iter().filter_map(decode).flatten());
         all.sort_by_key(|site| site.address);
         all.dedup();
+        let is_runtime =
+            |name: &str| name.starts_with("runtime") || name.starts_with("internal/runtime/");
+        for function in go.iter().filter(|it| is_runtime(&it.symbol)) {
+            let first = all.partition_point(|site| site.address < function.addresses.start);
+            for site in all[first..]
+                .iter_mut()
+                .take_while(|site| site.address < function.addresses.end)
+            {
+                site.is_in_go_runtime = true;
+            }
+        }
         Some(Sites {
             all,
             address,
@@ -115,6 +127,7 @@ fn decode_function(start: u64, code: &[u8]) -> Option<Vec<Site>> {
             sites.push(Site {
                 address,
                 is_atomic,
+                is_in_go_runtime: false,
                 first_byte: code[at],
             });
         }

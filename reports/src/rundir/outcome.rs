@@ -243,6 +243,9 @@ pub struct Outcome {
     /// For each executable, the requests that failed because the simulator does not implement them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub unimplemented: Vec<String>,
+    /// The limits of the simulator that may have hidden a failure.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub notes: Vec<String>,
     /// Set for a run of executables.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub system: Option<SystemFile>,
@@ -280,7 +283,7 @@ impl Outcome {
         })
     }
 
-    /// Returns the limits of the simulator that may have caused a failing verdict, one per line.
+    /// Returns the limits of the simulator that may have affected the verdict, one per line.
     pub fn caveats(&self) -> Vec<String> {
         let lines = self
             .unimplemented
@@ -288,6 +291,7 @@ impl Outcome {
             .filter(|_| self.verdict != Verdict::Valid);
         lines
             .map(|line| format!("not simulated, and rejected for {line}"))
+            .chain(self.notes.iter().cloned())
             .collect()
     }
 

@@ -3,6 +3,7 @@
 use super::members::{Member, Part, Service};
 use super::operator::ACTION_FAILED;
 use super::output::{Ending, Output};
+use super::test::TEST_FAILED;
 use super::{Action, Checked, Conductor, OUT_OF_MEMORY, SETUP_FAILED};
 use crate::assertions::is_setup_complete;
 use crate::kernel::{Event, Job, ProcessName, Status};
@@ -32,7 +33,26 @@ pub const NOT_SIMULATED: &str = "not simulated";
 impl Conductor<'_> {
     pub(super) fn handle(&mut self, index: usize, event: Event) -> Checked {
         let member = &self.members[index];
+        let is_test = self.config.test.is_some();
         match (event, member.part) {
+            (Event::Output(lines), _) if is_test => {
+                for line in lines.iter().filter(|line| !line.trim().is_empty()) {
+                    self.record_output(index, line);
+                }
+                Ok(())
+            }
+            (
+                Event::Exited {
+                    process,
+                    status,
+                    is_main: true,
+                    ..
+                },
+                _,
+            ) if is_test => self.handle_test_exit(&process, status),
+            (Event::Exited { .. } | Event::FatalAccess(_) | Event::Assertions(_), _) if is_test => {
+                Ok(())
+            }
             (Event::Output(lines), _) => self.handle_output(index, lines),
             (Event::HealthOutput(lines), _) => {
                 for line in lines {
@@ -193,7 +213,11 @@ impl Conductor<'_> {
             .into_iter()
             .chain(report.lines.iter().map(Evidence::from));
         Some(Verdict::with_symptom(
-            failed_property(member.part),
+            if self.config.test.is_some() {
+                TEST_FAILED
+            } else {
+                failed_property(member.part)
+            },
             report.symptom(),
             records.collect(),
         ))
@@ -251,17 +275,8 @@ impl Conductor<'_> {
             if self.handle_assertion(index, line)? {
                 continue;
             }
-            machine.log_as(TraceKind::Output, format_args!("| {line}"));
-            let now_ns = self.now_ns();
-            self.sanitizer = self
-                .sanitizer
-                .take()
-                .or_else(|| sanitizer::Report::begin(index, line, now_ns));
-            if let Some(report) = &mut self.sanitizer {
-                report.push(index, line);
-            }
-            let member = &mut self.members[index];
-            member.output.push(line, now_ns);
+            self.record_output(index, line);
+            let member = &self.members[index];
             let found = member
                 .leader_pattern
                 .as_ref()
@@ -274,6 +289,22 @@ impl Conductor<'_> {
             }
         }
         Ok(())
+    }
+
+    /// Keeps a line for the timeline and for the evidence of a failure.
+    fn record_output(&mut self, index: usize, line: &str) {
+        let machine = &self.members[index].machine;
+        machine.log_as(TraceKind::Output, format_args!("| {line}"));
+        let now_ns = self.now_ns();
+        self.sanitizer = self
+            .sanitizer
+            .take()
+            .or_else(|| sanitizer::Report::begin(index, line, now_ns));
+        if let Some(report) = &mut self.sanitizer {
+            report.push(index, line);
+        }
+        let member = &mut self.members[index];
+        member.output.push(line, now_ns);
     }
 
     /// Records that a server has announced its leadership. If announcements carry no term, the most

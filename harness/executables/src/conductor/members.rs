@@ -161,7 +161,11 @@ pub(super) fn create_members(
         let id = place[1];
         let ip = ip_of(place);
         let placeholders = placeholders(config, &scenario.settings, &name, ip);
-        let mut node = node.expand(&placeholders);
+        let mut node = if config.test.is_some() {
+            node.clone()
+        } else {
+            node.expand(&placeholders)
+        };
         if let Some(alias) = alias_of(&name, &node) {
             node.env.entry("SIM_NAME".into()).or_insert(alias.into());
         }

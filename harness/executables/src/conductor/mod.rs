@@ -14,6 +14,7 @@ mod readiness;
 mod recovery;
 mod setup;
 mod site_faults;
+mod test;
 mod visit;
 
 pub use events::NOT_SIMULATED;
@@ -22,6 +23,7 @@ pub use members::placeholders;
 pub use properties::properties;
 pub use recovery::RECOVERY;
 pub use site_faults::Recording;
+pub use test::excuse_limits;
 pub use visit::Visit;
 
 use crate::assertions::Assertions;
@@ -239,7 +241,10 @@ impl<'a> Conductor<'a> {
     ///
     /// If a disk cannot be exported.
     pub async fn run(mut self) -> Result<Finished, String> {
-        let checked = self.run_phases().await;
+        let checked = match self.scenario.settings.schedule {
+            Some(schedule) => self.run_test(schedule).await,
+            None => self.run_phases().await,
+        };
         self.export_if_due(u64::MAX);
         self.exported.clone()?;
         self.perform_visit().await;
@@ -276,6 +281,7 @@ impl<'a> Conductor<'a> {
             .map(|member| member.machine.starts() - 1)
             .sum();
         self.nemesis.counts().add_to(outcome);
+        self.describe_schedule(outcome);
         for action in &self.config.actions {
             self.assertions.declare(
                 operator::completion(action),
@@ -491,7 +497,7 @@ impl<'a> Conductor<'a> {
                 .map(|action| action.at_ns)
                 .chain(self.nemesis.next_ns())
                 .chain(self.procedure.as_ref().and_then(|it| it.next_ns(now_ns)))
-                .chain(self.sanitizer.as_ref().map(sanitizer::Report::due_ns));
+                .chain(self.sanitizer_due_ns());
             self.run_machines(times.fold(end_ns, u64::min)).await;
             if self.is_visit_due() {
                 let why = "`exec` has ended the run".into();
@@ -503,9 +509,8 @@ impl<'a> Conductor<'a> {
             }
             self.operate()?;
             if self
-                .sanitizer
-                .as_ref()
-                .is_some_and(|report| self.now_ns() >= report.due_ns())
+                .sanitizer_due_ns()
+                .is_some_and(|ns| self.now_ns() >= ns)
             {
                 return self.sanitizer_verdict().map_or(Ok(()), Err);
             }
@@ -514,6 +519,12 @@ impl<'a> Conductor<'a> {
                 return Err(Verdict::Unknown { why });
             }
         }
+    }
+
+    /// When a sanitizer's report ends the run. A test runs until it exits.
+    fn sanitizer_due_ns(&self) -> Option<u64> {
+        let report = self.sanitizer.as_ref()?;
+        self.config.test.is_none().then(|| report.due_ns())
     }
 
     /// Runs the kernels until a time, or until something needs the conductor's attention.

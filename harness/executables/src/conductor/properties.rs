@@ -2,6 +2,7 @@
 
 use super::events::{CANNOT_START, ENDLESS_COMPUTATION, SERVER_CRASHED, failed_property};
 use super::members::{Member, Part};
+use super::test::{DEADLOCK, TEST_FAILED};
 use super::{Conductor, OUT_OF_MEMORY, RECOVERY, SERVER_UNHEALTHY, SETUP_FAILED, TIMEOUT};
 use crate::config::Config;
 use crate::history;
@@ -9,6 +10,9 @@ use gamekeeper_reports::rundir::Outcome;
 
 /// Returns the properties that the runs of a system check.
 pub fn properties(config: &Config) -> Vec<String> {
+    if config.test.is_some() {
+        return vec![TEST_FAILED.into(), DEADLOCK.into()];
+    }
     let nodes = || config.servers().chain(config.clients());
     selected([
         (SERVER_CRASHED, true),

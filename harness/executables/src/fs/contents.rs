@@ -4,6 +4,7 @@
 
 use super::disk::Stamp;
 use super::durability::Durability;
+use super::overlay::Lower;
 use super::sectors::{PAGE_BYTES, Sectors, split, within};
 use super::states::Part;
 use gamekeeper_tracee::Tracer;
@@ -21,6 +22,8 @@ const MIRROR: &str = "the simulator has memory for a mapped file";
 #[derive(Default)]
 pub struct Contents {
     pub(super) live: Sectors,
+    /// Replaces `live` until the file is copied up.
+    pub(super) lower: Option<Lower>,
     pub(super) durability: Durability,
     /// A real file in memory with the same bytes as `live`, which processes map or execute.
     mirror: Option<Rc<File>>,
@@ -36,7 +39,7 @@ pub struct Contents {
 
 impl Contents {
     pub fn size(&self) -> u64 {
-        self.live.len
+        self.lower.as_ref().map_or(self.live.len, |it| it.len)
     }
 
     pub(super) fn durable_size(&self) -> u64 {
@@ -226,6 +229,7 @@ impl Contents {
         *self = Contents {
             live: self.durability.durable.clone(),
             durability: std::mem::take(&mut self.durability),
+            lower: self.lower.take(),
             ..Contents::default()
         };
     }

@@ -13,6 +13,7 @@ mod differential;
 mod disk;
 mod durability;
 mod export;
+mod overlay;
 mod sectors;
 #[cfg(test)]
 mod server_model;
@@ -112,6 +113,8 @@ pub struct Directory {
     host: Option<PathBuf>,
     /// The real entries that only a listing has returned, which are not inputs yet.
     only_listed: BTreeSet<Name>,
+    /// The real entries that have become inodes. One that is then removed must not reappear.
+    imported: BTreeSet<Name>,
 }
 
 impl Kind {
@@ -391,8 +394,8 @@ impl FileSystem {
     }
 
     /// Creates an inode for a real file, directory or symbolic link. Real devices, sockets and
-    /// named pipes are hidden.
-    pub fn host_inode(&self, path: &Path) -> Option<Rc<Inode>> {
+    /// named pipes are hidden. On a writable volume, the inode is copy-on-write.
+    pub fn host_inode(&self, path: &Path, volume: Volume) -> Option<Rc<Inode>> {
         let metadata = fs::symlink_metadata(path).ok()?;
         let path = path.to_path_buf();
         let len = metadata.len();
@@ -406,7 +409,12 @@ impl FileSystem {
         } else {
             metadata.is_file().then_some(Kind::HostFile { path, len })?
         };
-        let inode = self.inode(Volume::Host, kind, metadata.mode());
+        let kind = if volume == Volume::Host {
+            kind
+        } else {
+            kind.into_writable()
+        };
+        let inode = self.inode(volume, kind, metadata.mode());
         // Keep the real mtime of a file, because Python validates its bytecode cache against it.
         // Hide the mtime of a directory, which changes for reasons unrelated to the run.
         let seconds = if metadata.is_file() {
@@ -441,7 +449,12 @@ impl FileSystem {
 
     /// Gives `parent`, which shows the real directory `host`, an inode for one of its entries.
     fn add_host_entry(&self, parent: &Rc<Inode>, host: &Path, name: &[u8]) -> Option<Rc<Inode>> {
-        let inode = self.host_inode(&host.join(OsStr::from_bytes(name)))?;
+        let directory = parent.directory().ok()?;
+        if directory.borrow().imported.contains(name) {
+            return None;
+        }
+        let inode = self.host_inode(&host.join(OsStr::from_bytes(name)), parent.volume())?;
+        directory.borrow_mut().imported.insert(name.to_vec());
         parent.set_entry(name, Some(inode.clone()));
         Some(inode)
     }
@@ -584,7 +597,7 @@ impl FileSystem {
     pub fn remove(&self, entry: &Entry, is_directory: bool) -> Result<()> {
         let inode = entry.existing()?;
         entry.check_changeable()?;
-        check_removable(&inode, is_directory)?;
+        self.check_removable(&inode, is_directory)?;
         self.change(vec![entry.edit(None)], || {
             format!("the removal of {}", entry.describe())
         });
@@ -613,12 +626,22 @@ impl FileSystem {
             if Rc::ptr_eq(replaced, &inode) {
                 return Ok(());
             }
-            check_removable(replaced, inode.is_directory())?;
+            self.check_removable(replaced, inode.is_directory())?;
             self.flush_replacement(&inode);
         }
         let describe = || format!("the rename of {} to {}", from.describe(), to.describe());
         self.change(vec![from.edit(None), to.edit(Some(inode))], describe);
         Ok(())
+    }
+
+    fn check_removable(&self, inode: &Rc<Inode>, is_directory: bool) -> Result<()> {
+        match inode.directory() {
+            Ok(_) if !is_directory => Err(Errno::EISDIR),
+            // A listing includes `.`, `..` and the real entries that have no inode yet.
+            Ok(_) if self.list(inode)?.len() > 2 => Err(Errno::ENOTEMPTY),
+            Err(errno) if is_directory => Err(errno),
+            Ok(_) | Err(_) => Ok(()),
+        }
     }
 
     /// Applies edits that reach the disk atomically.
@@ -725,13 +748,4 @@ pub fn host_names(directory: &Path) -> io::Result<Vec<Name>> {
     let mut names: Vec<Name> = entries.map(|entry| entry.file_name().into_vec()).collect();
     names.sort();
     Ok(names)
-}
-
-fn check_removable(inode: &Inode, is_directory: bool) -> Result<()> {
-    match inode.directory() {
-        Ok(_) if !is_directory => Err(Errno::EISDIR),
-        Ok(directory) if !directory.borrow().entries.is_empty() => Err(Errno::ENOTEMPTY),
-        Err(errno) if is_directory => Err(errno),
-        Ok(_) | Err(_) => Ok(()),
-    }
 }

@@ -149,7 +149,7 @@ impl Kernel {
             let file = match &inode.kind {
                 _ if inode.check_permission(libc::X_OK).is_err() => return fail(Errno::EACCES),
                 Kind::File(_) if self.is_open_for_writing(&inode) => return fail(Errno::ETXTBSY),
-                Kind::HostFile { path, .. } => self.open_host_file(path)?,
+                _ if let Some(path) = inode.backing_path() => self.open_host_file(&path)?,
                 Kind::File(contents) => contents.borrow_mut().mirror(false)?,
                 _ => return fail(Errno::EACCES),
             };
@@ -247,6 +247,7 @@ impl Task {
             .kill();
         self.tracee.replace(started.thread);
         process.points.take();
+        process.visits.take();
         {
             let mut state = process.state.borrow_mut();
             state.executable = started.executable;

@@ -125,6 +125,10 @@ impl Executor {
         }
     }
 
+    pub(super) fn is_idle(&self) -> bool {
+        lock(&self.ready.queue).is_empty()
+    }
+
     pub(super) fn run_next(&self) -> bool {
         let Some(id) = lock(&self.ready.queue).pop_front() else {
             return false;

@@ -60,14 +60,29 @@ impl Kernel {
         Ok(Rc::new(file))
     }
 
+    /// Gives a file its own data before it is changed.
+    pub(super) fn copy_up(&self, inode: &Rc<Inode>) -> Result<()> {
+        if let Some(path) = inode.backing_path() {
+            if inode.size() > self.machine.tracer().limits.memory_bytes {
+                return super::unsupported("a copy of the file would exceed `memory_limit_mb`");
+            }
+            inode.copy_up(&*self.open_host_file(&path)?)?;
+            self.machine.count_write(inode, inode.size());
+        }
+        Ok(())
+    }
+
     pub(super) fn open_inode(
         &self,
         inode: Rc<Inode>,
         path: Vec<u8>,
         flags: i32,
     ) -> Result<Rc<OpenFile>> {
-        let host = match &inode.kind {
-            Kind::HostFile { path, .. } if flags & O_PATH == 0 => Some(self.open_host_file(path)?),
+        if flags & (O_ACCMODE | O_TRUNC) != O_RDONLY {
+            self.copy_up(&inode)?;
+        }
+        let host = match inode.backing_path() {
+            Some(path) if flags & O_PATH == 0 => Some(self.open_host_file(&path)?),
             _ => None,
         };
         let (position, has_replaced_contents, listing) = Default::default();
@@ -89,7 +104,7 @@ impl Task {
     pub(super) fn read_node(&self, node: &NodeFile, at: u64, len: u64) -> Result<Vec<u8>> {
         let data = match (&node.inode.kind, &node.host) {
             _ if (at as i64) < 0 => return fail(Errno::EINVAL),
-            (_, Some(host)) => {
+            (_, Some(host)) if node.inode.backing_path().is_some() => {
                 let mut data = vec![0; len.min(node.inode.size().saturating_sub(at)) as usize];
                 host.read_exact_at(&mut data, at).map_err(|_| Errno::EIO)?;
                 data

@@ -18,7 +18,7 @@ const WATCHED_BYTES_MAX: u64 = 64 << 10;
 #[derive(Clone)]
 pub(super) struct Mapping {
     addresses: Range<u64>,
-    inode: Rc<Inode>,
+    pub(super) inode: Rc<Inode>,
     offset: u64,
 }
 
@@ -117,7 +117,7 @@ impl Task {
             }
             let mut inode = node.inode.clone();
             let real = match (&node.inode.kind, &node.host) {
-                (_, Some(host)) => host.clone(),
+                (_, Some(host)) if node.inode.backing_path().is_some() => host.clone(),
                 (Kind::File(contents), _) => contents.borrow_mut().mirror(is_writable)?,
                 (Kind::Device(Device::Zero), _) => {
                     // Each mapping of `/dev/zero` gets its own memory.

@@ -18,6 +18,7 @@ mod exec;
 mod executor;
 mod files;
 mod futex;
+mod interleaving;
 mod ipv6;
 mod locks;
 mod memory;
@@ -66,7 +67,7 @@ use gamekeeper_world::SimRuntime;
 use nix::errno::Errno;
 use process::Process;
 use std::cell::{Cell, RefCell};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::{Rc, Weak};
 use std::task::Waker;
 
@@ -168,6 +169,10 @@ pub struct Kernel {
     pipes: Cell<u64>,
     bindings: RefCell<Vec<(socket::Endpoint, Weak<socket::Socket>)>>,
     last_port: Cell<u16>,
+    /// Each background task that will wake a thread at a later time holds a clone.
+    pending_timers: Rc<()>,
+    /// The programs of a test that have exited with generated code.
+    jit_programs: RefCell<BTreeSet<String>>,
     fifos: RefCell<BTreeMap<InodeId, Weak<pipe::Pipe>>>,
 }
 
@@ -195,6 +200,8 @@ impl Kernel {
             locks: RefCell::default(),
             lock_requests: RefCell::default(),
             pipes: Cell::new(0),
+            pending_timers: Rc::default(),
+            jit_programs: RefCell::default(),
             bindings: RefCell::default(),
             last_port: Cell::new(40_000 + (starts % 40 * 500) as u16),
             fifos: RefCell::default(),

@@ -267,6 +267,7 @@ impl Task {
         let inode = self.inode_at(at, 0)?;
         if !inode.is_directory() {
             self.check_access(&inode, W_OK)?;
+            self.kernel.copy_up(&inode)?;
         }
         self.resize(&inode, len).await
     }

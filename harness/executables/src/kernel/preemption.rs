@@ -14,6 +14,9 @@ use std::fmt;
 impl Task {
     /// Runs the thread to its next stop. Only a breakpoint at which it is to stall counts as a stop.
     pub(super) fn resume(&self) -> tracee::Result<Stop> {
+        if let Some(scheduler) = &mut *self.kernel.machine.scheduler.borrow_mut() {
+            return self.resume_scheduled(scheduler);
+        }
         self.update_breakpoints()?;
         let mut stop = self.tracee.borrow_mut().resume()?;
         while let Stop::Breakpoint(address) = stop
@@ -53,6 +56,9 @@ impl Task {
     /// Returns true if the thread is to stall.
     fn pass(&self, point: Point) -> bool {
         let machine = &self.kernel.machine;
+        if let Some(scheduler) = &mut *machine.scheduler.borrow_mut() {
+            return self.pass_scheduled(scheduler, point);
+        }
         let process = &self.process;
         let is_shared = || {
             process.threads.borrow().len() > 1
@@ -78,6 +84,17 @@ impl Task {
 
     pub(super) async fn stall(&self, point: Point) {
         let machine = &self.kernel.machine;
+        let preempted_ns = self.preemption.borrow().as_ref().map(|it| it.for_ns);
+        if let Some(for_ns) = preempted_ns {
+            let id = self.thread.id.get();
+            let for_us = for_ns / 1000;
+            let position = Position(self, point);
+            machine.log_as(
+                TraceKind::Fault,
+                format_args!("thread {id} is preempted for {for_us} µs {position}"),
+            );
+            return self.kernel.sleep_ns(for_ns).await;
+        }
         let stall_ns = (machine.cpu_faults().stalls.as_mut())
             .map_or(0, |it| it.sample_duration_ns(machine.true_ns()));
         let id = self.thread.id.get();

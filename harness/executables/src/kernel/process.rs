@@ -10,6 +10,7 @@ use super::task::{Task, Wait};
 use super::time::{Deadline, ProcessTimers};
 use super::{Event, Failure, Kernel, Result, check_flags, fail, unsupported};
 use crate::fs::{Inode, InodeId};
+use crate::schedule::Visits;
 use crate::stalls::Points;
 use gamekeeper_reports::rundir::Evidence;
 use gamekeeper_tracee::{self as tracee, CloneRequest};
@@ -92,6 +93,7 @@ pub(super) struct Process {
     pub(super) is_main: bool,
     pub(super) tracee: RefCell<Rc<tracee::Process>>,
     pub(super) points: RefCell<Points>,
+    pub(super) visits: RefCell<Visits>,
     pub(super) state: RefCell<Inherited>,
     pub(super) descriptors: RefCell<BTreeMap<i32, Descriptor>>,
     /// The threads that have not exited, oldest first.
@@ -209,6 +211,7 @@ impl Kernel {
             is_main: parent.is_none(),
             tracee: RefCell::new(tracee.process().clone()),
             points: RefCell::default(),
+            visits: RefCell::default(),
             state: RefCell::new(state),
             descriptors: RefCell::default(),
             threads: RefCell::default(),
@@ -285,6 +288,7 @@ impl Kernel {
     }
 
     pub(super) fn end_process(&self, process: &Rc<Process>, status: Status) {
+        self.note_jit(process);
         for thread in process.threads.take() {
             self.end_thread(process, &thread);
         }

@@ -302,6 +302,7 @@ impl Kernel {
         to: SocketAddrV4,
     ) {
         for attempt in 1..=SYN_ATTEMPTS_MAX {
+            let _pending = self.pending_timers.clone();
             self.sleep_ns(SYN_RETRY_NS << (attempt - 1)).await;
             let Some(socket) = socket.upgrade() else {
                 return;

@@ -3,6 +3,7 @@
 use super::abi;
 use super::disk_calls::DiskCall;
 use super::executor::TaskKind;
+use super::interleaving::Preemption;
 use super::process::{Process, Status, ThreadState};
 use super::slack::TimerSlack;
 use super::time::Deadline;
@@ -42,6 +43,11 @@ pub(super) struct Task {
     /// The number of the current system call.
     pub(super) call: Cell<u64>,
     pub(super) disk_call: Cell<DiskCall>,
+    pub(super) preemption: RefCell<Option<Preemption>>,
+    /// Whether the thread has created another since it last waited.
+    pub(super) is_spawning: Cell<bool>,
+    /// The deadline of the current wait, or `Now` outside one.
+    pub(super) blocked_until: Cell<Deadline>,
     /// The number of ptrace stops since the thread last waited.
     busy_stops: Cell<u64>,
     /// The number of consecutive stops at which the thread only polled.
@@ -82,6 +88,9 @@ impl Task {
             tracee: RefCell::new(tracee),
             call: Cell::new(0),
             disk_call: Cell::default(),
+            preemption: RefCell::default(),
+            is_spawning: Cell::new(false),
+            blocked_until: Cell::new(Deadline::Now),
             busy_stops: Cell::new(0),
             polling_stops: Cell::new(0),
             slack: TimerSlack::new(kernel.machine.timer_slack_ns()),
@@ -120,6 +129,10 @@ impl Task {
         match stop {
             Ok(Stop::Syscall { number, args }) => return self.handle_call(number, args).await,
             Ok(Stop::Breakpoint(address)) => {
+                if self.preemption.borrow().is_some() {
+                    // The frequent preemptions of a test must not pass for a busy loop.
+                    self.busy_stops.update(|stops| stops.saturating_sub(1));
+                }
                 self.stall(Point::Instruction(address)).await;
                 return false;
             }
@@ -157,6 +170,9 @@ impl Task {
         let began_ns = self.kernel.runtime.true_ns();
         let previous = self.call.replace(number);
         self.thread.pending_call.set(call);
+        if matches!(call, Some(Sysno::clone | Sysno::clone3)) {
+            self.is_spawning.set(true);
+        }
         let result = match call {
             Some(call) => {
                 self.stall_if_due(Point::BeforeCall { call, previous })
@@ -265,6 +281,7 @@ impl Task {
             _ => self.slack.delay_ns(deadline.remaining_ns(kernel)),
         };
         poll_fn(|cx| {
+            self.blocked_until.set(Deadline::Now);
             match attempt() {
                 Err(Failure::Errno(Errno::EAGAIN)) => {}
                 result => return Poll::Ready(result),
@@ -288,6 +305,8 @@ impl Task {
             if kind != Wait::Sleep {
                 kernel.waiters.listen(cx.waker());
             }
+            self.blocked_until.set(deadline);
+            self.is_spawning.set(false);
             Poll::Pending
         })
         .await

@@ -142,6 +142,7 @@ impl Kernel {
         let kernel = self.clone();
         let socket = Rc::downgrade(socket);
         self.executor.spawn_background(async move {
+            let _pending = kernel.pending_timers.clone();
             let connected = kernel.runtime.connect_from(port, to.into()).await;
             kernel.connections().has_failed |= connected.is_err();
             let Some(socket) = socket.upgrade() else {

@@ -186,6 +186,7 @@ impl Alarm {
             (alarm.expire)(&kernel, count);
             drop(alarm);
             if (1..EXPIRY_SPACING_NS).contains(&interval_ns) {
+                let _pending = kernel.pending_timers.clone();
                 kernel.sleep_ns(EXPIRY_SPACING_NS).await;
             }
         }
@@ -227,6 +228,7 @@ impl Kernel {
     /// deadline that never comes.
     async fn sleep_until(&self, deadline: Deadline) -> Option<u64> {
         let mut at_ns = deadline.monotonic_ns(self)?;
+        let _pending = self.pending_timers.clone();
         poll_fn(|cx| {
             at_ns = deadline.monotonic_ns(self).unwrap_or(at_ns);
             let mut timer = self.runtime.timer();

@@ -1,6 +1,7 @@
 //! What the threads of a machine are doing, for the report of a hang.
 
 use super::Kernel;
+use std::rc::Rc;
 use syscalls::Sysno;
 
 /// Where a thread is.
@@ -14,6 +15,28 @@ pub struct ThreadStack {
 }
 
 impl Kernel {
+    /// Returns the earliest monotonic time at which a thread other than `except` runs without being
+    /// woken. That time may have passed.
+    pub(super) fn next_turn_ns(&self, except: Option<i32>) -> Option<u64> {
+        let processes = self.processes.borrow();
+        let turns = processes.values().filter_map(|process| {
+            let threads = process.threads.borrow();
+            let others = threads.iter().filter(|it| Some(it.id.get()) != except);
+            let tasks = others.filter_map(|it| it.served_by.borrow().upgrade());
+            tasks
+                .filter_map(|it| it.blocked_until.get().monotonic_ns(self))
+                .min()
+        });
+        turns.min()
+    }
+
+    /// True if only another machine could wake a thread.
+    pub fn is_deadlocked(&self) -> bool {
+        self.executor.is_idle()
+            && Rc::strong_count(&self.pending_timers) == 1
+            && self.next_turn_ns(None).is_none()
+    }
+
     /// Returns the id and the stack of every thread.
     pub fn thread_stacks(&self) -> Vec<(i32, ThreadStack)> {
         let mut stacks = Vec::new();

@@ -114,7 +114,10 @@ pub fn adjust_phases(scenario: &mut Scenario<Settings>, config: &Config) {
 
 /// Generates the plan for a scenario whose other parts are complete.
 pub fn generate(scenario: &Scenario<Settings>, config: &Config) -> Vec<PlannedFault> {
-    if scenario.intensity_permille == 0 || !scenario.settings.site_faults.is_empty() {
+    if scenario.intensity_permille == 0
+        || config.test.is_some()
+        || !scenario.settings.site_faults.is_empty()
+    {
         return Vec::new();
     }
     let rng = fork(scenario.seed, "executables");

@@ -1,0 +1,140 @@
+//! Applies the schedule of a `[test]` to a thread.
+
+use super::Kernel;
+use super::process::Process;
+use super::task::Task;
+use crate::fs::Volume;
+use crate::schedule::{Scheduler, Scope};
+use crate::stalls::Point;
+use gamekeeper_tracee::{self as tracee, Load, Stop};
+use std::collections::BTreeSet;
+
+/// With more than one, the preemptions in a loop without system calls sustain themselves.
+const REVISITS_PER_TURN: usize = 2;
+
+/// The preemption that a thread is in.
+pub(super) struct Preemption {
+    point: Point,
+    pub(super) for_ns: u64,
+    /// Set if the thread is between the load and the store of one instruction.
+    load: Option<Load>,
+}
+
+impl Kernel {
+    /// Records whether a process of a test has code in which no breakpoint can be set.
+    pub(super) fn note_jit(&self, process: &Process) {
+        if self.machine.scheduler.borrow().is_some() && process.tracee.borrow().has_generated_code()
+        {
+            self.jit_programs.borrow_mut().insert(process.name());
+        }
+    }
+
+    /// Returns the names of the programs of a test that have generated code.
+    pub fn programs_with_jit(&self) -> BTreeSet<String> {
+        for process in self.processes_where(|_| true) {
+            self.note_jit(&process);
+        }
+        self.jit_programs.borrow().clone()
+    }
+}
+
+impl Task {
+    /// Runs the thread to its next stop. Only a breakpoint that preempts it counts as a stop.
+    pub(super) fn resume_scheduled(&self, scheduler: &mut Scheduler) -> tracee::Result<Stop> {
+        self.arm_points(scheduler)?;
+        let mut resumed = self.preemption.take();
+        if let Some(load) = resumed.as_ref().and_then(|it| it.load.as_ref()) {
+            self.tracee.borrow().finish_load(load);
+        }
+        let mut stop = self.tracee.borrow_mut().resume()?;
+        while let Stop::Breakpoint(address) = stop {
+            let point = Point::Instruction(address);
+            // The breakpoint has stayed for other threads, so this one hits it a second time.
+            let is_same_pass = resumed.take().is_some_and(|it| it.point == point);
+            let is_preempted = !is_same_pass && self.pass_scheduled(scheduler, point);
+            let is_armed = self.process.visits.borrow().is_armed(point);
+            let mut thread = self.tracee.borrow_mut();
+            if is_preempted {
+                if is_armed {
+                    thread.restore_breakpoint(address)?;
+                }
+                break;
+            }
+            stop = if is_armed {
+                thread.resume_over_breakpoint()?
+            } else {
+                thread.resume()?
+            };
+        }
+        Ok(stop)
+    }
+
+    fn arm_points(&self, scheduler: &mut Scheduler) -> tracee::Result<()> {
+        let thread = self.tracee.borrow();
+        let process = thread.process();
+        let mut visits = self.process.visits.borrow_mut();
+        if (!visits.has_breakpoints || process.has_new_code()) && self.shares_memory() {
+            visits.has_breakpoints = true;
+            process.set_breakpoints(|name, sites| {
+                scheduler.schedule.select(scheduler.seed, name, sites)
+            })?;
+        }
+        if self.others_idle_ns() == u64::MAX {
+            return Ok(());
+        }
+        for _ in 0..REVISITS_PER_TURN {
+            if let Some(Point::Instruction(address)) = scheduler.revisit(&mut visits) {
+                thread.restore_breakpoint(address)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// True if another thread or process may observe this thread between system calls.
+    fn shares_memory(&self) -> bool {
+        let mappings = &self.process.state.borrow().mappings;
+        self.process.threads.borrow().len() > 1
+            || mappings.iter().any(|it| it.inode.volume() != Volume::Host)
+    }
+
+    /// The time until another thread of the machine can run, or `u64::MAX`.
+    fn others_idle_ns(&self) -> u64 {
+        let next_ns = self.kernel.next_turn_ns(Some(self.thread.id.get()));
+        next_ns.map_or(u64::MAX, |ns| ns.saturating_sub(self.kernel.monotonic_ns()))
+    }
+
+    /// Counts a pass of a point. Returns true if the thread is to be preempted.
+    pub(super) fn pass_scheduled(&self, scheduler: &mut Scheduler, point: Point) -> bool {
+        let mut visits = self.process.visits.borrow_mut();
+        let schedule = scheduler.schedule;
+        // System calls are the only points of a process without breakpoints.
+        if !matches!(point, Point::Instruction(_))
+            && visits.has_breakpoints
+            && schedule.scope != Scope::All
+        {
+            return false;
+        }
+        let is_spared = schedule.spares_parents && self.is_spawning.get();
+        let shortest_useful_ns = || {
+            if is_spared {
+                u64::MAX
+            } else {
+                self.others_idle_ns()
+            }
+        };
+        let now_ns = self.kernel.machine.true_ns();
+        let Some(for_ns) = scheduler.pass(&mut visits, point, now_ns, shortest_useful_ns) else {
+            return false;
+        };
+        let load = match point {
+            Point::Instruction(_) => self.tracee.borrow().begin_load(),
+            Point::BeforeCall { .. } | Point::AfterCall { .. } => None,
+        };
+        self.preemption.replace(Some(Preemption {
+            point,
+            for_ns,
+            load,
+        }));
+        true
+    }
+}

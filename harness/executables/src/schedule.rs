@@ -1,0 +1,289 @@
+//! Decides where the threads of a `[test]` are preempted.
+//!
+//! A test may end within microseconds of virtual time, so preemptions are placed by counting *hits*
+//! of points from the start, as PCT counts steps (Burckhardt et al., ASPLOS 2010). Only the first
+//! few passes of each point are hits. A rare path is thus as likely to be preempted as a hot loop,
+//! and the loop then runs at full speed. To reach later iterations, some points are revisited.
+
+use crate::stalls::Point;
+use crate::system::Executables;
+use gamekeeper_io::simulated::mix;
+use gamekeeper_io::time::NS_PER_MS;
+use gamekeeper_runner::scenario::Problems;
+use gamekeeper_runner::shrink::Shrinker;
+use gamekeeper_tracee::Site;
+use gamekeeper_world::random::{RandomStream, fork};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use std::fmt;
+
+/// The beginnings of the names of files that belong to a language's runtime.
+const RUNTIME_LIBRARIES: [&str; 9] = [
+    "ld-",
+    "libc.so",
+    "libpthread",
+    "libgcc_s",
+    "libstdc++",
+    "libc++",
+    "libasan",
+    "libtsan",
+    "libubsan",
+];
+/// The approximate number of breakpoints in one file. Other seeds sample other pages of a large file.
+const SITES_MAX: u64 = 500_000;
+const REVISIT_PASSES_MAX: u64 = 63;
+/// Long preemptions draw on a credit, so that they do not add up to the timeouts of a correct test.
+/// The credit grows back by a fraction of the virtual time.
+const CREDIT_NS: u64 = 250 * NS_PER_MS;
+const CREDIT_DIVISOR: u64 = 8;
+/// A preemption of this length needs no credit. Another thread makes tens of system calls in it.
+const SHORT_NS: u64 = 100_000;
+
+/// The points at which threads are preempted. With fewer, threads are more likely to meet at each.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Scope {
+    /// Calls and memory accesses outside libc, Go's scheduler and similar code.
+    Program,
+    /// Atomic instructions, which include the operations on locks.
+    Atomics,
+    /// All of these, and system calls.
+    All,
+}
+
+/// The parameters from which the seed generates the preemptions of a run.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Schedule {
+    /// The mean number of hits per preemption.
+    pub one_in: u32,
+    /// How many passes of each point are hits.
+    pub passes: u32,
+    /// The number of revisits after which their rate has halved.
+    pub revisits: u32,
+    pub longest_us: u32,
+    pub shortest_us: u32,
+    pub scope: Scope,
+    /// Whether a thread that has created another is not preempted until it waits, so that its children
+    /// start together.
+    pub spares_parents: bool,
+    /// Only hits with numbers in this half-open range preempt. Shrinking narrows it.
+    pub from_hit: u32,
+    pub to_hit: u32,
+}
+
+impl Schedule {
+    pub(crate) fn sample(seed: u64) -> Schedule {
+        let mut rng = fork(seed, "schedule");
+        let one_in = rng.pick(&[2, 2, 4, 4, 8, 32, 256, 2048]);
+        let is_sparse = one_in > 32;
+        Schedule {
+            one_in,
+            passes: rng.pick(&[1, 1, 2, 4]),
+            revisits: if is_sparse {
+                256
+            } else {
+                rng.pick(&[0, 16, 64])
+            },
+            // Python switches threads only after 5 ms, and Go after 10 ms.
+            longest_us: if is_sparse {
+                16_000
+            } else {
+                rng.pick(&[100, 1_000, 16_000])
+            },
+            scope: Scope::All,
+            spares_parents: false,
+            shortest_us: 10,
+            from_hit: 0,
+            to_hit: u32::MAX,
+        }
+    }
+
+    pub(crate) fn check(&self, problems: &mut Problems) {
+        for (key, value) in [
+            ("schedule.one_in", self.one_in),
+            ("schedule.passes", self.passes),
+            ("schedule.shortest_us", self.shortest_us),
+            ("schedule.longest_us", self.longest_us),
+        ] {
+            if value == 0 {
+                problems.add(key, "must be at least 1");
+            }
+        }
+    }
+
+    /// Selects the sites of a file that get a breakpoint.
+    pub(crate) fn select(&self, seed: u64, name: &str, sites: &[Site]) -> Vec<Site> {
+        let is_runtime = RUNTIME_LIBRARIES.iter().any(|it| name.starts_with(it));
+        let selected = sites
+            .iter()
+            .filter(|site| match self.scope {
+                Scope::Program => !is_runtime && !site.is_in_go_runtime,
+                Scope::Atomics => site.is_atomic && !site.is_in_go_runtime,
+                Scope::All => true,
+            })
+            .filter(|site| mix(mix(seed) ^ site.page()) % (sites.len() as u64) < SITES_MAX);
+        selected.copied().collect()
+    }
+}
+
+impl fmt::Display for Schedule {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(
+            f,
+            "preemptions of up to {} µs at one in {} hits",
+            self.longest_us, self.one_in
+        )?;
+        if self.to_hit != u32::MAX {
+            write!(f, ", within hits {}..{}", self.from_hit, self.to_hit)?;
+        }
+        Ok(())
+    }
+}
+
+/// Narrows the range of hits that preempt.
+pub fn shrink(shrinker: &mut Shrinker<'_, Executables>) {
+    let Some(mut best) = shrinker.best().settings.schedule else {
+        return;
+    };
+    let mut still_fails = |schedule| shrinker.try_with(|it| it.settings.schedule = Some(schedule));
+    let ends = (0..u32::BITS).map(|bits| best.from_hit.saturating_add((1 << bits) - 1));
+    best.to_hit = ends
+        .take_while(|end| *end < best.to_hit)
+        .find(|&to_hit| still_fails(Schedule { to_hit, ..best }))
+        .unwrap_or(best.to_hit);
+    let mut step = best.to_hit.saturating_sub(best.from_hit) / 2;
+    while step > 0 {
+        let from_hit = best.from_hit + step;
+        let to_hit = best.to_hit - step;
+        let candidates = [Schedule { from_hit, ..best }, Schedule { to_hit, ..best }];
+        match candidates.into_iter().find(|it| still_fails(*it)) {
+            Some(smaller) => {
+                best = smaller;
+                step = (best.to_hit - best.from_hit) / 2;
+            }
+            None => step /= 2,
+        }
+    }
+}
+
+struct Visit {
+    passes_left: u64,
+    /// A revisit preempts at its last pass, and at no other.
+    is_revisit: bool,
+}
+
+/// The points that one process has passed.
+#[derive(Default)]
+pub struct Visits {
+    pub has_breakpoints: bool,
+    points: BTreeMap<Point, Visit>,
+    /// The points without passes left, in the order of their last hits.
+    spent: Vec<Point>,
+}
+
+impl Visits {
+    pub fn is_armed(&self, point: Point) -> bool {
+        self.points.get(&point).is_none_or(|it| it.passes_left > 0)
+    }
+}
+
+/// The state of a [`Schedule`] during a run.
+pub struct Scheduler {
+    pub schedule: Schedule,
+    pub seed: u64,
+    pub preemptions: u64,
+    rng: RandomStream,
+    hits: u32,
+    revisits: u64,
+    /// The time at which the credit is complete again.
+    repaid_ns: u64,
+}
+
+impl Scheduler {
+    pub fn new(schedule: Schedule, seed: u64) -> Scheduler {
+        Scheduler {
+            schedule,
+            seed,
+            preemptions: 0,
+            rng: fork(seed, "revisits"),
+            hits: 0,
+            revisits: 0,
+            repaid_ns: 0,
+        }
+    }
+
+    /// May arm a spent point again. Prefers recent ones, which a thread is likely to pass again.
+    pub fn revisit(&mut self, visits: &mut Visits) -> Option<Point> {
+        let wanted = u64::from(self.schedule.revisits);
+        if visits.spent.is_empty() || self.rng.range(0, wanted + self.revisits) >= wanted {
+            return None;
+        }
+        self.revisits += 1;
+        let count = visits.spent.len();
+        let age = self.rng.log_range(1, count as u64) as usize;
+        let point = visits.spent.remove(count - age);
+        let visit = Visit {
+            passes_left: self.rng.log_range(1, REVISIT_PASSES_MAX),
+            is_revisit: true,
+        };
+        visits.points.insert(point, visit);
+        Some(point)
+    }
+
+    /// Records that a thread passes a point, and returns for how many nanoseconds it is preempted.
+    /// A preemption is omitted if it is shorter than `shortest_useful_ns`.
+    pub fn pass(
+        &mut self,
+        visits: &mut Visits,
+        point: Point,
+        now_ns: u64,
+        shortest_useful_ns: impl FnOnce() -> u64,
+    ) -> Option<u64> {
+        let schedule = self.schedule;
+        let visit = visits.points.entry(point).or_insert(Visit {
+            passes_left: schedule.passes.into(),
+            is_revisit: false,
+        });
+        visit.passes_left = visit.passes_left.checked_sub(1)?;
+        if visit.passes_left == 0 {
+            visits.spent.push(point);
+        }
+        let is_in_range = (schedule.from_hit..schedule.to_hit).contains(&self.hits);
+        self.hits = self.hits.saturating_add(1);
+        // A first visit does not depend on earlier preemptions, so that shrinking can remove those.
+        let random = if visit.is_revisit {
+            self.rng.word()
+        } else {
+            mix(mix(mix(self.seed) ^ key_of(point)) ^ visit.passes_left)
+        };
+        let is_chosen = if visit.is_revisit {
+            visit.passes_left == 0
+        } else {
+            random.is_multiple_of(schedule.one_in.into())
+        };
+        if !is_chosen || !is_in_range {
+            return None;
+        }
+        let debt_ns = self.repaid_ns.saturating_sub(now_ns) / CREDIT_DIVISOR;
+        let allowed_ns = (CREDIT_NS.saturating_sub(debt_ns) / 4).max(SHORT_NS);
+        let longest_ns = allowed_ns.min(u64::from(schedule.longest_us) * 1000);
+        let shortest_ns = (longest_ns / 2).min(u64::from(schedule.shortest_us) * 1000);
+        let for_ns = fork(random, "duration").log_range(shortest_ns, longest_ns);
+        if shortest_useful_ns() > for_ns {
+            return None;
+        }
+        if for_ns > SHORT_NS {
+            self.repaid_ns = self.repaid_ns.max(now_ns) + for_ns * CREDIT_DIVISOR;
+        }
+        self.preemptions += 1;
+        Some(for_ns)
+    }
+}
+
+fn key_of(point: Point) -> u64 {
+    match point {
+        Point::Instruction(address) => address,
+        Point::BeforeCall { call, previous } => mix(previous) ^ call as u64,
+        Point::AfterCall { call, previous } => mix(!previous) ^ call as u64,
+    }
+}

@@ -1,0 +1,151 @@
+//! `sim-exec run`: bugs and their correct twins, verdicts, and the view of the current directory.
+
+use super::{IDLE, system};
+use std::fs;
+use std::path::Path;
+use std::process::Command;
+use tempfile::TempDir;
+
+const C: [&str; 4] = ["cc", "-O2", "-pthread", "bugs.c"];
+
+/// Compiles `test` into a new directory. Returns `None` if this machine forbids ptrace.
+fn build(name: &str, compiler: &[&str]) -> Option<TempDir> {
+    system(name, IDLE)?;
+    let dir = TempDir::new().unwrap();
+    let status = Command::new(compiler[0])
+        .current_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/schedules"))
+        .args(&compiler[1..])
+        .arg("-o")
+        .arg(dir.path().join("test"))
+        .status();
+    assert!(status.unwrap().success());
+    Some(dir)
+}
+
+/// Runs `sim-exec` with `arguments` in shell syntax, checks its exit code, and returns its output.
+fn expect(dir: impl AsRef<Path>, arguments: &str, code: i32, text: &str) -> String {
+    let output = Command::new("sh")
+        .args([
+            "-c",
+            &format!("\"$0\" {arguments} 2>&1"),
+            env!("CARGO_BIN_EXE_sim-exec"),
+        ])
+        .envs([("PASSED", "1"), ("HIDDEN", "1")])
+        .current_dir(dir)
+        .output()
+        .unwrap();
+    let printed = String::from_utf8(output.stdout).unwrap();
+    assert_eq!(output.status.code(), Some(code), "{arguments}: {printed}");
+    assert!(printed.contains(text), "{arguments}: {printed}");
+    printed
+}
+
+#[test]
+fn c_bugs_are_found_and_stay_replayable_and_their_twins_pass() {
+    let Some(dir) = build("schedules-c", &C) else {
+        return;
+    };
+    for (case, evidence) in [
+        ("lock-order", "-   in backwards"),
+        ("use-after-free", "item->value == 42"),
+        ("increment", "counter == 2"),
+    ] {
+        let found = expect(
+            &dir,
+            &format!("run --stop-at-first -- ./test {case}"),
+            1,
+            evidence,
+        );
+        expect(&dir, &format!("run -- ./test {case} fixed"), 0, "50 valid");
+        let run = found
+            .lines()
+            .find_map(|it| it.strip_prefix("run dir"))
+            .unwrap();
+        expect(&dir, &format!("replay {run}"), 1, "the fingerprint matches");
+        expect(&dir, &format!("report {run}"), 0, "is preempted");
+        expect(&dir, &format!("shrink {run}"), 0, "within hits");
+    }
+}
+
+#[test]
+fn lost_update_in_a_rust_test_is_found_and_its_twin_passes() {
+    let Some(dir) = build("schedules-rust", &["rustc", "--test", "counter.rs"]) else {
+        return;
+    };
+    expect(
+        &dir,
+        "run --stop-at-first -- ./test racy",
+        1,
+        "right: 40000",
+    );
+    expect(&dir, "run -- ./test fixed", 0, "50 valid");
+}
+
+#[test]
+fn exit_code_is_the_verdict_and_limits_are_reported() {
+    let Some(dir) = build("schedules-verdicts", &C) else {
+        return;
+    };
+    for (arguments, code, text) in [
+        ("-- ./test waits", 0, "1 valid"),
+        ("-- ./test jit", 0, "JIT code"),
+        ("-- false", 1, "test failed"),
+        (
+            r#"-- echo '{"type":"ok","f":"read","value":7}'"#,
+            0,
+            "1 valid",
+        ),
+        ("-- sh -c 'mkfifo pipe; cat pipe'", 1, "invalid: deadlock"),
+        (
+            "--syscall-limit 500 -- sh -c 'yes > /dev/null'",
+            3,
+            "exceeded its budget",
+        ),
+        ("-- ./missing", 2, "not an executable file"),
+        ("--env UNDEFINED_NAME -- true", 2, "export it"),
+        (
+            r#"--env PASSED --env 'SET={id}' -- sh -c '[ "$PASSED,$HIDDEN,${#SET}" = 1,,4 ]'"#,
+            0,
+            "1 valid",
+        ),
+    ] {
+        let printed = expect(&dir, &format!("run --seeds 0..1 {arguments}"), code, text);
+        assert_eq!(
+            printed.contains("JIT"),
+            arguments.ends_with("jit"),
+            "{printed}"
+        );
+    }
+}
+
+#[test]
+fn changes_to_the_current_directory_stay_in_the_simulator() {
+    const SCRIPT: &str = r#"
+        exec 3< a; echo new >> a; [ "$(xargs <&3)" = "old new" ]
+        rm b; [ ! -e b ]
+        rmdir sub && exit 1
+        mv sub moved; [ "$(cat moved/c)" = old ]
+        : > moved/c; [ ! -s moved/c ]; rm -r moved
+        touch created; [ "$(echo *)" = "a created" ]"#;
+    if system("schedules-files", IDLE).is_none() {
+        return;
+    }
+    for parent in ["/tmp", env!("CARGO_TARGET_TMPDIR")] {
+        let dir = TempDir::with_prefix_in("with space", parent).unwrap();
+        let files = ["a", "b", "sub/c"].map(|name| dir.path().join(name));
+        fs::create_dir(dir.path().join("sub")).unwrap();
+        for file in &files {
+            fs::write(file, "old\n").unwrap();
+        }
+        expect(
+            &dir,
+            &format!("run --seeds 0..2 -- sh -exc '{SCRIPT}'"),
+            0,
+            "2 valid",
+        );
+        for file in &files {
+            assert_eq!(fs::read_to_string(file).unwrap(), "old\n");
+        }
+        assert!(!dir.path().join("created").exists());
+    }
+}
