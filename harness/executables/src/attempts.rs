@@ -56,6 +56,7 @@ pub fn create_tracer(config: &Config, loops: &[CountingLoop]) -> Result<Rc<Trace
         memory_bytes: u64::from(config.memory_limit_mb) << 20,
     });
     let tracer = tracer.map_err(|errno| format!("cannot create a tracer: {errno}"))?;
+    tracer.set_profile(config.cpu);
     tracer.yield_in(loops);
     tracer.declare_loops(&config.polling_loops);
     Ok(tracer)

@@ -10,7 +10,7 @@ use gamekeeper_reports::rundir::{Cluster, MachineNames, Outcome, Verdict};
 use gamekeeper_reports::timeline::Actor;
 use gamekeeper_runner::plan::FaultKind;
 use gamekeeper_runner::scenario::ScenarioFile;
-use gamekeeper_tracee::DeclaredLoop;
+use gamekeeper_tracee::{Cpu, DeclaredLoop};
 use regex_lite::Regex;
 use serde::de::Error;
 use serde::{Deserialize, Deserializer, Serialize};
@@ -147,6 +147,9 @@ pub struct Config {
     pub timeouts_ms: Vec<u64>,
     #[serde(default)]
     pub phases: Phases,
+    /// The processor that programs see.
+    #[serde(default, deserialize_with = "cpu_profile")]
+    pub cpu: Cpu,
     /// Unix time at the start of a run, in seconds.
     pub start_time: Option<u32>,
     /// The real CPU time that a thread may use between two system calls.
@@ -165,6 +168,12 @@ pub struct Config {
     /// The budget of a run, in real CPU time.
     #[serde(default = "default_limit::<300>")]
     pub cpu_limit_s: NonZeroU64,
+}
+
+fn cpu_profile<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Cpu, D::Error> {
+    String::deserialize(deserializer)?
+        .parse()
+        .map_err(serde::de::Error::custom)
 }
 
 fn default_limit<const LIMIT: u64>() -> NonZeroU64 {

@@ -4,6 +4,7 @@ use crate::config::{Config, Node, setting_text};
 use crate::fs::{Device, Disk, FileSystem, Inode, Kind, Time, Volume};
 use crate::inputs::{Inputs, observe};
 use crate::kernel::{CPUS, MEMORY_BYTES, USER};
+use gamekeeper_tracee::Cpu;
 use nix::errno::Errno;
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -25,6 +26,7 @@ pub struct Image {
     node: Node,
     /// Whether the working directory is a writable view of the real one, instead of a disk.
     is_test: bool,
+    cpu: Cpu,
     /// Real files, with the paths at which they appear.
     real: Vec<(PathBuf, PathBuf)>,
 }
@@ -45,6 +47,7 @@ impl Image {
             hosts: hosts.into(),
             node: node.clone(),
             is_test: config.test.is_some(),
+            cpu: config.cpu,
             real,
         }
     }
@@ -182,7 +185,9 @@ impl Image {
             "Shmem",
             "SReclaimable",
         ];
-        let each_cpu = |line: fn(u32) -> String| (0..CPUS).map(line).collect::<String>();
+        let flags = self.cpu.flags().join(" ");
+        let describe_cpu =
+            |cpu| format!("processor\t: {cpu}\nmodel name\t: simulated\nflags\t\t: {flags}\n\n");
         let mut constants = BTreeMap::<&str, String>::new();
         for line in include_str!("system_files.txt").lines().skip(1) {
             let mut parts = line.splitn(2, ' ');
@@ -222,10 +227,7 @@ impl Image {
             ),
             ("/etc/group", format!("root:x:0:\nsim:x:{USER}:\n")),
             ("/etc/timezone", "Etc/UTC\n".into()),
-            (
-                "/proc/cpuinfo",
-                each_cpu(|cpu| format!("processor\t: {cpu}\nmodel name\t: simulated\n\n")),
-            ),
+            ("/proc/cpuinfo", (0..CPUS).map(describe_cpu).collect()),
             (
                 "/proc/meminfo",
                 format!("MemTotal: {kilobytes} kB\nMemFree: {free} kB\nMemAvailable: {free} kB\n")

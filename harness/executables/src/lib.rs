@@ -44,6 +44,7 @@ mod inputs;
 mod kernel;
 mod machine;
 mod plan;
+mod platform;
 mod read_error;
 mod run;
 mod sanitizer;

@@ -20,13 +20,12 @@ use gamekeeper_runner::plan::{CrashPoint, Fault, FaultKind, PlannedFault, StallP
 use gamekeeper_runner::scenario::{MS_MAX, Problems, Scenario, ScenarioFile, quoted};
 use gamekeeper_runner::shrink::Shrinker;
 use gamekeeper_runner::{CoverageGoals, Keep, Run, System, SystemParams};
-use gamekeeper_tracee::{CountingLoop, Limits, Program, Tracer};
+use gamekeeper_tracee::{CountingLoop, Cpu, Limits, Tracer};
 use gamekeeper_world::random::fork;
 use gamekeeper_world::{self as world, World};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::fmt;
-use std::fs::File;
 use std::path::Path;
 use std::sync::mpsc;
 use syscalls::Sysno;
@@ -105,6 +104,7 @@ impl Executables {
     /// One line, if the file is invalid or this machine does not allow tracing processes.
     pub fn open(path: &Path) -> Result<Executables, String> {
         let config = Config::read(path)?;
+        crate::platform::check_cpu(config.cpu, Cpu::Host)?;
         // Run the check on a new thread, because a tracer pins its thread to one CPU.
         world::on_new_thread(0, check_tracing).unwrap_or(Ok(())).map_err(|reason| {
             format!(
@@ -290,20 +290,9 @@ fn yields_to_history(verdict: &Verdict) -> bool {
     }
 }
 
-/// Starts a shell and kills it before its first instruction.
 fn check_tracing() -> Result<(), String> {
-    let file = File::open("/bin/sh").map_err(|error| format!("/bin/sh: {error}"))?;
-    let program = Program {
-        file: &file,
-        path: b"/bin/sh",
-        args: &[b"sh".into()],
-        env: &[],
-        random: [0; 16],
-        user: 0,
-        owner: "",
-    };
-    let started = Tracer::new(Limits::default()).and_then(|tracer| tracer.spawn(&program));
-    started.map(drop).map_err(|errno| errno.to_string())
+    let probed = Tracer::new(Limits::default()).and_then(|tracer| tracer.probe());
+    probed.map_err(|errno| errno.to_string())
 }
 
 impl System for Executables {

@@ -3,9 +3,10 @@
 //! `fork` would copy the page tables of the simulator, which holds the disks of all parallel runs,
 //! and make each of its pages fault again.
 
+use crate::layout::STACK;
 use crate::spawn::path_of;
 use crate::thread::reap;
-use crate::{Program, Result, errno_of};
+use crate::{Program, Result, Tracer};
 use nix::errno::Errno;
 use nix::sched::{CloneFlags, clone};
 use nix::sys::personality::{self, Persona};
@@ -13,42 +14,27 @@ use nix::sys::resource::{Resource, setrlimit};
 use nix::sys::signal::{SigSet, Signal};
 use nix::sys::{prctl, ptrace};
 use nix::unistd::{Pid, chdir, dup2_stderr, dup2_stdin, dup2_stdout, setpgid};
-use std::collections::BTreeMap;
-use std::ffi::{CString, c_char};
-use std::fs::File;
+use std::ffi::CString;
+use std::ptr::null;
 
 /// The stack limit, which also determines the addresses of memory mappings.
-const STACK_BYTES: u64 = 8 << 20;
+const STACK_BYTES: u64 = STACK.end - STACK.start;
 /// The stack of the child until `execve`.
 const LAUNCH_STACK_BYTES: usize = 64 << 10;
 
-/// Returns a traced child that has executed the program. The caller must reap it.
-pub(crate) fn launch(program: &Program<'_>) -> Result<Pid> {
-    let path = c_string(path_of(program.file).as_bytes())?;
-    let args = program.args.iter().map(|arg| c_string(arg));
-    let mut args = args.collect::<Result<Vec<_>>>()?;
-    if args.is_empty() {
-        // Linux does this itself only since version 5.18.
-        args.push(CString::default());
-    }
-    let by_name = BTreeMap::from_iter(program.env.iter().filter_map(|entry| {
-        let equals = entry.iter().position(|byte| *byte == b'=')?;
-        Some((&entry[..equals], &entry[..]))
-    }));
-    let env = by_name
-        .into_values()
-        .map(c_string)
-        .collect::<Result<Vec<_>>>()?;
-    let argv = pointers(&args);
-    let envp = pointers(&env);
-    let null = File::options()
-        .read(true)
-        .write(true)
-        .open("/dev/null")
-        .map_err(errno_of)?;
+/// The real descriptors from which a new process maps its files. They replace the standard streams.
+pub(crate) const EXECUTABLE_FD: i32 = libc::STDIN_FILENO;
+pub(crate) const INTERPRETER_FD: i32 = libc::STDOUT_FILENO;
+pub(crate) const CLOCK_FD: i32 = libc::STDERR_FILENO;
+
+/// Returns a traced child that has executed the empty program. The caller must reap it.
+pub(crate) fn launch(tracer: &Tracer, program: &Program<'_>) -> Result<Pid> {
+    let path = CString::new(path_of(&tracer.empty_program)).or(Err(Errno::EINVAL))?;
+    let argv = [c"simulated".as_ptr(), null()];
+    let envp = [null()];
     let mut failure = None;
     let child = || {
-        let executed = prepare_child(&null).and_then(|()| {
+        let executed = prepare_child(tracer, program).and_then(|()| {
             // SAFETY: both arrays end with a null pointer, and their strings are still alive.
             Errno::result(unsafe { libc::execve(path.as_ptr(), argv.as_ptr(), envp.as_ptr()) })
         });
@@ -67,22 +53,19 @@ pub(crate) fn launch(program: &Program<'_>) -> Result<Pid> {
     Ok(pid)
 }
 
-fn c_string(bytes: &[u8]) -> Result<CString> {
-    CString::new(bytes).or(Err(Errno::EINVAL))
-}
-
-fn pointers(strings: &[CString]) -> Vec<*const c_char> {
-    let pointers = strings.iter().map(|string| string.as_ptr());
-    pointers.chain([std::ptr::null()]).collect()
-}
-
-fn prepare_child(null: &File) -> Result<()> {
+fn prepare_child(tracer: &Tracer, program: &Program<'_>) -> Result<()> {
     // A separate process group keeps the terminal's signals away from the process.
     setpgid(Pid::from_raw(0), Pid::from_raw(0))?;
     chdir(c"/")?;
-    dup2_stdin(null)?;
-    dup2_stdout(null)?;
-    dup2_stderr(null)?;
+    dup2_stdin(&program.executable.source.file)?;
+    dup2_stdout(
+        &program
+            .interpreter
+            .unwrap_or(program.executable)
+            .source
+            .file,
+    )?;
+    dup2_stderr(&tracer.clock_file)?;
     prctl::set_pdeathsig(Signal::SIGKILL)?;
     prctl::set_no_new_privs()?;
     // Huge pages would make each small stack or heap cost megabytes.

@@ -18,8 +18,9 @@
 //!
 //! # Determinism
 //!
-//! Address space randomisation is disabled, `rdtsc` traps, and the vDSO reads a clock that the
-//! caller sets. If the processor can trap `cpuid`, `rdrand` is hidden. Otherwise it is emulated.
+//! The real kernel only starts an empty program. This crate loads the executable, chooses the
+//! addresses, supplies a vDSO that reads the caller's clock, and emulates `cpuid`, `rdtsc` and
+//! `rdrand`, so that a process behaves the same on other machines.
 //!
 //! This is the only crate of the workspace with `unsafe` code. It is empty on platforms other than
 //! x86-64 Linux.
@@ -29,11 +30,16 @@
 #![deny(clippy::undocumented_unsafe_blocks)]
 
 mod breakpoints;
+mod cpu;
 mod declared;
+mod elf;
+mod frame;
+mod instructions;
 mod launch;
+mod layout;
 mod load;
+mod loader;
 mod process;
-mod rdrand;
 mod sites;
 mod spawn;
 mod spin;
@@ -44,8 +50,11 @@ mod symbols;
 mod thread;
 mod tracer;
 
+pub use cpu::Cpu;
 pub use declared::DeclaredLoop;
+pub use layout::MappedFile;
 pub use load::Load;
+pub use loader::Executable;
 pub use process::{Process, Region};
 pub use sites::Site;
 pub use spawn::Program;

@@ -1,6 +1,8 @@
 //! A traced process: its memory and its lifetime.
 
 use crate::breakpoints::Breakpoints;
+use crate::layout::{MappedFile, MappedFiles};
+use crate::loader::Origin;
 use crate::thread::reap;
 use crate::{Result, Tracer, errno_of};
 use nix::errno::Errno;
@@ -29,6 +31,9 @@ pub struct Process {
     pub(crate) may_have_declared_loops: Cell<bool>,
     /// Shared by the processes of one address space.
     pub(crate) breakpoints: Rc<RefCell<Breakpoints>>,
+    /// Shared like `breakpoints`.
+    pub(crate) files: Rc<RefCell<MappedFiles>>,
+    pub(crate) origin: Rc<Origin>,
 }
 
 /// A memory mapping.
@@ -37,8 +42,9 @@ pub struct Region {
     /// Such as `r-xp`.
     pub access: String,
     pub offset: u64,
-    /// 0 for anonymous memory. Other values are not deterministic.
+    /// 0 for anonymous memory, and 1 for a file.
     pub inode: u64,
+    /// The simulated path, or a name such as `[stack]`.
     pub path: String,
 }
 
@@ -64,6 +70,8 @@ impl Process {
         pid: Pid,
         owner: String,
         breakpoints: Rc<RefCell<Breakpoints>>,
+        files: Rc<RefCell<MappedFiles>>,
+        origin: Rc<Origin>,
     ) -> Rc<Process> {
         let threads = RefCell::new(vec![pid]);
         let process = Rc::new(Process {
@@ -73,6 +81,8 @@ impl Process {
             may_have_declared_loops: Cell::new(true),
             watches_applied: Cell::new(0),
             breakpoints,
+            files,
+            origin,
         });
         (process.tracer.processes.borrow_mut()).push(Rc::downgrade(&process));
         process
@@ -115,11 +125,21 @@ impl Process {
 
     /// Returns the initial environment, in which each entry ends with a zero byte.
     pub fn environment(&self) -> Result<Vec<u8>> {
-        fs::read(format!("/proc/{}/environ", self.pid()?)).map_err(errno_of)
+        let Range { start, end } = self.origin.environment;
+        self.read(start, (end - start) as usize)
     }
 
-    /// Returns the memory mappings, ordered by address.
-    pub fn regions(&self) -> Result<Vec<Region>> {
+    /// The initial auxiliary vector, in the format of `/proc/PID/auxv`.
+    pub fn auxiliary_vector(&self) -> &[u8] {
+        &self.origin.auxiliary_vector
+    }
+
+    pub fn executable(&self) -> &MappedFile {
+        &self.origin.executable
+    }
+
+    /// Returns the memory mappings with their real paths and inodes, ordered by address.
+    pub(crate) fn real_regions(&self) -> Result<Vec<Region>> {
         let maps = fs::read(format!("/proc/{}/maps", self.pid()?)).map_err(errno_of)?;
         Ok(String::from_utf8_lossy(&maps)
             .lines()
@@ -149,7 +169,7 @@ impl Process {
 
     /// The initial stack pointer of the first thread.
     pub fn stack_start(&self) -> u64 {
-        self.stat_fields([28])[0]
+        self.origin.stack_pointer
     }
 
     /// The real CPU time of all threads, or zero after `kill`.

@@ -4,11 +4,12 @@
 //! Decoding therefore starts only at the functions of the unwind tables or of Go's `pclntab`, and
 //! follows direct branches. Code that only a jump table reaches has no sites.
 
+use crate::elf::cache;
 use crate::symbols::go_functions_of;
 use gimli::{BaseAddresses, CieOrFde, EhFrame, UnwindSection};
 use iced_x86::{Decoder, DecoderOptions, FlowControl, Instruction, Mnemonic, OpKind, Register};
 use object::read::elf::ElfFile64;
-use object::{LittleEndian, Object, ObjectSection, ReadCache};
+use object::{LittleEndian, Object, ObjectSection};
 use std::fs::File;
 use std::ops::Range;
 
@@ -36,7 +37,7 @@ pub(crate) struct Sites {
 
 impl Sites {
     pub(crate) fn read(file: &File) -> Option<Sites> {
-        let cache = ReadCache::new(file);
+        let cache = cache(file);
         let elf = ElfFile64::<LittleEndian, _>::parse(&cache).ok()?;
         let text = elf.section_by_name(".text")?;
         let address = text.address();

@@ -1,8 +1,11 @@
 //! Starts a program, and confines it before its first instruction.
 
-use crate::launch::launch;
-use crate::thread::{MapRequest, Status, wait};
-use crate::{Process, Result, Thread, Tracer, stub};
+use crate::launch::{CLOCK_FD, EXECUTABLE_FD, INTERPRETER_FD, launch};
+use crate::layout::{RESERVED, SMALL_BYTES_MAX, STACK};
+use crate::loader::{Origin, Placed, build_stack, bytes_of};
+use crate::stub::{self, Call};
+use crate::thread::{Status, wait};
+use crate::{Executable, MappedFile, Process, Result, Thread, Tracer, errno_of, hash};
 use nix::errno::Errno;
 use nix::sys::ptrace::{self, Options};
 use seccompiler::{
@@ -10,19 +13,20 @@ use seccompiler::{
     SeccompRule, TargetArch, sock_filter,
 };
 use std::fs::File;
+use std::io::Write;
 use std::os::fd::AsRawFd;
 use std::rc::Rc;
-use std::sync::LazyLock;
+use std::sync::{LazyLock, OnceLock};
 
-/// The length of the path with which a program is executed. The path is copied to the stack, so a
-/// varying length would change the addresses of stack variables.
-const PATH_BYTES: usize = 255;
-const ARCH_SET_CPUID: u64 = 0x1012;
+/// The part of the stub's scratch space for a table of calls. The seccomp filter precedes it.
+const CALLS: u64 = stub::SCRATCH + 0x800;
+const CALLS_MAX: usize = (stub::CLOCK - CALLS) as usize / size_of::<Call>();
 
 /// A program and its initial state.
 pub struct Program<'a> {
-    /// An x86-64 ELF executable.
-    pub file: &'a File,
+    pub executable: &'a Executable,
+    /// The file that [`Executable::interpreter`] names.
+    pub interpreter: Option<&'a Executable>,
     /// The path that the process finds in `AT_EXECFN`.
     pub path: &'a [u8],
     pub args: &'a [Vec<u8>],
@@ -38,8 +42,7 @@ pub struct Program<'a> {
 
 /// The path with which a traced process opens a file that the tracer has open.
 pub(crate) fn path_of(file: &File) -> String {
-    let path = format!("/proc/{}/fd/{}", std::process::id(), file.as_raw_fd());
-    format!("{path:/>PATH_BYTES$}")
+    format!("/proc/{}/fd/{}", std::process::id(), file.as_raw_fd())
 }
 
 impl Tracer {
@@ -50,9 +53,59 @@ impl Tracer {
     /// `EPERM` or `ENOSYS` if the system forbids ptrace, seccomp or disabling address space
     /// randomisation, and otherwise the errors of `execve`.
     pub fn spawn(self: &Rc<Self>, program: &Program<'_>) -> Result<Thread> {
-        let pid = launch(program)?;
+        let main = Placed::program(program.executable)?;
+        let interpreter = program.interpreter.map(Placed::interpreter).transpose()?;
+        let (origin, stack) = build_stack(program, &main, interpreter.as_ref(), self.profile())?;
+        let mut thread = self.start_empty(program, origin)?;
+        let mut calls = thread.lay_out(program)?;
+        calls.extend(main.calls(EXECUTABLE_FD));
+        calls.extend(interpreter.iter().flat_map(|it| it.calls(INTERPRETER_FD)));
+        calls.push(thread.prepare_filter()?);
+        thread.inject_all(&calls)?;
+        for placed in [&main].into_iter().chain(&interpreter) {
+            placed.finish(&thread)?;
+        }
+        thread.registers.rip = interpreter.unwrap_or(main).entry();
+        thread.registers.rsp = thread.process.stack_start();
+        thread.process.write(thread.registers.rsp, &stack)?;
+        self.rdrand.set(hash((self.rdrand.get(), program.random)));
+        Ok(thread)
+    }
+
+    /// Checks that this machine allows tracing, without any of its files. Fails as
+    /// [`Tracer::spawn`] does.
+    pub fn probe(self: &Rc<Self>) -> Result<()> {
+        // The vDSO is a valid executable, as long as it does not run.
+        let mut file = Tracer::memory_file()?;
+        file.write_all(stub::vdso()).map_err(errno_of)?;
+        let source = MappedFile {
+            file: file.into(),
+            path: String::new(),
+        };
+        let program = Program {
+            executable: &Executable::read(source)?,
+            interpreter: None,
+            path: b"",
+            args: &[],
+            env: &[],
+            random: [0; 16],
+            user: 0,
+            owner: "",
+        };
+        self.spawn(&program).map(drop)
+    }
+
+    fn start_empty(self: &Rc<Self>, program: &Program<'_>, origin: Origin) -> Result<Thread> {
+        let pid = launch(self, program)?;
         // `Process` reaps the child.
-        let process = Process::new(self.clone(), pid, program.owner.into(), Rc::default());
+        let process = Process::new(
+            self.clone(),
+            pid,
+            program.owner.into(),
+            Rc::default(),
+            Rc::default(),
+            origin.into(),
+        );
         loop {
             match wait(pid) {
                 Status::Signal(libc::SIGTRAP) => break,
@@ -67,88 +120,72 @@ impl Tracer {
             | Options::PTRACE_O_TRACECLONE
             | Options::PTRACE_O_EXITKILL;
         ptrace::setoptions(pid, options)?;
-        let mut thread = Thread::new(process, pid)?;
-        thread.install_stub()?;
-        thread.patch_auxiliary_vector(program)?;
-        // Not every processor can trap `cpuid`.
-        let trapped = thread.inject(libc::SYS_arch_prctl, [ARCH_SET_CPUID, 0, 0, 0, 0, 0]);
-        if trapped.is_err() {
-            thread.trap_rdrand_in_executable(program.file, program.random)?;
-        }
-        thread.install_filter()?;
-        Ok(thread)
+        Thread::new(process, pid)
     }
 }
 
 impl Thread {
-    fn install_stub(&mut self) -> Result<()> {
-        // The stub is not mapped yet, so temporarily write its `syscall; int3` instructions to the
-        // program's entry point, and make the first system call from there.
-        let entry = self.registers.rip;
-        let original = ptrace::read(self.tid, entry as ptrace::AddressType)? as u64;
-        let first = stub::code().first_chunk().copied().unwrap_or_default();
-        self.poke(entry, u64::from_le_bytes(first))?;
-        let access = libc::PROT_READ | libc::PROT_WRITE | libc::PROT_EXEC;
-        let flags = libc::MAP_PRIVATE | libc::MAP_ANONYMOUS | libc::MAP_FIXED_NOREPLACE;
-        let len = stub::CLOCK - stub::CODE;
-        let args = [stub::CODE, len, access as u64, flags as u64, u64::MAX, 0];
-        self.inject_at(entry, stub::SYSCALL, libc::SYS_mmap, args)?;
-        self.poke(entry, original)?;
-        self.process.write(stub::CODE, stub::code())?;
-        let request = MapRequest {
-            address: stub::CLOCK,
-            len: 4096,
-            protection: libc::PROT_READ | libc::PROT_WRITE,
-            flags: libc::MAP_SHARED | libc::MAP_FIXED_NOREPLACE,
-            offset: 0,
-            is_writable: true,
-        };
-        let tracer = self.process.tracer.clone();
-        self.map_file(&tracer.clock_file, &request).map(drop)
-    }
-
-    /// Writes a word, even to read-only memory.
-    fn poke(&self, address: u64, word: u64) -> Result<()> {
-        ptrace::write(self.tid, address as ptrace::AddressType, word as i64)
-    }
-
-    /// Replaces the values in the auxiliary vector that differ between runs or between users.
-    fn patch_auxiliary_vector(&self, program: &Program<'_>) -> Result<()> {
-        let process = &self.process;
-        let word = |at: u64| {
-            let mut bytes = [0; 8];
-            (process.read_into(at, &mut bytes)).map(|()| u64::from_le_bytes(bytes))
-        };
-        // The stack holds argc, the arguments, null, the environment, null, and the vector.
-        let mut at = self.registers.rsp + 8 * (word(self.registers.rsp)? + 2);
-        while word(at)? != 0 {
-            at += 8;
-        }
-        for entry in (at + 8..).step_by(16) {
-            let value = word(entry + 8)?;
-            match word(entry)? {
-                libc::AT_NULL => break,
-                libc::AT_RANDOM => process.write(value, &program.random)?,
-                libc::AT_UID | libc::AT_EUID | libc::AT_GID | libc::AT_EGID => {
-                    process.write(entry + 8, &u64::from(program.user).to_le_bytes())?;
-                }
-                libc::AT_EXECFN => {
-                    let mut path = program.path.to_vec();
-                    path.resize(PATH_BYTES, 0);
-                    process.write(value, &path)?;
-                }
-                libc::AT_SYSINFO_EHDR => {
-                    for (address, code) in stub::vdso_patches(process, value)? {
-                        self.poke(address, code)?;
-                    }
-                }
-                _ => {}
+    /// Returns the calls that map the clock and the stack, and that fill [`RESERVED`].
+    fn lay_out(&self, program: &Program<'_>) -> Result<Vec<Call>> {
+        // The real vDSO stays, because some kernels seal it. It is at the same place every time.
+        static REAL_VDSO: OnceLock<u64> = OnceLock::new();
+        let real_vdso = match REAL_VDSO.get() {
+            Some(known) => *known,
+            None => {
+                let mut starts = self
+                    .process
+                    .real_regions()?
+                    .into_iter()
+                    .map(|it| it.addresses.start);
+                *REAL_VDSO.get_or_init(|| {
+                    starts
+                        .find(|it| RESERVED.contains(it))
+                        .unwrap_or(RESERVED.end)
+                })
             }
+        };
+        let writable = libc::PROT_READ | libc::PROT_WRITE;
+        let mut stack = writable;
+        if program.executable.headers.has_executable_stack {
+            stack |= libc::PROT_EXEC;
+        }
+        Ok(vec![
+            Call::map(
+                stub::CLOCK..stub::END,
+                writable,
+                libc::MAP_SHARED,
+                CLOCK_FD,
+                0,
+            ),
+            // Unlike anonymous memory, this mapping never merges with one of the program.
+            Call::map(
+                RESERVED.start..real_vdso,
+                libc::PROT_NONE,
+                libc::MAP_SHARED,
+                CLOCK_FD,
+                0,
+            ),
+            // The stack has its full size, because only some kernels grow it when the tracer writes.
+            Call::map_zeros(STACK, stack, libc::MAP_GROWSDOWN),
+        ])
+    }
+
+    /// Makes real system calls until one fails.
+    fn inject_all(&mut self, calls: &[Call]) -> Result<()> {
+        for batch in calls.chunks(CALLS_MAX) {
+            let words = batch
+                .iter()
+                .flat_map(|call| [call.number as u64].into_iter().chain(call.args));
+            self.process
+                .write(CALLS, &bytes_of(&Vec::from_iter(words)))?;
+            let args = [CALLS, batch.len() as u64, 0, 0, 0, 0];
+            self.inject_at(stub::BATCH, 0, args)?;
         }
         Ok(())
     }
 
-    fn install_filter(&mut self) -> Result<()> {
+    /// Writes the seccomp filter to the process, and returns the call that installs it.
+    fn prepare_filter(&self) -> Result<Call> {
         static FILTER: LazyLock<BpfProgram> =
             LazyLock::new(|| filter().expect("the rules are valid"));
         // A `sock_fprog`, followed by its instructions.
@@ -162,7 +199,10 @@ impl Thread {
         self.process.write(stub::SCRATCH, &bytes)?;
         let mode = libc::SECCOMP_SET_MODE_FILTER.into();
         let flags = libc::SECCOMP_FILTER_FLAG_SPEC_ALLOW;
-        (self.inject(libc::SYS_seccomp, [mode, flags, stub::SCRATCH, 0, 0, 0])).map(drop)
+        Ok(Call {
+            number: libc::SYS_seccomp,
+            args: [mode, flags, stub::SCRATCH, 0, 0, 0],
+        })
     }
 }
 
@@ -183,6 +223,21 @@ fn filter() -> std::result::Result<BpfProgram, seccompiler::BackendError> {
     };
     let private = libc::MAP_PRIVATE | libc::MAP_ANONYMOUS;
     let kind = (libc::MAP_TYPE | libc::MAP_ANONYMOUS) as u64;
+    let fixed = SeccompCmpOp::MaskedEq(kind | libc::MAP_FIXED as u64);
+    let small = SeccompRule::new(vec![
+        SeccompCondition::new(
+            3,
+            SeccompCmpArgLen::Dword,
+            SeccompCmpOp::MaskedEq(kind),
+            private as u64,
+        )?,
+        SeccompCondition::new(
+            1,
+            SeccompCmpArgLen::Qword,
+            SeccompCmpOp::Le,
+            SMALL_BYTES_MAX,
+        )?,
+    ])?;
     let segments = (ARCH_SET_GS..=ARCH_GET_GS).map(|code| rule(0, SeccompCmpOp::Eq, code));
     let allowed = [
         (libc::SYS_brk, vec![]),
@@ -190,7 +245,7 @@ fn filter() -> std::result::Result<BpfProgram, seccompiler::BackendError> {
         (libc::SYS_sigaltstack, vec![]),
         (
             libc::SYS_mmap,
-            vec![rule(3, SeccompCmpOp::MaskedEq(kind), private)?],
+            vec![small, rule(3, fixed, private | libc::MAP_FIXED)?],
         ),
         (
             libc::SYS_madvise,

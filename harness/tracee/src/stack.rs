@@ -10,6 +10,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::fs::File;
 use std::os::unix::fs::MetadataExt;
+use std::rc::Rc;
 use std::sync::{Arc, Mutex, PoisonError};
 
 const FRAMES_MAX: usize = 16;
@@ -89,14 +90,9 @@ impl Process {
         })
     }
 
-    /// Opens the file of a mapping, and returns it with its name.
-    pub(crate) fn open_mapped<'a>(&self, region: &'a Region) -> Option<(File, &'a str)> {
-        if let Ok(file) = File::open(&region.path) {
-            return Some((file, region.path.rsplit('/').next()?));
-        }
-        // An executable on a simulated disk has no real path.
-        let file = File::open(format!("/proc/{}/exe", self.pid().ok()?)).ok()?;
-        (file.metadata().ok()?.ino() == region.inode).then_some((file, "the executable"))
+    /// Returns the file of a mapping with its simulated name.
+    pub(crate) fn open_mapped<'a>(&self, region: &'a Region) -> Option<(Rc<File>, &'a str)> {
+        Some((self.file_of(region)?, region.path.rsplit('/').next()?))
     }
 
     fn locate_in_file(&self, regions: &[Region], address: u64) -> Option<Location> {

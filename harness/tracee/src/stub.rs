@@ -1,10 +1,14 @@
 //! The code and data that every traced process has at fixed addresses.
 //!
-//! Most system calls of a server read a clock. The vDSO is therefore redirected to code that reads
-//! the virtual time from a page shared with the tracer, without a stop.
+//! They are the segments of an otherwise empty program, which is all that the real kernel executes.
+//!
+//! Most system calls of a server read a clock. The vDSO therefore jumps to code that reads the
+//! virtual time from a page shared with the tracer, without a stop.
 
-use crate::{Process, Result};
-use nix::errno::Errno;
+use crate::layout::{PAGE_BYTES, VDSO};
+use crate::{Result, Tracer, errno_of};
+use std::fs::File;
+use std::io::Write;
 use std::ops::Range;
 
 /// The lowest address that Linux lets a process map by default. No executable is linked there.
@@ -16,11 +20,15 @@ pub(crate) const SYSCALL: Range<u64> = CODE..CODE + 3;
 pub(crate) const MAP_FILE: Range<u64> = CODE + 0x10..CODE + 0x60;
 const CLOCK_GETTIME: u64 = CODE + 0x80;
 const GETTIMEOFDAY: u64 = CODE + 0x100;
-const CODE_BYTES: usize = 0x180;
+/// Makes the `rsi` calls of the table at `rdi` with a single stop, or ends at the first error. An
+/// entry has a number and six arguments.
+pub(crate) const BATCH: Range<u64> = CODE + 0x180..CODE + 0x1c0;
+const CODE_BYTES: usize = 0x1c0;
 /// Space for the arguments of the tracer's system calls, up to [`CLOCK`].
 pub(crate) const SCRATCH: u64 = CODE + 0x200;
 /// The shared page, with the layout of [`crate::tracer::ClockPage`].
 pub(crate) const CLOCK: u64 = CODE + 0x2000;
+pub(crate) const END: u64 = CLOCK + PAGE_BYTES;
 
 /// Each read advances the clock by this much, so that consecutive reads differ.
 const NS_PER_READ: u64 = 25;
@@ -57,10 +65,16 @@ std::arch::global_asm!(
     "xor edx, edx; mov ecx, 1000; div rcx; xor edx, edx; mov ecx, 1000000; div rcx",
     "mov [rdi], rax; mov [rdi + 8], rdx; xor eax, eax; ret",
     "4: mov eax, {gettimeofday}; syscall; ret",
+    ".org gamekeeper_stub + {batch}, 0xcc",
+    "mov rsp, rdi; mov rbx, rsi",
+    "2: pop rax; pop rdi; pop rsi; pop rdx; pop r10; pop r8; pop r9; syscall",
+    "test rax, rax; js 3f; dec rbx; jnz 2b",
+    "3: int3",
     ".org gamekeeper_stub + {bytes}",
     ".popsection",
     map_file = const MAP_FILE.start - CODE,
     map_file_end = const MAP_FILE.end - CODE,
+    batch = const BATCH.start - CODE,
     scratch = const SCRATCH,
     open = const libc::SYS_open,
     mmap = const libc::SYS_mmap,
@@ -72,64 +86,72 @@ std::arch::global_asm!(
     bytes = const CODE_BYTES,
 );
 
-// SAFETY: the assembly above defines the symbol in a read-only section, and `.org` pads it to
-// exactly this size.
+std::arch::global_asm!(
+    include_str!("empty.s"),
+    code = const CODE,
+    vdso = const VDSO,
+    clock_gettime = const CLOCK_GETTIME,
+    gettimeofday = const GETTIMEOFDAY,
+    time = const libc::SYS_time,
+    getcpu = const libc::SYS_getcpu,
+);
+
+// SAFETY: the assembly above defines the symbols in read-only sections, and `.org` pads them to
+// exactly these sizes.
 unsafe extern "C" {
+    safe static gamekeeper_empty: [u8; 0x2000];
     safe static gamekeeper_stub: [u8; CODE_BYTES];
 }
 
-/// The machine code that belongs at [`CODE`].
-pub(crate) fn code() -> &'static [u8] {
-    &gamekeeper_stub
-}
-
-/// The machine code of [`SYSCALL`] or [`MAP_FILE`].
+/// The machine code of [`SYSCALL`], [`MAP_FILE`] or [`BATCH`].
 pub(crate) fn code_of(routine: Range<u64>) -> &'static [u8] {
-    &code()[(routine.start - CODE) as usize..(routine.end - CODE) as usize]
+    &gamekeeper_stub[(routine.start - CODE) as usize..(routine.end - CODE) as usize]
 }
 
-/// Returns the addresses of the vDSO functions of a process, each with the eight bytes of code
-/// that replace its beginning.
-pub(crate) fn vdso_patches(process: &Process, base: u64) -> Result<Vec<(u64, u64)>> {
-    // mov eax, TARGET; jmp rax
-    let jump = |target: u64| 0xcce0_ff00_0000_0000 | target << 8 | 0xb8;
-    // mov eax, NUMBER; syscall; ret
-    let call = |number: i64| 0xc305_0f00_0000_0000 | (number as u64) << 8 | 0xb8;
-    let replacement = |name: &[u8]| match name {
-        b"__vdso_clock_gettime" => Some(jump(CLOCK_GETTIME)),
-        b"__vdso_gettimeofday" => Some(jump(GETTIMEOFDAY)),
-        b"__vdso_time" => Some(call(libc::SYS_time)),
-        b"__vdso_getcpu" => Some(call(libc::SYS_getcpu)),
-        b"__vdso_clock_getres" => Some(call(libc::SYS_clock_getres)),
-        // mov rax, -ENOSYS; ret. The C library then uses the system call.
-        b"__vdso_getrandom" => Some(0xc3ff_ffff_dac0_c748),
-        _ => None,
-    };
-    let symbols = dynamic_symbols(process, base)?.into_iter();
-    let patches = symbols.filter_map(|(name, at)| Some((base + at, replacement(&name)?)));
-    Ok(patches.collect())
+pub(crate) fn vdso() -> &'static [u8] {
+    &gamekeeper_empty[PAGE_BYTES as usize..]
 }
 
-/// Reads the names and values in the dynamic symbol table of the ELF image at `base`.
-fn dynamic_symbols(process: &Process, base: u64) -> Result<Vec<(Vec<u8>, u64)>> {
-    const SECTION_BYTES: usize = 64;
-    const SYMBOL_BYTES: usize = 24;
-    const SHT_DYNSYM: u64 = 11;
-    let field = |bytes: &[u8], at: usize, len: usize| {
-        (bytes[at..at + len].iter().rev()).fold(0, |value, byte| value << 8 | u64::from(*byte))
-    };
-    let header = process.read(base, 64)?;
-    let count = field(&header, 60, 2) as usize;
-    let table = process.read(base + field(&header, 40, 8), count * SECTION_BYTES)?;
-    let sections: Vec<&[u8]> = table.chunks(SECTION_BYTES).collect();
-    let contents = |of: &[u8]| process.read(base + field(of, 24, 8), field(of, 32, 8) as usize);
-    let symbols = sections.iter().find(|it| field(it, 4, 4) == SHT_DYNSYM);
-    let symbols = symbols.ok_or(Errno::ENOEXEC)?;
-    let names = contents(sections[field(symbols, 40, 4) as usize])?;
-    let parse = |symbol: &[u8]| {
-        let name = names[field(symbol, 0, 4) as usize..].iter().copied();
-        let name = name.take_while(|byte| *byte != 0).collect();
-        (name, field(symbol, 8, 8))
-    };
-    Ok(contents(symbols)?.chunks(SYMBOL_BYTES).map(parse).collect())
+/// Creates the executable file of the empty program.
+pub(crate) fn create_empty_program() -> Result<File> {
+    let mut bytes = [&gamekeeper_empty[..], &gamekeeper_stub].concat();
+    bytes.resize(gamekeeper_empty.len() + (CLOCK - CODE) as usize, 0);
+    let mut file = Tracer::memory_file()?;
+    file.write_all(&bytes).map_err(errno_of)?;
+    Ok(file)
+}
+
+/// A system call for [`BATCH`].
+pub(crate) struct Call {
+    pub(crate) number: i64,
+    pub(crate) args: [u64; 6],
+}
+
+impl Call {
+    pub(crate) fn map(
+        pages: Range<u64>,
+        protection: i32,
+        flags: i32,
+        fd: i32,
+        offset: u64,
+    ) -> Call {
+        let len = pages.end - pages.start;
+        let flags = (flags | libc::MAP_FIXED) as u64;
+        Call {
+            number: libc::SYS_mmap,
+            args: [
+                pages.start,
+                len,
+                protection as u64,
+                flags,
+                fd as u64,
+                offset,
+            ],
+        }
+    }
+
+    pub(crate) fn map_zeros(pages: Range<u64>, protection: i32, flags: i32) -> Call {
+        let flags = flags | libc::MAP_PRIVATE | libc::MAP_ANONYMOUS;
+        Call::map(pages, protection, flags, -1, 0)
+    }
 }

@@ -1,5 +1,6 @@
 //! The functions of an executable or a shared library.
 
+use crate::elf::{Reader, cache};
 use object::read::elf::ElfFile64;
 use object::{
     LittleEndian, Object, ObjectSection, ObjectSegment, ObjectSymbol, ReadCache, SymbolKind,
@@ -29,7 +30,7 @@ impl Symbols {
     /// Reads the symbol tables, and the table that even a stripped Go executable has. Returns
     /// `None` unless the file is a 64-bit ELF file.
     pub fn read(file: &File) -> Option<Symbols> {
-        let cache = ReadCache::new(file);
+        let cache = cache(file);
         let elf = ElfFile64::<LittleEndian, _>::parse(&cache).ok()?;
         let section = |name: &str| {
             let section = elf.section_by_name(name)?;
@@ -113,7 +114,7 @@ fn string_at(table: &[u8], offset: u64) -> Option<String> {
 }
 
 pub(crate) fn go_functions_of<'a>(
-    elf: &ElfFile64<'a, LittleEndian, &'a ReadCache<&File>>,
+    elf: &ElfFile64<'a, LittleEndian, &'a ReadCache<Reader<'_>>>,
 ) -> Option<Vec<Function>> {
     let names = [".gopclntab", ".data.rel.ro.gopclntab"];
     let table = names.iter().find_map(|name| elf.section_by_name(name))?;

@@ -7,13 +7,11 @@
 use crate::spawn::path_of;
 use crate::spin::Polling;
 use crate::tracer::TICK;
-use crate::{Process, Result, SignalInfo, stub};
+use crate::{MappedFile, Process, Result, SignalInfo, stub};
 use libc::user_regs_struct as Registers;
 use nix::errno::Errno;
 use nix::sys::ptrace;
 use nix::unistd::Pid;
-use std::arch::x86_64::__cpuid_count;
-use std::fs::File;
 use std::ops::Range;
 use std::rc::Rc;
 use std::time::Duration;
@@ -36,7 +34,8 @@ const STEPS_PER_TICK: usize = 32;
 pub enum Stop {
     /// The thread requests a system call, whose result the caller must supply.
     Syscall { number: u64, args: [u64; 6] },
-    /// The thread has executed `rdtsc` or `rdtscp`, and has received the monotonic time.
+    /// The thread has executed `rdtsc` or `rdtscp`, and has received the monotonic time. A long
+    /// series of other emulated instructions also stops in this way.
     ReadTimestampCounter,
     /// The thread is in a loop that only another thread can end.
     Spinning,
@@ -138,6 +137,8 @@ pub struct Thread {
     /// Whether `registers` differ from the real registers.
     pub(crate) is_modified: bool,
     pub(crate) polling: Polling,
+    /// The number of instructions that the tracer has emulated.
+    pub(crate) emulations: u64,
 }
 
 impl Thread {
@@ -148,6 +149,7 @@ impl Thread {
             registers: ptrace::getregs(tid)?,
             is_modified: false,
             polling: Polling::default(),
+            emulations: 0,
         })
     }
 
@@ -266,36 +268,6 @@ impl Thread {
         }
     }
 
-    /// Emulates the next instruction if the tracer traps it deliberately. Otherwise returns
-    /// `fault`.
-    fn emulate_instruction(&mut self, fault: Stop) -> Option<Stop> {
-        if self.emulate_rdrand().is_some() {
-            self.is_modified = true;
-            return None;
-        }
-        let r = &mut self.registers;
-        let is_next = |code: &[u8]| self.process.read(r.rip, code.len()).as_deref() == Ok(code);
-        let is_cpuid = is_next(&[0x0f, 0xa2]);
-        let is_rdtsc = is_next(&[0x0f, 0x31]);
-        if is_cpuid {
-            [r.rax, r.rbx, r.rcx, r.rdx] = cpuid(r.rax as u32, r.rcx as u32).map(u64::from);
-            r.rip += 2;
-        } else if is_rdtsc || is_next(&[0x0f, 0x01, 0xf9]) {
-            let counter = self.process.tracer.clock_ns();
-            r.rax = counter & 0xffff_ffff;
-            r.rdx = counter >> 32;
-            (r.rcx, r.rip) = if is_rdtsc {
-                (r.rcx, r.rip + 2)
-            } else {
-                (0, r.rip + 3)
-            };
-        } else {
-            return Some(fault);
-        }
-        self.is_modified = true;
-        (!is_cpuid).then_some(Stop::ReadTimestampCounter)
-    }
-
     /// Sets the result of the requested system call, which the real kernel then skips.
     pub fn set_result(&mut self, result: i64) {
         self.registers.orig_rax = NO_CALL;
@@ -325,8 +297,39 @@ impl Thread {
             self.process
                 .release_code(self.registers.rdi, self.registers.rsi)?;
         }
+        let r = &self.registers;
+        let number = r.orig_rax as i64;
+        let requested = [r.rdi, r.rsi, r.rdx, r.r10, r.r8, r.r9];
+        let mut placed = requested;
+        match number {
+            libc::SYS_mmap => self.process.place_mmap(&mut placed)?,
+            libc::SYS_mremap => self.process.place_mremap(&mut placed)?,
+            _ => {}
+        }
+        self.set_arguments(placed);
+        self.flush()?;
         self.finish_call()?;
-        result_of(self.registers.rax)
+        self.set_arguments(requested);
+        let result = result_of(self.registers.rax)?;
+        let [address, len, new_len, ..] = requested;
+        let mut files = self.process.files.borrow_mut();
+        match number {
+            libc::SYS_mmap => files.set(result, len, None),
+            libc::SYS_munmap => files.set(address, len, None),
+            libc::SYS_mremap => {
+                let file = files.at(address).cloned();
+                files.set(address, len, None);
+                files.set(result, new_len, file.as_ref());
+            }
+            _ => {}
+        }
+        Ok(result)
+    }
+
+    fn set_arguments(&mut self, args: [u64; 6]) {
+        let r = &mut self.registers;
+        self.is_modified |= args != [r.rdi, r.rsi, r.rdx, r.r10, r.r8, r.r9];
+        [r.rdi, r.rsi, r.rdx, r.r10, r.r8, r.r9] = args;
     }
 
     fn finish_call(&mut self) -> Result<()> {
@@ -336,7 +339,8 @@ impl Thread {
     }
 
     /// Maps a file that the tracer has open, and returns the address.
-    pub fn map_file(&mut self, file: &File, request: &MapRequest) -> Result<u64> {
+    pub fn map_file(&mut self, source: &MappedFile, request: &MapRequest) -> Result<u64> {
+        let file = &source.file;
         if request.flags & libc::MAP_FIXED != 0 {
             self.process.release_code(request.address, request.len)?;
         }
@@ -348,7 +352,7 @@ impl Thread {
         };
         let protection = request.protection as u64;
         let flags = request.flags as u64;
-        let args = [
+        let mut args = [
             request.address,
             request.len,
             protection,
@@ -356,20 +360,27 @@ impl Thread {
             access as u64,
             request.offset,
         ];
-        let address = self.inject_at(stub::MAP_FILE.start, stub::MAP_FILE, libc::SYS_mmap, args)?;
+        self.process.place_mmap(&mut args)?;
+        let address = self.inject_at(stub::MAP_FILE, libc::SYS_mmap, args)?;
+        self.process
+            .files
+            .borrow_mut()
+            .set(address, request.len, Some(source));
         let kind = request.flags & libc::MAP_TYPE;
         if request.protection & libc::PROT_EXEC != 0 && kind == libc::MAP_PRIVATE {
             self.process.watches_applied.set(0);
             self.process.may_have_declared_loops.set(true);
             self.process.breakpoints.borrow_mut().has_new_code = true;
-            self.trap_rdrand(file, request.offset, address..address + request.len)?;
+            self.trap_instructions(file, request.offset, address..address + request.len)?;
         }
         Ok(address)
     }
 
     pub fn unmap(&mut self, address: u64, len: u64) -> Result<()> {
         let args = [address, len, 0, 0, 0, 0];
-        self.inject(libc::SYS_munmap, args).map(drop)
+        self.inject(libc::SYS_munmap, args)?;
+        self.process.files.borrow_mut().set(address, len, None);
+        Ok(())
     }
 
     /// Creates a thread or a process. In the child, the requested system call returns 0.
@@ -390,7 +401,9 @@ impl Thread {
             self.process.clone()
         } else {
             let mut breakpoints = self.process.breakpoints.clone();
+            let mut files = self.process.files.clone();
             if !request.shares_memory {
+                files = Rc::new((*files).clone());
                 breakpoints = Rc::new((*breakpoints).clone());
             }
             Process::new(
@@ -398,6 +411,8 @@ impl Thread {
                 tid,
                 self.process.owner.clone(),
                 breakpoints,
+                files,
+                self.process.origin.clone(),
             )
         };
         while wait(tid) == Status::Tick {}
@@ -448,7 +463,9 @@ impl Thread {
         if self.run(libc::PTRACE_SINGLESTEP, signal)? != Status::Signal(libc::SIGTRAP) {
             return Err(Errno::EFAULT);
         }
+        let interrupted = self.registers.rsp;
         self.registers = ptrace::getregs(self.tid)?;
+        self.move_signal_frame(interrupted)?;
         self.polling.handlers += 1;
         let context = self.registers.rdx;
         (self.process).write(context + SIGNAL_MASK_OFFSET, &saved_mask.to_le_bytes())
@@ -468,19 +485,19 @@ impl Thread {
 
     /// Makes a real system call in this thread, without changing its registers.
     pub(crate) fn inject(&mut self, number: i64, args: [u64; 6]) -> Result<u64> {
-        self.inject_at(stub::SYSCALL.start, stub::SYSCALL, number, args)
+        self.inject_at(stub::SYSCALL, number, args)
     }
 
-    /// Like `inject`, with a routine of the stub that is at the address `code`.
+    /// Like `inject`, with a routine of the stub.
     pub(crate) fn inject_at(
         &mut self,
-        code: u64,
         routine: Range<u64>,
         number: i64,
         args: [u64; 6],
     ) -> Result<u64> {
         // Check that the process has not replaced these instructions, because the real kernel
         // executes every system call until the thread reaches `int3`.
+        let code = routine.start;
         let expected = stub::code_of(routine);
         if self.process.read(code, expected.len())? != expected {
             return Err(Errno::EFAULT);
@@ -554,22 +571,5 @@ fn result_of(rax: u64) -> Result<u64> {
     match rax as i64 {
         error @ -4095..0 => Err(Errno::from_raw(-error as i32)),
         _ => Ok(rax),
-    }
-}
-
-/// Returns the real result of `cpuid` without the CPU's id, and without the features that are not
-/// deterministic: `rdrand`, `rdseed`, `rdpid` and transactional memory.
-fn cpuid(leaf: u32, subleaf: u32) -> [u32; 4] {
-    let r = __cpuid_count(leaf, subleaf);
-    match (leaf, subleaf) {
-        (1, _) => [r.eax, r.ebx & 0x00ff_ffff, r.ecx & !(1 << 30), r.edx],
-        (7, 0) => [
-            r.eax,
-            r.ebx & !(1 << 18 | 1 << 11 | 1 << 4),
-            r.ecx & !(1 << 22),
-            r.edx,
-        ],
-        (0xb | 0x1f, _) => [r.eax, r.ebx, r.ecx, 0],
-        _ => [r.eax, r.ebx, r.ecx, r.edx],
     }
 }

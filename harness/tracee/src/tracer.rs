@@ -2,7 +2,7 @@
 
 use crate::sites::Sites;
 use crate::spin::Loops;
-use crate::{Process, Result, Symbols, errno_of};
+use crate::{Cpu, Process, Result, Symbols, errno_of, stub};
 use nix::sched::{CpuSet, sched_getaffinity, sched_getcpu, sched_setaffinity};
 use nix::sys::memfd::{MFdFlags, memfd_create};
 use nix::sys::mman::{MapFlags, ProtFlags, mmap, munmap};
@@ -86,8 +86,10 @@ pub struct Tracer {
     pub(crate) processes: RefCell<Vec<Weak<Process>>>,
     /// The CPU time of the processes that have ended, by owner.
     pub(crate) ended_cpu: RefCell<BTreeMap<String, Duration>>,
-    /// The state of the emulated `rdrand`. `None` if the instruction is hidden instead.
-    pub(crate) rdrand: Cell<Option<u64>>,
+    /// The state of the emulated `rdrand`.
+    pub(crate) rdrand: Cell<u64>,
+    profile: Cell<Cpu>,
+    pub(crate) empty_program: File,
     /// The value of `TICKS` when the memory in use was last measured.
     measured_ticks: Cell<u64>,
     pub(crate) loops: Loops,
@@ -109,6 +111,7 @@ impl Tracer {
         let tick = start_ticks()?;
         let clock_file = Tracer::memory_file()?;
         (clock_file.set_len(PAGE_BYTES.get() as u64)).map_err(errno_of)?;
+        let empty_program = stub::create_empty_program()?;
         let cpu = pin_to_least_used_cpu()?;
         let access = ProtFlags::PROT_READ | ProtFlags::PROT_WRITE;
         // SAFETY: the kernel chooses the address, so the mapping replaces nothing.
@@ -129,6 +132,8 @@ impl Tracer {
             processes: RefCell::default(),
             ended_cpu: RefCell::default(),
             rdrand: Cell::default(),
+            profile: Cell::default(),
+            empty_program,
             measured_ticks: Cell::default(),
             loops: Loops::default(),
             symbols: RefCell::default(),
@@ -136,6 +141,15 @@ impl Tracer {
             cpu,
             _tick: tick,
         }))
+    }
+
+    /// Chooses the processor that programs see. Call this before [`Tracer::spawn`].
+    pub fn set_profile(&self, profile: Cpu) {
+        self.profile.set(profile);
+    }
+
+    pub fn profile(&self) -> Cpu {
+        self.profile.get()
     }
 
     /// Creates an empty file in memory, which traced processes can map or execute.

@@ -9,16 +9,12 @@ use super::process::{INIT, Inherited, Job, ThreadState};
 use super::task::Task;
 use super::{Event, Failure, Kernel, Result, USER, fail, unsupported};
 use crate::fs::{Entry, Inode, InodeId, Kind};
-use gamekeeper_tracee::{Program, Thread};
+use gamekeeper_tracee::{Executable, MappedFile, Program, Thread};
 use nix::errno::Errno;
 use std::collections::BTreeMap;
 use std::os::unix::fs::FileExt;
-use std::path::Path;
 use std::rc::Rc;
 
-/// The first bytes of a 64-bit little-endian ELF file, and its machine type at offset 18.
-const ELF_64: &[u8] = b"\x7fELF\x02\x01";
-const ELF_X86_64: [u8; 2] = [62, 0];
 /// How many scripts can be chained through their interpreters.
 const SCRIPTS_MAX: usize = 4;
 const ARGUMENT_BYTES_MAX: usize = 128 << 10;
@@ -113,14 +109,23 @@ impl Kernel {
         Ok(())
     }
 
-    /// Records the dynamic loader as an input. The real kernel maps it, so no process opens it.
-    fn record_loader(&self, thread: &Thread) {
-        for region in thread.process().regions().unwrap_or_default() {
-            let path = Path::new(&region.path);
-            if path.is_absolute() && !region.path.ends_with(" (deleted)") {
-                self.machine.record_input(path);
-            }
-        }
+    fn open_executable(&self, entry: &Entry) -> Result<MappedFile> {
+        let inode = entry.existing()?;
+        let file = match &inode.kind {
+            _ if inode.check_permission(libc::X_OK).is_err() => return fail(Errno::EACCES),
+            Kind::File(_) if self.is_open_for_writing(&inode) => return fail(Errno::ETXTBSY),
+            _ if let Some(path) = inode.backing_path() => self.open_host_file(&path)?,
+            Kind::File(contents) => contents.borrow_mut().mirror(false)?,
+            _ => return fail(Errno::EACCES),
+        };
+        let path = String::from_utf8_lossy(&entry.path()).into_owned();
+        Ok(MappedFile { file, path })
+    }
+
+    /// Opens the dynamic loader that an executable names.
+    fn open_interpreter(&self, directory: &Rc<Inode>, path: &[u8]) -> Result<Executable> {
+        let source = self.open_executable(&self.fs.resolve(directory, path, true)?)?;
+        Executable::read(source).or(fail(Errno::ELIBBAD))
     }
 
     /// True if a process has the file open for writing. As on Linux, a memfd does not count; it is
@@ -146,15 +151,12 @@ impl Kernel {
         let requested = path.clone();
         for _ in 0..=SCRIPTS_MAX {
             let inode = entry.existing()?;
-            let file = match &inode.kind {
-                _ if inode.check_permission(libc::X_OK).is_err() => return fail(Errno::EACCES),
-                Kind::File(_) if self.is_open_for_writing(&inode) => return fail(Errno::ETXTBSY),
-                _ if let Some(path) = inode.backing_path() => self.open_host_file(&path)?,
-                Kind::File(contents) => contents.borrow_mut().mirror(false)?,
-                _ => return fail(Errno::EACCES),
-            };
+            let source = self.open_executable(&entry)?;
             let mut head = vec![0; inode.size().min(256) as usize];
-            file.read_exact_at(&mut head, 0).map_err(|_| Errno::EIO)?;
+            source
+                .file
+                .read_exact_at(&mut head, 0)
+                .map_err(|_| Errno::EIO)?;
             if let Some((interpreter, argument)) = interpreter_of(&head) {
                 let script = std::mem::replace(&mut path, interpreter.clone());
                 let first = [Some(interpreter), argument, Some(script)]
@@ -164,12 +166,15 @@ impl Kernel {
                 entry = self.fs.resolve(directory, &path, true)?;
                 continue;
             }
-            if !head.starts_with(ELF_64) || head.get(18..20) != Some(&ELF_X86_64) {
-                return fail(Errno::ENOEXEC);
-            }
+            let executable = Executable::read(source)?;
+            let interpreter = executable
+                .interpreter()
+                .map(|path| self.open_interpreter(directory, path))
+                .transpose()?;
             let random = self.machine.random_bytes(16);
             let program = Program {
-                file: &file,
+                executable: &executable,
+                interpreter: interpreter.as_ref(),
                 path: &requested,
                 args: &args,
                 env,
@@ -179,17 +184,15 @@ impl Kernel {
             };
             let executable = entry.path();
             return match self.machine.tracer().spawn(&program) {
-                Ok(thread) => {
-                    self.record_loader(&thread);
-                    Ok(Started {
-                        thread,
-                        executable,
-                        program: inode.id,
-                        args,
-                    })
-                }
-                Err(errno @ (Errno::ENOENT | Errno::E2BIG | Errno::EACCES | Errno::ENOEXEC)) => {
-                    fail(errno)
+                Ok(thread) => Ok(Started {
+                    thread,
+                    executable,
+                    program: inode.id,
+                    args,
+                }),
+                Err(errno @ (Errno::E2BIG | Errno::ENOEXEC)) => fail(errno),
+                Err(Errno::EPERM) => {
+                    unsupported("executing a real file from a `noexec` mount".to_string())
                 }
                 Err(errno) => unsupported(format!("the real kernel returned {errno}")),
             };

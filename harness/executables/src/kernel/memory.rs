@@ -5,7 +5,7 @@ use super::process::Process;
 use super::task::Task;
 use super::{Result, check_flags, fail};
 use crate::fs::{Device, Inode, Kind, PAGE_BYTES, SyncScope, Volume};
-use gamekeeper_tracee::MapRequest;
+use gamekeeper_tracee::{MapRequest, MappedFile};
 use libc::*;
 use nix::errno::Errno;
 use std::ops::Range;
@@ -140,7 +140,11 @@ impl Task {
                 offset,
                 is_writable,
             };
-            (self.tracee.borrow_mut().map_file(&real, &request)?, inode)
+            let source = MappedFile {
+                file: real,
+                path: String::from_utf8_lossy(&node.path).into_owned(),
+            };
+            (self.tracee.borrow_mut().map_file(&source, &request)?, inode)
         };
         self.remap(pages(address, len), is_shared.then_some((inode, offset)));
         Ok(address)
@@ -160,8 +164,11 @@ impl Task {
             offset: 0,
             is_writable,
         };
-        let real = contents.borrow_mut().mirror(is_writable)?;
-        let address = self.tracee.borrow_mut().map_file(&real, &request)?;
+        let source = MappedFile {
+            file: contents.borrow_mut().mirror(is_writable)?,
+            path: "/SYSV00000000 (deleted)".into(),
+        };
+        let address = self.tracee.borrow_mut().map_file(&source, &request)?;
         self.remap(pages(address, request.len), Some((inode.clone(), 0)));
         Ok(address)
     }

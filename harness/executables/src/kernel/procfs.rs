@@ -186,6 +186,7 @@ impl Task {
                 .map(format_region)
                 .collect(),
             "environ" => return Some(self.read_environment(process)),
+            "auxv" => return Some(process.tracee.borrow().auxiliary_vector().to_vec()),
             "cgroup" => "0::/\n".into(),
             "oom_score" | "oom_score_adj" => "0\n".into(),
             "coredump_filter" => "00000033\n".into(),
@@ -225,8 +226,7 @@ impl Task {
     }
 }
 
-/// Formats a line of `/proc/PID/maps` without the real device and inode numbers, which differ
-/// between runs.
+/// Formats a line of `/proc/PID/maps`.
 fn format_region(region: &Region) -> String {
     let Region {
         addresses,
@@ -237,6 +237,5 @@ fn format_region(region: &Region) -> String {
     } = region;
     let start = addresses.start;
     let end = addresses.end;
-    let inode = inode.min(&1);
     format!("{start:08x}-{end:08x} {access} {offset:08x} 00:00 {inode} {path}\n")
 }
