@@ -49,7 +49,7 @@ while read -r command; do
     command=${command/runs\/shrunk-1/${failures[0]/seed/shrunk}}
     echo "$command"
     case $command in
-    */sync.toml* | 'sim-exec report'* | 'sim-exec shrink'* | 'sim-exec export'* | 'sim-exec exec'*) code=0 ;;
+    */sync.toml* | 'sim-exec report'* | 'sim-exec shrink'* | 'sim-exec export'* | 'sim-exec pack'* | 'sim-exec exec'*) code=0 ;;
     *) code=1 ;;
     esac
     case $command in

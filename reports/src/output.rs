@@ -3,6 +3,7 @@
 //! Simulated machines can list real directories, as Python does with that of its script. The output
 //! of one run would thus change the next, so it carries a marker, and their listings omit it.
 
+use crate::rundir::archive;
 use std::fs::{self, DirEntry};
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
@@ -12,13 +13,13 @@ pub const MARKER: &str = ".sim-output";
 /// The beginning of the name that a new directory has until it is marked.
 const STAGING_PREFIX: &str = ".sim-output.new-";
 
-/// True for a marked directory, for one that is being created, and for the marker itself.
+/// True for a marked directory, for one that is being created, for the marker, and for a packed run.
 pub fn is_output(entry: &DirEntry) -> bool {
     let name = entry.file_name();
     if entry.file_type().is_ok_and(|kind| kind.is_dir()) {
         name.to_string_lossy().starts_with(STAGING_PREFIX) || entry.path().join(MARKER).exists()
     } else {
-        name == MARKER
+        name == MARKER || name.to_string_lossy().ends_with(archive::SUFFIX)
     }
 }
 

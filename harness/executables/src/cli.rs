@@ -4,7 +4,9 @@ use crate::exec::ExecArgs;
 use crate::explore;
 use crate::export::ExportArgs;
 use crate::history::JsonHistory;
+use crate::pack::PackArgs;
 use crate::system::Executables;
+use gamekeeper_reports::rundir::archive::is_archive;
 use gamekeeper_runner::cli::{self, Context, Extension, Simulator};
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -17,12 +19,13 @@ const EXAMPLES: &str =
   sim-exec --system db.toml explore --budget 5m       Try crashes and disk errors systematically
   sim-exec shrink runs/seed-7                         Shrink a failing run to a minimal scenario
   sim-exec replay runs/seed-7 --strace s1             Print the system calls of a server
+  sim-exec pack runs/seed-7                           Write an archive that replays elsewhere
   sim-exec export runs/seed-7 --to bug                Write a bug report that needs no simulator
   sim-exec merge runs --html page                     Combine shards into an HTML page";
 
 #[derive(clap::Args, Default, PartialEq)]
 struct Options {
-    /// Run the executables that this system file (TOML) describes.
+    /// Run the executables that this system file (TOML) or packed run describes.
     #[arg(long, value_name = "FILE")]
     system: Option<PathBuf>,
 }
@@ -56,6 +59,18 @@ enum Command {
         #[command(flatten)]
         args: ExecArgs,
     },
+    /// Write a run and every file that it has looked up to an archive, which replays elsewhere.
+    ///
+    /// Every command that takes a run directory accepts the archive, and then sees no file of the
+    /// host. The contents are listed, and may include secrets. Replaying an archive runs its
+    /// programs, and is no sandbox. Exit code: 0 whatever the verdict, and 2 if an input has changed
+    /// or a replay differs from the recorded run.
+    Pack {
+        #[command(flatten)]
+        options: Options,
+        #[command(flatten)]
+        args: PackArgs,
+    },
     /// Write a bug report for a run, which its reader can examine without the simulator.
     ///
     /// The report has a README, and a numbered state for each crash, exit or first disk error of a
@@ -77,6 +92,10 @@ impl Extension<Executables, Options> for Command {
             Command::Explore { options, args } => args.explore(&context.open(options, None)?),
             Command::Exec { options, args } => {
                 args.exec(&context.open(options, Some(&args.run))?, &args.run)
+            }
+            Command::Pack { options, args } => {
+                let system = context.open(options, Some(&args.run))?;
+                args.pack(&system).map(|()| 0)
             }
             Command::Export { options, args } => {
                 let system = context.open(options, Some(&args.run))?;
@@ -120,6 +139,9 @@ pub fn main() -> ExitCode {
         recorded.and_then(|outcome| outcome.system),
     ) {
         (Some(path), _) => Executables::open(path),
+        (None, Some(recorded)) if is_archive(recorded.path.as_ref()) => {
+            Executables::open(recorded.path.as_ref())
+        }
         (None, Some(recorded)) => Executables::open(recorded.path.as_ref()).map_err(|error| {
             format!("{error}; if the system file has moved, specify --system FILE")
         }),

@@ -4,6 +4,7 @@ use crate::action::OperatorAction;
 use crate::fs::DiskModel;
 use crate::inputs::Inputs;
 use crate::plan::Theme;
+use crate::source::Source;
 use gamekeeper_linearizability::formats::ModelName;
 use gamekeeper_linearizability::transactions::Isolation;
 use gamekeeper_reports::rundir::{Cluster, MachineNames, Outcome, Verdict};
@@ -16,7 +17,7 @@ use serde::de::Error;
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::Value;
 use std::collections::BTreeMap;
-use std::fs;
+use std::io;
 use std::num::NonZeroU64;
 use std::path::{Component, Path, PathBuf};
 use strum::VariantNames;
@@ -488,9 +489,10 @@ fn machines(groups: &[Node]) -> impl Iterator<Item = &Node> {
 
 impl Config {
     /// Reads and validates a system file. An error is one line that starts with the path.
-    pub fn read(path: &Path) -> Result<Config, String> {
+    pub fn read(source: Source, path: &Path) -> Result<Config, String> {
         let read = || {
-            let text = fs::read_to_string(path).map_err(|error| error.to_string())?;
+            let text = source.open(path).and_then(io::read_to_string);
+            let text = text.map_err(|error| error.to_string())?;
             if ScenarioFile::parse(&text)
                 .is_ok_and(|file| !file.has_key("server") && !file.has_key("test"))
             {
@@ -501,8 +503,10 @@ impl Config {
             }
             let mut config: Config =
                 toml::from_str(&text).map_err(|error| describe(&text, &error))?;
-            config.path = fs::canonicalize(path).map_err(|error| error.to_string())?;
-            config.inputs = Inputs::new(&config.path);
+            config.path = source
+                .canonicalize(path)
+                .map_err(|error| error.to_string())?;
+            config.inputs = Inputs::new(source, &config.path);
             if config.test.is_some() {
                 config.add_test_machine(&text)?;
             } else {
@@ -537,6 +541,11 @@ impl Config {
         self.phases.faults_ms = 1;
         self.phases.recovery_ms = 1;
         Ok(())
+    }
+
+    /// The files that the machines see.
+    pub fn source(&self) -> &Source {
+        &self.inputs.source
     }
 
     /// The directory of the system file.
@@ -721,7 +730,7 @@ impl Config {
                 .try_for_each(|node| node.validate(section, self.directory()))?;
         }
         for path in &self.copy {
-            let found = fs::metadata(self.directory().join(path));
+            let found = self.source().metadata(&self.directory().join(path));
             found.map_err(|error| {
                 format!(
                     "`copy`: {}: {error}; the path is relative to this file",

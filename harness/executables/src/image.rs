@@ -4,6 +4,7 @@ use crate::config::{Config, Node, setting_text};
 use crate::fs::{Device, Disk, FileSystem, Inode, Kind, Time, Volume};
 use crate::inputs::{Inputs, observe};
 use crate::kernel::{CPUS, MEMORY_BYTES, USER};
+use crate::source::{Metadata, Source, is_unrecorded};
 use gamekeeper_tracee::Cpu;
 use nix::errno::Errno;
 use std::cell::RefCell;
@@ -54,10 +55,10 @@ impl Image {
 
     /// Describes the real files that the machine shows in other places. No lookup records how their
     /// symbolic links are resolved.
-    pub fn describe_mounts(&self) -> String {
+    pub fn describe_mounts(&self, source: &Source) -> String {
         let describe = |(real, at): &(PathBuf, PathBuf)| {
-            let target = real.canonicalize().unwrap_or_default();
-            format!("{at:?} {target:?} {:?}", observe(&target))
+            let target = source.canonicalize(real).unwrap_or_default();
+            format!("{at:?} {target:?} {:?}", observe(source, &target))
         };
         Vec::from_iter(self.real.iter().map(describe)).join("\n")
     }
@@ -276,8 +277,10 @@ pub fn install_text(fs: &FileSystem, path: &Path, text: &[u8]) -> Result<()> {
 
 fn install_real(fs: &FileSystem, real: &Path, at: &Path) -> Result<()> {
     fs.inputs.borrow_mut().record(real);
-    let inode = real
-        .canonicalize()
+    fs.inputs.borrow().check_available()?;
+    let inode = fs
+        .source()
+        .canonicalize(real)
         .ok()
         .and_then(|real| fs.host_inode(&real, Volume::Host));
     let inode =
@@ -303,15 +306,26 @@ fn hidden_inputs(config: &Config, node: &Node) -> BTreeSet<PathBuf> {
         .chain(node.files.values());
     let words =
         texts.flat_map(|text| text.split(|c: char| c.is_whitespace() || "=:;'\"".contains(c)));
+    // A path that an archive does not describe is kept, so that mounting it reports that.
+    let may_be = |path: &Path, is_wanted: fn(Metadata) -> bool| {
+        let is_temporary = TEMPORARY.iter().any(|it| path.starts_with(it));
+        is_temporary
+            && config
+                .source()
+                .metadata(path)
+                .map_or_else(|error| is_unrecorded(&error), is_wanted)
+    };
     let files = words
         .map(Path::new)
-        .filter(|path| path.is_absolute() && path.is_file());
+        .filter(|path| may_be(path, |it| matches!(it, Metadata::File { .. })));
     let search_paths = node.env.iter().filter(|(name, _)| name.ends_with("PATH"));
     let directories = search_paths
         .flat_map(|(_, value)| value.split(':'))
         .map(Path::new);
     let needed = files
-        .chain(directories.filter(|path| path.is_dir()))
+        .chain(
+            directories.filter(|path| may_be(path, |it| matches!(it, Metadata::Directory { .. }))),
+        )
         .chain([config
             .test
             .as_ref()

@@ -4,17 +4,14 @@
 //! A run depends on every path that it looks up, even without opening it: Python only compares a
 //! source file's metadata with its bytecode, and a missing library may appear in a search path.
 
-use crate::fs::host_names;
-use gamekeeper_reports::output::is_output;
-use gamekeeper_world::lock;
+use crate::source::{Metadata, Source, hex, is_unrecorded};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 use std::collections::BTreeMap;
-use std::fs::{self, Metadata};
-use std::io::{self, Read};
-use std::os::unix::fs::MetadataExt;
+use std::ffi::OsStr;
+use std::io;
+use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
-use std::sync::Mutex;
 
 /// The name of the listing of the system file's directory.
 const OWN_LISTING: &str = "./";
@@ -23,25 +20,15 @@ const OUTPUT_EXTENSIONS: [&str; 8] = ["err", "html", "json", "log", "md", "out",
 /// Python's bytecode embeds paths and times. It is used only if it matches its source, an input.
 const BYTECODE_CACHE: &str = "__pycache__";
 
-/// Identifies the contents of a file without reading them.
-#[derive(PartialEq, Eq, PartialOrd, Ord)]
-struct Version {
-    device: u64,
-    inode: u64,
-    len: u64,
-    changed_s: i64,
-    changed_ns: i64,
-}
-
-/// A cache of the hashes, because the runs of a sweep read the same files.
-static CACHE: Mutex<BTreeMap<Version, String>> = Mutex::new(BTreeMap::new());
-
 /// The inputs of one run.
 ///
 /// The name of an input is its path, relative to the system file if both are in the same top-level
 /// directory, as the files of one checkout are. A name that ends with a slash stands for a listing.
 #[derive(Clone, Default)]
 pub struct Inputs {
+    pub source: Source,
+    /// The first path that the run has needed, and that its archive does not describe.
+    unrecorded: Option<PathBuf>,
     /// The directory of the system file.
     directory: PathBuf,
     hashes: BTreeMap<String, String>,
@@ -62,39 +49,28 @@ pub struct Observed {
 
 impl Observed {
     /// True if a simulation would observe the same now.
-    pub fn is_current(&self) -> bool {
+    pub fn is_current(&self, source: &Source) -> bool {
         self.paths
             .iter()
-            .all(|(path, state)| observe(path) == *state)
-            && (self.listings.iter()).all(|(path, state)| observe_listing(path) == *state)
+            .all(|(path, state)| observe(source, path) == *state)
+            && (self.listings.iter()).all(|(path, state)| observe_listing(source, path) == *state)
     }
 }
 
 /// Describes what a machine can see of a real path.
-pub fn observe(path: &Path) -> Option<String> {
-    let metadata = fs::symlink_metadata(path).ok()?;
-    let mode = metadata.mode();
-    Some(if metadata.is_file() {
-        let hash = hash_file(path, &metadata).unwrap_or_default();
-        format!("{mode:o} {} {} {hash}", metadata.len(), metadata.mtime())
-    } else if metadata.is_symlink() {
-        format!("link {:?}", fs::read_link(path).ok()?)
-    } else {
-        format!("{mode:o}")
-    })
+pub fn observe(source: &Source, path: &Path) -> Option<String> {
+    let metadata = source.symlink_metadata(path).ok()?;
+    let hash = matches!(metadata, Metadata::File { .. }).then(|| source.hash(path).ok());
+    Some(format!(
+        "{metadata:?} {}",
+        hash.flatten().unwrap_or_default()
+    ))
 }
 
-fn observe_listing(path: &Path) -> Option<String> {
-    let entries = fs::read_dir(path)
-        .ok()?
-        .flatten()
-        .filter(|it| !is_output(it));
-    let types = BTreeMap::from_iter(entries.map(|entry| {
-        let kind = entry.file_type().ok();
-        (
-            entry.file_name(),
-            kind.map(|it| [it.is_file(), it.is_dir(), it.is_symlink()]),
-        )
+fn observe_listing(source: &Source, path: &Path) -> Option<String> {
+    let types = Vec::from_iter(source.list(path).ok()?.into_iter().map(|name| {
+        let metadata = source.symlink_metadata(&path.join(&name)).ok();
+        (name, metadata.as_ref().map(std::mem::discriminant))
     }));
     Some(hash_text(&format!("{types:?}")))
 }
@@ -106,9 +82,10 @@ pub fn hash_text(text: &str) -> String {
 
 impl Inputs {
     /// Begins with the system file at the canonical `path`.
-    pub fn new(path: &Path) -> Inputs {
+    pub fn new(source: Source, path: &Path) -> Inputs {
         let directory = path.parent().unwrap_or(path);
         let mut inputs = Inputs {
+            source,
             directory: directory.into(),
             ..Inputs::default()
         };
@@ -127,11 +104,15 @@ impl Inputs {
 
     /// Records a path that the run has looked up.
     pub fn record(&mut self, path: &Path) {
+        self.require(path, |source| match source.symlink_metadata(path)? {
+            Metadata::File { .. } => source.hash(path).map(drop),
+            _ => Ok(()),
+        });
         if let Some(observed) = &mut self.observed {
             observed
                 .paths
                 .entry(path.into())
-                .or_insert_with(|| observe(path));
+                .or_insert_with(|| observe(&self.source, path));
         }
         // The directories above the system file differ between checkouts.
         if !self.directory.starts_with(path) {
@@ -141,17 +122,35 @@ impl Inputs {
 
     /// Records the names in a directory.
     pub fn record_listing(&mut self, path: &Path) {
+        self.require(path, |source| source.list(path).map(drop));
         if let Some(observed) = &mut self.observed {
             observed
                 .listings
                 .entry(path.into())
-                .or_insert_with(|| observe_listing(path));
+                .or_insert_with(|| observe_listing(&self.source, path));
         }
         if path == self.directory {
             self.record_name(OWN_LISTING.into());
         } else if !self.directory.starts_with(path) {
             self.record_name(self.name_of(path) + "/");
         }
+    }
+
+    /// Performs an access, so that a recording has its result, or an archive shows that it has none.
+    fn require(&mut self, path: &Path, access: impl FnOnce(&Source) -> io::Result<()>) {
+        if !matches!(self.source, Source::Host)
+            && access(&self.source).is_err_and(|error| is_unrecorded(&error))
+        {
+            self.unrecorded.get_or_insert_with(|| path.into());
+        }
+    }
+
+    /// Fails if the run has needed a path that its archive does not describe. The path has seemed to
+    /// be missing, so the verdict cannot be trusted.
+    pub fn check_available(&self) -> Result<(), String> {
+        self.unrecorded.as_ref().map_or(Ok(()), |path| {
+Err(format!("the archive has no record of {}, because the packed run did not use it; use the original files, or pack again with --include", path.display()))
+})
     }
 
     fn record_name(&mut self, name: String) {
@@ -176,26 +175,18 @@ impl Inputs {
     /// such as `missing`.
     pub fn current_hash(&self, name: &str) -> String {
         let path = self.directory.join(name);
-        let Ok(metadata) = fs::metadata(&path) else {
-            return "missing".into();
-        };
-        let hash = if metadata.is_file() {
-            let suffix = if metadata.mode() & 0o100 == 0 {
-                ""
-            } else {
-                "+x"
-            };
-            hash_file(&path, &metadata).map(|hash| hash + suffix)
-        } else if !metadata.is_dir() {
-            // Machines see no real devices, sockets or named pipes.
-            Ok("missing".into())
-        } else if name.ends_with('/') {
-            hash_listing(&path, name == OWN_LISTING)
-        } else if path.is_symlink() {
-            path.canonicalize()
-                .map(|target| format!("link:{}", self.name_of(&target)))
-        } else {
-            Ok("directory".into())
+        let source = &self.source;
+        let hash = match source.metadata(&path) {
+            Err(_) | Ok(Metadata::Special) => Ok("missing".into()),
+            Ok(Metadata::File { mode, .. }) => {
+                let suffix = if mode & 0o100 == 0 { "" } else { "+x" };
+                source.hash(&path).map(|hash| hash + suffix)
+            }
+            Ok(_) if name.ends_with('/') => hash_listing(source, &path, name == OWN_LISTING),
+            Ok(_) if source.is_symlink(&path) => source
+                .canonicalize(&path)
+                .map(|target| format!("link:{}", self.name_of(&target))),
+            Ok(_) => Ok("directory".into()),
         };
         hash.unwrap_or_else(|_| "unreadable".into())
     }
@@ -213,39 +204,13 @@ impl Inputs {
     }
 }
 
-fn hash_listing(path: &Path, omits_output: bool) -> io::Result<String> {
-    let mut names = host_names(path)?;
+fn hash_listing(source: &Source, path: &Path, omits_output: bool) -> io::Result<String> {
+    let mut names = source.list(path)?;
     names.retain(|name| {
-        let name = String::from_utf8_lossy(name);
+        let name = name.to_string_lossy();
         let extension = name.rsplit('.').next().unwrap_or_default();
         let is_output = name.starts_with('.') || OUTPUT_EXTENSIONS.contains(&extension);
         name != BYTECODE_CACHE && !(omits_output && is_output)
     });
-    Ok(hex(&Sha256::digest(names.join(&b'/'))))
-}
-
-fn hash_file(path: &Path, metadata: &Metadata) -> io::Result<String> {
-    let version = Version {
-        device: metadata.dev(),
-        inode: metadata.ino(),
-        len: metadata.len(),
-        changed_s: metadata.ctime(),
-        changed_ns: metadata.ctime_nsec(),
-    };
-    if let Some(hash) = lock(&CACHE).get(&version) {
-        return Ok(hash.clone());
-    }
-    let mut hasher = Sha256::new();
-    let mut file = fs::File::open(path)?;
-    let mut buffer = vec![0; 1 << 16];
-    while let len @ 1.. = file.read(&mut buffer)? {
-        hasher.update(&buffer[..len]);
-    }
-    let hash = hex(&hasher.finalize());
-    lock(&CACHE).insert(version, hash.clone());
-    Ok(hash)
-}
-
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
+    Ok(hex(&Sha256::digest(names.join(OsStr::new("/")).as_bytes())))
 }

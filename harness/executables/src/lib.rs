@@ -18,6 +18,7 @@
 //! | `history`, `assertions`, `sanitizer`, `inputs` | interpret what the processes print and read |
 //! | `symptom` | tells the failures of commands apart, by their output and their stacks |
 //! | `export` | writes a bug report that needs no simulator |
+//! | `source`, `pack` | supply the read-only files, from the host or from a run's archive |
 //! | `machine`, `image` | one machine and its initial files |
 //! | `kernel` | the system calls |
 //! | `fs` | the file system, the disk and its power cuts |
@@ -43,6 +44,7 @@ mod image;
 mod inputs;
 mod kernel;
 mod machine;
+mod pack;
 mod plan;
 mod platform;
 mod read_error;
@@ -51,6 +53,7 @@ mod sanitizer;
 mod schedule;
 mod setup;
 mod sites;
+mod source;
 mod stalls;
 mod symptom;
 mod system;

@@ -13,7 +13,9 @@ use crate::plan::{self, Theme};
 use crate::schedule::{self, Schedule};
 use crate::setup::{Prepared, Setups};
 use crate::sites::{Occurrence, SiteFault};
+use crate::source::Source;
 use gamekeeper_reports::cli::print_error;
+use gamekeeper_reports::rundir::archive::is_archive;
 use gamekeeper_reports::rundir::{Cluster, MachineNames, SystemFile, Verdict};
 use gamekeeper_reports::system::Interpreter;
 use gamekeeper_runner::plan::{CrashPoint, Fault, FaultKind, PlannedFault, StallPlace, Target};
@@ -26,7 +28,7 @@ use gamekeeper_world::{self as world, World};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::fmt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::mpsc;
 use syscalls::Sysno;
 
@@ -94,16 +96,33 @@ impl fmt::Display for Settings {
 pub struct Executables {
     pub(crate) config: Config,
     setups: Setups,
+    /// The real path of the system file, or of the archive that contains it.
+    file: PathBuf,
 }
 
 impl Executables {
-    /// Reads a system file.
+    /// Reads a system file, or the archive of a run.
     ///
     /// # Errors
     ///
     /// One line, if the file is invalid or this machine does not allow tracing processes.
     pub fn open(path: &Path) -> Result<Executables, String> {
-        let config = Config::read(path)?;
+        if !is_archive(path) {
+            return Executables::open_in(Source::Host, path);
+        }
+        let (source, system) = crate::pack::read(path)?;
+        let at_path = |error: String| format!("{}: {error}", path.display());
+        Ok(Executables {
+            file: path
+                .canonicalize()
+                .map_err(|error| at_path(error.to_string()))?,
+            ..Executables::open_in(source, &system).map_err(at_path)?
+        })
+    }
+
+    /// Reads a system file from `source`, whose files the machines then see.
+    pub(crate) fn open_in(source: Source, path: &Path) -> Result<Executables, String> {
+        let config = Config::read(source, path)?;
         crate::platform::check_cpu(config.cpu, Cpu::Host)?;
         // Run the check on a new thread, because a tracer pins its thread to one CPU.
         world::on_new_thread(0, check_tracing).unwrap_or(Ok(())).map_err(|reason| {
@@ -113,6 +132,7 @@ impl Executables {
             )
         })?;
         Ok(Executables {
+            file: config.path.clone(),
             config,
             setups: Setups::default(),
         })
@@ -150,6 +170,9 @@ impl Executables {
                 if keep == Keep::Everything {
                     run.history = finished.history.to_json_lines();
                 }
+                if let Err(why) = finished.inputs.check_available() {
+                    run.outcome.verdict = Verdict::Unknown { why };
+                }
                 run.inputs = finished.inputs.finish();
             }
             Err(panic) => {
@@ -169,7 +192,7 @@ impl Executables {
         run.outcome.known = self.config.known_finding(&run.outcome);
         run.outcome.names = self.machine_names();
         run.outcome.system = Some(SystemFile {
-            path: self.config.path.display().to_string(),
+            path: self.file.display().to_string(),
             disk_model: scenario.settings.disk_model.to_string(),
             settings: scenario.settings.assignments().collect(),
         });
@@ -445,11 +468,7 @@ impl System for Executables {
     fn command(&self) -> String {
         let binary = std::env::args_os().next().unwrap_or_default();
         let here = std::env::current_dir().unwrap_or_default();
-        let file = self
-            .config
-            .path
-            .strip_prefix(here)
-            .unwrap_or(&self.config.path);
+        let file = self.file.strip_prefix(here).unwrap_or(&self.file);
         format!(
             "{} --system {}",
             quoted(&binary.to_string_lossy()),
@@ -480,7 +499,7 @@ impl System for Executables {
     }
 
     fn file(&self) -> Option<&Path> {
-        Some(&self.config.path)
+        Some(&self.file)
     }
 
     fn run(&self, scenario: &Scenario<Settings>, keep: Keep) -> Run {

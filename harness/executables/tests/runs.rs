@@ -14,6 +14,7 @@ mod exports;
 mod identity;
 mod liveness;
 mod machines;
+mod packs;
 mod schedules;
 mod setups;
 mod twins;

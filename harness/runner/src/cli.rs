@@ -18,7 +18,7 @@ use gamekeeper_reports::cli::{
 use gamekeeper_reports::lanes::Lanes;
 use gamekeeper_reports::output;
 use gamekeeper_reports::results::SHARDS_MAX;
-use gamekeeper_reports::rundir::{Outcome, RunDir, Verdict, counted, seconds};
+use gamekeeper_reports::rundir::{Outcome, RunDir, Verdict, archive, counted, seconds};
 use gamekeeper_reports::summary::Summary;
 use gamekeeper_reports::sweep::SweepSummary;
 use gamekeeper_reports::system::Interpreter;
@@ -331,7 +331,11 @@ impl Simulator<'_> {
 
     /// Reads the outcome of a run directory. Fails if another simulator has written it.
     fn read_own_outcome(&self, dir: &Path) -> Result<Outcome, String> {
-        let outcome = RunDir::open(dir)?.outcome()?;
+        let mut outcome = RunDir::open(dir)?.outcome()?;
+        // An archive contains its system file, so the recorded path must not be opened.
+        if let Some(system) = outcome.system.as_mut().filter(|_| archive::is_archive(dir)) {
+            system.path = dir.display().to_string();
+        }
         if outcome.binary != self.name {
             return Err(format!(
                 "{}: this run was not recorded by {}; use `{}`",
@@ -659,7 +663,8 @@ fn run_shrink(system: &impl System, args: &ShrinkArgs) -> Result<u8, String> {
 fn shrunk_name(dir: &Path) -> String {
     let dir = dir.canonicalize().unwrap_or_else(|_| dir.into());
     let name = dir.file_name().unwrap_or_default().to_string_lossy();
-    format!("shrunk-{}", name.strip_prefix("seed-").unwrap_or(&name))
+    let name = name.trim_end_matches(archive::SUFFIX);
+    format!("shrunk-{}", name.strip_prefix("seed-").unwrap_or(name))
 }
 
 fn origin_of(dir: &Path) -> String {

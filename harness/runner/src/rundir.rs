@@ -8,6 +8,7 @@ use gamekeeper_reports::rundir::{
     self as files, EVENTS, EXPLANATION, Error, FILES, HISTORY, INPUTS, OUTCOME, Outcome, REDUCED,
     REDUCED_TEXT, RunDir, SCENARIO, TRACE, VERSION, VERSION_FILE, Verdict,
 };
+use std::collections::BTreeMap;
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -144,10 +145,21 @@ pub fn write<S: System>(
 /// Returns the input files on the host that have changed since the run was recorded. Only files
 /// that both the recorded run and the replay read are compared.
 pub fn changed_inputs(dir: &Path, run: &Run) -> Vec<String> {
-    let recorded = fs::read_to_string(dir.join(INPUTS)).unwrap_or_default();
-    let entries = recorded.lines().filter_map(|line| line.split_once("  "));
-    let changed = entries.filter(|(was, path)| run.inputs.get(*path).is_some_and(|is| is != was));
-    changed.map(|(_, path)| path.to_string()).collect()
+    let entries = recorded_inputs(dir).into_iter();
+    let changed = entries.filter(|(path, was)| run.inputs.get(path).is_some_and(|is| is != was));
+    changed.map(|(path, _)| path).collect()
+}
+
+/// Returns the hashes of a recorded run's inputs, by name.
+pub fn recorded_inputs(dir: &Path) -> BTreeMap<String, String> {
+    let text = RunDir::open(dir)
+        .ok()
+        .and_then(|dir| dir.optional_text(INPUTS))
+        .unwrap_or_default();
+    let entries = text.lines().filter_map(|line| line.split_once("  "));
+    entries
+        .map(|(hash, name)| (name.into(), hash.into()))
+        .collect()
 }
 
 /// Finds where a replay diverges from the recording: the first differing server event, or else the

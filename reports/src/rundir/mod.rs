@@ -21,6 +21,7 @@
 //! An error is one line with the file name and, if applicable, the line number. A truncated file is
 //! an error.
 
+pub mod archive;
 mod assertion;
 mod event;
 mod evidence;
@@ -42,6 +43,7 @@ pub use scenario::{Cluster, Phases};
 pub use trace::{TraceDetail, TraceEvent, TraceKind};
 
 use serde::de::DeserializeOwned;
+use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 
@@ -103,13 +105,21 @@ impl From<Error> for String {
     }
 }
 
-/// A run directory of the current [`VERSION`]. Its files are read on demand.
+/// A run directory of the current [`VERSION`], or an [`archive`] that contains one.
 #[derive(Clone, Debug)]
-pub struct RunDir(PathBuf);
+pub struct RunDir {
+    path: PathBuf,
+    /// The files of an archive. Those of a directory are read on demand.
+    packed: Option<BTreeMap<String, Vec<u8>>>,
+}
 
 impl RunDir {
     pub fn open(path: &Path) -> Result<RunDir, Error> {
-        let dir = RunDir(path.to_path_buf());
+        let packed = archive::is_archive(path).then(|| archive::read(path));
+        let dir = RunDir {
+            path: path.into(),
+            packed: packed.transpose()?,
+        };
         if !path.join(VERSION_FILE).exists() && path.is_dir() {
             let reason = "is not a complete run directory, because it has no file `version`; for the results of a sweep, use `merge`";
             return Err(Error::file(path, reason));
@@ -127,7 +137,12 @@ impl RunDir {
     }
 
     pub fn file(&self, name: &str) -> Result<File, Error> {
-        let path = self.0.join(name);
+        let path = self.path.join(name);
+        if let Some(files) = &self.packed {
+            let missing = || Error::file(&self.path, archive::corrupt(format!("no `{name}`")));
+            let bytes = files.get(name).ok_or_else(missing)?.clone();
+            return Ok(File { path, bytes });
+        }
         let length = fs::metadata(&path).map_err(|error| Error::file(&path, error))?;
         if length.len() > FILE_BYTES_MAX {
             let reason = format!("larger than {FILE_BYTES_MAX} bytes");

@@ -26,7 +26,7 @@ use std::sync::Arc;
 
 #[derive(clap::Args)]
 pub struct ExportArgs {
-    /// The run directory.
+    /// The run directory, or its archive.
     #[arg(value_name = "RUN")]
     pub run: PathBuf,
     /// Write to this directory, which must be empty or missing.

@@ -1,6 +1,6 @@
 //! The file system of a simulated machine.
 //!
-//! It is one tree of inodes on three volumes. The real machine's files are visible read-only, and
+//! It is one tree of inodes on three volumes. The files of a [`Source`] are visible read-only, and
 //! become inodes when they are first looked up. Directories such as `/tmp` are in memory. The data
 //! directories are on the simulated [`Disk`]. Paths and symbolic links are resolved here and never
 //! by the real kernel, so no path leads to a real file that could be changed.
@@ -32,19 +32,17 @@ pub use snapshot::Snapshot;
 pub use states::{PowerCutState, Unsynced};
 
 use crate::inputs::Inputs;
+use crate::source::{Metadata, SYMLINKS_MAX, Source};
 use disk::{Edit, Stamp};
 use gamekeeper_io::time::NS_PER_S;
-use gamekeeper_reports::output::is_output;
 use nix::errno::Errno;
 use serde::{Deserialize, Serialize};
 use std::cell::{Cell, RefCell, RefMut};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsStr;
 use std::os::unix::ffi::{OsStrExt, OsStringExt};
-use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::rc::{Rc, Weak};
-use std::{fs, io};
 
 type Result<T> = std::result::Result<T, Errno>;
 
@@ -52,7 +50,6 @@ type Result<T> = std::result::Result<T, Errno>;
 pub type Name = Vec<u8>;
 
 const NAME_BYTES_MAX: usize = 255;
-const SYMLINKS_MAX: u32 = 40;
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 pub enum Volume {
@@ -353,7 +350,7 @@ pub struct FileSystem {
 }
 
 impl FileSystem {
-    /// Creates a file system that shows the real machine's root directory.
+    /// Creates a file system that shows the root directory of the inputs' source.
     pub fn new(disk: Rc<Disk>, now: Time, inputs: Rc<RefCell<Inputs>>) -> FileSystem {
         let root = Directory {
             host: Some("/".into()),
@@ -373,6 +370,11 @@ impl FileSystem {
             now: Cell::new(now),
             inputs,
         }
+    }
+
+    /// The origin of the read-only files.
+    pub fn source(&self) -> Source {
+        self.inputs.borrow().source.clone()
     }
 
     /// Creates an inode without a name.
@@ -396,33 +398,35 @@ impl FileSystem {
     /// Creates an inode for a real file, directory or symbolic link. Real devices, sockets and
     /// named pipes are hidden. On a writable volume, the inode is copy-on-write.
     pub fn host_inode(&self, path: &Path, volume: Volume) -> Option<Rc<Inode>> {
-        let metadata = fs::symlink_metadata(path).ok()?;
+        let create = |kind: Kind, mode, modified_s: u64| {
+            let kind = if volume == Volume::Host {
+                kind
+            } else {
+                kind.into_writable()
+            };
+            let inode = self.inode(volume, kind, mode);
+            inode.touch(modified_s.saturating_mul(NS_PER_S));
+            inode
+        };
         let path = path.to_path_buf();
-        let len = metadata.len();
-        let kind = if metadata.is_dir() {
-            Kind::Directory(RefCell::new(Directory {
-                host: Some(path),
-                ..Directory::default()
-            }))
-        } else if metadata.is_symlink() {
-            Kind::Symlink(fs::read_link(path).ok()?.into_os_string().into_vec())
-        } else {
-            metadata.is_file().then_some(Kind::HostFile { path, len })?
+        let inode = match self.source().symlink_metadata(&path).ok()? {
+            Metadata::Directory { mode } => {
+                let directory = Directory {
+                    host: Some(path),
+                    ..Directory::default()
+                };
+                create(Kind::Directory(RefCell::new(directory)), mode, 0)
+            }
+            Metadata::File {
+                mode,
+                len,
+                modified_s,
+            } => create(Kind::HostFile { path, len }, mode, modified_s),
+            Metadata::Symlink { target } => {
+                create(Kind::Symlink(target.into_os_string().into_vec()), 0o777, 0)
+            }
+            Metadata::Special => return None,
         };
-        let kind = if volume == Volume::Host {
-            kind
-        } else {
-            kind.into_writable()
-        };
-        let inode = self.inode(volume, kind, metadata.mode());
-        // Keep the real mtime of a file, because Python validates its bytecode cache against it.
-        // Hide the mtime of a directory, which changes for reasons unrelated to the run.
-        let seconds = if metadata.is_file() {
-            metadata.mtime()
-        } else {
-            0
-        };
-        inode.touch((seconds.max(0) as u64).saturating_mul(NS_PER_S));
         Some(inode)
     }
 
@@ -517,7 +521,8 @@ impl FileSystem {
         if let Some(host) = inode.host_path() {
             self.inputs.borrow_mut().record_listing(&host);
             let directory = inode.directory()?;
-            for name in host_names(&host).map_err(|_| Errno::EACCES)? {
+            for name in self.source().list(&host).map_err(|_| Errno::EACCES)? {
+                let name = name.into_vec();
                 if !directory.borrow().entries.contains_key(&name) {
                     self.add_host_entry(inode, &host, &name);
                     directory.borrow_mut().only_listed.insert(name);
@@ -738,14 +743,4 @@ impl FileSystem {
             contents.flush(stamp);
         }
     }
-}
-
-/// Returns the sorted names in a real directory, without the simulator's own output.
-pub fn host_names(directory: &Path) -> io::Result<Vec<Name>> {
-    let entries = fs::read_dir(directory)?
-        .flatten()
-        .filter(|entry| !is_output(entry));
-    let mut names: Vec<Name> = entries.map(|entry| entry.file_name().into_vec()).collect();
-    names.sort();
-    Ok(names)
 }

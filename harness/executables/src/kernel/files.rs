@@ -54,7 +54,10 @@ impl Kernel {
     }
 
     pub(super) fn open_host_file(&self, path: &Path) -> Result<Rc<File>> {
-        let file = File::open(path)
+        let file = self
+            .fs
+            .source()
+            .open(path)
             .map_err(|error| error.raw_os_error().map_or(Errno::EIO, Errno::from_raw))?;
         self.machine.record_input(path);
         Ok(Rc::new(file))

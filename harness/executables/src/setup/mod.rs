@@ -5,7 +5,7 @@
 //! A command that fails, contacts another machine or leaves a process behind runs within each run
 //! instead, as it does on a replaced disk.
 
-mod cache;
+pub mod cache;
 
 use crate::attempts::{self, Attempt};
 use crate::conductor::{Conductor, Observation, placeholders};
@@ -125,13 +125,14 @@ impl Setups {
     ) -> Result<Arc<Entry>, String> {
         static WARNING: Once = Once::new();
         let slot = self.slot(key);
+        let source = request.config.source();
         let known = lock(&slot).clone();
-        if let Some(entry) = known.filter(|it| it.observed.is_current()) {
+        if let Some(entry) = known.filter(|it| it.observed.is_current(source)) {
             return Ok(entry);
         }
         let mut slot = lock(&slot);
         let directory = cache::directory();
-        let is_current = |entry: &Arc<Entry>| entry.observed.is_current();
+        let is_current = |entry: &Arc<Entry>| entry.observed.is_current(source);
         let load = || {
             cache::load(directory.as_ref()?, key)
                 .map(Arc::new)
@@ -222,7 +223,8 @@ impl<'a> Request<'a> {
             "env": node.env,
             "files": node.files,
             "data": node.data,
-            "mounts": Image::new(config, &host, &node, "").describe_mounts(),
+            "mounts": Image::new(config, &host, &node, "").describe_mounts(config.source()),
+            "tree": config.source().tree().map(|tree| &tree.digest),
             "disk model": settings.disk_model,
             "lag": self.lag_ms,
         });
