@@ -14,7 +14,7 @@ use gamekeeper_runner::shrink::Shrinker;
 use gamekeeper_tracee::Site;
 use gamekeeper_world::random::{RandomStream, fork};
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
 
 /// The beginnings of the names of files that belong to a language's runtime.
@@ -31,13 +31,16 @@ const RUNTIME_LIBRARIES: [&str; 9] = [
 ];
 /// The approximate number of breakpoints in one file. Other seeds sample other pages of a large file.
 const SITES_MAX: u64 = 500_000;
+/// An access is recent for this many hits of its thread.
+const RECENT_HITS: usize = 8;
+const OVERTAKING_HITS: u32 = 32;
 const REVISIT_PASSES_MAX: u64 = 63;
 /// Long preemptions draw on a credit, so that they do not add up to the timeouts of a correct test.
 /// The credit grows back by a fraction of the virtual time.
 const CREDIT_NS: u64 = 250 * NS_PER_MS;
 const CREDIT_DIVISOR: u64 = 8;
 /// A preemption of this length needs no credit. Another thread makes tens of system calls in it.
-const SHORT_NS: u64 = 100_000;
+const SHORT_NS: u64 = 128_000;
 
 /// The points at which threads are preempted. With fewer, threads are more likely to meet at each.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -45,6 +48,8 @@ const SHORT_NS: u64 = 100_000;
 pub enum Scope {
     /// Calls and memory accesses outside libc, Go's scheduler and similar code.
     Program,
+    /// Those of them whose operand or first argument is outside the thread's stack.
+    Shared,
     /// Atomic instructions, which include the operations on locks.
     Atomics,
     /// All of these, and system calls.
@@ -63,9 +68,12 @@ pub struct Schedule {
     pub longest_us: u32,
     pub shortest_us: u32,
     pub scope: Scope,
-    /// Whether a thread that has created another is not preempted until it waits, so that its children
-    /// start together.
-    pub spares_parents: bool,
+    /// Scales the preemptions of a thread that has created another and not waited since. With 0 its
+    /// children start together, and with a large factor they catch up with it.
+    pub parent_factor: u8,
+    /// Whether a thread runs without preemptions after it accesses what another has just accessed. It
+    /// then overtakes the other between a check and a use.
+    pub overtakes: bool,
     /// Only hits with numbers in this half-open range preempt. Shrinking narrows it.
     pub from_hit: u32,
     pub to_hit: u32,
@@ -74,27 +82,42 @@ pub struct Schedule {
 impl Schedule {
     pub(crate) fn sample(seed: u64) -> Schedule {
         let mut rng = fork(seed, "schedule");
-        let one_in = rng.pick(&[2, 2, 4, 4, 8, 32, 256, 2048]);
-        let is_sparse = one_in > 32;
-        Schedule {
-            one_in,
-            passes: rng.pick(&[1, 1, 2, 4]),
-            revisits: if is_sparse {
-                256
-            } else {
-                rng.pick(&[0, 16, 64])
-            },
-            // Python switches threads only after 5 ms, and Go after 10 ms.
-            longest_us: if is_sparse {
-                16_000
-            } else {
-                rng.pick(&[100, 1_000, 16_000])
-            },
-            scope: Scope::All,
-            spares_parents: false,
-            shortest_us: 10,
+        let dense = Schedule {
+            one_in: 1,
+            passes: rng.pick(&[1, 1, 2, 3]),
+            revisits: rng.pick(&[0, 0, 16]),
+            shortest_us: 16,
+            longest_us: rng.pick(&[127, 127, 1_023]),
+            scope: rng.pick(&[Scope::Program, Scope::Shared, Scope::Shared]),
+            parent_factor: rng.pick(&[0, 0, 0, 1, 4, 8]),
+            overtakes: rng.chance(700),
             from_hit: 0,
             to_hit: u32::MAX,
+        };
+        // Consecutive seeds take turns, so that a short sweep has every kind.
+        match seed % 10 {
+            2 => Schedule {
+                scope: Scope::Atomics,
+                passes: 32,
+                ..dense
+            },
+            // Python switches threads only after 5 ms, and Go after 10 ms.
+            4 | 9 => Schedule {
+                one_in: rng.pick(&[4, 2_048, 2_048]),
+                revisits: 256,
+                shortest_us: 4_096,
+                longest_us: 16_383,
+                parent_factor: 1,
+                overtakes: false,
+                ..dense
+            },
+            7 => Schedule {
+                scope: Scope::All,
+                one_in: rng.pick(&[1, 4, 16]),
+                revisits: 64,
+                ..dense
+            },
+            _ => dense,
         }
     }
 
@@ -117,7 +140,7 @@ impl Schedule {
         let selected = sites
             .iter()
             .filter(|site| match self.scope {
-                Scope::Program => !is_runtime && !site.is_in_go_runtime,
+                Scope::Program | Scope::Shared => !is_runtime && !site.is_in_go_runtime,
                 Scope::Atomics => site.is_atomic && !site.is_in_go_runtime,
                 Scope::All => true,
             })
@@ -166,6 +189,17 @@ pub fn shrink(shrinker: &mut Shrinker<'_, Executables>) {
     }
 }
 
+/// A thread at a point.
+pub struct Pass {
+    pub point: Point,
+    pub thread: i32,
+    pub now_ns: u64,
+    /// The address that the thread is about to use, unless that is on its stack.
+    pub operand: Option<u64>,
+    /// Whether the thread has created another since it last waited.
+    pub is_spawning: bool,
+}
+
 struct Visit {
     passes_left: u64,
     /// A revisit preempts at its last pass, and at no other.
@@ -179,9 +213,33 @@ pub struct Visits {
     points: BTreeMap<Point, Visit>,
     /// The points without passes left, in the order of their last hits.
     spent: Vec<Point>,
+    /// The operands of each thread's latest hits. The first has not been accessed yet.
+    recent: BTreeMap<i32, VecDeque<u64>>,
+    /// The thread that overtakes, and for how many more hits.
+    overtaker: Option<(i32, u32)>,
 }
 
 impl Visits {
+    /// Records the operand of a hit. Returns true if the thread is overtaking another.
+    fn record_access(&mut self, pass: &Pass) -> bool {
+        if let Some(operand) = pass.operand {
+            let own = self.recent.entry(pass.thread).or_default();
+            own.push_front(operand);
+            own.truncate(RECENT_HITS);
+            let mut others = self.recent.iter().filter(|(id, _)| **id != pass.thread);
+            if self.overtaker.is_none()
+                && others.any(|(_, recent)| recent.iter().skip(1).any(|it| *it == operand))
+            {
+                self.overtaker = Some((pass.thread, OVERTAKING_HITS));
+            }
+        }
+        let Some((thread, hits)) = self.overtaker else {
+            return false;
+        };
+        self.overtaker = hits.checked_sub(1).map(|hits| (thread, hits));
+        thread == pass.thread
+    }
+
     pub fn is_armed(&self, point: Point) -> bool {
         self.points.get(&point).is_none_or(|it| it.passes_left > 0)
     }
@@ -231,15 +289,15 @@ impl Scheduler {
     }
 
     /// Records that a thread passes a point, and returns for how many nanoseconds it is preempted.
-    /// A preemption is omitted if it is shorter than `shortest_useful_ns`.
+    /// `others_idle_ns` returns the time until another thread can run.
     pub fn pass(
         &mut self,
         visits: &mut Visits,
-        point: Point,
-        now_ns: u64,
-        shortest_useful_ns: impl FnOnce() -> u64,
+        pass: &Pass,
+        others_idle_ns: impl FnOnce() -> u64,
     ) -> Option<u64> {
         let schedule = self.schedule;
+        let Pass { point, now_ns, .. } = *pass;
         let visit = visits.points.entry(point).or_insert(Visit {
             passes_left: schedule.passes.into(),
             is_revisit: false,
@@ -261,15 +319,24 @@ impl Scheduler {
         } else {
             random.is_multiple_of(schedule.one_in.into())
         };
-        if !is_chosen || !is_in_range {
+        let is_private = schedule.scope == Scope::Shared
+            && matches!(point, Point::Instruction(_))
+            && pass.operand.is_none();
+        let is_overtaking = schedule.overtakes && !pass.is_spawning && visits.record_access(pass);
+        let factor = if pass.is_spawning {
+            schedule.parent_factor.into()
+        } else {
+            1
+        };
+        if !is_chosen || !is_in_range || is_private || is_overtaking || factor == 0 {
             return None;
         }
         let debt_ns = self.repaid_ns.saturating_sub(now_ns) / CREDIT_DIVISOR;
         let allowed_ns = (CREDIT_NS.saturating_sub(debt_ns) / 4).max(SHORT_NS);
-        let longest_ns = allowed_ns.min(u64::from(schedule.longest_us) * 1000);
-        let shortest_ns = (longest_ns / 2).min(u64::from(schedule.shortest_us) * 1000);
+        let longest_ns = allowed_ns.min(u64::from(schedule.longest_us) * 1000 * factor);
+        let shortest_ns = (longest_ns / 4).min(u64::from(schedule.shortest_us) * 1000 * factor);
         let for_ns = fork(random, "duration").log_range(shortest_ns, longest_ns);
-        if shortest_useful_ns() > for_ns {
+        if others_idle_ns() > for_ns {
             return None;
         }
         if for_ns > SHORT_NS {

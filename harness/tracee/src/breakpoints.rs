@@ -197,6 +197,14 @@ impl Thread {
         stop.map_or_else(|| self.resume(), Ok)
     }
 
+    /// Returns the first of [`Thread::next_accesses`], unless it is a small integer or lies in the
+    /// innermost stack frames.
+    pub fn next_shared_access(&self) -> Option<u64> {
+        let address = *self.next_accesses().first()?;
+        (address >= PAGE_BYTES && address.abs_diff(self.registers.rsp) >= PAGE_BYTES)
+            .then_some(address)
+    }
+
     /// Returns the address that the next instruction accesses, or the first two arguments of a call.
     pub fn next_accesses(&self) -> Vec<u64> {
         let Some(next) = self.decode(self.registers.rip) else {

@@ -4,7 +4,7 @@ use super::Kernel;
 use super::process::Process;
 use super::task::Task;
 use crate::fs::Volume;
-use crate::schedule::{Scheduler, Scope};
+use crate::schedule::{Pass, Scheduler, Scope};
 use crate::stalls::Point;
 use gamekeeper_tracee::{self as tracee, Load, Stop};
 use std::collections::BTreeSet;
@@ -107,23 +107,21 @@ impl Task {
     pub(super) fn pass_scheduled(&self, scheduler: &mut Scheduler, point: Point) -> bool {
         let mut visits = self.process.visits.borrow_mut();
         let schedule = scheduler.schedule;
+        let is_instruction = matches!(point, Point::Instruction(_));
         // System calls are the only points of a process without breakpoints.
-        if !matches!(point, Point::Instruction(_))
-            && visits.has_breakpoints
-            && schedule.scope != Scope::All
-        {
+        if !is_instruction && visits.has_breakpoints && schedule.scope != Scope::All {
             return false;
         }
-        let is_spared = schedule.spares_parents && self.is_spawning.get();
-        let shortest_useful_ns = || {
-            if is_spared {
-                u64::MAX
-            } else {
-                self.others_idle_ns()
-            }
+        let pass = Pass {
+            point,
+            thread: self.thread.id.get(),
+            now_ns: self.kernel.machine.true_ns(),
+            operand: is_instruction
+                .then(|| self.tracee.borrow().next_shared_access())
+                .flatten(),
+            is_spawning: self.is_spawning.get(),
         };
-        let now_ns = self.kernel.machine.true_ns();
-        let Some(for_ns) = scheduler.pass(&mut visits, point, now_ns, shortest_useful_ns) else {
+        let Some(for_ns) = scheduler.pass(&mut visits, &pass, || self.others_idle_ns()) else {
             return false;
         };
         let load = match point {
