@@ -70,6 +70,10 @@ pub fn run(
     attempt: impl Fn(Observation, &[CountingLoop]) -> Result<Attempt, String>,
 ) -> Result<Run, String> {
     let visit = observation.visit.take();
+    let known_loops = observation.debug.as_ref().map(|it| it.loops.clone());
+    if let Some(loops) = known_loops.as_ref().and_then(|it| it.get()) {
+        return attempt(observation, loops).map(|it| it.run);
+    }
     let silent = Observation {
         stalled_places: observation.stalled_places.clone(),
         recording: observation.recording.clone(),
@@ -92,6 +96,7 @@ pub fn run(
         loops = more;
     }
     let has_output = observation.export.is_some()
+        || observation.debug.is_some()
         || observation.printed_calls.is_some()
         || observation.printed_messages.is_some()
         || observation.recorder.is_some();
@@ -119,6 +124,9 @@ pub fn run(
             },
             &loops,
         )?;
+    }
+    if let Some(known) = known_loops {
+        known.get_or_init(|| loops);
     }
     advise(config, &discovered, &accepted.stale);
     Ok(accepted.run)

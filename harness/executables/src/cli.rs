@@ -1,5 +1,6 @@
 //! The command line of `sim-exec`: what it adds to that of every simulator.
 
+use crate::debug::DebugArgs;
 use crate::exec::ExecArgs;
 use crate::explore;
 use crate::export::ExportArgs;
@@ -20,6 +21,7 @@ const EXAMPLES: &str =
   sim-exec shrink runs/seed-7                         Shrink a failing run to a minimal scenario
   sim-exec replay runs/seed-7 --strace s1             Print the system calls of a server
   sim-exec pack runs/seed-7                           Write an archive that replays elsewhere
+  sim-exec debug runs/seed-7                          Open the failure in gdb
   sim-exec export runs/seed-7 --to bug                Write a bug report that needs no simulator
   sim-exec merge runs --html page                     Combine shards into an HTML page";
 
@@ -71,6 +73,18 @@ enum Command {
         #[command(flatten)]
         args: PackArgs,
     },
+    /// Open a run in gdb, which can run it forwards and backwards.
+    ///
+    /// gdb starts in the process that failed, just before it dies, or else at the last event that
+    /// the verdict cites. Debugging never changes the run: the other machines wait, and writes are
+    /// rejected. `monitor time` prints the virtual time. Exit code: 0 whatever the verdict, 1 if gdb
+    /// fails, and 2 if the process is ambiguous or the replay differs from the recorded run.
+    Debug {
+        #[command(flatten)]
+        options: Options,
+        #[command(flatten)]
+        args: DebugArgs,
+    },
     /// Write a bug report for a run, which its reader can examine without the simulator.
     ///
     /// The report has a README, and a numbered state for each crash, exit or first disk error of a
@@ -96,6 +110,9 @@ impl Extension<Executables, Options> for Command {
             Command::Pack { options, args } => {
                 let system = context.open(options, Some(&args.run))?;
                 args.pack(&system).map(|()| 0)
+            }
+            Command::Debug { options, args } => {
+                args.debug(&context.open(options, Some(&args.run))?)
             }
             Command::Export { options, args } => {
                 let system = context.open(options, Some(&args.run))?;

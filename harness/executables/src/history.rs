@@ -134,6 +134,13 @@ pub fn operations_at(history: &[u8], at_ns: u64) -> String {
     )
 }
 
+/// Returns the machine that has printed a record. `history` comes from [`History::to_json_lines`].
+pub fn host_of_record(history: &[u8], index: usize) -> Option<String> {
+    let line = history.split(|byte| *byte == b'\n').nth(index)?;
+    let event: Event = serde_json::from_slice(line).ok()?;
+    event.host.as_str().map(String::from)
+}
+
 /// Keeps both ends of a long text.
 pub fn shortened(text: &str) -> String {
     let chars: Vec<char> = text.chars().collect();

@@ -17,6 +17,7 @@
 //! | `faults`, `crash_points`, `read_error` | apply the faults of the nemesis to the machines |
 //! | `history`, `assertions`, `sanitizer`, `inputs` | interpret what the processes print and read |
 //! | `symptom` | tells the failures of commands apart, by their output and their stacks |
+//! | `debug` | opens a replay in gdb |
 //! | `export` | writes a bug report that needs no simulator |
 //! | `source`, `pack` | supply the read-only files, from the host or from a run's archive |
 //! | `machine`, `image` | one machine and its initial files |
@@ -34,6 +35,7 @@ mod cli;
 mod conductor;
 mod config;
 mod crash_points;
+mod debug;
 mod exec;
 mod explore;
 mod export;

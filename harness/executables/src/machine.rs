@@ -2,6 +2,7 @@
 //! needs from the rest of the run.
 
 use crate::crash_points::{CrashPoints, Kill};
+use crate::debug::Agent;
 use crate::export::{Occasion, Recorder};
 use crate::fs::{Disk, DiskModel, FileSystem, Inode, InodeId, SECTOR_BYTES, Time};
 use crate::image::Image;
@@ -55,6 +56,7 @@ pub struct Shared {
     pub timer_slack_ns: u64,
     /// Added to the wall clocks of the world.
     pub wall_offset_ms: i64,
+    pub debug_agent: Option<Rc<Agent>>,
     pub recorder: Option<Arc<Recorder>>,
     pub printed_calls: Option<SyscallFilter>,
     pub printed_messages: Option<String>,
@@ -533,6 +535,11 @@ impl Machine {
             .flatten()
             .take(len)
             .collect()
+    }
+
+    /// `None` unless the run is being debugged.
+    pub fn debug_agent(&self) -> Option<&Rc<Agent>> {
+        self.shared.debug_agent.as_ref()
     }
 
     /// `None` unless the run is being exported.

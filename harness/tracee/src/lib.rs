@@ -31,6 +31,7 @@
 
 mod breakpoints;
 mod cpu;
+mod debug;
 mod declared;
 mod elf;
 mod frame;
@@ -51,6 +52,7 @@ mod thread;
 mod tracer;
 
 pub use cpu::Cpu;
+pub use debug::{Debugger, RegisterFile, Traps, WATCHPOINTS_MAX, Watchpoint};
 pub use declared::DeclaredLoop;
 pub use layout::MappedFile;
 pub use load::Load;

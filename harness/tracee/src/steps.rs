@@ -7,7 +7,7 @@ use nix::sys::ptrace::{getregset, regset::NT_PRFPREG};
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 
-const INSTRUCTION_BYTES_MAX: usize = 15;
+pub(crate) const INSTRUCTION_BYTES_MAX: usize = 15;
 
 /// The state of a thread between two instructions.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -32,14 +32,7 @@ pub(crate) enum Recording {
 impl Thread {
     /// Executes one instruction. Returns `Break(None)` if the tracer had to handle it.
     pub(crate) fn step(&mut self) -> Result<ControlFlow<Option<Stop>>> {
-        self.flush()?;
-        let status = loop {
-            match self.run(libc::PTRACE_SINGLESTEP, 0)? {
-                // This signal was sent earlier, and no instruction has been executed.
-                Status::Signal(libc::SIGSTOP) => {}
-                status => break status,
-            }
-        };
+        let (status, _) = self.run_program(None)?;
         let hits = self.polling.hits;
         let stop = self.classify(status)?;
         if stop.is_some() || status != Status::Signal(libc::SIGTRAP) || self.polling.hits != hits {

@@ -180,15 +180,17 @@ impl Thread {
         let mut timeout_ticks = INSPECT_TICKS.0;
         let mut cpu_at_first = None;
         loop {
-            self.flush()?;
-            self.request(libc::PTRACE_CONT, 0)?;
-            let (status, was_interrupted) = self.wait_or_interrupt(timeout_ticks)?;
+            let (status, was_interrupted) = self.run_program(Some(timeout_ticks))?;
             if let Some(stop) = self.classify(status)? {
                 return Ok(stop);
             }
             if was_interrupted && status == Status::Signal(libc::SIGSTOP) {
                 if let Some(stop) = self.find_cycle(timeout_ticks as usize * STEPS_PER_TICK)? {
                     return Ok(stop);
+                }
+                // A debugger's traps must not count against the limit.
+                if self.process.tracer.debugging.has_trapped.take() {
+                    cpu_at_first = None;
                 }
                 // The other threads are stopped, so all CPU time of the process is this thread's.
                 let cpu = self.process.cpu_time();

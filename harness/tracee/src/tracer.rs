@@ -1,5 +1,6 @@
 //! The resources that the traced processes of one simulation share.
 
+use crate::debug::Debugging;
 use crate::sites::Sites;
 use crate::spin::Loops;
 use crate::{Cpu, Process, Result, Symbols, errno_of, stub};
@@ -93,6 +94,7 @@ pub struct Tracer {
     /// The value of `TICKS` when the memory in use was last measured.
     measured_ticks: Cell<u64>,
     pub(crate) loops: Loops,
+    pub(crate) debugging: Debugging,
     /// The symbols of the files that exist only in this run.
     pub(crate) symbols: RefCell<BTreeMap<FileVersion, Option<Arc<Symbols>>>>,
     /// The sites of the files that exist only in this run.
@@ -136,6 +138,7 @@ impl Tracer {
             empty_program,
             measured_ticks: Cell::default(),
             loops: Loops::default(),
+            debugging: Debugging::default(),
             symbols: RefCell::default(),
             sites: RefCell::default(),
             cpu,

@@ -50,6 +50,13 @@ impl Budget {
         if shared.calls.get() >= config.syscall_limit.get() {
             self.overrun = Some(Overrun::SystemCalls);
         }
+        // Debugging costs CPU time, so the replay may go as far as one without a debugger did.
+        if let Some(calls_max) = shared.debug_agent.as_ref().and_then(|it| it.calls_max()) {
+            if shared.calls.get() > calls_max {
+                self.overrun = Some(Overrun::CpuTime);
+            }
+            return;
+        }
         let now = shared.tracer.real_time();
         if now - self.measured < MEASURE_INTERVAL {
             return;

@@ -28,6 +28,7 @@ pub use visit::Visit;
 
 use crate::assertions::Assertions;
 use crate::config::Config;
+use crate::debug::{Agent, Link};
 use crate::export::{Occasion, Recorder};
 use crate::faults::Injector;
 use crate::history::History;
@@ -69,6 +70,7 @@ const SETUP_RETRY_NS: u64 = 1_000 * NS_PER_MS;
 /// Options for inspecting a run during a replay. They have no effect on the run.
 #[derive(Clone, Default)]
 pub struct Observation {
+    pub debug: Option<Link>,
     pub recorder: Option<Arc<Recorder>>,
     pub printed_calls: Option<SyscallFilter>,
     /// The machine whose messages are printed.
@@ -169,6 +171,7 @@ impl<'a> Conductor<'a> {
             wall_offset_ms: config
                 .start_time
                 .map_or(0, |seconds| i64::from(seconds) * 1000 - EPOCH_WALL_MS),
+            debug_agent: observation.debug.map(Agent::new),
             recorder: observation.recorder,
             printed_calls: observation.printed_calls,
             printed_messages: observation.printed_messages,
@@ -532,6 +535,9 @@ impl<'a> Conductor<'a> {
         let world = self.shared.world.clone();
         let mut sleep = pin!(world.sleep_until_ns(until_ns));
         poll_fn(|cx| {
+            if let Some(agent) = &self.shared.debug_agent {
+                agent.advance_clock(world.now_ns());
+            }
             // The export time may have passed since the last poll. No disk has changed since that
             // poll, so the export still shows the disk as it was at the requested time.
             self.export_if_due(world.now_ns());

@@ -70,7 +70,7 @@ impl ExportArgs {
         };
         let run =
             system.simulate_on_new_thread(&recorded.scenario, Keep::Everything, observation)?;
-        self.check_replay(recorded, &run)?;
+        check_replay(&self.run, recorded, &run)?;
         let states = recorder.finish()?;
         let count = states.len();
         if let Some(number) = self.only.iter().find(|it| !(1..=count).contains(*it)) {
@@ -101,23 +101,24 @@ impl ExportArgs {
         write(&self.to.join("README.md"), readme)?;
         Ok(states)
     }
+}
 
-    fn check_replay(&self, recorded: &Recorded<Settings>, run: &Run) -> Result<(), String> {
-        if run.outcome.fingerprint == recorded.outcome.fingerprint
-            && run.outcome.verdict.signature() == recorded.outcome.verdict.signature()
-        {
-            return Ok(());
-        }
-        let cause = match rundir::changed_inputs(&self.run, run).first() {
-            Some(path) => format!(" ({path} has changed)"),
-            None if recorded.revision != *REVISION => " (sim-exec has changed)".into(),
-            None => String::new(),
-        };
-        Err(format!(
-            "{}: the replay differs from the recorded run{cause}; use `replay` to see where, or record its scenario.toml again with --scenario",
-            self.run.display()
-        ))
+/// Fails unless `run` repeats the run that is recorded in `dir`.
+pub fn check_replay(dir: &Path, recorded: &Recorded<Settings>, run: &Run) -> Result<(), String> {
+    if run.outcome.fingerprint == recorded.outcome.fingerprint
+        && run.outcome.verdict.signature() == recorded.outcome.verdict.signature()
+    {
+        return Ok(());
     }
+    let cause = match rundir::changed_inputs(dir, run).first() {
+        Some(path) => format!(" ({path} has changed)"),
+        None if recorded.revision != *REVISION => " (sim-exec has changed)".into(),
+        None => String::new(),
+    };
+    Err(format!(
+        "{}: the replay differs from the recorded run{cause}; use `replay` to see where, or record its scenario.toml again with --scenario",
+        dir.display()
+    ))
 }
 
 /// Returns a function that prefixes an error with its path.

@@ -562,6 +562,42 @@ impl FileSystem {
         Ok(inode)
     }
 
+    /// Like [`Self::resolve`], but finds only what the machine has already looked up or created. A
+    /// first lookup assigns an inode number, and so would change the run.
+    pub fn peek(&self, start: &Rc<Inode>, path: &[u8]) -> Option<Rc<Inode>> {
+        self.peek_through_links(start, path, &mut 0)
+    }
+
+    fn peek_through_links(
+        &self,
+        start: &Rc<Inode>,
+        path: &[u8],
+        links: &mut u32,
+    ) -> Option<Rc<Inode>> {
+        let start = if path.starts_with(b"/") {
+            &self.root
+        } else {
+            start
+        };
+        let mut inode = start.clone();
+        for name in path.split(|byte| *byte == b'/') {
+            let next = match name {
+                b"" | b"." => continue,
+                b".." => inode.parent(),
+                _ => inode.directory().ok()?.borrow().entries.get(name)?.clone(),
+            };
+            inode = match &next.kind {
+                Kind::Symlink(_) if *links >= SYMLINKS_MAX => return None,
+                Kind::Symlink(target) => {
+                    *links += 1;
+                    self.peek_through_links(&inode, target, links)?
+                }
+                _ => next,
+            };
+        }
+        Some(inode)
+    }
+
     /// Returns the contents of a file that the machine has written.
     pub fn read_whole(&self, path: &str) -> Option<Vec<u8>> {
         let inode = self

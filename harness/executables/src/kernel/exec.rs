@@ -8,6 +8,7 @@ use super::paths::At;
 use super::process::{INIT, Inherited, Job, ThreadState};
 use super::task::Task;
 use super::{Event, Failure, Kernel, Result, USER, fail, unsupported};
+use crate::debug::Fate;
 use crate::fs::{Entry, Inode, InodeId, Kind};
 use gamekeeper_tracee::{Executable, MappedFile, Program, Thread};
 use nix::errno::Errno;
@@ -233,6 +234,7 @@ impl Task {
         let name = path.rsplit(|byte| *byte == b'/').next().map(Vec::from);
         let started = kernel.load(&directory, entry, path, strings, &env)?;
 
+        kernel.announce_end(process, Fate::Replaced);
         let threads = process.threads.borrow().clone();
         for other in threads
             .iter()

@@ -9,6 +9,7 @@
 
 mod abi;
 mod control;
+mod debuggee;
 mod descriptors;
 mod disk_calls;
 mod dispatch;
@@ -47,6 +48,7 @@ mod time_wait;
 mod unimplemented;
 mod waiting;
 
+pub use debuggee::{Debuggee, ThreadView};
 pub use process::{Job, ProcessName, Status};
 pub use segments::Segments;
 pub use strace::SyscallFilter;
@@ -56,6 +58,7 @@ pub use time_wait::TimeWait;
 pub use unimplemented::{Rejection, Unimplemented};
 pub use waiting::ThreadStack;
 
+use crate::debug::Fate;
 use crate::fs::{FileSystem, InodeId, Time};
 use crate::machine::Machine;
 use crate::setup::RecordedSetup;
@@ -263,6 +266,9 @@ impl Kernel {
 
     /// Kills all processes immediately.
     pub fn shut_down(&self) {
+        for process in self.processes.borrow().values() {
+            self.announce_end(process, Fate::Stopped);
+        }
         self.executor.clear();
         for process in self.processes.take().values() {
             self.release(process);

@@ -9,6 +9,7 @@ use super::signal::{Action, SignalInfo};
 use super::task::{Task, Wait};
 use super::time::{Deadline, ProcessTimers};
 use super::{Event, Failure, Kernel, Result, check_flags, fail, unsupported};
+use crate::debug::Fate;
 use crate::fs::{Inode, InodeId};
 use crate::schedule::Visits;
 use crate::stalls::Points;
@@ -289,6 +290,7 @@ impl Kernel {
 
     pub(super) fn end_process(&self, process: &Rc<Process>, status: Status) {
         self.note_jit(process);
+        self.announce_end(process, Fate::Ended(status));
         for thread in process.threads.take() {
             self.end_thread(process, &thread);
         }

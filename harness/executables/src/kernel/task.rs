@@ -120,6 +120,7 @@ impl Task {
         let tracer = self.kernel.machine.tracer();
         let (monotonic_ns, wall_offset_ns) = kernel.clocks();
         tracer.set_clock(monotonic_ns, wall_offset_ns);
+        self.announce_turn();
         let stop = self.resume();
         // Clamp the time that is read back from the shared clock page, because the process can
         // write any value to that page.
