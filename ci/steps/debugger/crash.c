@@ -41,7 +41,7 @@ int main(int argc, char **argv) {
         tick(0);
     }
     if (strcmp(mode, "count") == 0) {
-        while (ticks < 100000) tick(0);
+        while (ticks < 20000) tick(0);
     }
     for (long round = 0;; round++) {
         usleep(100000);

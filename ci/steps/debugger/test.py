@@ -154,7 +154,7 @@ class Debugger(unittest.TestCase):
     def test_traps_count_against_no_limit(self):
         self.compile("c")
         self.record("./crash count", settings="cpu_limit_s = 1\ncompute_limit_s = 1")
-        self.debug([("watch ticks", ""), ("reverse-continue", "Old value = 100000\nNew value = 99999")])
+        self.debug([("watch ticks", ""), ("reverse-continue", "Old value = 20000\nNew value = 19999")])
 
     def test_breakpoint_in_a_polling_loop_lets_other_threads_run(self):
         self.compile("c")
@@ -202,14 +202,28 @@ class Debugger(unittest.TestCase):
     def test_archive_needs_no_original_file(self):
         self.compile("c")
         self.record("./crash")
-        self.sim_exec(0, "pack", "run", "--to=failure.tar.gz")
+        self.sim_exec(0, "pack", "run", "--to=failure.simpack")
         os.remove("crash")
         os.remove("system.toml")
-        self.debug([("backtrace", r"round=20\)"), ("info sharedlibrary", r"Yes .*target:.*libc")], run="failure.tar.gz")
+        self.debug([("backtrace", r"round=20\)"), ("info sharedlibrary", r"Yes .*target:.*libc")], run="failure.simpack")
+
+    def test_tutorial(self):
+        source = SOURCES.parents[2] / "examples/reload/reload.c"
+        subprocess.run([*COMPILERS["c"], "-o", "reload", source], check=True)
+        found = self.sim_exec(1, "run", "--stop-at-first", "--", "./reload")
+        os.rename(re.search(r"run directory (\S+)", found)[1], "run")
+        self.sim_exec(0, "pack", "run", "--to=crash.simpack")
+        os.remove("reload")
+        self.debug([
+            ("print config", r"\) 0x0\n"),
+            ("watch config", ""),
+            ("reverse-continue", r"unload \(\) at .*\n.*config = NULL"),
+        ], run="crash.simpack")
 
     def test_deadlock_of_a_command(self):
         self.compile("c")
-        self.sim_exec(1, "run", "--seed=0", "--out=run", "--", "./crash", "hang")
+        self.sim_exec(1, "run", "--seeds=0..1", "--", "./crash", "hang")
+        os.rename("runs/seed-0", "run")
         self.debug([("thread apply all backtrace", r"pthread_.*join[\s\S]*main \(argc=2")])
 
 

@@ -107,12 +107,12 @@ impl Debuggee {
         let directory = self.process.state.borrow().directory.clone();
         let inode = self.kernel.fs.peek(&directory, path)?;
         match &inode.kind {
-            Kind::File(contents) => Some(contents.borrow().read(0, inode.size())),
-            Kind::HostFile { path, .. } => {
-                let file = self.kernel.open_host_file(path).ok()?;
+            _ if let Some(path) = inode.backing_path() => {
+                let file = self.kernel.open_host_file(&path).ok()?;
                 let mut bytes = vec![0; inode.size() as usize];
                 file.read_exact_at(&mut bytes, 0).ok().map(|()| bytes)
             }
+            Kind::File(contents) => Some(contents.borrow().read(0, inode.size())),
             _ => None,
         }
     }
