@@ -537,7 +537,7 @@ impl Interpreter for JsonHistory {
             ),
             "determinism" => (
                 "a scenario always produces the same run",
-                "a binary that uses `rdrand` or `cpuid` directly, or a real file that has changed",
+                "generated code that uses `rdrand` or `cpuid`, or a real file that has changed",
             ),
             _ => return Generic.meaning(property),
         };

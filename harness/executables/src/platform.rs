@@ -1,6 +1,31 @@
 //! The real kernel and processor.
 
 use gamekeeper_tracee::Cpu;
+use std::collections::BTreeMap;
+use std::fs;
+use std::sync::LazyLock;
+
+/// Describes the kernel and the CPU. Generated code can detect the CPU's features, so the
+/// description includes their checksum.
+pub static HOST: LazyLock<BTreeMap<String, String>> = LazyLock::new(|| {
+    let read = |path| fs::read_to_string(path).unwrap_or_default();
+    let kernel = format!("Linux {}", read("/proc/sys/kernel/osrelease").trim());
+    let cpus = read("/proc/cpuinfo");
+    let field = |name: &str| {
+        let mut fields = cpus.lines().filter_map(|line| line.split_once(':'));
+        let found = fields.find(|(key, _)| key.trim() == name);
+        found.map_or("unknown", |(_, value)| value.trim())
+    };
+    let cpu = format!(
+        "{} (family {}, model {}, stepping {}, features {:08x})",
+        field("model name"),
+        field("cpu family"),
+        field("model"),
+        field("stepping"),
+        crc32fast::hash(field("flags").as_bytes())
+    );
+    BTreeMap::from([("kernel".into(), kernel), ("CPU".into(), cpu)])
+});
 
 /// Checks that `host` can execute what the profile `wanted` announces to programs.
 pub fn check_cpu(wanted: Cpu, host: Cpu) -> Result<(), String> {

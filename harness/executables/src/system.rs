@@ -10,6 +10,7 @@ use crate::config::Config;
 use crate::fs::DiskModel;
 use crate::history::JsonHistory;
 use crate::plan::{self, Theme};
+use crate::platform;
 use crate::schedule::{self, Schedule};
 use crate::setup::{Prepared, Setups};
 use crate::sites::{Occurrence, SiteFault};
@@ -123,7 +124,7 @@ impl Executables {
     /// Reads a system file from `source`, whose files the machines then see.
     pub(crate) fn open_in(source: Source, path: &Path) -> Result<Executables, String> {
         let config = Config::read(source, path)?;
-        crate::platform::check_cpu(config.cpu, Cpu::Host)?;
+        platform::check_cpu(config.cpu, Cpu::Host)?;
         // Run the check on a new thread, because a tracer pins its thread to one CPU.
         world::on_new_thread(0, check_tracing).unwrap_or(Ok(())).map_err(|reason| {
             format!(
@@ -195,6 +196,7 @@ impl Executables {
             path: self.file.display().to_string(),
             disk_model: scenario.settings.disk_model.to_string(),
             settings: scenario.settings.assignments().collect(),
+            host: platform::HOST.clone(),
         });
     }
 

@@ -1,7 +1,6 @@
 // Misbehaves in the way that the first argument names.
 #define _GNU_SOURCE
 #include <arpa/inet.h>
-#include <cpuid.h>
 #include <fcntl.h>
 #include <pthread.h>
 #include <setjmp.h>
@@ -32,11 +31,8 @@ static void escape(const char *path, int port) {
     if (connect(socket(AF_INET, SOCK_STREAM, 0), (void *)&to, sizeof to) == 0) exit(4);
 }
 
-// Prints random numbers from the processor, if it offers them.
+// Prints random numbers from the processor, although `cpuid` does not offer them.
 static void print_random(void) {
-    unsigned a, b, features, d;
-    __cpuid(1, a, b, features, d);
-    if (!(features & bit_RDRND)) return (void)puts("random hidden");
     unsigned long wide;
     unsigned narrow;
     __asm__ volatile("1: rdrand %%r9; jnc 1b; mov %%r9, %0" : "=r"(wide) : : "r9");

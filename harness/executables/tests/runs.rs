@@ -13,6 +13,7 @@ mod explore;
 mod exports;
 mod identity;
 mod liveness;
+mod loading;
 mod machines;
 mod packs;
 mod schedules;
@@ -689,7 +690,7 @@ fn cpu_random_numbers_depend_only_on_the_seed() {
         printed.unwrap().1.to_owned()
     });
     assert_eq!(first, again);
-    assert!(first != other || first == "hidden");
+    assert_ne!(first, other);
 }
 
 #[test]

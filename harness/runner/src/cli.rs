@@ -618,6 +618,13 @@ fn replay<S: System>(system: &S, dir: &Path, inspection: &S::Inspection) -> Resu
         recorded.revision,
         *REVISION
     );
+    if let (Some(then), Some(now)) = (&recorded.outcome.system, &run.outcome.system) {
+        for (part, was) in &then.host {
+            if let Some(is) = now.host.get(part).filter(|is| *is != was) {
+                outln!("{part:<10} recorded on {was}, replayed on {is}");
+            }
+        }
+    }
     if let Some(difference) = first_difference(dir, &run)? {
         outln!("diverges   at {difference}");
     }

@@ -172,6 +172,9 @@ pub struct SystemFile {
     /// The values that the seed has chosen, each as `name = value`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub settings: Vec<String>,
+    /// Describes parts of the real machine, such as `kernel` and `CPU`.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub host: BTreeMap<String, String>,
 }
 
 impl fmt::Display for SystemFile {

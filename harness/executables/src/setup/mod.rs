@@ -14,6 +14,7 @@ use crate::fs::Snapshot;
 use crate::image::Image;
 use crate::inputs::{Observed, hash_text};
 use crate::kernel::{SyscallFilter, Unimplemented};
+use crate::platform::HOST;
 use crate::system::Settings;
 use gamekeeper_reports::cli::print_error;
 use gamekeeper_reports::rundir::{Outcome, Verdict};
@@ -25,19 +26,8 @@ use gamekeeper_world::random::fork;
 use gamekeeper_world::{self as world, World, lock};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
-use std::fs;
 use std::net::Ipv4Addr;
-use std::sync::{Arc, LazyLock, Mutex, Once};
-
-/// The real kernel and CPU, which determine addresses and the code paths of libraries.
-static PLATFORM: LazyLock<String> = LazyLock::new(|| {
-    const FIELDS: [&str; 5] = ["cpu family", "model", "stepping", "cache size", "flags"];
-    let read = |path| fs::read_to_string(path).unwrap_or_default();
-    let cpus = read("/proc/cpuinfo");
-    let first = cpus.lines().take_while(|line| !line.is_empty());
-    let stable = first.filter(|line| FIELDS.iter().any(|field| line.starts_with(field)));
-    read("/proc/version") + &String::from_iter(stable)
-});
+use std::sync::{Arc, Mutex, Once};
 
 /// The result of simulating a set-up alone.
 #[derive(Serialize, Deserialize)]
@@ -215,7 +205,7 @@ impl<'a> Request<'a> {
         let node = node.expand(&placeholders(config, settings, &host, ip));
         let key = serde_json::json!({
             "simulator": *REVISION,
-            "platform": *PLATFORM,
+            "platform": *HOST,
             "directory": config.directory().to_string_lossy(),
             "system file": config.inputs.clone().finish(),
             "host": host,
