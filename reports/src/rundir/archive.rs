@@ -15,14 +15,15 @@ pub const SUFFIX: &str = ".simpack";
 pub const RUN: &str = "run/";
 const GZIP_MAGIC: [u8; 2] = [0x1f, 0x8b];
 
-/// True for a file that has the name or the first bytes of an archive.
+/// True for the name of an archive, even if it is missing, and for a file that starts like one.
 pub fn is_archive(path: &Path) -> bool {
     let is_compressed = || {
         let mut magic = [0; 2];
         let read = File::open(path).and_then(|mut file| file.read_exact(&mut magic));
         read.is_ok() && magic == GZIP_MAGIC
     };
-    path.is_file() && (path.to_string_lossy().ends_with(SUFFIX) || is_compressed())
+    let has_suffix = path.to_string_lossy().ends_with(SUFFIX);
+    (has_suffix && !path.is_dir()) || (path.is_file() && is_compressed())
 }
 
 /// Describes an archive that cannot be decoded.

@@ -4,6 +4,7 @@ use super::Conductor;
 use super::members::Part;
 use crate::kernel::{Event, Job, Status};
 use gamekeeper_io::time::NS_PER_MS;
+use gamekeeper_reports::cli::print_error;
 use gamekeeper_reports::rundir::seconds;
 use std::sync::mpsc::Sender;
 
@@ -37,6 +38,9 @@ impl Conductor<'_> {
         if let Some(visit) = self.visit.take() {
             let mut output = String::new();
             let exit_code = self.run_visit(&visit, &mut output).await;
+            if let Err(why) = self.shared.inputs.borrow().check_available() {
+                print_error(&format!("warning: {why}"));
+            }
             let sent = visit.result.send(Visited { output, exit_code });
             sent.expect("the observer outlives the run");
         }

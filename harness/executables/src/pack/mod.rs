@@ -83,7 +83,7 @@ impl PackArgs {
     fn record(&self, system: &Executables) -> Result<Index, String> {
         let reject = |why: String| {
             format!(
-                "{}: {why}; restore the original files, or record its scenario.toml again with --scenario",
+                "{}: {why}; restore the original files with their modification times, or record its scenario.toml again with --scenario",
                 self.run.display()
             )
         };

@@ -177,6 +177,11 @@ fn path_that_was_not_recorded_does_not_pass_for_missing() {
     read("unused", 3, "the archive has no record of");
     read("listed/secret", 3, "the archive has no record of");
     read("*", 3, "the archive has no record of");
+    case.expect(
+        "exec run.simpack -- ls",
+        127,
+        "the archive has no record of",
+    );
     read("listed/absent", 1, "No such file");
     symlink(&case.inputs, case.path("inputs")).unwrap();
     case.expect("pack run --include inputs", 0, "/unused\n");
