@@ -41,7 +41,8 @@ if [ "$(id -u)" = 0 ]; then
     chown -R nobody "$work"
     user+=(setpriv --reuid nobody --regid nogroup --clear-groups)
 fi
-sed -n '/^## A first failure/,/^## A server and its clients/p' docs/EXECUTABLES.md | grep '^sim-exec ' >"$work/commands"
+# The section on gdb needs a compiler, and ci/steps/debugger/test.py covers it.
+sed -n '/^## Finding the cause with gdb/,/^## /d; /^## A first failure/,/^## A server and its clients/p' docs/EXECUTABLES.md | grep '^sim-exec ' >"$work/commands"
 while read -r command; do
     # Like the reader, use a seed that has failed on this machine.
     failures=(runs/seed-*)
