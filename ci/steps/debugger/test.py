@@ -115,6 +115,9 @@ class Debugger(unittest.TestCase):
         self.compile("c")
         self.record("./crash")
         self.debug([
+            ("rwatch target", ""),
+            ("reverse-continue", r"Value = .*0x0\n.*tick"),
+            ("delete", ""),
             ("reverse-finish", r"tick\(round\);"),
             ("step", r"doubled = 2"),
             ("next", r"\*target \+="),

@@ -206,11 +206,11 @@ fn copy_part(from: &[u8], offset: u64, len: usize, to: &mut [u8]) -> usize {
     len
 }
 
-/// Splits a range into aligned watchpoints. Returns `None` if the processor cannot watch it; gdb
-/// then emulates a watchpoint for reads with one for all accesses.
+/// Splits a range into aligned watchpoints. Returns `None` if the processor cannot watch it.
+/// The processor cannot watch only reads, but gdb then ignores the hits that change the value.
 fn split(mut address: u64, len: u64, kind: WatchKind) -> Option<Vec<Watchpoint>> {
     let end = address.checked_add(len)?;
-    if kind == WatchKind::Read || end > USER_ADDRESSES_END || len > 8 * WATCHPOINTS_MAX as u64 {
+    if end > USER_ADDRESSES_END || len > 8 * WATCHPOINTS_MAX as u64 {
         return None;
     }
     let mut parts = Vec::new();
@@ -219,7 +219,7 @@ fn split(mut address: u64, len: u64, kind: WatchKind) -> Option<Vec<Watchpoint>>
         parts.push(Watchpoint {
             address,
             len,
-            includes_reads: kind == WatchKind::ReadWrite,
+            includes_reads: kind != WatchKind::Write,
         });
         address += len;
     }
