@@ -11,7 +11,7 @@ use gamekeeper_io::simulated::mix;
 use gamekeeper_io::time::NS_PER_MS;
 use gamekeeper_runner::scenario::Problems;
 use gamekeeper_runner::shrink::Shrinker;
-use gamekeeper_tracee::Site;
+use gamekeeper_tracee::{Operand, Site};
 use gamekeeper_world::random::{RandomStream, fork};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, VecDeque};
@@ -34,6 +34,10 @@ const SITES_MAX: u64 = 500_000;
 /// An access is recent for this many hits of its thread.
 const RECENT_HITS: usize = 8;
 const OVERTAKING_HITS: u32 = 32;
+/// The range of passes between two preemptions at a point in a loop, and the probability, in
+/// thousandths, that another follows.
+const LOOP_PASSES: (u64, u64) = (16, 127);
+const LOOP_PERMILLE: u64 = 600;
 const REVISIT_PASSES_MAX: u64 = 63;
 /// Long preemptions draw on a credit, so that they do not add up to the timeouts of a correct test.
 /// The credit grows back by a fraction of the virtual time.
@@ -82,42 +86,65 @@ pub struct Schedule {
 impl Schedule {
     pub(crate) fn sample(seed: u64) -> Schedule {
         let mut rng = fork(seed, "schedule");
-        let dense = Schedule {
+        // The threads start together, and take turns at each new point.
+        let lockstep = Schedule {
             one_in: 1,
-            passes: rng.pick(&[1, 1, 2, 3]),
-            revisits: rng.pick(&[0, 0, 16]),
-            shortest_us: 16,
-            longest_us: rng.pick(&[127, 127, 1_023]),
-            scope: rng.pick(&[Scope::Program, Scope::Shared, Scope::Shared]),
-            parent_factor: rng.pick(&[0, 0, 0, 1, 4, 8]),
-            overtakes: rng.chance(700),
+            passes: 1,
+            revisits: 0,
+            shortest_us: 32,
+            longest_us: rng.pick(&[127, 1_023, 1_023]),
+            scope: Scope::Program,
+            parent_factor: 0,
+            overtakes: false,
             from_hit: 0,
             to_hit: u32::MAX,
         };
+        let overtaking = Schedule {
+            scope: Scope::Shared,
+            overtakes: true,
+            passes: rng.pick(&[1, 2]),
+            longest_us: 127,
+            ..lockstep
+        };
+        let mixed = Schedule {
+            passes: rng.pick(&[1, 2, 4]),
+            revisits: rng.pick(&[0, 2, 16]),
+            scope: rng.pick(&[Scope::Program, Scope::Shared, Scope::Shared]),
+            parent_factor: rng.pick(&[1, 1, 4, 8]),
+            overtakes: rng.chance(500),
+            ..lockstep
+        };
+        // Python switches threads only after 5 ms, and Go after 10 ms.
+        let time_slices = Schedule {
+            one_in: 4_096,
+            revisits: 16,
+            shortest_us: 6_000,
+            longest_us: 16_383,
+            parent_factor: 1,
+            ..lockstep
+        };
         // Consecutive seeds take turns, so that a short sweep has every kind.
-        match seed % 10 {
-            2 => Schedule {
+        match seed % 16 {
+            0 | 5 | 10 => lockstep,
+            1 | 6 | 9 | 13 => overtaking,
+            3 | 11 => time_slices,
+            4 => Schedule {
                 scope: Scope::Atomics,
                 passes: 32,
-                ..dense
+                ..lockstep
             },
-            // Python switches threads only after 5 ms, and Go after 10 ms.
-            4 | 9 => Schedule {
-                one_in: rng.pick(&[4, 2_048, 2_048]),
-                revisits: 256,
-                shortest_us: 4_096,
-                longest_us: 16_383,
-                parent_factor: 1,
-                overtakes: false,
-                ..dense
-            },
-            7 => Schedule {
+            8 => Schedule {
                 scope: Scope::All,
                 one_in: rng.pick(&[1, 4, 16]),
-                revisits: 64,
-                ..dense
+                ..mixed
             },
-            _ => dense,
+            12 => Schedule {
+                one_in: 2,
+                shortest_us: 256,
+                scope: Scope::Shared,
+                ..time_slices
+            },
+            _ => mixed,
         }
     }
 
@@ -195,7 +222,7 @@ pub struct Pass {
     pub thread: i32,
     pub now_ns: u64,
     /// The address that the thread is about to use, unless that is on its stack.
-    pub operand: Option<u64>,
+    pub operand: Option<Operand>,
     /// Whether the thread has created another since it last waited.
     pub is_spawning: bool,
 }
@@ -214,30 +241,42 @@ pub struct Visits {
     /// The points without passes left, in the order of their last hits.
     spent: Vec<Point>,
     /// The operands of each thread's latest hits. The first has not been accessed yet.
-    recent: BTreeMap<i32, VecDeque<u64>>,
+    recent: BTreeMap<i32, VecDeque<Operand>>,
     /// The thread that overtakes, and for how many more hits.
     overtaker: Option<(i32, u32)>,
 }
 
 impl Visits {
-    /// Records the operand of a hit. Returns true if the thread is overtaking another.
+    /// Records the operand of a hit. Returns false if there is none, or if a call only passes the
+    /// previous one on, as the layers of an unoptimised library do.
     fn record_access(&mut self, pass: &Pass) -> bool {
-        if let Some(operand) = pass.operand {
-            let own = self.recent.entry(pass.thread).or_default();
-            own.push_front(operand);
-            own.truncate(RECENT_HITS);
-            let mut others = self.recent.iter().filter(|(id, _)| **id != pass.thread);
-            if self.overtaker.is_none()
-                && others.any(|(_, recent)| recent.iter().skip(1).any(|it| *it == operand))
-            {
-                self.overtaker = Some((pass.thread, OVERTAKING_HITS));
-            }
+        let Some(operand) = pass.operand else {
+            return false;
+        };
+        let own = self.recent.entry(pass.thread).or_default();
+        if operand.is_argument && own.front() == Some(&operand) {
+            return false;
         }
+        own.push_front(operand);
+        own.truncate(RECENT_HITS);
+        let others = self.recent.iter().filter(|(id, _)| **id != pass.thread);
+        let mut accessed = others.flat_map(|(_, recent)| recent.iter().skip(1));
+        if self.overtaker.is_none()
+            && !pass.is_spawning
+            && accessed.any(|it| it.address == operand.address)
+        {
+            self.overtaker = Some((pass.thread, OVERTAKING_HITS));
+        }
+        true
+    }
+
+    /// Counts a hit of the thread `id`. Returns true if that thread is overtaking another.
+    fn continue_overtaking(&mut self, id: i32) -> bool {
         let Some((thread, hits)) = self.overtaker else {
             return false;
         };
         self.overtaker = hits.checked_sub(1).map(|hits| (thread, hits));
-        thread == pass.thread
+        thread == id
     }
 
     pub fn is_armed(&self, point: Point) -> bool {
@@ -272,11 +311,9 @@ impl Scheduler {
 
     /// May arm a spent point again. Prefers recent ones, which a thread is likely to pass again.
     pub fn revisit(&mut self, visits: &mut Visits) -> Option<Point> {
-        let wanted = u64::from(self.schedule.revisits);
-        if visits.spent.is_empty() || self.rng.range(0, wanted + self.revisits) >= wanted {
+        if visits.spent.is_empty() || !self.admit_revisit() {
             return None;
         }
-        self.revisits += 1;
         let count = visits.spent.len();
         let age = self.rng.log_range(1, count as u64) as usize;
         let point = visits.spent.remove(count - age);
@@ -288,6 +325,48 @@ impl Scheduler {
         Some(point)
     }
 
+    /// Decides on one more revisit. Their number grows with the square root of the opportunities.
+    fn admit_revisit(&mut self) -> bool {
+        let wanted = u64::from(self.schedule.revisits);
+        let is_admitted = self.rng.range(0, wanted + self.revisits) < wanted;
+        self.revisits += u64::from(is_admitted);
+        is_admitted
+    }
+
+    /// Counts a pass of an armed point. Returns a random number if the hit is chosen for a preemption.
+    fn count_hit(&mut self, visits: &mut Visits, point: Point) -> Option<u64> {
+        self.hits = self.hits.saturating_add(1);
+        let visit = visits.points.entry(point).or_insert(Visit {
+            passes_left: self.schedule.passes.into(),
+            is_revisit: false,
+        });
+        visit.passes_left -= 1;
+        let chosen = if visit.is_revisit {
+            (visit.passes_left == 0).then(|| self.rng.word())
+        } else {
+            // This does not depend on earlier preemptions, so that shrinking can remove those.
+            let random = mix(mix(mix(self.seed) ^ key_of(point)) ^ visit.passes_left);
+            random
+                .is_multiple_of(self.schedule.one_in.into())
+                .then_some(random)
+        };
+        if visit.passes_left == 0 {
+            // A loop without system calls offers no later opportunity to arm its points.
+            let stays_armed = if visit.is_revisit {
+                self.rng.chance(LOOP_PERMILLE)
+            } else {
+                self.admit_revisit()
+            };
+            if stays_armed {
+                visit.passes_left = self.rng.log_range(LOOP_PASSES.0, LOOP_PASSES.1);
+                visit.is_revisit = true;
+            } else {
+                visits.spent.push(point);
+            }
+        }
+        chosen
+    }
+
     /// Records that a thread passes a point, and returns for how many nanoseconds it is preempted.
     /// `others_idle_ns` returns the time until another thread can run.
     pub fn pass(
@@ -297,44 +376,30 @@ impl Scheduler {
         others_idle_ns: impl FnOnce() -> u64,
     ) -> Option<u64> {
         let schedule = self.schedule;
-        let Pass { point, now_ns, .. } = *pass;
-        let visit = visits.points.entry(point).or_insert(Visit {
-            passes_left: schedule.passes.into(),
-            is_revisit: false,
-        });
-        visit.passes_left = visit.passes_left.checked_sub(1)?;
-        if visit.passes_left == 0 {
-            visits.spent.push(point);
+        let now_ns = pass.now_ns;
+        if !visits.is_armed(pass.point) {
+            return None;
         }
         let is_in_range = (schedule.from_hit..schedule.to_hit).contains(&self.hits);
-        self.hits = self.hits.saturating_add(1);
-        // A first visit does not depend on earlier preemptions, so that shrinking can remove those.
-        let random = if visit.is_revisit {
-            self.rng.word()
-        } else {
-            mix(mix(mix(self.seed) ^ key_of(point)) ^ visit.passes_left)
-        };
-        let is_chosen = if visit.is_revisit {
-            visit.passes_left == 0
-        } else {
-            random.is_multiple_of(schedule.one_in.into())
-        };
-        let is_private = schedule.scope == Scope::Shared
-            && matches!(point, Point::Instruction(_))
-            && pass.operand.is_none();
-        let is_overtaking = schedule.overtakes && !pass.is_spawning && visits.record_access(pass);
+        let chosen = self.count_hit(visits, pass.point);
+        let is_shared = visits.record_access(pass);
+        let is_in_scope = is_shared
+            || schedule.scope != Scope::Shared
+            || !matches!(pass.point, Point::Instruction(_));
+        let is_overtaking = schedule.overtakes && visits.continue_overtaking(pass.thread);
         let factor = if pass.is_spawning {
             schedule.parent_factor.into()
         } else {
             1
         };
-        if !is_chosen || !is_in_range || is_private || is_overtaking || factor == 0 {
+        let random = chosen?;
+        if !is_in_range || !is_in_scope || is_overtaking || factor == 0 {
             return None;
         }
         let debt_ns = self.repaid_ns.saturating_sub(now_ns) / CREDIT_DIVISOR;
         let allowed_ns = (CREDIT_NS.saturating_sub(debt_ns) / 4).max(SHORT_NS);
         let longest_ns = allowed_ns.min(u64::from(schedule.longest_us) * 1000 * factor);
-        let shortest_ns = (longest_ns / 4).min(u64::from(schedule.shortest_us) * 1000 * factor);
+        let shortest_ns = (longest_ns / 2).min(u64::from(schedule.shortest_us) * 1000 * factor);
         let for_ns = fork(random, "duration").log_range(shortest_ns, longest_ns);
         if others_idle_ns() > for_ns {
             return None;

@@ -19,6 +19,14 @@ const PAGE_BYTES: u64 = 4096;
 /// The sites of real files, which all runs of a sweep share.
 static DECODED: Mutex<BTreeMap<FileVersion, Arc<Sites>>> = Mutex::new(BTreeMap::new());
 
+/// An address that an instruction uses.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub struct Operand {
+    pub address: u64,
+    /// Whether the instruction is a call, which only passes the address on.
+    pub is_argument: bool,
+}
+
 /// The code of a file in an address space.
 #[derive(Clone)]
 struct Module {
@@ -199,10 +207,16 @@ impl Thread {
 
     /// Returns the first of [`Thread::next_accesses`], unless it is a small integer or lies in the
     /// innermost stack frames.
-    pub fn next_shared_access(&self) -> Option<u64> {
-        let address = *self.next_accesses().first()?;
-        (address >= PAGE_BYTES && address.abs_diff(self.registers.rsp) >= PAGE_BYTES)
-            .then_some(address)
+    pub fn next_shared_access(&self) -> Option<Operand> {
+        let accesses = self.next_accesses();
+        let address = *accesses.first()?;
+        let is_argument = accesses.len() > 1;
+        (address >= PAGE_BYTES && address.abs_diff(self.registers.rsp) >= PAGE_BYTES).then_some(
+            Operand {
+                address,
+                is_argument,
+            },
+        )
     }
 
     /// Returns the address that the next instruction accesses, or the first two arguments of a call.

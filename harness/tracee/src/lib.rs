@@ -51,6 +51,7 @@ mod symbols;
 mod thread;
 mod tracer;
 
+pub use breakpoints::Operand;
 pub use cpu::Cpu;
 pub use debug::{Debugger, RegisterFile, Traps, WATCHPOINTS_MAX, Watchpoint};
 pub use declared::DeclaredLoop;

@@ -9,9 +9,6 @@ use crate::stalls::Point;
 use gamekeeper_tracee::{self as tracee, Load, Stop};
 use std::collections::BTreeSet;
 
-/// With more than one, the preemptions in a loop without system calls sustain themselves.
-const REVISITS_PER_TURN: usize = 2;
-
 /// The preemption that a thread is in.
 pub(super) struct Preemption {
     point: Point,
@@ -82,10 +79,8 @@ impl Task {
         if self.others_idle_ns() == u64::MAX {
             return Ok(());
         }
-        for _ in 0..REVISITS_PER_TURN {
-            if let Some(Point::Instruction(address)) = scheduler.revisit(&mut visits) {
-                thread.restore_breakpoint(address)?;
-            }
+        if let Some(Point::Instruction(address)) = scheduler.revisit(&mut visits) {
+            thread.restore_breakpoint(address)?;
         }
         Ok(())
     }

@@ -171,7 +171,10 @@ impl Task {
         let began_ns = self.kernel.runtime.true_ns();
         let previous = self.call.replace(number);
         self.thread.pending_call.set(call);
-        if matches!(call, Some(Sysno::clone | Sysno::clone3)) {
+        // The threads of a scheduler such as Go's cannot be joined, and their creator is no parent
+        // of their work.
+        let is_joinable = args[0] & libc::CLONE_CHILD_CLEARTID as u64 != 0;
+        if call == Some(Sysno::clone3) || call == Some(Sysno::clone) && is_joinable {
             self.is_spawning.set(true);
         }
         let result = match call {

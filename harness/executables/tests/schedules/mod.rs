@@ -56,7 +56,12 @@ fn c_bugs_are_found_and_stay_replayable_and_their_twins_pass() {
             1,
             evidence,
         );
-        expect(&dir, &format!("run -- ./test {case} fixed"), 0, "50 valid");
+        expect(
+            &dir,
+            &format!("run -- ./test {case} fixed"),
+            0,
+            ": valid 50",
+        );
         let run = found
             .lines()
             .find_map(|it| it.strip_prefix("run dir"))
@@ -78,7 +83,7 @@ fn lost_update_in_a_rust_test_is_found_and_its_twin_passes() {
         1,
         "right: 40000",
     );
-    expect(&dir, "run -- ./test fixed", 0, "50 valid");
+    expect(&dir, "run -- ./test fixed", 0, ": valid 50");
 }
 
 #[test]
@@ -87,13 +92,13 @@ fn exit_code_is_the_verdict_and_limits_are_reported() {
         return;
     };
     for (arguments, code, text) in [
-        ("-- ./test waits", 0, "1 valid"),
+        ("-- ./test waits", 0, ": valid 1"),
         ("-- ./test jit", 0, "JIT code"),
         ("-- false", 1, "test failed"),
         (
             r#"-- echo '{"type":"ok","f":"read","value":7}'"#,
             0,
-            "1 valid",
+            ": valid 1",
         ),
         ("-- sh -c 'mkfifo pipe; cat pipe'", 1, "invalid: deadlock"),
         (
@@ -106,7 +111,7 @@ fn exit_code_is_the_verdict_and_limits_are_reported() {
         (
             r#"--env PASSED --env 'SET={id}' -- sh -c '[ "$PASSED,$HIDDEN,${#SET}" = 1,,4 ]'"#,
             0,
-            "1 valid",
+            ": valid 1",
         ),
     ] {
         let printed = expect(&dir, &format!("run --seeds 0..1 {arguments}"), code, text);
@@ -141,7 +146,7 @@ fn changes_to_the_current_directory_stay_in_the_simulator() {
             &dir,
             &format!("run --seeds 0..2 -- sh -exc '{SCRIPT}'"),
             0,
-            "2 valid",
+            ": valid 2",
         );
         for file in &files {
             assert_eq!(fs::read_to_string(file).unwrap(), "old\n");
