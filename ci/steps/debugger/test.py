@@ -210,6 +210,16 @@ class Debugger(unittest.TestCase):
         os.remove("system.toml")
         self.debug([("backtrace", r"round=20\)"), ("info sharedlibrary", r"Yes .*target:.*libc")], run="failure.simpack")
 
+    def test_archive_has_symbols_and_sources_at_the_end_of_the_run(self):
+        Path("idle.c").write_text("#include <unistd.h>\nint main(void) { pause(); /* in the archive */ }\n")
+        subprocess.run([*COMPILERS["c"], "-o", "idle", "idle.c"], check=True)
+        Path("system.toml").write_text("copy = ['idle']\n[[server]]\ncommand = 'exec ./idle'")
+        self.sim_exec(0, "--system=system.toml", "--seed=0", "--intensity=0", "--out=run")
+        self.sim_exec(0, "pack", "run", "--include=idle.c")
+        os.remove("idle")
+        os.remove("idle.c")
+        self.debug([("list main", "in the archive")], run="run.simpack")
+
     def test_tutorial(self):
         source = SOURCES.parents[2] / "examples/reload/reload.c"
         subprocess.run([*COMPILERS["c"], "-o", "reload", source], check=True)

@@ -136,6 +136,11 @@ int main(int argc, char **argv) {
     if (strcmp(argv[1], "probe") == 0) return syscall(SYS_inotify_init) < 0;
     if (strcmp(argv[1], "cycle") == 0) poll_flag(31, 0);
     if (strcmp(argv[1], "count") == 0) poll_flag(-1, 0);
+    if (strcmp(argv[1], "count-then-fault") == 0) {
+        pthread_create(&(pthread_t){0}, NULL, set_flag, NULL);
+        for (volatile unsigned long count = 0; !flag; count++) {}
+        *(volatile int *)8 = 1;
+    }
     if (strcmp(argv[1], "delay") == 0) poll_flag(0, 100000);
     if (strcmp(argv[1], "missing") == 0) use_missing_features();
     if (strcmp(argv[1], "overflow") == 0) ((volatile char *)malloc(1))[argc] = 0;

@@ -200,6 +200,11 @@ fn each_kind_of_failure_has_its_verdict() {
             "the files",
         ),
         (
+            server("{dir}/misbehave count-then-fault"),
+            "invalid: server crashed",
+            "SIGSEGV",
+        ),
+        (
             server("{dir}/misbehave compute"),
             "invalid: endless computation",
             "in main (0x",

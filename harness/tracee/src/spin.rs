@@ -212,6 +212,9 @@ impl Thread {
             && let Some(watch) = std::mem::take(polling).suspect
         {
             watch.has_ended.set(true);
+        } else if let (Stop::Fault(_), Some(watch)) = (stop, &polling.suspect) {
+            // The thread may have left the loop, and crashed before its next call.
+            watch.has_ended.set(true);
         }
         Ok(())
     }

@@ -300,7 +300,8 @@ impl<'a> Conductor<'a> {
         Ok(Finished {
             run,
             history: std::mem::take(&mut self.history),
-            inputs: self.shared.inputs.take(),
+            // A debugger still reads files when the machines stop.
+            inputs: self.shared.inputs.borrow().clone(),
         })
     }
 

@@ -14,6 +14,7 @@ pub use choice::{Fate, Lifetime};
 
 use crate::conductor::Observation;
 use crate::export::check_replay;
+use crate::source::Tree;
 use crate::system::Executables;
 use agent::{Cause, Role};
 use choice::Selection;
@@ -24,10 +25,10 @@ use gamekeeper_world::lock;
 use session::{DIVERGED, POLL_INTERVAL, Replayer, Session};
 use signal_hook::consts::SIGINT;
 use std::ffi::OsString;
-use std::fs::Permissions;
+use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt;
 use std::os::unix::net::UnixListener;
-use std::path::PathBuf;
+use std::path::{Component, Path, PathBuf};
 use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, OnceLock};
@@ -107,7 +108,7 @@ impl DebugArgs {
                 place += &format!(", just before it {}", process.fate);
             }
             print(&format!("debugging  {place}\n"))?;
-            let code = self.serve(&mut session)?;
+            let code = self.serve(&mut session, system.config.source().tree())?;
             let run = session.finish()?;
             check_replay(&self.run, &recorded, &run)?;
             let fingerprint = run.outcome.fingerprint;
@@ -119,7 +120,7 @@ impl DebugArgs {
     }
 
     /// Serves one connection, and returns the exit code.
-    fn serve(&self, session: &mut Session) -> Result<u8, String> {
+    fn serve(&self, session: &mut Session, archive: Option<&Tree>) -> Result<u8, String> {
         let directory = tempfile::Builder::new()
             .prefix("sim-exec-")
             .permissions(Permissions::from_mode(0o700))
@@ -127,9 +128,17 @@ impl DebugArgs {
             .map_err(socket_error)?;
         let path = directory.path().join("gdb");
         let listener = UnixListener::bind(&path).map_err(socket_error)?;
-        let connect = format!("target remote {}", path.display());
+        let mut commands = Vec::new();
+        if let Some(archive) = archive {
+            let sources = directory.path().join("sources");
+            copy_sources(archive, &sources).map_err(socket_error)?;
+            commands.push(format!("directory {}", sources.display()));
+        }
+        commands.push(format!("target remote {}", path.display()));
         if self.listen {
-            print(&format!("connect    {connect}\n"))?;
+            for command in &commands {
+                print(&format!("connect    {command}\n"))?;
+            }
             let (socket, _) = listener.accept().map_err(socket_error)?;
             return stub::serve(session, &socket).map(|()| 0);
         }
@@ -137,16 +146,17 @@ impl DebugArgs {
         let has_gdb_exited = Arc::new(AtomicBool::new(false));
         signal_hook::flag::register_conditional_default(SIGINT, has_gdb_exited.clone())
             .map_err(|error| format!("cannot install a signal handler: {error}"))?;
-        let code = self.run_gdb(session, &listener, &connect);
+        let code = self.run_gdb(session, &listener, &commands);
         has_gdb_exited.store(true, Relaxed);
         code
     }
 
+    #[expect(clippy::disallowed_methods, reason = "gdb starts in real time")]
     fn run_gdb(
         &self,
         session: &mut Session,
         listener: &UnixListener,
-        connect: &str,
+        commands: &[String],
     ) -> Result<u8, String> {
         let gdb_error = |error| {
             let name = self.gdb.display();
@@ -156,7 +166,8 @@ impl DebugArgs {
         let mut gdb = Command::new(&self.gdb)
             .args(["-quiet", "-ex", "set remotetimeout 600"])
             // The stub would reject the call's writes, but gdb explains this setting better.
-            .args(["-ex", "set may-call-functions off", "-ex", connect])
+            .args(["-ex", "set may-call-functions off"])
+            .args(commands.iter().flat_map(|command| ["-ex", command]))
             .args(&self.gdb_args)
             .spawn()
             .map_err(gdb_error)?;
@@ -175,6 +186,28 @@ impl DebugArgs {
         let status = gdb.wait().map_err(gdb_error)?;
         served.map(|()| u8::from(!status.success()))
     }
+}
+
+/// Copies the source files of an archive below `to`, because gdb reads them only from real files.
+fn copy_sources(archive: &Tree, to: &Path) -> io::Result<()> {
+    const EXTENSIONS: [&str; 13] = [
+        "S", "c", "cc", "cpp", "cxx", "go", "h", "hh", "hpp", "inc", "rs", "s", "zig",
+    ];
+    fs::create_dir(to)?;
+    for (path, hash) in &archive.index.hashes {
+        let is_source = EXTENSIONS
+            .iter()
+            .any(|it| path.extension() == Some(it.as_ref()));
+        if is_source && hash.is_some() {
+            let names = path
+                .components()
+                .filter(|it| matches!(it, Component::Normal(_)));
+            let copy = to.join(PathBuf::from_iter(names));
+            fs::create_dir_all(copy.parent().unwrap_or(to))?;
+            io::copy(&mut archive.open(path)?, &mut fs::File::create(copy)?)?;
+        }
+    }
+    Ok(())
 }
 
 fn socket_error(error: io::Error) -> String {

@@ -84,7 +84,8 @@ pub struct Tree {
 }
 
 impl Tree {
-    pub(super) fn open(&self, path: &Path) -> io::Result<File> {
+    /// Opens a file by its canonical path.
+    pub fn open(&self, path: &Path) -> io::Result<File> {
         File::open(self.store.path(&self.index.hash(path)?))
     }
 }
