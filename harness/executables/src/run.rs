@@ -30,6 +30,9 @@ pub struct Arguments {
     /// End a run as unknown after this much real CPU time.
     #[arg(long, value_name = "SECONDS", default_value = "60")]
     cpu_limit_s: NonZeroU32,
+    /// Start the clock at this Unix time (default: the coming midnight, UTC).
+    #[arg(long, value_name = "SECONDS")]
+    start_time: Option<u32>,
     #[command(flatten)]
     batch: BatchArgs,
     /// The program and its arguments.
@@ -42,6 +45,7 @@ struct SystemFile {
     syscall_limit: NonZeroU32,
     cpu_limit_s: NonZeroU32,
     compute_limit_s: u16,
+    start_time: u32,
     test: Test,
 }
 
@@ -58,6 +62,7 @@ impl Arguments {
                 .div_ceil(6)
                 .try_into()
                 .unwrap_or(u16::MAX),
+            start_time: self.start_time.unwrap_or_else(coming_midnight),
             test: self.test()?,
         };
         let text = toml::to_string(&file).expect("a system file always serializes");
@@ -74,6 +79,13 @@ impl Arguments {
         let mut variables = BTreeMap::from_iter(env::var("PATH").map(|it| ("PATH".into(), it)));
         for text in &self.env {
             let (name, value) = parse_variable(text)?;
+            let is_identifier = name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_')
+                && !name.starts_with(|c: char| c.is_ascii_digit());
+            if !is_identifier {
+                return Err(format!(
+                    "--env {name}: a shell drops such a name; run `env {name}=VALUE COMMAND`"
+                ));
+            }
             variables.insert(name.to_string(), value);
         }
         if let Some(search_path) = variables.get("PATH") {
@@ -91,6 +103,18 @@ impl Arguments {
             env: variables,
         })
     }
+}
+
+/// A time after the last change of every real file, because tools such as make compare such times.
+#[allow(
+    clippy::disallowed_methods,
+    clippy::disallowed_types,
+    reason = "the system file records the result"
+)]
+fn coming_midnight() -> u32 {
+    const DAY_S: u32 = 86_400;
+    let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH);
+    (now.unwrap_or_default().as_secs() as u32 + 1).next_multiple_of(DAY_S)
 }
 
 fn parse_variable(text: &str) -> Result<(&str, String), String> {

@@ -125,6 +125,7 @@ impl Executables {
     pub(crate) fn open_in(source: Source, path: &Path) -> Result<Executables, String> {
         let config = Config::read(source, path)?;
         platform::check_cpu(config.cpu, Cpu::Host)?;
+        gamekeeper_tracee::raise_limits()?;
         // Run the check on a new thread, because a tracer pins its thread to one CPU.
         world::on_new_thread(0, check_tracing).unwrap_or(Ok(())).map_err(|reason| {
             format!(

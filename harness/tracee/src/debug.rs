@@ -180,7 +180,7 @@ impl Thread {
         if status != Status::Signal(libc::SIGTRAP) {
             return Ok((status, has_expired));
         }
-        self.registers = ptrace::getregs(self.tid)?;
+        self.fetch_registers()?;
         if ptrace::getsiginfo(self.tid)?.si_code == libc::SI_KERNEL {
             if !replaced.contains_key(&(self.registers.rip - 1)) {
                 return Ok((status, has_expired));

@@ -128,18 +128,21 @@ fn recognise(code: &[u8], at: usize, trap: &Trap) -> Option<Mnemonic> {
     if !trap.mnemonics.contains(&found) || found == Cpuid && !sets_leaf {
         return None;
     }
-    let mut following = decoder.iter().take_while(is_plausible);
-    let is_code = if matches!(found, Rdrand | Rdseed) {
-        // The carry flag reports success.
-        let tests = [Jb, Jae, Setb, Setae, Cmovb, Cmovae, Adc, Sbb];
-        following
+    let following = Vec::from_iter(
+        decoder
+            .iter()
+            .take_while(is_plausible)
+            .take(PLAUSIBLE_RUN + 1),
+    );
+    // The carry flag reports the success of `rdrand`.
+    let tests = [Jb, Jae, Setb, Setae, Cmovb, Cmovae, Adc, Sbb];
+    let is_tested = matches!(found, Rdrand | Rdseed)
+        && following
+            .iter()
             .take(TEST_DISTANCE)
-            .any(|it| tests.contains(&it.mnemonic()))
-    } else {
-        let is_long =
-            plausible >= PLAUSIBLE_RUN || following.nth(PLAUSIBLE_RUN - plausible).is_some();
-        is_long || is_all_plausible && !decoder.can_decode()
-    };
+            .any(|it| tests.contains(&it.mnemonic()));
+    let is_long = plausible >= PLAUSIBLE_RUN || plausible + following.len() > PLAUSIBLE_RUN;
+    let is_code = is_tested || is_long || is_all_plausible && !decoder.can_decode();
     is_code.then_some(found)
 }
 

@@ -10,7 +10,7 @@ use crate::{Program, Result, Tracer};
 use nix::errno::Errno;
 use nix::sched::{CloneFlags, clone};
 use nix::sys::personality::{self, Persona};
-use nix::sys::resource::{Resource, setrlimit};
+use nix::sys::resource::{RLIM_INFINITY, Resource, getrlimit, setrlimit};
 use nix::sys::signal::{SigSet, Signal};
 use nix::sys::{prctl, ptrace};
 use nix::unistd::{Pid, chdir, dup2_stderr, dup2_stdin, dup2_stdout, setpgid};
@@ -26,6 +26,26 @@ const LAUNCH_STACK_BYTES: usize = 64 << 10;
 pub(crate) const EXECUTABLE_FD: i32 = libc::STDIN_FILENO;
 pub(crate) const INTERPRETER_FD: i32 = libc::STDOUT_FILENO;
 pub(crate) const CLOCK_FD: i32 = libc::STDERR_FILENO;
+
+/// Raises the soft limits of this process that would otherwise change a run.
+///
+/// # Errors
+///
+/// Names a hard limit that is too low.
+pub fn raise_limits() -> std::result::Result<(), String> {
+    /// Each process has a timer, which counts as a pending signal.
+    const SIGNALS: u64 = 256;
+    for (resource, option, needed) in [
+        (Resource::RLIMIT_AS, 'v', RLIM_INFINITY),
+        (Resource::RLIMIT_DATA, 'd', RLIM_INFINITY),
+        (Resource::RLIMIT_STACK, 's', STACK_BYTES),
+        (Resource::RLIMIT_SIGPENDING, 'i', SIGNALS),
+    ] {
+        getrlimit(resource).and_then(|(soft, hard)| setrlimit(resource, soft.max(needed), hard))
+.map_err(|_| format!("the hard limit `ulimit -H{option}` would affect the simulated programs; remove it"))?;
+    }
+    Ok(())
+}
 
 /// Returns a traced child that has executed the empty program. The caller must reap it.
 pub(crate) fn launch(tracer: &Tracer, program: &Program<'_>) -> Result<Pid> {

@@ -55,6 +55,7 @@ pub use breakpoints::Operand;
 pub use cpu::Cpu;
 pub use debug::{Debugger, RegisterFile, Traps, WATCHPOINTS_MAX, Watchpoint};
 pub use declared::DeclaredLoop;
+pub use launch::raise_limits;
 pub use layout::MappedFile;
 pub use load::Load;
 pub use loader::Executable;

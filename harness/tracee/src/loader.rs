@@ -62,7 +62,7 @@ impl<'a> Placed<'a> {
         };
         let end = start + (span.end - span.start);
         if start < stub::END || end > RESERVED.start || (start..end).contains(&VDSO) {
-            return Err(Errno::ENOEXEC);
+            return Err(Errno::EADDRINUSE);
         }
         let bias = start.wrapping_sub(span.start);
         Ok(Placed { executable, bias })

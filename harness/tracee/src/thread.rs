@@ -228,6 +228,26 @@ impl Thread {
         }
     }
 
+    /// Reads the registers. After a single step over `pushf`, removes the trap flag from the stack.
+    pub(crate) fn fetch_registers(&mut self) -> Result<()> {
+        const PUSHF: u8 = 0x9c;
+        let before = std::mem::replace(&mut self.registers, ptrace::getregs(self.tid)?);
+        if self.registers.rip == before.rip.wrapping_add(1)
+            && self.registers.rsp == before.rsp.wrapping_sub(8)
+            && self
+                .process
+                .read(before.rip, 1)
+                .is_ok_and(|code| code == [PUSHF])
+        {
+            let mut word = [0; 8];
+            self.process.read_into(self.registers.rsp, &mut word)?;
+            let flags = u64::from_le_bytes(word) & !TRAP_FLAG;
+            self.process
+                .write(self.registers.rsp, &flags.to_le_bytes())?;
+        }
+        Ok(())
+    }
+
     /// Reads the registers after a stop. Returns `None` if the stop does not concern the caller.
     pub(crate) fn classify(&mut self, status: Status) -> Result<Option<Stop>> {
         const FAULTS: [i32; 5] = [
@@ -237,7 +257,7 @@ impl Thread {
             libc::SIGILL,
             libc::SIGTRAP,
         ];
-        self.registers = ptrace::getregs(self.tid)?;
+        self.fetch_registers()?;
         let r = &mut self.registers;
         // After a step over `pushf` or `popf`, Linux takes the flag for the program's own and leaves
         // it set, so that every further instruction would trap.

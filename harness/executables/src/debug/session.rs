@@ -142,6 +142,16 @@ impl<'a> Session<'a> {
         self.replay.inspect(move |it| it.read_file(&path))
     }
 
+    /// Whether an address is in memory that cannot be executed.
+    pub fn is_data(&self, address: u64) -> bool {
+        let regions = self.replay.inspect(|it| it.tracee().regions().ok());
+        regions.iter().flatten().any(|it| {
+            it.addresses.contains(&address)
+                && it.access.starts_with('r')
+                && !it.access.contains('x')
+        })
+    }
+
     /// Runs forwards. The process never gets past its end, so that the user can still go back.
     pub fn resume(&mut self, request: Request, interrupt: Interrupt) -> Result<Cause, Aborted> {
         if self.halt.cause != Cause::End {

@@ -403,6 +403,10 @@ impl Breakpoints for Stub<'_, '_> {
 
 impl SwBreakpoint for Stub<'_, '_> {
     fn add_sw_breakpoint(&mut self, address: u64, _: usize) -> TargetResult<bool, Self> {
+        // The program would read such a breakpoint as data.
+        if !self.known_code.contains_key(&address) && self.session.is_data(address) {
+            return Ok(false);
+        }
         if let Some(code) = self.session.read(address, CODE_BYTES) {
             self.known_code.insert(address, code);
         }

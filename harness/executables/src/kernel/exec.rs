@@ -192,6 +192,9 @@ impl Kernel {
                     args,
                 }),
                 Err(errno @ (Errno::E2BIG | Errno::ENOEXEC)) => fail(errno),
+                Err(Errno::EADDRINUSE) => {
+                    unsupported("the executable needs addresses that the simulator reserves")
+                }
                 Err(Errno::EPERM) => {
                     unsupported("executing a real file from a `noexec` mount".to_string())
                 }

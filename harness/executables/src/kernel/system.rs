@@ -61,6 +61,10 @@ impl Task {
             let Rlimit { soft, hard } = self.read(new)?;
             match resource {
                 _ if soft > hard => return fail(Errno::EINVAL),
+                // Linux usually has no hard limit here.
+                RLIMIT_STACK if hard > before.hard => {
+                    return self.reject("setrlimit(RLIMIT_STACK)", Errno::EPERM);
+                }
                 _ if hard > before.hard => return fail(Errno::EPERM),
                 _ if soft < before.soft && !can_lower(resource, soft) => {
                     return unsupported(format!("resource limit {resource} is not simulated"));

@@ -154,3 +154,16 @@ fn changes_to_the_current_directory_stay_in_the_simulator() {
         assert!(!dir.path().join("created").exists());
     }
 }
+
+#[test]
+fn new_files_are_newer_than_real_ones() {
+    let Some(dir) = build("schedules-times", &C) else {
+        return;
+    };
+    expect(
+        &dir,
+        "run --seeds 0..1 -- sh -c ': > new; test new -nt test'",
+        0,
+        "valid 1",
+    );
+}
