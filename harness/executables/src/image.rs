@@ -23,7 +23,7 @@ type Result<T> = std::result::Result<T, String>;
 pub struct Image {
     name: String,
     /// The contents of `/etc/hosts`.
-    hosts: String,
+    pub hosts: String,
     node: Node,
     /// Whether the working directory is a writable view of the real one, instead of a disk.
     is_test: bool,

@@ -36,6 +36,7 @@ mod conductor;
 mod config;
 mod crash_points;
 mod debug;
+mod dns;
 mod exec;
 mod explore;
 mod export;

@@ -488,6 +488,11 @@ impl Machine {
         self.shared.machines.borrow().get(&ip)?.upgrade()
     }
 
+    /// The names of all machines, in the format of `/etc/hosts`.
+    pub fn hosts(&self) -> &str {
+        &self.image.hosts
+    }
+
     /// Returns the kernel that a datagram reaches and its latency, or `None` if it is lost.
     pub fn datagram_route(&self, to: Ipv4Addr) -> Option<(Rc<Kernel>, u64)> {
         let there = self.neighbour(to)?;

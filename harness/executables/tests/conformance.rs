@@ -149,8 +149,8 @@ macro_rules! families {
 }
 
 families!(
-    files, interfaces, locks, machine, mappings, names, options, pipes, polling, processes,
-    segments, signals, spinning, tcp, threads, timers, udp, unix
+    files, inotify, interfaces, locks, machine, mappings, names, options, pipes, polling,
+    processes, segments, signals, spinning, tcp, threads, timers, udp, unix
 );
 
 #[test]

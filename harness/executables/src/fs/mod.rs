@@ -297,6 +297,19 @@ impl Entry {
         }
     }
 
+    /// Replaces `.` or `..` with the entry that the directory has in its parent.
+    pub fn without_dots(&self) -> Entry {
+        let mut entry = self.clone();
+        if matches!(&self.name[..], b"." | b"..")
+            && let Some(inode) = &self.inode
+            && let Ok(directory) = inode.directory()
+        {
+            entry.parent = inode.parent();
+            entry.name = directory.borrow().name.clone();
+        }
+        entry
+    }
+
     fn describe(&self) -> String {
         format!("`{}`", self.path().escape_ascii())
     }

@@ -3,6 +3,7 @@
 use super::abi::{self, FileOwner, Iovec};
 use super::edges::Edges;
 use super::files::{NodeFile, check_alignment};
+use super::inotify::Inotify;
 use super::messages::Envelope;
 use super::pipe::PipeEnd;
 use super::poll::Epoll;
@@ -46,6 +47,7 @@ pub(super) enum Object {
     Pipe(PipeEnd),
     Socket(Rc<Socket>),
     Epoll(Epoll),
+    Inotify(Rc<Inotify>),
     /// An eventfd.
     Counter(Counter),
     /// A timerfd.
@@ -397,6 +399,7 @@ impl Task {
                 Ok(0)
             }
             (FIONREAD, Object::Pipe(end)) => self.write(argument, end.pipe.len() as u32),
+            (FIONREAD, Object::Inotify(instance)) => self.write(argument, instance.unread_bytes()),
             (FIONREAD, Object::Node(node)) => self.write::<u32>(
                 argument,
                 node.inode.size().saturating_sub(node.position.get()) as u32,
@@ -440,6 +443,7 @@ impl Task {
             }
             Object::Counter(counter) => self.read_counter(counter, into),
             Object::Timer(counter, _) => self.read_counter(counter, into),
+            Object::Inotify(instance) => self.read_inotify(instance, into),
             Object::Signals(set) => self.read_signalfd(set.get(), into),
             Object::Socket(_) | Object::Epoll(_) | Object::Output(_) => fail(Errno::EINVAL),
         };
@@ -495,9 +499,11 @@ impl Task {
                 };
                 self.wait(Wait::Io, file.deadline(), attempt).await
             }
-            Object::Counter(_) | Object::Timer(..) | Object::Signals(_) | Object::Epoll(_) => {
-                fail(Errno::EINVAL)
-            }
+            Object::Counter(_)
+            | Object::Timer(..)
+            | Object::Signals(_)
+            | Object::Epoll(_)
+            | Object::Inotify(_) => fail(Errno::EINVAL),
         }
     }
 

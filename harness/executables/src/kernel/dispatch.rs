@@ -61,6 +61,10 @@ impl Task {
             flock => self.sys_flock(ia, ib).await,
             pipe => self.sys_pipe(a, 0),
             pipe2 => self.sys_pipe(a, ib),
+            inotify_init => self.sys_inotify_init(0),
+            inotify_init1 => self.sys_inotify_init(ia),
+            inotify_add_watch => self.sys_inotify_add_watch(ia, At::cwd(b), c as u32),
+            inotify_rm_watch => self.sys_inotify_rm_watch(ia, ib),
             eventfd => self.sys_eventfd(a as u32, 0),
             eventfd2 => self.sys_eventfd(a as u32, ib),
             memfd_create => self.sys_memfd_create(b as u32),
@@ -303,7 +307,7 @@ impl Task {
             clone3 | rseq => fail(Errno::ENOSYS),
             // Features that are optional, or that older kernels lack. Programs fall back to other
             // calls, or report that they need them.
-            io_uring_setup | io_uring_enter | io_uring_register | io_setup | inotify_init | inotify_init1
+            io_uring_setup | io_uring_enter | io_uring_register | io_setup
             | statx | openat2 | copy_file_range | pidfd_open | pidfd_send_signal
             | membarrier | get_mempolicy | set_mempolicy | mbind | userfaultfd | seccomp | pkey_alloc
             | landlock_create_ruleset | futex_waitv | sched_getattr | sched_setattr => self.reject(call, Errno::ENOSYS),

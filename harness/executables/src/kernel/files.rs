@@ -2,6 +2,7 @@
 
 use super::abi::{self, Dirent, Stat, Statfs, TimeValue, Timespec};
 use super::descriptors::{Buffers, Object, OpenFile};
+use super::inotify::OpenLink;
 use super::task::{Task, Wait};
 use super::time::Deadline;
 use super::{Kernel, Result, USER, fail};
@@ -12,7 +13,7 @@ use gamekeeper_reports::rundir::TraceKind;
 use gamekeeper_runtime::Runtime;
 use libc::*;
 use nix::errno::Errno;
-use std::cell::{Cell, RefCell};
+use std::cell::{Cell, OnceCell, RefCell};
 use std::fs::File;
 use std::mem::offset_of;
 use std::ops::Range;
@@ -33,6 +34,8 @@ pub(super) struct NodeFile {
     pub(super) inode: Rc<Inode>,
     /// The absolute path at which it was opened.
     pub(super) path: Vec<u8>,
+    /// Set if a process has opened the file for I/O by a path.
+    pub(super) link: OnceCell<OpenLink>,
     /// For a directory, an index into `listing`.
     pub(super) position: Cell<u64>,
     /// The real file, opened for reading.
@@ -93,6 +96,7 @@ impl Kernel {
             known_failures: Cell::new(inode.failed_syncs()),
             inode,
             path,
+            link: OnceCell::new(),
             position,
             host,
             has_replaced_contents,
@@ -132,7 +136,9 @@ impl Task {
             (Kind::Device(Device::Random), _) => self.kernel.machine.random_bytes(len as usize),
             _ => Vec::new(),
         };
-
+        if !data.is_empty() {
+            node.notify(IN_ACCESS);
+        }
         Ok(data)
     }
 
@@ -177,6 +183,7 @@ impl Task {
         }
         self.kernel.fs().write(inode, at, data);
         machine.count_write(inode, len);
+        node.notify(IN_MODIFY);
         if offset.is_none() {
             node.position.set(at + len);
         }
@@ -440,7 +447,9 @@ impl Task {
         let is_replaced = len == 0 && node.inode.size() > 0;
         node.has_replaced_contents
             .update(|before| before || is_replaced);
-        self.resize(&node.inode, len).await
+        self.resize(&node.inode, len).await?;
+        node.notify(IN_MODIFY);
+        Ok(0)
     }
 
     pub(super) async fn sys_ftruncate(&self, fd: i32, len: u64) -> Result {
@@ -470,6 +479,7 @@ impl Task {
                         .allocate(end.saturating_sub(allocated_len(inode)))?;
                 }
                 self.kernel.fs().allocate(inode, end, mode != 0);
+                file.node()?.notify(IN_MODIFY);
                 Ok(0)
             }
             // Behave like a file system that cannot punch holes.
@@ -511,6 +521,7 @@ impl Task {
             records.extend(record);
         }
         self.write_bytes(address, &records)?;
+        node.notify(IN_ACCESS);
         Ok(records.len() as u64)
     }
 
@@ -523,9 +534,11 @@ impl Task {
             },
             Object::Output(_) => (S_IFIFO | 0o600, fd as u64 + 1),
             Object::Socket(socket) => (S_IFSOCK | 0o777, socket.incoming.number),
-            Object::Epoll(_) | Object::Counter(_) | Object::Timer(..) | Object::Signals(_) => {
-                (0o600, 1)
-            }
+            Object::Epoll(_)
+            | Object::Counter(_)
+            | Object::Timer(..)
+            | Object::Signals(_)
+            | Object::Inotify(_) => (0o600, 1),
         };
         let status = Stat {
             volume: 9,

@@ -9,6 +9,7 @@ use super::socket::{Address, Endpoint, Socket, State};
 use super::task::{Task, Wait, without_restart};
 use super::time::Deadline;
 use super::{Failure, Kernel, Result, fail, unsupported};
+use crate::dns::{self, NAME_SERVER};
 use libc::*;
 use nix::errno::Errno;
 use std::mem::offset_of;
@@ -80,6 +81,17 @@ impl Kernel {
     fn send_datagram(&self, sender: &Rc<Socket>, packet: Packet, data: Vec<u8>) {
         self.machine
             .print_message("sends", [packet.from, packet.to], &data);
+        if packet.to == NAME_SERVER {
+            if let Some(response) = dns::respond(self.machine.hosts(), &data) {
+                let reverse = Packet {
+                    from: packet.to,
+                    to: packet.from,
+                    ..packet
+                };
+                self.deliver_datagram(reverse, response);
+            }
+            return;
+        }
         // By default, only a connected socket learns that the port is closed.
         let connected = if sender.peer.borrow().is_some() || sender.queues_errors() {
             Rc::downgrade(sender)

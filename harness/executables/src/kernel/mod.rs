@@ -19,6 +19,7 @@ mod exec;
 mod executor;
 mod files;
 mod futex;
+mod inotify;
 mod interleaving;
 mod ipv6;
 mod locks;
@@ -164,6 +165,7 @@ pub struct Kernel {
     last_observed_ns: Cell<u64>,
     /// Counts the signals, for edge-triggered epoll on a signalfd.
     signals_sent: Cell<u64>,
+    notifier: Rc<inotify::Notifier>,
     futexes: RefCell<Vec<Weak<futex::Waiter>>>,
     locks: RefCell<Vec<locks::Lock>>,
     /// The locks that threads are waiting for.
@@ -199,6 +201,7 @@ impl Kernel {
             last_id: Cell::new((starts % 1000 * 1000) as i32 - 1),
             last_observed_ns: Cell::new(0),
             signals_sent: Cell::new(0),
+            notifier: Rc::default(),
             futexes: RefCell::default(),
             locks: RefCell::default(),
             lock_requests: RefCell::default(),

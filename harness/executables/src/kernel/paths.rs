@@ -94,7 +94,7 @@ impl Task {
     }
 
     /// True if the call refers to the descriptor itself.
-    fn is_descriptor(&self, at: At, flags: i32) -> Result<bool> {
+    pub(super) fn is_descriptor(&self, at: At, flags: i32) -> Result<bool> {
         Ok(flags & AT_EMPTY_PATH != 0 && (at.path == 0 || self.read_path(at.path)?.is_empty()))
     }
 
@@ -154,7 +154,9 @@ impl Task {
             self.kernel
                 .fs()
                 .create(entry, kind, mode & !self.process.state.borrow().umask);
-        Ok(created.inspect_err(|errno| self.explain_read_only(entry, *errno))?)
+        let inode = created.inspect_err(|errno| self.explain_read_only(entry, *errno))?;
+        self.kernel.notifier.report_creation(entry, &inode);
+        Ok(inode)
     }
 
     /// Logs an attempt to change the real machine's files, because many programs do not say which
@@ -201,6 +203,7 @@ impl Task {
             Some(_) if has(O_CREAT | O_EXCL) => return fail(Errno::EEXIST),
             Some(inode) => self.open_existing(&entry, inode.clone(), flags).await?,
         };
+        self.kernel.notifier.report_open(&entry, &file);
         self.add_file(file, 0, flags)
     }
 
@@ -253,7 +256,11 @@ impl Task {
     }
 
     /// Checks that a file can be opened. A running executable cannot be written.
-    fn check_access(&self, inode: &Inode, wanted: i32) -> std::result::Result<(), Errno> {
+    pub(super) fn check_access(
+        &self,
+        inode: &Inode,
+        wanted: i32,
+    ) -> std::result::Result<(), Errno> {
         inode.check_permission(wanted)?;
         let runs =
             |it: &Process| it.status.get().is_none() && it.state.borrow().program == inode.id;
@@ -269,7 +276,9 @@ impl Task {
             self.check_access(&inode, W_OK)?;
             self.kernel.copy_up(&inode)?;
         }
-        self.resize(&inode, len).await
+        self.resize(&inode, len).await?;
+        self.notify_at(at, 0, IN_MODIFY);
+        Ok(0)
     }
 
     pub(super) fn sys_fstatat(&self, at: At, address: u64, flags: i32) -> Result {
@@ -309,6 +318,7 @@ impl Task {
                     Object::Socket(socket) => {
                         format!("socket:[{}]", socket.incoming.number).into_bytes()
                     }
+                    Object::Inotify(_) => b"anon_inode:inotify".to_vec(),
                     _ => b"anon_inode:[unknown]".to_vec(),
                 }
             }
@@ -361,6 +371,7 @@ impl Task {
             return fail(Errno::ENOENT);
         }
         self.kernel.fs().link(&entry, &inode)?;
+        self.kernel.notifier.report_creation(&entry, &inode);
         Ok(0)
     }
 
@@ -375,6 +386,7 @@ impl Task {
         }
         let removed = self.kernel.fs().remove(&entry, flags & AT_REMOVEDIR != 0);
         removed.inspect_err(|errno| self.explain_read_only(&entry, *errno))?;
+        self.kernel.notifier.report_removal(&entry);
         Ok(0)
     }
 
@@ -398,6 +410,7 @@ impl Task {
             RENAME_EXCHANGE => return self.reject("renameat2(RENAME_EXCHANGE)", Errno::EINVAL),
             _ => return fail(Errno::EINVAL),
         }
+        self.kernel.notifier.report_rename(&from, &to);
         Ok(0)
     }
 
@@ -415,6 +428,7 @@ impl Task {
 
     pub(super) fn sys_fchmodat(&self, at: At, mode: u32, flags: i32) -> Result {
         self.own_inode(at, flags)?.permissions.set(mode & 0o7777);
+        self.notify_at(at, flags, IN_ATTRIB);
         Ok(0)
     }
 
@@ -423,6 +437,7 @@ impl Task {
         self.own_inode(at, flags)?;
         let is_kept = |id| matches!(id, USER | u32::MAX);
         if is_kept(user) && is_kept(group) {
+            self.notify_at(at, flags, IN_ATTRIB);
             Ok(0)
         } else {
             fail(Errno::EPERM)
@@ -436,10 +451,12 @@ impl Task {
         times: u64,
         flags: i32,
     ) -> Result {
-        let inode = self.own_inode(at, if at.path == 0 { AT_EMPTY_PATH } else { flags })?;
-        for (time, offset) in [
-            (&inode.accessed_ns, 0),
-            (&inode.modified_ns, size_of::<T>()),
+        let flags = if at.path == 0 { AT_EMPTY_PATH } else { flags };
+        let inode = self.own_inode(at, flags)?;
+        let mut mask = 0;
+        for (time, offset, event) in [
+            (&inode.accessed_ns, 0, IN_ACCESS),
+            (&inode.modified_ns, size_of::<T>(), IN_MODIFY),
         ] {
             let given = (times != 0).then(|| self.read::<T>(times.wrapping_add(offset as u64)));
             time.set(match given.transpose()?.map(T::into) {
@@ -447,7 +464,10 @@ impl Task {
                 Some(given) if given.nanoseconds != UTIME_NOW as u64 => given.to_ns()?,
                 _ => self.kernel.wall_ns(),
             });
+            // Linux reports a change of both times as `IN_ATTRIB`.
+            mask = if mask == 0 { event } else { IN_ATTRIB };
         }
+        self.notify_at(at, flags, mask);
         Ok(0)
     }
 

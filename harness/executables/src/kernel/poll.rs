@@ -79,6 +79,7 @@ fn watch(file: &OpenFile, wanted: i32, place: &Rc<Place>) {
         Object::Socket(socket) => watch(&socket.incoming.arrivals, &socket.outgoing().drains),
         Object::Counter(counter) => watch(&counter.additions, &counter.reads),
         Object::Timer(counter, _) => watch(&counter.additions, &counter.reads),
+        Object::Inotify(instance) => watch(&instance.arrivals, &Edges::default()),
         // These kinds of files are enqueued only when `epoll_wait` finds them ready.
         Object::Node(_) | Object::Output(_) | Object::Signals(_) | Object::Epoll(_) => {}
     }
@@ -103,6 +104,7 @@ impl Task {
         match &file.object {
             Object::Node(_) => Readiness::new(&[(EPOLLIN | EPOLLOUT, true)], 0, 0),
             Object::Output(_) => Readiness::new(&[(EPOLLOUT, true)], 0, 0),
+            Object::Inotify(instance) => instance.readiness(),
             Object::Pipe(end) => end.readiness(),
             Object::Socket(socket) => socket.readiness(),
             Object::Counter(counter) => {

@@ -8,6 +8,13 @@ structures! {
         len: u64 = iov_len,
     }
 
+    struct InotifyEvent = libc::inotify_event {
+        watch: i32 = wd,
+        mask: u32 = mask,
+        cookie: u32 = cookie,
+        name_len: u32 = len,
+    }
+
     struct Stat = libc::stat {
         volume: u64 = st_dev,
         inode: u64 = st_ino,

@@ -1,0 +1,57 @@
+//! The name server of a machine, for programs that send DNS queries instead of reading `/etc/hosts`.
+
+use simple_dns::rdata::{PTR, RData};
+use simple_dns::{CLASS, Name, OPCODE, Packet, PacketFlag, RCODE, ResourceRecord};
+use std::net::{Ipv4Addr, SocketAddrV4};
+
+/// The address of Docker's name server, which configuration files often contain.
+pub const NAME_SERVER: SocketAddrV4 = SocketAddrV4::new(Ipv4Addr::new(127, 0, 0, 11), 53);
+const TTL_S: u32 = 600;
+
+/// Responds to a query from `hosts`, which has the format of `/etc/hosts`. Returns `None` if the
+/// datagram is not a query.
+pub fn respond(hosts: &str, datagram: &[u8]) -> Option<Vec<u8>> {
+    let query = Packet::parse(datagram).ok()?;
+    if query.has_flags(PacketFlag::RESPONSE) {
+        return None;
+    }
+    let mut response = Packet::new_reply(query.id());
+    *response.opcode_mut() = query.opcode();
+    response.set_flags(PacketFlag::AUTHORITATIVE_ANSWER | PacketFlag::RECURSION_AVAILABLE);
+    if query.has_flags(PacketFlag::RECURSION_DESIRED) {
+        response.set_flags(PacketFlag::RECURSION_DESIRED);
+    }
+    match (query.opcode(), &query.questions[..]) {
+        (OPCODE::StandardQuery, [question]) => {
+            let name = question.qname.to_string();
+            let found = hosts.lines().filter_map(|line| find_record(line, &name));
+            let records = found
+                .map(|data| ResourceRecord::new(question.qname.clone(), CLASS::IN, TTL_S, data));
+            response.answers.extend(records);
+            // A name that only lacks the requested type, such as AAAA, is not an error.
+            if response.answers.is_empty() {
+                *response.rcode_mut() = RCODE::NameError;
+            }
+            response
+                .answers
+                .retain(|it| it.match_qtype(question.qtype) && it.match_qclass(question.qclass));
+            response.questions.push(question.clone());
+        }
+        (OPCODE::StandardQuery, _) => *response.rcode_mut() = RCODE::FormatError,
+        _ => *response.rcode_mut() = RCODE::NotImplemented,
+    }
+    response.build_bytes_vec_compressed().ok()
+}
+
+/// Returns the record that a line of `/etc/hosts` defines for `name`.
+fn find_record<'a>(line: &'a str, name: &str) -> Option<RData<'a>> {
+    let mut words = line.split_whitespace();
+    let ip: Ipv4Addr = words.next()?.parse().ok()?;
+    let [a, b, c, d] = ip.octets();
+    if name.eq_ignore_ascii_case(&format!("{d}.{c}.{b}.{a}.in-addr.arpa")) {
+        return Some(RData::PTR(PTR(Name::new_unchecked(words.next()?))));
+    }
+    words
+        .any(|word| word.eq_ignore_ascii_case(name))
+        .then(|| RData::A(ip.into()))
+}
