@@ -36,6 +36,7 @@ pub struct Program<'a> {
     pub random: [u8; 16],
     /// The user id and group id in the auxiliary vector.
     pub user: u32,
+    pub group: u32,
     /// The name under which the CPU time of the process and its children is counted.
     pub owner: &'a str,
 }
@@ -90,6 +91,7 @@ impl Tracer {
             env: &[],
             random: [0; 16],
             user: 0,
+            group: 0,
             owner: "",
         };
         self.spawn(&program).map(drop)

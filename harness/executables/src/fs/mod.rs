@@ -5,6 +5,7 @@
 //! directories are on the simulated [`Disk`]. Paths and symbolic links are resolved here and never
 //! by the real kernel, so no path leads to a real file that could be changed.
 
+mod access;
 mod call_log;
 mod choices;
 mod contents;
@@ -22,6 +23,7 @@ mod states;
 #[cfg(test)]
 mod tests;
 
+pub use access::{Caller, Capability, Owner};
 pub use call_log::LoggedCall;
 pub use contents::Contents;
 pub use disk::{Disk, DiskModel, SyncScope};
@@ -66,6 +68,8 @@ pub type InodeId = (Volume, u64);
 pub struct Inode {
     pub id: InodeId,
     pub permissions: Cell<u32>,
+    /// Meaningful only on a machine with an image.
+    pub owner: Cell<Owner>,
     pub links: Cell<u32>,
     /// Unix time in nanoseconds.
     pub modified_ns: Cell<u64>,
@@ -95,6 +99,11 @@ pub enum Device {
     Assertions,
     /// A descriptor of the calling process, such as `/dev/stdout`.
     Descriptor(i32),
+    /// A descriptor of another process, such as `/proc/1/fd/1`.
+    DescriptorOf {
+        process: i32,
+        fd: i32,
+    },
     /// The file `comm` of a thread in `/proc`.
     ThreadName(i32),
 }
@@ -167,7 +176,8 @@ impl Inode {
         match self.kind {
             Kind::Directory(_) => libc::S_IFDIR,
             Kind::File(_) | Kind::HostFile { .. } => libc::S_IFREG,
-            Kind::Symlink(_) | Kind::Device(Device::Descriptor(_)) => libc::S_IFLNK,
+            Kind::Symlink(_)
+            | Kind::Device(Device::Descriptor(_) | Device::DescriptorOf { .. }) => libc::S_IFLNK,
             Kind::Device(Device::ThreadName(_)) => libc::S_IFREG,
             Kind::Device(_) => libc::S_IFCHR,
             Kind::Socket => libc::S_IFSOCK,
@@ -202,18 +212,6 @@ impl Inode {
                 2 + entries.filter(|entry| entry.is_directory()).count() as u32
             }
             _ => self.links.get(),
-        }
-    }
-
-    /// Checks the owner's permission bits. `wanted` is a combination of `R_OK`, `W_OK` and `X_OK`.
-    pub fn check_permission(&self, wanted: i32) -> Result<()> {
-        let granted = (self.permissions.get() >> 6) as i32;
-        if wanted & libc::W_OK != 0 && self.volume() == Volume::Host {
-            Err(Errno::EROFS)
-        } else if wanted & 0o7 & !granted != 0 {
-            Err(Errno::EACCES)
-        } else {
-            Ok(())
         }
     }
 
@@ -315,7 +313,7 @@ impl Entry {
     }
 
     /// Checks that the entry can be created, replaced or removed.
-    fn check_changeable(&self) -> Result<()> {
+    fn check_changeable(&self, fs: &FileSystem) -> Result<()> {
         let is_mount =
             |inode: &Rc<Inode>| inode.is_directory() && inode.volume() != self.parent.volume();
         if self.parent.volume() == Volume::Host {
@@ -327,7 +325,7 @@ impl Entry {
         } else if self.inode.as_ref().is_some_and(is_mount) {
             Err(Errno::EBUSY)
         } else {
-            self.parent.check_permission(libc::W_OK)
+            fs.check_entry_permission(self)
         }
     }
 
@@ -359,6 +357,8 @@ pub struct FileSystem {
     pub disk: Rc<Disk>,
     /// The caller sets this before it changes anything.
     pub now: Cell<Time>,
+    /// The identity of the running thread, on a machine with an image.
+    pub caller: RefCell<Option<Caller>>,
     pub inputs: Rc<RefCell<Inputs>>,
 }
 
@@ -373,6 +373,7 @@ impl FileSystem {
             root: Rc::new(Inode {
                 id: (Volume::Host, 2),
                 permissions: Cell::new(0o755),
+                owner: Cell::new(Owner::ROOT),
                 links: Cell::new(1),
                 modified_ns: Cell::new(0),
                 accessed_ns: Cell::new(0),
@@ -381,6 +382,7 @@ impl FileSystem {
             }),
             disk,
             now: Cell::new(now),
+            caller: RefCell::default(),
             inputs,
         }
     }
@@ -400,6 +402,7 @@ impl FileSystem {
         Rc::new(Inode {
             id: (volume, counter.get()),
             permissions: Cell::new(permissions & 0o7777),
+            owner: Cell::new(Owner::ROOT),
             links: Cell::new(0),
             modified_ns: Cell::new(self.now.get().wall_ns),
             accessed_ns: Cell::new(self.now.get().wall_ns),
@@ -504,7 +507,7 @@ impl FileSystem {
         let mut names = names.filter(|name| !name.is_empty()).peekable();
         while let Some(name) = names.next() {
             let parent = entry.existing()?;
-            (parent.directory()).and_then(|_| parent.check_permission(libc::X_OK))?;
+            (parent.directory()).and_then(|_| self.check_permission(&parent, libc::X_OK))?;
             let inode = self.lookup(&parent, name)?;
             let name = name.to_vec();
             entry = Entry {
@@ -630,6 +633,7 @@ impl FileSystem {
     /// Creates an inode at a vacant entry.
     pub fn create(&self, entry: &Entry, kind: Kind, permissions: u32) -> Result<Rc<Inode>> {
         let inode = self.inode(entry.parent.volume(), kind, permissions);
+        self.assign_owner(&inode, &entry.parent);
         self.link(entry, &inode).map(|()| inode)
     }
 
@@ -638,7 +642,7 @@ impl FileSystem {
         if entry.inode.is_some() {
             return Err(Errno::EEXIST);
         }
-        entry.check_changeable()?;
+        entry.check_changeable(self)?;
         if inode.volume() != entry.parent.volume() {
             return Err(Errno::EXDEV);
         }
@@ -650,7 +654,7 @@ impl FileSystem {
     /// Removes a file, or an empty directory if `is_directory` is true.
     pub fn remove(&self, entry: &Entry, is_directory: bool) -> Result<()> {
         let inode = entry.existing()?;
-        entry.check_changeable()?;
+        entry.check_changeable(self)?;
         self.check_removable(&inode, is_directory)?;
         self.change(vec![entry.edit(None)], || {
             format!("the removal of {}", entry.describe())
@@ -663,7 +667,7 @@ impl FileSystem {
             return Err(Errno::EXDEV);
         }
         let inode = from.existing()?;
-        from.check_changeable().and(to.check_changeable())?;
+        from.check_changeable(self).and(to.check_changeable(self))?;
         if inode.is_directory()
             && to
                 .parent
@@ -674,7 +678,7 @@ impl FileSystem {
         }
         // A move changes the directory's entry `..`.
         if inode.is_directory() && !Rc::ptr_eq(&from.parent, &to.parent) {
-            inode.check_permission(libc::W_OK)?;
+            self.check_permission(&inode, libc::W_OK)?;
         }
         if let Some(replaced) = &to.inode {
             if Rc::ptr_eq(replaced, &inode) {

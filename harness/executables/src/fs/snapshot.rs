@@ -2,7 +2,8 @@
 
 use super::sectors::{SECTOR_BYTES, Sectors};
 use super::{
-    Contents, Device, Directory, Disk, DiskModel, FileSystem, Inode, InodeId, Kind, Name, Volume,
+    Contents, Device, Directory, Disk, DiskModel, FileSystem, Inode, InodeId, Kind, Name, Owner,
+    Volume,
 };
 use crate::inputs::Inputs;
 use serde::{Deserialize, Serialize};
@@ -29,6 +30,7 @@ pub struct Snapshot {
 struct SavedInode {
     id: InodeId,
     permissions: u32,
+    owner: Owner,
     modified_ns: u64,
     accessed_ns: u64,
     changed_ns: u64,
@@ -121,6 +123,7 @@ impl Snapshot {
         self.inodes.push(SavedInode {
             id: inode.id,
             permissions: inode.permissions.get(),
+            owner: inode.owner.get(),
             modified_ns: inode.modified_ns.get(),
             accessed_ns: inode.accessed_ns.get(),
             changed_ns: inode.changed_ns.get(),
@@ -167,6 +170,7 @@ impl Snapshot {
             root,
             disk: Rc::new(disk),
             now: Cell::default(),
+            caller: RefCell::default(),
             inputs,
         }
     }
@@ -193,6 +197,7 @@ impl SavedInode {
         Rc::new(Inode {
             id: self.id,
             permissions: Cell::new(self.permissions),
+            owner: Cell::new(self.owner),
             links: Cell::new(0),
             modified_ns: Cell::new(self.modified_ns),
             accessed_ns: Cell::new(self.accessed_ns),

@@ -1,12 +1,13 @@
 //! The table of system calls. A call is simulated, fails as on a kernel without the feature, or ends
 //! the run. No call is silently ignored, except for hints that a kernel is free to ignore.
 
-use super::abi::{Capabilities, TimeValue, Timespec, Timeval, Timezone};
+use super::abi::{TimeValue, Timespec, Timeval, Timezone};
+use super::credentials::IdKind::{Group, User};
 use super::descriptors::{Buffers, Object};
 use super::paths::At;
 use super::scheduling::priorities;
 use super::task::Task;
-use super::{Result, USER, fail, unsupported};
+use super::{Result, fail, unsupported};
 use crate::fs::SyncScope;
 use gamekeeper_io::time::NS_PER_S;
 use libc::{
@@ -219,7 +220,7 @@ impl Task {
             }
             // Sanitizers check that address space randomisation is disabled.
             personality if matches!(ia, -1 | libc::ADDR_NO_RANDOMIZE) => Ok(libc::ADDR_NO_RANDOMIZE as u64),
-            prctl => self.sys_prctl(ia, b),
+            prctl => self.sys_prctl(ia, b, c),
 
             // Signals.
             rt_sigaction => self.sys_rt_sigaction(ia, b, c),
@@ -268,14 +269,25 @@ impl Task {
             prlimit64 => self.sys_prlimit(ia, b as u32, c, d),
             getrusage => self.sys_getrusage(ia, b),
             times => self.sys_times(a),
-            getuid | geteuid | getgid | getegid => Ok(USER.into()),
-            getresuid | getresgid => [a, b, c].into_iter().try_fold(0, |_, at| self.write::<u32>(at, USER)),
-            getgroups => Ok(0),
-            setuid | setgid => self.set_ids(&[a]),
-            setreuid | setregid => self.set_ids(&[a, b]),
-            setresuid | setresgid => self.set_ids(&[a, b, c]),
-            capget if b != 0 => self.write(b, [Capabilities::default(); 2]),
-            capget => Ok(0),
+            getuid => Ok(self.ids(User).real.into()),
+            geteuid => Ok(self.ids(User).effective.into()),
+            getresuid => self.sys_getresid(User, [a, b, c]),
+            setuid => self.sys_setid(User, a as u32),
+            setreuid => self.sys_setreid(User, a as u32, b as u32),
+            setresuid => self.sys_setresid(User, [a as u32, b as u32, c as u32]),
+            setfsuid => self.sys_setfsid(User, a as u32),
+            getgid => Ok(self.ids(Group).real.into()),
+            getegid => Ok(self.ids(Group).effective.into()),
+            getresgid => self.sys_getresid(Group, [a, b, c]),
+            setgid => self.sys_setid(Group, a as u32),
+            setregid => self.sys_setreid(Group, a as u32, b as u32),
+            setresgid => self.sys_setresid(Group, [a as u32, b as u32, c as u32]),
+            setfsgid => self.sys_setfsid(Group, a as u32),
+            getgroups => self.sys_getgroups(ia, b),
+            setgroups => self.sys_setgroups(a as u32, b),
+            capget => self.sys_capget(a, b),
+            capset => self.sys_capset(a, b),
+            chroot => self.sys_chroot(At::cwd(a)),
 
             // Scheduling. Every call lets other threads run.
             sched_yield => Ok(0),
@@ -293,8 +305,8 @@ impl Task {
             sched_setaffinity => self.sys_sched_setaffinity(ia, b as u32, c),
             getcpu => self.sys_getcpu(a, b),
 
-            // The user is unprivileged.
-            setgroups | capset | chroot | mount | umount2 | setns | sethostname | settimeofday
+            // Even root in a container lacks the capabilities for these.
+            mount | umount2 | setns | sethostname | settimeofday
             | clock_settime | reboot | bpf => fail(Errno::EPERM),
             ptrace | perf_event_open | unshare => self.reject(call, Errno::EPERM),
             // The file system has no extended attributes.

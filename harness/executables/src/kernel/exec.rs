@@ -7,7 +7,7 @@ use super::descriptors::{Descriptor, Object, OpenFile, Output};
 use super::paths::At;
 use super::process::{INIT, Inherited, Job, ThreadState};
 use super::task::Task;
-use super::{Event, Failure, Kernel, Result, USER, fail, unsupported};
+use super::{Event, Failure, Kernel, Result, fail, unsupported};
 use crate::debug::Fate;
 use crate::fs::{Entry, Inode, InodeId, Kind};
 use gamekeeper_tracee::{Executable, MappedFile, Program, Thread};
@@ -65,12 +65,15 @@ impl Kernel {
             args,
             &env,
         )?;
+        let id = self.assign_first_id(job);
+        let leader = if self.is_container() { id } else { INIT };
         let state = Inherited {
             job,
-            group: INIT,
-            session: INIT,
+            group: leader,
+            session: leader,
             directory,
             umask: 0o022,
+            credentials: self.initial_credentials(),
             executable: started.executable,
             program: started.program,
             args: started.args,
@@ -82,7 +85,7 @@ impl Kernel {
             actions: BTreeMap::new(),
             mappings: Vec::new(),
         };
-        let process = self.add_process(self.next_id(), None, &started.thread, state);
+        let process = self.add_process(id, None, &started.thread, state);
         let input = self.open_inode(
             resolve("/dev/null")?.existing()?,
             b"/dev/null".to_vec(),
@@ -105,7 +108,7 @@ impl Kernel {
             )
         });
         process.descriptors.replace(descriptors.collect());
-        let thread = ThreadState::new(process.id);
+        let thread = ThreadState::new(id, self.initial_credentials());
         Task::spawn(self, process, thread, started.thread);
         Ok(())
     }
@@ -113,7 +116,9 @@ impl Kernel {
     fn open_executable(&self, entry: &Entry) -> Result<MappedFile> {
         let inode = entry.existing()?;
         let file = match &inode.kind {
-            _ if inode.check_permission(libc::X_OK).is_err() => return fail(Errno::EACCES),
+            _ if self.fs.check_permission(&inode, libc::X_OK).is_err() => {
+                return fail(Errno::EACCES);
+            }
             Kind::File(_) if self.is_open_for_writing(&inode) => return fail(Errno::ETXTBSY),
             _ if let Some(path) = inode.backing_path() => self.open_host_file(&path)?,
             Kind::File(contents) => contents.borrow_mut().mirror(false)?,
@@ -150,6 +155,10 @@ impl Kernel {
         env: &Strings,
     ) -> Result<Started> {
         let requested = path.clone();
+        let ids = match &*self.fs.caller.borrow() {
+            Some(caller) => caller.owner,
+            None => self.initial_credentials().owner(),
+        };
         for _ in 0..=SCRIPTS_MAX {
             let inode = entry.existing()?;
             let source = self.open_executable(&entry)?;
@@ -180,7 +189,8 @@ impl Kernel {
                 args: &args,
                 env,
                 random: std::array::from_fn(|index| random[index]),
-                user: USER,
+                user: ids.user,
+                group: ids.group,
                 owner: self.machine.label(),
             };
             let executable = entry.path();
@@ -254,6 +264,7 @@ impl Task {
             .replace(started.thread.process().clone())
             .kill();
         self.tracee.replace(started.thread);
+        self.set_credentials(self.credentials().after_exec());
         process.points.take();
         process.visits.take();
         {

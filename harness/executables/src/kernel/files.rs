@@ -5,7 +5,7 @@ use super::descriptors::{Buffers, Object, OpenFile};
 use super::inotify::OpenLink;
 use super::task::{Task, Wait};
 use super::time::Deadline;
-use super::{Kernel, Result, USER, fail};
+use super::{Kernel, Result, fail};
 use crate::crash_points::CrashPoints;
 use crate::fs::{Device, Entry, Inode, Kind, Name, PAGE_BYTES, SyncScope, Volume, WHOLE_FILE};
 use crate::sites::{Access, Call, Effect};
@@ -526,7 +526,13 @@ impl Task {
     }
 
     pub(super) fn sys_fstat(&self, fd: i32, address: u64) -> Result {
-        let (mode, number) = match &self.file(fd)?.object {
+        self.write_file_status(address, &*self.file(fd)?, fd)
+    }
+
+    /// Writes the `struct stat` of a file that some process has open as `fd`.
+    pub(super) fn write_file_status(&self, address: u64, file: &OpenFile, fd: i32) -> Result {
+        let owner = self.credentials().owner();
+        let (mode, number) = match &file.object {
             Object::Node(node) => return self.write_status(address, &node.inode),
             Object::Pipe(end) => match end.pipe.fifo.get() {
                 Some(inode) => return self.write_status(address, inode),
@@ -545,8 +551,8 @@ impl Task {
             inode: number,
             links: 1,
             mode,
-            user: USER,
-            group: USER,
+            user: owner.user,
+            group: owner.group,
             block_bytes: 4096,
             ..Default::default()
         };
@@ -556,7 +562,11 @@ impl Task {
     /// Writes a `struct stat`.
     pub(super) fn write_status(&self, address: u64, inode: &Inode) -> Result {
         let (volume, number) = inode.id;
-        let owner = if volume == Volume::Host { 0 } else { USER };
+        let owner = if self.kernel.is_container() || volume == Volume::Host {
+            inode.owner.get()
+        } else {
+            self.credentials().owner()
+        };
         let mode = inode.file_type() | inode.permissions.get();
         let device = match inode.kind {
             Kind::Device(Device::Null) => makedev(1, 3),
@@ -571,8 +581,8 @@ impl Task {
             inode: number,
             links: inode.link_count().into(),
             mode,
-            user: owner,
-            group: owner,
+            user: owner.user,
+            group: owner.group,
             device,
             size,
             block_bytes: 4096,
@@ -617,6 +627,7 @@ impl Task {
 
     pub(super) fn sys_memfd_create(&self, flags: u32) -> Result {
         let inode = self.kernel.fs().inode(Volume::Memory, Kind::file(), 0o777);
+        inode.owner.set(self.credentials().owner());
         let file = self
             .kernel
             .open_inode(inode, b"/memfd: (deleted)".to_vec(), O_RDWR)?;

@@ -8,7 +8,9 @@
 //! `dispatch` lists every system call. The other modules implement one family of calls each.
 
 mod abi;
+mod container;
 mod control;
+mod credentials;
 mod debuggee;
 mod descriptors;
 mod disk_calls;
@@ -49,6 +51,7 @@ mod time_wait;
 mod unimplemented;
 mod waiting;
 
+pub use container::Container;
 pub use debuggee::{Debuggee, ThreadView};
 pub use process::{Job, ProcessName, Status};
 pub use segments::Segments;
@@ -70,7 +73,7 @@ use gamekeeper_runtime::Runtime;
 use gamekeeper_world::SimRuntime;
 use nix::errno::Errno;
 use process::Process;
-use std::cell::{Cell, RefCell};
+use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::{Rc, Weak};
 use std::task::Waker;
@@ -153,6 +156,8 @@ pub struct Kernel {
     machine: Rc<Machine>,
     runtime: SimRuntime,
     fs: Rc<FileSystem>,
+    /// Set if the machine has an image.
+    container: OnceCell<Container>,
     executor: Executor,
     /// Wakes the waiting threads whenever a descriptor, a lock or a child process may have become
     /// ready.
@@ -195,6 +200,7 @@ impl Kernel {
             fs,
             machine,
             runtime,
+            container: OnceCell::new(),
             executor: Executor::new(conductor),
             waiters: Rc::default(),
             processes: RefCell::default(),

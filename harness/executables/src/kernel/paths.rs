@@ -1,6 +1,7 @@
 //! The calls that take a path.
 
 use super::abi::{TimeValue, Timespec};
+use super::credentials::{Credentials, optional_id};
 use super::descriptors::{Object, OpenFile, Output};
 use super::pipe::PipeEnd;
 use super::process::Process;
@@ -73,6 +74,9 @@ impl Task {
         if let Some(absolute) = path_in_proc(&start, path) {
             return self.resolve_path(AT_FDCWD, &absolute, follows);
         }
+        if follows && self.kernel.is_container() {
+            self.refresh_link_target(&start, path);
+        }
         let entry = self.kernel.fs.resolve(&start, path, follows);
         if matches!(entry, Err(Errno::ENOENT) | Ok(Entry { inode: None, .. }))
             && let Some(file) = unimplemented::system_file(path, |id| self.find_thread(id).is_ok())
@@ -80,13 +84,28 @@ impl Task {
             self.note_unimplemented(file);
         }
         let mut entry = entry?;
-        if let Some(Kind::Device(Device::Descriptor(fd))) = entry.inode.as_ref().map(|it| &it.kind)
-            && follows
-            && let Object::Node(node) = &self.file(*fd)?.object
+        if follows
+            && let Some(inode) = &entry.inode
+            && let Some((_, file)) = self.linked_descriptor(inode)?
+            && let Object::Node(node) = &file.object
         {
             entry.inode = Some(node.inode.clone());
         }
         Ok(entry)
+    }
+
+    /// Returns the descriptor and the open file to which an inode such as `/dev/stdout` refers.
+    fn linked_descriptor(&self, inode: &Inode) -> Result<Option<(i32, Rc<OpenFile>)>> {
+        match inode.kind {
+            Kind::Device(Device::Descriptor(fd)) => Ok(Some((fd, self.file(fd)?))),
+            Kind::Device(Device::DescriptorOf { process, fd }) => {
+                let process = self.kernel.process(process)?;
+                let descriptors = process.descriptors.borrow();
+                let descriptor = descriptors.get(&fd).ok_or(Errno::ENOENT)?;
+                Ok(Some((fd, descriptor.file.clone())))
+            }
+            _ => Ok(None),
+        }
     }
 
     fn resolve(&self, at: At, follows: bool) -> Result<Entry> {
@@ -213,8 +232,7 @@ impl Task {
         inode: Rc<Inode>,
         flags: i32,
     ) -> Result<Rc<OpenFile>> {
-        if let Kind::Device(Device::Descriptor(fd)) = inode.kind {
-            let file = self.file(fd)?;
+        if let Some((_, file)) = self.linked_descriptor(&inode)? {
             return match &file.object {
                 Object::Node(_) => fail(Errno::ELOOP),
                 Object::Pipe(end) => Ok(PipeEnd::open(&end.pipe, flags)),
@@ -235,7 +253,7 @@ impl Task {
             Kind::Symlink(_) => return fail(Errno::ELOOP),
             Kind::Socket => return fail(Errno::ENXIO),
             Kind::Fifo => {
-                inode.check_permission(wanted)?;
+                self.kernel.fs.check_permission(&inode, wanted)?;
                 return self.open_fifo(&inode, flags).await;
             }
             Kind::Device(Device::Assertions) => {
@@ -261,7 +279,7 @@ impl Task {
         inode: &Inode,
         wanted: i32,
     ) -> std::result::Result<(), Errno> {
-        inode.check_permission(wanted)?;
+        self.kernel.fs.check_permission(inode, wanted)?;
         let runs =
             |it: &Process| it.status.get().is_none() && it.state.borrow().program == inode.id;
         if wanted & W_OK != 0 && !self.kernel.processes_where(runs).is_empty() {
@@ -290,28 +308,36 @@ impl Task {
             return self.sys_fstat(at.directory, address);
         }
         let inode = self.inode_at(at, flags)?;
-        match inode.kind {
-            Kind::Device(Device::Descriptor(fd)) if flags & AT_SYMLINK_NOFOLLOW == 0 => {
-                self.sys_fstat(fd, address)
-            }
-            _ => self.write_status(address, &inode),
+        if flags & AT_SYMLINK_NOFOLLOW == 0
+            && let Some((fd, file)) = self.linked_descriptor(&inode)?
+        {
+            return self.write_file_status(address, &file, fd);
         }
+        self.write_status(address, &inode)
     }
 
     pub(super) fn sys_faccessat(&self, at: At, wanted: i32, flags: i32) -> Result {
         check_flags(wanted, R_OK | W_OK | X_OK)?;
-        self.inode_at(at, flags)?.check_permission(wanted)?;
-        Ok(0)
+        if flags & AT_EACCESS == 0 {
+            self.act_as(Credentials::real_caller);
+        }
+        let check = |inode: Rc<Inode>| Ok(self.kernel.fs.check_permission(&inode, wanted)?);
+        let result = self.inode_at(at, flags).and_then(check);
+        self.act_as(Credentials::caller);
+        result.map(|()| 0)
     }
 
     pub(super) fn sys_readlinkat(&self, at: At, address: u64, capacity: u64) -> Result {
         if capacity as i32 <= 0 {
             return fail(Errno::EINVAL);
         }
-        let mut target = match &self.resolve(at, false)?.existing()?.kind {
+        let inode = self.resolve(at, false)?.existing()?;
+        let mut target = match &inode.kind {
             Kind::Symlink(target) => target.clone(),
-            Kind::Device(Device::Descriptor(fd)) => {
-                match &self.file(*fd).or(fail(Errno::ENOENT))?.object {
+            _ if let Some((fd, file)) =
+                self.linked_descriptor(&inode).or(fail(Errno::ENOENT))? =>
+            {
+                match &file.object {
                     Object::Node(node) => node.path.clone(),
                     Object::Pipe(end) => format!("pipe:[{}]", end.pipe.number).into_bytes(),
                     Object::Output(_) => format!("pipe:[{}]", fd + 1).into_bytes(),
@@ -427,21 +453,23 @@ impl Task {
     }
 
     pub(super) fn sys_fchmodat(&self, at: At, mode: u32, flags: i32) -> Result {
-        self.own_inode(at, flags)?.permissions.set(mode & 0o7777);
+        let inode = self.own_inode(at, flags)?;
+        self.kernel.fs.change_mode(&inode, mode)?;
         self.notify_at(at, flags, IN_ATTRIB);
         Ok(0)
     }
 
-    /// Rejects any change of owner or group, because the only user is unprivileged.
+    /// Without an image, rejects any change, because the only user is unprivileged.
     pub(super) fn sys_fchownat(&self, at: At, user: u32, group: u32, flags: i32) -> Result {
-        self.own_inode(at, flags)?;
+        let inode = self.own_inode(at, flags)?;
         let is_kept = |id| matches!(id, USER | u32::MAX);
-        if is_kept(user) && is_kept(group) {
-            self.notify_at(at, flags, IN_ATTRIB);
-            Ok(0)
-        } else {
-            fail(Errno::EPERM)
+        match &*self.kernel.fs.caller.borrow() {
+            Some(caller) => inode.change_owner(caller, optional_id(user), optional_id(group))?,
+            None if is_kept(user) && is_kept(group) => {}
+            None => return fail(Errno::EPERM),
         }
+        self.notify_at(at, flags, IN_ATTRIB);
+        Ok(0)
     }
 
     /// Sets the times of access and modification from an array of two `T`.
@@ -453,6 +481,14 @@ impl Task {
     ) -> Result {
         let flags = if at.path == 0 { AT_EMPTY_PATH } else { flags };
         let inode = self.own_inode(at, flags)?;
+        if let Err(errno) = self.kernel.fs.check_owner(&inode) {
+            // Write permission suffices to set both times to the present.
+            let is_now = |time: T| time.into().nanoseconds == UTIME_NOW as u64;
+            if times != 0 && !self.read::<[T; 2]>(times)?.into_iter().all(is_now) {
+                return fail(errno);
+            }
+            self.kernel.fs.check_permission(&inode, W_OK)?;
+        }
         let mut mask = 0;
         for (time, offset, event) in [
             (&inode.accessed_ns, 0, IN_ACCESS),
@@ -476,7 +512,7 @@ impl Task {
         if !inode.is_directory() {
             return fail(Errno::ENOTDIR);
         }
-        inode.check_permission(X_OK)?;
+        self.kernel.fs.check_permission(&inode, X_OK)?;
         self.process.state.borrow_mut().directory = inode;
         Ok(0)
     }

@@ -1,6 +1,7 @@
 //! Processes and threads: `clone`, `exit` and `wait`.
 
 use super::abi::{Rlimit, Siginfo};
+use super::credentials::Credentials;
 use super::descriptors::Descriptor;
 use super::executor::TaskId;
 use super::memory::Mapping;
@@ -24,7 +25,8 @@ use std::fmt;
 use std::rc::{Rc, Weak};
 use syscalls::Sysno;
 
-/// The parent of the first process and of orphans. It reaps them immediately.
+/// The process that adopts orphans: the command of a machine with an image, and otherwise the
+/// [supervisor](Kernel::supervisor).
 pub(super) const INIT: i32 = 1;
 /// The options that `wait4` and `waitid` have in common.
 const WAIT_OPTIONS: i32 = WNOHANG | WUNTRACED | WCONTINUED | __WNOTHREAD | __WCLONE | __WALL;
@@ -58,6 +60,8 @@ pub(super) struct Inherited {
     pub(super) session: i32,
     pub(super) directory: Rc<Inode>,
     pub(super) umask: u32,
+    /// The credentials that a thread has set last, which are those that other processes see.
+    pub(super) credentials: Credentials,
     /// The path of the executable.
     pub(super) executable: Vec<u8>,
     pub(super) program: InodeId,
@@ -122,6 +126,7 @@ pub(super) struct ThreadState {
     pub(super) served_by: RefCell<Weak<Task>>,
     /// The system call that has begun and not yet returned.
     pub(super) pending_call: Cell<Option<Sysno>>,
+    pub(super) credentials: RefCell<Credentials>,
     pub(super) has_exited: Cell<bool>,
     pub(super) name: RefCell<Vec<u8>>,
     /// The blocked signals; bit 0 is signal 1.
@@ -139,10 +144,11 @@ pub(super) struct ThreadState {
 }
 
 impl ThreadState {
-    pub(super) fn new(id: i32) -> Rc<ThreadState> {
+    pub(super) fn new(id: i32, credentials: Credentials) -> Rc<ThreadState> {
         let id = Cell::new(id);
         Rc::new(ThreadState {
             id,
+            credentials: RefCell::new(credentials),
             ..ThreadState::default()
         })
     }
@@ -194,7 +200,7 @@ impl Process {
             Status::Code(code) => (CLD_EXITED, code.into()),
             Status::Signal(signal) => (CLD_KILLED, signal as u64),
         };
-        Some(SignalInfo::new(SIGCHLD, code, self.id, status))
+        Some(self.signal_info(SIGCHLD, code, status))
     }
 }
 
@@ -208,7 +214,7 @@ impl Kernel {
     ) -> Rc<Process> {
         let process = Rc::new(Process {
             id,
-            parent: Cell::new(parent.unwrap_or(INIT)),
+            parent: Cell::new(parent.unwrap_or(self.supervisor())),
             is_main: parent.is_none(),
             tracee: RefCell::new(tracee.process().clone()),
             points: RefCell::default(),
@@ -283,7 +289,7 @@ impl Kernel {
                 self.signal_process(&parent, signal);
             }
             if parent.action(SIGCHLD).discards_children() {
-                process.parent.set(INIT);
+                process.parent.set(self.supervisor());
             }
         }
     }
@@ -296,18 +302,29 @@ impl Kernel {
         }
         self.release(process);
         process.status.set(Some(status));
+        if process.id == INIT {
+            self.end_container();
+        }
+        let init = self
+            .process(INIT)
+            .ok()
+            .filter(|it| it.status.get().is_none());
         let parent_of = |child: &Rc<Process>| self.process(child.parent.get()).ok();
-        let reaper =
-            std::iter::successors(parent_of(process), parent_of).find(|it| it.is_subreaper.get());
+        let reaper = std::iter::successors(parent_of(process), parent_of)
+            .find(|it| it.is_subreaper.get())
+            .or(init);
         for child in self.processes_where(|other| other.parent.get() == process.id) {
-            child.parent.set(reaper.as_ref().map_or(INIT, |it| it.id));
+            child
+                .parent
+                .set(reaper.as_ref().map_or(self.supervisor(), |it| it.id));
             self.notify_parent(&child);
             let signal = child.parent_death_signal.get();
-            self.signal_process(&child, SignalInfo::new(signal, SI_USER, process.id, 0));
+            self.signal_process(&child, process.signal_info(signal, SI_USER, 0));
         }
         self.notify_parent(process);
         let mut all = self.processes.borrow_mut();
-        let is_reaped = |it: &Process| it.status.get().is_some() && it.parent.get() == INIT;
+        let is_reaped =
+            |it: &Process| it.status.get().is_some() && it.parent.get() == self.supervisor();
         for (id, _) in all.extract_if(.., |_, other| is_reaped(other)) {
             self.remove_proc_directory(id);
         }
@@ -370,7 +387,7 @@ impl Task {
         let child =
             child.or_else(|errno| unsupported(format!("the real kernel returned {errno}")))?;
         let id = kernel.next_id();
-        let thread = ThreadState::new(id);
+        let thread = ThreadState::new(id, self.credentials());
         thread.mask.set(self.thread.mask.get());
         thread.scheduling.set(self.thread.scheduling.get());
         thread.name.replace(self.thread.name.borrow().clone());
@@ -388,7 +405,8 @@ impl Task {
             Task::spawn(kernel, self.process.clone(), thread, child);
             return Ok(id as u64);
         }
-        let state = self.process.state.borrow().clone();
+        let mut state = self.process.state.borrow().clone();
+        state.credentials = self.credentials();
         let process = kernel.add_process(id, Some(self.process.id), &child, state);
         process
             .descriptors
@@ -468,7 +486,7 @@ impl Task {
     pub(super) fn selects(&self, selector: i32, other: &Process) -> bool {
         let group = other.state.borrow().group;
         match selector {
-            -1 => other.id != self.process.id,
+            -1 => other.id != self.process.id && other.id != INIT,
             0 => group == self.process.state.borrow().group,
             ..0 => group == selector.wrapping_neg(),
             _ => other.id == selector,

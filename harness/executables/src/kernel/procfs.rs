@@ -2,10 +2,12 @@
 //! a path into it is resolved.
 
 use super::abi::Rlimit;
+use super::credentials::LAST_CAPABILITY;
 use super::process::Process;
 use super::task::Task;
-use super::{CPUS, Kernel, USER};
+use super::{CPUS, Kernel};
 use crate::fs::{Device, Inode, Kind, Volume, without_trailing_slash};
+use crate::source::SYMLINKS_MAX;
 use gamekeeper_io::time::NS_PER_S;
 use gamekeeper_tracee::Region;
 use std::path::Path;
@@ -48,6 +50,7 @@ impl Kernel {
                 format!("{}.{:02} 0.00\n", ticks / 100, ticks % 100)
             }
             "sys/kernel/random/boot_id" if find().is_none() => self.generate_uuid(),
+            "sys/kernel/cap_last_cap" if self.is_container() => format!("{LAST_CAPABILITY}\n"),
             "sys/kernel/random/uuid" => self.generate_uuid(),
             _ => return None,
         };
@@ -73,6 +76,22 @@ impl Kernel {
 }
 
 impl Task {
+    /// Generates the file in `/proc` to which `path` is a symbolic link, if it is one. Images link
+    /// their log files to `/proc/1/fd/1`, for example.
+    pub(super) fn refresh_link_target(&self, start: &Rc<Inode>, path: &[u8]) -> Option<()> {
+        let fs = &self.kernel.fs;
+        let mut entry = fs.resolve(start, path, false).ok()?;
+        for _ in 0..SYMLINKS_MAX {
+            let inode = entry.inode?;
+            let Kind::Symlink(target) = &inode.kind else {
+                break;
+            };
+            self.refresh_proc(target);
+            entry = fs.resolve(&entry.parent, target, false).ok()?;
+        }
+        Some(())
+    }
+
     /// Generates the file or the directory of a process that `path` refers to, if there is one.
     pub(super) fn refresh_proc(&self, path: &[u8]) -> Option<()> {
         if matches!(path, b"/proc" | b"/proc/") {
@@ -92,8 +111,10 @@ impl Task {
         };
         let fs = self.kernel.fs();
         let root = self.kernel.proc_root()?;
+        let owner = process.state.borrow().credentials.owner();
         let add = |parent: &Rc<Inode>, name: &str, kind: Kind| {
             let inode = fs.inode(Volume::Memory, kind, 0o755);
+            inode.owner.set(owner);
             parent.set_entry(name.as_bytes(), Some(inode.clone()));
             inode
         };
@@ -116,17 +137,25 @@ impl Task {
         add(&directory, "root", Kind::Symlink(b"/".to_vec()));
         let descriptors = add(&directory, "fd", Kind::directory());
         let tasks = add(&directory, "task", Kind::directory());
-        if process.id != self.process.id {
+        let is_own = process.id == self.process.id;
+        if self.kernel.is_container() {
+            descriptors.permissions.set(0o500);
+        }
+        if !is_own && !self.kernel.is_container() {
             // Deny access to another process's descriptors, as Linux does if that process is not
             // dumpable.
             descriptors.permissions.set(0);
         } else if rest.starts_with("fd") {
-            for fd in process.descriptors.borrow().keys() {
-                add(
-                    &descriptors,
-                    &fd.to_string(),
-                    Kind::Device(Device::Descriptor(*fd)),
-                );
+            for &fd in process.descriptors.borrow().keys() {
+                let device = if is_own {
+                    Device::Descriptor(fd)
+                } else {
+                    Device::DescriptorOf {
+                        process: process.id,
+                        fd,
+                    }
+                };
+                add(&descriptors, &fd.to_string(), Kind::Device(device));
             }
         }
         if rest.starts_with("task") {
@@ -210,8 +239,15 @@ impl Task {
             }
             "status" => format!(
                 "Name:\t{comm}\nState:\t{letter} ({word})\nTgid:\t{id}\nPid:\t{id}\nPPid:\t{parent}\n\
-                 TracerPid:\t0\nUid:\t{USER}\t{USER}\t{USER}\t{USER}\nGid:\t{USER}\t{USER}\t{USER}\t{USER}\n\
-                 VmSize:\t{kilobytes} kB\nVmHWM:\t{kilobytes} kB\nVmRSS:\t{kilobytes} kB\nThreads:\t{threads}\n"
+                 TracerPid:\t0\nUid:\t{}\nGid:\t{}\n{}\
+                 VmSize:\t{kilobytes} kB\nVmHWM:\t{kilobytes} kB\nVmRSS:\t{kilobytes} kB\nThreads:\t{threads}\n",
+                state.credentials.user,
+                state.credentials.group,
+                if self.kernel.is_container() {
+                    state.credentials.format_privileges()
+                } else {
+                    String::new()
+                }
             ),
             "limits" => {
                 let Rlimit { soft, hard } = self.limit(libc::RLIMIT_NOFILE);

@@ -2,8 +2,8 @@
 
 use super::abi::{IpcPerm, ShmidDs};
 use super::task::Task;
-use super::{Kernel, MEMORY_BYTES, Result, USER, fail, unsupported};
-use crate::fs::{Inode, Kind, Volume};
+use super::{Kernel, MEMORY_BYTES, Result, fail, unsupported};
+use crate::fs::{Inode, Kind, Owner, Volume};
 use gamekeeper_io::time::NS_PER_S;
 use libc::*;
 use nix::errno::Errno;
@@ -27,6 +27,7 @@ struct Segment {
     mode: u32,
     len: u64,
     creator: i32,
+    owner: Owner,
     /// Unix time of the creation, in seconds.
     created_s: u64,
     attachments: usize,
@@ -39,10 +40,11 @@ struct Segment {
 }
 
 impl Segment {
-    /// Checks the owner's permission bits. `wanted` has the same layout as a mode.
-    fn check_permission(&self, wanted: u32) -> Result<()> {
+    /// Checks the permission bits. `wanted` has the same layout as a mode.
+    fn check_permission(&self, task: &Task, wanted: u32) -> Result<()> {
         let wanted = (wanted >> 6 | wanted >> 3 | wanted) & 0o7;
-        if wanted & !(self.mode >> 6) == 0 {
+        let caller = task.credentials().caller();
+        if wanted & !caller.select_bits(self.owner, self.mode) == 0 {
             Ok(())
         } else {
             fail(Errno::EACCES)
@@ -86,7 +88,7 @@ impl Task {
             Some(_) if has(IPC_CREAT | IPC_EXCL) => return fail(Errno::EEXIST),
             Some((_, segment)) if len > segment.len => return fail(Errno::EINVAL),
             Some((id, segment)) => {
-                return (segment.check_permission(flags as u32 & 0o777)).map(|()| *id as u64);
+                return (segment.check_permission(self, flags as u32 & 0o777)).map(|()| *id as u64);
             }
             None if key != IPC_PRIVATE && !has(IPC_CREAT) => return fail(Errno::ENOENT),
             None if len == 0 => return fail(Errno::EINVAL),
@@ -100,6 +102,7 @@ impl Task {
             mode: flags as u32 & 0o777,
             len,
             creator: self.process.id,
+            owner: self.credentials().owner(),
             created_s: self.kernel.wall_ns() / NS_PER_S,
             attachments: 0,
             attached_s: 0,
@@ -120,7 +123,7 @@ impl Task {
         let segments = self.kernel.segments();
         let is_writable = flags & SHM_RDONLY == 0;
         let segment = segments.by_id.get(&id).ok_or(Errno::EINVAL)?;
-        segment.check_permission(if is_writable { 0o600 } else { 0o400 })?;
+        segment.check_permission(self, if is_writable { 0o600 } else { 0o400 })?;
         let inode = segment.inode.clone();
         drop(segments);
         match self.map_whole(&inode, address, is_writable) {
@@ -155,13 +158,13 @@ impl Task {
             SHM_UNLOCK => segment?.mode &= !SHM_LOCKED,
             IPC_STAT => {
                 let segment = segment?;
-                segment.check_permission(0o400)?;
+                segment.check_permission(self, 0o400)?;
                 let permissions = IpcPerm {
                     key: segment.key,
-                    user: USER,
-                    group: USER,
-                    creator_user: USER,
-                    creator_group: USER,
+                    user: segment.owner.user,
+                    group: segment.owner.group,
+                    creator_user: segment.owner.user,
+                    creator_group: segment.owner.group,
                     mode: segment.mode,
                     ..Default::default()
                 };

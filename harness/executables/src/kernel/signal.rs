@@ -2,7 +2,7 @@
 
 use super::abi::{Sigaction, Siginfo, SignalfdSiginfo};
 use super::descriptors::{Buffers, Object};
-use super::process::{Job, Process, Status, ThreadState};
+use super::process::{INIT, Job, Process, Status, ThreadState};
 use super::task::{Task, Wait, without_restart};
 use super::time::Deadline;
 use super::{Event, Failure, Kernel, Result, USER, check_flags, fail};
@@ -150,6 +150,25 @@ impl Process {
             .unwrap_or_default()
     }
 
+    /// Describes a signal that this process causes.
+    pub(super) fn signal_info(&self, signal: i32, code: i32, value: u64) -> SignalInfo {
+        SignalInfo {
+            user_or_overruns: self.state.borrow().credentials.user.real,
+            ..SignalInfo::new(signal, code, self.id, value)
+        }
+    }
+
+    /// True if the signal has no effect because process 1 has no handler for it.
+    fn is_immune_to(&self, info: &SignalInfo) -> bool {
+        let is_forced = match info.signal {
+            SIGKILL => info.sender == 0,
+            // On Linux, `abort` would continue to a faulting instruction, which hides the cause.
+            SIGABRT => info.code == SI_TKILL,
+            _ => false,
+        };
+        self.id == INIT && !is_forced && self.action(info.signal).is_default()
+    }
+
     fn ignores(&self, signal: i32) -> bool {
         let action = self.action(signal);
         action.is_ignore()
@@ -190,8 +209,19 @@ fn set_of(pending: &RefCell<Vec<SignalInfo>>) -> u64 {
 }
 
 impl Kernel {
-    /// Sends `SIGTERM` to every process, as a service manager does.
+    /// Sends `SIGTERM` to every process, as a service manager does. In a container, sends the stop
+    /// signal to process 1.
     pub fn terminate(&self) {
+        if let Some(container) = self.container.get() {
+            let info = SignalInfo {
+                signal: container.stop_signal,
+                ..SignalInfo::default()
+            };
+            if let Ok(init) = self.process(INIT) {
+                self.signal_process(&init, info);
+            }
+            return;
+        }
         for process in self.processes_where(|_| true) {
             self.signal_process(&process, SignalInfo::new(SIGTERM, SI_USER, 1, 0));
         }
@@ -200,7 +230,10 @@ impl Kernel {
     /// Sends `SIGKILL` to all processes of a job.
     pub fn kill(&self, job: Job) {
         for process in self.processes_where(|it| it.state.borrow().job == job) {
-            self.signal_process(&process, SignalInfo::new(SIGKILL, SI_USER, 1, 0));
+            self.signal_process(
+                &process,
+                SignalInfo::new(SIGKILL, SI_USER, self.supervisor(), 0),
+            );
         }
     }
 
@@ -241,7 +274,8 @@ impl Task {
         let shared = older.fold(own, |set, other| set & other.mask.get()) | bit(SIGKILL);
         for (pending, set) in [(&self.thread.pending, own), (&self.process.pending, shared)] {
             let is_kept = |info: &SignalInfo| {
-                set & bit(info.signal) == 0 || !self.process.ignores(info.signal)
+                set & bit(info.signal) == 0
+                    || !(self.process.ignores(info.signal) || self.process.is_immune_to(info))
             };
             pending.borrow_mut().retain(is_kept);
         }
@@ -357,7 +391,7 @@ impl Task {
     pub(super) fn raise(&self, signal: i32) {
         enqueue(
             &self.thread.pending,
-            SignalInfo::new(signal, SI_USER, self.process.id, 0),
+            self.process.signal_info(signal, SI_USER, 0),
         );
     }
 
@@ -474,7 +508,7 @@ impl Task {
             return fail(Errno::EINVAL);
         }
         if info == 0 {
-            return Ok(SignalInfo::new(signal, code, self.process.id, 0));
+            return Ok(self.process.signal_info(signal, code, 0));
         }
         Ok(SignalInfo {
             signal,
@@ -484,17 +518,21 @@ impl Task {
 
     pub(super) fn sys_kill(&self, selector: i32, signal: i32, info: u64) -> Result {
         let info = self.outgoing(signal, SI_USER, info)?;
-        let targets = self
+        let mut targets = self
             .kernel
             .processes_where(|other| self.selects(selector, other));
+        if targets.is_empty() {
+            return fail(Errno::ESRCH);
+        }
+        targets.retain(|it| self.may_signal(it));
         if CRASHES.contains(&signal) && targets.iter().any(|it| it.id == self.process.id) {
             self.record_backtrace();
         }
         targets
             .iter()
             .for_each(|target| self.kernel.signal_process(target, info));
-        if targets.is_empty() {
-            fail(Errno::ESRCH)
+        if targets.is_empty() && selector != -1 {
+            fail(Errno::EPERM)
         } else {
             Ok(0)
         }

@@ -3,7 +3,7 @@
 //! A connection within one machine is a pair of buffers that both sockets share. A connection to
 //! another machine is carried by the simulated network; see `tcp`.
 
-use super::abi::{self, Linger, Sockaddr, SockaddrIn, SockaddrNl};
+use super::abi::{self, Linger, Sockaddr, SockaddrIn, SockaddrNl, Ucred};
 use super::descriptors::{Object, OpenFile};
 use super::ipv6::AddressUse;
 use super::pipe::Pipe;
@@ -90,8 +90,8 @@ pub(super) struct Socket {
     /// Whether `shutdown` has ended the outgoing stream before the peer ended its own.
     pub(super) has_ended_first: Cell<bool>,
     /// The processes that have created this socket and its peer, for `SO_PEERCRED`.
-    owner: Cell<i32>,
-    pub(super) peer_owner: Cell<i32>,
+    owner: Cell<Ucred>,
+    pub(super) peer_owner: Cell<Ucred>,
 }
 
 impl Socket {
@@ -119,8 +119,12 @@ impl Socket {
             is_read_shut: Cell::new(false),
             is_write_shut: Cell::new(false),
             has_ended_first: Cell::new(false),
-            owner: Cell::new(0),
-            peer_owner: Cell::new(0),
+            owner: Cell::default(),
+            peer_owner: Cell::new(Ucred {
+                process: 0,
+                user: u32::MAX,
+                group: u32::MAX,
+            }),
         })
     }
 
@@ -444,7 +448,12 @@ impl Task {
             }
         }
         let socket = Socket::new(&self.kernel, family, kind);
-        socket.owner.set(self.process.id);
+        let owner = self.credentials().owner();
+        socket.owner.set(Ucred {
+            process: self.process.id,
+            user: owner.user,
+            group: owner.group,
+        });
         socket.is_ipv6.set(is_ipv6);
         Ok(OpenFile::new(
             Object::Socket(socket),
@@ -572,7 +581,7 @@ impl Task {
             [0, ..] => Endpoint::Abstract(name.to_vec()),
             _ => {
                 let inode = self.resolve_path(AT_FDCWD, name, true)?.existing()?;
-                inode.check_permission(W_OK)?;
+                self.kernel.fs.check_permission(&inode, W_OK)?;
                 Endpoint::Path(inode.id)
             }
         };

@@ -1,13 +1,13 @@
 //! Socket options, and the network interfaces of a machine.
 
-use super::abi::{self, Ifconf, Ifreq, Linger, TcpInfo, TimeValue, Timeval, Ucred};
+use super::abi::{self, Ifconf, Ifreq, Linger, TcpInfo, TimeValue, Timeval};
 use super::descriptors::OpenFile;
 use super::netlink::{Interface, MTU, NETMASK};
 use super::socket::{Address, BUFFER_BYTES, Socket, State};
 use super::task::Task;
 use super::time::Deadline;
 use super::unimplemented::socket_option;
-use super::{Result, USER, fail};
+use super::{Result, fail};
 use gamekeeper_io::time::US_PER_S;
 use libc::*;
 use nix::errno::Errno;
@@ -243,11 +243,7 @@ impl Task {
                 _ => 0,
             }),
 
-            (SOL_SOCKET, SO_PEERCRED) => abi::encode(Ucred {
-                process: socket.peer_owner.get(),
-                user: USER,
-                group: USER,
-            }),
+            (SOL_SOCKET, SO_PEERCRED) => abi::encode(socket.peer_owner.get()),
             (SOL_SOCKET, SO_SNDLOWAT) => number(1),
             (SOL_SOCKET, SO_INCOMING_NAPI_ID) => number(0),
             (IPPROTO_IP | IPPROTO_TCP, _) if socket.family == AF_UNIX => {

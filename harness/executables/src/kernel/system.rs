@@ -8,14 +8,13 @@ use gamekeeper_io::time::NS_PER_S;
 use libc::*;
 use nix::errno::Errno;
 
-/// The user id and group id of every process.
+/// The user id and group id of every process on a machine without an image.
 pub const USER: u32 = 1000;
 /// The number of CPUs and the memory size that every machine reports.
 pub const CPUS: u32 = 2;
 pub const MEMORY_BYTES: u64 = 4 << 30;
 
 const TIMER_SLACK_NS: u64 = 50_000;
-const LAST_CAPABILITY: u64 = 40;
 const NAME_BYTES: usize = 16;
 
 /// True if a process may lower a resource limit to this value: either the simulator enforces the
@@ -35,6 +34,7 @@ impl Task {
     pub(super) fn limit(&self, resource: u32) -> Rlimit {
         let (soft, hard) = match resource {
             RLIMIT_STACK => (8 << 20, 8 << 20),
+            RLIMIT_NOFILE if self.kernel.is_container() => (65_536, 1 << 20),
             RLIMIT_NOFILE => (65_536, 65_536),
             RLIMIT_CORE => (0, RLIM_INFINITY),
             RLIMIT_NICE | RLIMIT_RTPRIO => (0, 0),
@@ -132,12 +132,6 @@ impl Task {
         Ok(bytes.len() as u64)
     }
 
-    /// Implements the calls that change user or group ids. The only user is unprivileged.
-    pub(super) fn set_ids(&self, ids: &[u64]) -> Result {
-        let is_kept = ids.iter().all(|id| matches!(*id as u32, USER | u32::MAX));
-        if is_kept { Ok(0) } else { fail(Errno::EPERM) }
-    }
-
     /// The name of a thread. The first thread of a machine has the name of its executable.
     pub(super) fn name_of(&self, thread: &ThreadState) -> Vec<u8> {
         let mut name = thread.name.borrow().clone();
@@ -158,7 +152,7 @@ impl Task {
         self.write_usage(address, cpu_ns.get())
     }
 
-    pub(super) fn sys_prctl(&self, option: i32, argument: u64) -> Result {
+    pub(super) fn sys_prctl(&self, option: i32, argument: u64, second: u64) -> Result {
         let state = || self.process.state.borrow_mut();
         match option {
             PR_SET_NAME => drop(self.thread.name.replace(self.read_path(argument)?)),
@@ -185,9 +179,11 @@ impl Task {
             PR_GET_CHILD_SUBREAPER => {
                 return self.write::<u32>(argument, self.process.is_subreaper.get().into());
             }
-            PR_CAPBSET_READ if argument <= LAST_CAPABILITY => {}
-            PR_CAPBSET_DROP | PR_SET_SECUREBITS => return fail(Errno::EPERM),
-            PR_SET_PDEATHSIG | PR_SET_DUMPABLE | PR_SET_KEEPCAPS | PR_CAPBSET_READ => {
+            PR_CAPBSET_READ | PR_CAPBSET_DROP | PR_CAP_AMBIENT | PR_GET_SECUREBITS
+            | PR_SET_SECUREBITS => {
+                return self.control_capabilities(option, argument, second);
+            }
+            PR_SET_PDEATHSIG | PR_SET_DUMPABLE | PR_SET_KEEPCAPS => {
                 return fail(Errno::EINVAL);
             }
             PR_GET_NO_NEW_PRIVS => return Ok(1),

@@ -1,6 +1,7 @@
 //! The task that serves one thread: its main loop, its waits, and access to its memory.
 
 use super::abi;
+use super::credentials::Credentials;
 use super::disk_calls::DiskCall;
 use super::executor::TaskKind;
 use super::interleaving::Preemption;
@@ -98,8 +99,20 @@ impl Task {
         thread.served_by.replace(Rc::downgrade(&task));
         let id = kernel
             .executor
-            .spawn(TaskKind::Thread, Box::pin(task.serve()));
+            .spawn(TaskKind::Thread, Box::pin(task.serve_as_user()));
         thread.task.set(Some(id));
+    }
+
+    /// Serves the thread, with its identity in effect for the file system whenever the task runs.
+    async fn serve_as_user(self: Rc<Self>) {
+        let mut serving = std::pin::pin!(self.clone().serve());
+        poll_fn(|context| {
+            self.act_as(Credentials::caller);
+            let progress = serving.as_mut().poll(context);
+            self.kernel.fs.caller.take();
+            progress
+        })
+        .await
     }
 
     async fn serve(self: Rc<Self>) {
