@@ -1,6 +1,8 @@
 //! The system file.
 
 use crate::action::OperatorAction;
+use crate::command::Command;
+use crate::container::{self, ContainerImage};
 use crate::fs::DiskModel;
 use crate::inputs::Inputs;
 use crate::plan::Theme;
@@ -20,6 +22,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::num::NonZeroU64;
 use std::path::{Component, Path, PathBuf};
+use std::sync::Arc;
 use strum::VariantNames;
 
 const SERVERS_MAX: usize = Cluster::WITHOUT_ROLES_MAX as usize;
@@ -105,6 +108,9 @@ pub struct Config {
     /// The inputs of every run: this file, as it was parsed.
     #[serde(skip)]
     pub inputs: Inputs,
+    /// The container images, by the value of `image`.
+    #[serde(skip)]
+    pub images: BTreeMap<String, Arc<ContainerImage>>,
     /// The names from the sections, and the roles of the machines that follow the clients.
     #[serde(skip)]
     pub names: MachineNames,
@@ -314,19 +320,29 @@ pub struct Node {
     pub name: Option<String>,
     /// For a server: whether faults may hit it, as they do by default.
     faults: Option<bool>,
-    pub command: String,
+    /// The name or the path of a container image, which replaces the host's files.
+    image: Option<String>,
+    /// Replaces the entry point of the image.
+    entrypoint: Option<Vec<String>>,
+    /// Replaces the user of the image.
+    user: Option<String>,
+    #[serde(skip)]
+    pub container: Option<container::Settings>,
+    command: Option<Command>,
     /// For a server: a command that prepares its empty disk.
     pub setup: Option<String>,
     /// For a server: a command that runs on its machine, and succeeds if the server works.
-    pub health: Option<String>,
+    health: Option<Command>,
     #[serde(default)]
     pub env: BTreeMap<String, String>,
     /// The contents of files, by path.
     #[serde(default)]
     pub files: BTreeMap<String, String>,
     /// The directories on the simulated disk. The first is the working directory.
-    #[serde(default = "default_data")]
+    #[serde(skip)]
     pub data: Vec<String>,
+    #[serde(rename = "data")]
+    declared_data: Option<Vec<String>>,
     /// For a server: a regular expression for the line that it prints when it becomes the leader.
     leader: Option<String>,
     /// For a server: whether a panic only leads to a restart.
@@ -363,6 +379,49 @@ pub fn setting_text(value: &Value) -> String {
 }
 
 impl Node {
+    /// The command of the machine. An array goes to the image's entry point, and a script replaces it.
+    pub fn main_command(&self) -> Command {
+        match (&self.container, &self.command) {
+            (Some(container), None | Some(Command::Exec(_))) => container.image.command(
+                self.entrypoint.as_deref(),
+                self.command.as_ref().map(Command::texts),
+            ),
+            (_, Some(command)) => command.clone(),
+            (None, None) => Command::Exec(Vec::new()),
+        }
+    }
+
+    /// The health command of a server. An empty one disables that of the image.
+    pub fn health_command(&self) -> Option<Command> {
+        let of_image = || self.container.as_ref()?.image.health_command();
+        self.health
+            .clone()
+            .or_else(of_image)
+            .filter(|it| !it.is_empty())
+    }
+
+    /// Returns the problem with the keys that concern the image, if there is one.
+    fn image_problem(&self) -> Option<&'static str> {
+        let Some(container) = &self.container else {
+            return (self.entrypoint.is_some() || self.user.is_some())
+                .then_some("`entrypoint` and `user` need an `image`; add one, or remove them");
+        };
+        let is_script = |it: &Option<Command>| matches!(it, Some(Command::Shell(_)));
+        let needs_shell =
+            is_script(&self.command) || is_script(&self.health) || self.setup.is_some();
+        if self.command.is_none() && self.main_command().is_empty() {
+            Some("the image has no command; add `command`")
+        } else if self.entrypoint.is_some() && is_script(&self.command) {
+            Some("with `entrypoint`, `command` must be an array of arguments")
+        } else if needs_shell && !container.image.has_file("/bin/sh") {
+            Some(
+                "the image has no /bin/sh; write `command` and `health` as arrays, and omit `setup`",
+            )
+        } else {
+            None
+        }
+    }
+
     pub fn leader_pattern(&self) -> Result<Option<Regex>, regex_lite::Error> {
         self.leader.as_deref().map(Regex::new).transpose()
     }
@@ -376,9 +435,13 @@ impl Node {
                 .collect()
         };
         Node {
-            command: expand(&self.command),
+            command: self.command.as_ref().map(|it| it.map(expand)),
+            entrypoint: self
+                .entrypoint
+                .as_ref()
+                .map(|it| it.iter().map(expand).collect()),
             setup: self.setup.as_ref().map(expand),
-            health: self.health.as_ref().map(expand),
+            health: self.health.as_ref().map(|it| it.map(expand)),
             env: expand_all(&self.env),
             files: expand_all(&self.files),
             data: self.data.iter().map(expand).collect(),
@@ -404,19 +467,27 @@ impl Node {
         };
         let problem = if self.count == 0 {
             "`count` must be at least 1".into()
-        } else if self.command.trim().is_empty() {
+        } else if let Some(problem) = self.image_problem() {
+            problem.into()
+        } else if self.command.is_none() && self.image.is_none() {
+            "missing field `command`".into()
+        } else if self.main_command().is_empty() {
             "`command` is empty".into()
         } else if self.data.is_empty() {
             "`data` must name at least one directory".into()
         } else if let Some(path) = self
             .data
             .iter()
-            .find(|path| !path.starts_with('/') || !is_plain(path))
+            .find(|path| !path.starts_with('/') || self.image.is_none() && !is_plain(path))
         {
             format!("`data`: `{path}` must be an absolute path such as /data")
-        } else if let Some(path) = self.data.iter().find(is_nested) {
+        } else if let Some(path) = self.data.iter().find(is_nested)
+            && self.image.is_none()
+        {
             format!("`data`: `{path}` is within another data directory; remove it")
-        } else if let Some(path) = self.data.iter().find(|path| directory.starts_with(path)) {
+        } else if let Some(path) = self.data.iter().find(|path| directory.starts_with(path))
+            && self.image.is_none()
+        {
             format!("`data`: `{path}` would hide the directory of this file; choose another path")
         } else if let Some(path) = self.files.keys().find(|path| !is_plain(path)) {
             format!("`files`: `{path}` must name a file, without `..`")
@@ -426,7 +497,7 @@ impl Node {
             "`leader` applies only to servers".into()
         } else if self.health.is_some() && section != "[[server]]" {
             "`health` applies only to servers".into()
-        } else if self.health.as_ref().is_some_and(|it| it.trim().is_empty()) {
+        } else if self.image.is_none() && self.health.as_ref().is_some_and(Command::is_empty) {
             "`health` is empty".into()
         } else if self.allow_panics && section != "[[server]]" {
             "`allow_panics` applies only to servers".into()
@@ -510,12 +581,42 @@ impl Config {
             if config.test.is_some() {
                 config.add_test_machine(&text)?;
             } else {
+                config.resolve_nodes()?;
                 config.validate()?;
             }
             config.names = config.assign_names()?;
             Ok(config)
         };
         read().map_err(|problem| format!("{}: {problem}", path.display()))
+    }
+
+    /// Loads the images, and sets the fields of each node that depend on its image.
+    fn resolve_nodes(&mut self) -> Result<(), String> {
+        let directory = self.directory().to_path_buf();
+        let nodes = self
+            .servers
+            .iter_mut()
+            .chain(&mut self.clients)
+            .chain(&mut self.check)
+            .chain(&mut self.setup);
+        for node in nodes {
+            let mut data = default_data();
+            if let Some(name) = &node.image {
+                let at_image = |problem| format!("image `{name}`: {problem}");
+                if !self.images.contains_key(name) {
+                    let image = ContainerImage::load(&self.inputs.source, &directory, name)
+                        .map_err(at_image)?;
+                    self.inputs.record_image(name, image.digest());
+                    self.images.insert(name.clone(), Arc::new(image));
+                }
+                let image = self.images[name].clone();
+                data = image.directories().collect();
+                node.container =
+                    Some(container::Settings::new(image, node.user.as_deref()).map_err(at_image)?);
+            }
+            node.data = node.declared_data.take().unwrap_or(data);
+        }
+        Ok(())
     }
 
     /// Validates the `text` of a file with a `[test]`, and creates its machine.
@@ -530,7 +631,7 @@ impl Config {
         }
         self.servers = vec![Node {
             count: 1,
-            command: test.command.clone(),
+            command: Some(Command::Shell(test.command.clone())),
             env: test.env.clone(),
             data: vec![test.directory.clone()],
             ..Node::default()
@@ -620,7 +721,8 @@ impl Config {
     }
 
     pub fn has_health_commands(&self) -> bool {
-        self.servers().any(|server| server.health.is_some())
+        self.servers()
+            .any(|server| server.health_command().is_some())
     }
 
     pub fn action(&self, name: &str) -> Option<&OperatorAction> {

@@ -1,9 +1,9 @@
 //! The subcommand `exec`, which runs a command inside a machine of a replay.
 
+use crate::command::Command;
 use crate::conductor::{Observation, Visit};
 use crate::system::Executables;
 use gamekeeper_reports::cli::print;
-use gamekeeper_runner::scenario::quoted;
 use gamekeeper_runner::{Keep, rundir};
 use std::path::{Path, PathBuf};
 use std::sync::mpsc;
@@ -34,7 +34,7 @@ impl ExecArgs {
         let visit = Visit {
             host: system.config.find_host(&self.machine)?,
             at_ns: self.at,
-            command: Vec::from_iter(self.command.iter().map(|it| quoted(it))).join(" "),
+            command: Command::Exec(self.command.clone()),
             is_live: self.live,
             result,
         };

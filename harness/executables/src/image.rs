@@ -1,6 +1,7 @@
 //! The files that a machine has when it is powered on.
 
 use crate::config::{Config, Node, setting_text};
+use crate::container::{self, SYSTEM_DIRECTORY};
 use crate::fs::{Device, Disk, FileSystem, Inode, Kind, Time, Volume};
 use crate::inputs::{Inputs, observe};
 use crate::kernel::{CPUS, MEMORY_BYTES, USER};
@@ -16,6 +17,19 @@ use std::rc::Rc;
 pub const ASSERTIONS: &str = "/dev/assertions";
 /// Writable directories in memory. They hide the real directories of the same names.
 const TEMPORARY: [&str; 4] = ["/tmp", "/var/tmp", "/run", "/dev/shm"];
+
+/// The system files that Docker does not replace.
+const LEFT_TO_CONTAINERS: [&str; 9] = [
+    "/tmp",
+    "/var/tmp",
+    "/run",
+    "/etc/group",
+    "/etc/localtime",
+    "/etc/machine-id",
+    "/etc/nsswitch.conf",
+    "/etc/passwd",
+    "/etc/timezone",
+];
 
 type Result<T> = std::result::Result<T, String>;
 
@@ -34,11 +48,13 @@ pub struct Image {
 
 impl Image {
     pub fn new(config: &Config, name: &str, node: &Node, hosts: &str) -> Image {
-        let mut real: Vec<(PathBuf, PathBuf)> = Vec::from_iter(
-            hidden_inputs(config, node)
+        let mut real: Vec<(PathBuf, PathBuf)> = match node.container {
+            Some(_) => vec![(config.directory().into(), SYSTEM_DIRECTORY.into())],
+            None => hidden_inputs(config, node)
                 .into_iter()
-                .map(|path| (path.clone(), path)),
-        );
+                .map(|path| (path.clone(), path))
+                .collect(),
+        };
         for path in &config.copy {
             let at = Path::new(&node.data[0]).join(path.file_name().unwrap_or_default());
             real.push((config.directory().join(path), at));
@@ -63,6 +79,10 @@ impl Image {
         Vec::from_iter(self.real.iter().map(describe)).join("\n")
     }
 
+    pub fn container(&self) -> Option<&container::Settings> {
+        self.node.container.as_ref()
+    }
+
     /// True if the system file supplies the contents of this file.
     pub fn has_file(&self, path: &Path) -> bool {
         self.node
@@ -81,6 +101,9 @@ impl Image {
         let fs = FileSystem::new(disk.clone(), now, inputs.clone());
         if self.is_test {
             return self.mount_for_test(fs);
+        }
+        if let Some(container) = self.container() {
+            return self.mount_container(fs, container);
         }
         let is_new = disk.roots.borrow().is_empty();
         self.install_system_files(&fs)?;
@@ -118,6 +141,55 @@ impl Image {
         Ok(fs)
     }
 
+    /// Mounts a disk that has the whole root directory, as the writable layer of a container does.
+    fn mount_container(
+        &self,
+        mut fs: FileSystem,
+        container: &container::Settings,
+    ) -> Result<FileSystem> {
+        fs.image = Some(container.image.clone());
+        let is_new = fs.disk.roots.borrow().is_empty();
+        if is_new {
+            let root = fs
+                .image_root(container.image.files())
+                .map_err(|errno| format!("cannot mount the image: {errno}"))?;
+            fs.disk.roots.replace(vec![("/".into(), root)]);
+        }
+        fs.root = fs.disk.roots.borrow()[0].1.clone();
+        self.install_system_files(&fs)?;
+        for path in container.image.directories().chain(self.node.data.clone()) {
+            if fs
+                .resolve(&fs.root, path.as_bytes(), true)
+                .and_then(|it| it.existing())
+                .is_err()
+            {
+                let directory = install(&fs, path.as_ref(), |volume| {
+                    fs.inode(volume, Kind::directory(), 0o755)
+                })?;
+                directory.owner.set(container.process.owner);
+            }
+        }
+        if is_new {
+            for (real, at) in &self.real {
+                install_real(&fs, real, at)?;
+            }
+            for (path, text) in &self.node.files {
+                install_text(
+                    &fs,
+                    &Path::new(&self.node.data[0]).join(path),
+                    text.as_bytes(),
+                )?;
+            }
+        }
+        fs.disk.sync_all(fs.now.get().true_ns);
+        Ok(fs)
+    }
+
+    /// True if the machine's container image decides what is at the path of a system file.
+    fn leaves_to_container(&self, path: &str) -> bool {
+        self.container().is_some() && LEFT_TO_CONTAINERS.contains(&path)
+    }
+
     fn mount_for_test(&self, mut fs: FileSystem) -> Result<FileSystem> {
         let directory = Path::new(&self.node.data[0]);
         fs.inputs.borrow_mut().record(directory);
@@ -146,7 +218,10 @@ impl Image {
     /// Replaces everything that describes the real machine.
     fn install_system_files(&self, fs: &FileSystem) -> Result<()> {
         let add = |path: &str, volume, kind, mode| {
-            install(fs, Path::new(path), |_| fs.inode(volume, kind, mode))
+            if self.leaves_to_container(path) {
+                return Ok(());
+            }
+            install(fs, Path::new(path), |_| fs.inode(volume, kind, mode)).map(drop)
         };
         for path in ["/proc", "/sys", "/dev"] {
             add(path, Volume::Host, Kind::directory(), 0o755)?;
@@ -243,7 +318,9 @@ impl Image {
                 format!("0-{last_cpu}\n"),
             ),
         ] {
-            install_text(fs, Path::new(path), text.as_bytes())?;
+            if !self.leaves_to_container(path) {
+                install_system_text(fs, path, text.as_bytes())?;
+            }
         }
         Ok(())
     }
@@ -275,6 +352,20 @@ pub fn install_text(fs: &FileSystem, path: &Path, text: &[u8]) -> Result<()> {
     Ok(())
 }
 
+/// Installs a file that faults of the disk do not affect, even if its directory is on the disk.
+fn install_system_text(fs: &FileSystem, path: &str, text: &[u8]) -> Result<()> {
+    let inode = install(fs, path.as_ref(), |parent| {
+        let volume = if parent == Volume::Disk {
+            Volume::Memory
+        } else {
+            parent
+        };
+        fs.inode(volume, Kind::file(), text_mode(text))
+    })?;
+    fs.write(&inode, 0, text.to_vec());
+    Ok(())
+}
+
 fn install_real(fs: &FileSystem, real: &Path, at: &Path) -> Result<()> {
     fs.inputs.borrow_mut().record(real);
     fs.inputs.borrow().check_available()?;
@@ -297,8 +388,10 @@ fn install_real(fs: &FileSystem, real: &Path, at: &Path) -> Result<()> {
 /// * a directory on a search path such as `PATH`.
 fn hidden_inputs(config: &Config, node: &Node) -> BTreeSet<PathBuf> {
     let settings = Vec::from_iter(config.settings.values().flatten().map(setting_text));
-    let texts = [&node.command]
-        .into_iter()
+    let command = node.main_command();
+    let texts = command
+        .texts()
+        .iter()
         .chain(&node.setup)
         .chain(config.actions.iter().flat_map(|action| action.scripts()))
         .chain(&settings)

@@ -32,6 +32,8 @@ pub struct Inputs {
     /// The directory of the system file.
     directory: PathBuf,
     hashes: BTreeMap<String, String>,
+    /// The digests of the container images, by their names as inputs.
+    images: BTreeMap<String, String>,
     /// Collected only for a set-up that is to be cached.
     pub observed: Option<Observed>,
 }
@@ -100,6 +102,13 @@ impl Inputs {
             .listings
             .keys()
             .for_each(|path| self.record_listing(path));
+    }
+
+    /// Records a container image. Its digest stands for all of its files.
+    pub fn record_image(&mut self, name: &str, digest: &str) {
+        let name = format!("image:{name}");
+        self.images.insert(name.clone(), digest.into());
+        self.record_name(name);
     }
 
     /// Records a path that the run has looked up.
@@ -174,6 +183,9 @@ Err(format!("the archive has no record of {}, because the packed run did not use
     /// Returns the SHA-256 that an input has now, with `+x` for an executable, or a word
     /// such as `missing`.
     pub fn current_hash(&self, name: &str) -> String {
+        if let Some(digest) = self.images.get(name) {
+            return digest.clone();
+        }
         let path = self.directory.join(name);
         let source = &self.source;
         let hash = match source.metadata(&path) {

@@ -6,7 +6,7 @@
 //!
 //! | module | role |
 //! |---|---|
-//! | `config`, `action` | parse the system file |
+//! | `config`, `action`, `command` | parse the system file |
 //! | `system` | implements the runner's `System`, so that sweeps, replay and shrinking work |
 //! | `attempts` | repeats a run in which a polling loop has to yield |
 //! | `conductor` | runs the phases of one run, restarts servers, and decides the verdict |
@@ -20,6 +20,7 @@
 //! | `debug` | opens a replay in gdb |
 //! | `export` | writes a bug report that needs no simulator |
 //! | `source`, `pack` | supply the read-only files, from the host or from a run's archive |
+//! | `container` | reads container images |
 //! | `machine`, `image` | one machine and its initial files |
 //! | `kernel` | the system calls |
 //! | `fs` | the file system, the disk and its power cuts |
@@ -32,8 +33,10 @@ mod action;
 mod assertions;
 mod attempts;
 mod cli;
+mod command;
 mod conductor;
 mod config;
+mod container;
 mod crash_points;
 mod debug;
 mod dns;

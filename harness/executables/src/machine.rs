@@ -256,6 +256,9 @@ impl Machine {
         self.rejection.take();
         self.connections.take();
         let kernel = Kernel::new(self.clone(), fs.clone(), runtime, conductor);
+        if let Some(container) = self.image.container() {
+            kernel.set_container(container.process.clone());
+        }
         self.kernel.replace(Some(kernel.clone()));
         Ok((kernel, fs))
     }
@@ -322,7 +325,8 @@ impl Machine {
 
     /// Gives a stopped machine the files of a set-up, which becomes a part of the fingerprint.
     pub fn restore(&self, setup: &RecordedSetup) {
-        let fs = setup.files.restore(self.shared.inputs.clone());
+        let mut fs = setup.files.restore(self.shared.inputs.clone());
+        fs.image = self.image.container().map(|it| it.image.clone());
         self.disk.replace(fs.disk.clone());
         self.file_system.replace(Some(Rc::new(fs)));
         self.shared

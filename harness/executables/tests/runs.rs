@@ -12,6 +12,7 @@ mod costs;
 mod explore;
 mod exports;
 mod identity;
+mod images;
 mod liveness;
 mod loading;
 mod machines;

@@ -197,7 +197,7 @@ impl Conductor<'_> {
         member.output = Output::default();
         let started = kernel.start(
             Job::Main,
-            &member.node.command,
+            &member.node.main_command(),
             &member.env,
             &member.node.data[0],
         );

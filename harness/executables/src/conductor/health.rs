@@ -1,6 +1,6 @@
 //! Runs the `health` commands of the servers concurrently, and retries each until it succeeds.
 
-use super::members::Member;
+use super::members::{Member, Part};
 use super::output::Output;
 use super::{Checked, Conductor};
 use crate::kernel::{Job, Status};
@@ -41,7 +41,10 @@ struct FailedAttempt {
 impl Member {
     /// Whether the server has yet to pass its health check. After bit rot it may stay down.
     fn needs_probe(&self) -> bool {
-        self.node.health.is_some() && self.probe.state != State::Passed && !self.has_bit_rot()
+        matches!(self.part, Part::Server(_))
+            && self.node.health_command().is_some()
+            && self.probe.state != State::Passed
+            && !self.has_bit_rot()
     }
 
     pub(super) fn record_probe_output(&mut self, line: &str) {
@@ -71,11 +74,11 @@ impl Member {
             }
             State::Idle if now_ns >= self.probe.due_ns => {
                 let kernel = self.machine.kernel().filter(|_| !self.has_ended);
-                let Some((kernel, command)) = kernel.zip(self.node.health.as_ref()) else {
+                let Some((kernel, command)) = kernel.zip(self.node.health_command()) else {
                     self.probe.due_ns = now_ns + RETRY_NS;
                     return Ok(());
                 };
-                kernel.start(Job::Health, command, &self.env, &self.node.data[0])?;
+                kernel.start(Job::Health, &command, &self.env, &self.node.data[0])?;
                 self.probe.state = State::Running;
                 self.probe.due_ns = now_ns + (TIMEOUT_NS << self.probe.timeouts);
                 self.probe.output = Output::default();
@@ -124,7 +127,7 @@ impl Conductor<'_> {
         }
         if self
             .servers()
-            .any(|it| it.node.health.is_some() && it.has_bit_rot())
+            .any(|it| it.node.health_command().is_some() && it.has_bit_rot())
         {
             self.list_skipped("the health command of a server with bit rot was skipped");
         }

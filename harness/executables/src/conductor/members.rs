@@ -3,6 +3,7 @@
 use super::health::Probe;
 use super::output::Output;
 use crate::config::{Config, Node, setting_text};
+use crate::container::SYSTEM_DIRECTORY;
 use crate::image::{ASSERTIONS, Image};
 use crate::machine::{Machine, Shared};
 use crate::setup::Entry;
@@ -160,7 +161,7 @@ pub(super) fn create_members(
     let create = |(part, name, place, node): (Part, String, [u8; 2], &Node)| {
         let id = place[1];
         let ip = ip_of(place);
-        let placeholders = placeholders(config, &scenario.settings, &name, ip);
+        let placeholders = placeholders(config, &scenario.settings, node, &name, ip);
         let mut node = if config.test.is_some() {
             node.clone()
         } else {
@@ -209,11 +210,15 @@ pub(super) fn create_members(
 pub fn placeholders(
     config: &Config,
     settings: &Settings,
+    node: &Node,
     host: &str,
     ip: Ipv4Addr,
 ) -> Vec<(String, String)> {
     let [.., id] = ip.octets();
-    let directory = config.directory().display().to_string();
+    let directory = match node.container {
+        Some(_) => SYSTEM_DIRECTORY.into(),
+        None => config.directory().display().to_string(),
+    };
     let built_in = [
         ("id", id.to_string()),
         ("host", host.into()),
@@ -270,6 +275,13 @@ fn environment(
         (FAULTS_END, &faults_end_ms(scenario).to_string()),
     ];
     let mut env = BTreeMap::from(defaults);
+    if let Some(container) = &node.container {
+        env.remove("USER");
+        env.remove("LANG");
+        env.insert("HOME", &container.home);
+        env.insert("HOSTNAME", name);
+        env.extend(container.image.env());
+    }
     env.extend((part == Part::Check).then_some(("SIM_HISTORY", HISTORY)));
     env.extend(
         node.env

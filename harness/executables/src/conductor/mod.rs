@@ -27,6 +27,7 @@ pub use test::excuse_limits;
 pub use visit::Visit;
 
 use crate::assertions::Assertions;
+use crate::command::Command;
 use crate::config::Config;
 use crate::debug::{Agent, Link};
 use crate::export::{Occasion, Recorder};
@@ -638,8 +639,16 @@ impl<'a> Conductor<'a> {
             kernel.replay(setup);
             return Ok(());
         }
-        let command = member.pending_setup().unwrap_or(&member.node.command);
-        kernel.start(Job::Main, command, &member.main_env(), &member.node.data[0])?;
+        let command = match member.pending_setup() {
+            Some(script) => Command::Shell(script.into()),
+            None => member.node.main_command(),
+        };
+        kernel.start(
+            Job::Main,
+            &command,
+            &member.main_env(),
+            &member.node.data[0],
+        )?;
         if member.machine.is_terminating.get() {
             kernel.terminate();
         }

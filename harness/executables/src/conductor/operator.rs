@@ -100,7 +100,8 @@ impl Procedure<'_> {
                 script.trim().lines().next().unwrap_or_default()
             ),
         );
-        kernel.start(Job::Step, &script, &member.env, &member.node.data[0])
+        let command = crate::command::Command::Shell(script);
+        kernel.start(Job::Step, &command, &member.env, &member.node.data[0])
     }
 }
 

@@ -2,6 +2,7 @@
 
 use super::Conductor;
 use super::members::Part;
+use crate::command::Command;
 use crate::kernel::{Event, Job, Status};
 use gamekeeper_io::time::NS_PER_MS;
 use gamekeeper_reports::cli::print_error;
@@ -13,7 +14,7 @@ pub struct Visit {
     pub host: String,
     /// `None` for the end of the run.
     pub at_ns: Option<u64>,
-    pub command: String,
+    pub command: Command,
     /// Whether the processes of the servers continue. Those of other machines never do.
     pub is_live: bool,
     pub result: Sender<Visited>,
@@ -74,12 +75,12 @@ impl Conductor<'_> {
                 "{name} is down at that time; choose another --at, or use `replay --export-disk`"
             )
         })?;
-        kernel.start(
-            Job::Visit,
-            &visit.command,
-            &member.env,
-            &member.node.data[0],
-        )
+        // An image may have no shell.
+        let command = match member.node.container {
+            Some(_) => visit.command.clone(),
+            None => Command::Shell(visit.command.to_script()),
+        };
+        kernel.start(Job::Visit, &command, &member.env, &member.node.data[0])
     }
 
     async fn run_visit(&mut self, visit: &Visit, output: &mut String) -> Result<u8, String> {

@@ -44,6 +44,11 @@ impl ExportArgs {
     ///
     /// If the replay differs from the recording, or a file cannot be written. No files are left then.
     pub fn export(&self, system: &Executables) -> Result<(), String> {
+        if let Some(name) = system.config.images.keys().next() {
+            return Err(format!(
+                "an export runs the host's programs, but this system uses the image `{name}`; use `pack`, or `replay --export-disk`"
+            ));
+        }
         let recorded = rundir::read(system, &self.run)?;
         create_empty(&self.to)?;
         // The first error is the one to report.

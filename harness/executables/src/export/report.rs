@@ -75,7 +75,11 @@ impl Report {
         states: &[State],
     ) -> String {
         let outcome = &run.outcome;
-        let commands = BTreeSet::from_iter(states.iter().map(|it| &it.launch.node.command));
+        let commands = BTreeSet::from_iter(
+            states
+                .iter()
+                .map(|it| it.launch.node.main_command().to_script()),
+        );
         format!(
             include_str!("readme.txt"),
             verdict = printable(&outcome.verdict.signature()),

@@ -49,7 +49,7 @@ pub(super) fn generate(config: &Config, launch: &Launch) -> String {
     }
     let mut script = HEADER.to_string();
     for (name, value) in [
-        ("command", &node.command),
+        ("command", &node.main_command().to_script()),
         ("directory", &data[0]),
         ("path_pattern", &patterns.join("|")),
         (

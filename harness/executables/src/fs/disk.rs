@@ -232,7 +232,7 @@ impl Disk {
                 left.extend(
                     entries
                         .values()
-                        .filter(|it| it.volume() == Volume::Disk)
+                        .filter(|it| it.is_stored_on_disk())
                         .cloned(),
                 );
             } else if let Some(mut contents) = inode.contents() {
@@ -268,7 +268,7 @@ impl Disk {
         Some(path)
     }
 
-    /// Every inode on the disk with its path, parents first.
+    /// Every inode that is stored on the disk with its path, parents first.
     pub(super) fn walk(&self) -> Vec<(PathBuf, Rc<Inode>)> {
         let (mut all, mut next) = (self.roots.borrow().clone(), 0);
         while let Some((path, inode)) = all.get(next).cloned() {
@@ -276,7 +276,7 @@ impl Disk {
                 let entries = &directory.borrow().entries;
                 let own = entries
                     .iter()
-                    .filter(|(_, inode)| inode.volume() == Volume::Disk);
+                    .filter(|(_, inode)| inode.is_stored_on_disk());
                 all.extend(
                     own.map(|(name, inode)| (path.join(OsStr::from_bytes(name)), inode.clone())),
                 );

@@ -38,6 +38,10 @@ impl Disk {
         // directory that this function has created.
         for (path, inode) in &entries {
             let path = below(to, path);
+            if path == to {
+                // The root of an image.
+                continue;
+            }
             if let Some(first) = copies.get(&inode.id) {
                 fs::hard_link(first, path)?;
             } else if create(&path, inode)? {
@@ -45,7 +49,11 @@ impl Disk {
             }
         }
         // A directory comes after its contents, because its mode may deny access to them.
-        for (path, inode) in entries.iter().rev() {
+        for (path, inode) in entries
+            .iter()
+            .rev()
+            .filter(|(path, _)| path.parent().is_some())
+        {
             let kept = match inode.kind {
                 Kind::Directory(_) => 0o7777,
                 // The copy has another owner, whose privileges an executable must not gain.

@@ -29,10 +29,12 @@ pub use contents::Contents;
 pub use disk::{Disk, DiskModel, SyncScope};
 pub use durability::WHOLE_FILE;
 pub use export::below;
+pub use overlay::Backing;
 pub use sectors::{PAGE_BYTES, SECTOR_BYTES};
 pub use snapshot::Snapshot;
 pub use states::{PowerCutState, Unsynced};
 
+use crate::container::{ContainerImage, FileId};
 use crate::inputs::Inputs;
 use crate::source::{Metadata, SYMLINKS_MAX, Source};
 use disk::{Edit, Stamp};
@@ -45,6 +47,7 @@ use std::ffi::OsStr;
 use std::os::unix::ffi::{OsStrExt, OsStringExt};
 use std::path::{Path, PathBuf};
 use std::rc::{Rc, Weak};
+use std::sync::Arc;
 
 type Result<T> = std::result::Result<T, Errno>;
 
@@ -121,6 +124,8 @@ pub struct Directory {
     only_listed: BTreeSet<Name>,
     /// The real entries that have become inodes. One that is then removed must not reappear.
     imported: BTreeSet<Name>,
+    /// The directory of the image, until its entries have become inodes.
+    lower: Option<FileId>,
 }
 
 impl Kind {
@@ -207,7 +212,11 @@ impl Inode {
     /// subdirectory. A real directory reports 1, which means that the number is unknown.
     pub fn link_count(&self) -> u32 {
         match self.directory().map(RefCell::borrow) {
-            Ok(directory) if directory.host.is_none() && self.links.get() > 0 => {
+            Ok(directory)
+                if directory.host.is_none()
+                    && directory.lower.is_none()
+                    && self.links.get() > 0 =>
+            {
                 let entries = directory.entries.values();
                 2 + entries.filter(|entry| entry.is_directory()).count() as u32
             }
@@ -360,6 +369,8 @@ pub struct FileSystem {
     /// The identity of the running thread, on a machine with an image.
     pub caller: RefCell<Option<Caller>>,
     pub inputs: Rc<RefCell<Inputs>>,
+    /// The initial contents of the disk, if the root directory is on it.
+    pub image: Option<Arc<ContainerImage>>,
 }
 
 impl FileSystem {
@@ -383,6 +394,7 @@ impl FileSystem {
             disk,
             now: Cell::new(now),
             caller: RefCell::default(),
+            image: None,
             inputs,
         }
     }
@@ -454,6 +466,7 @@ impl FileSystem {
             _ if name.len() > NAME_BYTES_MAX => return Err(Errno::ENAMETOOLONG),
             _ => {}
         }
+        self.populate(parent)?;
         let known = directory.borrow().entries.get(name).cloned();
         if known.is_some() && !directory.borrow_mut().only_listed.remove(name) {
             return Ok(known);
@@ -534,6 +547,7 @@ impl FileSystem {
 
     /// Returns the entries of a directory, sorted by name and starting with `.` and `..`.
     pub fn list(&self, inode: &Rc<Inode>) -> Result<Vec<(Name, Rc<Inode>)>> {
+        self.populate(inode)?;
         if let Some(host) = inode.host_path() {
             self.inputs.borrow_mut().record_listing(&host);
             let directory = inode.directory()?;
@@ -566,7 +580,7 @@ impl FileSystem {
             Ok(parent) => parent,
             Err(_) => self.install_directory(above)?,
         };
-        parent.directory()?;
+        self.populate(&parent)?;
         let inode = make(parent.volume());
         let name = name.as_bytes().to_vec();
         let entry = Entry {

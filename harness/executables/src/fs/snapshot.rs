@@ -1,10 +1,12 @@
 //! A copy of a synced file system that other runs, threads and processes can restore.
 
+use super::overlay::Lower;
 use super::sectors::{SECTOR_BYTES, Sectors};
 use super::{
     Contents, Device, Directory, Disk, DiskModel, FileSystem, Inode, InodeId, Kind, Name, Owner,
     Volume,
 };
+use crate::container::FileId;
 use crate::inputs::Inputs;
 use serde::{Deserialize, Serialize};
 use std::cell::{Cell, RefCell};
@@ -41,6 +43,7 @@ struct SavedInode {
 enum SavedKind {
     Directory {
         host: Option<PathBuf>,
+        lower: Option<FileId>,
         entries: Vec<(Name, InodeId)>,
     },
     File(SavedFile),
@@ -58,6 +61,7 @@ enum SavedKind {
 struct SavedFile {
     len: u64,
     reserved: u64,
+    lower: Option<Lower>,
     sector_offsets: Vec<u64>,
     written_pages: BTreeSet<u64>,
 }
@@ -105,6 +109,7 @@ impl Snapshot {
                 }
                 SavedKind::Directory {
                     host: directory.host.clone(),
+                    lower: directory.lower,
                     entries,
                 }
             }
@@ -171,6 +176,7 @@ impl Snapshot {
             disk: Rc::new(disk),
             now: Cell::default(),
             caller: RefCell::default(),
+            image: None,
             inputs,
         }
     }
@@ -180,8 +186,9 @@ impl SavedInode {
     /// Creates the inode without its entries. A file consumes its sectors from `data`.
     fn restore(&self, data: &mut &[u8]) -> Rc<Inode> {
         let kind = match &self.kind {
-            SavedKind::Directory { host, .. } => Kind::Directory(RefCell::new(Directory {
+            SavedKind::Directory { host, lower, .. } => Kind::Directory(RefCell::new(Directory {
                 host: host.clone(),
+                lower: *lower,
                 ..Directory::default()
             })),
             SavedKind::File(file) => Kind::File(RefCell::new(file.restore(data))),
@@ -217,7 +224,8 @@ impl SavedFile {
             data.extend_from_slice(bytes);
         }
         SavedFile {
-            len: contents.size(),
+            len: contents.live.len,
+            lower: contents.lower.clone(),
             reserved: contents.reserved,
             sector_offsets,
             written_pages: contents.durability.written.clone(),
@@ -236,6 +244,7 @@ impl SavedFile {
         let mut contents = Contents::default();
         contents.live = Sectors::from_stored(self.len, sectors);
         contents.reserved = self.reserved;
+        contents.lower = self.lower.clone();
         contents.durability.written = self.written_pages.clone();
         contents
     }

@@ -107,8 +107,8 @@ impl Debuggee {
         let directory = self.process.state.borrow().directory.clone();
         let inode = self.kernel.fs.peek(&directory, path)?;
         match &inode.kind {
-            _ if let Some(path) = inode.backing_path() => {
-                let file = self.kernel.open_host_file(&path).ok()?;
+            _ if let Some(backing) = inode.backing() => {
+                let file = self.kernel.open_backing(&backing).ok()?;
                 let mut bytes = vec![0; inode.size() as usize];
                 file.read_exact_at(&mut bytes, 0).ok().map(|()| bytes)
             }

@@ -8,6 +8,7 @@ use super::paths::At;
 use super::process::{INIT, Inherited, Job, ThreadState};
 use super::task::Task;
 use super::{Event, Failure, Kernel, Result, fail, unsupported};
+use crate::command::Command;
 use crate::debug::Fate;
 use crate::fs::{Entry, Inode, InodeId, Kind};
 use gamekeeper_tracee::{Executable, MappedFile, Program, Thread};
@@ -31,37 +32,58 @@ struct Started {
 }
 
 impl Kernel {
-    /// Runs `command` with `/bin/sh` in `directory`. Returns a one-line error if the shell cannot
-    /// be started.
+    /// Runs `command` in `directory`. Returns a one-line error if it cannot be started.
     pub fn start(
         self: &Rc<Self>,
         job: Job,
-        command: &str,
+        command: &Command,
         env: &[String],
         directory: &str,
     ) -> std::result::Result<(), String> {
-        self.start_shell(job, command, env, directory)
+        let program = command.program();
+        self.start_process(job, command, env, directory)
             .map_err(|failure| match failure {
-                Failure::Errno(errno) => format!("/bin/sh cannot be started: {errno}"),
-                other => format!("/bin/sh cannot be started: {other:?}"),
+                Failure::Errno(errno) => format!("{program} cannot be started on {}: {errno}; check the command and its interpreter", self.machine.label()),
+                other => format!("{program} cannot be started: {other:?}"),
             })
     }
 
-    fn start_shell(
+    /// Returns the path of a program, as `execvp` finds it.
+    fn find_program(&self, directory: &Rc<Inode>, name: &str, env: &[String]) -> Result<Vec<u8>> {
+        if name.contains('/') {
+            return Ok(name.into());
+        }
+        let search_path = env.iter().find_map(|it| it.strip_prefix("PATH="));
+        for prefix in search_path.unwrap_or_default().split(':') {
+            let prefix = if prefix.is_empty() { "." } else { prefix };
+            let path = format!("{prefix}/{name}").into_bytes();
+            let found = self
+                .fs
+                .resolve(directory, &path, true)
+                .and_then(|it| it.existing());
+            if found.is_ok_and(|it| !it.is_directory() && it.permissions.get() & 0o111 != 0) {
+                return Ok(path);
+            }
+        }
+        fail(Errno::ENOENT)
+    }
+
+    fn start_process(
         self: &Rc<Self>,
         job: Job,
-        command: &str,
+        command: &Command,
         env: &[String],
         directory: &str,
     ) -> Result<()> {
         let resolve = |path: &str| self.fs.resolve(&self.fs.root, path.as_bytes(), true);
         let directory = resolve(directory)?.existing()?;
-        let args = ["sh", "-c", command].map(|arg| arg.into()).to_vec();
+        let path = self.find_program(&directory, command.program(), env)?;
+        let args = command.args().into_iter().map(String::into_bytes).collect();
         let env: Strings = env.iter().map(|entry| entry.clone().into_bytes()).collect();
         let started = self.load(
             &directory,
-            resolve("/bin/sh")?,
-            b"/bin/sh".to_vec(),
+            self.fs.resolve(&directory, &path, true)?,
+            path,
             args,
             &env,
         )?;
@@ -120,7 +142,7 @@ impl Kernel {
                 return fail(Errno::EACCES);
             }
             Kind::File(_) if self.is_open_for_writing(&inode) => return fail(Errno::ETXTBSY),
-            _ if let Some(path) = inode.backing_path() => self.open_host_file(&path)?,
+            _ if let Some(backing) = inode.backing() => self.open_backing(&backing)?,
             Kind::File(contents) => contents.borrow_mut().mirror(false)?,
             _ => return fail(Errno::EACCES),
         };

@@ -7,7 +7,9 @@ use super::task::{Task, Wait};
 use super::time::Deadline;
 use super::{Kernel, Result, fail};
 use crate::crash_points::CrashPoints;
-use crate::fs::{Device, Entry, Inode, Kind, Name, PAGE_BYTES, SyncScope, Volume, WHOLE_FILE};
+use crate::fs::{
+    Backing, Device, Entry, Inode, Kind, Name, PAGE_BYTES, SyncScope, Volume, WHOLE_FILE,
+};
 use crate::sites::{Access, Call, Effect};
 use gamekeeper_reports::rundir::TraceKind;
 use gamekeeper_runtime::Runtime;
@@ -56,7 +58,17 @@ impl Kernel {
         }
     }
 
-    pub(super) fn open_host_file(&self, path: &Path) -> Result<Rc<File>> {
+    pub(super) fn open_backing(&self, backing: &Backing) -> Result<Rc<File>> {
+        match backing {
+            Backing::Host(path) => self.open_host_file(path),
+            Backing::Image(hash) => {
+                let image = self.fs.image.as_ref().expect("the file is from an image");
+                image.open(hash).map(Rc::new).or_else(super::unsupported)
+            }
+        }
+    }
+
+    fn open_host_file(&self, path: &Path) -> Result<Rc<File>> {
         let file = self
             .fs
             .source()
@@ -68,11 +80,11 @@ impl Kernel {
 
     /// Gives a file its own data before it is changed.
     pub(super) fn copy_up(&self, inode: &Rc<Inode>) -> Result<()> {
-        if let Some(path) = inode.backing_path() {
+        if let Some(backing) = inode.backing() {
             if inode.size() > self.machine.tracer().limits.memory_bytes {
                 return super::unsupported("a copy of the file would exceed `memory_limit_mb`");
             }
-            inode.copy_up(&*self.open_host_file(&path)?)?;
+            inode.copy_up(&*self.open_backing(&backing)?)?;
             self.machine.count_write(inode, inode.size());
         }
         Ok(())
@@ -87,8 +99,8 @@ impl Kernel {
         if flags & (O_ACCMODE | O_TRUNC) != O_RDONLY {
             self.copy_up(&inode)?;
         }
-        let host = match inode.backing_path() {
-            Some(path) if flags & O_PATH == 0 => Some(self.open_host_file(&path)?),
+        let host = match inode.backing() {
+            Some(backing) if flags & O_PATH == 0 => Some(self.open_backing(&backing)?),
             _ => None,
         };
         let (position, has_replaced_contents, listing) = Default::default();
@@ -111,7 +123,7 @@ impl Task {
     pub(super) fn read_node(&self, node: &NodeFile, at: u64, len: u64) -> Result<Vec<u8>> {
         let data = match (&node.inode.kind, &node.host) {
             _ if (at as i64) < 0 => return fail(Errno::EINVAL),
-            (_, Some(host)) if node.inode.backing_path().is_some() => {
+            (_, Some(host)) if node.inode.backing().is_some() => {
                 let mut data = vec![0; len.min(node.inode.size().saturating_sub(at)) as usize];
                 host.read_exact_at(&mut data, at).map_err(|_| Errno::EIO)?;
                 data

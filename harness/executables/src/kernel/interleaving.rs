@@ -3,7 +3,7 @@
 use super::Kernel;
 use super::process::Process;
 use super::task::Task;
-use crate::fs::Volume;
+use crate::fs::{Backing, Volume};
 use crate::schedule::{Pass, Scheduler, Scope};
 use crate::stalls::Point;
 use gamekeeper_tracee::{self as tracee, Load, Stop};
@@ -89,7 +89,10 @@ impl Task {
     fn shares_memory(&self) -> bool {
         let mappings = &self.process.state.borrow().mappings;
         self.process.threads.borrow().len() > 1
-            || mappings.iter().any(|it| it.inode.volume() != Volume::Host)
+            || mappings.iter().any(|it| {
+                it.inode.volume() != Volume::Host
+                    && !matches!(it.inode.backing(), Some(Backing::Image(_)))
+            })
     }
 
     /// The time until another thread of the machine can run, or `u64::MAX`.

@@ -84,7 +84,7 @@ impl Task {
     pub(super) fn notice_stores(&self) {
         let mut left = WATCHED_BYTES_MAX;
         for Mapping { inode, .. } in self.process.state.borrow().mappings.iter().rev() {
-            if inode.volume() == Volume::Disk && inode.size() <= left {
+            if inode.is_stored_on_disk() && inode.size() <= left {
                 left -= inode.size();
                 self.kernel.fs().notice_mapped_writes(inode);
             }
@@ -117,7 +117,7 @@ impl Task {
             }
             let mut inode = node.inode.clone();
             let real = match (&node.inode.kind, &node.host) {
-                (_, Some(host)) if node.inode.backing_path().is_some() => host.clone(),
+                (_, Some(host)) if node.inode.backing().is_some() => host.clone(),
                 (Kind::File(contents), _) => contents.borrow_mut().mirror(is_writable)?,
                 (Kind::Device(Device::Zero), _) => {
                     // Each mapping of `/dev/zero` gets its own memory.

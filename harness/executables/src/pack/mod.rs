@@ -41,6 +41,16 @@ impl PackArgs {
     ///
     /// If an input has changed, or a replay differs. No archive is left then.
     pub fn pack(&self, system: &Executables) -> Result<(), String> {
+        if let Some((name, _)) = system
+            .config
+            .images
+            .iter()
+            .find(|(_, it)| it.is_from_engine)
+        {
+            return Err(format!(
+                "the image `{name}` is not a file; run `docker save -o image.tar {name}`, set `image` to that archive, and record the run's scenario.toml again with --scenario"
+            ));
+        }
         let to = self.destination()?;
         let at_destination = |error: io::Error| format!("{}: {error}", to.display());
         output::create_parents(&to).map_err(at_destination)?;

@@ -2,13 +2,13 @@
 //!
 //! A file has its hash as its name. It appears by a rename, so processes need no locks.
 
-use super::host::hash_uncached;
+use super::host::{self, hash_uncached};
 use crate::setup::cache::{self, DIRECTORY_VARIABLE};
 use gamekeeper_reports::cli::print_error;
 use gamekeeper_reports::output;
 use nix::sys::statvfs::{FsFlags, statvfs};
 use nix::unistd::{AccessFlags, access};
-use std::fs::DirBuilder;
+use std::fs::{self, DirBuilder, File};
 use std::io::{self, ErrorKind, Read};
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
@@ -29,14 +29,17 @@ impl Store {
             output::create_dir(&cache)?;
             Store::at(&cache.join("contents"), None)
         };
-        let temporary = || {
-            let parent = TempDir::with_prefix("sim-exec-")?;
-            Store::at(&parent.path().join("contents"), Some(parent))
-        };
+
         let store = cache::directory().and_then(|cache| persistent(cache).ok());
-        store.map_or_else(temporary, Ok).map_err(|error| {
+        store.map_or_else(Store::temporary, Ok).map_err(|error| {
             format!("cannot store files in {}: {error}; set {DIRECTORY_VARIABLE} to a writable directory that allows executables", std::env::temp_dir().display())
         })
+    }
+
+    /// Creates a store that is removed when it is dropped.
+    fn temporary() -> io::Result<Store> {
+        let parent = TempDir::with_prefix("sim-exec-")?;
+        Store::at(&parent.path().join("contents"), Some(parent))
     }
 
     fn at(directory: &Path, temporary: Option<TempDir>) -> io::Result<Store> {
@@ -90,6 +93,33 @@ impl Store {
         let hash = hash_uncached(file.path())?;
         file.persist(self.path(&hash))?;
         Ok(hash)
+    }
+
+    /// Opens the contents with this hash. Fails if they are corrupt.
+    pub fn open_verified(&self, hash: &str) -> io::Result<File> {
+        let path = self.path(hash);
+        if host::hash(&path)? != hash {
+            return Err(io::Error::other(format!("{} is corrupt", path.display())));
+        }
+        File::open(path)
+    }
+
+    /// Stores contents that can also be found by a name, which must not be a hash.
+    pub fn insert_named(&self, name: &str, mut contents: &[u8]) -> io::Result<()> {
+        fs::write(self.directory.join(name), self.insert(&mut contents)?)
+    }
+
+    /// Returns `None` if the name or its contents are missing, incomplete or corrupt.
+    pub fn read_named(&self, name: &str) -> Option<Vec<u8>> {
+        let hash = fs::read_to_string(self.directory.join(name))
+            .ok()
+            .filter(|it| Store::is_hash(it) && self.verify(it))?;
+        fs::read(self.path(&hash)).ok()
+    }
+
+    pub fn remove_name(&self, name: &str) {
+        // Another process may have removed it first.
+        let _ = fs::remove_file(self.directory.join(name));
     }
 
     pub(super) fn path(&self, hash: &str) -> PathBuf {

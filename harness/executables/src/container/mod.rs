@@ -1,0 +1,128 @@
+//! Container images, from a `docker save` archive, an OCI layout, or the local Docker or Podman.
+//!
+//! Nothing is extracted to its path. The layers are merged into a tree in memory, and the contents
+//! of its files go to the [`Store`]. The tree is cached there too, so a warm start reads no layer.
+
+mod archive;
+mod engine;
+mod layers;
+mod settings;
+
+pub use layers::{FileId, FileKind, Files, ROOT};
+pub use settings::Settings;
+
+use crate::source::{Source, Store};
+use archive::Archive;
+use serde::{Deserialize, Serialize};
+use settings::Defaults;
+use std::fmt::Display;
+use std::fs::File;
+use std::path::Path;
+
+/// Where a machine with an image sees the directory of the system file. Its real path could hide
+/// files of the image.
+pub const SYSTEM_DIRECTORY: &str = "/sim";
+/// Starts the name of a cached [`Unpacked`], and contains the version of its format.
+const CACHE_PREFIX: &str = "image-1-";
+const ARCHIVE_SUFFIXES: [&str; 4] = [".tar", ".tar.gz", ".tgz", ".tar.zst"];
+
+type Result<T> = std::result::Result<T, String>;
+
+pub struct ContainerImage {
+    unpacked: Unpacked,
+    store: Store,
+    cache_name: String,
+    /// Whether Docker or Podman has supplied the image.
+    pub is_from_engine: bool,
+}
+
+#[derive(Serialize, Deserialize)]
+struct Unpacked {
+    digest: String,
+    defaults: Defaults,
+    files: Files,
+}
+
+fn corrupt(why: impl Display) -> String {
+    // The errors of decoders quote raw bytes.
+    let why = why.to_string().replace(char::is_control, "?");
+    format!("the image is corrupt ({why}); save it again with `docker save -o FILE NAME`")
+}
+
+impl ContainerImage {
+    /// Loads the image with this name, or at this path relative to `directory`.
+    ///
+    /// # Errors
+    ///
+    /// One line with a remedy, if the image is missing, corrupt or for another platform.
+    pub fn load(source: &Source, directory: &Path, name: &str) -> Result<ContainerImage> {
+        let store = Store::open()?;
+        let path = directory.join(name);
+        let is_path = name.starts_with(['.', '/'])
+            || ARCHIVE_SUFFIXES.iter().any(|it| name.ends_with(it))
+            || source.metadata(&path.join(archive::INDEX)).is_ok();
+        // A packed run never reaches the host's engine.
+        if is_path || source.tree().is_some() {
+            return Self::read(source, &path, store);
+        }
+        let found = engine::find(name)?;
+        let unpack = |store: &Store| Archive::from_tar(found.save()?)?.image()?.unpack(store);
+        Ok(ContainerImage {
+            is_from_engine: true,
+            ..Self::cached(store, &found.id, unpack)?
+        })
+    }
+
+    fn read(source: &Source, path: &Path, store: Store) -> Result<ContainerImage> {
+        let image = Archive::open(source, path)?.image()?;
+        let id = image.id.clone();
+        Self::cached(store, &id, |store| image.unpack(store))
+    }
+
+    fn cached(
+        store: Store,
+        id: &str,
+        unpack: impl FnOnce(&Store) -> Result<Unpacked>,
+    ) -> Result<ContainerImage> {
+        let cache_name = format!("{CACHE_PREFIX}{id}");
+        let cached = store.read_named(&cache_name);
+        let unpacked = match cached.and_then(|json| serde_json::from_slice(&json).ok()) {
+            Some(unpacked) => unpacked,
+            None => {
+                let unpacked = unpack(&store)?;
+                let json = serde_json::to_vec(&unpacked).expect("an image always serializes");
+                store
+                    .insert_named(&cache_name, &json)
+                    .map_err(|error| store.describe(&error))?;
+                unpacked
+            }
+        };
+        Ok(ContainerImage {
+            unpacked,
+            store,
+            cache_name,
+            is_from_engine: false,
+        })
+    }
+
+    /// The digest of the configuration, which contains those of the layers.
+    pub fn digest(&self) -> &str {
+        &self.unpacked.digest
+    }
+
+    pub fn files(&self) -> &Files {
+        &self.unpacked.files
+    }
+
+    /// Opens the contents of a file.
+    ///
+    /// # Errors
+    ///
+    /// If the cache has lost them. The next start then unpacks the image again.
+    pub fn open(&self, hash: &str) -> Result<File> {
+        self.store.open_verified(hash).map_err(|error| {
+            self.store.remove_name(&self.cache_name);
+            format!("a cached file of the image is unusable ({error}); run the command again")
+        })
+    }
+}
