@@ -43,7 +43,7 @@ jobs:
             setup: rustup toolchain install nightly --profile minimal && cargo install --locked cargo-fuzz@0.13.2
           - parts: criterion
           - parts: speed waits load
-          - parts: hostile filesystems portable
+          - parts: hostile filesystems portable containers
           - parts: crashes faults disks memory
           - parts: changes leaders upgrade
           - parts: imports takeover image compare

@@ -58,6 +58,10 @@ impl Caller {
         self.owner.group == group || self.groups.contains(&group)
     }
 
+    fn may_set_group_bit(&self, group: u32) -> bool {
+        self.is_in_group(group) || self.has(Capability::Fsetid)
+    }
+
     /// Selects the three bits of `mode` that apply to this caller for an object of `owner`.
     pub fn select_bits(&self, owner: Owner, mode: u32) -> u32 {
         if self.owner.user == owner.user {
@@ -130,8 +134,7 @@ impl FileSystem {
     pub fn change_mode(&self, inode: &Inode, mut mode: u32) -> Result<()> {
         self.check_owner(inode)?;
         if let Some(caller) = &*self.caller.borrow()
-            && !caller.is_in_group(inode.owner.get().group)
-            && !caller.has(Capability::Fsetid)
+            && !caller.may_set_group_bit(inode.owner.get().group)
         {
             mode &= !S_ISGID;
         }
@@ -155,15 +158,27 @@ impl Inode {
         if !is_allowed && !caller.has(Capability::Chown) {
             return Err(Errno::EPERM);
         }
+        let mode = self.permissions.get();
+        let keeps_group_bit = mode & S_IXGRP == 0 && caller.may_set_group_bit(old.group);
+        let mut cleared = if keeps_group_bit {
+            S_ISUID
+        } else {
+            S_ISUID | S_ISGID
+        };
+        if !self.is_directory() && mode & cleared != 0 {
+            // Linux clears the bits by the rules of `chmod`.
+            if !is_owner && !caller.has(Capability::Fowner) {
+                return Err(Errno::EPERM);
+            }
+            if !caller.may_set_group_bit(group.unwrap_or(old.group)) {
+                cleared |= S_ISGID;
+            }
+            self.permissions.set(mode & !cleared);
+        }
         self.owner.set(Owner {
             user: user.unwrap_or(old.user),
             group: group.unwrap_or(old.group),
         });
-        if !self.is_directory() {
-            let mode = self.permissions.get();
-            let group_bit = if mode & S_IXGRP != 0 { S_ISGID } else { 0 };
-            self.permissions.set(mode & !(S_ISUID | group_bit));
-        }
         Ok(())
     }
 }

@@ -203,15 +203,15 @@ impl Credentials {
                 self.effective = 0;
             }
         }
-        for (old, new, affected) in [
-            (old.effective, new.effective, u64::MAX),
-            (old.file, new.file, FILE_CAPABILITIES),
-        ] {
-            match (old, new) {
-                (0, 1..) => self.effective &= !affected,
-                (1.., 0) => self.effective |= self.permitted & affected,
-                _ => {}
-            }
+        self.follow_root(old.effective, new.effective, u64::MAX);
+    }
+
+    /// Lowers the `affected` capabilities if a user id leaves root, and raises them if it returns.
+    fn follow_root(&mut self, old: u32, new: u32, affected: u64) {
+        match (old, new) {
+            (0, 1..) => self.effective &= !affected,
+            (1.., 0) => self.effective |= self.permitted & affected,
+            _ => {}
         }
     }
 }
@@ -313,6 +313,12 @@ impl Task {
     pub(super) fn sys_setfsid(&self, kind: IdKind, file: u32) -> Result {
         let old = self.ids(kind);
         if file != u32::MAX && (self.may_set_any(kind) || old.contains(file)) {
+            if let IdKind::User = kind {
+                self.thread
+                    .credentials
+                    .borrow_mut()
+                    .follow_root(old.file, file, FILE_CAPABILITIES);
+            }
             self.store_ids(kind, Ids { file, ..old });
         }
         Ok(old.file.into())
