@@ -2,11 +2,12 @@
 
 use crate::config::{Config, Node, setting_text};
 use crate::container::{self, SYSTEM_DIRECTORY};
+use crate::dns::NAME_SERVER;
 use crate::fs::{Device, Disk, FileSystem, Inode, Kind, Time, Volume};
 use crate::inputs::{Inputs, observe};
 use crate::kernel::{CPUS, MEMORY_BYTES, USER};
 use crate::source::{Metadata, Source, is_unrecorded};
-use gamekeeper_tracee::Cpu;
+use gamekeeper_tracee::{Cpu, libvoidstar};
 use nix::errno::Errno;
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -15,6 +16,10 @@ use std::rc::Rc;
 
 /// The path to which an Antithesis SDK writes.
 pub const ASSERTIONS: &str = "/dev/assertions";
+/// The value of `ANTITHESIS_OUTPUT_DIR`. Programs without an SDK write to `sdk.jsonl` in it.
+pub const SDK_OUTPUT: &str = "/dev/antithesis";
+/// An SDK prefers this library to [`ASSERTIONS`], so a stub here would discard every assertion.
+const SDK_LIBRARY: &str = "/usr/lib/libvoidstar.so";
 /// Writable directories in memory. They hide the real directories of the same names.
 const TEMPORARY: [&str; 4] = ["/tmp", "/var/tmp", "/run", "/dev/shm"];
 
@@ -59,10 +64,12 @@ impl Image {
             let at = Path::new(&node.data[0]).join(path.file_name().unwrap_or_default());
             real.push((config.directory().join(path), at));
         }
+        let mut node = node.clone();
+        node.files.remove(SDK_LIBRARY);
         Image {
             name: name.into(),
             hosts: hosts.into(),
-            node: node.clone(),
+            node,
             is_test: config.test.is_some(),
             cpu: config.cpu,
             real,
@@ -229,6 +236,7 @@ impl Image {
         for path in TEMPORARY {
             add(path, Volume::Memory, Kind::directory(), 0o1777)?;
         }
+        add(SDK_OUTPUT, Volume::Memory, Kind::directory(), 0o1777)?;
         for (path, device) in [
             ("/dev/null", Device::Null),
             ("/dev/zero", Device::Zero),
@@ -238,6 +246,7 @@ impl Image {
             ("/dev/stdout", Device::Descriptor(1)),
             ("/dev/stderr", Device::Descriptor(2)),
             (ASSERTIONS, Device::Assertions),
+            (&format!("{SDK_OUTPUT}/sdk.jsonl"), Device::Assertions),
         ] {
             add(path, Volume::Memory, Kind::Device(device), 0o666)?;
         }
@@ -247,6 +256,7 @@ impl Image {
         ] {
             add(path, Volume::Host, Kind::Symlink(target.into()), 0o777)?;
         }
+        install_system_text(fs, SDK_LIBRARY, libvoidstar())?;
         let name = &self.name;
         let kilobytes = MEMORY_BYTES / 1024;
         let last_cpu = CPUS - 1;
@@ -292,7 +302,10 @@ impl Image {
                 "/etc/machine-id",
                 format!("{:032x}\n", crc32fast::hash(name.as_bytes())),
             ),
-            ("/etc/resolv.conf", String::new()),
+            (
+                "/etc/resolv.conf",
+                format!("nameserver {}\n", NAME_SERVER.ip()),
+            ),
             (
                 "/etc/nsswitch.conf",
                 "passwd: files\ngroup: files\nhosts: files\n".into(),

@@ -247,6 +247,13 @@ fn each_kind_of_failure_has_its_verdict() {
             "invalid: assertion `m`",
             "",
         ),
+        (
+            client(&format!(
+                "echo '{assertion}' >> $ANTITHESIS_OUTPUT_DIR/sdk.jsonl"
+            )),
+            "invalid: assertion `m`",
+            "",
+        ),
     ] {
         let Some((system, _)) = system("verdicts", &text) else {
             return;

@@ -64,6 +64,7 @@ pub use sites::Site;
 pub use spawn::Program;
 pub use spin::CountingLoop;
 pub use stack::Location;
+pub use stub::{SYS_SDK_EVENT, libvoidstar};
 pub use symbols::{Function, Symbols};
 pub use thread::{CloneRequest, Handler, MapRequest, Stop, Thread};
 pub use tracer::{Limits, Tracer};

@@ -30,6 +30,10 @@ pub(crate) const SCRATCH: u64 = CODE + 0x200;
 pub(crate) const CLOCK: u64 = CODE + 0x2000;
 pub(crate) const END: u64 = CLOCK + PAGE_BYTES;
 
+/// The system call with which [`libvoidstar`] passes the address and the length of a JSON event.
+/// Linux has no such call. Unlike a write to a device, it works without a free descriptor.
+pub const SYS_SDK_EVENT: u64 = 0x1000;
+
 /// Each read advances the clock by this much, so that consecutive reads differ.
 const NS_PER_READ: u64 = 25;
 
@@ -88,12 +92,15 @@ std::arch::global_asm!(
 
 std::arch::global_asm!(
     include_str!("empty.s"),
+    include_str!("voidstar.s"),
     code = const CODE,
     vdso = const VDSO,
     clock_gettime = const CLOCK_GETTIME,
     gettimeofday = const GETTIMEOFDAY,
     time = const libc::SYS_time,
     getcpu = const libc::SYS_getcpu,
+    getrandom = const libc::SYS_getrandom,
+    report = const SYS_SDK_EVENT,
 );
 
 // SAFETY: the assembly above defines the symbols in read-only sections, and `.org` pads them to
@@ -101,6 +108,7 @@ std::arch::global_asm!(
 unsafe extern "C" {
     safe static gamekeeper_empty: [u8; 0x2000];
     safe static gamekeeper_stub: [u8; CODE_BYTES];
+    safe static gamekeeper_voidstar: [u8; 0x1070];
 }
 
 /// The machine code of [`SYSCALL`], [`MAP_FILE`] or [`BATCH`].
@@ -110,6 +118,11 @@ pub(crate) fn code_of(routine: Range<u64>) -> &'static [u8] {
 
 pub(crate) fn vdso() -> &'static [u8] {
     &gamekeeper_empty[PAGE_BYTES as usize..]
+}
+
+/// The contents of `libvoidstar.so`, the shared library that the Antithesis SDKs load.
+pub fn libvoidstar() -> &'static [u8] {
+    &gamekeeper_voidstar
 }
 
 /// Creates the executable file of the empty program.

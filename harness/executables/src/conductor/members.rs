@@ -4,7 +4,7 @@ use super::health::Probe;
 use super::output::Output;
 use crate::config::{Config, Node, setting_text};
 use crate::container::SYSTEM_DIRECTORY;
-use crate::image::{ASSERTIONS, Image};
+use crate::image::{ASSERTIONS, Image, SDK_OUTPUT};
 use crate::machine::{Machine, Shared};
 use crate::setup::Entry;
 use crate::system::{Settings, faults_end_ms};
@@ -268,7 +268,6 @@ fn environment(
         ("PYTHONDONTWRITEBYTECODE", "1"),
         // Hides `rdrand` and `rdseed` from OpenSSL and its forks.
         ("OPENSSL_ia32cap", "~0x4000000000000000:~0x40000"),
-        ("ANTITHESIS_SDK_LOCAL_OUTPUT", ASSERTIONS),
         ("SIM_ID", &id.to_string()),
         ("SIM_HOST", name),
         ("SIM_SERVERS", &servers.join(",")),
@@ -282,6 +281,9 @@ fn environment(
         env.insert("HOSTNAME", name);
         env.extend(container.image.env());
     }
+    // An image's values for these would send its assertions to a file that is never checked.
+    env.insert("ANTITHESIS_OUTPUT_DIR", SDK_OUTPUT);
+    env.insert("ANTITHESIS_SDK_LOCAL_OUTPUT", ASSERTIONS);
     env.extend((part == Part::Check).then_some(("SIM_HISTORY", HISTORY)));
     env.extend(
         node.env

@@ -6,7 +6,7 @@
 use super::recorder::Launch;
 use crate::config::Config;
 use crate::fs::below;
-use crate::image::{ASSERTIONS, text_mode};
+use crate::image::{ASSERTIONS, SDK_OUTPUT, text_mode};
 use gamekeeper_runner::scenario::quoted;
 use std::path::Path;
 
@@ -64,7 +64,9 @@ pub(super) fn generate(config: &Config, launch: &Launch) -> String {
     script += &files;
     script += START;
     for variable in &launch.env {
-        let variable = variable.replace(ASSERTIONS, "/dev/stdout");
+        let variable = variable
+            .replace(ASSERTIONS, "/dev/stdout")
+            .replace(SDK_OUTPUT, ".");
         script += &format!("    \"$(relocated {})\" \\\n", quoted(&variable));
     }
     script + "    \"$@\"\n"

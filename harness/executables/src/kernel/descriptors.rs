@@ -561,6 +561,14 @@ impl Task {
         Ok(written)
     }
 
+    /// Receives one JSON event from `libvoidstar.so`.
+    pub(super) fn sys_sdk_event(&self, address: u64, len: u64) -> Result {
+        let data = self.gather(&Buffers::one(address, len), 0, LINE_BYTES_MAX as u64)?;
+        let line = String::from_utf8_lossy(&data).into_owned();
+        self.kernel.machine.report(Event::Assertions(vec![line]));
+        Ok(0)
+    }
+
     pub(super) fn sys_eventfd(&self, value: u32, flags: i32) -> Result {
         check_flags(flags, EFD_CLOEXEC | EFD_NONBLOCK | EFD_SEMAPHORE)?;
         let counter = Counter {

@@ -202,6 +202,9 @@ impl Task {
                 }
                 result
             }
+            None if number == gamekeeper_tracee::SYS_SDK_EVENT => {
+                self.sys_sdk_event(args[0], args[1])
+            }
             None => self.dispatch_unknown(number),
         };
         self.thread.pending_call.set(None);

@@ -1,0 +1,4 @@
+fn main() {
+    antithesis_sdk::antithesis_init();
+    antithesis_sdk::assert_always!(false, "is reported", &serde_json::json!({}));
+}
