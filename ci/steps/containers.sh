@@ -68,9 +68,15 @@ check_users() {
 check_stop() { expect 0 stop.toml "$terminate" '| stopped by SIGINT'; }
 
 check_counter() {
-    expect 0 counter.toml "$power_cut" '| counted to 18'
+    # A single power cut may keep the unsynced data.
+    local cuts='' at_ms
+    for at_ms in {1000..15000..1000}; do
+        cuts+="${power_cut/2000/$at_ms},"
+    done
+    # The client counts to about 11 before the first cut.
+    expect 0 counter.toml "$cuts" '| counted to 20'
     sed 's/, "sync"//' counter.toml >unsynced.toml
-    expect 1 unsynced.toml "$power_cut" '| the counter went back'
+    expect 1 unsynced.toml "$cuts" '| the counter went back'
 }
 
 check_etcd() { expect 0 etcd.toml "$power_cut" 'restarting local member'; }

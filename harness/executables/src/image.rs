@@ -181,11 +181,21 @@ impl Image {
                 install_real(&fs, real, at)?;
             }
             for (path, text) in &self.node.files {
-                install_text(
-                    &fs,
-                    &Path::new(&self.node.data[0]).join(path),
-                    text.as_bytes(),
-                )?;
+                let path = Path::new(&self.node.data[0]).join(path);
+                let find = |path: &Path| {
+                    fs.resolve(&fs.root, path.as_os_str().as_encoded_bytes(), true)
+                        .ok()?
+                        .inode
+                };
+                let created = Vec::from_iter(
+                    path.ancestors()
+                        .take_while(|it| *it == path || find(it).is_none()),
+                );
+                install_text(&fs, &path, text.as_bytes())?;
+                // Servers such as Redis and ZooKeeper rewrite their configuration.
+                for inode in created.into_iter().filter_map(find) {
+                    inode.owner.set(container.process.owner);
+                }
             }
         }
         fs.disk.sync_all(fs.now.get().true_ns);
