@@ -180,22 +180,14 @@ impl Image {
             for (real, at) in &self.real {
                 install_real(&fs, real, at)?;
             }
-            for (path, text) in &self.node.files {
-                let path = Path::new(&self.node.data[0]).join(path);
-                let find = |path: &Path| {
-                    fs.resolve(&fs.root, path.as_os_str().as_encoded_bytes(), true)
-                        .ok()?
-                        .inode
-                };
-                let created = Vec::from_iter(
-                    path.ancestors()
-                        .take_while(|it| *it == path || find(it).is_none()),
-                );
-                install_text(&fs, &path, text.as_bytes())?;
+        }
+        for (path, text) in &self.node.files {
+            let path = Path::new(&self.node.data[0]).join(path);
+            let nearest = path.ancestors().find_map(|it| find(&fs, it));
+            // Only the disk has survived the power cut.
+            if is_new || nearest.is_some_and(|it| it.volume() != Volume::Disk) {
                 // Servers such as Redis and ZooKeeper rewrite their configuration.
-                for inode in created.into_iter().filter_map(find) {
-                    inode.owner.set(container.process.owner);
-                }
+                install_for_user(&fs, &path, text.as_bytes(), container)?;
             }
         }
         fs.disk.sync_all(fs.now.get().true_ns);
@@ -375,10 +367,42 @@ pub fn install_text(fs: &FileSystem, path: &Path, text: &[u8]) -> Result<()> {
     Ok(())
 }
 
+fn find(fs: &FileSystem, path: &Path) -> Option<Rc<Inode>> {
+    let path = path.as_os_str().as_encoded_bytes();
+    fs.resolve(&fs.root, path, true).ok()?.inode
+}
+
+/// Installs a file, and gives it and its new directories to the user of a container. A file that
+/// has this text already is kept, because its replacement would not be durable.
+pub fn install_for_user(
+    fs: &FileSystem,
+    path: &Path,
+    text: &[u8],
+    container: &container::Settings,
+) -> Result<()> {
+    let has_text = |inode: Rc<Inode>| {
+        inode.owner.get() == container.process.owner
+            && matches!(&inode.kind, Kind::File(it) if it.borrow().read(0, inode.size()) == text)
+    };
+    if find(fs, path).is_some_and(has_text) {
+        return Ok(());
+    }
+    let is_created = |it: &&Path| *it == path || find(fs, it).is_none();
+    let created = Vec::from_iter(path.ancestors().take_while(is_created));
+    install_text(fs, path, text)?;
+    for inode in created.into_iter().filter_map(|it| find(fs, it)) {
+        inode.owner.set(container.process.owner);
+    }
+    Ok(())
+}
+
 /// Installs a file that faults of the disk do not affect, even if its directory is on the disk.
 fn install_system_text(fs: &FileSystem, path: &str, text: &[u8]) -> Result<()> {
     let inode = install(fs, path.as_ref(), |parent| {
-        let volume = if parent == Volume::Disk {
+        // A stub that overwrote the library would swallow assertions.
+        let volume = if path == SDK_LIBRARY {
+            Volume::Host
+        } else if parent == Volume::Disk {
             Volume::Memory
         } else {
             parent

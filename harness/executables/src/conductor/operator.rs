@@ -8,7 +8,7 @@ use crate::action::{Command, Machines, OperatorAction, Step, Work};
 use crate::config::expand;
 use crate::export::Occasion;
 use crate::faults::ActionRequest;
-use crate::image::install_text;
+use crate::image::{install_for_user, install_text};
 use crate::kernel::{Job, Kernel, ProcessName, Status};
 use gamekeeper_io::time::NS_PER_MS;
 use gamekeeper_reports::rundir::{Evidence, TraceKind, Verdict};
@@ -90,7 +90,12 @@ impl Procedure<'_> {
         kernel: &Rc<Kernel>,
     ) -> Result<(), String> {
         for (path, contents) in &self.outputs {
-            install_text(kernel.fs(), Path::new(path), contents)?;
+            match &member.node.container {
+                Some(container) => {
+                    install_for_user(kernel.fs(), Path::new(path), contents, container)?
+                }
+                None => install_text(kernel.fs(), Path::new(path), contents)?,
+            }
         }
         let script = self.expand(&command.script, member);
         self.log(

@@ -426,7 +426,11 @@ impl FileSystem {
     /// Creates an inode for a real file, directory or symbolic link. Real devices, sockets and
     /// named pipes are hidden. On a writable volume, the inode is copy-on-write.
     pub fn host_inode(&self, path: &Path, volume: Volume) -> Option<Rc<Inode>> {
-        let create = |kind: Kind, mode, modified_s: u64| {
+        let create = |kind: Kind, mut mode: u32, modified_s: u64| {
+            // Real files belong to root, so the host's umask could lock out a container's user.
+            if self.image.is_some() {
+                mode = if mode & 0o100 == 0 { 0o644 } else { 0o755 };
+            }
             let kind = if volume == Volume::Host {
                 kind
             } else {
