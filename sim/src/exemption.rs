@@ -14,25 +14,13 @@ pub enum Exemption {
     TimingConditions,
     /// The session timeout is too short to renew a lease at the scenario's latencies.
     ShortSession,
-    /// A fault has affected the server, or its links to clients, since the client connected and
-    /// within the longest session timeout. A short single fault does not count.
-    FaultOnConnection,
-    /// The server, its leader or their quorum is unhealthy, or has only just recovered.
+    /// The server, its links to clients, its leader or their quorum is unhealthy, or has only just
+    /// recovered. Episodes check what clients may observe meanwhile.
     Unavailable,
     /// The client gave up before the server's deadline.
     ImpatientClient,
     /// A leadership transfer pauses writes.
     Transfer,
-    /// The server has installed a snapshot, which does not reveal the outcome of single writes.
-    /// After a short single fault, the missed writes must exceed the history.
-    SnapshotInstalled,
-    /// The operator is removing the server, or has not finished adding it again.
-    NotMember,
-    /// The server needed a third of the session timeout to join the new leader.
-    BehindNewLeader,
-    /// The outage outlasted the session's lease or `syncLimit`. Without a healthy quorum in reach,
-    /// a quarter of the session timeout or half of `syncLimit` suffices.
-    LongOutage,
     /// An old connect request was forwarded late, and moved the session.
     LateConnect,
 

@@ -3,7 +3,7 @@
 use crate::coverage_goals::coverage_goals;
 use crate::replay_log::{self, Inspection};
 use crate::run::{self, ClientMain, explain_history};
-use crate::scenario::{self, Scenario, Settings};
+use crate::scenario::{self, Kind, Scenario, Settings, episode};
 use gamekeeper_core::base::limits::LEADER_TIMEOUT_MS_MIN;
 use gamekeeper_reports::rundir::Cluster;
 use gamekeeper_reports::system::Interpreter;
@@ -103,14 +103,35 @@ impl System for Gamekeeper {
     }
 
     fn adjust(&self, scenario: &mut Scenario, is_set: &dyn Fn(&str) -> bool) {
-        scenario::profile::apply(scenario, is_set);
-        scenario::add_operator(scenario, is_set);
-        scenario::profile::fit_cluster(scenario, is_set);
-        scenario::adjust(scenario, is_set);
+        episode::choose_kind(scenario, is_set);
+        match scenario.settings.kind {
+            Kind::Storm => {
+                scenario::profile::apply(scenario, is_set);
+                scenario::add_operator(scenario, is_set);
+                scenario::profile::fit_cluster(scenario, is_set);
+                scenario::adjust(scenario, is_set);
+            }
+            Kind::Episode => {
+                // A file may set one of two bounds, so adjust the other before checking the ranges.
+                scenario::adjust(scenario, is_set);
+                if !scenario::is_in_range(scenario) {
+                    return;
+                }
+                scenario::profile::apply_to_episode(scenario, is_set);
+                episode::add_clients(scenario, is_set);
+                scenario::profile::fit_cluster(scenario, is_set);
+                scenario::adjust(scenario, is_set);
+                episode::add_script(scenario, &self.params(scenario), is_set);
+            }
+        }
     }
 
     fn plan(&self, scenario: &Scenario) -> Vec<PlannedFault> {
-        scenario::profile::plan(scenario, &self.params(scenario))
+        let params = self.params(scenario);
+        match scenario.settings.kind {
+            Kind::Storm => scenario::profile::plan(scenario, &params),
+            Kind::Episode => episode::plan(scenario, &params),
+        }
     }
 
     fn check(&self, scenario: &Scenario, cluster: Cluster, problems: &mut Problems) {

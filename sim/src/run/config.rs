@@ -294,6 +294,8 @@ fn spec_of(scenario: &Scenario, workload: &Workload) -> WorkloadSpec {
         pipeline: narrow(workload.pipeline),
         timeout_ms: narrow(scenario.settings.timing.session_timeout_ms),
         roam_permille: narrow(workload.roam_permille),
+        backoff_ms_max: narrow(workload.backoff_ms_max),
+        varied_timeout_percent: narrow(workload.varied_timeout_percent),
     }
 }
 

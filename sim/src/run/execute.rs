@@ -1,11 +1,12 @@
 //! Executes a scenario in the simulated world and collects the result.
 
+use super::client_promises::{ClientPromises, EPISODE_CHECKS};
 use super::config;
 use super::evaluate::{CERTIFIED_SEED_INTERVAL, verdict_of};
 use super::hosts::ClientMain;
 use super::phases::Conductor;
 use super::run_state::RunState;
-use crate::scenario::Scenario;
+use crate::scenario::{Kind, Scenario};
 use gamekeeper_checker::history::{Body, ErrorCode, History, Reply, write};
 use gamekeeper_reports::rundir::{Ops, Verdict};
 use gamekeeper_runner::nemesis::FaultCounts;
@@ -113,6 +114,17 @@ fn finished_run(world: &World, scenario: &Scenario, conductor: &Conductor, keep:
     let seen = [history.records.len() as u64, stats.ok, stats.unknown];
     world.note_numbers(world::HostId::CONDUCTOR, seen);
     let mut state = conductor.state.lock();
+    if state.violation.is_none()
+        && !scenario
+            .plan
+            .iter()
+            .any(|it| it.fault.is_outside_fault_model())
+    {
+        let causes = conductor.causes.all();
+        let promises =
+            ClientPromises::new(scenario, causes, &history, &conductor.lost, &state.ledger);
+        state.violation = promises.check().err();
+    }
     let faults = conductor.nemesis.counts();
     let mut run = recorded_run(scenario, world, &mut state, &faults, &history, keep);
     let outcome = &mut run.outcome;
@@ -128,6 +140,9 @@ fn finished_run(world: &World, scenario: &Scenario, conductor: &Conductor, keep:
     }
     if !scenario.seed.is_multiple_of(CERTIFIED_SEED_INTERVAL) {
         outcome.unchecked.push("certificate".into());
+    }
+    if scenario.settings.kind == Kind::Storm {
+        outcome.unchecked.extend(EPISODE_CHECKS.map(String::from));
     }
     outcome.checker_ns = cpu_ns().saturating_sub(before_ns);
     run

@@ -19,6 +19,7 @@
 //! | `last_copies` | what servers must keep on their disks |
 //! | [`start_state`] | disks of servers that do not start empty |
 //! | `healthy_quorum`, `healthy_clients` | liveness: there is a leader; clients stay connected and get responses; the ensemble is stable |
+//! | `causes`, `client_promises` | what clients may observe, given the faults and actions so far |
 //! | `healthy_learners`, `sync_checks` | liveness: learners catch up, and the leader retains what they need |
 //! | `reconfig_checks`, `watch_checks` | the state justifies each rejection |
 //! | `session_timeouts` | liveness: sessions expire neither late nor early |
@@ -35,6 +36,8 @@
 //! | [`sim_machine`] | a server whose inputs and outputs are monitored |
 //! | `cpu` | the CPU time of servers, and how long clients wait for each other |
 
+mod causes;
+mod client_promises;
 pub mod config;
 mod cpu;
 mod delivery_check;
@@ -52,7 +55,6 @@ mod healthy_quorum;
 mod hindrances;
 mod hosts;
 mod last_copies;
-mod late_response;
 mod leaks;
 pub mod log_first;
 mod log_writes;
@@ -71,7 +73,6 @@ pub mod server_monitor;
 mod service_checks;
 mod session_timeouts;
 pub mod sim_machine;
-mod single_fault;
 pub mod start_state;
 mod sync_checks;
 mod voter_sets;

@@ -6,6 +6,7 @@
 
 mod incident;
 
+use super::causes::Causes;
 use super::deployment::Deployment;
 use super::divergence::DivergencePhase;
 use super::evaluate::LivenessFailure;
@@ -23,7 +24,10 @@ use super::{config, disk_use};
 use crate::Gamekeeper;
 use crate::exemption::Exemption;
 use crate::invariants::Violation;
-use crate::scenario::{Delays, Divergence, Feature, Scenario, TIMEOUT_TICKS_MAX, election_ms_max};
+use crate::scenario::{
+    AimedFaults, Delays, Divergence, Feature, RecoveryStage, Scenario, TIMEOUT_TICKS_MAX,
+    election_ms_max,
+};
 use bytes::Bytes;
 use gamekeeper_client::{Client, State};
 use gamekeeper_core::base::event::Role;
@@ -73,6 +77,11 @@ pub(super) struct Conductor {
     healthy_quorum: Option<HealthyQuorum>,
     healthy_clients: HealthyClients,
     healthy_learners: HealthyLearners,
+    pub(super) causes: Causes,
+    /// The connections that clients have lost, except those whose session had moved.
+    pub(super) lost: Vec<LostConnection>,
+    /// The aimed faults whose moment has not come yet.
+    aimed: Vec<AimedFaults>,
     /// The servers whose reads a storage incident has made fail.
     had_read_errors: BTreeSet<ServerId>,
     /// The liveness checks whose preconditions held at the last check, and the time of that check.
@@ -134,6 +143,9 @@ impl Conductor {
         let healthy_clients = HealthyClients::new(&scenario);
         let params = Gamekeeper::default().params(&scenario);
         Conductor {
+            causes: Causes::new(scenario.settings.timing.restart_ms),
+            lost: Vec::new(),
+            aimed: scenario.settings.aimed.clone(),
             operator: Operator::new(builder.clone(), servers.clone(), recorder.clone()),
             divergence: DivergencePhase::new(builder.clone(), &servers),
             nemesis: Nemesis::new(&scenario, &params, number, faults_ns),
@@ -353,6 +365,7 @@ impl Conductor {
                 nemesis: &mut self.nemesis,
                 injector: &mut self.injector,
             });
+            self.record_causes(now_ns);
             let due = [self.nemesis.next_ns(), self.operator.next_ns()];
             let mut next_ns = due.into_iter().flatten().fold(end_ns, u64::min);
             if self.healthy_quorum.is_some() {
@@ -363,6 +376,40 @@ impl Conductor {
             }
             let state = self.state.clone();
             let _woken = race(state.signalled(), self.world.sleep_until_ns(next_ns)).await;
+        }
+    }
+
+    fn record_causes(&mut self, now_ns: u64) {
+        let voters = || self.state.lock().deployment.desired.voter_ids();
+        for injected in self.nemesis.take_injected() {
+            self.causes.record_fault(injected, voters());
+        }
+        for action in self.operator.take_begun() {
+            self.causes.begin_action(now_ns, action, voters());
+        }
+        if !self.operator.is_busy() {
+            self.causes.end_action(now_ns);
+        }
+    }
+
+    /// Schedules the faults that are aimed at this role of a server.
+    fn release_aimed(&mut self, now_ns: u64, server: ServerId, role: Role) {
+        let stage = match role {
+            Role::Looking => RecoveryStage::Looking,
+            Role::Electing { .. } => RecoveryStage::Synchronising,
+            Role::Leading { .. } | Role::Following { .. } | Role::Observing { .. } => {
+                RecoveryStage::Serving
+            }
+            Role::Recovering | Role::Halted => return,
+        };
+        let phases = self.scenario.phases;
+        if (phases.warmup_ms..phases.warmup_ms + phases.faults_ms).contains(&(now_ns / NS_PER_MS)) {
+            for aimed in self
+                .aimed
+                .extract_if(.., |it| it.server == server.0 && it.stage == stage)
+            {
+                self.nemesis.schedule_plan(&aimed.plan, now_ns);
+            }
         }
     }
 
@@ -384,6 +431,7 @@ impl Conductor {
         let has_moved = |lost: &LostConnection| {
             lost.since >= lost.until && self.server_log.opened(lost.session) > lost.connects
         };
+        self.lost.extend(lost.iter().filter(|it| !has_moved(it)));
         let mut cluster_health = self.nemesis.cluster_health();
         if self.nemesis.has_name_outage() {
             add_unresolved(&mut cluster_health, &state);
@@ -400,7 +448,6 @@ impl Conductor {
         let observed = Observed {
             cluster_health: &cluster_health,
             is_operator_busy: self.operator.is_busy(),
-            injected: self.nemesis.take_injected(),
             lost,
             has_moved: &has_moved,
             outstanding: self.recorder.outstanding(),
@@ -430,6 +477,7 @@ impl Conductor {
         for signal in self.state.signals() {
             match signal {
                 Signal::Role(server, role) => {
+                    self.release_aimed(now_ns, server, role);
                     let leading = match role {
                         Role::Leading { epoch } => Some(epoch.0.into()),
                         _ => None,
@@ -456,10 +504,12 @@ impl Conductor {
                 }
                 Signal::Recovered(server) => self.nemesis.observe_recovery(server.0),
                 Signal::Halted(server) => {
+                    self.causes.record_exit(now_ns, server.0);
                     self.nemesis
                         .observe_halt(now_ns, server.0, &mut self.injector);
                 }
                 Signal::CrashPoint(server) => {
+                    self.causes.record_exit(now_ns, server.0);
                     self.nemesis
                         .observe_crash_point(now_ns, server.0, &mut self.injector);
                 }

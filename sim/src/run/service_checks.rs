@@ -23,7 +23,6 @@
 //! * `DiskReserve`: a server considers its disk low only while its disk reports little free space.
 //! * `BoundedWindow`: a leader sends a learner no entries while that learner's window is full.
 
-use super::late_response::LateResponse;
 use super::pending_syncs::{CompletedSync, PendingSyncs};
 use super::run_state::{RunState, RunStateHandle};
 use super::server_monitor::{ACK, PROPOSE, STATUS, file_of};
@@ -48,6 +47,7 @@ use gamekeeper_core::txn::{self, Txn, TxnHeader};
 use gamekeeper_io::time::NS_PER_MS;
 use gamekeeper_reports::rundir::seconds;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::ops::Range;
 use std::sync::Arc;
 
 const NOTIFICATION_XID: i32 = -1;
@@ -70,8 +70,8 @@ pub struct Ledger {
     /// Sessions that a leader has begun to expire, each with that leader's epoch. A deposed leader
     /// may begin to expire a session that its client then closes in a later epoch.
     expiring: BTreeSet<(Epoch, SessionId)>,
-    /// Sessions whose expiry is committed, in that order.
-    expired: Vec<SessionId>,
+    /// Sessions whose expiry is committed, in that order, each with the time of the commit.
+    expired: Vec<(SessionId, u64)>,
     ttl_nodes: BTreeMap<Arc<str>, TtlNode>,
     /// The owner of each ephemeral node.
     ephemerals: BTreeMap<Arc<str>, SessionId>,
@@ -202,7 +202,7 @@ impl Ledger {
                 let was_expiring =
                     self.expiring.remove(&(header.zxid.epoch(), session)) && header.cxid == 0;
                 let ended = self.sessions.remove(&session).filter(|_| was_expiring);
-                self.expired.extend(ended.map(|_| session));
+                self.expired.extend(ended.map(|_| (session, now_ns)));
                 self.ended_ns.insert(session, now_ns);
                 self.timeouts.end(session, header.zxid.epoch());
             }
@@ -215,10 +215,20 @@ impl Ledger {
         self.commits.last().map_or(0, |commit| commit.at_ns)
     }
 
-    /// The size in bytes of each transaction after `applied`.
-    pub fn sizes_after(&self, applied: Zxid) -> impl ExactSizeIterator<Item = u64> {
-        let next = self.commits.partition_point(|it| it.zxid <= applied);
-        self.commits[next..].iter().map(|it| it.bytes)
+    /// The size in bytes of each transaction that was committed in this interval.
+    pub fn sizes_during(&self, ns: Range<u64>) -> impl ExactSizeIterator<Item = u64> {
+        let index = |ns| self.commits.partition_point(|it| it.at_ns < ns);
+        self.commits[index(ns.start)..index(ns.end)]
+            .iter()
+            .map(|it| it.bytes)
+    }
+
+    /// When the expiry of a session was committed, if it has expired.
+    pub fn expired_ns(&self, session: SessionId) -> Option<u64> {
+        self.expired
+            .iter()
+            .find(|(id, _)| *id == session)
+            .map(|(_, at_ns)| *at_ns)
     }
 
     /// The first transaction after `applied`, and when it was committed.
@@ -266,7 +276,6 @@ pub struct ServiceChecks {
     dialled: BTreeMap<LinkId, Arc<str>>,
     /// The last zxid and the size of each unacknowledged batch of entries, by link.
     unacked: BTreeMap<LinkId, VecDeque<(Zxid, usize)>>,
-    late_response: LateResponse,
     describe_ns: u64,
     is_timer: bool,
     /// The connection and the xid of the request that this step handles.
@@ -292,7 +301,6 @@ impl ServiceChecks {
             free_bytes: u64::MAX,
             dialled: BTreeMap::new(),
             unacked: BTreeMap::new(),
-            late_response: LateResponse::default(),
             describe_ns: 0,
             is_timer: false,
             request: None,
@@ -304,7 +312,6 @@ impl ServiceChecks {
     pub fn input(&mut self, now_ns: u64, input: &Input) {
         self.is_timer = *input == Input::Timer;
         self.request = None;
-        self.late_response.input(input);
         // Check the previous step's expiry reports here, because the ledger receives a step's
         // commits only after that step's outputs have been executed.
         while let Some(request) = self.denied.pop() {
@@ -383,8 +390,9 @@ impl ServiceChecks {
         let expired = &state.ledger.expired[self.expired_seen..];
         self.expired_seen += expired.len();
         // Exempt read-only connections, because session leases do not apply to them.
-        let is_expired =
-            |granted: &Granted| expired.contains(&granted.session) && !granted.is_read_only;
+        let is_expired = |granted: &Granted| {
+            expired.iter().any(|(id, _)| *id == granted.session) && !granted.is_read_only
+        };
         let mut must_close = Vec::new();
         if !expired.is_empty() {
             let conns = self.conns.iter().filter(|(_, granted)| is_expired(granted));
@@ -413,11 +421,6 @@ impl ServiceChecks {
             let waiting = conns.filter_map(|c| Some((c.session, describe_wait(server, c, now)?)));
             state.status(self.server).waiting = waiting.collect();
         }
-        let timeouts = &state.ledger.timeouts;
-        let is_sole_voter = server.role() == Role::Looking && state.is_sole_voter(self.server);
-        let late =
-            self.late_response
-                .check(now_ns, server.role(), is_sole_voter, outputs, timeouts);
         if !self.is_checked(&state) {
             return;
         }
@@ -429,7 +432,6 @@ impl ServiceChecks {
             ("SessionLease", what)
         });
         let violation = lease
-            .or(late.map(|what| ("LateResponse", what)))
             .or_else(|| self.check_hold(now))
             .or_else(|| self.check_grants(server))
             .or_else(|| self.check_candidacy(server, outputs))

@@ -28,8 +28,6 @@ struct Session {
     timeout_ns_max: u64,
     /// The last event that may have restarted the timeout.
     active_ns: u64,
-    /// When a learner last forwarded a request or an activity report to a leader.
-    reported_ns: u64,
     /// The last heartbeat that must have restarted the timeout.
     live_ns: u64,
     /// Later heartbeats, each with the time by which its server must have reported it.
@@ -109,7 +107,6 @@ impl SessionTimeouts {
         if let Some(session) = self.sessions.get_mut(&id) {
             session.timeout_ns_max = session.timeout_ns_max.max(timeout_ms * NS_PER_MS);
             session.active_ns = now_ns;
-            session.reported_ns = now_ns;
         }
     }
 
@@ -137,15 +134,6 @@ impl SessionTimeouts {
         }
     }
 
-    /// When the leader of `epoch` last restarted the timeout of a learner's session. `None` if
-    /// that leader has a successor, or the session is closing.
-    pub fn reported_ns(&self, id: SessionId, epoch: Epoch) -> Option<u64> {
-        let (last, leadership) = self.leaderships.last_key_value()?;
-        let session = self.sessions.get(&id)?;
-        let start_ns = session.reported_ns.max(leadership.established_ns);
-        (*last == epoch && !session.is_closing).then_some(start_ns)
-    }
-
     /// Records a request that a leader has received from the server `from`.
     fn forward(
         &mut self,
@@ -153,17 +141,6 @@ impl SessionTimeouts {
         from: ServerId,
         request: &ForwardedRequest,
     ) -> Option<Exemption> {
-        let reported = match request {
-            ForwardedRequest::Write(write) => std::slice::from_ref(&write.session),
-            ForwardedRequest::Sync { session, .. } => std::slice::from_ref(session),
-            ForwardedRequest::Touch { sessions, .. } => sessions.as_slice(),
-            _ => &[],
-        };
-        for id in reported {
-            self.sessions
-                .entry(*id)
-                .and_modify(|it| it.reported_ns = now_ns);
-        }
         match request {
             ForwardedRequest::Write(write) => self.touch(now_ns, write.session),
             ForwardedRequest::Sync { session, .. } => self.touch(now_ns, *session),

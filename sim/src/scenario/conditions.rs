@@ -6,6 +6,12 @@ use gamekeeper_runner::scenario::Latency;
 
 /// The time that a busy server needs for a lease renewal even if the network and disk are fast.
 const PROCESSING_MS: u64 = 20;
+/// After a partition, held data is retransmitted within this time.
+pub const RETRANSMIT_MS: u64 = 500;
+/// How long a busy server may need for a response even if network and disk are fast.
+pub const RESPONSE_MS_MIN: u64 = 300;
+/// A request may wait behind this many commits, because the generated limits are small.
+const COMMITS_PER_REQUEST_MAX: u64 = 8;
 
 /// The delays of a scenario's network and disks without faults, in milliseconds.
 #[derive(Clone, Copy, Debug)]
@@ -75,6 +81,23 @@ impl Delays {
     pub fn commit_ms(&self) -> u64 {
         let network_ms = 2 * self.round_trip_ms + self.network_tail_ms + self.transfer_ms;
         network_ms + 4 * self.fsync_ms + 2 * self.disk_tail_ms
+    }
+
+    /// The longest wait for a response that is not queued behind other writes.
+    pub fn response_ms(&self) -> u64 {
+        let way_ms = self.client_round_trip_ms + 2 * self.network_tail_ms;
+        RESPONSE_MS_MIN + 2 * (way_ms + self.commit_ms())
+    }
+
+    /// The longest wait for any response.
+    pub fn request_ms(&self) -> u64 {
+        COMMITS_PER_REQUEST_MAX * self.response_ms()
+    }
+
+    /// How long a fault has consequences after its end: retransmissions, and timeouts that are
+    /// about to fire.
+    pub fn aftermath_ms(&self) -> u64 {
+        RETRANSMIT_MS + 2 * self.leader_timeout_ms
     }
 
     /// The shortest `syncLimit` that meets the conditions, in milliseconds.

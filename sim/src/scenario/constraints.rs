@@ -4,8 +4,9 @@
 //! file's own values conflict, the run would raise a false alarm or test nothing, so the file is
 //! rejected.
 
+use super::sample::EPOCH_TXNS_MAX;
 use super::types::Timing;
-use super::{Scenario, Sizes};
+use super::{Kind, Scenario, Sizes, is_in_range, meets_conditions};
 use gamekeeper_core::base::limits::{SMALL_RESPONSE_BYTES, SNAPSHOT_CHUNKS_MAX};
 use gamekeeper_reports::rundir::Cluster;
 use gamekeeper_runner::scenario::Problems;
@@ -243,6 +244,16 @@ pub(crate) fn check_constraints(scenario: &Scenario, cluster: Cluster, problems:
                  of this size"
             );
             wrong(key, what);
+        }
+    }
+    if scenario.settings.kind == Kind::Episode && is_in_range(scenario) {
+        if !meets_conditions(scenario) {
+            let what = "an episode must meet the timing conditions; raise `timing.tick_ms` or `timing.sync_limit`";
+            wrong("kind", what.into());
+        }
+        if sizes.epoch_txns_max < EPOCH_TXNS_MAX {
+            let what = "causes elections without a fault; remove it, or set `kind` to `storm`";
+            wrong("sizes.epoch_txns_max", what.into());
         }
     }
     let election_ms = election_ms_max(timing);

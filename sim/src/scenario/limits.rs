@@ -1,7 +1,7 @@
 //! The limits of the individual settings. [`super::constraints`] has the constraints between them.
 
-use super::Scenario;
 use super::sample::{EPOCH_MAX, EPOCH_TXNS_MAX};
+use super::{Kind, Scenario};
 use gamekeeper_reports::rundir::Cluster;
 use gamekeeper_runner::plan::Target;
 use gamekeeper_runner::scenario::{MS_MAX, Problems, SIZE_MAX};
@@ -13,10 +13,22 @@ const WATCH_BYTES_MIN: u64 = 64 << 10;
 /// With a smaller limit, servers reject some recorded requests, which the checker does not model.
 pub(super) const REQUEST_WORK_MIN: u64 = 512 << 10;
 
+/// True if the values from which faults are generated are within their limits.
+pub(crate) fn is_in_range(scenario: &Scenario) -> bool {
+    let mut problems = Problems::of(scenario);
+    check(scenario, scenario.cluster, &mut problems);
+    problems.is_empty()
+}
+
 /// Reports every setting that is out of range, and every workload that names a server outside the
 /// cluster.
 pub(crate) fn check(scenario: &Scenario, cluster: Cluster, problems: &mut Problems) {
     let settings = &scenario.settings;
+    // A generated episode names a server of its own cluster, which the file may not have set.
+    let cluster = match settings.kind {
+        Kind::Storm => cluster,
+        Kind::Episode => scenario.cluster,
+    };
     let day = MS_MAX;
     let most = SIZE_MAX;
     let start = settings.start;
@@ -106,6 +118,13 @@ pub(crate) fn check(scenario: &Scenario, cluster: Cluster, problems: &mut Proble
             problems.check_server_ids(&format!("{key}.action"), &[id], scenario.cluster);
         }
     }
+    for (index, aimed) in settings.aimed.iter().enumerate() {
+        let key = format!("aimed[{index}]");
+        problems.check_server_ids(&format!("{key}.server"), &[aimed.server], cluster);
+        for (index, planned) in aimed.plan.iter().enumerate() {
+            problems.check_fault(&format!("{key}.plan[{index}]"), planned, cluster, day);
+        }
+    }
     for (index, w) in settings.workloads.iter().enumerate() {
         let key = format!("workloads[{index}]");
         problems.check_server_ids(&format!("{key}.servers"), &w.servers, cluster);
@@ -119,6 +138,8 @@ pub(crate) fn check(scenario: &Scenario, cluster: Cluster, problems: &mut Proble
                 ("value_bytes_max", w.value_bytes_max, 0, 1_000_000),
                 ("pipeline", w.pipeline, 1, 512),
                 ("roam_permille", w.roam_permille, 0, 1000),
+                ("backoff_ms_max", w.backoff_ms_max, 10, day),
+                ("varied_timeout_percent", w.varied_timeout_percent, 0, 100),
             ],
         );
     }

@@ -3,6 +3,7 @@
 
 mod conditions;
 mod constraints;
+pub(crate) mod episode;
 mod limits;
 mod operator;
 pub(crate) mod profile;
@@ -12,16 +13,16 @@ mod shrink;
 mod tests;
 mod types;
 
-pub use conditions::{Delays, meets_conditions};
+pub use conditions::{Delays, RESPONSE_MS_MIN, RETRANSMIT_MS, meets_conditions};
 pub(crate) use constraints::needs_large_limits;
 pub use constraints::{TIMEOUT_TICKS_MAX, TIMEOUT_TICKS_MIN, election_ms_max};
 pub use gamekeeper_runner::scenario::{INTENSITY_NORMAL, ScenarioError, ScenarioFile};
 pub use operator::{Action, Aim, Divergence, Operator, PlannedAction};
 pub use profile::Feature;
-pub use types::{Settings, Sizes, Start, Timing, Workload};
+pub use types::{AimedFaults, Kind, RecoveryStage, Settings, Sizes, Start, Timing, Workload};
 
 pub(crate) use constraints::{adjust, check_constraints};
-pub(crate) use limits::check;
+pub(crate) use limits::{check, is_in_range};
 pub(crate) use sample::{VOTERS_MIN, add_operator, sample};
 pub(crate) use shrink::shrink_settings;
 

@@ -361,7 +361,7 @@ fn opening(rng: &mut RandomStream, cluster: Cluster) -> Vec<Action> {
     }
 }
 
-fn generate_action(rng: &mut RandomStream, cluster: Cluster) -> Action {
+pub(super) fn generate_action(rng: &mut RandomStream, cluster: Cluster) -> Action {
     let target = match rng.below(3) {
         0 => Target::Leader,
         1 => Target::Follower(rng.range(1, 4) as u16),
@@ -435,7 +435,7 @@ fn generate_upgrade(rng: &mut RandomStream, faults_ms: u64) -> Vec<PlannedAction
     plan
 }
 
-fn generate_aim(rng: &mut RandomStream) -> Aim {
+pub(super) fn generate_aim(rng: &mut RandomStream) -> Aim {
     Aim {
         joint: rng.chance(350),
         crash: rng.chance(300),

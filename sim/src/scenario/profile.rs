@@ -8,9 +8,7 @@
 use super::conditions::Delays;
 use super::constraints::{client_bytes_min, link_bytes_min};
 use super::limits::REQUEST_WORK_MIN;
-use super::{
-    Scenario, Settings, Sizes, TIMEOUT_TICKS_MAX, TIMEOUT_TICKS_MIN, Workload, election_ms_max,
-};
+use super::{Scenario, Settings, Sizes, TIMEOUT_TICKS_MAX, TIMEOUT_TICKS_MIN, Workload, episode};
 use gamekeeper_core::base::ServerId;
 use gamekeeper_core::base::limits::LINK_BACKLOG_BYTES_MAX;
 use gamekeeper_core::members::Members;
@@ -25,7 +23,7 @@ use serde::{Deserialize, Serialize};
 
 /// No profile is generated if the scenario file sets any of these tables or keys, because a profile
 /// would change their meaning.
-const FIXED_BY_FILES: [&str; 9] = [
+pub(super) const FIXED_BY_FILES: [&str; 9] = [
     "cluster",
     "timing",
     "sizes",
@@ -40,7 +38,6 @@ const FIXED_BY_FILES: [&str; 9] = [
 const PRODUCTION_PERMILLE: u64 = 333;
 const COSTLY_PERMILLE: u64 = 40;
 const FOCUSED_PERMILLE: u64 = 125;
-const BLIPS_PERMILLE: u64 = 110;
 const INCIDENT_PERMILLE: u64 = 120;
 const UNMOUNTED_LOGS_PERMILLE: u64 = 40;
 const LOST_LOG_PERMILLE: u64 = 250;
@@ -97,8 +94,6 @@ pub enum Feature {
     SingleServer,
     /// Requests queue at a leader whose disk repeatedly stalls for longer than a session timeout.
     Stalls,
-    /// The leader repeatedly receives SIGTERM while it is busy with slow fsyncs.
-    Handovers,
     /// A client searches for the most expensive request. The limits on work are small, so that
     /// cheap requests reach them.
     Costly,
@@ -112,8 +107,6 @@ pub enum Feature {
     DoubleFailover,
     /// A voter is down while other voters are replaced, and is then needed for the quorum.
     Absence,
-    /// Short faults that break no connection, each after the ensemble has settled. Sessions are long.
-    Blips,
     /// An epoch has few zxids, so the leader changes between any two transactions.
     ShortEpochs,
     /// One follower at a time applies transactions long after their commit, but keeps serving.
@@ -179,9 +172,6 @@ fn generate_features(rng: &mut RandomStream) -> Vec<Feature> {
     if features.is_empty() && rng.chance(400) {
         return vec![Feature::Stalls];
     }
-    if features.is_empty() && rng.chance(300) {
-        return vec![Feature::Handovers, Feature::Calm];
-    }
     // These loads can cause lost connections and elections, which count as violations only if no
     // fault could explain them. They therefore need a long period without faults.
     let needs_calm = |feature: &Feature| matches!(feature, Feature::Busy | Feature::LargeValues);
@@ -225,20 +215,6 @@ pub(crate) fn apply(scenario: &mut Scenario, is_set: &dyn Fn(&str) -> bool) {
     }
     let rng = &mut fork(scenario.seed, "profile");
     scenario.settings.profile = generate_features(rng);
-    let blips = &mut fork(scenario.seed, "blips");
-    if blips.chance(BLIPS_PERMILLE) {
-        let timing = if scenario.settings.has(Feature::Production) {
-            Feature::Production
-        } else {
-            Feature::LongTick
-        };
-        let size = blips.chance(500).then_some(Feature::SingleServer);
-        scenario.settings.profile = [timing]
-            .into_iter()
-            .chain(size)
-            .chain([Feature::Blips, Feature::Calm])
-            .collect();
-    }
     let focus = &mut fork(scenario.seed, "focus");
     if focus.chance(FOCUSED_PERMILLE) {
         scenario.settings.profile = focus.pick(&FOCUSED).to_vec();
@@ -271,6 +247,21 @@ pub(crate) fn apply(scenario: &mut Scenario, is_set: &dyn Fn(&str) -> bool) {
     }
     add_clients(scenario, rng);
     meet_conditions(scenario);
+}
+
+/// Generates the timeouts, the latencies and the cluster of an episode.
+pub(crate) fn apply_to_episode(scenario: &mut Scenario, is_set: &dyn Fn(&str) -> bool) {
+    if !FIXED_BY_FILES.into_iter().any(is_set) {
+        let rng = &mut fork(scenario.seed, "profile");
+        scenario.settings.profile = episode::generate_features(rng);
+        for feature in scenario.settings.profile.clone() {
+            set_values(scenario, feature, rng);
+        }
+        episode::generate_ensemble(scenario, rng);
+    }
+    if !is_set("timing") {
+        meet_conditions(scenario);
+    }
 }
 
 /// Replaces one workload with a swarm that takes as many steps per second.
@@ -423,11 +414,6 @@ fn set_values(scenario: &mut Scenario, feature: Feature, rng: &mut RandomStream)
             timing.session_timeout_ms = timing.tick_ms * rng.range(4, 6);
             sizes.proposals_max = rng.range(1, 4);
         }
-        Feature::Handovers => {
-            disk.sync.base_us = rng.range(50_000, 150_000);
-            timing.session_timeout_ms = timing.tick_ms * TIMEOUT_TICKS_MAX;
-            raise_flow_limits(sizes);
-        }
         Feature::Costly => {
             sizes.step_work = rng.log_range(16 << 10, 64 << 10);
             scenario.phases.faults_ms /= 3;
@@ -454,20 +440,6 @@ fn set_values(scenario: &mut Scenario, feature: Feature, rng: &mut RandomStream)
             sizes.snapshot_chunk_bytes = rng.range(64, 128);
             sizes.history_entries_max = 1;
             scenario.phases.faults_ms /= 2;
-        }
-        Feature::Blips => {
-            // A long run with little load, in which the ensemble settles quickly, fits many faults.
-            scenario.phases.faults_ms = scenario.phases.faults_ms * 3 / 2;
-            scenario.settings.workloads.truncate(2);
-            timing.tick_ms = timing.tick_ms.clamp(1_200, PRODUCTION_TICK_MS.into());
-            timing.init_limit = 5;
-            timing.session_timeout_ms = timing.tick_ms * rng.range(15, TIMEOUT_TICKS_MAX);
-            // A sole voter must outlast faults that are longer than `syncLimit`.
-            timing.sync_limit = if scenario.cluster.voters == 1 {
-                2
-            } else {
-                rng.range(5, 7)
-            };
         }
         Feature::ShortEpochs => {
             sizes.epoch_txns_max = rng.log_range(20, 80);
@@ -546,9 +518,6 @@ fn add_clients(scenario: &mut Scenario, rng: &mut RandomStream) {
     } else if settings.has(Feature::Stalls) {
         let sessions = one(WorkloadKind::Sessions, faults_ms / 60, 8, 1);
         settings.workloads.extend([sessions.clone(), sessions]);
-    } else if settings.has(Feature::Handovers) {
-        // Sessions are opened and closed while the leader changes.
-        (settings.workloads).push(one(WorkloadKind::Sessions, faults_ms / 300, 8, 1));
     } else if settings.has(Feature::Costly) {
         // Remove the hostile clients, whose requests could exceed this profile's limit on work.
         (settings.workloads).retain(|workload| workload.kind != WorkloadKind::Hostile);
@@ -703,7 +672,7 @@ pub(crate) fn plan(scenario: &Scenario, params: &SystemParams) -> Vec<PlannedFau
 }
 
 /// A duration just below or just above one of the timeouts.
-fn near_a_timeout(scenario: &Scenario, rng: &mut RandomStream) -> u64 {
+pub(super) fn near_a_timeout(scenario: &Scenario, rng: &mut RandomStream) -> u64 {
     let timing = &scenario.settings.timing;
     let timeout_ms = rng.pick(&[
         timing.tick_ms,
@@ -780,14 +749,6 @@ fn faults_of(feature: Feature, scenario: &Scenario, rng: &mut RandomStream) -> V
             };
             members.map(slow).collect()
         }
-        Feature::Handovers => {
-            // Let the ensemble settle between two SIGTERMs, so that the liveness check requires
-            // every follower to keep its client connections.
-            let times = (start_ms..faults_ms).step_by(election_ms_max(timing) as usize);
-            let target = Target::Leader;
-            let stop = |at_ms| planned(at_ms, 0, Fault::Terminate { target });
-            times.map(stop).collect()
-        }
         Feature::Calm if fork(scenario.seed, "lost clients").chance(500) => {
             // A client that can reach any server moves its session there, so only a partition from
             // all servers leaves a session to expire behind an open connection.
@@ -844,17 +805,6 @@ fn faults_of(feature: Feature, scenario: &Scenario, rng: &mut RandomStream) -> V
             let times = (start_ms..faults_ms).step_by(period_ms as usize);
             times.flat_map(lag).collect()
         }
-        Feature::Blips => {
-            let short_ms = timing.session_timeout_ms / 4;
-            let period_ms = short_ms * 3 / 2 + election_ms_max(timing) / 2;
-            let mut faults = Vec::new();
-            for at_ms in (start_ms..faults_ms).step_by(period_ms as usize) {
-                let for_ms = rng.range(short_ms / 4, short_ms * 5 / 4);
-                let parts = blip(scenario, rng).into_iter();
-                faults.extend(parts.map(|fault| planned(at_ms, for_ms, fault)));
-            }
-            faults
-        }
         Feature::Lag if scenario.cluster.voters > 1 => {
             // The leader's messages are held and retransmitted within the follower's timeout.
             let timeout_ms = Delays::of(scenario).leader_timeout_ms;
@@ -895,27 +845,6 @@ fn faults_of(feature: Feature, scenario: &Scenario, rng: &mut RandomStream) -> V
                 .collect()
         }
         _ => Vec::new(),
-    }
-}
-
-/// Generates a fault of one server that breaks no connection, or an outage of the whole network.
-fn blip(scenario: &Scenario, rng: &mut RandomStream) -> Vec<Fault> {
-    let members = Vec::from_iter((1..=scenario.cluster.members()).map(Target::Server));
-    let target = rng.pick(&members);
-    let direction = rng.pick(&[Direction::Both, Direction::In, Direction::Out]);
-    let unplug = |target| {
-        [
-            Fault::Isolate { target, direction },
-            Fault::PartitionClients { target, direction },
-        ]
-    };
-    let network_weight = if members.len() > 1 { 6 } else { 0 };
-    match rng.weighted(&[3, 1, 2, network_weight, network_weight]) {
-        0 => vec![Fault::StuckDisk { target }],
-        1 => vec![Fault::DiskFull { target }],
-        2 => vec![Fault::Pause { target }],
-        3 => vec![Fault::Isolate { target, direction }],
-        _ => members.into_iter().flat_map(unplug).collect(),
     }
 }
 

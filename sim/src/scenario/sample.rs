@@ -3,7 +3,7 @@
 use super::constraints::{client_bytes_min, link_bytes_min};
 use super::profile::Feature;
 use super::types::Timing;
-use super::{Scenario, Settings, Sizes, Start, Workload, operator};
+use super::{Kind, Scenario, Settings, Sizes, Start, Workload, operator};
 use gamekeeper_core::base::limits::{Limits, WatchLimits};
 use gamekeeper_reports::rundir::Cluster;
 use gamekeeper_workload::WorkloadKind;
@@ -28,12 +28,14 @@ pub(super) const EPOCH_TXNS_MAX: u64 = u32::MAX as u64 - 1;
 pub(crate) fn sample(seed: u64) -> Scenario {
     let cluster = cluster(&mut fork(seed, "cluster"));
     let settings = Settings {
+        kind: Kind::Storm,
         profile: Vec::new(),
         start: start(&mut fork(seed, "start")),
         timing: timing(&mut fork(seed, "timing")),
         sizes: sizes(&mut fork(seed, "sizes")),
         workloads: workloads(seed),
         operator: operator::generate_files(seed),
+        aimed: Vec::new(),
     };
     Scenario::sample(seed, cluster, settings)
 }
@@ -165,6 +167,7 @@ fn workloads(seed: u64) -> Vec<Workload> {
             value_bytes_max: rng.log_range(8, 8191),
             pipeline: rng.log_range(1, 16),
             roam_permille: rng.pick(&[0, 50, 150, 400]),
+            ..Workload::default()
         })
         .collect();
     for (kind, stream, permille) in [

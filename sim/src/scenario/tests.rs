@@ -299,9 +299,11 @@ fn scenario_that_does_not_fail_is_rejected() {
 }
 
 #[test]
-fn most_seeds_have_an_operator_and_every_size_occurs() {
-    let scenarios: Vec<Scenario> = (0..300)
+fn most_storms_have_an_operator_and_every_size_occurs() {
+    let scenarios: Vec<Scenario> = (0..600)
         .map(|seed| generate(seed, INTENSITY_NORMAL))
+        .filter(|s| s.settings.kind == Kind::Storm)
+        .take(300)
         .collect();
     let operated = scenarios
         .iter()

@@ -1,12 +1,14 @@
 //! The settings of the service and of its clients.
 
 use super::{Feature, Operator};
+use gamekeeper_runner::plan::PlannedFault;
 use gamekeeper_workload::{WorkloadKind, WorkloadSpec};
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Settings {
+    pub kind: Kind,
     /// How a generated run differs from an ordinary one. In a file, only `leader-does-not-serve`,
     /// `read-only-mode` and the features that add faults have an effect.
     pub profile: Vec<Feature>,
@@ -16,6 +18,41 @@ pub struct Settings {
     pub sizes: Sizes,
     pub workloads: Vec<Workload>,
     pub operator: Operator,
+    pub aimed: Vec<AimedFaults>,
+}
+
+/// The kind of a run, which decides how it is generated and what its clients are promised.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize, strum::Display)]
+#[serde(rename_all = "kebab-case")]
+#[strum(serialize_all = "kebab-case")]
+pub enum Kind {
+    /// A few busy clients, and many overlapping faults.
+    Storm,
+    /// A settled ensemble with dozens of mostly idle clients, and up to three faults or actions.
+    Episode,
+}
+
+/// Faults that are injected when a server first enters a stage during the fault phase.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct AimedFaults {
+    pub server: u16,
+    pub stage: RecoveryStage,
+    /// The times count from that moment.
+    pub plan: Vec<PlannedFault>,
+}
+
+/// A stage of a server's way back into the ensemble.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize, strum::Display)]
+#[serde(rename_all = "kebab-case")]
+#[strum(serialize_all = "kebab-case")]
+pub enum RecoveryStage {
+    /// The server has no leader.
+    Looking,
+    /// The server has chosen a leader, or has been elected.
+    Synchronising,
+    /// The server leads, follows or observes.
+    Serving,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -52,6 +89,7 @@ impl fmt::Display for Settings {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let t = &self.timing;
         let s = &self.sizes;
+        writeln!(f, "kind       {}", self.kind)?;
         if !self.profile.is_empty() {
             let features = Vec::from_iter(self.profile.iter().map(Feature::to_string));
             writeln!(f, "profile    {}", features.join(", "))?;
@@ -91,6 +129,16 @@ impl fmt::Display for Settings {
             })
             .collect();
         writeln!(f, "clients    {}", workload.join(", "))?;
+        for AimedFaults {
+            server,
+            stage,
+            plan,
+        } in &self.aimed
+        {
+            let kinds =
+                Vec::from_iter(plan.iter().map(|it| it.fault.kind().to_string())).join(", ");
+            writeln!(f, "aimed      {kinds} when server {server} is {stage}")?;
+        }
         write!(f, "{}", self.operator)
     }
 }
@@ -183,6 +231,11 @@ pub struct Workload {
     pub pipeline: u64,
     /// The probability that a client moves to another server before a step, in thousandths.
     pub roam_permille: u64,
+    /// The longest pause of a client after it has tried every server.
+    pub backoff_ms_max: u64,
+    /// The share of the sessions that request between a quarter and one and a half times the usual
+    /// timeout, in percent.
+    pub varied_timeout_percent: u64,
 }
 
 impl Default for Workload {
@@ -198,6 +251,8 @@ impl Default for Workload {
             value_bytes_max: spec.value_bytes_max.into(),
             pipeline: spec.pipeline.into(),
             roam_permille: spec.roam_permille.into(),
+            backoff_ms_max: spec.backoff_ms_max.into(),
+            varied_timeout_percent: spec.varied_timeout_percent.into(),
         }
     }
 }

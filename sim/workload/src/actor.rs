@@ -245,7 +245,7 @@ impl<R: Runtime> Actor<R> {
     /// so little that every connection would time out.
     fn timeout_ms(&mut self) -> u32 {
         let usual = self.spec.timeout_ms;
-        if self.chance(20) {
+        if self.chance(self.spec.varied_timeout_percent) {
             self.rng
                 .random_range(usual / 4 + 1..=usual.saturating_mul(3) / 2)
         } else {
@@ -256,10 +256,11 @@ impl<R: Runtime> Actor<R> {
     /// Opens a new client object. The old one, if any, is abandoned.
     pub(crate) fn open(&mut self) {
         self.servers.shuffle(&mut self.rng);
+        let backoff_ms_max = self.spec.backoff_ms_max;
         let config = ClientConfig {
             servers: self.servers.iter().map(|s| s.addr).collect(),
             timeout_ms: self.timeout_ms(),
-            backoff_ms: self.rng.random_range(BACKOFF_MS_MIN..=BACKOFF_MS_MAX),
+            backoff_ms: self.rng.random_range(backoff_ms_max / 10..=backoff_ms_max),
             read_only: false,
         };
         let servers = self.servers.iter().map(|s| s.id).collect();
@@ -451,7 +452,3 @@ impl<R: Runtime> Actor<R> {
 const WATCHED_EVERY: u64 = 16;
 /// Maximum wait for a connection before the stop signal is checked again.
 const ATTACH_WAIT_MS: u64 = 1000;
-/// Minimum backoff after a client has tried every server.
-const BACKOFF_MS_MIN: u32 = 50;
-/// Maximum backoff after a client has tried every server.
-const BACKOFF_MS_MAX: u32 = 500;

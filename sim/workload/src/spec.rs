@@ -88,6 +88,11 @@ pub struct WorkloadSpec {
     /// The probability, in permille, that a client moves its session to another server before a
     /// step.
     pub roam_permille: u32,
+    /// The longest pause of a client after it has tried every server.
+    pub backoff_ms_max: u32,
+    /// The share of the sessions that request between a quarter and one and a half times the usual
+    /// timeout, in percent.
+    pub varied_timeout_percent: u32,
 }
 
 impl WorkloadSpec {
@@ -104,6 +109,8 @@ impl WorkloadSpec {
             pipeline: 4,
             timeout_ms: 6000,
             roam_permille: 0,
+            backoff_ms_max: 500,
+            varied_timeout_percent: 20,
         }
     }
 

@@ -1,6 +1,8 @@
 //! Implements each kind of fault: resolves its targets and injects it.
 
-use super::{Action, Adjustment, Armed, Condition, Corruption, Endpoint, FaultInjector, Nemesis};
+use super::{
+    Action, Adjustment, Armed, Condition, Corruption, Endpoint, FaultInjector, Injected, Nemesis,
+};
 use crate::plan::{Direction, Fault, KillMode, PlannedFault, Target};
 use gamekeeper_io::time::NS_PER_MS;
 use gamekeeper_reports::rundir::seconds;
@@ -21,12 +23,22 @@ impl Nemesis {
     ) {
         let fault = &planned.fault;
         let description = self.describe(planned);
+        // Resolve the targets first, because a kill changes which server leads.
+        let injected = Injected {
+            fault: fault.clone(),
+            servers: fault
+                .targets()
+                .into_iter()
+                .map(|it| self.resolve(it))
+                .collect(),
+            during_ns: now_ns..now_ns + planned.for_ms * NS_PER_MS,
+        };
         match self.try_inject(now_ns, planned, injector) {
             // This fault is counted later, when the server reaches the crash point and is killed.
-            Ok(()) if matches!(fault, Fault::KillAt { .. }) => {}
+            Ok(()) if matches!(fault, Fault::KillAt { .. }) => self.injected.push(injected),
             Ok(()) => {
                 self.counts.inject(fault.kind());
-                self.injected.push(fault.clone());
+                self.injected.push(injected);
                 if let Some((server, what)) = description {
                     injector.log_fault(server, &what);
                 }

@@ -31,6 +31,7 @@ use gamekeeper_reports::rundir::{MachineNames, Outcome};
 use gamekeeper_world::lock;
 use gamekeeper_world::random::RandomStream;
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 use std::sync::{Arc, Mutex};
 
 const NOT_REACHED: &str = "the server did not reach the crash point";
@@ -64,6 +65,16 @@ pub enum LinkFault {
     Unresolved,
 }
 
+/// A fault that the nemesis has injected.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Injected {
+    pub fault: Fault,
+    /// The servers to which the fault's targets were resolved.
+    pub servers: Vec<u16>,
+    /// The virtual time of the injection, and of the planned end.
+    pub during_ns: Range<u64>,
+}
+
 pub struct Nemesis {
     seed: u64,
     servers: u16,
@@ -84,7 +95,7 @@ pub struct Nemesis {
     conditions: BTreeMap<Condition, u32>,
     adjustments: BTreeMap<Adjustment, Vec<i64>>,
     counts: FaultCounts,
-    injected: Vec<Fault>,
+    injected: Vec<Injected>,
 }
 
 /// Statistics of injected and skipped faults. Clones share the counts, which remain readable after
@@ -263,8 +274,9 @@ impl Nemesis {
         self.counts.clone()
     }
 
-    /// Returns the faults that were injected since the last call, except kills at crash points.
-    pub fn take_injected(&mut self) -> Vec<Fault> {
+    /// Returns the faults that were injected since the last call. A kill at a crash point counts
+    /// from when it is armed.
+    pub fn take_injected(&mut self) -> Vec<Injected> {
         std::mem::take(&mut self.injected)
     }
 

@@ -3,7 +3,7 @@
 
 use super::types::{INTENSITY_PERMILLE_MAX, Scenario};
 use crate::System;
-use crate::plan::{CrashPoint, Fault, FaultKind, Target};
+use crate::plan::{CrashPoint, Fault, FaultKind, PlannedFault, Target};
 use gamekeeper_reports::rundir::Cluster;
 use std::collections::BTreeSet;
 use std::fmt;
@@ -53,6 +53,42 @@ impl fmt::Display for Problem {
 pub struct Problems(pub(super) Vec<Problem>);
 
 impl Problems {
+    /// The values of a scenario that are out of range, apart from those of its system.
+    pub fn of<S>(scenario: &Scenario<S>) -> Problems {
+        let mut problems = Problems(Vec::new());
+        check(scenario, &mut problems);
+        problems
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// Checks the servers, times and parameters of a fault that must begin by `at_ms_max`.
+    pub fn check_fault(
+        &mut self,
+        key: &str,
+        planned: &PlannedFault,
+        cluster: Cluster,
+        at_ms_max: u64,
+    ) {
+        let named = planned.fault.targets().into_iter();
+        let named = named.filter_map(|target| match target {
+            Target::Server(id) => Some(id),
+            Target::Leader | Target::Follower(_) => None,
+        });
+        let fault_key = format!("{key}.fault");
+        self.check_server_ids(&fault_key, &Vec::from_iter(named), cluster);
+        self.check_ranges(
+            key,
+            &[
+                ("at_ms", planned.at_ms, 0, at_ms_max),
+                ("for_ms", planned.for_ms, 0, MS_MAX),
+            ],
+        );
+        check_parameters(&fault_key, &planned.fault, self);
+    }
+
     /// Adds an error. `key` is the path in the file, for example `plan[2].fault.target`.
     pub fn add(&mut self, key: impl Into<String>, what: impl Into<String>) {
         self.0.push(Problem::new(key, what));
@@ -186,20 +222,12 @@ pub(super) fn check_servers<S>(scenario: &Scenario<S>, cluster: Cluster, problem
         problems.add("network.links", what);
     }
     for (index, planned) in scenario.plan.iter().enumerate() {
-        let named = planned.fault.targets().into_iter();
-        let named = named.filter_map(|target| match target {
-            Target::Server(id) => Some(id),
-            Target::Leader | Target::Follower(_) => None,
-        });
-        let key = format!("plan[{index}]");
-        let named: Vec<u16> = named.collect();
-        problems.check_server_ids(&format!("{key}.fault"), &named, cluster);
-        let mut within = |name: &str, value: u64, most: u64| {
-            problems.check_ranges(&key, &[(name, value, 0, most)])
-        };
-        within("at_ms", planned.at_ms, scenario.phases.faults_ms);
-        within("for_ms", planned.for_ms, MS_MAX);
-        check_parameters(&format!("{key}.fault"), &planned.fault, problems);
+        problems.check_fault(
+            &format!("plan[{index}]"),
+            planned,
+            cluster,
+            scenario.phases.faults_ms,
+        );
     }
 }
 

@@ -15,7 +15,7 @@ use super::deployment::ServerFile;
 use super::hosts::WorldBuilder;
 use super::run_state::RunState;
 use crate::exemption::Exemption;
-use crate::scenario::{Aim, PlannedAction, election_ms_max};
+use crate::scenario::{Action, Aim, PlannedAction, election_ms_max};
 use copy::RestoredCopy;
 use gamekeeper_core::base::{FeatureLevel, Input, ServerId};
 use gamekeeper_io::time::NS_PER_MS;
@@ -121,6 +121,8 @@ pub struct Operator {
     /// The time at which the current step began or the last action ended.
     since_ns: u64,
     aim: Option<Aim>,
+    /// The actions that have begun since [`Operator::take_begun`].
+    begun: Vec<Action>,
     are_faults_over: bool,
     /// The host of the most recent client.
     client: Option<HostId>,
@@ -139,6 +141,7 @@ impl Operator {
             steps: VecDeque::new(),
             since_ns: 0,
             aim: None,
+            begun: Vec::new(),
             are_faults_over: false,
             client: None,
             copy: None,
@@ -148,6 +151,11 @@ impl Operator {
 
     pub fn is_busy(&self) -> bool {
         !self.steps.is_empty()
+    }
+
+    /// Returns the actions that have begun since the last call.
+    pub fn take_begun(&mut self) -> Vec<Action> {
+        std::mem::take(&mut self.begun)
     }
 
     /// What the operator is doing, for a report.
@@ -282,6 +290,7 @@ impl Operator {
                 }
                 self.log(HostId::CONDUCTOR, format_args!("{:?}", planned.action));
                 self.steps = steps.into();
+                self.begun.push(planned.action);
                 self.aim = planned.aim.or(self.aim);
             }
             Err(actions::Obstacle::Temporary(_))

@@ -1,0 +1,442 @@
+//! Checks the table "What clients observe" of `docs/GUARANTEES.md`, with one method for each row.
+//!
+//! The inputs are the scenario, the [causes](super::causes), what the clients recorded, and the
+//! times of commits. No condition depends on a server's role or other state, so a server cannot
+//! excuse itself by being confused. `ConnectedAfterExpiry` applies to every run, and the other rows
+//! to episodes.
+
+mod connections;
+
+use super::causes::{Cause, Event, Severity};
+use super::config::{client_ip, clients_of};
+use super::service_checks::Ledger;
+use crate::interpreter::cite;
+use crate::invariants::Violation;
+use crate::scenario::{Delays, Kind, RETRANSMIT_MS, Scenario, election_ms_max};
+use connections::{Connection, Connections};
+use gamekeeper_checker::history::{Body, History};
+use gamekeeper_core::base::SessionId;
+use gamekeeper_io::time::NS_PER_MS;
+use gamekeeper_reports::rundir::{Evidence, Source, seconds};
+use gamekeeper_runner::plan::{Direction, Fault};
+use gamekeeper_workload::{LostConnection, WorkloadKind};
+use std::collections::BTreeMap;
+
+/// The names of the rows that apply only to episodes.
+pub(super) const EPISODE_CHECKS: [&str; 4] = [
+    "ConnectionKept",
+    "ClientReleased",
+    "SessionKept",
+    "LatencyRecovers",
+];
+
+/// An election and a synchronisation take at most as long as this many commits.
+const COMMITS_PER_ELECTION_MAX: u64 = 4;
+/// The history that a leader retains whatever the size of the tree, unless its limits are lower.
+const HISTORY_BYTES_MIN: u64 = 8 << 20;
+const HISTORY_ENTRIES_MIN: u64 = 10_000;
+/// The longest time for which a `swarm` client stops reading.
+const READ_PAUSE_MS_MAX: u64 = 100;
+/// The least time that a client has to move its session after it has timed out on its server.
+const MOVE_MS_MIN: u64 = 1_000;
+
+pub(super) struct ClientPromises<'a> {
+    scenario: &'a Scenario,
+    delays: Delays,
+    causes: &'a [Cause],
+    history: &'a History,
+    connections: Connections,
+    lost: &'a [LostConnection],
+    ledger: &'a Ledger,
+    /// The end of the fault phase. The conductor then stops and starts servers outside of the plan.
+    end_ns: u64,
+}
+
+impl<'a> ClientPromises<'a> {
+    pub fn new(
+        scenario: &'a Scenario,
+        causes: &'a [Cause],
+        history: &'a History,
+        lost: &'a [LostConnection],
+        ledger: &'a Ledger,
+    ) -> ClientPromises<'a> {
+        ClientPromises {
+            scenario,
+            delays: Delays::of(scenario),
+            causes,
+            history,
+            connections: Connections::of(history),
+            lost,
+            ledger,
+            end_ns: (scenario.phases.warmup_ms + scenario.phases.faults_ms) * NS_PER_MS,
+        }
+    }
+
+    /// Returns the first row that the run has violated.
+    pub fn check(&self) -> Result<(), Violation> {
+        let connections = &self.connections.all;
+        connections
+            .iter()
+            .try_for_each(|it| self.check_notice(it))?;
+        if self.scenario.settings.kind == Kind::Storm {
+            return Ok(());
+        }
+        self.lost.iter().try_for_each(|it| self.check_loss(it))?;
+        self.causes
+            .iter()
+            .try_for_each(|it| self.check_release(it))?;
+        connections
+            .iter()
+            .rev()
+            .try_for_each(|it| self.check_expiry(it))?;
+        self.check_latency()
+    }
+
+    /// `ConnectedAfterExpiry`. A client considers itself connected for two thirds of its timeout
+    /// after each frame. The check ignores an earlier close, because the server could have frozen
+    /// instead. It thus finds the wrong frame without waiting for that coincidence.
+    fn check_notice(&self, connection: &Connection) -> Result<(), Violation> {
+        let Some(expired_ns) = self.ledger.expired_ns(SessionId(connection.session)) else {
+            return Ok(());
+        };
+        let received_ns = self.history.records[connection.last_frame].time;
+        let transit_ns = self.transit_ms_max() * NS_PER_MS;
+        let trusted_ns = received_ns + connection.timeout_ms * 2 / 3 * NS_PER_MS;
+        let may_have_delayed = |cause: &Cause| {
+            cause.delays_clients_of(connection.server)
+                && cause.start_ns <= received_ns
+                && received_ns <= cause.end_ns + RETRANSMIT_MS * NS_PER_MS + transit_ns
+        };
+        if trusted_ns <= expired_ns + transit_ns || self.causes.iter().any(may_have_delayed) {
+            return Ok(());
+        }
+        let what = format!(
+            "a frame from server {} let the client of session {:#x} consider itself connected until \
+             {}, but the session expired at {}",
+            connection.server,
+            connection.session,
+            seconds(trusted_ns),
+            seconds(expired_ns)
+        );
+        Err(self.violation(
+            "ConnectedAfterExpiry",
+            what,
+            connection,
+            expired_ns,
+            "its expiry is committed",
+        ))
+    }
+
+    /// The longest time from a server's buffer to a client without a fault. A frame may wait behind
+    /// the responses to a whole pipeline.
+    fn transit_ms_max(&self) -> u64 {
+        let workloads = self.scenario.settings.workloads.iter();
+        let burst_bytes = workloads
+            .clone()
+            .map(|it| it.pipeline * it.value_bytes_max)
+            .max();
+        let round_trips = 1 + 2 * burst_bytes.unwrap_or(0) / self.scenario.network.window_bytes;
+        let pauses = workloads.clone().any(|it| it.kind == WorkloadKind::Swarm);
+        round_trips * self.delays.client_round_trip_ms
+            + self.delays.network_tail_ms
+            + u64::from(pauses) * READ_PAUSE_MS_MAX
+    }
+
+    /// `ConnectionKept`.
+    fn check_loss(&self, lost: &LostConnection) -> Result<(), Violation> {
+        // A connection without a completed handshake has a timeout of 0.
+        if lost.until >= self.end_ns || lost.timeout_ms < self.delays.session_ms_min() {
+            return Ok(());
+        }
+        let causes = self.causes_at(lost.until, lost.timeout_ms);
+        let Some(although) = self.reason_to_keep(lost, &causes) else {
+            return Ok(());
+        };
+        let what = format!(
+            "client process {} lost its connection to server {}, although {although}",
+            lost.process, lost.server
+        );
+        let source = Source::Client {
+            process: lost.process,
+            record: None,
+        };
+        let moment = format!(
+            "is disconnected; session {:#x} has a timeout of {} ms",
+            lost.session, lost.timeout_ms
+        );
+        Err(Violation::new(
+            "ConnectionKept",
+            vec![what.into(), Evidence::at(lost.until, source, moment)],
+        ))
+    }
+
+    fn reason_to_keep(&self, lost: &LostConnection, causes: &[&Cause]) -> Option<&'static str> {
+        let Some(first) = causes.first() else {
+            return Some("the ensemble had settled");
+        };
+        if self.exceeds_history(first.start_ns, lost.until) {
+            return None;
+        }
+        let server = lost.server as u16;
+        let timing = &self.scenario.settings.timing;
+        let sync_limit_ms = timing.sync_limit * timing.tick_ms;
+        let election_ms = COMMITS_PER_ELECTION_MAX * self.delays.commit_ms();
+        let renewal_ms = self.delays.renewal_ms() + self.delays.commit_ms();
+        // A server cannot know when an outage will end, so it must treat the beginning of a long
+        // one like a short one.
+        let outage_ms = |ended_ns: u64| {
+            let recovery_ns = (self.delays.aftermath_ms() + election_ms) * NS_PER_MS;
+            let until_ns = lost.until.min(ended_ns.saturating_add(recovery_ns));
+            (until_ns - first.start_ns) / NS_PER_MS + renewal_ms
+        };
+        if causes.iter().all(|it| it.severity() == Severity::Delay) {
+            let outage_ms = outage_ms(causes.iter().map(|it| it.end_ns).max()?);
+            let is_short = outage_ms < lost.timeout_ms / 4
+                && (first.voters == [server] || outage_ms < sync_limit_ms / 2);
+            return is_short.then_some("the faults had been short");
+        }
+        let is_failover = causes.len() == 1
+            && first.severity() == Severity::Failover
+            && first.voters.len() >= 3
+            && !first.servers.contains(&server);
+        let catches_up = election_ms + renewal_ms < lost.timeout_ms / 3;
+        let session_ms = lost.timeout_ms * if catches_up { 65 } else { 33 } / 100;
+        let is_bridged = outage_ms(first.end_ns) < session_ms.min(sync_limit_ms * 7 / 8);
+        (is_failover && is_bridged).then_some("only another server had stopped or handed over")
+    }
+
+    /// True if a server that has missed the writes of this interval may need a snapshot.
+    fn exceeds_history(&self, from_ns: u64, to_ns: u64) -> bool {
+        let sizes = &self.scenario.settings.sizes;
+        let from_ns = from_ns.saturating_sub(self.delays.commit_ms() * NS_PER_MS);
+        let missed = self.ledger.sizes_during(from_ns..to_ns);
+        missed.len() as u64 > sizes.history_entries_max.min(HISTORY_ENTRIES_MIN)
+            || missed.sum::<u64>() > sizes.history_bytes_max.min(HISTORY_BYTES_MIN)
+    }
+
+    /// `ClientReleased`.
+    fn check_release(&self, cause: &Cause) -> Result<(), Violation> {
+        let connections = self.connections.all.iter();
+        for connection in
+            connections.filter(|it| cause.servers == [it.server] && cause.voters != [it.server])
+        {
+            let Some((due_ns, condition)) = self.release_due(cause, connection.timeout_ms) else {
+                break;
+            };
+            let at_ns = due_ns.max(self.history.records[connection.first_frame].time);
+            let is_only_cause = [cause.start_ns, at_ns]
+                .iter()
+                .all(|ns| self.causes_at(*ns, 0).len() == 1);
+            if is_only_cause && at_ns < connection.ended_ns.min(cause.end_ns).min(self.end_ns) {
+                let what = format!(
+                    "server {} kept the client of session {:#x}, although {condition} since {}",
+                    connection.server,
+                    connection.session,
+                    seconds(cause.start_ns)
+                );
+                return Err(self.violation(
+                    "ClientReleased",
+                    what,
+                    connection,
+                    at_ns,
+                    "is still connected",
+                ));
+            }
+        }
+        Ok(())
+    }
+
+    /// When a fault must have disconnected a client of its server, and a description of the fault.
+    fn release_due(&self, cause: &Cause, timeout_ms: u64) -> Option<(u64, &'static str)> {
+        let timing = &self.scenario.settings.timing;
+        let (since_ns, wait_ms, condition) = match cause.event {
+            Event::Fault(Fault::StuckDisk { .. }) => {
+                // A disk hangs only once it has something to write.
+                let write = self.history.records.iter().find(|record| {
+                    record.time >= cause.start_ns
+                        && matches!(&record.body, Body::Invoke { op, .. } if op.is_transaction())
+                })?;
+                (
+                    write.time,
+                    (timing.sync_limit + 1) * timing.tick_ms,
+                    "its disk had hung",
+                )
+            }
+            Event::Fault(Fault::Isolate {
+                direction: Direction::Both,
+                ..
+            }) => {
+                let detect_ms = 2 * self.delays.leader_timeout_ms + timing.tick_ms.max(1_000);
+                (
+                    cause.start_ns,
+                    detect_ms + timeout_ms / 4,
+                    "it had reached no other server",
+                )
+            }
+            _ => return None,
+        };
+        Some((
+            since_ns + (wait_ms + self.delays.response_ms()) * NS_PER_MS,
+            condition,
+        ))
+    }
+
+    /// `SessionKept`.
+    fn check_expiry(&self, connection: &Connection) -> Result<(), Violation> {
+        let released_ns = self.connections.released_ns.get(&connection.session);
+        let alive_ns = released_ns.map_or(self.end_ns, |ns| self.end_ns.min(*ns));
+        let expired_ns = self.ledger.expired_ns(SessionId(connection.session));
+        let Some(expired_ns) = expired_ns.filter(|ns| *ns < alive_ns) else {
+            return Ok(());
+        };
+        let causes = self.causes_at(expired_ns, connection.timeout_ms);
+        let can_move =
+            self.delays.renewal_ms() + 2 * self.delays.client_round_trip_ms < MOVE_MS_MIN;
+        let is_survivable = match causes[..] {
+            [] => true,
+            [cause] => hits_one_server(cause) && can_move,
+            _ => false,
+        };
+        if !is_survivable || !self.can_reconnect(connection) {
+            return Ok(());
+        }
+        let what = format!(
+            "session {:#x}, with a timeout of {} ms, expired although its client was alive and at \
+             most one server had a fault",
+            connection.session, connection.timeout_ms
+        );
+        Err(self.violation(
+            "SessionKept",
+            what,
+            connection,
+            expired_ns,
+            "its expiry is committed",
+        ))
+    }
+
+    /// True if the client knows all servers, and its timeout suffices to try them.
+    fn can_reconnect(&self, connection: &Connection) -> bool {
+        let servers = self.scenario.cluster.servers();
+        let handshake_ms = self.delays.client_round_trip_ms + self.delays.commit_ms();
+        let timeout_ms_min = self
+            .delays
+            .session_ms_min()
+            .max(u64::from(servers) * handshake_ms);
+        (0..)
+            .zip(clients_of(self.scenario))
+            .any(|(number, client)| {
+                connection.address.as_deref() == Some(&client_ip(number).to_string())
+                    && client.servers.len() == usize::from(servers)
+                    && connection.timeout_ms
+                        >= timeout_ms_min.max(2 * u64::from(client.spec.backoff_ms_max))
+            })
+    }
+
+    /// `LatencyRecovers`. The wait for a pipelined request begins at the previous response.
+    fn check_latency(&self) -> Result<(), Violation> {
+        let bound_ns = self.delays.request_ms() * NS_PER_MS;
+        let mut requests = BTreeMap::new();
+        let mut responded_ns = BTreeMap::new();
+        for (index, record) in self.history.records.iter().enumerate() {
+            let xid = match record.body {
+                Body::Invoke { xid, .. } => {
+                    requests.insert((record.process, xid), index);
+                    continue;
+                }
+                Body::Return { xid, .. } | Body::Indeterminate { xid } => xid,
+                _ => continue,
+            };
+            let previous_ns = responded_ns
+                .insert(record.process, record.time)
+                .unwrap_or(0);
+            let Some(request) = requests.remove(&(record.process, xid)) else {
+                continue;
+            };
+            let since_ns = previous_ns.max(self.history.records[request].time);
+            let until_ns = record.time.min(self.end_ns);
+            let is_settled = |ns| {
+                self.causes_at(ns, self.history.header.timeout_ms_max)
+                    .is_empty()
+            };
+            if since_ns + bound_ns < until_ns
+                && is_settled(until_ns - bound_ns)
+                && is_settled(until_ns)
+            {
+                let what = format!(
+                    "a request waited for more than {} after the ensemble had settled",
+                    seconds(bound_ns)
+                );
+                let records = vec![
+                    what.into(),
+                    cite(self.history, request),
+                    cite(self.history, index),
+                ];
+                return Err(Violation::new("LatencyRecovers", records));
+            }
+        }
+        Ok(())
+    }
+
+    /// The causes that may affect a client at `at_ns`: those in the unbroken chain of causes and
+    /// recoveries that lasts until then. A client may need its timeout to notice a cause.
+    fn causes_at(&self, at_ns: u64, timeout_ms: u64) -> Vec<&'a Cause> {
+        let election_ms = election_ms_max(&self.scenario.settings.timing);
+        let mut chain = Vec::new();
+        let mut settled_ns = 0;
+        for cause in self.causes.iter().take_while(|it| it.start_ns <= at_ns) {
+            if settled_ns < cause.start_ns {
+                chain.clear();
+            }
+            let recovery_ms = match (&cause.event, cause.severity()) {
+                (Event::Bootstrap, _) => election_ms,
+                (_, Severity::Delay | Severity::Failover) => election_ms + timeout_ms,
+                // A server may have to repair its files and be readmitted.
+                (_, Severity::Other) => 2 * election_ms + timeout_ms,
+            };
+            settled_ns = settled_ns.max(cause.end_ns.saturating_add(recovery_ms * NS_PER_MS));
+            chain.push(cause);
+        }
+        chain.retain(|_| at_ns <= settled_ns);
+        chain
+    }
+
+    /// A violation that cites the last frame of a connection, and what held for it at `at_ns`.
+    fn violation(
+        &self,
+        row: &'static str,
+        what: String,
+        connection: &Connection,
+        at_ns: u64,
+        moment: &str,
+    ) -> Violation {
+        let process = self.history.records[connection.last_frame].process;
+        let source = Source::Client {
+            process,
+            record: None,
+        };
+        let last_frame = cite(self.history, connection.last_frame);
+        Violation::new(
+            row,
+            vec![
+                what.into(),
+                last_frame,
+                Evidence::at(at_ns, source, moment.to_string()),
+            ],
+        )
+    }
+}
+
+/// True for a fault of one server's process, disk or links to its peers, and for a transfer.
+fn hits_one_server(cause: &Cause) -> bool {
+    cause.severity() == Severity::Failover
+        || matches!(
+            cause.event,
+            Event::Fault(
+                Fault::Isolate { .. }
+                    | Fault::Pause { .. }
+                    | Fault::Kill { .. }
+                    | Fault::StuckDisk { .. }
+                    | Fault::DiskFull { .. }
+            )
+        )
+}

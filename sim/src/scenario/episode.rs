@@ -1,0 +1,379 @@
+//! Generates an *episode*: a settled ensemble with dozens of mostly idle clients, and one to three
+//! faults or operator actions. `run::client_promises` checks what the clients observe.
+//!
+//! Most faults of an episode hit one server, the *victim*, because a server's mistakes with its
+//! clients usually need a second fault during its recovery from the first.
+
+use super::operator::{generate_action, generate_aim};
+use super::profile::{FIXED_BY_FILES, near_a_timeout};
+use super::sample::EPOCH_TXNS_MAX;
+use super::{
+    Action, AimedFaults, Delays, Feature, Kind, PlannedAction, RecoveryStage, Scenario, Start,
+    TIMEOUT_TICKS_MAX, Workload, election_ms_max,
+};
+use gamekeeper_runner::SystemParams;
+use gamekeeper_runner::plan::generate::generate;
+use gamekeeper_runner::plan::{Direction, Fault, KillMode, PlannedFault, Target};
+use gamekeeper_runner::scenario::{INTENSITY_NORMAL, MS_MAX};
+use gamekeeper_workload::WorkloadKind;
+use gamekeeper_world::random::{RandomStream, fork};
+
+const EPISODE_PERMILLE: u64 = 400;
+/// Share of the episodes that begin with an operator action.
+const OPERATED_PERMILLE: u64 = 150;
+/// Share of the second faults that wait for a stage of the victim's recovery.
+const AIMED_PERMILLE: u64 = 800;
+/// Share of the later faults that are taken from a storm, so that every kind occurs.
+const ANY_FAULT_PERMILLE: u64 = 200;
+/// The length of the storm from which those faults are taken.
+const STORM_MS: u64 = 60_000;
+
+/// Chooses the kind of a run. A file that sets parts of a storm, or an intensity, gets a storm.
+pub(crate) fn choose_kind(scenario: &mut Scenario, is_set: &dyn Fn(&str) -> bool) {
+    let mut keys = FIXED_BY_FILES
+        .into_iter()
+        .chain(["kind", "operator", "start", "aimed"]);
+    if !keys.any(is_set)
+        && scenario.intensity_permille == INTENSITY_NORMAL
+        && fork(scenario.seed, "episode").chance(EPISODE_PERMILLE)
+    {
+        scenario.settings.kind = Kind::Episode;
+    }
+}
+
+/// Generates a profile that has only timeouts and latencies, and no faults or load.
+pub(super) fn generate_features(rng: &mut RandomStream) -> Vec<Feature> {
+    use Feature::*;
+    let profiles: [(u64, &[Feature]); 6] = [
+        (6, &[]),
+        (6, &[Production]),
+        (3, &[LongTick]),
+        (1, &[ShortTick]),
+        (3, &[Production, SlowFsync]),
+        (1, &[Wan]),
+    ];
+    profiles[rng.weighted(&profiles.map(|(weight, _)| weight))]
+        .1
+        .to_vec()
+}
+
+/// Generates the cluster, and the ratios between the timeouts.
+pub(super) fn generate_ensemble(scenario: &mut Scenario, rng: &mut RandomStream) {
+    let cluster = &mut scenario.cluster;
+    cluster.voters = [1, 3, 5][rng.weighted(&[3, 5, 4])];
+    cluster.observers = rng.chance(150).into();
+    cluster.spares = is_operated(scenario.seed).into();
+    let settings = &mut scenario.settings;
+    // As in ZooKeeper, a standalone server cannot be reconfigured.
+    settings.operator.standalone_enabled &= cluster.spares == 0 || cluster.voters > 1;
+    let timing = &mut settings.timing;
+    timing.sync_limit = rng.pick(&[2, 2, 3, 5, 5, 7, 10]);
+    let ticks = [
+        rng.range(3, 7),
+        rng.range(8, TIMEOUT_TICKS_MAX),
+        TIMEOUT_TICKS_MAX,
+    ];
+    timing.session_timeout_ms = timing.tick_ms * ticks[rng.weighted(&[2, 2, 1])];
+}
+
+fn is_operated(seed: u64) -> bool {
+    fork(seed, "operated episode").chance(OPERATED_PERMILLE)
+}
+
+/// Adds the idle clients, and removes what would keep the ensemble from settling.
+pub(crate) fn add_clients(scenario: &mut Scenario, is_set: &dyn Fn(&str) -> bool) {
+    let settings = &mut scenario.settings;
+    if !is_set("start") {
+        settings.start = Start {
+            epoch: 0,
+            counter: 0,
+        };
+    }
+    if !is_set("sizes.epoch_txns_max") {
+        settings.sizes.epoch_txns_max = EPOCH_TXNS_MAX;
+    }
+    if is_set("workloads") {
+        return;
+    }
+    let rng = &mut fork(scenario.seed, "idle clients");
+    let timeout_ms = settings.timing.session_timeout_ms.min(MS_MAX);
+    let tick_ms = settings.timing.tick_ms.min(MS_MAX);
+    // The clients of a storm stay, at a lower rate, so that all kinds of requests are in flight.
+    settings
+        .workloads
+        .retain(|it| it.kind != WorkloadKind::Hostile);
+    for workload in &mut settings.workloads {
+        workload.think_ms_min = tick_ms;
+        workload.think_ms_max = 10 * tick_ms;
+        workload.value_bytes_max = workload.value_bytes_max.min(256);
+    }
+    let usual = Workload::default();
+    let idle = Workload {
+        kind: WorkloadKind::Register,
+        clients: rng.range(12, 20),
+        think_ms_min: timeout_ms / 8,
+        think_ms_max: 2 * timeout_ms,
+        pipeline: 1,
+        roam_permille: rng.pick(&[0, 300, 600]),
+        backoff_ms_max: usual
+            .backoff_ms_max
+            .max(rng.pick(&[0, timeout_ms / 2, timeout_ms / 2])),
+        ..usual
+    };
+    // These clients cannot move, so their sessions expire, which shows when that was possible.
+    let pinned = Workload {
+        kind: WorkloadKind::Reader,
+        clients: rng.range(12, 16),
+        servers: vec![victim(scenario)],
+        think_ms_min: timeout_ms / 20,
+        think_ms_max: timeout_ms * 2 / 3 + 1,
+        roam_permille: 0,
+        varied_timeout_percent: 80,
+        ..idle.clone()
+    };
+    scenario.settings.workloads.extend([idle, pinned]);
+}
+
+fn victim(scenario: &Scenario) -> u16 {
+    let members = scenario.cluster.members().max(1);
+    fork(scenario.seed, "victim").range(1, members.into()) as u16
+}
+
+/// Generates the operator's plan, the aimed faults and the phases. The timeouts must be final.
+pub(crate) fn add_script(
+    scenario: &mut Scenario,
+    params: &SystemParams,
+    is_set: &dyn Fn(&str) -> bool,
+) {
+    let timing = scenario.settings.timing;
+    let settle_ms = election_ms_max(&timing).max(timing.session_timeout_ms);
+    let mut span_ms = end_ms(&scenario.plan);
+    if !["plan", "aimed", "operator.plan"].into_iter().any(is_set) {
+        let script = Script::generate(scenario, params);
+        span_ms = end_ms(&script.plan) + script.aimed.as_ref().map_or(0, |it| end_ms(&it.plan));
+        scenario.settings.operator.plan.extend(script.action);
+        scenario.settings.aimed.extend(script.aimed);
+    }
+    let phases = &mut scenario.phases;
+    if !is_set("phases.warmup_ms") {
+        // The random part varies the phase of the first fault within a tick.
+        phases.warmup_ms = settle_ms + fork(scenario.seed, "warm-up").range(1, timing.tick_ms);
+    }
+    if !is_set("phases.faults_ms") {
+        phases.faults_ms = span_ms.saturating_add(2 * settle_ms + timing.session_timeout_ms / 2);
+    }
+    if !is_set("phases.bare_quorum") {
+        phases.bare_quorum = Some(false);
+    }
+}
+
+/// Generates the faults that begin at fixed times.
+pub(crate) fn plan(scenario: &Scenario, params: &SystemParams) -> Vec<PlannedFault> {
+    let mut plan = Script::generate(scenario, params).plan;
+    plan.retain(|planned| planned.at_ms < scenario.phases.faults_ms);
+    plan
+}
+
+fn end_ms(plan: &[PlannedFault]) -> u64 {
+    plan.iter()
+        .map(|it| it.at_ms.saturating_add(it.for_ms))
+        .max()
+        .unwrap_or(0)
+}
+
+/// What happens in an episode. It depends only on the seed, the cluster and the timeouts.
+#[derive(Default)]
+struct Script {
+    action: Option<PlannedAction>,
+    plan: Vec<PlannedFault>,
+    aimed: Option<AimedFaults>,
+}
+
+impl Script {
+    fn generate(scenario: &Scenario, params: &SystemParams) -> Script {
+        let mut script = Script::default();
+        if scenario.intensity_permille == 0 {
+            return script;
+        }
+        let mut generator = Generator {
+            scenario,
+            params,
+            rng: fork(scenario.seed, "script"),
+        };
+        if is_operated(scenario.seed) {
+            script.action = Some(generator.action());
+        } else {
+            script.plan = generator.first_fault();
+        }
+        // Clients are promised most about a single fault, and an election offers most to aim at.
+        let is_election = scenario.cluster.voters > 1
+            && script
+                .plan
+                .iter()
+                .all(|it| it.fault.targets() == [Target::Leader]);
+        let weights = if is_election { [2, 6, 2] } else { [7, 2, 1] };
+        let later_faults = generator.rng.weighted(&weights);
+        if later_faults == 0 {
+            return script;
+        }
+        // The duration of an action is unknown, so only an aimed fault can follow it closely.
+        let plan = if script.action.is_some() || generator.rng.chance(AIMED_PERMILLE) {
+            &mut script.aimed.insert(generator.aim()).plan
+        } else {
+            &mut script.plan
+        };
+        for _ in 0..later_faults {
+            let at_ms = plan
+                .last()
+                .map_or(0, |previous| generator.time_after(previous));
+            plan.push(generator.later_fault(at_ms));
+        }
+        script
+    }
+}
+
+struct Generator<'a> {
+    scenario: &'a Scenario,
+    params: &'a SystemParams,
+    rng: RandomStream,
+}
+
+impl Generator<'_> {
+    fn action(&mut self) -> PlannedAction {
+        let action = generate_action(&mut self.rng, self.scenario.cluster);
+        let reconfigures = matches!(action, Action::Add { .. } | Action::Remove { .. });
+        let aim = (reconfigures && self.rng.chance(300)).then(|| generate_aim(&mut self.rng));
+        PlannedAction {
+            at_ms: 0,
+            action,
+            aim,
+        }
+    }
+
+    /// Generates a fault that can always be injected. An outage of the network has several parts.
+    fn first_fault(&mut self) -> Vec<PlannedFault> {
+        let cluster = self.scenario.cluster;
+        let failover_weight = if cluster.voters > 1 { 10 } else { 0 };
+        let faults = match self.rng.weighted(&[10, 3, failover_weight, 2]) {
+            0 => vec![self.server_fault(Target::Server(victim(self.scenario)))],
+            1 => vec![self.server_fault(Target::Leader)],
+            2 => vec![self.stop(Target::Leader)],
+            _ => self.network_outage(),
+        };
+        let for_ms = self.duration_ms();
+        Vec::from_iter(
+            faults
+                .into_iter()
+                .map(|fault| PlannedFault::new(0, for_ms, fault)),
+        )
+    }
+
+    fn later_fault(&mut self, at_ms: u64) -> PlannedFault {
+        if self.rng.chance(ANY_FAULT_PERMILLE) {
+            let mut storm = self.scenario.clone();
+            storm.phases.faults_ms = STORM_MS;
+            let mut plan = generate(&storm, self.params);
+            self.rng.shuffle(&mut plan);
+            if let Some(planned) = plan.pop() {
+                return PlannedFault { at_ms, ..planned };
+            }
+        }
+        let victim = Target::Server(victim(self.scenario));
+        let target = self
+            .rng
+            .pick(&[victim, victim, victim, victim, Target::Leader]);
+        PlannedFault::new(at_ms, self.duration_ms(), self.server_fault(target))
+    }
+
+    fn server_fault(&mut self, target: Target) -> Fault {
+        let direction = self.direction();
+        let extra_us = 250
+            * self
+                .rng
+                .log_range(1, 4 * self.scenario.settings.timing.tick_ms);
+        let mode = KillMode::PowerLoss;
+        let isolate_weight = if self.scenario.cluster.members() > 1 {
+            16
+        } else {
+            0
+        };
+        let faults = [
+            (isolate_weight, Fault::Isolate { target, direction }),
+            (10, Fault::StuckDisk { target }),
+            (6, Fault::Pause { target }),
+            (1, self.stop(target)),
+            (1, Fault::Kill { target, mode }),
+            (1, Fault::DiskFull { target }),
+            (1, Fault::SlowDisk { target, extra_us }),
+            (1, Fault::PartitionClients { target, direction }),
+        ];
+        let weights = faults.each_ref().map(|(weight, _)| *weight);
+        faults[self.rng.weighted(&weights)].1.clone()
+    }
+
+    fn stop(&mut self, target: Target) -> Fault {
+        if self.rng.chance(500) {
+            Fault::Terminate { target }
+        } else {
+            Fault::Kill {
+                target,
+                mode: KillMode::Crash,
+            }
+        }
+    }
+
+    fn network_outage(&mut self) -> Vec<Fault> {
+        let members = self.scenario.cluster.members();
+        let hits_clients = members == 1 || self.rng.chance(500);
+        let direction = self.direction();
+        let mut faults = Vec::new();
+        for target in (1..=members).map(Target::Server) {
+            faults.extend((members > 1).then_some(Fault::Isolate { target, direction }));
+            faults.extend(hits_clients.then_some(Fault::PartitionClients { target, direction }));
+        }
+        faults
+    }
+
+    fn direction(&mut self) -> Direction {
+        [Direction::Both, Direction::In, Direction::Out][self.rng.weighted(&[4, 1, 1])]
+    }
+
+    /// A duration that is short, is close to a timeout, or lets sessions expire.
+    fn duration_ms(&mut self) -> u64 {
+        let timing = &self.scenario.settings.timing;
+        let timeout_ms = timing.session_timeout_ms;
+        let expiry_ms = timeout_ms + 2 * timing.tick_ms + 2_000;
+        match self.rng.weighted(&[1, 1, 3]) {
+            0 => self.rng.range(timeout_ms / 16, timeout_ms / 3).max(1),
+            1 => near_a_timeout(self.scenario, &mut self.rng),
+            _ => self.rng.range(expiry_ms, 2 * expiry_ms),
+        }
+    }
+
+    /// A time at which the servers are detecting a fault, enduring it, or recovering from it.
+    fn time_after(&mut self, previous: &PlannedFault) -> u64 {
+        let soon_ms = self
+            .rng
+            .range(1, 2 * Delays::of(self.scenario).leader_timeout_ms);
+        let during_ms = self.rng.range(0, previous.for_ms);
+        previous.at_ms
+            + self
+                .rng
+                .pick(&[soon_ms, during_ms, previous.for_ms + soon_ms])
+    }
+
+    fn aim(&mut self) -> AimedFaults {
+        use RecoveryStage::*;
+        AimedFaults {
+            server: victim(self.scenario),
+            stage: self.rng.pick(&[
+                Looking,
+                Synchronising,
+                Synchronising,
+                Synchronising,
+                Serving,
+            ]),
+            plan: Vec::new(),
+        }
+    }
+}
