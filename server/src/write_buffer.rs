@@ -91,6 +91,8 @@ pub(crate) struct WriteBuffer<W> {
     /// The connection is in one of the driver's lists of pending writes, so it will be written at
     /// the end of this round or when the socket accepts more.
     is_listed: bool,
+    /// See [`WriteBuffer::set_held`].
+    is_held: bool,
     /// Length of the largest frame since the buffer was last empty.
     longest: usize,
 }
@@ -110,6 +112,7 @@ impl<W: AsyncWrite + Unpin> WriteBuffer<W> {
                 slot,
             },
             is_listed: false,
+            is_held: false,
             longest: 0,
         }
     }
@@ -170,18 +173,39 @@ impl<W: AsyncWrite + Unpin> WriteBuffer<W> {
         !std::mem::replace(&mut self.is_listed, true)
     }
 
+    pub(crate) fn is_held(&self) -> bool {
+        self.is_held
+    }
+
+    /// Stops or resumes writing. Returns true when the driver must add the connection to its list
+    /// of pending writes.
+    pub(crate) fn set_held(&mut self, is_held: bool) -> bool {
+        self.is_held = is_held;
+        !std::mem::replace(&mut self.is_listed, true)
+    }
+
     /// Writes what the socket accepts. When this is pending, the driver must write again at the
     /// next wake-up.
     pub(crate) fn poll_write(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        let done = self.outgoing.poll_write(cx);
+        let done = if self.is_held {
+            // The held bytes count as unread, and `set_held` lists the connection again.
+            self.outgoing.update_slot();
+            Poll::Ready(Ok(()))
+        } else {
+            self.outgoing.poll_write(cx)
+        };
         if done.is_ready() {
             self.is_listed = false;
         }
         done
     }
 
-    /// Stops reading, and keeps the socket to send the remaining bytes.
-    pub(crate) fn into_outgoing(self) -> Outgoing<W> {
+    /// Stops reading, and keeps the socket to send the remaining bytes unless they are held.
+    pub(crate) fn into_outgoing(mut self) -> Outgoing<W> {
+        if self.is_held {
+            self.outgoing.staged.clear();
+            self.outgoing.written = 0;
+        }
         self.outgoing
     }
 }

@@ -104,6 +104,9 @@ pub enum LeaderReply {
         /// A time no later than the leader's election, on the sender's clock. This leader and all
         /// later ones give every session at least its full timeout from that time.
         led_at: Mono,
+        /// The leader keeps each session for a [margin](super::lease::margin_ms) beyond its timeout.
+        /// Earlier releases neither send nor read this field.
+        has_margin: bool,
     },
     Marked,
     /// The session is closing, unknown or owned by another connection. The client's connection has
@@ -380,10 +383,12 @@ impl LeaderReply {
             LeaderReply::Begun {
                 last_proposed,
                 led_at,
+                has_margin,
             } => {
                 w = header(BEGUN);
                 w.long(last_proposed.to_wire());
                 w.long(led_at.0 as i64);
+                w.byte((*has_margin).into());
             }
             LeaderReply::Marked => return Bytes::from_static(&[MARKED]),
             LeaderReply::Touched {
@@ -416,6 +421,7 @@ impl LeaderReply {
             BEGUN => LeaderReply::Begun {
                 last_proposed: zxid(r)?,
                 led_at: mono(r)?,
+                has_margin: r.left() > 0 && r.byte()? != 0,
             },
             MARKED => LeaderReply::Marked,
             TOUCHED => LeaderReply::Touched {

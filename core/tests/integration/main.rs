@@ -4,6 +4,7 @@ mod codec;
 mod database;
 mod disk_reserve;
 mod forwarded;
+mod gate;
 mod guesses;
 mod hostile;
 mod quotas;

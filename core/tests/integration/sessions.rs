@@ -360,8 +360,8 @@ fn sessions_on_an_idle_server_expire_with_a_short_tick() {
         let (_, session, _) = c.connect(ONE);
         let is_open = |c: &Cluster| c.server(ONE).database().sessions().contains(session);
         assert!(is_open(&c));
-        // The longest session timeout is 20 ticks.
-        c.run(u64::from(25 * tick_ms));
+        // The longest session timeout is 20 ticks, to which the leader adds a second.
+        c.run(u64::from(21 * tick_ms + 1_000));
         assert!(!is_open(&c), "tickTime={tick_ms}");
     }
 }
@@ -422,7 +422,7 @@ fn a_stopping_leader_expires_no_session() {
     };
     c.handshake(others[0], &short).expect("a session");
     let (conn, ..) = c.connect(leader);
-    c.run(1900);
+    c.run(2900);
     // A write that cannot commit delays the leader's shutdown beyond the short session's timeout.
     others.iter().for_each(|id| c.pause(*id));
     c.send(leader, conn, 1, &set("/", "x"));
@@ -836,7 +836,7 @@ fn a_session_is_reported_as_expired_only_after_its_close_is_committed() {
 }
 
 /// Starts three servers with a leader timeout of one second. Also returns the leader.
-fn cluster_with_default_tick() -> (Cluster, ServerId) {
+pub fn cluster_with_default_tick() -> (Cluster, ServerId) {
     let mut c = Cluster::configured(3, |config| config.zab.tick_ms = 2_000);
     c.run(4_000);
     let leader = c.leader().expect("a leader");
@@ -909,7 +909,7 @@ fn after_losing_its_leader_a_server_sends_nothing_on_an_old_lease_until_it_is_re
         let (old, session, _) = c.connect(follower);
         c.expect_ok(follower, old, 1, &create_node("/watched", 0));
         c.expect_ok(follower, old, 2, &get("/watched", true));
-        c.run(9_500);
+        c.run(10_500);
         let (recent, ..) = c.connect(follower);
         c.partition(Some(follower));
         c.run(1_100);
@@ -938,29 +938,9 @@ fn after_losing_its_leader_a_server_sends_nothing_on_an_old_lease_until_it_is_re
         }
         let replies = Vec::from_iter(std::iter::from_fn(|| Some(c.reply(old)?.0)));
         let xids = Vec::from_iter(replies.iter().map(|it| it.xid));
-        assert_eq!(xids, [-2, -4, -1, 3, 4, 5]);
-        assert_ne!(replies[4].err, 0, "the read must not see the later write");
+        assert_eq!(xids, [-2, -4, 3, 4, -1, 5]);
+        assert_ne!(replies[3].err, 0, "the read must not see the later write");
     }
-}
-
-#[test]
-fn a_deferred_ping_gets_its_response_once_a_quorum_is_electing() {
-    let (mut c, leader) = cluster_with_default_tick();
-    let [here, other] = c.others(leader)[..] else {
-        panic!("two followers")
-    };
-    let (conn, ..) = c.connect(here);
-    c.run(10_500);
-    c.pause(other);
-    c.pause_disk(other);
-    c.crash(leader);
-    c.run(100);
-    c.send(here, conn, -2, &Request::Ping);
-    c.run(100);
-    assert!(c.reply(conn).is_none());
-    c.resume(other);
-    c.run(100);
-    assert!(c.leader().is_none() && c.reply(conn).is_some());
 }
 
 #[test]
@@ -1008,32 +988,6 @@ fn a_sole_voter_waits_for_its_disk_until_the_longest_session_timeout() {
     c.expect_ok(ONE, conn, -2, &Request::Ping);
     c.run(6_000);
     assert_eq!(c.leader(), None);
-}
-
-#[test]
-fn authentication_does_not_overtake_a_deferred_read() {
-    let (mut c, leader) = cluster_with_default_tick();
-    let follower = c.others(leader)[0];
-    let (conn, ..) = c.connect(follower);
-    let (oversized, ..) = c.connect(follower);
-    c.run(9_500);
-    c.partition(Some(follower));
-    c.run(1_100);
-    c.send(follower, conn, 1, &get("/", false));
-    c.send(follower, conn, 2, &set("/", "x"));
-    c.send(follower, conn, 3, &get("/", false));
-    let auth = b"\0\0\0\0\0\0\0\x06digest\0\0\0\x03a:b";
-    c.send_raw(follower, conn, -4, 100, auth);
-    c.send(follower, oversized, 1, &get("/", false));
-    c.send_raw(follower, oversized, -4, 100, &[0; 100_000]);
-    c.run(100);
-    assert_eq!(c.server(follower).clients().conns().len(), 1);
-    assert!(c.inbox[&conn].is_empty());
-    c.partition(None);
-    c.run(3_000);
-    let xids = Vec::from_iter(std::iter::from_fn(|| Some(c.reply(conn)?.0.xid)));
-    assert_eq!(xids, [1, 2, 3, -4]);
-    c.expect_ok(follower, conn, 4, &get("/", false));
 }
 
 #[test]

@@ -198,6 +198,7 @@ impl Cpu {
                 }
                 Output::ClientClose { conn } => drop(self.clients.remove(conn)),
                 Output::ClientNeedsCapacity { .. }
+                | Output::ClientHold { .. }
                 | Output::Dial { .. }
                 | Output::PeerAddresses(_)
                 | Output::Listen(_)

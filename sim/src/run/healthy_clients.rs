@@ -20,6 +20,7 @@ use super::session_timeouts::{Deadline, SessionTimeouts};
 use crate::exemption::Exemption;
 use crate::scenario::{
     Delays, RESPONSE_MS_MIN, Scenario, TIMEOUT_TICKS_MAX, election_ms_max, meets_conditions,
+    session_margin_ms,
 };
 use gamekeeper_core::base::event::Role;
 use gamekeeper_core::base::{Epoch, Probe, ServerId, SessionId};
@@ -401,8 +402,8 @@ impl HealthyClients {
             return timeouts.premature.clone();
         }
         let (epoch, available_ns) = self.expiring_leader(state)?;
-        // One tick for rounding, and the grace after the loss of a learner.
-        let late_ms = self.tick_ms + self.tick_ms.max(2 * self.delays.leader_timeout_ms);
+        // One tick for rounding, and the margin of the longest session.
+        let late_ms = self.tick_ms + session_margin_ms(TIMEOUT_TICKS_MAX * self.tick_ms);
         let available = Deadline {
             since_ns: available_ns.max(self.transfer_deadline_ns),
             decide_ns: late_ms * NS_PER_MS + self.renewal_ns() + self.response_ns_max(),

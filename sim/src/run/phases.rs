@@ -26,7 +26,7 @@ use crate::exemption::Exemption;
 use crate::invariants::Violation;
 use crate::scenario::{
     AimedFaults, Delays, Divergence, Feature, RecoveryStage, Scenario, TIMEOUT_TICKS_MAX,
-    election_ms_max,
+    election_ms_max, session_margin_ms,
 };
 use bytes::Bytes;
 use gamekeeper_client::{Client, State};
@@ -282,7 +282,8 @@ impl Conductor {
     /// gone. The wait restarts with each new leader, because a new leader restarts all timeouts.
     async fn await_expiry(&mut self) {
         let scenario = &self.scenario;
-        let sessions_ms = (TIMEOUT_TICKS_MAX + 2) * scenario.settings.timing.tick_ms;
+        let timeout_ms = (TIMEOUT_TICKS_MAX + 2) * scenario.settings.timing.tick_ms;
+        let sessions_ms = timeout_ms + session_margin_ms(timeout_ms);
         let nodes_ms = TTL_MS_MAX as u64 + 2 * scenario.settings.sizes.expiry_check_ms + 1_000;
         // A container may become empty only when a session expires.
         let wait_ms = (sessions_ms + nodes_ms).max(SESSIONLESS_CONN_MS_MAX + 1_000);

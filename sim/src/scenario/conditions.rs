@@ -116,6 +116,11 @@ impl Delays {
     }
 }
 
+/// How long a session outlasts its timeout, as `docs/GUARANTEES.md` states it.
+pub fn session_margin_ms(timeout_ms: u64) -> u64 {
+    (timeout_ms / 50).max(1_000)
+}
+
 /// True if the ensemble of this scenario has to be stable while there is no fault.
 pub fn meets_conditions(scenario: &Scenario) -> bool {
     let delays = Delays::of(scenario);

@@ -13,7 +13,7 @@ mod shrink;
 mod tests;
 mod types;
 
-pub use conditions::{Delays, RESPONSE_MS_MIN, RETRANSMIT_MS, meets_conditions};
+pub use conditions::{Delays, RESPONSE_MS_MIN, RETRANSMIT_MS, meets_conditions, session_margin_ms};
 pub(crate) use constraints::needs_large_limits;
 pub use constraints::{TIMEOUT_TICKS_MAX, TIMEOUT_TICKS_MIN, election_ms_max};
 pub use gamekeeper_runner::scenario::{INTENSITY_NORMAL, ScenarioError, ScenarioFile};

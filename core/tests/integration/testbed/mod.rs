@@ -143,6 +143,10 @@ pub struct Cluster {
     pub client_ip: IpAddr,
     /// Frames sent to each client connection.
     pub inbox: BTreeMap<ConnId, VecDeque<Bytes>>,
+    /// The frames of the connections whose output is held.
+    held: BTreeMap<ConnId, VecDeque<Bytes>>,
+    /// Changes each message between servers, for example to that of an earlier release.
+    pub rewrite: fn(Bytes) -> Bytes,
     /// The largest number of frames that a server has sent to clients in one step.
     pub responses_per_step_max: usize,
     /// All events of the servers.
@@ -187,6 +191,8 @@ impl Cluster {
             conns: 0,
             client_ip: IpAddr::from([10, 0, 0, 9]),
             inbox: BTreeMap::new(),
+            held: BTreeMap::new(),
+            rewrite: |message| message,
             responses_per_step_max: 0,
             events: Vec::new(),
             keep_events: true,
@@ -439,7 +445,15 @@ impl Cluster {
         for output in out {
             match output {
                 Output::ClientSend { conn, frame } => {
-                    self.inbox.entry(conn).or_default().push_back(frame);
+                    let inbox = self.inbox.entry(conn).or_default();
+                    self.held.get_mut(&conn).unwrap_or(inbox).push_back(frame);
+                }
+                Output::ClientHold { conn, hold: true } => {
+                    self.held.insert(conn, VecDeque::new());
+                }
+                Output::ClientHold { conn, hold: false } => {
+                    let frames = self.held.remove(&conn).expect("the output is held");
+                    self.inbox.entry(conn).or_default().extend(frames);
                 }
                 Output::ClientClose { conn } => {
                     self.inbox.entry(conn).or_default().push_back(Bytes::new());
@@ -452,6 +466,7 @@ impl Cluster {
                 }
                 Output::Dial { link, to, kind, .. } => self.dial(id, link, to, kind),
                 Output::LinkSend { link, message } => {
+                    let message = (self.rewrite)(message);
                     let length = message.len();
                     assert!(length <= PEER_FRAME_BYTES_MAX, "{length} bytes to a server");
                     if let Some((peer, link)) = self.links.get(&(id, link)).copied() {
@@ -570,6 +585,10 @@ impl Cluster {
     ) -> (ReplyHeader, Bytes) {
         self.send(to, conn, xid, request);
         self.run_until_idle();
+        if self.held.contains_key(&conn) {
+            // The client has not pinged, so the response waits for a renewal.
+            self.run(2 * self.hosts[&to].config.zab.ping_ms());
+        }
         self.reply(conn).expect("a response")
     }
 

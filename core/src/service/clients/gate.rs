@@ -1,0 +1,89 @@
+//! The *gate* holds the frames for a client whose session could expire before the client notices.
+//!
+//! A client library considers itself connected for two thirds of the session timeout after each
+//! frame. If a server sent a frame too late in a lease and then froze, two clients could believe
+//! that they hold the same lock. Frames therefore stay in the socket's buffer from
+//! [`SessionLease::sendable_until`](crate::service::lease::SessionLease::sendable_until) until a
+//! renewal. The rule does not depend on roles or elections, and it cannot reorder anything, because
+//! frames wait after their evaluation.
+//!
+//! The one exception is a notification to a *silent* client: one that has sent nothing since its
+//! renewal, although a ping is overdue. No renewal would end that wait, and ZooKeeper notifies such
+//! a client.
+
+use super::ClientConnections;
+use crate::base::{ConnId, Mono, Outbox, Output};
+use crate::service::conn::ConnectionStage;
+use crate::service::lease::SessionLease;
+use std::collections::BTreeMap;
+
+/// The kinds of frames, ordered by how strictly the gate treats them.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(super) enum FrameKind {
+    Notification,
+    Response,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Gate {
+    /// The time of the current step.
+    pub now: Mono,
+    /// See [`LeaderReply::Begun`](crate::service::forwarding::LeaderReply::Begun).
+    pub has_margin: bool,
+    /// The time of the last activity report that a leader has confirmed.
+    pub confirmed_at: Mono,
+    /// The connections whose output is held, each with the strictest kind among its frames.
+    pub held: BTreeMap<ConnId, FrameKind>,
+}
+
+impl Gate {
+    fn admits(&self, lease: &SessionLease, kind: FrameKind) -> bool {
+        let until = lease.sendable_until(self.has_margin);
+        // Only a confirmed report proves silence. A server that resumes after a pause applies
+        // transactions before it has read the pings that arrived in the meantime.
+        let is_silent = !lease.has_unconfirmed_activity() && self.confirmed_at > until;
+        self.now <= until || kind == FrameKind::Notification && is_silent
+    }
+}
+
+impl ClientConnections {
+    /// Holds a connection's output unless a frame of this kind may leave now.
+    pub(super) fn check_gate(&mut self, conn: ConnId, kind: FrameKind, outbox: &mut Outbox) {
+        let c = &self.conns[&conn];
+        if self.gate.admits(&c.lease, kind)
+            || !matches!(c.stage, ConnectionStage::Open | ConnectionStage::Closing)
+            || self.role.is_read_only()
+        {
+            return;
+        }
+        if kind == FrameKind::Response {
+            // The client may be waiting for this response before it sends anything else.
+            self.record_activity(conn, self.gate.now);
+        }
+        self.heartbeats.expedite();
+        let strictest = self.gate.held.entry(conn).or_insert_with(|| {
+            outbox.push(Output::ClientHold { conn, hold: true });
+            kind
+        });
+        *strictest = kind.max(*strictest);
+    }
+
+    /// Releases the output that may leave after a leader's confirmation.
+    pub(super) fn review_held(&mut self, outbox: &mut Outbox) {
+        for (conn, kind) in self.gate.held.clone() {
+            let lease = &self.conns[&conn].lease;
+            if self.gate.admits(lease, kind) {
+                self.release_held(conn, outbox);
+            } else if !lease.has_unconfirmed_activity() {
+                // The renewal was too old when it arrived, so another one is needed.
+                self.check_gate(conn, kind, outbox);
+            }
+        }
+    }
+
+    pub(super) fn release_held(&mut self, conn: ConnId, outbox: &mut Outbox) {
+        if self.gate.held.remove(&conn).is_some() {
+            outbox.push(Output::ClientHold { conn, hold: false });
+        }
+    }
+}
