@@ -145,7 +145,7 @@ pub(crate) struct Driver<R: Runtime, M, H> {
     deadline: Option<Mono>,
     stepped: bool,
     machine: M,
-    monitor: H,
+    pub(crate) monitor: H,
     limiter: RateLimiter,
     /// Events of links between servers.
     link_events: mpsc::Receiver<IoEvent<R::Write>>,
@@ -155,6 +155,8 @@ pub(crate) struct Driver<R: Runtime, M, H> {
     dialling: BTreeMap<LinkId, ReadControl>,
     lingering: Lingering<R::Write>,
     port_move: Option<PortMove>,
+    /// True once the state machine has emitted [`Output::OpenClientPort`].
+    pub(crate) wants_client_port: bool,
     /// Connections for which output was buffered in this round.
     staged: Vec<SocketId>,
     /// Connections whose socket was full.
@@ -212,6 +214,7 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
             links: BTreeMap::new(),
             dialling: BTreeMap::new(),
             port_move: None,
+            wants_client_port: false,
             staged: Vec::new(),
             blocked: Vec::new(),
             ready_clients: FairQueue::default(),

@@ -32,7 +32,11 @@ pub enum Flow {
 
 /// Observes one server. Its methods run in the server's event loop, so they must be fast.
 pub trait Monitor: Send + 'static {
-    /// Called once the ports are bound. `peer` is `None` if there is no quorum port.
+    /// Called once the data directory is open, before the first step.
+    fn starting(&mut self) {}
+
+    /// Called once all ports are bound, which is after [`Output::OpenClientPort`]. `peer` is `None`
+    /// if there is no quorum port.
     fn listening(&mut self, client: SocketAddr, peer: Option<SocketAddr>) {
         let _ = (client, peer);
     }

@@ -25,9 +25,12 @@ pub(crate) struct Port<R: Runtime> {
 }
 
 impl<R: Runtime> Port<R> {
-    pub(crate) fn new(shared: &Shared<R>, listener: R::Listener, kind: PortKind) -> Port<R> {
-        let (sender, own_line) = mpsc::unbounded_channel();
-        shared.ports().push(sender);
+    /// `own_line` comes from [`Shared::watch_own_line`].
+    pub(crate) fn new(
+        listener: R::Listener,
+        kind: PortKind,
+        own_line: mpsc::UnboundedReceiver<Member>,
+    ) -> Port<R> {
         Port {
             listener,
             kind,

@@ -14,6 +14,7 @@ use std::io;
 use std::net::SocketAddr;
 use std::pin::pin;
 use std::sync::{Arc, Mutex};
+use std::task::{Context, Poll};
 use thiserror::Error;
 use tokio::sync::mpsc;
 use tracing::info;
@@ -36,13 +37,14 @@ pub enum ServeError {
 /// Runs a state machine until it halts. When `stop` completes, the state machine is asked to shut
 /// down.
 ///
-/// Opens the data directory, the client port and the quorum port (if configured), then runs the
-/// state machine. Returns when it has halted and all tasks and sockets are gone, so the same
-/// addresses and directory can be reused. Dropping the future acts like a crash of this server; its
-/// tasks end by themselves.
+/// Opens the data directory and the quorum port (if configured), then runs the state machine, which
+/// decides when the client port opens. Returns when it has halted and all tasks and sockets are
+/// gone, so the same addresses and directory can be reused. Dropping the future acts like a crash of
+/// this server; its tasks end by themselves.
 ///
 /// # Errors
-/// If a port or the directory cannot be opened. This happens only before the first step.
+/// If a port or the directory cannot be opened. Only the client port can fail after the first step,
+/// which ends the state machine as a crash would.
 pub async fn serve<R: Runtime, M: Machine, H: Monitor>(
     runtime: R,
     config: HostConfig,
@@ -55,12 +57,12 @@ pub async fn serve<R: Runtime, M: Machine, H: Monitor>(
         Either::First(()) => return Ok(Halted { reason: None }),
         Either::Second(disk) => disk?,
     };
-    let (client_addr, clients) = listen(&runtime, config.client_addr).await?;
     let links = match config.peer_addr {
         Some(addr) => Some(listen(&runtime, addr).await?),
         None => None,
     };
-    monitor.listening(client_addr, links.as_ref().map(|(addr, _)| *addr));
+    let peer_addr = links.as_ref().map(|(addr, _)| *addr);
+    monitor.starting();
 
     let (link_events, links_inbox) = mpsc::channel(QUEUE_MAX);
     let (client_events, clients_inbox) = mpsc::channel(QUEUE_MAX);
@@ -80,27 +82,49 @@ pub async fn serve<R: Runtime, M: Machine, H: Monitor>(
         _alive: alive,
     });
     let runtime = shared.runtime.clone();
-    let clients = Port::new(&shared, clients, PortKind::Clients);
-    runtime.spawn("accept-clients", accept::clients(shared.clone(), clients));
+    // A reconfiguration may move the client port before it is open.
+    let own_line = shared.watch_own_line();
     if let Some((_, links)) = links {
-        let links = Port::new(&shared, links, PortKind::Quorum);
+        let links = Port::new(links, PortKind::Quorum, shared.watch_own_line());
         runtime.spawn("accept-links", accept::links(shared.clone(), links));
     }
 
-    let mut driver = Driver::new(shared, disk, machine, monitor, links_inbox, clients_inbox);
+    let mut driver = Driver::new(
+        shared.clone(),
+        disk,
+        machine,
+        monitor,
+        links_inbox,
+        clients_inbox,
+    );
     let mut stopping = false;
-    let halted = poll_fn(|cx| {
+    let mut poll = |driver: &mut Driver<R, M, H>, cx: &mut Context<'_>| {
         if !stopping && stop.as_mut().poll(cx).is_ready() {
             stopping = true;
             driver.stop();
         }
         driver.poll(cx)
-    });
-    let halted = halted.await;
+    };
+    let run = async {
+        let halted_early = poll_fn(|cx| match poll(&mut driver, cx) {
+            Poll::Pending if driver.wants_client_port => Poll::Ready(None),
+            polled => polled.map(Some),
+        });
+        if let Some(halted) = halted_early.await {
+            return Ok(halted);
+        }
+        let (client_addr, clients) = listen(&runtime, shared.config.client_addr).await?;
+        driver.monitor.listening(client_addr, peer_addr);
+        let clients = Port::new(clients, PortKind::Clients, own_line);
+        runtime.spawn("accept-clients", accept::clients(shared.clone(), clients));
+        Ok(poll_fn(|cx| poll(&mut driver, cx)).await)
+    };
+    let result = run.await;
+    drop(shared);
     drop(driver);
     let none: Option<Infallible> = ended.recv().await;
     assert!(none.is_none(), "nothing is sent on this channel");
-    Ok(halted)
+    result
 }
 
 /// Opens the data directory. Waits while another server holds its lock, usually one that was just

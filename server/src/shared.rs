@@ -111,6 +111,13 @@ impl<R: Runtime> Shared<R> {
         self.ports.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    /// Adds a channel to `ports`, and returns its receiver.
+    pub(crate) fn watch_own_line(&self) -> mpsc::UnboundedReceiver<Member> {
+        let (sender, receiver) = mpsc::unbounded_channel();
+        self.ports().push(sender);
+        receiver
+    }
+
     pub(crate) fn link_log(&self) -> MutexGuard<'_, LinkLog> {
         self.link_log.lock().unwrap_or_else(PoisonError::into_inner)
     }

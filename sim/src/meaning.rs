@@ -79,6 +79,7 @@ const INVARIANTS: &[(&str, &str, &str)] = &[
     ("BoundedStaleness", "a server that serves clients is at most syncLimit behind", "a server that keeps serving without a leader, or with a hung disk"),
     ("StuckDiskServes", "a server whose disk hangs stops serving after syncLimit (a sole voter: maxSessionTimeout), and joins no election", "a disk timeout that is reset by an unrelated event"),
     ("RepairNeedsQuorum", "a server without its log changes no file until a leader has had a quorum without it", "a repair that trusts a leader whose quorum is gone"),
+    ("RejoinsBeforeListening", "a server that has lost data opens its client port only once it has caught up and, if it is a voter, has been readmitted", "a port that opens at the start, after the repair, or after a restart during the repair"),
     ("FilesComplete", "no crash or disk fault removes a file that a server needs in order to start", "a file that is deleted before its replacement is durable"),
     ("BoundedLog", "a snapshot begins after at most ten times snapCount transactions", "a snapshot that is never due"),
     ("BoundedWindow", "a leader sends a learner no entries while that learner's window is full", "a synchronisation that bypasses flow control"),

@@ -15,6 +15,11 @@ pub enum Problem {
     )]
     Unrepaired,
     #[error(
+        "this server has lost data, and keeps its client port closed until it has caught up with a leader and, if it \
+         is a voter, has been readmitted. Do not stop or replace another server until then"
+    )]
+    Rejoining,
+    #[error(
         "the ensemble is at feature level {level}, but this release supports only levels up to {level_max}, so this \
          server cannot join it. Install the release that the other servers run"
     )]

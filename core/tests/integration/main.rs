@@ -8,6 +8,7 @@ mod gate;
 mod guesses;
 mod hostile;
 mod quotas;
+mod rejoin;
 mod removal;
 mod scaling;
 mod server;

@@ -2,7 +2,7 @@
 //!
 //! | path | response |
 //! |---|---|
-//! | `/commands`, `/commands/NAME` | the commands of ZooKeeper's admin server, as JSON |
+//! | `/commands`, `/commands/NAME` | the commands of ZooKeeper's admin server, as JSON; 503 until the client port is open |
 //! | `/commands/snapshot` | all data, as an Apache ZooKeeper snapshot |
 //! | `/commands/transfer_leadership`, `/commands/set_log_level` | see [`control`] |
 //! | `/commands/raise_feature_level` | confirms an upgrade |
@@ -25,6 +25,7 @@ use bytes::Bytes;
 use gamekeeper_config::{Commands, HttpPort, ZooCfg};
 use gamekeeper_core::base::{Input, Now};
 use gamekeeper_core::replication::log::StoreConfig;
+use gamekeeper_core::replication::zab::Zab;
 use gamekeeper_core::server::Server;
 use gamekeeper_core::service::auth::digest_id;
 use gamekeeper_data as data;
@@ -231,6 +232,12 @@ impl Admin {
         {
             return text(StatusCode::SERVICE_UNAVAILABLE, reason);
         }
+        if commands
+            && path.starts_with("/commands")
+            && let Err(rejection) = self.check_client_port().await
+        {
+            return rejection;
+        }
         match path {
             "/healthz" => text(StatusCode::OK, "ok"),
             "/readyz" => match self.ask(|server, now| (readiness(server, now), None)).await {
@@ -271,6 +278,22 @@ impl Admin {
                 None => text(StatusCode::NOT_FOUND, &format!("not found: {path}")),
             },
         }
+    }
+
+    /// Fails while the client port is closed, because probes use the commands as they use the
+    /// four-letter commands.
+    async fn check_client_port(&self) -> Result<(), Page> {
+        let checked = self.ask(|server, now| {
+            let is_open = server.zab().is_some_and(Zab::is_client_port_open);
+            let checked = if is_open {
+                Ok(())
+            } else {
+                readiness(server, now)
+            };
+            (checked, None)
+        });
+        let checked = checked.await.ok_or_else(not_responding)?;
+        checked.map_err(|reason| text(StatusCode::SERVICE_UNAVAILABLE, &reason))
     }
 
     /// Checks that the request carries the super user's password.

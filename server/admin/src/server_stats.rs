@@ -116,7 +116,9 @@ pub fn pending_changes(server: &Server) -> Vec<String> {
 pub fn readiness(server: &Server, now: Now) -> Result<(), String> {
     let measured = server.statistics();
     let zab = server.zab().filter(|_| server.role().serves());
-    let is_fatal = |problem: &Problem| zab.is_none() || *problem == Problem::Removed;
+    let is_fatal = |problem: &Problem| {
+        zab.is_none() || matches!(problem, Problem::Removed | Problem::Rejoining)
+    };
     let why = if measured.disk_full {
         "the disk is full: this server is waiting for free space"
     } else if server.role() == Role::Recovering {

@@ -574,6 +574,7 @@ async fn run(
         own_address,
         cfg: Arc::clone(&admin.cfg),
         clients: None,
+        role: Role::Recovering,
         queries: query_receiver,
         rewrites,
         audit: audit.clone(),
@@ -738,7 +739,8 @@ fn host_config(cfg: &ZooCfg) -> HostConfig {
 
 /// Notifies systemd that the server has started. A server that is still waiting for its peers
 /// counts as started, because an operator who starts the servers in sequence would otherwise wait
-/// forever for the first.
+/// forever for the first. A server that has lost data does not count until it has rejoined,
+/// because a rolling restart must wait for it.
 fn notify_systemd() {
     if let Err(error) = sd_notify::notify(&[NotifyState::Ready]) {
         warn!(%error, "cannot notify systemd of the start");
@@ -751,10 +753,35 @@ struct ProductionMonitor {
     /// The local address of this server's name, which is saved once the data directory is open.
     own_address: Option<SocketAddr>,
     cfg: Arc<ZooCfg>,
+    /// The address of the open client port, until it has been announced.
     clients: Option<SocketAddr>,
+    role: Role,
     queries: mpsc::Receiver<Query>,
     rewrites: watch::Sender<Option<(Members, Zxid)>>,
     audit: AuditLog,
+}
+
+impl ProductionMonitor {
+    /// Reports the first time that the server both has a serving role and listens for clients.
+    fn announce(&mut self) {
+        let Some(clients) = self.clients.take_if(|_| self.role.serves()) else {
+            return;
+        };
+        let data_dir = path::absolute(&self.cfg.data_dir).unwrap_or_default();
+        notify_systemd();
+        let ip = clients.ip();
+        let port = clients.port();
+        let host = if ip.is_unspecified() {
+            [127, 0, 0, 1].into()
+        } else {
+            ip
+        };
+        let reach = SocketAddr::new(host, port);
+        info!(addr = %clients, data_dir = %data_dir.display(), "serving clients");
+        let shell = format!("zkCli.sh -server {reach}");
+        let stats = format!("echo srvr | nc {host} {port}");
+        info!(shell, stats, "ready for connections");
+    }
 }
 
 impl Monitor for ProductionMonitor {
@@ -775,14 +802,22 @@ impl Monitor for ProductionMonitor {
         Some((Box::new(listing), input))
     }
 
-    fn listening(&mut self, clients: SocketAddr, _servers: Option<SocketAddr>) {
-        self.clients = Some(clients);
+    fn starting(&mut self) {
         if let Some(addr) = self.own_address
             && let Err(error) = own_address::save(&self.cfg, addr)
         {
             warn!(%error, "cannot store this server's address in the data directory");
         }
+    }
+
+    fn listening(&mut self, clients: SocketAddr, _servers: Option<SocketAddr>) {
         self.audit.server("serverStart", "success");
+        self.clients = Some(clients);
+        self.announce();
+        tokio::spawn(async {
+            tokio::time::sleep(ELECTION_TIME_USUAL).await;
+            notify_systemd();
+        });
     }
 
     fn event(&mut self, _now: Now, event: &Event) {
@@ -793,30 +828,9 @@ impl Monitor for ProductionMonitor {
             self.rewrites
                 .send_replace(Some((members.clone(), *version)));
         }
-        if *event == Event::Role(Role::Looking) && self.clients.is_some() {
-            tokio::spawn(async {
-                tokio::time::sleep(ELECTION_TIME_USUAL).await;
-                notify_systemd();
-            });
-        }
-        if let Event::Role(role) = event
-            && role.serves()
-            && let Some(clients) = self.clients.take()
-        {
-            let data_dir = path::absolute(&self.cfg.data_dir).unwrap_or_default();
-            notify_systemd();
-            let ip = clients.ip();
-            let port = clients.port();
-            let host = if ip.is_unspecified() {
-                [127, 0, 0, 1].into()
-            } else {
-                ip
-            };
-            let reach = SocketAddr::new(host, port);
-            info!(addr = %clients, data_dir = %data_dir.display(), "serving clients");
-            let shell = format!("zkCli.sh -server {reach}");
-            let stats = format!("echo srvr | nc {host} {port}");
-            info!(shell, stats, "ready for connections");
+        if let Event::Role(role) = event {
+            self.role = *role;
+            self.announce();
         }
     }
 }

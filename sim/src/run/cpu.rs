@@ -201,6 +201,7 @@ impl Cpu {
                 | Output::ClientHold { .. }
                 | Output::Dial { .. }
                 | Output::PeerAddresses(_)
+                | Output::OpenClientPort
                 | Output::Listen(_)
                 | Output::LinkSend { .. }
                 | Output::LinkClose { .. }

@@ -65,6 +65,7 @@ mod peer_checks;
 mod pending_syncs;
 mod phases;
 mod reconfig_checks;
+mod rejoin_check;
 pub mod releases;
 pub mod run_state;
 pub mod server_io;

@@ -9,6 +9,7 @@ use super::file_writes::FileWrites;
 use super::hindrances::Onset;
 use super::last_copies::LastCopies;
 use super::reconfig_checks::ReconfigLedger;
+use super::rejoin_check::RejoinCheck;
 use super::service_checks::Ledger;
 use super::sync_checks::SyncProgress;
 use crate::exemption::{Exemption, Exemptions};
@@ -58,6 +59,7 @@ pub struct ServerStatus {
     pub is_importing: bool,
     /// True if a fault has removed the log at some time.
     pub has_lost_log: bool,
+    pub(super) rejoin: RejoinCheck,
     /// Some process of this server has served clients since its disk was last replaced.
     pub has_served: bool,
     /// The recovery in progress has discarded a corrupt log that the snapshot covers.
@@ -277,6 +279,7 @@ impl RunStateHandle {
             halted: status.halted.take(),
             has_served: status.has_served,
             has_lost_log: status.has_lost_log,
+            rejoin: status.rejoin.restarted(),
             ..ServerStatus::default()
         };
         status.process

@@ -21,6 +21,7 @@ use gamekeeper_io::time::NS_PER_S;
 use gamekeeper_runner::plan::CrashPoint;
 use gamekeeper_server::{Flow, Monitor, Query};
 use gamekeeper_world::DiskControl;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, Ordering};
 use std::task::{Context, Poll, Waker};
@@ -352,6 +353,16 @@ pub(super) fn file_of(op: &DiskOp) -> &str {
 }
 
 impl Monitor for ServerMonitor {
+    fn listening(&mut self, _client: SocketAddr, _peer: Option<SocketAddr>) {
+        let server = self.server;
+        let objection = self.state.lock().status(server).rejoin.objection(server);
+        if let Some(objection) = objection {
+            let what = format!("opens its client port, although {objection}");
+            self.state
+                .violated_by(server, "RejoinsBeforeListening", what);
+        }
+    }
+
     fn event(&mut self, _now: Now, event: &Event) {
         let by = self.source();
         if let Some(numbers) = numbers_of(event) {
@@ -397,6 +408,7 @@ impl Monitor for ServerMonitor {
             self.state.lock().file_writes(self.server).explain(by, site);
         }
         self.state.event(by, event);
+        self.state.lock().status(self.server).rejoin.record(event);
         self.check_log(event);
         self.check_epoch(event);
         self.check_rewrite(event);

@@ -3,11 +3,15 @@
 //! A repair ends the server's incarnation, so a majority that repaired could never elect a leader
 //! again, even if the errors were transient. The server therefore writes nothing, and is
 //! unavailable, until the others have shown that they do not need it.
+//!
+//! Until it has rejoined, the server also keeps its client port closed. A rollout that takes an open
+//! port for health would otherwise go on to destroy the logs of the other servers.
 
 use super::election::may_follow;
 use super::local_state::LocalState;
 use super::status::{PeerState, Status};
 use crate::base::{Epoch, Mono, ServerId, Zxid};
+use crate::members::Configuration;
 use std::collections::BTreeMap;
 
 /// The source that can replace this server's data.
@@ -80,6 +84,29 @@ fn find_offer(local: &LocalState, status: &Status) -> Option<Offer> {
         return Some(Offer::Import);
     }
     leads.then_some(Offer::Leader(status.state.epoch()))
+}
+
+/// True if a server that has just recovered must rejoin before it opens its client port. An earlier
+/// process may have repaired the files, and stopped before it was synchronised or readmitted.
+pub(super) fn must_rejoin(local: &LocalState) -> bool {
+    // A repair resets the current epoch, which is stored again once a leader's history is durable.
+    let is_synchronised = local.epochs.current > Epoch::ZERO;
+    // Recovery knows only a lower bound for the commit index, so the last configuration decides. It
+    // can complete an admission only if the joint configuration before it was committed.
+    let is_restored = is_synchronised && is_admitted(local, local.configuration());
+    local.is_unrepaired || local.epochs.has_lost_data && !is_restored
+}
+
+/// True if there is a configuration, and it has this server's present incarnation wherever it lists
+/// the server as a participant. An observer needs no admission.
+pub(super) fn is_admitted(local: &LocalState, configuration: Option<&Configuration>) -> bool {
+    let incarnation = Some(local.replica().incarnation);
+    configuration.is_some_and(|configuration| {
+        let mut entries = configuration
+            .sides()
+            .filter_map(|side| side.get(&local.me()));
+        entries.all(|entry| entry.observes || entry.incarnation == incarnation)
+    })
 }
 
 #[cfg(test)]

@@ -607,7 +607,10 @@ impl TestCluster {
                     self.close_far_end(end);
                 }
             }
-            Output::Event(_) | Output::PeerAddresses(_) | Output::Listen(_) => {}
+            Output::Event(_)
+            | Output::PeerAddresses(_)
+            | Output::OpenClientPort
+            | Output::Listen(_) => {}
             other => unreachable!("unexpected output from Zab: {other:?}"),
         }
     }

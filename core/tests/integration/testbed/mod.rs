@@ -458,7 +458,10 @@ impl Cluster {
                 Output::ClientClose { conn } => {
                     self.inbox.entry(conn).or_default().push_back(Bytes::new());
                 }
-                Output::ClientPause { .. } | Output::PeerAddresses(_) | Output::Listen(_) => {}
+                Output::ClientPause { .. }
+                | Output::PeerAddresses(_)
+                | Output::OpenClientPort
+                | Output::Listen(_) => {}
                 Output::ClientNeedsCapacity { conn, needs_memory } => {
                     let has_capacity = needs_memory;
                     self.queue

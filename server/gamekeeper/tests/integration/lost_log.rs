@@ -1,7 +1,10 @@
 //! Members whose `dataLogDir` is lost or not mounted.
 
-use crate::deployment::{Host, assert_nodes, hosts, kill_all, lines, start_all};
+use crate::deployment::{Host, assert_nodes, hosts, kill_all, lines, start_all, wait_until};
+use crate::free_addr::free_addr;
+use crate::operator::get;
 use std::fs;
+use std::net::{TcpListener, TcpStream};
 
 const WAITS: &str = "neither votes nor changes the files";
 
@@ -65,6 +68,69 @@ fn a_member_rejoins_without_its_log_and_then_rejects_the_old_one() {
     all[2].kill();
     host.create("/later");
     assert_nodes(&all[..2], &["data", "later"]);
+}
+
+#[test]
+fn a_rollout_that_waits_only_for_the_client_port_keeps_the_data() {
+    let all = ensemble();
+    for host in &all {
+        stop(host);
+        rename(host, "wal", "lost");
+        host.start();
+        wait_until("an open port", || TcpStream::connect(host.clients).is_ok());
+        assert!(host.read("log").contains("role=follower"));
+    }
+    assert_nodes(&all, &["data"]);
+}
+
+#[test]
+fn without_a_quorum_only_a_member_without_its_log_fails_probes() {
+    let all = ensemble();
+    let host = &all[0];
+    kill_all(&all);
+    let own = rcgen::generate_simple_self_signed(["localhost".to_string()]).expect("signs");
+    let store = host.path("own.pem");
+    fs::write(&store, own.signing_key.serialize_pem() + &own.cert.pem()).expect("writes");
+    let secure = free_addr();
+    let tls = format!(
+        "secureClientPort={}\nssl.keyStore.location={}\nssl.clientAuth=none",
+        secure.port(),
+        store.display()
+    );
+    configure(host, &lines(&all), "wal", &tls);
+    rename(host, "wal", "lost");
+    host.start();
+    host.wait_log("keeps its client port closed");
+    for port in [host.clients, secure] {
+        assert!(TcpStream::connect(port).is_err(), "{port}");
+    }
+    for path in ["/commands", "/commands/ruok", "/commands/srvr", "/readyz"] {
+        assert_eq!(get(host.admin, path).0, 503, "{path}");
+    }
+    for path in ["/healthz", "/metrics"] {
+        assert_eq!(get(host.admin, path).0, 200, "{path}");
+    }
+
+    start_all(&all[1..]);
+    host.wait_log("ready for connections");
+    kill_all(&all);
+    host.start();
+    wait_until("imok", || host.ask("ruok") == "imok");
+    assert!(TcpStream::connect(secure).is_ok());
+    assert_eq!(get(host.admin, "/commands/ruok").0, 200);
+}
+
+#[test]
+fn a_member_exits_if_its_client_port_is_taken_when_it_has_rejoined() {
+    let all = ensemble();
+    let host = &all[0];
+    stop(host);
+    rename(host, "wal", "lost");
+    let taken = TcpListener::bind(host.clients).expect("binds");
+    assert_start_fails(host, "cannot listen on");
+    drop(taken);
+    host.start();
+    assert_nodes(&all, &["data"]);
 }
 
 #[test]

@@ -41,6 +41,7 @@ fn corrupt_servers_change_nothing_until_there_is_a_leader() {
     all.iter().for_each(Host::start);
     for host in &all {
         host.wait_unready("corrupt or unreadable");
+        assert!(std::net::TcpStream::connect(host.clients).is_err());
     }
     assert!(all.each_ref().map(Host::files) == before);
 

@@ -176,6 +176,7 @@ impl ScriptedMachine {
 impl Machine for ScriptedMachine {
     fn start(&mut self, _now: Now, out: &mut Outbox) {
         out.push(Output::PeerAddresses(self.peers.clone()));
+        out.push(Output::OpenClientPort);
         out.push(Output::Event(Event::Probe(Probe::Bootstrapped)));
     }
 
