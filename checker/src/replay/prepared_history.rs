@@ -355,14 +355,20 @@ impl<'h> Builder<'h> {
             .ok_or_else(|| {
                 format!("xid {xid} of process {process} has a response but no request")
             })?;
+        let is_gamekeeper = self.prepared.is_gamekeeper();
         let request = &mut self.prepared.requests[number as usize];
         self.prepared.request_of[index as usize] = number;
         request.done = index;
         // The identities are uncertain if the connection changed before the reply.
-        if connection != client.connection || !client.connected || result.is_none() {
+        let is_interrupted =
+            connection != client.connection || !client.connected || result.is_none();
+        if is_interrupted {
             request.identities.certain = 0;
         }
-        request.identities = request.identities.until(client.credentials.identities());
+        // Gamekeeper guarantees that a later auth packet does not affect a request.
+        if is_interrupted || !is_gamekeeper {
+            request.identities = request.identities.until(client.credentials.identities());
+        }
         let Some(result) = result else { return Ok(()) };
         request.ret = time;
         request.zxid = zxid;

@@ -341,6 +341,31 @@ fn p20_reads_require_permission() {
 }
 
 #[test]
+fn p20_a_later_identity_permits_notifications_but_no_earlier_read() {
+    let gamekeeper = || Header {
+        sync: SyncGuarantee::Quorum,
+        ..start()
+    };
+    let connected = connected_from(1, 0, 4000, Some("10.0.0.1"));
+    let later = auth(1, 2, "owner:hash");
+    let read = get(1, (1, 3), "/secret", "s", stat(4, 4, 0, "s"), 4);
+    let lines = [connected.clone(), read, later.clone()];
+    assert_violates_in(gamekeeper(), Property::AccessControl, &lines, &[1]);
+
+    let watch = op::add_watch("/", WatchMode::Recursive);
+    let lines = [
+        connected,
+        request(1, (1, 3), watch, 4, Ok(Reply::Done)),
+        later,
+        auth(2, 0, "owner:hash"),
+        set(2, (10, 20), "/secret", "t", stat(4, 5, 1, "t")),
+        notify(1, 21, EventType::NodeDataChanged, "/secret", 5),
+    ];
+    let verdict = verify(&history(gamekeeper(), &lines));
+    assert_eq!(verdict.word(), "valid", "{verdict}");
+}
+
+#[test]
 fn p20_a_notification_needs_one_readable_cause() {
     let create_for = |scheme: &str, id: &str| {
         let mut create = op::create("/n", "");

@@ -38,7 +38,10 @@ pub struct PendingRequest {
     pub list_growth: usize,
     /// The read cannot be evaluated ahead of the connection's notifications.
     pub must_catch_up: bool,
-    /// The [`acl_check_work`] of the connection when the request arrived.
+    /// The identities of the connection when the request arrived. Auth packets and SASL tokens
+    /// bypass the queue, and must not affect the requests that they overtake.
+    pub identities: auth::Identities,
+    /// The [`acl_check_work`] of `identities`.
     pub check_work: usize,
     pub waiting: Waiting,
 }
@@ -681,6 +684,7 @@ mod tests {
             cost_bytes: 10,
             list_growth: 0,
             must_catch_up: false,
+            identities: Default::default(),
             check_work: 0,
             response_bytes,
             waiting,
@@ -728,6 +732,7 @@ mod tests {
                 bytes: 1,
                 cost_bytes: 1,
                 response_bytes: 1,
+                identities: Default::default(),
                 check_work: 0,
                 list_growth: 0,
                 must_catch_up: false,

@@ -7,6 +7,7 @@ mod forwarded;
 mod gate;
 mod guesses;
 mod hostile;
+mod identities;
 mod quotas;
 mod rejoin;
 mod removal;

@@ -366,6 +366,16 @@ impl<R: Runtime> Actor<R> {
         requests: Vec<Request>,
         pauses: &[Duration],
     ) -> Vec<Outcome> {
+        let flights = self.send_all(requests, pauses).await;
+        self.await_outcomes(flights).await
+    }
+
+    /// Sends requests as [`Actor::submit_with_pauses`] does, without waiting for their outcomes.
+    pub(crate) async fn send_all(
+        &mut self,
+        requests: Vec<Request>,
+        pauses: &[Duration],
+    ) -> Vec<InFlight> {
         let Some(client) = self.attached().await else {
             return Vec::new();
         };
@@ -388,6 +398,11 @@ impl<R: Runtime> Actor<R> {
             }
             self.ops += 1;
         }
+        flights
+    }
+
+    /// Waits for the outcomes in order. If one times out, abandons the session and omits the rest.
+    pub(crate) async fn await_outcomes(&mut self, flights: Vec<InFlight>) -> Vec<Outcome> {
         let mut outcomes = Vec::with_capacity(flights.len());
         let mut waiting = flights.len() as u64;
         for flight in flights {

@@ -48,6 +48,8 @@ pub struct Connection<'h> {
     pub newest_reply: Option<(i64, u32)>,
     /// The identities of the client at its last request.
     pub identities: Option<ClientIdentities>,
+    /// The record of the last auth packet, or of its response.
+    pub last_auth: Option<u32>,
 }
 
 impl<'h> Connection<'h> {

@@ -189,7 +189,11 @@ impl<'c, 'h> Watcher<'c, 'h> {
     ) -> Result<(), Box<Violation>> {
         self.check_due(index, process, request)?;
         let connection = self.connections.entry(process).or_default();
-        connection.identities = Some(request.identities);
+        // Notifications also use the identities that the client has added since the request.
+        let is_current = connection
+            .last_auth
+            .is_none_or(|auth| auth < request.invoke);
+        connection.identities = is_current.then_some(request.identities);
         if matches!((request.op, request.reply), (Op::Close, Some(Ok(_)))) {
             connection.close();
         }

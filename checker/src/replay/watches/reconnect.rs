@@ -56,7 +56,8 @@ impl<'h> Watcher<'_, 'h> {
                 }
             }
             SessionEvent::Auth { .. } | SessionEvent::AuthDone { .. } => {
-                connection.identities = None
+                connection.identities = None;
+                connection.last_auth = Some(index);
             }
             SessionEvent::Connecting { .. }
             | SessionEvent::Connected { .. }

@@ -81,22 +81,23 @@ impl fmt::Debug for Accounts {
     }
 }
 
-/// The identities of one connection, shared by its requests.
+/// The identities of one connection, shared by its requests. A clone does not see later additions.
+/// All versions share the text of each identity, so pending requests retain only pointers.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct Identities(Arc<Vec<Id>>);
+pub struct Identities(Arc<Vec<Arc<Id>>>);
 
 impl Identities {
     /// The initial identities of a connection: only its IP address.
     pub fn of_address(addr: IpAddr) -> Identities {
         // An IPv4 client on an IPv6 socket still matches IPv4 entries.
         let id = Id::new("ip", addr.to_canonical().to_string());
-        Identities(Arc::new(vec![id]))
+        Identities(Arc::new(vec![Arc::new(id)]))
     }
 
     /// Adds an identity unless it is already present.
     pub fn add(&mut self, id: Id) {
-        if !self.0.contains(&id) {
-            Arc::make_mut(&mut self.0).push(id);
+        if self.iter().all(|known| *known != id) {
+            Arc::make_mut(&mut self.0).push(Arc::new(id));
         }
     }
 
@@ -114,7 +115,7 @@ impl Identities {
     }
 
     pub fn iter(&self) -> impl Iterator<Item = &Id> {
-        self.0.iter()
+        self.0.iter().map(Arc::as_ref)
     }
 
     pub fn len(&self) -> usize {
@@ -132,7 +133,7 @@ impl Identities {
 
 impl FromIterator<Id> for Identities {
     fn from_iter<T: IntoIterator<Item = Id>>(ids: T) -> Identities {
-        Identities(Arc::new(ids.into_iter().collect()))
+        Identities(Arc::new(ids.into_iter().map(Arc::new).collect()))
     }
 }
 

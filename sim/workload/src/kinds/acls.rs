@@ -35,16 +35,46 @@ pub(super) async fn work<R: Runtime>(actor: &mut Actor<R>) {
         if authenticated_session != actor.stats.sessions && actor.index % 4 != 3 && actor.chance(60)
         {
             let (user, password) = USERS[actor.index as usize % USERS.len()];
-            actor.add_digest_auth(user, password).await;
+            authenticate(actor, user, password).await;
             authenticated_session = actor.stats.sessions;
         } else if actor.chance(2) {
             let (user, password) = USERS[actor.rng.random_range(0..USERS.len())];
-            actor.add_digest_auth(user, password).await;
+            authenticate(actor, user, password).await;
         }
         let depth = actor.rng.random_range(1..=actor.spec.pipeline);
         let requests = (0..depth).map(|_| generate(actor)).collect();
         actor.submit_all(requests).await;
     }
+}
+
+/// Adds a credential, often behind a pipeline of requests that it would permit but must not affect.
+async fn authenticate<R: Runtime>(actor: &mut Actor<R>, user: &str, password: &str) {
+    let path = format!("{ROOT}/{user}");
+    let identity = digest_identity(&format!("{user}:{password}"));
+    let private = vec![requests::acl(ALL, &identity.scheme, &identity.id)];
+    let mut pipeline = Vec::new();
+    if actor.chance(70) {
+        // The later requests wait for this write, even if the node exists.
+        pipeline.push(requests::create_with(
+            &path,
+            actor.value(),
+            Mode::Persistent,
+            private,
+        ));
+        for _ in 0..actor.rng.random_range(1..=3) {
+            pipeline.push(match actor.rng.random_range(0..6) {
+                0 => Request::get_data(&path, actor.chance(20)),
+                1 => Request::exists(&path, actor.chance(20)),
+                2 => Request::get_children2(&path, actor.chance(20)),
+                3 => requests::get_acl(&path),
+                4 => Request::set_data(&path, actor.value(), requests::ANY),
+                _ => generate(actor),
+            });
+        }
+    }
+    let flights = actor.send_all(pipeline, &[]).await;
+    actor.add_digest_auth(user, password).await;
+    actor.await_outcomes(flights).await;
 }
 
 fn generate<R: Runtime>(actor: &mut Actor<R>) -> Request {
