@@ -12,6 +12,7 @@ A missing prerequisite fails the tests, so that a nightly run cannot pass withou
 import contextlib
 import fcntl
 import heapq
+import itertools
 import logging
 import os
 import pathlib
@@ -157,6 +158,7 @@ class Ensemble:
             pathlib.Path(name).write_text(text)
             run(f"mount --bind {name} /etc/{name}")
         run("mkdir -p /run/netns", "mount -t tmpfs tmpfs /run/netns")
+        run("ip link set lo up")
         run("ip link add clients up type bridge", f"ip address add {TEST_ADDRESS}/24 dev clients")
         self.binary, self.servers = binary, [Server(binary, n, members) for n in roles]
         self.network = Network(self.servers)
@@ -206,6 +208,30 @@ class Client(KazooClient):
 
         threading.Thread(target=loop, daemon=True).start()
         return self
+
+
+class Balancer:
+    """A TCP load balancer that forwards its connections to the given servers in rotation."""
+
+    def __init__(self, servers):
+        self.listener = socket.create_server((TEST_ADDRESS, 0))
+        self.host = f"{TEST_ADDRESS}:{self.listener.getsockname()[1]}"
+        threading.Thread(target=self.accept, args=(servers,), daemon=True).start()
+
+    def accept(self, servers):
+        for server in itertools.cycle(servers):
+            client, _ = self.listener.accept()
+            threading.Thread(target=self.forward, args=(client, server), daemon=True).start()
+
+    @staticmethod
+    def forward(client, server):
+        with contextlib.suppress(OSError), client, socket.create_connection((server.address, 2181)) as backend:
+            targets = {client: backend, backend: client}
+            while True:
+                for source in select.select(list(targets), [], [])[0]:
+                    if not (data := source.recv(65536)):
+                        return
+                    targets[source].sendall(data)
 
 
 def start_writers(servers):
@@ -385,15 +411,20 @@ def short_partition(ensemble):
     assert_progress([writer])
 
 
-def lasting_partition(ensemble, of_leader):
+def lasting_partition(ensemble, of_leader, is_balanced=False):
     """Idle sessions leave a partitioned server before they expire, wherever they are in their ping interval."""
-    leader, (follower, _) = ensemble.wait_for_leader()
+    leader, (follower, healthy) = ensemble.wait_for_leader()
     isolated = leader if of_leader else follower
     sessions = {}
     for _ in range(14):
         for timeout in (6, 10, 30):
             client = Client(isolated, timeout)
-            client.set_hosts([f"{server.address}:2181" for server in ensemble.servers])
+            if is_balanced:
+                # The isolated server passes TCP health checks, so a balancer may choose it repeatedly. A rotation
+                # for each client makes that certain, and bounds it.
+                client.set_hosts(Balancer([isolated] * 3 + [healthy]).host)
+            else:
+                client.set_hosts([f"{server.address}:2181" for server in ensemble.servers])
             sessions[client] = client.client_id
         time.sleep(0.7)
     ensemble.network.partition(isolated)
@@ -476,6 +507,7 @@ CASES = {
     "short-partition": (short_partition, {}),
     "partition:leader": (lambda ensemble: lasting_partition(ensemble, of_leader=True), {}),
     "partition:follower": (lambda ensemble: lasting_partition(ensemble, of_leader=False), {}),
+    "partition:balancer": (lambda ensemble: lasting_partition(ensemble, of_leader=False, is_balanced=True), {}),
     "busy-client": (busy_client, {}),
     "large-write": (large_write, {}),
     "hung-observer": (hung_observer, {"observers": 1}),
