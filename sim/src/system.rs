@@ -85,6 +85,15 @@ impl Gamekeeper {
     }
 }
 
+/// The cluster against which the settings are validated. The runner proposes the `smallest` that a
+/// file can get, but an episode's settings are generated for its own cluster.
+fn checked_cluster(scenario: &Scenario, smallest: Cluster) -> Cluster {
+    match scenario.settings.kind {
+        Kind::Storm => smallest,
+        Kind::Episode => scenario.cluster,
+    }
+}
+
 impl System for Gamekeeper {
     type Settings = Settings;
     type Inspection = Inspection;
@@ -135,11 +144,11 @@ impl System for Gamekeeper {
     }
 
     fn check(&self, scenario: &Scenario, cluster: Cluster, problems: &mut Problems) {
-        scenario::check(scenario, cluster, problems);
+        scenario::check(scenario, checked_cluster(scenario, cluster), problems);
     }
 
     fn check_constraints(&self, scenario: &Scenario, cluster: Cluster, problems: &mut Problems) {
-        scenario::check_constraints(scenario, cluster, problems);
+        scenario::check_constraints(scenario, checked_cluster(scenario, cluster), problems);
     }
 
     fn params(&self, scenario: &Scenario) -> SystemParams {

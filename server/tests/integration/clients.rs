@@ -430,3 +430,23 @@ async fn server_stops_on_request() {
     let server = serve(TokioRuntime::new(), config(1, &dir), machine, (), stop);
     assert_eq!(server.await.expect("it opens").reason, None);
 }
+
+#[tokio::test]
+async fn held_frames_are_sent_after_a_release_and_discarded_by_a_close() {
+    let mut server = Server::with(|_| ()).await;
+    for (number, is_half_close) in [(1, false), (2, true)] {
+        let mut client = server.client(number).await;
+        for command in ["hold", "echo kept", "release"] {
+            client.send_text(command).await;
+        }
+        client.expect_text("echo kept").await;
+        client.send_text("hold").await;
+        client.send_text("echo discarded").await;
+        if is_half_close {
+            client.write.shutdown().await.expect("stops sending");
+        } else {
+            client.send_text("close").await;
+        }
+        assert_eq!(client.receive().await, None);
+    }
+}

@@ -55,6 +55,7 @@ mod healthy_quorum;
 mod hindrances;
 mod hosts;
 mod last_copies;
+mod late_response;
 mod leaks;
 pub mod log_first;
 mod log_writes;

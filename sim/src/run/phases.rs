@@ -404,13 +404,16 @@ impl Conductor {
             Role::Recovering | Role::Halted => return,
         };
         let phases = self.scenario.phases;
-        if (phases.warmup_ms..phases.warmup_ms + phases.faults_ms).contains(&(now_ns / NS_PER_MS)) {
-            for aimed in self
-                .aimed
-                .extract_if(.., |it| it.server == server.0 && it.stage == stage)
-            {
-                self.nemesis.schedule_plan(&aimed.plan, now_ns);
-            }
+        let Some(elapsed_ms) = (now_ns / NS_PER_MS).checked_sub(phases.warmup_ms) else {
+            return;
+        };
+        let is_due = |it: &mut AimedFaults| {
+            it.server == server.0
+                && it.stage == stage
+                && (it.after_ms..phases.faults_ms).contains(&elapsed_ms)
+        };
+        for aimed in self.aimed.extract_if(.., is_due) {
+            self.nemesis.schedule_plan(&aimed.plan, now_ns);
         }
     }
 

@@ -18,11 +18,14 @@
 //! * `StuckDiskServes`: a server whose log has not completed a write for `syncLimit` does not
 //!   serve, and a server does not take part in an election before its epoch record is durable.
 //!   A sole voter may serve for the longest session timeout instead.
+//! * `ExpiryDuringStall`: a sole voter expires no session while a write has taken more than a tick,
+//!   because no client can reattach meanwhile.
 //! * `BoundedLog`: a snapshot begins after at most ten times `snapCount` transactions, unless the
 //!   snapshot would not fit on the disk.
 //! * `DiskReserve`: a server considers its disk low only while its disk reports little free space.
 //! * `BoundedWindow`: a leader sends a learner no entries while that learner's window is full.
 
+use super::late_response::LateResponse;
 use super::pending_syncs::{CompletedSync, PendingSyncs};
 use super::run_state::{RunState, RunStateHandle};
 use super::server_monitor::{ACK, PROPOSE, STATUS, file_of};
@@ -276,6 +279,7 @@ pub struct ServiceChecks {
     dialled: BTreeMap<LinkId, Arc<str>>,
     /// The last zxid and the size of each unacknowledged batch of entries, by link.
     unacked: BTreeMap<LinkId, VecDeque<(Zxid, usize)>>,
+    late_response: LateResponse,
     describe_ns: u64,
     is_timer: bool,
     /// The connection and the xid of the request that this step handles.
@@ -301,6 +305,7 @@ impl ServiceChecks {
             free_bytes: u64::MAX,
             dialled: BTreeMap::new(),
             unacked: BTreeMap::new(),
+            late_response: LateResponse::default(),
             describe_ns: 0,
             is_timer: false,
             request: None,
@@ -399,8 +404,21 @@ impl ServiceChecks {
             must_close.extend(conns.map(|(conn, granted)| (*conn, granted.session)));
         }
         let mut served = None;
+        let mut late = None;
+        self.late_response.observe_role(now_ns, server.role());
         let mut syncs = Vec::new();
         for output in outputs {
+            if let Some(conn) = self.late_response.track(output)
+                && let Some(granted) = self.conns.get(&conn).filter(|it| !it.is_read_only)
+            {
+                let timeouts = &state.ledger.timeouts;
+                late = late.or(self.late_response.check(
+                    now_ns,
+                    granted.session,
+                    granted.timeout_ms,
+                    timeouts,
+                ));
+            }
             if let Output::ClientClose { conn } = output {
                 let closed = self.conns.get(conn).map(|open| (open.session, now_ns));
                 state.status(self.server).closed_ns.extend(closed);
@@ -432,6 +450,8 @@ impl ServiceChecks {
             ("SessionLease", what)
         });
         let violation = lease
+            .or(late.map(|what| ("LateResponse", what)))
+            .or_else(|| self.check_stalled_expiry(now_ns, &state, server, outputs))
             .or_else(|| self.check_hold(now))
             .or_else(|| self.check_grants(server))
             .or_else(|| self.check_candidacy(server, outputs))
@@ -635,6 +655,33 @@ impl ServiceChecks {
                     ("RestoredWatchAccess", what)
                 })
             })
+    }
+
+    fn check_stalled_expiry(
+        &self,
+        now_ns: u64,
+        state: &RunState,
+        server: &Server,
+        outputs: &[Output],
+    ) -> Option<(&'static str, String)> {
+        let session = outputs.iter().find_map(|output| match output {
+            Output::Event(Event::SessionExpiring(session)) => Some(session.0),
+            _ => None,
+        })?;
+        let stalled_ns = now_ns - state.outstanding_since_ns()?.max(self.log_progress_ns);
+        // The server's clock may run slow by the tolerated drift.
+        let tick_ns = server.config().zab.tick_ms * NS_PER_MS * 101 / 100;
+        (!self.log_ops.is_empty() && stalled_ns > tick_ns && state.is_sole_voter(self.server)).then(
+            || {
+                let stalled = seconds(stalled_ns);
+                (
+                    "ExpiryDuringStall",
+                    format!(
+                        "is the sole voter, and expires session {session:#x} {stalled} into a write"
+                    ),
+                )
+            },
+        )
     }
 
     fn check_hold(&self, now: Mono) -> Option<(&'static str, String)> {

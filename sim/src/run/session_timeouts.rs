@@ -28,6 +28,8 @@ struct Session {
     timeout_ns_max: u64,
     /// The last event that may have restarted the timeout.
     active_ns: u64,
+    /// When a leader last received a request or an activity report from a learner.
+    reported_ns: u64,
     /// The last heartbeat that must have restarted the timeout.
     live_ns: u64,
     /// Later heartbeats, each with the time by which its server must have reported it.
@@ -107,6 +109,7 @@ impl SessionTimeouts {
         if let Some(session) = self.sessions.get_mut(&id) {
             session.timeout_ns_max = session.timeout_ns_max.max(timeout_ms * NS_PER_MS);
             session.active_ns = now_ns;
+            session.reported_ns = now_ns;
         }
     }
 
@@ -134,6 +137,14 @@ impl SessionTimeouts {
         }
     }
 
+    /// The last time at which any leader can have restarted the timeout of a learner's session.
+    /// `None` if the session has ended, or its client has asked to close it.
+    pub fn reported_ns(&self, id: SessionId) -> Option<u64> {
+        let session = self.sessions.get(&id).filter(|it| !it.is_closing)?;
+        let (_, leadership) = self.leaderships.last_key_value()?;
+        Some(session.reported_ns.max(leadership.established_ns))
+    }
+
     /// Records a request that a leader has received from the server `from`.
     fn forward(
         &mut self,
@@ -141,6 +152,17 @@ impl SessionTimeouts {
         from: ServerId,
         request: &ForwardedRequest,
     ) -> Option<Exemption> {
+        let reported = match request {
+            ForwardedRequest::Write(write) => std::slice::from_ref(&write.session),
+            ForwardedRequest::Sync { session, .. } => std::slice::from_ref(session),
+            ForwardedRequest::Touch { sessions, .. } => sessions.as_slice(),
+            _ => &[],
+        };
+        for id in reported {
+            self.sessions
+                .entry(*id)
+                .and_modify(|it| it.reported_ns = now_ns);
+        }
         match request {
             ForwardedRequest::Write(write) => self.touch(now_ns, write.session),
             ForwardedRequest::Sync { session, .. } => self.touch(now_ns, *session),

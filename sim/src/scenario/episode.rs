@@ -18,13 +18,15 @@ use gamekeeper_runner::scenario::{INTENSITY_NORMAL, MS_MAX};
 use gamekeeper_workload::WorkloadKind;
 use gamekeeper_world::random::{RandomStream, fork};
 
-const EPISODE_PERMILLE: u64 = 400;
+const STORM_PERMILLE: u64 = 550;
+/// Maximum number of faults and actions.
+const CAUSES_MAX: u64 = 3;
 /// Share of the episodes that begin with an operator action.
 const OPERATED_PERMILLE: u64 = 150;
-/// Share of the second faults that wait for a stage of the victim's recovery.
+/// Share of the faults after a leader's fault that wait for a stage of the victim's recovery.
 const AIMED_PERMILLE: u64 = 800;
 /// Share of the later faults that are taken from a storm, so that every kind occurs.
-const ANY_FAULT_PERMILLE: u64 = 200;
+const ANY_FAULT_PERMILLE: u64 = 400;
 /// The length of the storm from which those faults are taken.
 const STORM_MS: u64 = 60_000;
 
@@ -35,7 +37,7 @@ pub(crate) fn choose_kind(scenario: &mut Scenario, is_set: &dyn Fn(&str) -> bool
         .chain(["kind", "operator", "start", "aimed"]);
     if !keys.any(is_set)
         && scenario.intensity_permille == INTENSITY_NORMAL
-        && fork(scenario.seed, "episode").chance(EPISODE_PERMILLE)
+        && !fork(scenario.seed, "episode").chance(STORM_PERMILLE)
     {
         scenario.settings.kind = Kind::Episode;
     }
@@ -44,12 +46,13 @@ pub(crate) fn choose_kind(scenario: &mut Scenario, is_set: &dyn Fn(&str) -> bool
 /// Generates a profile that has only timeouts and latencies, and no faults or load.
 pub(super) fn generate_features(rng: &mut RandomStream) -> Vec<Feature> {
     use Feature::*;
-    let profiles: [(u64, &[Feature]); 6] = [
-        (6, &[]),
+    let profiles: [(u64, &[Feature]); 7] = [
+        (4, &[]),
         (6, &[Production]),
         (3, &[LongTick]),
         (1, &[ShortTick]),
-        (3, &[Production, SlowFsync]),
+        (2, &[Production, SlowFsync]),
+        (3, &[SlowFsync]),
         (1, &[Wan]),
     ];
     profiles[rng.weighted(&profiles.map(|(weight, _)| weight))]
@@ -67,7 +70,12 @@ pub(super) fn generate_ensemble(scenario: &mut Scenario, rng: &mut RandomStream)
     // As in ZooKeeper, a standalone server cannot be reconfigured.
     settings.operator.standalone_enabled &= cluster.spares == 0 || cluster.voters > 1;
     let timing = &mut settings.timing;
-    timing.sync_limit = rng.pick(&[2, 2, 3, 5, 5, 7, 10]);
+    // A sole voter must outlast faults that are longer than `syncLimit`.
+    timing.sync_limit = if cluster.voters == 1 {
+        rng.pick(&[2, 2, 2, 5])
+    } else {
+        rng.pick(&[2, 3, 5, 5, 7, 10])
+    };
     let ticks = [
         rng.range(3, 7),
         rng.range(8, TIMEOUT_TICKS_MAX),
@@ -107,7 +115,13 @@ pub(crate) fn add_clients(scenario: &mut Scenario, is_set: &dyn Fn(&str) -> bool
         workload.think_ms_max = 10 * tick_ms;
         workload.value_bytes_max = workload.value_bytes_max.min(256);
     }
-    let usual = Workload::default();
+    // The longest backoff with which a client is promised to keep its session.
+    let backoff_ms_max = timeout_ms
+        / if scenario.cluster.servers() == 1 {
+            2
+        } else {
+            6
+        };
     let idle = Workload {
         kind: WorkloadKind::Register,
         clients: rng.range(12, 20),
@@ -115,10 +129,8 @@ pub(crate) fn add_clients(scenario: &mut Scenario, is_set: &dyn Fn(&str) -> bool
         think_ms_max: 2 * timeout_ms,
         pipeline: 1,
         roam_permille: rng.pick(&[0, 300, 600]),
-        backoff_ms_max: usual
-            .backoff_ms_max
-            .max(rng.pick(&[0, timeout_ms / 2, timeout_ms / 2])),
-        ..usual
+        backoff_ms_max: backoff_ms_max.max(50),
+        ..Workload::default()
     };
     // These clients cannot move, so their sessions expire, which shows when that was possible.
     let pinned = Workload {
@@ -131,7 +143,14 @@ pub(crate) fn add_clients(scenario: &mut Scenario, is_set: &dyn Fn(&str) -> bool
         varied_timeout_percent: 80,
         ..idle.clone()
     };
-    scenario.settings.workloads.extend([idle, pinned]);
+    // These clients abandon their sessions, so that some are always about to expire.
+    let leaving = Workload {
+        kind: WorkloadKind::Sessions,
+        clients: 3,
+        think_ms_max: timeout_ms / 2 + 1,
+        ..idle.clone()
+    };
+    scenario.settings.workloads.extend([idle, pinned, leaving]);
 }
 
 fn victim(scenario: &Scenario) -> u16 {
@@ -211,24 +230,42 @@ impl Script {
                 .plan
                 .iter()
                 .all(|it| it.fault.targets() == [Target::Leader]);
-        let weights = if is_election { [2, 6, 2] } else { [7, 2, 1] };
-        let later_faults = generator.rng.weighted(&weights);
+        let weights = if is_election { [2, 6, 2] } else { [6, 3, 1] };
+        let later_faults = generator.rng.weighted(&weights) as u64;
+        let mut start_ms = 0;
+        if script.action.is_none() {
+            // Spare faults come first, each on its own, because they share the cost of the run.
+            let main = std::mem::take(&mut script.plan);
+            let spare = CAUSES_MAX - 1 - later_faults;
+            for _ in 0..generator.rng.range(0, CAUSES_MAX).min(spare) {
+                script.add(start_ms, generator.first_fault());
+                start_ms = end_ms(&script.plan) + generator.settle_ms();
+            }
+            script.add(start_ms, main);
+        }
         if later_faults == 0 {
             return script;
         }
         // The duration of an action is unknown, so only an aimed fault can follow it closely.
-        let plan = if script.action.is_some() || generator.rng.chance(AIMED_PERMILLE) {
-            &mut script.aimed.insert(generator.aim()).plan
+        let plan = if script.action.is_some() || is_election && generator.rng.chance(AIMED_PERMILLE)
+        {
+            &mut script.aimed.insert(generator.aim(start_ms)).plan
         } else {
             &mut script.plan
         };
         for _ in 0..later_faults {
-            let at_ms = plan
-                .last()
-                .map_or(0, |previous| generator.time_after(previous));
-            plan.push(generator.later_fault(at_ms));
+            let next = match plan.last() {
+                Some(previous) => generator.fault_after(previous),
+                None => generator.aimed_fault(),
+            };
+            plan.push(next);
         }
         script
+    }
+
+    fn add(&mut self, at_ms: u64, parts: Vec<PlannedFault>) {
+        self.plan
+            .extend(parts.into_iter().map(|part| PlannedFault { at_ms, ..part }));
     }
 }
 
@@ -268,7 +305,27 @@ impl Generator<'_> {
         )
     }
 
-    fn later_fault(&mut self, at_ms: u64) -> PlannedFault {
+    /// Generates the fault that hits the victim in a stage of its recovery. A partition is most
+    /// likely, because it leaves the victim running with an outdated view of its peers.
+    fn aimed_fault(&mut self) -> PlannedFault {
+        let target = Target::Server(victim(self.scenario));
+        let direction = self.direction();
+        let fault = if self.rng.chance(400) {
+            Fault::Isolate { target, direction }
+        } else {
+            self.server_fault(target)
+        };
+        PlannedFault::new(0, self.duration_ms(), fault)
+    }
+
+    /// The time after a fault in which a server restarts, the ensemble recovers, and all clients notice.
+    fn settle_ms(&self) -> u64 {
+        let timing = &self.scenario.settings.timing;
+        timing.restart_ms + election_ms_max(timing) + timing.session_timeout_ms
+    }
+
+    fn fault_after(&mut self, previous: &PlannedFault) -> PlannedFault {
+        let at_ms = self.time_after(previous);
         if self.rng.chance(ANY_FAULT_PERMILLE) {
             let mut storm = self.scenario.clone();
             storm.phases.faults_ms = STORM_MS;
@@ -343,8 +400,8 @@ impl Generator<'_> {
         let timing = &self.scenario.settings.timing;
         let timeout_ms = timing.session_timeout_ms;
         let expiry_ms = timeout_ms + 2 * timing.tick_ms + 2_000;
-        match self.rng.weighted(&[1, 1, 3]) {
-            0 => self.rng.range(timeout_ms / 16, timeout_ms / 3).max(1),
+        match self.rng.weighted(&[2, 1, 4]) {
+            0 => self.rng.range(timeout_ms / 10, timeout_ms * 2 / 3).max(1),
             1 => near_a_timeout(self.scenario, &mut self.rng),
             _ => self.rng.range(expiry_ms, 2 * expiry_ms),
         }
@@ -362,9 +419,10 @@ impl Generator<'_> {
                 .pick(&[soon_ms, during_ms, previous.for_ms + soon_ms])
     }
 
-    fn aim(&mut self) -> AimedFaults {
+    fn aim(&mut self, after_ms: u64) -> AimedFaults {
         use RecoveryStage::*;
         AimedFaults {
+            after_ms,
             server: victim(self.scenario),
             stage: self.rng.pick(&[
                 Looking,

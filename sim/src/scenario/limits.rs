@@ -1,7 +1,7 @@
 //! The limits of the individual settings. [`super::constraints`] has the constraints between them.
 
+use super::Scenario;
 use super::sample::{EPOCH_MAX, EPOCH_TXNS_MAX};
-use super::{Kind, Scenario};
 use gamekeeper_reports::rundir::Cluster;
 use gamekeeper_runner::plan::Target;
 use gamekeeper_runner::scenario::{MS_MAX, Problems, SIZE_MAX};
@@ -24,11 +24,6 @@ pub(crate) fn is_in_range(scenario: &Scenario) -> bool {
 /// cluster.
 pub(crate) fn check(scenario: &Scenario, cluster: Cluster, problems: &mut Problems) {
     let settings = &scenario.settings;
-    // A generated episode names a server of its own cluster, which the file may not have set.
-    let cluster = match settings.kind {
-        Kind::Storm => cluster,
-        Kind::Episode => scenario.cluster,
-    };
     let day = MS_MAX;
     let most = SIZE_MAX;
     let start = settings.start;

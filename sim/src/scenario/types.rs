@@ -36,6 +36,9 @@ pub enum Kind {
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct AimedFaults {
+    /// The earliest moment, in milliseconds after the start of the fault phase.
+    #[serde(default)]
+    pub after_ms: u64,
     pub server: u16,
     pub stage: RecoveryStage,
     /// The times count from that moment.
@@ -133,6 +136,7 @@ impl fmt::Display for Settings {
             server,
             stage,
             plan,
+            ..
         } in &self.aimed
         {
             let kinds =

@@ -73,6 +73,10 @@ impl ScriptedMachine {
                 self.paused.remove(&conn);
                 out.push(Output::ClientPause { conn, pause: false });
             }
+            "hold" | "release" => out.push(Output::ClientHold {
+                conn,
+                hold: verb == "hold",
+            }),
             "close" => {
                 self.clients.remove(&conn);
                 out.push(reply("bye".to_string()));

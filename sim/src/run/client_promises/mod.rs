@@ -82,9 +82,10 @@ impl<'a> ClientPromises<'a> {
             return Ok(());
         }
         self.lost.iter().try_for_each(|it| self.check_loss(it))?;
-        self.causes
-            .iter()
-            .try_for_each(|it| self.check_release(it))?;
+        for cause in self.causes {
+            self.check_release(cause)?;
+            self.check_handshakes(cause)?;
+        }
         connections
             .iter()
             .rev()
@@ -174,10 +175,11 @@ impl<'a> ClientPromises<'a> {
         let Some(first) = causes.first() else {
             return Some("the ensemble had settled");
         };
-        if self.exceeds_history(first.start_ns, lost.until) {
+        let server = lost.server as u16;
+        let is_sole_voter = first.voters == [server];
+        if !is_sole_voter && self.exceeds_history(first.start_ns, lost.until) {
             return None;
         }
-        let server = lost.server as u16;
         let timing = &self.scenario.settings.timing;
         let sync_limit_ms = timing.sync_limit * timing.tick_ms;
         let election_ms = COMMITS_PER_ELECTION_MAX * self.delays.commit_ms();
@@ -191,15 +193,21 @@ impl<'a> ClientPromises<'a> {
         };
         if causes.iter().all(|it| it.severity() == Severity::Delay) {
             let outage_ms = outage_ms(causes.iter().map(|it| it.end_ns).max()?);
-            let is_short = outage_ms < lost.timeout_ms / 4
-                && (first.voters == [server] || outage_ms < sync_limit_ms / 2);
-            return is_short.then_some("the faults had been short");
+            let short_ms = if !is_sole_voter {
+                (lost.timeout_ms / 4).min(sync_limit_ms / 2)
+            } else if lost.since < lost.until {
+                // The client has timed out by itself.
+                lost.timeout_ms / 4
+            } else {
+                lost.timeout_ms * 65 / 100
+            };
+            return (outage_ms < short_ms).then_some("the faults had been short");
         }
         let is_failover = causes.len() == 1
             && first.severity() == Severity::Failover
             && first.voters.len() >= 3
             && !first.servers.contains(&server);
-        let catches_up = election_ms + renewal_ms < lost.timeout_ms / 3;
+        let catches_up = 2 * self.delays.commit_ms() < lost.timeout_ms / 3;
         let session_ms = lost.timeout_ms * if catches_up { 65 } else { 33 } / 100;
         let is_bridged = outage_ms(first.end_ns) < session_ms.min(sync_limit_ms * 7 / 8);
         (is_failover && is_bridged).then_some("only another server had stopped or handed over")
@@ -246,6 +254,51 @@ impl<'a> ClientPromises<'a> {
         Ok(())
     }
 
+    /// `ClientReleased`, for handshakes. A server without clients may hold the first one.
+    fn check_handshakes(&self, cause: &Cause) -> Result<(), Violation> {
+        if !matches!(
+            cause.event,
+            Event::Fault(Fault::Isolate {
+                direction: Direction::Both,
+                ..
+            })
+        ) || cause.voters == cause.servers
+        {
+            return Ok(());
+        }
+        let mut attempts = self.lost.iter().filter(|it| {
+            cause.servers == [it.server as u16]
+                && it.connected >= cause.start_ns + self.isolation_ms() * NS_PER_MS
+                && it.until < cause.end_ns.min(self.end_ns)
+                && self.causes_at(it.until, 0).len() == 1
+        });
+        let Some(rejected) = attempts.find(|it| it.since == it.until) else {
+            return Ok(());
+        };
+        let bound_ns = self.delays.response_ms() * NS_PER_MS;
+        let Some(held) = attempts.find(|it| it.connected.max(rejected.until) + bound_ns < it.until)
+        else {
+            return Ok(());
+        };
+        let what = format!(
+            "server {} held a handshake for {}, although it had reached no other server since {}",
+            held.server,
+            seconds(held.until - held.connected),
+            seconds(cause.start_ns)
+        );
+        let source = Source::Client {
+            process: held.process,
+            record: None,
+        };
+        let moment = Evidence::at(held.until, source, "tries another server".to_string());
+        Err(Violation::new("ClientReleased", vec![what.into(), moment]))
+    }
+
+    /// The time within which a server must notice that it reaches no peer.
+    fn isolation_ms(&self) -> u64 {
+        2 * self.delays.leader_timeout_ms + self.scenario.settings.timing.tick_ms.max(1_000)
+    }
+
     /// When a fault must have disconnected a client of its server, and a description of the fault.
     fn release_due(&self, cause: &Cause, timeout_ms: u64) -> Option<(u64, &'static str)> {
         let timing = &self.scenario.settings.timing;
@@ -265,14 +318,12 @@ impl<'a> ClientPromises<'a> {
             Event::Fault(Fault::Isolate {
                 direction: Direction::Both,
                 ..
-            }) => {
-                let detect_ms = 2 * self.delays.leader_timeout_ms + timing.tick_ms.max(1_000);
-                (
-                    cause.start_ns,
-                    detect_ms + timeout_ms / 4,
-                    "it had reached no other server",
-                )
-            }
+            }) => (
+                cause.start_ns,
+                self.isolation_ms()
+                    .max(2 * self.delays.leader_timeout_ms + timeout_ms / 4),
+                "it had reached no other server",
+            ),
             _ => return None,
         };
         Some((
@@ -317,6 +368,9 @@ impl<'a> ClientPromises<'a> {
     /// True if the client knows all servers, and its timeout suffices to try them.
     fn can_reconnect(&self, connection: &Connection) -> bool {
         let servers = self.scenario.cluster.servers();
+        // A client that roams may have been idle for a third of its timeout, and then spend half of
+        // it on a paused server.
+        let backoffs = if servers == 1 { 2 } else { 6 };
         let handshake_ms = self.delays.client_round_trip_ms + self.delays.commit_ms();
         let timeout_ms_min = self
             .delays
@@ -328,7 +382,7 @@ impl<'a> ClientPromises<'a> {
                 connection.address.as_deref() == Some(&client_ip(number).to_string())
                     && client.servers.len() == usize::from(servers)
                     && connection.timeout_ms
-                        >= timeout_ms_min.max(2 * u64::from(client.spec.backoff_ms_max))
+                        >= timeout_ms_min.max(backoffs * u64::from(client.spec.backoff_ms_max))
             })
     }
 
