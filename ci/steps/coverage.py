@@ -80,16 +80,18 @@ def main():
     profile = args.out / "sim.profdata"
 
     with tempfile.TemporaryDirectory() as work, open(args.out / "sweep.txt", "w") as summary:
-        raw = Path(work, "sim.profraw")
+        # Each run has its own process. With %m, they all add their counts to one file.
+        raw = Path(work, "sim-%m.profraw")
         sweep = [sim, "sweep", "--seeds", args.seeds, "--out", args.out / "sweep"]
         sweep += ["--jobs", args.jobs] if args.jobs else []
         code = subprocess.call(sweep, stdout=summary, env=dict(os.environ, LLVM_PROFILE_FILE=raw))
         # Exit codes 1 and 3 are verdicts.
         if code not in (0, 1, 3):
             raise subprocess.CalledProcessError(code, "sim sweep")
-        if not raw.exists():
+        written = list(Path(work).glob("*.profraw"))
+        if not written:
             sys.exit(f"coverage.py: {sim} is not instrumented; omit --sim to build a binary that is")
-        run(profdata, "merge", "--sparse", raw, "-o", profile)
+        run(profdata, "merge", "--sparse", *written, "-o", profile)
 
     inputs = [sim, f"--instr-profile={profile}", "--sources", ROOT / "core/src"]
     run(cov, "show", "--format=html", "--show-instantiations=false", f"--output-dir={args.out}/html", *inputs)

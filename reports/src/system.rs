@@ -33,6 +33,7 @@ pub trait Interpreter {
         Vocabulary {
             epoch: "term",
             identifiers: |_| Vec::new(),
+            requests: |_| Vec::new(),
             client_properties: &[],
         }
     }
@@ -46,8 +47,19 @@ pub struct Vocabulary {
     /// Finds the identifiers in a text, such as keys and log positions. A timeline includes the
     /// events that share an identifier with the verdict.
     pub identifiers: fn(&str) -> Vec<&str>,
+    /// Finds the sessions and requests that a text names. A timeline includes every request that the
+    /// verdict names.
+    pub requests: fn(&str) -> Vec<RequestName>,
     /// The properties to whose violations the election of the current leader is irrelevant.
     pub client_properties: &'static [&'static str],
+}
+
+/// A request, as verdicts, client records and messages name it.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct RequestName {
+    pub session: i64,
+    /// The request's id within the session, or `None` if the text names only the session.
+    pub id: Option<i32>,
 }
 
 /// The interpreter for a system that records no history and has no properties of its own.

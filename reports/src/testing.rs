@@ -5,7 +5,7 @@ use crate::lanes::Lanes;
 use crate::read::{Run, read};
 use crate::results::SweepRun;
 use crate::rundir::{Error, Evidence, File, Outcome, Verdict};
-use crate::system::{ClientRecord, Generic, Interpreter, Meaning, Vocabulary};
+use crate::system::{ClientRecord, Generic, Interpreter, Meaning, RequestName, Vocabulary};
 use std::fs;
 use std::path::Path;
 use tempfile::TempDir;
@@ -112,6 +112,17 @@ impl Interpreter for Records {
                 text.split(' ')
                     .filter(|word| word.starts_with(['/', '0']))
                     .collect()
+            },
+            // `1#7` is request 7 of session 1, and `1#` is that session.
+            requests: |text| {
+                let parse = |word: &str| {
+                    let (session, id) = word.split_once('#')?;
+                    Some(RequestName {
+                        session: session.parse().ok()?,
+                        id: id.parse().ok(),
+                    })
+                };
+                text.split(' ').filter_map(parse).collect()
             },
             client_properties: &[],
         }

@@ -2,6 +2,11 @@
 //!
 //! The timeline also includes events that mention an identifier from the verdict. Routine
 //! events such as acknowledgements and commits are omitted unless they mention one of those.
+//!
+//! Every moment that the verdict cites and every request that it names is *pinned*: no limit on the
+//! length of a timeline removes it. If the run has not recorded it, the evidence itself is shown.
+
+mod requests;
 
 use crate::read::Run;
 pub use crate::rundir::EntryKind;
@@ -14,8 +19,8 @@ use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-/// Maximum number of events in a timeline. A third is reserved for events that mention an
-/// identifier from the verdict.
+/// Maximum number of events in a timeline, apart from pinned ones. A third is reserved for events
+/// that mention an identifier from the verdict.
 const ENTRIES_MAX: usize = 32;
 /// The number of final events that are shown even if they are routine.
 const LAST: usize = 5;
@@ -63,6 +68,9 @@ pub struct TimelineEntry {
     pub text: String,
     /// Whether the verdict cites this event.
     pub evidence: bool,
+    /// Whether the timeline must contain this event.
+    #[serde(skip)]
+    is_pinned: bool,
     #[serde(skip)]
     pub kind: EntryKind,
     #[serde(skip)]
@@ -79,9 +87,23 @@ impl TimelineEntry {
             to: Vec::new(),
             text,
             evidence: false,
+            is_pinned: false,
             kind,
             topic,
         }
+    }
+
+    /// An entry that states the evidence itself.
+    fn of_evidence(time: u64, who: Actor, evidence: &Evidence) -> TimelineEntry {
+        let statement = Statement::new(EntryKind::Rare, &evidence.text);
+        let mut entry = TimelineEntry::new(time, who, statement);
+        entry.cite();
+        entry
+    }
+
+    fn cite(&mut self) {
+        self.evidence = true;
+        self.is_pinned = true;
     }
 
     /// Formats where the event occurred: `s1`, `s1 -> s2,s3` or `process 4 at s1`.
@@ -170,7 +192,10 @@ pub fn entries(run: &Run) -> Vec<TimelineEntry> {
     let unrecorded: Vec<_> = evidence
         .filter_map(|it| mark(run, it, &mut all, history_start))
         .collect();
+    let (of_servers, of_clients) = all.split_at_mut(history_start);
+    let unrecorded_requests = requests::pin(run, of_servers, of_clients);
     all.extend(unrecorded);
+    all.extend(unrecorded_requests);
     all.extend(traffic(run));
     // On a tie, sort lost messages last: a link loses a suffix of its messages, not a prefix.
     let is_lost = |entry: &TimelineEntry| entry.to.iter().any(|(_, arrived)| arrived.is_none());
@@ -236,7 +261,7 @@ fn mark(
     if let Source::Client { record, .. } = source
         && let Some(entry) = record.and_then(|index| all[history_start..].get_mut(index))
     {
-        entry.evidence = true;
+        entry.cite();
         return None;
     }
     // A message that arrives at the cited time is what caused the cited event.
@@ -249,18 +274,18 @@ fn mark(
     // One step can have many events. Prefer those that the evidence names.
     let identifiers = run.vocabulary.identifiers;
     let names = identifiers(&evidence.text);
-    let (named, others): (Vec<_>, Vec<_>) = step.partition(|entry| {
+    let (mut named, others): (Vec<_>, Vec<_>) = step.partition(|entry| {
         let is_named = identifiers(&entry.text).iter().any(|it| names.contains(it));
         is_own(entry) && (is_named || entry.text == evidence.text)
     });
     let is_identified = !named.is_empty();
+    if let Some(entry) = named.last_mut() {
+        entry.cite();
+    }
     for entry in if is_identified { named } else { others } {
         entry.evidence = true;
     }
-    (!is_identified).then(|| TimelineEntry {
-        evidence: true,
-        ..TimelineEntry::new(time, who, Statement::new(EntryKind::Rare, &evidence.text))
-    })
+    (!is_identified).then(|| TimelineEntry::of_evidence(time, who, evidence))
 }
 
 /// Merges the copies of a broadcast message into one event.
@@ -280,6 +305,7 @@ fn merged(all: Vec<TimelineEntry>) -> Vec<TimelineEntry> {
                 last.to.append(&mut entry.to);
                 last.to.sort_unstable();
                 last.evidence |= entry.evidence;
+                last.is_pinned |= entry.is_pinned;
             }
             None => merged.push(entry),
         }
@@ -292,7 +318,9 @@ pub fn choose(run: &Run, all: &[TimelineEntry]) -> Vec<usize> {
     if run.outcome.evidence().is_empty() {
         return Vec::new();
     }
-    let last = all.iter().rposition(|entry| entry.evidence);
+    // A verdict that cites no event was reached at the end of the run.
+    let cites_event = run.outcome.citations().any(|it| it.source != Source::Stall);
+    let last = all.iter().rposition(|entry| cites_event && entry.evidence);
     let all = &all[..last.map_or(all.len(), |index| index + 1)];
     let mut servers = BTreeSet::new();
     let mut clients = BTreeSet::new();
@@ -303,7 +331,7 @@ pub fn choose(run: &Run, all: &[TimelineEntry]) -> Vec<usize> {
             Source::Machine { .. } | Source::Stall => {}
         }
     }
-    let cited = all.iter().filter(|entry| entry.evidence);
+    let cited = all.iter().filter(|entry| cites_event && entry.evidence);
     servers.extend(cited.filter_map(|entry| entry.server));
     if servers.is_empty() {
         servers.extend(1..=run.scenario.cluster.servers());
@@ -401,6 +429,7 @@ pub fn choose(run: &Run, all: &[TimelineEntry]) -> Vec<usize> {
         chosen.extend((0..start).rev().filter(is_shown).take(AROUND_STALL));
         chosen.extend((start..all.len()).filter(is_shown).take(AROUND_STALL));
     }
+    chosen.extend((0..all.len()).filter(|index| all[*index].is_pinned));
     chosen.into_iter().collect()
 }
 
@@ -663,6 +692,81 @@ mod tests {
                 .collect();
             assert_eq!(cited, [(time, host.into(), marked.into())]);
         }
+    }
+
+    #[test]
+    fn no_limit_removes_a_cited_moment() {
+        let dir = Directory::new();
+        let source = Source::of_host("s2").unwrap();
+        let moments = 0..3 * ENTRIES_MAX as u64;
+        let cite = |time| Evidence::at(time, source, "errs");
+        dir.set_evidence(moments.clone().map(cite).collect());
+        assert_eq!(timeline(&dir).matches("errs").count(), moments.count());
+    }
+
+    /// A run in which request 7 of session 1 is far from both its response and the other events.
+    fn busy_run() -> Directory {
+        let dir = Directory::new();
+        let record = |time: u64, kind: &str, text: &str| {
+            format!(r#"{{"process":1,"time":{time},"server":1,"kind":{kind},"text":"{text}"}}"#)
+                + "\n"
+        };
+        let mut history = record(0, r#"{"Connected":{"session":1}}"#, "connected");
+        for id in 1..50 {
+            let kind = format!(r#"{{"Invoke":{{"id":{id},"name":"sync","class":"syncs"}}}}"#);
+            history += &record(id * 1000, &kind, &format!("sends 1#{id}"));
+        }
+        history += &record(90_000, r#"{"Complete":{"id":7,"completion":"Ok"}}"#, "done");
+        dir.put("history.jsonl", &history);
+        dir.put(
+            "events.jsonl",
+            &(r#"{"time":7500,"server":1,"process":1,"event":"received","from":2,"sent":7400,"message":{"kind":"routine","text":"Reply to 1#"}}"#.to_string() + "\n"),
+        );
+        dir
+    }
+
+    #[test]
+    fn named_request_is_shown_with_the_messages_about_it() {
+        let dir = busy_run();
+        let server = Source::of_host("s3").unwrap();
+        for evidence in [
+            vec!["1#7 waits".into(), Evidence::stall(60_000)],
+            vec![Evidence::at(80_000, server, "rejects 1#7")],
+        ] {
+            dir.set_evidence(evidence);
+            let text = timeline(&dir);
+            assert!(
+                text.contains("sends 1#7") && text.contains("Reply to 1#"),
+                "{text}"
+            );
+        }
+    }
+
+    #[test]
+    fn cited_response_is_shown_with_its_request() {
+        let dir = busy_run();
+        dir.set_evidence(vec![Evidence::record(50, &dir.read().unwrap().history[50])]);
+        assert!(timeline(&dir).contains("sends 1#7"));
+    }
+
+    #[test]
+    fn cited_client_is_shown_with_its_oldest_pending_request() {
+        let dir = busy_run();
+        let client = Source::Client {
+            process: 1,
+            record: None,
+        };
+        dir.set_evidence(vec![Evidence::at(60_000, client, "receives garbage")]);
+        assert!(timeline(&dir).contains("sends 1#1\n"));
+    }
+
+    #[test]
+    fn request_that_the_history_lacks_is_shown_as_the_verdict_names_it() {
+        let dir = busy_run();
+        dir.set_evidence(vec!["1#99 waits".into(), Evidence::stall(60_000)]);
+        let text = timeline(&dir);
+        let line = text.lines().find(|line| line.ends_with("1#99 waits"));
+        assert!(line.unwrap().starts_with("!   0.000060  process 1"));
     }
 
     #[test]

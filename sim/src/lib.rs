@@ -12,6 +12,7 @@ mod meaning;
 mod replay_log;
 pub mod run;
 pub mod scenario;
+mod supervisor;
 mod system;
 
 pub use system::Gamekeeper;

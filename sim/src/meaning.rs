@@ -43,6 +43,7 @@ const INVARIANTS: &[(&str, &str, &str)] = &[
     ("Convergence", "once the faults have ended, a write commits and all trees become equal", "a server that waits for an event that never occurs"),
     ("BoundedWork", "a server handles a bounded number of inputs per second", "a timer that is always due"),
     ("BoundedDelay", "no client waits long while the server processes the requests of other clients", "an unbounded time slice"),
+    ("Termination", "every step ends, and every task eventually waits", "a loop or a recursion that makes no progress"),
     ("BoundedStep", "the work of one step is bounded, whatever clients send", "a loop whose cost is the product of two sizes that a client chooses"),
     ("SessionLease", "no server serves a session after its expiry is committed", "a lease that was renewed without a quorum"),
     ("FinalExpiry", "a session is reported as expired only once its end is committed", "a leader that trusts its own session tracker, whose decisions a failover can undo"),

@@ -4,6 +4,7 @@ use crate::coverage_goals::coverage_goals;
 use crate::replay_log::{self, Inspection};
 use crate::run::{self, ClientMain, explain_history};
 use crate::scenario::{self, Kind, Scenario, Settings, episode};
+use crate::supervisor::{Supervisor, worker};
 use gamekeeper_core::base::limits::LEADER_TIMEOUT_MS_MIN;
 use gamekeeper_reports::rundir::Cluster;
 use gamekeeper_reports::system::Interpreter;
@@ -14,6 +15,7 @@ use gamekeeper_runner::shrink::Shrinker;
 use gamekeeper_runner::{CoverageGoals, Explanation, Keep, Run, System, SystemParams};
 use gamekeeper_workload::{ClientTask, Stats, run_client};
 use gamekeeper_world::SimRuntime;
+use gamekeeper_world::steps::StepCounter;
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::sync::Arc;
@@ -46,11 +48,15 @@ impl cli::SystemOptions for Options {
 pub struct Gamekeeper {
     /// Creates, for each run, the code that clients execute instead of the scenario's workloads.
     clients: Option<Arc<dyn Fn() -> ClientMain + Send + Sync>>,
+    /// Without a supervisor, runs execute in this process.
+    supervisor: Option<Supervisor>,
 }
 
 impl Gamekeeper {
-    /// Runs the command line of `sim` on this system.
+    /// Runs the command line of `sim` on this system. Each run starts the binary again with the same
+    /// arguments, and that process must reach this call too.
     pub fn main(&self) -> ExitCode {
+        worker::serve_if_worker(self);
         let simulator = Simulator {
             name: &self.name(),
             summary: "Simulate a Gamekeeper ensemble and its clients under faults, and check the run",
@@ -63,7 +69,10 @@ impl Gamekeeper {
                 "{}: --system runs executables; {USE_SIM_EXEC}",
                 file.display()
             )),
-            None => Ok(self.clone()),
+            None => Ok(Gamekeeper {
+                supervisor: Supervisor::new(),
+                ..self.clone()
+            }),
         })
     }
 
@@ -81,7 +90,22 @@ impl Gamekeeper {
         };
         Gamekeeper {
             clients: Some(Arc::new(make)),
+            supervisor: None,
         }
+    }
+
+    /// Runs a scenario on a new thread, which calls `prepare` first.
+    pub(crate) fn run_in_process(
+        &self,
+        scenario: &Scenario,
+        keep: Keep,
+        prepare: impl FnOnce() + Send,
+    ) -> Run {
+        let client_main: ClientMain = match &self.clients {
+            Some(make) => make(),
+            None => Arc::new(|task| Box::pin(run_client(task))),
+        };
+        run::run(scenario, &client_main, keep, prepare)
     }
 }
 
@@ -180,17 +204,30 @@ impl System for Gamekeeper {
     }
 
     fn run(&self, scenario: &Scenario, keep: Keep) -> Run {
-        let client_main: ClientMain = match &self.clients {
-            Some(make) => make(),
-            None => Arc::new(|task| Box::pin(run_client(task))),
+        let Some(supervisor) = &self.supervisor else {
+            return self.run_in_process(scenario, keep, || StepCounter::default().install());
         };
-        run::run(scenario, &client_main, keep)
+        match supervisor.run(scenario, keep) {
+            Ok(supervised) => supervised.run,
+            Err(unfinished) => *unfinished,
+        }
     }
 
     fn inspect(&self, scenario: &Scenario, inspection: &Inspection) -> Result<Run, String> {
-        let subscriber = inspection.log.map(replay_log::subscriber);
-        let _guard = subscriber.map(tracing::subscriber::set_default);
-        Ok(self.run(scenario, Keep::Everything))
+        let Some(level) = inspection.log else {
+            return Ok(self.run(scenario, Keep::Everything));
+        };
+        // A pager can block a run that logs, which would look like a deadlock. So a silent run
+        // finds out first whether and where to stop.
+        let mut counter = StepCounter::default();
+        if let Some(supervisor) = &self.supervisor {
+            match supervisor.run(scenario, Keep::Outcome) {
+                Ok(supervised) => counter.stop_at = supervised.stop_at,
+                Err(unfinished) => return Ok(*unfinished),
+            }
+        }
+        let _guard = tracing::subscriber::set_default(replay_log::subscriber(level));
+        Ok(self.run_in_process(scenario, Keep::Everything, || counter.install()))
     }
 
     fn explain(&self, run: &Run) -> Option<Explanation> {

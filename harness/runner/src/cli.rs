@@ -142,7 +142,7 @@ struct Cli<O: Args, I: Args, E: Subcommand> {
 
 #[derive(Subcommand, Debug)]
 enum Command<O: Args, I: Args, E: Subcommand> {
-    /// Run a range of seeds, each on its own thread, and print a summary.
+    /// Run a range of seeds in parallel, and print a summary.
     ///
     /// Each finished run is appended to results.jsonl in the --out directory; `merge` reads
     /// that file. Ctrl-C stops starting new runs and prints the summary; a second Ctrl-C exits
@@ -221,6 +221,9 @@ struct RunArgs {
     /// Write the run directory here (default: under runs/, and only for a failure).
     #[arg(long, value_name = "DIR")]
     out: Option<PathBuf>,
+    /// Write no run directory, and do not repeat a failing run to record one.
+    #[arg(long, conflicts_with = "out")]
+    verdict_only: bool,
     /// Print one JSON object instead of text.
     #[arg(long)]
     json: bool,
@@ -416,13 +419,13 @@ fn run(system: &impl System, args: &RunArgs) -> Result<u8, String> {
         .as_ref()
         .map_or(sweep::first_keep(system), |_| Keep::Everything);
     let mut run = system.run(&scenario, keep);
-    if run.outcome.verdict.exit_code() != 0 && args.out.is_none() {
+    if run.outcome.verdict.exit_code() != 0 && args.out.is_none() && !args.verdict_only {
         run = sweep::run_again(system, &scenario, run);
     }
     let code = run.outcome.verdict.exit_code();
     let dir = match &args.out {
         Some(dir) => Some(dir.clone()),
-        None if code != 0 => {
+        None if code != 0 && !args.verdict_only => {
             let name = sweep::run_name(scenario.seed, file.as_deref());
             Some(rundir::choose_dir(
                 system,

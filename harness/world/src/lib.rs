@@ -46,6 +46,7 @@ mod route;
 mod runtime;
 mod simulation;
 mod state;
+pub mod steps;
 mod stream;
 mod timers;
 pub mod trace;

@@ -5,6 +5,7 @@ use super::disk::handle::SimDisk;
 use super::host_id::HostId;
 use super::panics::take_panic;
 use super::state::Process;
+use super::steps;
 use super::stream::{self, SimListener, SimRead, SimWrite};
 use super::timers::Waiter;
 use gamekeeper_io::simulated::Key;
@@ -24,7 +25,14 @@ use std::task::{Context, Poll};
 pub(super) async fn guarded(process: Process, name: &'static str, task: impl Future<Output = ()>) {
     let mut task = pin!(task);
     let ended = poll_fn(|cx| {
-        let polled = catch_unwind(AssertUnwindSafe(|| task.as_mut().poll(cx)));
+        // Another process could enter the same endless loop before the conductor ends the run.
+        if steps::is_stopped() {
+            return Poll::Pending;
+        }
+        let polled = catch_unwind(AssertUnwindSafe(|| {
+            steps::begin_step();
+            task.as_mut().poll(cx)
+        }));
         match polled {
             Ok(poll) => poll.map(Ok),
             Err(_) => Poll::Ready(Err(())),

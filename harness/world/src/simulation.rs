@@ -9,6 +9,7 @@ use super::hosts::World;
 use super::net_faults::Termination;
 use super::panics::{FIRST_PANIC, IN_RUN, Panic, install_hook, take_panic, unknown_panic};
 use super::state::{HostMain, Inner, WorldConfig};
+use super::steps::begin_step;
 use super::timers::lock;
 use madsim::plugin::{Simulator, simulator};
 use madsim::rand::GlobalRng;
@@ -96,7 +97,10 @@ where
     let inner = world.inner.clone();
     let mut main = pin!(main(world));
     poll_fn(|cx| {
-        let polled = catch_unwind(AssertUnwindSafe(|| main.as_mut().poll(cx)));
+        let polled = catch_unwind(AssertUnwindSafe(|| {
+            begin_step();
+            main.as_mut().poll(cx)
+        }));
         let panicked = inner.with(|state, _| {
             state.conductor = Some(cx.waker().clone());
             state.panic.take()

@@ -10,7 +10,7 @@ use gamekeeper_checker::explain::describe;
 use gamekeeper_checker::history::{self, Body, History, Op, ReadError, Record, SessionEvent};
 use gamekeeper_reports::rundir::{Error, Evidence, File, RunDir, ServerEvent};
 use gamekeeper_reports::system::{
-    ClientRecord, Completion, Generic, Interpreter, Meaning, RecordKind, Vocabulary,
+    ClientRecord, Completion, Generic, Interpreter, Meaning, RecordKind, RequestName, Vocabulary,
 };
 use gamekeeper_reports::timeline::Actor;
 use std::collections::BTreeMap;
@@ -66,6 +66,7 @@ impl Interpreter for Gamekeeper {
         Vocabulary {
             epoch: "epoch",
             identifiers: |text| names_in(text).collect(),
+            requests: requests_in,
             client_properties: &["Liveness", "RequestOrder", "Expiry"],
         }
     }
@@ -86,6 +87,23 @@ fn names_in(text: &str) -> impl Iterator<Item = &str> {
         let word = word.trim_end_matches([':', '.']);
         (is_name(word) && !is_in_stat).then_some(word)
     })
+}
+
+/// Returns each `session S` in `text`, with the `xid N` that follows it, if any.
+fn requests_in(text: &str) -> Vec<RequestName> {
+    fn first_word(text: &str) -> Option<&str> {
+        text.split(|c: char| !c.is_alphanumeric() && c != '-')
+            .next()
+    }
+    let parse = |rest: &str| {
+        let session = u64::from_str_radix(first_word(rest)?, 16).ok()? as i64;
+        let xid = rest
+            .split_once("(xid ")
+            .or_else(|| rest.split_once(" xid "));
+        let id = xid.and_then(|(_, xid)| first_word(xid)?.parse().ok());
+        Some(RequestName { session, id })
+    };
+    text.split("session 0x").skip(1).filter_map(parse).collect()
 }
 
 /// Cites the record with this index.
@@ -184,6 +202,25 @@ mod tests {
             "at 1.2 s: session 0x11 asks create /a (xid 7), zxid 0x100000005: /b/c, mzxid 0x22.";
         let names: Vec<&str> = names_in(text).collect();
         assert_eq!(names, ["0x11", "/a", "0x100000005", "/b/c"]);
+    }
+
+    #[test]
+    fn verdicts_records_and_messages_name_a_request_alike() {
+        let name = |session, id| RequestName { session, id };
+        let waiting = gamekeeper_workload::Outstanding {
+            process: 9,
+            server: 5,
+            session: 2,
+            connected: 0,
+            xid: 1,
+            op: gamekeeper_core::proto::OpCode::Exists,
+            since: 0,
+        };
+        for text in [&waiting.to_string(), &read(HISTORY).unwrap()[0].text] {
+            assert_eq!(requests_in(text), [name(2, Some(1))], "{text}");
+        }
+        let text = "session 0xa at zxid 5; delete /a (session 0xffffffffffffffff, xid -4)";
+        assert_eq!(requests_in(text), [name(10, None), name(-1, Some(-4))]);
     }
 
     #[test]

@@ -7,19 +7,29 @@ use super::hosts::ClientMain;
 use super::phases::Conductor;
 use super::run_state::RunState;
 use crate::scenario::{Kind, Scenario};
+use crate::supervisor::TERMINATION;
 use gamekeeper_checker::history::{Body, ErrorCode, History, Reply, write};
-use gamekeeper_reports::rundir::{Ops, Verdict};
+use gamekeeper_reports::rundir::{Evidence, Ops, Source, Verdict};
 use gamekeeper_runner::nemesis::FaultCounts;
 use gamekeeper_runner::{Keep, Run, panicked};
-use gamekeeper_world::{self as world, World};
+use gamekeeper_workload::ProtocolError;
+use gamekeeper_world::steps::{ENDLESS_STEP, ENDLESS_TASK, unwatched};
+use gamekeeper_world::{self as world, Panic, World};
 use std::collections::BTreeMap;
 
 /// Runs a scenario on a new thread, because a run is reproducible only on a thread that has not
-/// executed another run. The servers log to the caller's `tracing` subscriber.
-pub fn run(scenario: &Scenario, client_main: &ClientMain, keep: Keep) -> Run {
+/// executed another run. The servers log to the caller's `tracing` subscriber. `prepare` is called
+/// on the new thread before the run.
+pub fn run(
+    scenario: &Scenario,
+    client_main: &ClientMain,
+    keep: Keep,
+    prepare: impl FnOnce() + Send,
+) -> Run {
     let subscriber = tracing::dispatcher::get_default(tracing::Dispatch::clone);
     let run = world::on_new_thread(scenario.seed, || {
         let _guard = tracing::dispatcher::set_default(&subscriber);
+        prepare();
         let before_ns = cpu_ns();
         let mut run = run_here(scenario, client_main, keep);
         run.outcome.cpu_ns = cpu_ns().saturating_sub(before_ns);
@@ -27,11 +37,18 @@ pub fn run(scenario: &Scenario, client_main: &ClientMain, keep: Keep) -> Run {
     });
     run.unwrap_or_else(|| {
         // The checker panicked, or the cleanup after an earlier panic did.
-        let mut run = Run::new(scenario.seed);
         let records = vec!["outside of the simulated world".into()];
-        run.outcome.verdict = Verdict::invalid("panic", records);
-        run
+        unrecorded_run(scenario, Verdict::invalid("panic", records))
     })
+}
+
+/// A run of which only the verdict is known.
+pub fn unrecorded_run(scenario: &Scenario, verdict: Verdict) -> Run {
+    let mut run = Run::new(scenario.seed);
+    run.outcome.verdict = verdict;
+    // A history without a header would make the run directory unreadable.
+    write(&mut run.history, &History::default()).expect("writing to a vector cannot fail");
+    run
 }
 
 /// Runs a scenario on the calling thread, which must be new.
@@ -46,7 +63,7 @@ fn run_here(scenario: &Scenario, client_main: &ClientMain, keep: Keep) -> Run {
         let faults = conductor.nemesis.counts();
         *before_panic.borrow_mut() = Some((world.clone(), state, faults, recorder));
         conductor.run().await;
-        finished_run(&world, scenario, &conductor, keep)
+        unwatched(|| finished_run(&world, scenario, &conductor, keep))
     });
     let panic = match ran {
         Ok(run) => return run,
@@ -55,12 +72,39 @@ fn run_here(scenario: &Scenario, client_main: &ClientMain, keep: Keep) -> Run {
     let mut run = match before_panic.into_inner() {
         Some((world, state, faults, recorder)) => {
             let history = recorder.take();
-            recorded_run(scenario, &world, &mut state.lock(), &faults, &history, keep)
+            unwatched(|| recorded_run(scenario, &world, &mut state.lock(), &faults, &history, keep))
         }
-        None => Run::new(scenario.seed),
+        None => unrecorded_run(scenario, Verdict::default()),
     };
-    run.outcome.verdict = panicked(panic);
+    run.outcome.verdict = verdict_of_panic(panic);
     run
+}
+
+fn verdict_of_panic(panic: Panic) -> Verdict {
+    if ![ENDLESS_STEP, ENDLESS_TASK].contains(&panic.message.as_str()) {
+        return panicked(panic);
+    }
+    let what = Evidence {
+        cites: panic.origin,
+        ..panic.message.into()
+    };
+    let task = format!("task: {}", panic.task);
+    Verdict::invalid(TERMINATION, vec![what, task.into()])
+}
+
+/// Cites the client that has observed a protocol error, at that moment.
+fn cite_protocol_error(scenario: &Scenario, error: ProtocolError) -> Evidence {
+    let mut numbers = 0..config::clients_of(scenario).len() as u32;
+    let machine = numbers.find(|number| error.address == Some(config::client_ip(*number)));
+    let source = match (error.process, machine) {
+        (None, Some(number)) => Source::Machine { number },
+        // In a history, process 0 stands for no client.
+        (process, _) => Source::Client {
+            process: process.unwrap_or(0),
+            record: None,
+        },
+    };
+    Evidence::at(error.time, source, error.text)
 }
 
 /// Collects the results that are available for every run, even after a panic.
@@ -136,7 +180,7 @@ fn finished_run(world: &World, scenario: &Scenario, conductor: &Conductor, keep:
     if let Some(error) = conductor.recorder.protocol_error()
         && outcome.verdict.exit_code() != 1
     {
-        outcome.verdict = Verdict::invalid("Protocol", vec![error.into()]);
+        outcome.verdict = Verdict::invalid("Protocol", vec![cite_protocol_error(scenario, error)]);
     }
     if !scenario.seed.is_multiple_of(CERTIFIED_SEED_INTERVAL) {
         outcome.unchecked.push("certificate".into());

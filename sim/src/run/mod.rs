@@ -81,6 +81,6 @@ mod voter_sets;
 mod watch_checks;
 
 pub(crate) use evaluate::explain_history;
-pub(crate) use execute::run;
+pub(crate) use execute::{run, unrecorded_run};
 pub(crate) use hosts::ClientMain;
 pub(crate) use server_monitor::CRASH_POINTS;

@@ -7,7 +7,7 @@ use super::run_state::RunStateHandle;
 use crate::interpreter::event::{self as stored, Event, MessageClass, PeerMessage};
 use bytes::Bytes;
 use gamekeeper_core::base::{
-    DiskDone, DiskError, DiskOp, DiskRequest, DiskToken, LinkId, ServerId, Zxid,
+    ConnId, DiskDone, DiskError, DiskOp, DiskRequest, DiskToken, LinkId, ServerId, SessionId, Zxid,
 };
 use gamekeeper_core::proto::ErrorCode;
 use gamekeeper_core::replication::zab::message::Message;
@@ -27,6 +27,9 @@ pub struct ServerIo {
     links: BTreeMap<LinkId, ServerId>,
     /// Descriptions of the disk operations in flight.
     disk: BTreeMap<DiskToken, String>,
+    /// The session of each connection that has forwarded a request. A leader's reply names only the
+    /// connection, but a timeline finds it by the session.
+    sessions: BTreeMap<ConnId, SessionId>,
 }
 
 impl ServerIo {
@@ -38,6 +41,7 @@ impl ServerIo {
             world,
             links: BTreeMap::new(),
             disk: BTreeMap::new(),
+            sessions: BTreeMap::new(),
         }
     }
 
@@ -49,10 +53,14 @@ impl ServerIo {
                 return;
             }
             Input::LinkMessage { link, message } => {
-                let (Some(from), Some(text)) = (self.links.get(link), describe_message(message))
+                let (Some(from), Some(mut text)) =
+                    (self.links.get(link), describe_message(message))
                 else {
                     return;
                 };
+                if let Some(session) = replied_to(message).and_then(|it| self.sessions.get(&it)) {
+                    text.text += &format!(" (session {session})");
+                }
                 let sent = self.state.lock().arrived(*from, self.server, message);
                 Event::Received {
                     from: from.0,
@@ -82,6 +90,7 @@ impl ServerIo {
                     self.links.insert(*link, *to);
                 }
                 Output::LinkSend { link, message } if describe_message(message).is_some() => {
+                    self.sessions.extend(forwarded_for(message));
                     if let Some(to) = self.links.get(link) {
                         let now_ns = self.world.now_ns();
                         (self.state.lock()).sent(now_ns, self.server, *to, message);
@@ -93,6 +102,33 @@ impl ServerIo {
                 _ => {}
             }
         }
+    }
+}
+
+/// The client whose request a message forwards to the leader.
+fn forwarded_for(message: &Bytes) -> Option<(ConnId, SessionId)> {
+    let Message::App(bytes) = wire::decode(message).ok()? else {
+        return None;
+    };
+    match ForwardedRequest::decode(&bytes).ok()? {
+        ForwardedRequest::Write(write) => Some((write.id.conn, write.session)),
+        ForwardedRequest::OpenSession { id, session, .. }
+        | ForwardedRequest::AttachSession { id, session, .. }
+        | ForwardedRequest::Sync { id, session } => Some((id.conn, session)),
+        _ => None,
+    }
+}
+
+/// The connection to whose request a message of the leader replies.
+fn replied_to(message: &Bytes) -> Option<ConnId> {
+    let Message::App(bytes) = wire::decode(message).ok()? else {
+        return None;
+    };
+    match LeaderReply::decode(&bytes).ok()? {
+        LeaderReply::Rejected { id }
+        | LeaderReply::SessionUnknown { id }
+        | LeaderReply::Synced { id, .. } => Some(id.conn),
+        _ => None,
     }
 }
 

@@ -86,6 +86,8 @@ impl Machine for SimMachine {
         if let Some(io) = &mut self.server_io {
             io.input(&input);
         }
+        // The input is recorded first, so that the timeline of an endless step shows it.
+        gamekeeper_world::steps::begin_step();
         let now_ns = self.runtime.true_ns();
         self.checks.input(now_ns, &input);
         let peer = self.peer_checks.peer_of(&input);

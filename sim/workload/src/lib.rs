@@ -36,6 +36,6 @@ pub use kinds::acls::USERS;
 pub use kinds::costly::COSTLY_ROOTS;
 pub use kinds::members::{SUPER_CREDENTIALS, super_identity};
 pub use kinds::mix::TTL_MS_MAX;
-pub use recorder::{LostConnection, Outstanding, Recorder, SessionRecorder};
+pub use recorder::{LostConnection, Outstanding, ProtocolError, Recorder, SessionRecorder};
 pub use run::{ClientTask, client_stream, run, run_below, run_client};
 pub use spec::{WorkloadKind, WorkloadSpec};

@@ -48,12 +48,24 @@ pub struct Recorder {
 struct Recording {
     history: History,
     processes: u32,
-    protocol_error: Option<String>,
+    protocol_error: Option<ProtocolError>,
     lost_connections: Vec<LostConnection>,
     /// The oldest pending request of each process.
     outstanding: BTreeMap<u32, Outstanding>,
     /// Whether granted timeouts are compared with the bounds in the header.
     checks_timeouts: bool,
+}
+
+/// A protocol violation, with the client that observed it.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct ProtocolError {
+    /// When the client observed it, in ns.
+    pub time: u64,
+    /// The address from which the client connects, if it is known.
+    pub address: Option<IpAddr>,
+    /// The client's process in the history, if it is known.
+    pub process: Option<u32>,
+    pub text: String,
 }
 
 /// The oldest pending request of a connection.
@@ -214,7 +226,7 @@ impl Recorder {
     }
 
     /// The first protocol violation that a client observed.
-    pub fn protocol_error(&self) -> Option<String> {
+    pub fn protocol_error(&self) -> Option<ProtocolError> {
         self.lock().protocol_error.clone()
     }
 
@@ -235,8 +247,16 @@ impl Recorder {
 
     /// Records a protocol violation. `error` starts with the server at fault, if there is one.
     pub(crate) fn report_protocol_error(&self, error: String) {
-        let us = (self.clock)() / 1000;
-        let error = format!("at {}.{:06} s {error}", us / 1_000_000, us % 1_000_000);
+        self.report_protocol_error_of(None, error);
+    }
+
+    fn report_protocol_error_of(&self, process: Option<u32>, text: String) {
+        let error = ProtocolError {
+            time: (self.clock)(),
+            address: self.address,
+            process,
+            text,
+        };
         self.lock().protocol_error.get_or_insert(error);
     }
 
@@ -465,7 +485,8 @@ impl SessionRecorder {
     fn report_library_error(&self, result: Result<(), String>) {
         if let Err(error) = result {
             let error = format!("the library of client process {} {error}", self.process);
-            self.recorder.report_protocol_error(error);
+            self.recorder
+                .report_protocol_error_of(Some(self.process), error);
         }
     }
 
@@ -568,7 +589,8 @@ impl Tap for SessionRecorder {
                     let client = self.process;
                     let error = "did not report lost requests to its caller";
                     let error = format!("client process {client} {error}");
-                    self.recorder.report_protocol_error(error);
+                    self.recorder
+                        .report_protocol_error_of(Some(self.process), error);
                 }
                 self.server = *server;
                 self.connected = self.last_received;
@@ -587,8 +609,12 @@ impl Tap for SessionRecorder {
                         Reason::Malformed => "a reply that cannot be decoded",
                         _ => "a reply that does not belong to its oldest request",
                     };
-                    let error = format!("server {server} sent client process {client} {what}");
-                    self.recorder.report_protocol_error(error);
+                    let session = self.session;
+                    let error = format!(
+                        "server {server} sent client process {client} (session {session}) {what}"
+                    );
+                    self.recorder
+                        .report_protocol_error_of(Some(self.process), error);
                 }
                 if std::mem::take(&mut self.handshake_sent) {
                     self.write(Body::Session(SessionEvent::Disconnected));

@@ -1,0 +1,178 @@
+//! Executes each run in a worker process, so that a step that never ends yields a verdict.
+//!
+//! Only the exit of its process stops a spinning thread and frees its memory. The worker's
+//! [`watchdog`] therefore reports the number of the endless step, and the worker exits. A second
+//! worker stops just before that step, which gives a reproducible fingerprint and a complete run
+//! directory.
+//!
+//! A worker is the same binary with the same arguments. Its standard input is a socket that carries
+//! one [`Job`] and then the [`Report`]s, as lines of JSON. Standard output stays free for custom
+//! clients.
+
+#[cfg(all(test, target_os = "linux"))]
+mod tests;
+mod watchdog;
+pub(crate) mod worker;
+
+use crate::run::unrecorded_run;
+use crate::scenario::Scenario;
+use gamekeeper_reports::rundir::{Outcome, Verdict};
+use gamekeeper_runner::{Keep, Run};
+use serde::{Deserialize, Serialize};
+use signal_hook::consts::{SIGINT, SIGKILL, SIGTERM, SIGXCPU};
+use std::ffi::OsString;
+use std::io::{self, BufRead, BufReader, Write};
+use std::os::fd::OwnedFd;
+use std::os::unix::net::UnixStream;
+use std::os::unix::process::{CommandExt, ExitStatusExt};
+use std::path::Path;
+use std::process::{Command, ExitStatus};
+use watchdog::{Alarm, Limits};
+
+/// The name of the property in verdicts.
+pub(crate) const TERMINATION: &str = "Termination";
+
+/// The running binary, even if its file has since been rebuilt.
+const OWN_BINARY: &str = "/proc/self/exe";
+
+/// Starts workers, and turns their failures into verdicts.
+#[derive(Clone)]
+pub(crate) struct Supervisor {
+    /// The command line of a worker, beginning with its name.
+    args: Vec<OsString>,
+    limits: Limits,
+}
+
+/// A run, with the step before which it had to be stopped, if any.
+pub(crate) struct Supervised {
+    pub run: Run,
+    pub stop_at: Option<u64>,
+}
+
+#[derive(Serialize, Deserialize)]
+struct Job {
+    scenario: Scenario,
+    keeps_everything: bool,
+    limits: Limits,
+    stop_at: Option<u64>,
+    /// Send [`Report::Step`], which costs a system call per step.
+    reports_steps: bool,
+}
+
+#[derive(Serialize, Deserialize)]
+enum Report {
+    Step(u64),
+    Alarm {
+        alarm: Alarm,
+        cpu_ns: u64,
+    },
+    Finished {
+        outcome: Box<Outcome>,
+        history: String,
+        events: String,
+        trace: String,
+    },
+}
+
+impl Supervisor {
+    /// Returns `None` if the user wants runs in this process, for a debugger or a profiler, or if
+    /// the system has no `/proc` for the watchdog.
+    pub fn new() -> Option<Supervisor> {
+        let is_wanted = std::env::var_os("SIM_IN_PROCESS").is_none();
+        (is_wanted && Path::new(OWN_BINARY).exists()).then(|| Supervisor {
+            args: std::env::args_os().collect(),
+            limits: Limits::DEFAULT,
+        })
+    }
+
+    /// Runs a scenario.
+    ///
+    /// # Errors
+    /// If no worker can finish, returns a run that has only a failing verdict.
+    pub fn run(&self, scenario: &Scenario, keep: Keep) -> Result<Supervised, Box<Run>> {
+        let mut job = Job {
+            scenario: scenario.clone(),
+            keeps_everything: keep == Keep::Everything,
+            limits: self.limits,
+            stop_at: None,
+            reports_steps: false,
+        };
+        let mut lost_cpu_ns = 0;
+        let unknown = |why| Verdict::Unknown { why };
+        let invalid = |what: String| Verdict::invalid(TERMINATION, vec![what.into()]);
+        let verdict = loop {
+            let (report, status) = match self.execute(&job) {
+                Ok(ended) => ended,
+                Err(error) => break unknown(format!("cannot run a worker process: {error}")),
+            };
+            let is_killed = matches!(status.signal(), Some(SIGINT | SIGKILL | SIGTERM | SIGXCPU));
+            match report {
+                Some(Report::Finished {
+                    outcome,
+                    history,
+                    events,
+                    trace,
+                }) => {
+                    let mut run = Run {
+                        outcome: *outcome,
+                        history: history.into_bytes(),
+                        events: events.into_bytes(),
+                        trace,
+                        ..Run::new(scenario.seed)
+                    };
+                    run.outcome.cpu_ns += lost_cpu_ns;
+                    let stop_at = job.stop_at;
+                    return Ok(Supervised { run, stop_at });
+                }
+                Some(Report::Alarm { alarm, cpu_ns }) => {
+                    lost_cpu_ns += cpu_ns;
+                    match alarm {
+                        Alarm::Step(step) if job.stop_at.is_none() => job.stop_at = Some(step),
+                        // Stopping a run drops its tasks, so it cannot avoid a destructor.
+                        Alarm::Step(_) => break invalid("the cleanup of a task never ends".into()),
+                        Alarm::Clock => break invalid("virtual time has stopped advancing".into()),
+                        Alarm::Memory => break unknown("the run needs too much memory".into()),
+                    }
+                }
+                // A stack overflow or a failed allocation aborts the worker. Find out in which step.
+                None if !job.reports_steps => job.reports_steps = true,
+                Some(Report::Step(step)) if job.stop_at.is_none() && !is_killed => {
+                    job.stop_at = Some(step);
+                }
+                None | Some(Report::Step(_)) => {
+                    break unknown(format!("the worker process has ended with {status}"));
+                }
+            }
+        };
+        let mut run = unrecorded_run(scenario, verdict);
+        run.outcome.cpu_ns = lost_cpu_ns;
+        Err(Box::new(run))
+    }
+
+    /// Runs one worker until it exits, and returns its last report.
+    fn execute(&self, job: &Job) -> io::Result<(Option<Report>, ExitStatus)> {
+        let (socket, workers_end) = UnixStream::pair()?;
+        let mut worker = Command::new(OWN_BINARY)
+            .arg0(&self.args[0])
+            .args(&self.args[1..])
+            .env(worker::MARKER, std::process::id().to_string())
+            .stdin(OwnedFd::from(workers_end))
+            .spawn()?;
+        // An error on the socket means that the worker has died, which its status shows.
+        let _sent = send(&socket, job);
+        let mut last = None;
+        for line in BufReader::new(socket).lines().map_while(Result::ok) {
+            // After an alarm, the run may begin more steps before its process exits.
+            if matches!(last, None | Some(Report::Step(_))) {
+                last = serde_json::from_str(&line).ok();
+            }
+        }
+        Ok((last, worker.wait()?))
+    }
+}
+
+fn send(mut socket: &UnixStream, message: &impl Serialize) -> io::Result<()> {
+    let mut line = serde_json::to_vec(message)?;
+    line.push(b'\n');
+    socket.write_all(&line)
+}
