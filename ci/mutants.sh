@@ -9,6 +9,7 @@
 #
 # A patch with a line "# search: NAME" is run against that test in every_order_test.rs instead.
 # A patch with a line "# scenario: PATH" is run against that file, unless --scenario is given.
+# A seed counts only if it is valid without the mutant.
 #
 # Exit code: 0 if every mutant produced an "invalid" verdict, 1 if a mutant went undetected or a patch
 # no longer applies, and 2 for a usage error. The copy and its target directory are kept under
@@ -69,6 +70,46 @@ export CARGO_TARGET_DIR=$root/target CARGO_PROFILE_CHECKED_INCREMENTAL=true
 export CARGO_PROFILE_CHECKED_OPT_LEVEL=${MUTANT_OPT_LEVEL:-1} CARGO_PROFILE_CHECKED_DEBUG=false
 
 say() { printf '%-38s %-7s %-7s %s\n' "$@"; }
+
+# FILE COUNT: prints the seed, the scenario and the failure of each invalid run in a results file,
+# except for the first COUNT.
+list_invalid() {
+    python3 - "$@" <<'END'
+import json, sys
+runs = [run for run in map(json.loads, open(sys.argv[1])) if run.get("verdict") == "invalid"]
+for run in runs[int(sys.argv[2]):]:
+    symptom = run["symptom"].get("text") or run["symptom"].get("location", "")
+    print(run["seed"], run.get("scenario", "-"), " ".join([run["property"] + ":", *symptom.split()]), sep="\t")
+END
+}
+
+# NAME SCENARIO: sweeps until a run is invalid with the mutant and valid without it.
+sweep() {
+    local name=$1 scenario=$2 out=$root/runs/$1 ignored=0 code invalid tried seed file verdict resume=''
+    while true; do
+        code=0
+        "$root/target/checked/sim" sweep --seeds "$first..$((first + seeds))" --jobs "$jobs" --stop-at-first \
+            --out "$out" ${scenario:+--scenario "$scenario"} $resume >"$root/$name.log" 2>&1 || code=$?
+        tried=$(sed -n 's/^runs  *\([0-9]*\):.*/\1/p' "$root/$name.log")
+        [ $code -eq 1 ] || break
+        invalid=$(list_invalid "$out/results.jsonl" $ignored)
+        [ -n "$invalid" ] || break
+        while IFS=$'\t' read -r seed file verdict; do
+            if [ -d "$scenario" ]; then file=$scenario/$file; else file=$scenario; fi
+            if "$root/unmutated-sim" --seed "$seed" ${file:+--scenario "$file"} --verdict-only >/dev/null; then
+                say "$name" "$seed" "$tried" "$verdict"
+                return 0
+            fi
+            ignored=$((ignored + 1))
+        done <<<"$invalid"
+        resume=--resume
+    done
+    say "$name" - "$tried" "NOT FOUND (exit code $code; $ignored runs also fail without the mutant)"
+    return 1
+}
+
+cargo build --quiet --profile checked --locked --bin sim
+cp "$root/target/checked/sim" "$root/unmutated-sim"
 missed=0
 say mutant "seed" "tried" "verdict"
 for patch in "${patches[@]}"; do
@@ -93,21 +134,8 @@ for patch in "${patches[@]}"; do
         say "$name" - - "DOES NOT BUILD (see $root/$name.log)"
         missed=1
     else
-        code=0
         scenario=${chosen:-$(sed -n 's/^# scenario: //p' "$here/$patch")}
-        "$root/target/checked/sim" sweep --seeds "$first..$((first + seeds))" --jobs "$jobs" --stop-at-first \
-            --out "$root/runs/$name" ${scenario:+--scenario "$scenario"} >"$root/$name.log" 2>&1 || code=$?
-        tried=$(sed -n 's/^runs  *\([0-9]*\):.*/\1/p' "$root/$name.log")
-        # Extract the first failure that is a violation, and the seeds on the following line.
-        found=$(grep -A1 '^failure' "$root/$name.log" | grep -v -A1 'x unknown:\|x vacuous:' || true)
-        verdict=$(sed -n 's/^failure  *[0-9]* x \(.*\)/\1/p' <<<"$found" | head -1)
-        seed=$(sed -n 's/^ *seeds \[\([0-9]*\).*/\1/p' <<<"$found" | head -1)
-        if [ $code -eq 1 ]; then
-            say "$name" "$seed" "$tried" "$verdict"
-        else
-            say "$name" - "$tried" "NOT FOUND (exit code $code)"
-            missed=1
-        fi
+        sweep "$name" "$scenario" || missed=1
     fi
     git apply -R "$here/$patch"
 done

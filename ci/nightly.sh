@@ -19,7 +19,7 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 
 known="sweeps logless scenarios zab coverage determinism speed criterion crashes changes leaders faults fuzz hostile waits load"
-known+=" imports takeover upgrade disks memory deployments image chart job harness alerts kerberos page published crate porcupine compare rustdoc advisories filesystems portable containers compose examples explore panel mutants"
+known+=" imports takeover upgrade disks memory deployments image chart job harness alerts kerberos page published crate porcupine compare rustdoc advisories filesystems portable containers compose examples explore panel mutants score"
 if [ "$*" = --list ]; then
     tr ' ' '\n' <<<"$known"
     exit
@@ -349,7 +349,18 @@ panel() {
 mutants() {
     local names
     mapfile -t names < <(basename -s .patch ci/mutants/*.patch)
+    install_packages python3
     part mutants ci/mutants.sh --first "$first" --seeds 1000 "${names[@]:0:$(scaled ${#names[@]} 3)}"
+}
+
+# Scores the simulator on a fresh draw of random mutants. Survivors are reported, and do not fail the part.
+random_mutants() {
+    ci/random-mutants.sh --draw "$first" --count "$(scaled 60 3)" && ci/random-mutants.sh --test
+}
+score() {
+    install_packages python3-venv
+    part score random_mutants
+    grep -E '^(survived|not reached|[0-9]+ random mutants)' "$reports/score.txt" >"$reports/score-figures" || true
 }
 
 # Summarises the failures of all sweeps in this nightly run, and when each first appeared.
@@ -364,7 +375,7 @@ for wanted in $parts; do "$wanted"; done
 [ ! -d "$reports/sweeps" ] || part summary summary
 {
     echo "$(basename "$reports"): seeds from $first, revision $(git rev-parse --short=12 HEAD)"
-    cat "$reports/summary.txt" "$reports/"{speed,panel}-figures "$reports/criterion.txt" "$reports/coverage.txt" 2>/dev/null || true
+    cat "$reports/summary.txt" "$reports/"{speed,panel,score}-figures "$reports/criterion.txt" "$reports/coverage.txt" 2>/dev/null || true
     printf '\n'
     cat "$reports/parts"
 } >"$reports/report.txt"

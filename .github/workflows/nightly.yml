@@ -32,6 +32,7 @@ jobs:
             # The compiler's version of LLVM must match that of Debian's llvm-22.
             setup: rustup default 1.95.0
           - parts: mutants
+          - parts: score
           - parts: examples
             micromamba: true
             setup: rustup component add clippy

@@ -1,0 +1,15 @@
+#!/usr/bin/env bash
+# Draws random mutants of `core`, and reports which of them generated seeds find (docs/MUTANTS.md).
+#
+#   ci/random-mutants.sh --draw 7   run the 60 mutants of draw 7; repeat the command to resume
+#   ci/random-mutants.sh --help     list the options
+#   ci/random-mutants.sh --test     test the tool itself (takes seconds)
+set -euo pipefail
+tool=$(dirname "$0")/random-mutants
+venv=${CARGO_TARGET_DIR:-$(dirname "$0")/../target}/random-mutants-venv
+[ -x "$venv/bin/pip" ] || python3 -m venv "$venv"
+"$venv/bin/pip" install -q --disable-pip-version-check tree-sitter==0.27.0 tree-sitter-rust==0.24.2
+if [ "$*" = --test ]; then
+    exec "$venv/bin/python" -B -m unittest discover -s "$tool"
+fi
+exec "$venv/bin/python" -B -u "$tool/main.py" "$@"
