@@ -95,13 +95,13 @@ def prepare(args):
     return simulator, {id: drawn[id] for id in ids}
 
 
-def report(simulator, mutants, seeds, pool):
+def report(simulator, mutants, seeds, always_after, pool):
     baselines = dict(zip(seeds, pool.map(lambda seed: simulator.simulate(seed, []), seeds)))
     invalid = [seed for seed in seeds if baselines[seed].verdict != "valid"]
     for seed in invalid:
         print(f"seed {seed} does not count, because it fails without a mutant: {baselines[seed].description}")
     totals = collections.Counter()
-    for score in score_all(mutants, baselines, simulator.simulate, pool.map):
+    for score in score_all(mutants, baselines, simulator.simulate, always_after, pool.map):
         totals[score.result()] += 1
         print(f"{score.result():16} {score.id:3}  {mutants[score.id]}\n{'':22}{score.detail()}".rstrip())
     print(f"replay: MUTANTS=NUMBER {simulator.binary} --seed SEED")
@@ -116,6 +116,7 @@ def main():
     parser.add_argument("--count", type=int, default=60, help="draw this many mutants (default: %(default)s)")
     parser.add_argument("--seeds", type=int, default=80, help="give each this many seeds (default: %(default)s)")
     parser.add_argument("--first", type=int, help="start at this seed (default: that of the draw)")
+    parser.add_argument("--always-after", type=int, metavar="N", help="assume that a mutant fails every seed if it fails the first N")
     parser.add_argument("--jobs", type=int, default=os.cpu_count(), help="use this many CPUs (default: all)")
     parser.add_argument("--dir", type=Path, default=default_dir, help="keep builds and results here (default: %(default)s)")
     args = parser.parse_args()
@@ -129,7 +130,7 @@ def main():
         fcntl.flock(lock, fcntl.LOCK_EX)
         simulator, mutants = prepare(args)
     with ThreadPoolExecutor(args.jobs) as pool:
-        report(simulator, mutants, range(first, first + args.seeds), pool)
+        report(simulator, mutants, range(first, first + args.seeds), args.always_after or args.seeds, pool)
 
 
 if __name__ == "__main__":

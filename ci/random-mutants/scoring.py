@@ -25,6 +25,8 @@ class Score:
     # The seeds in which the mutant is active. In all others, the run equals the baseline.
     seeds: list
     has_passed: bool
+    # After this many runs without a valid one, a failing mutant is assumed to fail every seed.
+    always_after: int
     first_failure: str = ""
     runs: int = 0
     # The runs that differed from the baseline.
@@ -50,13 +52,15 @@ class Score:
         """Returns one of RESULTS, or None if that needs more runs."""
         if self.first_failure and self.has_passed:
             return FOUND
+        if self.first_failure and self.runs >= min(self.always_after, len(self.seeds)):
+            return ALWAYS
         if self.runs < len(self.seeds):
             return None
-        if self.first_failure:
-            return ALWAYS
         return SURVIVED if self.is_reached else NOT_REACHED
 
     def detail(self):
+        if self.result() == ALWAYS:
+            return f"{self.runs} seeds tried; {self.first_failure}"
         if self.first_failure or not self.is_reached:
             return self.first_failure
         text = f"active in {len(self.seeds)} seeds, changed the run in {self.changed}"
@@ -82,7 +86,7 @@ def run_group(simulate, seed, baseline, group):
         run_group(simulate, seed, baseline, half)
 
 
-def score_all(ids, baselines, simulate, parallel_map=map):
+def score_all(ids, baselines, simulate, always_after, parallel_map=map):
     """Yields the score of each mutant as soon as it is final.
 
     `baselines` has the run without mutants for each seed, and `simulate(seed, ids)` returns a Run.
@@ -94,7 +98,7 @@ def score_all(ids, baselines, simulate, parallel_map=map):
     for id in ids:
         seeds = [seed for seed, run in valid.items() if id in run.active]
         is_reached = any(id in run.reached for run in valid.values())
-        pending.append(Score(id, is_reached, seeds, has_passed=len(seeds) < len(valid)))
+        pending.append(Score(id, is_reached, seeds, has_passed=len(seeds) < len(valid), always_after=always_after))
     for seed, baseline in valid.items():
         due = [score for score in pending if seed in score.seeds]
         groups = [[score for score in due if score.is_quiet()]] + [[score] for score in due if not score.is_quiet()]

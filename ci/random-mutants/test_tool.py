@@ -50,7 +50,7 @@ class Switches(unittest.TestCase):
 
 
 class Scoring(unittest.TestCase):
-    def score(self, ids, behave):
+    def score(self, ids, behave, always_after=20):
         """`behave(seed, ids)` returns a verdict and a fingerprint. Only mutants below 10 are reached."""
         self.runs = 0
 
@@ -60,7 +60,7 @@ class Scoring(unittest.TestCase):
             return Run(verdict, "", fingerprint, range(10), range(10))
 
         baselines = {seed: simulate(seed, []) for seed in range(20)}
-        return {score.id: score.result() for score in score_all(ids, baselines, simulate)}
+        return {score.id: score.result() for score in score_all(ids, baselines, simulate, always_after)}
 
     def test_only_invalid_runs_of_valid_seeds_count(self):
         def behave(seed, ids):
@@ -78,6 +78,13 @@ class Scoring(unittest.TestCase):
             return "valid", ""
 
         self.assertEqual(self.score([0, 1], behave), {0: SURVIVED, 1: FOUND})
+
+    def test_always_after_can_only_lower_the_score(self):
+        def behave(seed, ids):
+            return "invalid" if (0 in ids and seed < 9) or (1 in ids and seed == 9) else "valid", ""
+
+        self.assertEqual(self.score([0, 1], behave), {0: FOUND, 1: FOUND})
+        self.assertEqual(self.score([0, 1], behave, always_after=5), {0: ALWAYS, 1: FOUND})
 
     def test_quiet_mutants_share_their_runs(self):
         self.score(range(10), lambda seed, ids: ("valid", ""))
