@@ -54,6 +54,8 @@ pub enum ForwardedRequest {
     Begin {
         /// The sender's clock.
         at: Mono,
+        /// As a leader, the sender would keep sessions for a [margin](super::lease::margin_ms).
+        keeps_margin: bool,
     },
     /// The leader replies with [`LeaderReply::Marked`] once it has handled everything before this.
     Mark,
@@ -104,9 +106,6 @@ pub enum LeaderReply {
         /// A time no later than the leader's election, on the sender's clock. This leader and all
         /// later ones give every session at least its full timeout from that time.
         led_at: Mono,
-        /// The leader keeps each session for a [margin](super::lease::margin_ms) beyond its timeout.
-        /// Earlier releases neither send nor read this field.
-        has_margin: bool,
     },
     Marked,
     /// The session is closing, unknown or owned by another connection. The client's connection has
@@ -122,6 +121,8 @@ pub enum LeaderReply {
         at: Mono,
         /// Every transaction that was committed before the time `at` has this zxid or a lower one.
         committed: Zxid,
+        /// The leader and all its learners keep sessions for a [margin](super::lease::margin_ms).
+        grants_margin: bool,
     },
     /// The session to be attached does not exist, or the password is wrong.
     SessionUnknown {
@@ -211,6 +212,11 @@ fn zxid(r: &mut Reader<'_>) -> Result<Zxid, JuteError> {
     r.long().map(Zxid::from_wire)
 }
 
+/// Reads a flag at the end of a message. Earlier versions neither send nor read it.
+fn appended_flag(r: &mut Reader<'_>) -> Result<bool, JuteError> {
+    Ok(r.left() > 0 && r.byte()? != 0)
+}
+
 fn mono(r: &mut Reader<'_>) -> Result<Mono, JuteError> {
     r.long().map(|ns| Mono(ns as u64))
 }
@@ -254,9 +260,10 @@ impl ForwardedRequest {
 
     pub fn encode(&self) -> Bytes {
         match self {
-            ForwardedRequest::Begin { at } => {
+            ForwardedRequest::Begin { at, keeps_margin } => {
                 let mut w = header(BEGIN);
                 w.long(at.0 as i64);
+                w.byte((*keeps_margin).into());
                 w.finish()
             }
             ForwardedRequest::Mark => Bytes::from_static(&[MARK]),
@@ -307,7 +314,10 @@ impl ForwardedRequest {
     pub fn decode(bytes: &[u8]) -> Result<ForwardedRequest, JuteError> {
         let r = &mut Reader::new(bytes);
         Ok(match r.byte()? {
-            BEGIN => ForwardedRequest::Begin { at: mono(r)? },
+            BEGIN => ForwardedRequest::Begin {
+                at: mono(r)?,
+                keeps_margin: appended_flag(r)?,
+            },
             MARK => ForwardedRequest::Mark,
             WRITE => ForwardedRequest::Write(ForwardedWrite::decode(r)?.into()),
             OPEN_SESSION => ForwardedRequest::OpenSession {
@@ -383,23 +393,23 @@ impl LeaderReply {
             LeaderReply::Begun {
                 last_proposed,
                 led_at,
-                has_margin,
             } => {
                 w = header(BEGUN);
                 w.long(last_proposed.to_wire());
                 w.long(led_at.0 as i64);
-                w.byte((*has_margin).into());
             }
             LeaderReply::Marked => return Bytes::from_static(&[MARKED]),
             LeaderReply::Touched {
                 sessions,
                 at,
                 committed,
+                grants_margin,
             } => {
                 w = header(TOUCHED);
                 w.long(at.0 as i64);
                 w.long(committed.to_wire());
                 w.vector(sessions, |w, session| w.long(session.0));
+                w.byte((*grants_margin).into());
             }
             LeaderReply::Rejected { id } => w = header_with_id(REJECTED, *id),
             LeaderReply::SessionUnknown { id } => w = header_with_id(SESSION_UNKNOWN, *id),
@@ -421,13 +431,13 @@ impl LeaderReply {
             BEGUN => LeaderReply::Begun {
                 last_proposed: zxid(r)?,
                 led_at: mono(r)?,
-                has_margin: r.left() > 0 && r.byte()? != 0,
             },
             MARKED => LeaderReply::Marked,
             TOUCHED => LeaderReply::Touched {
                 at: mono(r)?,
                 committed: zxid(r)?,
                 sessions: sessions(r)?,
+                grants_margin: appended_flag(r)?,
             },
             REJECTED => LeaderReply::Rejected { id: request_id(r)? },
             SESSION_UNKNOWN => LeaderReply::SessionUnknown { id: request_id(r)? },

@@ -4,12 +4,12 @@ use crate::server::{CLOSE, get, set};
 use crate::sessions::cluster_with_default_tick;
 use crate::testbed::Cluster;
 use bytes::Bytes;
-use gamekeeper_core::base::{ConnId, Mono, ServerId, SessionId, Zxid};
+use gamekeeper_core::base::{ConnId, Mono, ServerId, SessionId};
 use gamekeeper_core::members::Members;
 use gamekeeper_core::proto::{ConnectRequest, Request};
 use gamekeeper_core::replication::zab::{message::Message, wire};
 use gamekeeper_core::server::ServerConfig;
-use gamekeeper_core::service::forwarding::LeaderReply;
+use gamekeeper_core::service::forwarding::{ForwardedRequest, LeaderReply};
 
 /// Ticks and session timeouts, in ms.
 const TIMINGS: [(u32, u64); 7] = [
@@ -103,44 +103,82 @@ fn a_session_outlasts_its_clients_trust_in_the_last_frame() {
     }
 }
 
-/// Removes the field that a leader without a margin does not send.
-fn omit_margin(message: Bytes) -> Bytes {
+/// Removes the last byte of the messages that `selects` accepts, as an earlier version sends them.
+fn omit_flag(message: Bytes, selects: fn(&[u8]) -> bool) -> Bytes {
     match wire::decode(&message) {
-        Ok(Message::App(reply))
-            if matches!(LeaderReply::decode(&reply), Ok(LeaderReply::Begun { .. })) =>
-        {
-            wire::encode(&Message::App(reply.slice(..reply.len() - 1)))
+        Ok(Message::App(body)) if selects(&body) => {
+            wire::encode(&Message::App(body.slice(..body.len() - 1)))
         }
         _ => message,
     }
 }
 
-#[test]
-fn a_lease_has_no_margin_under_a_leader_that_grants_none() {
-    let (mut c, leader) = cluster_with_default_tick();
-    c.rewrite = omit_margin;
-    c.crash(leader);
-    c.run(2_000);
-    c.boot(leader);
-    c.run(2_000);
-    let client = Client::connect(&mut c, 30_000);
-    c.run(10_000);
-    assert!(!client.ping(&mut c));
-    c.run(400);
-    assert!(c.reply(client.conn).is_some());
+fn from_old_leader(message: Bytes) -> Bytes {
+    omit_flag(message, |body| {
+        matches!(LeaderReply::decode(body), Ok(LeaderReply::Touched { .. }))
+    })
+}
+
+fn from_old_learner(message: Bytes) -> Bytes {
+    omit_flag(message, |body| {
+        matches!(
+            ForwardedRequest::decode(body),
+            Ok(ForwardedRequest::Begin { .. })
+        )
+    })
 }
 
 #[test]
-fn the_grant_follows_the_fields_that_earlier_releases_read() {
-    let begun = LeaderReply::Begun {
-        last_proposed: Zxid(1),
-        led_at: Mono(2),
-        has_margin: true,
-    };
-    assert_eq!(
-        begun.encode()[..],
-        *b"\x0a\0\0\0\0\0\0\0\x01\0\0\0\0\0\0\0\x02\x01"
+fn a_lease_has_no_margin_while_the_leader_or_a_successor_keeps_none() {
+    for old in [from_old_leader, from_old_learner] {
+        let (mut c, leader) = cluster_with_default_tick();
+        let other = c.others(leader)[1];
+        for (rewrite, has_margin) in [(old, false), (std::convert::identity, true)] {
+            c.rewrite = rewrite;
+            c.crash(other);
+            c.boot(other);
+            c.run(2_000);
+            let client = Client::connect(&mut c, 30_000);
+            c.run(10_300);
+            assert_eq!(client.ping(&mut c), has_margin);
+            c.run(210);
+            assert_eq!(c.reply(client.conn).is_none(), has_margin);
+        }
+    }
+}
+
+#[test]
+fn renewals_that_arrive_too_late_do_not_keep_a_dead_session_alive() {
+    let mut c = Cluster::configured(3, |config| config.zab.tick_ms = 20_000);
+    c.run(40_000);
+    let leader = c.leader().expect("a leader");
+    let client = Client::connect(&mut c, 18_000);
+    c.run(9_500);
+    assert!(!client.ping(&mut c));
+    // Each confirmation arrives after a third of the timeout and the margin, but within the lease.
+    for _ in 0..8 {
+        c.partition(Some(client.server));
+        c.run(7_200);
+        c.partition(None);
+        c.run_until_idle();
+    }
+    assert!(
+        !c.server(leader)
+            .database()
+            .sessions()
+            .contains(client.session)
     );
+}
+
+#[test]
+fn a_late_client_learns_that_its_credentials_are_rejected() {
+    let (mut c, _) = cluster_with_default_tick();
+    let client = Client::connect(&mut c, 30_000);
+    c.run(20_000);
+    let unknown_scheme = b"\0\0\0\0\0\0\0\x01x\0\0\0\0";
+    c.send_raw(client.server, client.conn, -4, 100, unknown_scheme);
+    c.run_until_idle();
+    assert_eq!(c.reply(client.conn).expect("a response").0.err, -115);
 }
 
 #[test]

@@ -300,7 +300,6 @@ fn a_close_after_a_sync_waits_for_the_sync_response() {
     let last_proposed = Zxid::ZERO;
     let led_at = Mono(0);
     let begun = LeaderReply::Begun {
-        has_margin: true,
         last_proposed,
         led_at,
     };

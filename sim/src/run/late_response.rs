@@ -9,7 +9,7 @@ use super::session_timeouts::SessionTimeouts;
 use crate::scenario::session_margin_ms;
 use gamekeeper_core::base::{ConnId, SessionId, event::Role};
 use gamekeeper_core::jute::Record;
-use gamekeeper_core::proto::{ReplyHeader, xid};
+use gamekeeper_core::proto::{ErrorCode, ReplyHeader, xid};
 use gamekeeper_core::server::Output;
 use gamekeeper_io::time::NS_PER_MS;
 use std::collections::BTreeMap;
@@ -39,13 +39,15 @@ impl LateResponse {
                 None
             }
             Output::ClientHold { conn, hold: false } => self.held.remove(conn)?.then_some(*conn),
-            Output::ClientSend { conn, frame }
-                if ReplyHeader::from_slice(frame).ok()?.xid != xid::NOTIFICATION =>
-            {
+            Output::ClientSend { conn, frame } => {
+                let header = ReplyHeader::from_slice(frame)
+                    .ok()
+                    .filter(|it| it.xid != xid::NOTIFICATION)?;
                 let Some(has_response) = self.held.get_mut(conn) else {
                     return Some(*conn);
                 };
-                *has_response = true;
+                // A client trusts nothing once its credentials have been rejected.
+                *has_response = header.err != ErrorCode::AuthFailed.to_wire();
                 None
             }
             _ => None,

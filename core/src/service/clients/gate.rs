@@ -28,7 +28,7 @@ pub(super) enum FrameKind {
 pub(super) struct Gate {
     /// The time of the current step.
     pub now: Mono,
-    /// See [`LeaderReply::Begun`](crate::service::forwarding::LeaderReply::Begun).
+    /// See [`LeaderReply::Touched`](crate::service::forwarding::LeaderReply::Touched).
     pub has_margin: bool,
     /// The time of the last activity report that a leader has confirmed.
     pub confirmed_at: Mono,
@@ -60,23 +60,22 @@ impl ClientConnections {
             // The client may be waiting for this response before it sends anything else.
             self.record_activity(conn, self.gate.now);
         }
-        self.heartbeats.expedite();
         let strictest = self.gate.held.entry(conn).or_insert_with(|| {
+            self.heartbeats.report_early(self.gate.now);
             outbox.push(Output::ClientHold { conn, hold: true });
             kind
         });
         *strictest = kind.max(*strictest);
     }
 
-    /// Releases the output that may leave after a leader's confirmation.
+    /// Releases the output that may leave after a leader's confirmation. If a renewal is too old
+    /// for that, the next one waits for the client's ping. Otherwise a lagging server could keep the
+    /// session of a dead client alive.
     pub(super) fn review_held(&mut self, outbox: &mut Outbox) {
         for (conn, kind) in self.gate.held.clone() {
             let lease = &self.conns[&conn].lease;
             if self.gate.admits(lease, kind) {
                 self.release_held(conn, outbox);
-            } else if !lease.has_unconfirmed_activity() {
-                // The renewal was too old when it arrived, so another one is needed.
-                self.check_gate(conn, kind, outbox);
             }
         }
     }

@@ -4,11 +4,16 @@ use crate::base::{Mono, SessionId};
 use crate::service::forwarding::{ForwardedRequest, TOUCH_MAX};
 use std::collections::BTreeSet;
 
+/// An early report waits this long, in ms, so that many clients share one.
+const EARLY_REPORT_MS: u64 = 5;
+
 #[derive(Debug, Default)]
 pub struct Heartbeats {
     unreported: BTreeSet<SessionId>,
     /// The time at which the next report is due, even if no client was active.
     due_at: Mono,
+    /// The time of a report that does not wait for the leader's next ping.
+    early_at: Option<Mono>,
 }
 
 impl Heartbeats {
@@ -23,6 +28,21 @@ impl Heartbeats {
     /// Makes the next report due immediately.
     pub fn expedite(&mut self) {
         self.due_at = Mono(0);
+    }
+
+    /// Schedules a report before the leader's next ping, because a client waits for the reply.
+    pub fn report_early(&mut self, now: Mono) {
+        self.expedite();
+        self.early_at.get_or_insert(now.plus_ms(EARLY_REPORT_MS));
+    }
+
+    pub fn deadline(&self) -> Option<Mono> {
+        self.early_at
+    }
+
+    /// Returns true once when an early report is due.
+    pub fn take_early(&mut self, now: Mono) -> bool {
+        self.early_at.take_if(|at| *at <= now).is_some()
     }
 
     /// Appends a report if one is due. The reply also bounds the staleness of this server's state,
