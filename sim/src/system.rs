@@ -9,7 +9,7 @@ use gamekeeper_core::base::limits::LEADER_TIMEOUT_MS_MIN;
 use gamekeeper_reports::rundir::Cluster;
 use gamekeeper_reports::system::Interpreter;
 use gamekeeper_runner::cli::{self, Simulator};
-use gamekeeper_runner::plan::PlannedFault;
+use gamekeeper_runner::plan::{FaultKind, PlannedFault};
 use gamekeeper_runner::scenario::{Problems, ScenarioFile, binary_name};
 use gamekeeper_runner::shrink::Shrinker;
 use gamekeeper_runner::{CoverageGoals, Explanation, Keep, Run, System, SystemParams};
@@ -173,6 +173,10 @@ impl System for Gamekeeper {
 
     fn check_constraints(&self, scenario: &Scenario, cluster: Cluster, problems: &mut Problems) {
         scenario::check_constraints(scenario, checked_cluster(scenario, cluster), problems);
+    }
+
+    fn supports(&self, kind: FaultKind) -> bool {
+        !kind.is_custom() || kind == FaultKind::IoError
     }
 
     fn params(&self, scenario: &Scenario) -> SystemParams {

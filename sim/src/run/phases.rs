@@ -512,6 +512,7 @@ impl Conductor {
                     self.nemesis
                         .observe_halt(now_ns, server.0, &mut self.injector);
                 }
+                Signal::IoError(server) => self.nemesis.observe_io_error(now_ns, server.0),
                 Signal::CrashPoint(server) => {
                     self.causes.record_exit(now_ns, server.0);
                     self.nemesis

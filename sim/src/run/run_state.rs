@@ -44,6 +44,8 @@ pub enum Signal {
     },
     Recovered(ServerId),
     Halted(ServerId),
+    /// A disk operation has failed with `EIO`.
+    IoError(ServerId),
     /// A server stopped at the crash point it was armed for.
     CrashPoint(ServerId),
     InvariantViolated,

@@ -27,13 +27,13 @@
 
 use super::late_response::LateResponse;
 use super::pending_syncs::{CompletedSync, PendingSyncs};
-use super::run_state::{RunState, RunStateHandle};
+use super::run_state::{RunState, RunStateHandle, Signal};
 use super::server_monitor::{ACK, PROPOSE, STATUS, file_of};
 use super::session_timeouts::SessionTimeouts;
 use crate::exemption::Exemption;
 use gamekeeper_core::base::{
-    ConnId, DiskLane, DiskOp, DiskToken, DiskValue, EnsembleId, Epoch, Event, LinkId, Mono,
-    ServerId, SessionId, Zxid,
+    ConnId, DiskError, DiskLane, DiskOp, DiskToken, DiskValue, EnsembleId, Epoch, Event, LinkId,
+    Mono, ServerId, SessionId, Zxid,
 };
 use gamekeeper_core::base::{event::Role, work::Meter};
 use gamekeeper_core::jute::Record;
@@ -358,6 +358,9 @@ impl ServiceChecks {
                 self.conns.remove(conn);
             }
             Input::Disk(done) => {
+                if done.result == Err(DiskError::Io) {
+                    self.state.signal(Signal::IoError(self.server));
+                }
                 if let Ok(DiskValue::Space(space)) = done.result {
                     self.free_bytes = space.data.free_bytes;
                     if self.free_bytes < FREE_BYTES_AMPLE {

@@ -4,6 +4,7 @@
 //! Most faults of an episode hit one server, the *victim*, because a server's mistakes with its
 //! clients usually need a second fault during its recovery from the first.
 
+use super::io_errors::generate_error;
 use super::operator::{generate_action, generate_aim};
 use super::profile::{FIXED_BY_FILES, near_a_timeout};
 use super::sample::EPOCH_TXNS_MAX;
@@ -360,6 +361,7 @@ impl Generator<'_> {
             (6, Fault::Pause { target }),
             (1, self.stop(target)),
             (1, Fault::Kill { target, mode }),
+            (2, generate_error(&mut self.rng, target)),
             (1, Fault::DiskFull { target }),
             (1, Fault::SlowDisk { target, extra_us }),
             (1, Fault::PartitionClients { target, direction }),

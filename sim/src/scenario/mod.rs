@@ -4,6 +4,7 @@
 mod conditions;
 mod constraints;
 pub(crate) mod episode;
+mod io_errors;
 mod limits;
 mod operator;
 pub(crate) mod profile;

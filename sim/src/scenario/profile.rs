@@ -646,6 +646,7 @@ pub(crate) fn plan(scenario: &Scenario, params: &SystemParams) -> Vec<PlannedFau
     };
     let mut plan = generate(&usual, &usual_params);
     lose_logs(&mut plan, scenario.seed);
+    plan.extend(super::io_errors::generate(&usual));
     let rng = &mut fork(scenario.seed, "profile plan");
     // Other faults would mask the effect of a long fault.
     if settings.has(Feature::LongFault) || settings.has(Feature::NameOutage) {

@@ -183,6 +183,15 @@ impl Nemesis {
             Fault::WriteError { target } => {
                 injector.fail_next_write(self.running_server(*target)?, random);
             }
+            Fault::IoError {
+                target, restart, ..
+            } => {
+                let server = self.resolve(*target);
+                injector.inject_custom(server, planned, random)?;
+                if let Some(restart) = restart {
+                    self.server_mut(server).restart_on_error = Some((*restart, end_ns));
+                }
+            }
             Fault::ReadError { target, .. }
             | Fault::BitRot { target }
             | Fault::Action { target, .. }
@@ -328,6 +337,7 @@ impl Nemesis {
             | Fault::SlowCpu { .. }
             | Fault::FsyncError { .. }
             | Fault::WriteError { .. }
+            | Fault::IoError { .. }
             | Fault::ReadError { .. }
             | Fault::BitRot { .. }
             | Fault::DiskFull { .. }

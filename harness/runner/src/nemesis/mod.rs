@@ -23,7 +23,7 @@ pub use fault_injector::{Adjustment, Condition, Corruption, Endpoint, FaultInjec
 pub use world::{ServerFaults, WorldFaultInjector};
 
 use crate::SystemParams;
-use crate::plan::{CrashPoint, Fault, FaultKind, KillMode, PlannedFault, Target};
+use crate::plan::{CrashPoint, Fault, FaultKind, KillMode, PlannedFault, Restart, Target};
 use crate::scenario::Scenario;
 use corruption_budget::CorruptionBudget;
 use gamekeeper_io::time::NS_PER_MS;
@@ -50,7 +50,7 @@ pub struct Health {
     pub links: BTreeSet<(u16, LinkFault)>,
     /// No client is partitioned from the server.
     pub reaches_clients: bool,
-    /// The number of times that the server's connections were broken.
+    /// The number of times that the server's connections were broken, or may have been.
     pub breaks: u64,
 }
 
@@ -149,6 +149,8 @@ struct TrackedServer {
     /// The epoch in which the server leads.
     leading: Option<u64>,
     armed: Option<Armed>,
+    /// The restart that follows the server's next I/O error, and when that rule ends, in ns.
+    restart_on_error: Option<(Restart, u64)>,
     breaks: u64,
 }
 
@@ -383,6 +385,22 @@ impl Nemesis {
         self.kill(server, KillMode::Crash, 0, start_ns, injector);
     }
 
+    /// Records that a disk operation has failed with `EIO`, and schedules the restart that a
+    /// [`Fault::IoError`] has requested.
+    pub fn observe_io_error(&mut self, now_ns: u64, server: u16) {
+        let tracked = self.server_mut(server);
+        // A server that survives the error may have to abandon a transfer from another server.
+        tracked.breaks += 1;
+        if let Some((Restart { mode, delay_ms }, until_ns)) = tracked.restart_on_error.take()
+            && now_ns < until_ns
+        {
+            let target = Target::Server(server);
+            let down_ms = self.restart_ns / NS_PER_MS;
+            let kill = PlannedFault::new(now_ns / NS_PER_MS, down_ms, Fault::Kill { target, mode });
+            self.schedule_fault(now_ns + delay_ms * NS_PER_MS, kill);
+        }
+    }
+
     /// Kills a server that has stopped at its armed crash point.
     pub fn observe_crash_point(
         &mut self,
@@ -441,6 +459,7 @@ impl Nemesis {
         // then elect a leader with only their durable state.
         let power_fails = !dead.is_empty() && rng.chance(500);
         for server in self.all() {
+            self.server_mut(server).restart_on_error = None;
             if self.server_mut(server).armed.take().is_some() {
                 self.skip(FaultKind::KillAt, NOT_REACHED);
             }

@@ -1,8 +1,9 @@
 //! Injects faults into the simulated world.
 
 use super::{Adjustment, Condition, Corruption, Endpoint, FaultInjector};
-use crate::plan::{CrashPoint, KillMode};
+use crate::plan::{CrashPoint, DiskOperation, Fault, KillMode, PlannedFault};
 use crate::scenario::DRIFT_PPM_MAX;
+use gamekeeper_io::time::NS_PER_MS;
 use gamekeeper_reports::rundir::TraceKind;
 use gamekeeper_world::{DiskControl, DiskFault, DiskImage, HostId, World};
 use std::collections::BTreeMap;
@@ -16,7 +17,7 @@ const SPARE_BYTES_MAX: u64 = 2048;
 
 /// Faults that require knowledge of the processes and files of the system under test.
 pub trait ServerFaults {
-    /// The name prefix of log files. Sync and write errors are injected into these files.
+    /// The name prefix of log files. `fsync-error` and `write-error` hit these files.
     const LOG_PREFIX: &'static str;
 
     /// Arms a crash point, or disarms it if `point` is `None`. When the server has stopped there,
@@ -227,12 +228,29 @@ impl<F: ServerFaults> FaultInjector for WorldFaultInjector<F> {
     }
 
     fn fail_next_write(&mut self, server: u16, random: u64) {
-        let fault = if random.is_multiple_of(2) {
-            DiskFault::WriteError
-        } else {
-            DiskFault::ShortWrite
-        };
+        let fault = disk_fault(DiskOperation::Write, random);
         self.disk(server).arm(fault, F::LOG_PREFIX);
+    }
+
+    fn inject_custom(
+        &mut self,
+        server: u16,
+        planned: &PlannedFault,
+        random: u64,
+    ) -> Result<(), &'static str> {
+        let Fault::IoError {
+            operation,
+            file,
+            after,
+            ..
+        } = &planned.fault
+        else {
+            return Err("the system does not implement this fault");
+        };
+        let fault = disk_fault(*operation, random);
+        let until_ns = self.world.now_ns() + planned.for_ms * NS_PER_MS;
+        self.disk(server).arm_until(fault, file, *after, until_ns);
+        Ok(())
     }
 
     fn corrupt(&mut self, server: u16, corruption: Corruption, random: u64) -> bool {
@@ -279,5 +297,22 @@ impl<F: ServerFaults> FaultInjector for WorldFaultInjector<F> {
 
     fn suspend_invariants(&mut self) {
         self.server_faults.suspend_invariants();
+    }
+}
+
+/// Chooses how an operation fails.
+fn disk_fault(operation: DiskOperation, random: u64) -> DiskFault {
+    match operation {
+        DiskOperation::Write if random.is_multiple_of(2) => DiskFault::WriteError,
+        DiskOperation::Write => DiskFault::ShortWrite,
+        DiskOperation::SyncDirectory => DiskFault::SyncDirError,
+        DiskOperation::Create => DiskFault::CreateError,
+        DiskOperation::Sync => DiskFault::SyncError,
+        DiskOperation::Truncate => DiskFault::TruncateError,
+        DiskOperation::Rename => DiskFault::RenameError,
+        DiskOperation::Delete => DiskFault::DeleteError,
+        DiskOperation::Read => DiskFault::ReadError,
+        DiskOperation::List => DiskFault::ListError,
+        DiskOperation::Space => DiskFault::SpaceError,
     }
 }

@@ -302,6 +302,7 @@ impl PlanGenerator {
             | Fault::CrashLoop { .. }
             | Fault::KillAt { .. }
             | Fault::Pause { .. }
+            | Fault::IoError { .. }
             | Fault::DiskFull { .. }
             | Fault::SlowDisk { .. }
             | Fault::StuckDisk { .. }
@@ -422,6 +423,7 @@ impl PlanGenerator {
             | FaultKind::NameOutage
             | FaultKind::Stall
             | FaultKind::SlowCpu
+            | FaultKind::IoError
             | FaultKind::ReadError
             | FaultKind::BitRot
             | FaultKind::Rollback

@@ -9,9 +9,11 @@
 
 pub mod generate;
 mod interruption;
+mod io_error;
 mod stall;
 
 pub use interruption::{Interruption, StepFault};
+pub use io_error::{DiskOperation, Restart};
 pub use stall::StallPlace;
 
 use serde::{Deserialize, Serialize};
@@ -280,6 +282,20 @@ pub enum Fault {
     FsyncError { target: Target },
     /// The next write to the log fails, possibly after a partial write (row D6).
     WriteError { target: Target },
+    /// One disk operation within the duration fails with `EIO`, even if the server restarts first
+    /// (rows D5 and D6).
+    IoError {
+        target: Target,
+        operation: DiskOperation,
+        /// The beginning of the file's name. By default, any file matches.
+        #[serde(default, skip_serializing_if = "String::is_empty")]
+        file: String,
+        /// The number of matching operations that succeed before.
+        #[serde(default)]
+        after: u64,
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        restart: Option<Restart>,
+    },
     /// A read fails with `EIO`, even if the server restarts first.
     ReadError {
         target: Target,
@@ -372,6 +388,7 @@ impl FaultKind {
     pub fn is_custom(self) -> bool {
         match self {
             FaultKind::ReadError
+            | FaultKind::IoError
             | FaultKind::BitRot
             | FaultKind::Action
             | FaultKind::Stall
@@ -446,6 +463,7 @@ impl Fault {
             | Fault::Pause { .. } => Family::Process,
             Fault::FsyncError { .. }
             | Fault::WriteError { .. }
+            | Fault::IoError { .. }
             | Fault::ReadError { .. }
             | Fault::BitRot { .. }
             | Fault::DiskFull { .. }
@@ -510,6 +528,7 @@ impl Fault {
             | Fault::Terminate { target }
             | Fault::FsyncError { target }
             | Fault::WriteError { target }
+            | Fault::IoError { target, .. }
             | Fault::ReadError { target, .. }
             | Fault::BitRot { target }
             | Fault::DiskFull { target }

@@ -246,6 +246,23 @@ fn check_parameters(key: &str, fault: &Fault, problems: &mut Problems) {
             within("times", times, 1, KILLS_MAX);
             within("up_ms", up_ms, 0, MS_MAX);
         }
+        Fault::IoError {
+            operation,
+            ref file,
+            restart,
+            ..
+        } => {
+            within(
+                "restart.delay_ms",
+                restart.map_or(0, |it| it.delay_ms),
+                0,
+                MS_MAX,
+            );
+            if !operation.has_file() && !file.is_empty() {
+                let what = "must be omitted, because the operation is on the whole directory";
+                problems.add(format!("{key}.file"), what);
+            }
+        }
         Fault::ReadError { times, .. } => within("times", times, 1, u64::MAX),
         Fault::LatencySpike { extra_us, .. }
         | Fault::SlowDisk { extra_us, .. }
@@ -396,6 +413,7 @@ fn needs_duration(fault: &Fault) -> bool {
         | Fault::Pause { .. }
         | Fault::Stall { .. }
         | Fault::SlowCpu { .. }
+        | Fault::IoError { .. }
         | Fault::DiskFull { .. }
         | Fault::SlowDisk { .. }
         | Fault::StuckDisk { .. }

@@ -66,23 +66,40 @@ impl DiskControl {
 
     /// Injects `fault` into the next matching operation on a file whose name starts with `prefix`.
     pub fn arm(&self, fault: DiskFault, prefix: &str) {
+        self.arm_until(fault, prefix, 0, NEVER);
+    }
+
+    /// Like [`DiskControl::arm`], but the first `spared` matching operations succeed, and so do all
+    /// from the true time `until_ns` on.
+    pub fn arm_until(&self, fault: DiskFault, prefix: &str, spared: u64, until_ns: u64) {
         self.with(|directory, env| {
             Self::trace(env, self.host, format_args!("{fault:?} on {prefix}*"));
             let of = match prefix {
                 "" => String::new(),
                 _ => format!(" of {prefix}*"),
             };
-            let text = match fault {
+            let mut text = match fault {
                 DiskFault::SyncError => format!("the next fsync{of} fails"),
                 DiskFault::SyncDirError => "the next fsync of the directory fails".into(),
                 DiskFault::WriteError => format!("the next write{of} fails"),
                 DiskFault::ShortWrite => format!("the next write{of} fails after a partial write"),
                 DiskFault::ReadError => format!("the next read{of} fails"),
+                DiskFault::CreateError => format!("the next creation{of} fails"),
+                DiskFault::TruncateError => format!("the next truncation{of} fails"),
+                DiskFault::RenameError => format!("the next rename{of} fails"),
+                DiskFault::DeleteError => format!("the next deletion{of} fails"),
+                DiskFault::ListError => "the next listing of the directory fails".into(),
+                DiskFault::SpaceError => "the next measurement of the free space fails".into(),
             };
+            if spared > 0 {
+                text += &format!(", after {spared} that succeed");
+            }
             self.log(env, TraceKind::DiskFault, &text);
             directory.armed.push(Armed {
                 fault,
                 prefix: prefix.to_string(),
+                spared,
+                until_ns,
             });
         });
     }

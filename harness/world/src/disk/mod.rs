@@ -63,11 +63,24 @@ pub enum DiskFault {
     /// A write fails after writing a prefix of the data (row D6).
     ShortWrite,
     ReadError,
+    // The following operations fail without any effect.
+    CreateError,
+    TruncateError,
+    /// Matches the old name of the file.
+    RenameError,
+    DeleteError,
+    ListError,
+    /// The measurement of the free space fails.
+    SpaceError,
 }
 
 struct Armed {
     fault: DiskFault,
     prefix: String,
+    /// The number of matching operations that still succeed.
+    spared: u64,
+    /// The true time at which the fault is dropped if no operation has hit it.
+    until_ns: u64,
 }
 
 struct Queued {
@@ -272,6 +285,7 @@ impl Directory {
 
     fn execute_op(&mut self, env: &mut Env<'_>, at_ns: u64, queued: Queued) {
         let key = self.key.and(queued.number).and(7);
+        self.armed.retain(|armed| at_ns < armed.until_ns);
         let result = self.perform(&queued.request.op, key).map_err(disk_error);
         let code = match &result {
             Ok(_) => 0,
@@ -286,6 +300,11 @@ impl Directory {
     }
 
     fn perform(&mut self, op: &DiskOp, key: Key) -> Result<DiskValue, Error> {
+        if let Some((fault, file)) = fault_without_effect(op)
+            && self.take_armed_fault(fault, file)
+        {
+            return Err(Error::Io);
+        }
         match op {
             DiskOp::Create { file } => self.create(file),
             DiskOp::Write { file, offset, data } => {
@@ -403,6 +422,10 @@ impl Directory {
     fn take_armed_fault(&mut self, fault: DiskFault, file: &str) -> bool {
         let waits = |armed: &Armed| armed.fault == fault && file.starts_with(&armed.prefix);
         match self.armed.iter().position(waits) {
+            Some(index) if self.armed[index].spared > 0 => {
+                self.armed[index].spared -= 1;
+                false
+            }
             Some(index) => {
                 self.armed.remove(index);
                 self.faults_hit += 1;
@@ -465,6 +488,19 @@ impl Directory {
     /// Drops the waker, which keeps a task alive.
     pub(super) fn clear(&mut self) {
         self.waiter.forget();
+    }
+}
+
+/// The fault that makes `op` fail whatever the disk contains, and the name that it must match.
+fn fault_without_effect(op: &DiskOp) -> Option<(DiskFault, &str)> {
+    match op {
+        DiskOp::Create { file } => Some((DiskFault::CreateError, file)),
+        DiskOp::Truncate { file, .. } => Some((DiskFault::TruncateError, file)),
+        DiskOp::Rename { from, .. } => Some((DiskFault::RenameError, from)),
+        DiskOp::Delete { file } => Some((DiskFault::DeleteError, file)),
+        DiskOp::List => Some((DiskFault::ListError, "")),
+        DiskOp::Space => Some((DiskFault::SpaceError, "")),
+        DiskOp::Write { .. } | DiskOp::Sync { .. } | DiskOp::SyncDir | DiskOp::Read { .. } => None,
     }
 }
 
