@@ -146,9 +146,10 @@ impl Exemptions {
 
     /// Records the exemptions that the generator, the workloads and the checker apply.
     pub fn grant_implied(&self, scenario: &Scenario, history: &History) {
-        use WorkloadKind::{Costly, Hostile, ReadOnly};
+        use WorkloadKind::{Costly, Hostile, Logins, ReadOnly};
         let mut workloads = scenario.settings.workloads.iter();
-        let is_unrecorded = workloads.any(|it| matches!(it.kind, Costly | Hostile | ReadOnly));
+        let is_unrecorded =
+            workloads.any(|it| matches!(it.kind, Costly | Hostile | Logins | ReadOnly));
         self.grant_if(is_unrecorded, Exemption::UnrecordedClients);
         self.grant_if(needs_large_limits(scenario), Exemption::RaisedLimits);
         let mut pending: BTreeMap<_, (&Op, u64)> = BTreeMap::new();

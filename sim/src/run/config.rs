@@ -16,7 +16,7 @@ use gamekeeper_core::service::reconfig::MemberConfig;
 use gamekeeper_core::service::{ServiceConfig, TimeoutBounds};
 use gamekeeper_server::HostConfig;
 use gamekeeper_server::peer_auth::{Login, PeerAuth};
-use gamekeeper_workload::{Server, WorkloadSpec, super_identity};
+use gamekeeper_workload::{SASL_USERS, Server, WorkloadSpec, super_identity};
 use gamekeeper_world::random::{RandomStream, fork};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
@@ -111,6 +111,12 @@ pub fn server_config(
             leader_serves: !scenario.settings.has(Feature::LeaderDoesNotServe),
             accounts: Accounts {
                 super_digest: Some(super_identity().id.to_string()),
+                passwords: SASL_USERS
+                    .map(|(user, password)| (user.into(), password.into()))
+                    .into(),
+                secret: fork(scenario.seed, &format!("secret {label}"))
+                    .word()
+                    .into(),
                 ..Accounts::default()
             },
             members: member_config,

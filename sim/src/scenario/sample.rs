@@ -17,6 +17,9 @@ const STEPS_PER_S: (u64, u64) = (8, 14);
 /// The label of the hostile clients' random stream. Changing it changes the run of every seed.
 const HOSTILE: &str = "raw";
 
+/// Share of the seeds in which a client logs in with DIGEST-MD5.
+const LOGINS_PERMILLE: u64 = 200;
+
 /// The largest initial epoch. It leaves enough epochs for a run before zxids become negative.
 pub(super) const EPOCH_MAX: u64 = 0x7fff_f000;
 /// Minimum number of voters in a scenario without an operator plan.
@@ -187,6 +190,16 @@ fn workloads(seed: u64) -> Vec<Workload> {
                 ..workloads[0].clone()
             });
         }
+    }
+    if fork(seed, "logins").chance(LOGINS_PERMILLE) {
+        // The pauses are long, because each step takes a session and several requests.
+        workloads.push(Workload {
+            kind: WorkloadKind::Logins,
+            clients: 1,
+            think_ms_min: 500,
+            think_ms_max: 5_000,
+            ..Workload::default()
+        });
     }
     workloads
 }

@@ -36,6 +36,9 @@ pub enum WorkloadKind {
     SyncReader,
     /// A client that also accepts servers in read-only mode. It is not recorded in the history.
     ReadOnly,
+    /// Logins with DIGEST-MD5, which are not recorded in the history. The servers must know
+    /// [`SASL_USERS`](crate::SASL_USERS).
+    Logins,
     /// `reconfig` requests from one client. Gamekeeper only.
     Members,
     /// Nodes that only one client uses, with quotas. Gamekeeper only, because other servers do not

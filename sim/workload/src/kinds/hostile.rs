@@ -62,7 +62,7 @@ impl fmt::Display for SentRequest {
     }
 }
 
-fn error_name(code: i32) -> String {
+pub(super) fn error_name(code: i32) -> String {
     match ErrorCode::from_wire(code) {
         Some(known) => format!("{known:?} ({code})"),
         None => format!("error {code}"),

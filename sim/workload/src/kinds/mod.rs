@@ -7,6 +7,7 @@ mod caches;
 pub(crate) mod costly;
 mod hostile;
 mod lock;
+pub(crate) mod logins;
 pub(crate) mod members;
 pub(crate) mod mix;
 mod multi;
@@ -36,6 +37,7 @@ pub(crate) async fn work<R: Runtime>(actor: &mut Actor<R>) {
         WorkloadKind::Caches => caches::work(actor).await,
         WorkloadKind::Reader | WorkloadKind::SyncReader => reader::work(actor).await,
         WorkloadKind::ReadOnly => read_only::work(actor).await,
+        WorkloadKind::Logins => logins::work(actor).await,
         WorkloadKind::Members => members::work(actor).await,
         WorkloadKind::Private => private::work(actor).await,
         WorkloadKind::Costly => costly::work(actor).await,

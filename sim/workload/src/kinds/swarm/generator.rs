@@ -73,7 +73,7 @@ enum Scheme {
     Digest,
     Auth,
     Ip,
-    /// `sasl` and `x509`, which no simulated client has, and an unknown scheme.
+    /// `sasl` and `x509`, which no client of a swarm has, and an unknown scheme.
     Unmatched,
 }
 
