@@ -27,6 +27,7 @@ const INVARIANTS: &[(&str, &str, &str)] = &[
     ("EnsembleIsolation", "a replica accepts no epoch and no data from another ensemble", "a handshake that does not compare ensemble ids"),
     ("SingleEnsemble", "a server never bootstraps a second ensemble while a reachable ensemble lists it as a member", "an empty server that trusts a stale zoo.cfg"),
     ("CopyIsolation", "an ensemble restored from a backup with its own zoo.cfg never dials the original ensemble or vice versa, and a server that inherits an address of another deployment does not join it", "addresses from the log that override those of zoo.cfg"),
+    ("RemovedServer", "a member that has applied the removal of a server sends it no later data, until the server is asked to return", "a configuration that forgets an earlier removal, or a learner that is dismissed too late"),
     ("NoFalseDuplicate", "a server is rejected as a duplicate only if a second process of its deployment has its id", "a server of another deployment that was trusted because it responded at a member's old address"),
     ("ReconfigReply", "every reconfig request gets its own reply, which says whether it took effect", "a request that was resent, or a reply matched to another write"),
     ("ReadableByRelease", "no server receives or stores data that its release cannot read, or that would prevent a rollback before the operator has confirmed the upgrade", "a format that does not depend on the feature level, or a learner whose release is not checked"),

@@ -7,6 +7,7 @@ use super::message_counts::MessageCounts;
 use super::peer_checks::PeerChecks;
 use super::reconfig_checks::ReconfigChecks;
 use super::releases::ReleaseChecks;
+use super::removed_servers::RemovalCheck;
 use super::run_state::{RunStateHandle, Signal};
 use super::server_io::ServerIo;
 use super::server_log::ServerLog;
@@ -166,6 +167,7 @@ impl WorldBuilder {
             peer_checks: PeerChecks::new(server, state.clone()),
             sync_checks,
             reconfig_checks: ReconfigChecks::new(server, state.clone()),
+            removal_check: RemovalCheck::new(server, state.clone()),
             watch_checks: WatchChecks::new(server, state.clone(), watch_limits),
             release_checks: ReleaseChecks::new(server, state.clone(), level_max),
             runtime: runtime.clone(),

@@ -22,6 +22,7 @@
 //! | `causes`, `client_promises` | what clients may observe, given the faults and actions so far |
 //! | `healthy_learners`, `sync_checks` | liveness: learners catch up, and the leader retains what they need |
 //! | `reconfig_checks`, `watch_checks` | the state justifies each rejection |
+//! | `removed_servers` | a removed server receives no data |
 //! | `session_timeouts` | liveness: sessions expire neither late nor early |
 //! | `hindrances` | why a server holds back requests, for liveness reports |
 //! | `leaks` | what servers may keep in memory for clients |
@@ -68,6 +69,7 @@ mod phases;
 mod reconfig_checks;
 mod rejoin_check;
 pub mod releases;
+mod removed_servers;
 pub mod run_state;
 pub mod server_io;
 pub mod server_log;

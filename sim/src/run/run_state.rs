@@ -10,6 +10,7 @@ use super::hindrances::Onset;
 use super::last_copies::LastCopies;
 use super::reconfig_checks::ReconfigLedger;
 use super::rejoin_check::RejoinCheck;
+use super::removed_servers::MembershipHistory;
 use super::service_checks::Ledger;
 use super::sync_checks::SyncProgress;
 use crate::exemption::{Exemption, Exemptions};
@@ -19,7 +20,9 @@ use crate::invariants::ensembles::Ensembles;
 use crate::invariants::{EventSource, Invariant, Violation};
 use bytes::Bytes;
 use gamekeeper_core::base::event::{DiskCondition, Notice, Role};
-use gamekeeper_core::base::{Epoch, Event, FeatureLevel, Input, Probe, ServerId, SessionId, Zxid};
+use gamekeeper_core::base::{
+    EnsembleId, Epoch, Event, FeatureLevel, Input, Probe, ServerId, SessionId, Zxid,
+};
 use gamekeeper_reports::rundir::{self, Evidence, normalize};
 use gamekeeper_server::Flow;
 use gamekeeper_world::{World, lock};
@@ -168,6 +171,7 @@ pub struct RunState {
     pub(super) later_releases_rejected: u64,
     pub(super) ledger: Ledger,
     pub(super) reconfigs: ReconfigLedger,
+    pub(super) memberships: BTreeMap<EnsembleId, MembershipHistory>,
     /// The servers that have served without a fault for as long as an election may take, each with
     /// the epoch of its healthy leader.
     pub(super) settled: BTreeMap<ServerId, Epoch>,

@@ -7,6 +7,7 @@ use super::message_counts::MessageCounts;
 use super::peer_checks::PeerChecks;
 use super::reconfig_checks::ReconfigChecks;
 use super::releases::ReleaseChecks;
+use super::removed_servers::RemovalCheck;
 use super::server_io::ServerIo;
 use super::service_checks::ServiceChecks;
 use super::session_timeouts::LeaderMonitor;
@@ -33,6 +34,7 @@ pub struct SimMachine {
     pub peer_checks: PeerChecks,
     pub sync_checks: SyncChecks,
     pub reconfig_checks: ReconfigChecks,
+    pub removal_check: RemovalCheck,
     pub watch_checks: WatchChecks,
     pub release_checks: ReleaseChecks,
     /// Provides the true time, which the server does not know.
@@ -112,6 +114,7 @@ impl Machine for SimMachine {
         self.sync_checks.step(now_ns, &input, &self.server, out);
         self.reconfig_checks
             .step(now.mono, &input, &self.server, out);
+        self.removal_check.step(&input, &self.server, out);
         self.watch_checks.step(&input, &self.server, out);
         self.leaks.step(now_ns, &input, &self.server);
         self.hindrances

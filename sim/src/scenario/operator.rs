@@ -104,7 +104,11 @@ pub enum Action {
     /// Turns a voter into an observer, or an observer into a voter.
     ChangeRole { target: Target },
     /// Starts a removed server with its old data and file, while all members restart.
-    StartRemoved {},
+    StartRemoved {
+        /// Starts every removed server instead of one.
+        #[serde(default)]
+        all: bool,
+    },
     /// Gives a server a new host name, and edits the files one at a time.
     Move { target: Target },
     /// Moves a server, and gives its old address to a server of another deployment before the
@@ -292,6 +296,14 @@ pub(super) fn generate_plan(scenario: &mut Scenario, is_set: &dyn Fn(&str) -> bo
         at_ms += rng.range(pause_ms / 4, pause_ms * 7 / 4);
     }
     undo_removals(&mut fork(scenario.seed, "undo"), &mut operator.plan);
+    let rotation = &mut fork(scenario.seed, "rotation");
+    // Each change by files takes a rolling restart, which leaves little time for other actions.
+    if rotation.chance(if operator.reconfig_enabled { 250 } else { 50 }) {
+        operator
+            .plan
+            .extend(generate_rotation(rotation, cluster, faults_ms));
+        operator.plan.sort_by_key(|planned| planned.at_ms);
+    }
     let upgrades = &mut fork(scenario.seed, "upgrades");
     if upgrades.chance(UPGRADE_PERMILLE) {
         if !is_set("operator.previous_release") {
@@ -331,6 +343,30 @@ fn undo_removals(rng: &mut RandomStream, plan: &mut Vec<PlannedAction>) {
     }
 }
 
+/// Generates a move to other machines: the operator adds several voters, removes as many one at a
+/// time, and starts the old machines again. Independent actions seldom leave several servers removed.
+fn generate_rotation(
+    rng: &mut RandomStream,
+    cluster: Cluster,
+    faults_ms: u64,
+) -> Vec<PlannedAction> {
+    let count = rng.pick(&[2, 2, 3]);
+    let absentee = false;
+    let mut actions = vec![Action::Add { count, absentee }];
+    actions.extend((0..count).map(|_| Action::Remove {
+        target: generate_target(rng, cluster),
+        count: 1,
+        stop_first: rng.chance(400),
+    }));
+    actions.push(Action::StartRemoved {
+        all: rng.chance(700),
+    });
+    let at_ms = rng.range(0, faults_ms / 2);
+    let aim = None;
+    let planned = |action| PlannedAction { at_ms, action, aim };
+    actions.into_iter().map(planned).collect()
+}
+
 /// True if the scenario file has values that depend on the size of the cluster.
 pub(super) fn names_servers(is_set: &dyn Fn(&str) -> bool) -> bool {
     let pins_clients = (0..16).any(|index| is_set(&format!("workloads[{index}].servers")));
@@ -357,16 +393,23 @@ fn opening(rng: &mut RandomStream, cluster: Cluster) -> Vec<Action> {
         ],
         2 => vec![remove(Target::Leader, false)],
         _ if rng.chance(500) => vec![Action::CorruptCandidate {}],
-        _ => vec![remove(Target::Follower(1), true), Action::StartRemoved {}],
+        _ => vec![
+            remove(Target::Follower(1), true),
+            Action::StartRemoved { all: false },
+        ],
+    }
+}
+
+fn generate_target(rng: &mut RandomStream, cluster: Cluster) -> Target {
+    match rng.below(3) {
+        0 => Target::Leader,
+        1 => Target::Follower(rng.range(1, 4) as u16),
+        _ => Target::Server(rng.range(1, cluster.servers().max(1).into()) as u16),
     }
 }
 
 pub(super) fn generate_action(rng: &mut RandomStream, cluster: Cluster) -> Action {
-    let target = match rng.below(3) {
-        0 => Target::Leader,
-        1 => Target::Follower(rng.range(1, 4) as u16),
-        _ => Target::Server(rng.range(1, cluster.servers().max(1).into()) as u16),
-    };
+    let target = generate_target(rng, cluster);
     let count = rng.pick(&[1, 1, 2]);
     let absentee = rng.chance(250);
     let stop_first = rng.chance(400);
@@ -387,7 +430,7 @@ pub(super) fn generate_action(rng: &mut RandomStream, cluster: Cluster) -> Actio
         (8, Action::Add { count, absentee }),
         (7, remove),
         (3, Action::ChangeRole { target }),
-        (3, Action::StartRemoved {}),
+        (3, Action::StartRemoved { all: count > 1 }),
         (3, Action::Move { target }),
         (3, Action::ReuseAddress { target, restored }),
         (1, Action::MoveAll {}),

@@ -79,7 +79,7 @@ impl Situation<'_> {
                 stop_first,
             } => self.remove(self.member(target), count, stop_first),
             Action::ChangeRole { target } => self.change_role(self.member(target)),
-            Action::StartRemoved {} => self.start_removed(),
+            Action::StartRemoved { all } => self.start_removed(all),
             Action::ReplaceDisk { target } => self.replace_disk(self.member(target)),
             Action::Standalone {
                 target,
@@ -284,14 +284,18 @@ impl Situation<'_> {
         steps
     }
 
-    fn start_removed(&mut self) -> Steps {
+    fn start_removed(&mut self, all: bool) -> Steps {
         let mut removed = self.outsiders();
         removed.retain(|id| self.state.statuses[id].process > 0 && self.nemesis.is_stopped(id.0));
-        let server = *removed
-            .first()
-            .ok_or(Obstacle::Lasting("no removed server is stopped"))?;
-        let restart_all = Step::Inject(CRASH_ALL, self.rng.log_range(5, 300));
-        Ok(vec![restart_all, Step::Start(server)])
+        if removed.is_empty() {
+            return Err(Obstacle::Lasting("no removed server is stopped"));
+        }
+        if !all {
+            removed.truncate(1);
+        }
+        let mut steps = vec![Step::Inject(CRASH_ALL, self.rng.log_range(5, 300))];
+        steps.extend(removed.into_iter().map(Step::Start));
+        Ok(steps)
     }
 
     fn move_one(&mut self, server: ServerId) -> Vec<Step> {

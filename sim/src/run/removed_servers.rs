@@ -1,0 +1,172 @@
+//! `RemovedServer`: a member that has applied the removal of a server sends that server no later
+//! transaction and no later snapshot, until the server is asked to return.
+//!
+//! The removals are derived from the members of successive committed configurations. The list of
+//! removed servers that a configuration carries is under test, and is not used.
+
+use super::run_state::{RunState, RunStateHandle};
+use super::server_monitor::STATUS;
+use bytes::Bytes;
+use gamekeeper_core::base::{LinkId, ServerId, Zxid};
+use gamekeeper_core::members::Configuration;
+use gamekeeper_core::replication::zab::{Zab, message::Message, wire};
+use gamekeeper_core::server::{Input, Output, Server};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The current and former members of one ensemble.
+#[derive(Debug, Default)]
+pub struct MembershipHistory {
+    /// The zxid of the last configuration that any server has applied.
+    configured_at: Zxid,
+    members: BTreeSet<ServerId>,
+    /// For each former member, the zxid of the first configuration without it.
+    removed_at: BTreeMap<ServerId, Zxid>,
+}
+
+impl MembershipHistory {
+    fn record(&mut self, applied: &Configuration) {
+        if applied.zxid <= self.configured_at {
+            return;
+        }
+        let members = members_of(applied);
+        for server in self.members.difference(&members) {
+            self.removed_at.insert(*server, applied.zxid);
+        }
+        self.removed_at.retain(|id, _| !members.contains(id));
+        self.members = members;
+        self.configured_at = applied.zxid;
+    }
+}
+
+struct Link {
+    peer: ServerId,
+    /// The last status message that has arrived on the link.
+    status: Option<Bytes>,
+}
+
+/// The check of one process.
+pub struct RemovalCheck {
+    server: ServerId,
+    state: RunStateHandle,
+    links: BTreeMap<LinkId, Link>,
+    /// The last zxid that the server had applied before this step, if it did not serve then. A new
+    /// leader may learn only at the end of a step that a removal is committed.
+    applied_before: Option<Zxid>,
+}
+
+impl RemovalCheck {
+    pub fn new(server: ServerId, state: RunStateHandle) -> RemovalCheck {
+        RemovalCheck {
+            server,
+            state,
+            links: BTreeMap::new(),
+            applied_before: Some(Zxid::ZERO),
+        }
+    }
+
+    /// Call this after each step.
+    pub fn step(&mut self, input: &Input, server: &Server, outputs: &[Output]) {
+        match input {
+            Input::LinkUp { link, peer, .. } => {
+                let peer = *peer;
+                self.links.insert(*link, Link { peer, status: None });
+            }
+            Input::LinkMessage { link, message } if message.first() == Some(&STATUS) => {
+                if let Some(link) = self.links.get_mut(link) {
+                    link.status = Some(message.clone());
+                }
+            }
+            _ => {}
+        }
+        if let Some(what) = self.find_leak(server, outputs) {
+            self.state.violated_by(self.server, "RemovedServer", what);
+        }
+        if let Input::LinkDown { link } = input {
+            self.links.remove(link);
+        }
+        for output in outputs {
+            if let Output::LinkClose { link } = output {
+                self.links.remove(link);
+            }
+        }
+        self.applied_before = (!server.role().serves()).then(|| server.database().last_zxid());
+    }
+
+    fn find_leak(&self, server: &Server, outputs: &[Output]) -> Option<String> {
+        let configuration = server.database().configuration()?;
+        let ensemble = configuration.ensemble;
+        let mut state = self.state.lock();
+        state
+            .memberships
+            .entry(ensemble)
+            .or_default()
+            .record(configuration);
+        let history = &state.memberships[&ensemble];
+        if history.removed_at.is_empty() || state.invariants.is_suspended() {
+            return None;
+        }
+        let applied = self.applied_before.unwrap_or(server.database().last_zxid());
+        outputs.iter().find_map(|output| {
+            let Output::LinkSend { link, message } = output else {
+                return None;
+            };
+            let peer = self.links.get(link)?.peer;
+            let removed_at = *history.removed_at.get(&peer)?;
+            let sent = last_zxid_in(message)?;
+            let members = members_of(server.zab().and_then(Zab::configuration)?);
+            let is_leak = removed_at < sent
+                && removed_at <= applied
+                && members.contains(&self.server)
+                && !self.is_asked_to_return(peer, &members, &state);
+            is_leak.then(|| {
+                format!("sends data up to zxid {sent} to server {peer}, which was removed at zxid {removed_at}")
+            })
+        })
+    }
+
+    /// True if the operator or a client is adding `removed` again. Without `reconfigEnabled`, a
+    /// member's `zoo.cfg` that lists the server is such a request, and so is the server's restart.
+    /// `members` are those of the last configuration in this server's log.
+    fn is_asked_to_return(
+        &self,
+        removed: ServerId,
+        members: &BTreeSet<ServerId>,
+        state: &RunState,
+    ) -> bool {
+        let deployment = &state.deployment;
+        if members.contains(&removed) || deployment.desired.contains(removed) {
+            return true;
+        }
+        // Judge by what the peers have reported, because a partition can hide their edits.
+        let asks = |link: &Link| match link.status.as_ref().map(wire::decode) {
+            Some(Ok(Message::Status(status))) if link.peer == removed => !status.has_served,
+            Some(Ok(Message::Status(status))) => {
+                members.contains(&link.peer) && status.file.0.contains_key(&removed)
+            }
+            Some(_) | None => false,
+        };
+        let file = &deployment.files[&self.server];
+        !file.reconfig_enabled
+            && (file.lines.contains_key(&removed) || self.links.values().any(asks))
+    }
+}
+
+fn members_of(configuration: &Configuration) -> BTreeSet<ServerId> {
+    let sides = configuration
+        .outgoing
+        .iter()
+        .chain([&configuration.members]);
+    sides.flat_map(BTreeMap::keys).copied().collect()
+}
+
+/// The last transaction whose data a message carries or announces.
+fn last_zxid_in(message: &Bytes) -> Option<Zxid> {
+    if message.first() == Some(&STATUS) {
+        return None;
+    }
+    match wire::decode(message).ok()? {
+        Message::Propose(entries) => Some(entries.last()?.zxid),
+        Message::SnapBegin { zxid } => Some(zxid),
+        _ => None,
+    }
+}
