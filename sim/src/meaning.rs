@@ -88,6 +88,8 @@ const INVARIANTS: &[(&str, &str, &str)] = &[
     ("RejoinsBeforeListening", "a server that has lost data opens its client port only once it has caught up and, if it is a voter, has been readmitted", "a port that opens at the start, after the repair, or after a restart during the repair"),
     ("FilesComplete", "no crash or disk fault removes a file that a server needs in order to start", "a file that is deleted before its replacement is durable"),
     ("BoundedLog", "a snapshot begins after at most ten times snapCount transactions", "a snapshot that is never due"),
+    ("BoundedBatch", "a leader expires sessions and deletes their ephemeral nodes in batches of limited size", "a loop that ignores its limit"),
+    ("QuotaRate", "the nodes that a leader counts for new quotas stay within its rate limit", "a token bucket that is not charged, or that refills too quickly"),
     ("BoundedWindow", "a leader sends a learner no entries while that learner's window is full", "a synchronisation that bypasses flow control"),
     ("NothingLeft", "a server keeps no state for clients whose sessions have ended", "a table entry that is not removed when its client leaves"),
     ("DiskReserve", "a server reports low disk space only while its disk reports little free space", "a stale free-space measurement, or a low-space state that is never cleared"),

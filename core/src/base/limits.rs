@@ -1,7 +1,7 @@
 //! All limits of the core. Every queue, loop and buffer is bounded.
 
-/// Limits that depend on how much memory a server has. The simulator samples small values, so that
-/// its runs reach them.
+/// Limits on the memory and the work of a server. The simulator samples small values, so that its
+/// runs reach them.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Limits {
     /// The memory budget from which the other sizes are derived, in bytes.
@@ -49,6 +49,20 @@ pub struct Limits {
     /// Maximum number of transactions in an epoch. At this limit the leader forces a new epoch
     /// (ZOOKEEPER-1277).
     pub epoch_txns: u32,
+    /// Maximum size of the node changes in one transaction that closes a session, in bytes. Deleting
+    /// a node also changes its parent, and each change counts as the length of the node's path plus
+    /// [`CHANGE_BYTES`].
+    pub close_bytes: usize,
+    /// Maximum number of sessions that the leader starts to expire in one step.
+    pub expiries_per_step: usize,
+    /// Maximum number of container and TTL nodes that a server checks in one step.
+    pub expiry_checks_per_step: usize,
+    /// The size of the token bucket that limits the creation of quotas, in nodes. Creating a quota
+    /// is expensive because the servers must count the nodes in its subtree. If the bucket is full,
+    /// a quota can be created on a subtree of any size.
+    pub countable_nodes: usize,
+    /// The time in which that bucket regains one node, in ns.
+    pub countable_node_ns: u64,
 }
 
 /// The smallest memory budget, and the default on a host with plenty of memory, in bytes.
@@ -98,6 +112,11 @@ impl Limits {
                 unpaced_bytes: 256 << 10,
             },
             epoch_txns: u32::MAX - 1,
+            close_bytes: 512 << 10,
+            expiries_per_step: 1000,
+            expiry_checks_per_step: 1000,
+            countable_nodes: 2_000_000,
+            countable_node_ns: 1000,
         }
     }
 
@@ -337,27 +356,14 @@ pub const fn delivery_bytes(step_work: usize) -> usize {
     step_work / 256
 }
 
-/// Maximum size of the node changes in one transaction that closes a session. Each change counts as
-/// the length of its path plus [`CHANGE_BYTES`].
-pub const CLOSE_BYTES_MAX: usize = 512 << 10;
+/// Overhead charged for each node change, in bytes; see [`Limits::close_bytes`].
 pub const CHANGE_BYTES: usize = 100;
 
-/// Maximum number of sessions that the leader starts to expire in one step.
-pub const EXPIRED_PER_STEP: usize = 1000;
-
-/// Maximum number of container and TTL nodes that the leader checks in one step, and the pause
-/// between two such steps, in ms.
-pub const EXPIRY_CHECKS_MAX: usize = 1000;
+/// The pause between two steps that check container and TTL nodes, in ms.
 pub const EXPIRY_PAUSE_MS: u64 = 20;
 
 /// Maximum depth of a path that has its own quota. Every write looks for a quota at each level.
 pub const QUOTA_DEPTH_MAX: usize = 32;
-
-/// The size of the token bucket that limits the creation of quotas, and its refill rate per ms,
-/// both in nodes. Creating a quota is expensive because the servers must count the nodes in its
-/// subtree. If the bucket is full, a quota can be created on a subtree of any size.
-pub const COUNTABLE_NODES_MAX: usize = 2_000_000;
-pub const COUNTABLE_NODES_PER_MS: usize = 1000;
 
 /// Maximum number of entries in an ACL.
 pub const ACL_ENTRIES_MAX: usize = 1000;

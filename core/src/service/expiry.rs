@@ -6,7 +6,7 @@
 //!
 //! In ZooKeeper: `ContainerManager`.
 
-use crate::base::limits::{EXPIRY_CHECKS_MAX, EXPIRY_PAUSE_MS, FRAME_BYTES_MAX};
+use crate::base::limits::{EXPIRY_PAUSE_MS, FRAME_BYTES_MAX};
 use crate::base::time::NS_PER_MS;
 use crate::base::{Mono, Zxid};
 use crate::service::tree::DataTree;
@@ -18,6 +18,8 @@ use std::sync::Arc;
 pub struct Expiry {
     /// Time between two searches, in ms.
     check_ms: u64,
+    /// Maximum number of nodes in one batch of a search.
+    batch_nodes: usize,
     /// The time at which the next batch of the search is due, and the path after which it starts.
     next: (Mono, Arc<str>),
     /// For each node, its mzxid and the time at which that mzxid was first seen.
@@ -25,9 +27,10 @@ pub struct Expiry {
 }
 
 impl Expiry {
-    pub fn new(check_ms: u64) -> Expiry {
+    pub fn new(check_ms: u64, batch_nodes: usize) -> Expiry {
         Expiry {
             check_ms,
+            batch_nodes,
             next: (Mono(0), "".into()),
             unchanged: BTreeMap::new(),
         }
@@ -45,8 +48,8 @@ impl Expiry {
         let known = self
             .unchanged
             .range((Excluded(self.next.1.clone()), Unbounded));
-        let known_end = batch_end(known.map(|(path, _)| path));
-        let listed_end = batch_end(tree.expiring_after(&self.next.1).map(|(path, _)| path));
+        let known_end = self.batch_end(known.map(|(path, _)| path));
+        let listed_end = self.batch_end(tree.expiring_after(&self.next.1).map(|(path, _)| path));
         let last = known_end.into_iter().chain(listed_end).min();
         let mut expired = Vec::new();
         let listed = tree.expiring_after(&self.next.1);
@@ -73,14 +76,14 @@ impl Expiry {
         };
         expired
     }
-}
 
-/// The last path that one step may visit; `None` if the step may visit all of them.
-fn batch_end<'a>(paths: impl Iterator<Item = &'a Arc<str>>) -> Option<Arc<str>> {
-    let mut bytes = 0;
-    let is_last = |(count, path): &(usize, &Arc<str>)| {
-        bytes += path.len();
-        *count == EXPIRY_CHECKS_MAX || bytes > FRAME_BYTES_MAX
-    };
-    (1..).zip(paths).find(is_last).map(|(_, path)| path.clone())
+    /// The last path that one step may visit; `None` if the step may visit all of them.
+    fn batch_end<'a>(&self, paths: impl Iterator<Item = &'a Arc<str>>) -> Option<Arc<str>> {
+        let mut bytes = 0;
+        let is_last = |(count, path): &(usize, &Arc<str>)| {
+            bytes += path.len();
+            *count == self.batch_nodes || bytes > FRAME_BYTES_MAX
+        };
+        (1..).zip(paths).find(is_last).map(|(_, path)| path.clone())
+    }
 }

@@ -10,7 +10,7 @@
 //!
 //! In ZooKeeper: `outstandingChanges` and `ChangeRecord`.
 
-use crate::base::limits::{COUNTABLE_NODES_MAX, QUOTA_DEPTH_MAX};
+use crate::base::limits::QUOTA_DEPTH_MAX;
 use crate::base::work::{self, Meter};
 use crate::base::{Limit, SessionId, Zxid};
 use crate::proto::ErrorCode;
@@ -93,7 +93,9 @@ impl OutstandingChanges {
             work_max: usize::MAX,
             work_begun: tree.meter().spent(),
             new_quotas: 0,
-            node_budget: COUNTABLE_NODES_MAX,
+            node_budget: usize::MAX,
+            node_budget_max: usize::MAX,
+            close_bytes_max: usize::MAX,
             enforces_quotas: false,
             rejects_growth: false,
             audit_work: 0,
@@ -231,6 +233,10 @@ pub struct Draft<'a> {
     /// The remaining budget, in nodes, for computing the usage of the quotas that this request
     /// creates.
     pub node_budget: usize,
+    /// The full budget, which suffices for a subtree of any size.
+    pub node_budget_max: usize,
+    /// See [`Limits::close_bytes`](crate::base::limits::Limits::close_bytes).
+    pub close_bytes_max: usize,
     /// Whether to reject writes that would exceed a hard quota (`enforceQuota`).
     pub enforces_quotas: bool,
     /// Whether to reject writes that grow the data, because disk space is low.
@@ -309,7 +315,7 @@ impl Draft<'_> {
         // Any outstanding change may add a node that the servers will count as well.
         self.spend(self.outstanding.records.len() * work::VISIT)?;
         self.node_budget -= nodes;
-        if nodes == allowed && allowed < COUNTABLE_NODES_MAX {
+        if nodes == allowed && allowed < self.node_budget_max {
             Err(self.reject(Limit::QuotaRate, ErrorCode::MarshallingError))
         } else {
             Ok(())

@@ -9,7 +9,7 @@
 mod quota_access;
 
 use super::outstanding_changes::{ChangeRecord, Draft};
-use crate::base::limits::{CHANGE_BYTES, CLOSE_BYTES_MAX};
+use crate::base::limits::CHANGE_BYTES;
 use crate::base::{Limit, SessionId, work};
 use crate::proto::{
     Acl, CheckRequest, CreateRequest, DeleteRequest, ErrorCode, MultiOp, SetAclRequest,
@@ -108,7 +108,7 @@ pub fn delete_container(draft: &mut Draft<'_>, path: &Arc<str>) {
 /// the oversized transaction brings servers down: ZOOKEEPER-4306.)
 fn close_session(draft: &mut Draft<'_>, session: SessionId) -> Txn {
     let mut bytes = 0;
-    let bytes_max = draft.budget.min(CLOSE_BYTES_MAX);
+    let bytes_max = draft.budget.min(draft.close_bytes_max);
     let has_capacity = |path: &&Arc<str>| {
         let is_first = bytes == 0;
         // The parent changes, too.

@@ -83,6 +83,11 @@ pub fn server_config(
                 window_bytes: narrow(sizes.learner_window_bytes),
                 sync_backlog_bytes: narrow(sizes.sync_backlog_bytes_max),
                 epoch_txns: narrow(sizes.epoch_txns_max),
+                close_bytes: narrow(sizes.close_bytes_max),
+                expiries_per_step: narrow(sizes.expiries_per_step),
+                expiry_checks_per_step: narrow(sizes.expiry_checks_per_step),
+                countable_nodes: narrow(sizes.countable_nodes_max),
+                countable_node_ns: sizes.countable_node_us * 1000,
                 watches: WatchLimits {
                     conn_bytes: narrow(sizes.conn_watch_bytes_max),
                     bytes: narrow(sizes.watch_bytes_max),

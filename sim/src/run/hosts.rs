@@ -3,6 +3,7 @@
 use super::cpu::{Cpu, WorkNs, compute};
 use super::hindrances::HindranceMonitor;
 use super::leaks::LeakCheck;
+use super::limit_checks::LimitChecks;
 use super::message_counts::MessageCounts;
 use super::peer_checks::PeerChecks;
 use super::reconfig_checks::ReconfigChecks;
@@ -162,6 +163,7 @@ impl WorldBuilder {
             message_counts,
             checks: ServiceChecks::new(server, state.clone()),
             leaks: LeakCheck::new(server, state.clone()),
+            limit_checks: LimitChecks::new(server, state.clone(), scenario.settings.sizes),
             hindrances: HindranceMonitor::new(server, state.clone()),
             leader: LeaderMonitor::new(state.clone()),
             peer_checks: PeerChecks::new(server, state.clone()),

@@ -25,6 +25,7 @@
 //! | `removed_servers` | a removed server receives no data |
 //! | `session_timeouts` | liveness: sessions expire neither late nor early |
 //! | `hindrances` | why a server holds back requests, for liveness reports |
+//! | `limit_checks` | the limits that divide a leader's work |
 //! | `leaks` | what servers may keep in memory for clients |
 //! | `service_checks` | leases, staleness, stuck disks and the length of the log, checked at each step |
 //! | [`server_monitor`] | what one server reports and sends; crash points |
@@ -58,6 +59,7 @@ mod hosts;
 mod last_copies;
 mod late_response;
 mod leaks;
+mod limit_checks;
 pub mod log_first;
 mod log_writes;
 pub mod message_counts;

@@ -8,6 +8,7 @@ use super::divergence::Inspection;
 use super::file_writes::FileWrites;
 use super::hindrances::Onset;
 use super::last_copies::LastCopies;
+use super::limit_checks::LimitLedger;
 use super::reconfig_checks::ReconfigLedger;
 use super::rejoin_check::RejoinCheck;
 use super::removed_servers::MembershipHistory;
@@ -170,6 +171,7 @@ pub struct RunState {
     /// How often a server has halted because its data is of a later release.
     pub(super) later_releases_rejected: u64,
     pub(super) ledger: Ledger,
+    pub(super) limits: LimitLedger,
     pub(super) reconfigs: ReconfigLedger,
     pub(super) memberships: BTreeMap<EnsembleId, MembershipHistory>,
     /// The servers that have served without a fault for as long as an election may take, each with

@@ -387,6 +387,12 @@ impl Monitor for ServerMonitor {
         {
             self.state.lock().ledger.committed(by.at_ns, &header, &txn);
             self.state.lock().last_copies.committed.insert(*zxid, *hash);
+            let exceeded = self.state.lock().limits.check(&header, *hash, &txn);
+            if let Some((invariant, what)) = exceeded
+                && !self.state.lock().invariants.is_suspended()
+            {
+                self.state.violated(invariant, vec![by.cite(what)]);
+            }
             let ttl = self.state.lock().ledger.check_ttl(by.at_ns, &txn);
             let close = self.state.lock().ledger.check_close(header.session, &txn);
             let reconfig = self

@@ -12,6 +12,11 @@ const CLIENTS_MAX: u64 = 256;
 const WATCH_BYTES_MIN: u64 = 64 << 10;
 /// With a smaller limit, servers reject some recorded requests, which the checker does not model.
 pub(super) const REQUEST_WORK_MIN: u64 = 512 << 10;
+/// With a smaller limit, a session with eight ephemeral nodes would not close atomically, as the
+/// checker requires.
+pub(super) const CLOSE_BYTES_MIN: u64 = 3 << 10;
+/// With smaller batches, a search for expired nodes could outlast the wait at the end of a run.
+pub(super) const EXPIRY_CHECKS_MIN: u64 = 4;
 
 /// True if the values from which faults are generated are within their limits.
 pub(crate) fn is_in_range(scenario: &Scenario) -> bool {
@@ -92,6 +97,16 @@ pub(crate) fn check(scenario: &Scenario, cluster: Cluster, problems: &mut Proble
                 REQUEST_WORK_MIN,
                 most,
             ),
+            ("close_bytes_max", s.close_bytes_max, CLOSE_BYTES_MIN, most),
+            ("expiries_per_step", s.expiries_per_step, 1, most),
+            (
+                "expiry_checks_per_step",
+                s.expiry_checks_per_step,
+                EXPIRY_CHECKS_MIN,
+                most,
+            ),
+            ("countable_nodes_max", s.countable_nodes_max, 1, 1 << 24),
+            ("countable_node_us", s.countable_node_us, 1, 60_000_000),
             ("watch_bytes_max", s.watch_bytes_max, WATCH_BYTES_MIN, most),
             (
                 "conn_watch_bytes_max",

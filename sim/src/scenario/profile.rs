@@ -575,6 +575,11 @@ fn production_sizes() -> Sizes {
         unpaced_event_bytes: limits.watches.unpaced_bytes as u64,
         step_work: limits.step_work as u64,
         request_work_max: limits.request_work as u64,
+        close_bytes_max: limits.close_bytes as u64,
+        expiries_per_step: limits.expiries_per_step as u64,
+        expiry_checks_per_step: limits.expiry_checks_per_step as u64,
+        countable_nodes_max: limits.countable_nodes as u64,
+        countable_node_us: limits.countable_node_ns / 1000,
     }
 }
 

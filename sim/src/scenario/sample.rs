@@ -1,6 +1,7 @@
 //! Generates the settings from a seed. Each part has its own random stream.
 
 use super::constraints::{client_bytes_min, link_bytes_min};
+use super::limits::{CLOSE_BYTES_MIN, EXPIRY_CHECKS_MIN};
 use super::profile::Feature;
 use super::types::Timing;
 use super::{Kind, Scenario, Settings, Sizes, Start, Workload, operator};
@@ -140,6 +141,11 @@ fn sizes(rng: &mut RandomStream) -> Sizes {
         unpaced_event_bytes: WatchLimits::default().unpaced_bytes as u64,
         step_work: rng.log_range(1 << 9, 1 << 18),
         request_work_max: Limits::default().request_work as u64,
+        close_bytes_max: rng.log_range(CLOSE_BYTES_MIN, 4 * CLOSE_BYTES_MIN),
+        expiries_per_step: rng.log_range(1, 8),
+        expiry_checks_per_step: rng.log_range(EXPIRY_CHECKS_MIN, 64),
+        countable_nodes_max: rng.log_range(4, 16),
+        countable_node_us: rng.log_range(100_000, 5_000_000),
     };
     sizes.link_backlog_bytes_max += link_bytes_min(&sizes);
     sizes.client_backlog_bytes_max += client_bytes_min(&sizes);

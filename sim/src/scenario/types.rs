@@ -212,6 +212,16 @@ pub struct Sizes {
     pub step_work: u64,
     /// Maximum work of one request.
     pub request_work_max: u64,
+    /// Maximum size of the changes in one transaction that closes a session.
+    pub close_bytes_max: u64,
+    /// Maximum number of sessions that a leader begins to expire in one step.
+    pub expiries_per_step: u64,
+    /// Maximum number of container and TTL nodes that a server checks in one step.
+    pub expiry_checks_per_step: u64,
+    /// The number of nodes that a leader may count for new quotas in a burst, and the time after
+    /// which it may count one more.
+    pub countable_nodes_max: u64,
+    pub countable_node_us: u64,
 }
 
 /// A group of clients that do the same kind of work.

@@ -325,14 +325,20 @@ impl<R: Runtime> Actor<R> {
     }
 
     /// Retries an idempotent request until the server responds, even with an error, or the actor
-    /// should stop. QuotaExceeded is retried too if the leader's disk was low in the meantime.
+    /// should stop. QuotaExceeded is retried too if the leader's disk was low in the meantime, and
+    /// so is a new quota that exceeds the leader's rate limit.
     pub(crate) async fn submit_until_response(&mut self, request: Request) {
+        let creates_quota = matches!(&request, Request::Write(WriteRequest::Create(create))
+            if create.path.ends_with("/zookeeper_stats"));
         while self.should_continue() {
             let low_disk_ns = self.recorder.low_disk_until_ns();
             match self.submit(request.clone()).await {
                 Some(Err(ClientError::Server(ErrorCode::QuotaExceeded)))
                     if self.recorder.was_disk_low_since(low_disk_ns) =>
                 {
+                    self.think().await
+                }
+                Some(Err(ClientError::Server(ErrorCode::MarshallingError))) if creates_quota => {
                     self.think().await
                 }
                 Some(Ok(_) | Err(ClientError::Server(_))) => return,

@@ -222,6 +222,15 @@ fn generate<R: Runtime>(
             let text = format!("count={count},bytes={bytes}");
             (Request::get_data(usage, false), Expected::Data(text))
         }
+        (84..90, _) => {
+            // The servers count the nodes again. If the leader's rate limit rejects that, the old
+            // quota stays, so the model is the same either way.
+            let renewal = vec![
+                requests::op_delete(usage, requests::ANY),
+                requests::op_create(usage, Bytes::new(), Mode::Persistent),
+            ];
+            (requests::multi(renewal), Expected::Anything)
+        }
         (90.., _) => {
             // Each create may fit into the quota, although both together do not.
             let paths = ["a", "b"].map(|name| format!("{root}/{name}"));

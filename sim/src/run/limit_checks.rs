@@ -1,0 +1,176 @@
+//! Invariants on the limits that divide a leader's work. A simulated tree is too small to make a
+//! leader stall, so these checks compare the leader's decisions with the scenario's limits.
+//!
+//! * `BoundedBatch`: a step begins to expire a limited number of sessions, and a transaction that
+//!   closes a session deletes a limited number of nodes.
+//! * `QuotaRate`: the subtrees that get a new quota in an epoch fit a token bucket of nodes.
+
+use super::run_state::RunStateHandle;
+use crate::scenario::Sizes;
+use gamekeeper_core::base::{Epoch, Event, Mono, ServerId, SessionId, Zxid};
+use gamekeeper_core::server::{Output, Server};
+use gamekeeper_core::txn::{Txn, TxnHeader};
+use std::collections::BTreeMap;
+use std::ops::Bound::{Included, Unbounded};
+use std::sync::Arc;
+
+/// The size of a node's change, without its path.
+const CHANGE_BYTES: usize = 100;
+
+/// The checks of one process.
+pub struct LimitChecks {
+    server: ServerId,
+    state: RunStateHandle,
+    sizes: Arc<Sizes>,
+    /// The last zxid that the server had applied before this step.
+    applied: Zxid,
+}
+
+impl LimitChecks {
+    pub fn new(server: ServerId, state: RunStateHandle, sizes: Sizes) -> LimitChecks {
+        LimitChecks {
+            server,
+            state,
+            sizes: Arc::new(sizes),
+            applied: Zxid::ZERO,
+        }
+    }
+
+    /// Call this after each step.
+    pub fn step(&mut self, now: Mono, server: &Server, outputs: &[Output]) {
+        let mut expiries = 0;
+        for output in outputs {
+            match output {
+                Output::Event(Event::SessionExpiring(_)) => expiries += 1,
+                Output::Event(Event::Proposed { zxid, hash }) => {
+                    let proposal = Proposal {
+                        at: now,
+                        applied: self.applied,
+                        sizes: self.sizes.clone(),
+                    };
+                    let ledger = &mut self.state.lock().limits;
+                    ledger.proposals.insert((*zxid, *hash), proposal);
+                }
+                _ => {}
+            }
+        }
+        self.applied = server.database().last_zxid();
+        let expiries_max = self.sizes.expiries_per_step;
+        if expiries > expiries_max {
+            let what =
+                format!("expires {expiries} sessions in one step; the limit is {expiries_max}");
+            self.state.violated_by(self.server, "BoundedBatch", what);
+        }
+    }
+}
+
+/// The state of a leader when it proposed a transaction.
+#[derive(Debug)]
+struct Proposal {
+    /// The time on the leader's clock.
+    at: Mono,
+    /// The leader had applied at least this zxid.
+    applied: Zxid,
+    sizes: Arc<Sizes>,
+}
+
+/// The checks of the committed log.
+#[derive(Debug, Default)]
+pub struct LimitLedger {
+    /// The proposals that are not committed, by zxid and checksum.
+    proposals: BTreeMap<(Zxid, u32), Proposal>,
+    /// The zxid that created each node.
+    nodes: BTreeMap<Arc<str>, Zxid>,
+    /// For each epoch, when each quota was proposed, and how many nodes were charged at least.
+    quotas: BTreeMap<Epoch, Vec<(Mono, u64)>>,
+}
+
+impl LimitLedger {
+    /// Checks a transaction at its first delivery. Returns the violated invariant and the reason.
+    pub fn check(
+        &mut self,
+        header: &TxnHeader,
+        hash: u32,
+        txn: &Txn,
+    ) -> Option<(&'static str, String)> {
+        let zxid = header.zxid;
+        let proposal = self.proposals.remove(&(zxid, hash))?;
+        let parts = match txn {
+            Txn::Multi(parts) => &parts[..],
+            single => std::slice::from_ref(single),
+        };
+        if parts.iter().any(|part| matches!(part, Txn::Error { .. })) {
+            return None;
+        }
+        let mut closed = Vec::new();
+        for part in parts {
+            match part {
+                Txn::Create(create) => {
+                    self.nodes.insert(create.path.clone(), zxid);
+                    if let Some(what) = self.check_quota(zxid, &create.path, &proposal) {
+                        return Some(("QuotaRate", what));
+                    }
+                }
+                // The earlier batches of a close belong to no session.
+                Txn::Delete { path } if header.session == SessionId::NONE => closed.push(path),
+                Txn::CloseSession { paths } => closed.extend(paths.iter().flatten()),
+                Txn::Delete { path } | Txn::DeleteContainer { path } => _ = self.nodes.remove(path),
+                _ => {}
+            }
+        }
+        for path in &closed {
+            self.nodes.remove(*path);
+        }
+        check_close(zxid, &closed, proposal.sizes.close_bytes_max)
+            .map(|what| ("BoundedBatch", what))
+    }
+
+    /// Checks every interval that ends with the creation of `path`, if that creates a quota.
+    fn check_quota(&mut self, zxid: Zxid, path: &str, proposal: &Proposal) -> Option<String> {
+        let root = path
+            .strip_prefix("/zookeeper/quota")?
+            .strip_suffix("/zookeeper_stats")?;
+        let burst = proposal.sizes.countable_nodes_max;
+        // A full bucket pays for a subtree of any size.
+        let nodes = self.count_nodes(root, proposal.applied).min(burst);
+        let quotas = self.quotas.entry(zxid.epoch()).or_default();
+        quotas.push((proposal.at, nodes));
+        let mut counted = 0;
+        quotas.iter().rev().find_map(|(since, nodes)| {
+            counted += nodes;
+            let elapsed_us = proposal.at.0.checked_sub(since.0)? / 1000;
+            let allowed = burst + elapsed_us / proposal.sizes.countable_node_us;
+            (counted > allowed).then(|| {
+                format!(
+                    "commits a quota for {root} at zxid {zxid}, with which the leader has counted \
+                     {counted} nodes in {} ms; the limit is {allowed}",
+                    elapsed_us / 1000
+                )
+            })
+        })
+    }
+
+    /// The number of nodes in a subtree that have existed since `zxid`.
+    fn count_nodes(&self, root: &str, zxid: Zxid) -> u64 {
+        let later = self.nodes.range::<str, _>((Included(root), Unbounded));
+        later
+            .map_while(|(path, created)| Some((path.strip_prefix(root)?, *created)))
+            .filter(|(rest, created)| {
+                (rest.is_empty() || rest.starts_with('/')) && *created <= zxid
+            })
+            .count() as u64
+    }
+}
+
+/// Checks the size of one batch of a close. A single node is always allowed.
+fn check_close(zxid: Zxid, paths: &[&Arc<str>], bytes_max: u64) -> Option<String> {
+    // Each deletion changes the parent too.
+    let bytes: usize = paths.iter().map(|it| 2 * (CHANGE_BYTES + it.len())).sum();
+    (paths.len() > 1 && bytes as u64 > bytes_max).then(|| {
+        format!(
+            "deletes {} nodes of a closing session at zxid {zxid}, which count as {bytes} bytes; \
+             the limit is {bytes_max}",
+            paths.len()
+        )
+    })
+}
