@@ -93,6 +93,7 @@ const INVARIANTS: &[(&str, &str, &str)] = &[
     ("BoundedWindow", "a leader sends a learner no entries while that learner's window is full", "a synchronisation that bypasses flow control"),
     ("NothingLeft", "a server keeps no state for clients whose sessions have ended", "a table entry that is not removed when its client leaves"),
     ("DiskReserve", "a server reports low disk space only while its disk reports little free space", "a stale free-space measurement, or a low-space state that is never cleared"),
+    ("FreesSpace", "a server whose log waits for disk space attempts a snapshot, which would let it delete that log", "an estimate of the snapshot's size that prevents the attempt"),
     ("Succession", "if no fault interferes, the server to which the leadership is transferred becomes the next leader", "a leader that steps down before the successor has its log, or a voter that does not wait for the successor"),
     ("BoundedDisk", "a server's disk usage is bounded, and its log reaches back to the oldest snapshot that it must retain", "old logs or snapshots that are not deleted, or a log segment that is deleted too early"),
     ("certificate", "an independent verifier confirms the order of writes that the checker found", "a bug in the checker or in the verifier"),

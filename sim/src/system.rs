@@ -157,6 +157,7 @@ impl System for Gamekeeper {
                 episode::add_script(scenario, &self.params(scenario), is_set);
             }
         }
+        scenario::add_full_disk(scenario, is_set);
     }
 
     fn plan(&self, scenario: &Scenario) -> Vec<PlannedFault> {

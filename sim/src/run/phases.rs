@@ -4,6 +4,7 @@
 //! do not affect it. It wakes up when the nemesis has something to do, when a server signals
 //! something, and at the end of a phase. Clients run on hosts of their own, with production code.
 
+mod full_disk;
 mod incident;
 
 use super::causes::Causes;
@@ -193,10 +194,14 @@ impl Conductor {
         if self.is_violated() || !self.run_incident().await {
             return;
         }
-        let Some(survivors) = self.heal().await else {
+        let Some(mut survivors) = self.heal().await else {
             return;
         };
+        let full_disk = self.fill_disk(&mut survivors).await;
         self.converge(&survivors).await;
+        if let Some(full_disk) = full_disk.filter(|_| !self.has_failed()) {
+            self.converge_full_disk(full_disk, &survivors).await;
+        }
         if !self.has_failed() {
             self.await_expiry().await;
             self.do_final_reads(&survivors).await;

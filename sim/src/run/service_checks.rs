@@ -22,6 +22,8 @@
 //!   because no client can reattach meanwhile.
 //! * `BoundedLog`: a snapshot begins after at most ten times `snapCount` transactions, unless the
 //!   snapshot would not fit on the disk.
+//! * `FreesSpace`: a server whose log waits for disk space attempts a snapshot of the durable
+//!   transactions that it has applied, because only a snapshot lets it delete their log.
 //! * `DiskReserve`: a server considers its disk low only while its disk reports little free space.
 //! * `BoundedWindow`: a leader sends a learner no entries while that learner's window is full.
 
@@ -35,7 +37,7 @@ use gamekeeper_core::base::{
     ConnId, DiskError, DiskLane, DiskOp, DiskToken, DiskValue, EnsembleId, Epoch, Event, LinkId,
     Mono, ServerId, SessionId, Zxid,
 };
-use gamekeeper_core::base::{event::Role, work::Meter};
+use gamekeeper_core::base::{event::Notice, event::Role, work::Meter};
 use gamekeeper_core::jute::Record;
 use gamekeeper_core::proto::{
     ConnectRequest, ConnectResponse, CreateOp, EventType, OpCode, Password, ReplyHeader,
@@ -274,6 +276,8 @@ pub struct ServiceChecks {
     epoch_op: Option<DiskToken>,
     snapshot_ops: VecDeque<DiskToken>,
     txns_since_snapshot: u64,
+    /// The server has reported that its log waits for disk space.
+    is_log_blocked: bool,
     /// The free space that the disk reported last.
     free_bytes: u64,
     dialled: BTreeMap<LinkId, Arc<str>>,
@@ -302,6 +306,7 @@ impl ServiceChecks {
             epoch_op: None,
             snapshot_ops: VecDeque::new(),
             txns_since_snapshot: 0,
+            is_log_blocked: false,
             free_bytes: u64::MAX,
             dialled: BTreeMap::new(),
             unacked: BTreeMap::new(),
@@ -536,6 +541,10 @@ impl ServiceChecks {
                 self.snapshot_ops.push_back(request.token);
             }
             Output::Event(Event::Delivered { .. }) => self.txns_since_snapshot += 1,
+            Output::Event(Event::SnapshotInstalled { .. }) => self.txns_since_snapshot = 0,
+            Output::Event(Event::Notice(Notice::DiskFull(is_full))) => {
+                self.is_log_blocked = *is_full
+            }
             Output::Dial { link, address, .. } => drop(self.dialled.insert(*link, address.clone())),
             Output::LinkClose { link } => drop(self.dialled.remove(link)),
             _ => {}
@@ -727,6 +736,17 @@ impl ServiceChecks {
         {
             let what = format!("has applied {txns} transactions without beginning a snapshot");
             return Some(("BoundedLog", what));
+        }
+        if self.is_log_blocked
+            && txns > 0
+            && !store.snapshot_busy()
+            && server.role() != Role::Halted
+            && server.database().last_zxid() <= store.durable()
+        {
+            let what = format!(
+                "waits for disk space without attempting a snapshot of {txns} new transactions"
+            );
+            return Some(("FreesSpace", what));
         }
         let stuck_ms = (now_ns - self.log_progress_ns) / NS_PER_MS;
         // A server detects the stall by its next tick.

@@ -256,6 +256,11 @@ pub(crate) fn check_constraints(scenario: &Scenario, cluster: Cluster, problems:
             wrong("sizes.epoch_txns_max", what.into());
         }
     }
+    let operator = &scenario.settings.operator;
+    if operator.full_disk_ms > 0 && operator.has_final_operation() {
+        let what = "must be 0 with `recover` or `divergence`, which need free space";
+        wrong("operator.full_disk_ms", what.into());
+    }
     let election_ms = election_ms_max(timing);
     if election_ms > ELECTION_MS_MAX {
         let what = format!("with these values an election may take {election_ms} ms");

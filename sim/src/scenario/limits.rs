@@ -116,6 +116,8 @@ pub(crate) fn check(scenario: &Scenario, cluster: Cluster, problems: &mut Proble
             ),
         ],
     );
+    let full_disk_ms = settings.operator.full_disk_ms;
+    problems.check_ranges("operator", &[("full_disk_ms", full_disk_ms, 0, day / 2)]);
     for (index, planned) in settings.operator.plan.iter().enumerate() {
         let key = format!("operator.plan[{index}]");
         let aim_ms = planned.aim.map_or(1, |aim| aim.for_ms);

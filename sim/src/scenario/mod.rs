@@ -24,7 +24,7 @@ pub use types::{AimedFaults, Kind, RecoveryStage, Settings, Sizes, Start, Timing
 
 pub(crate) use constraints::{adjust, check_constraints};
 pub(crate) use limits::{check, is_in_range};
-pub(crate) use sample::{VOTERS_MIN, add_operator, sample};
+pub(crate) use sample::{VOTERS_MIN, add_full_disk, add_operator, sample};
 pub(crate) use shrink::shrink_settings;
 
 pub type Scenario = gamekeeper_runner::scenario::Scenario<Settings>;

@@ -43,6 +43,10 @@ pub struct Operator {
     pub recover: bool,
     #[serde(default)]
     pub divergence: Divergence,
+    /// If this is not 0, one disk fills up after the faults, and the operator never adds space. The
+    /// clients then continue for this long.
+    #[serde(default)]
+    pub full_disk_ms: u64,
     /// Actions run one at a time, in this order.
     pub plan: Vec<PlannedAction>,
 }
@@ -192,6 +196,13 @@ impl Action {
     }
 }
 
+impl Operator {
+    /// True if the run ends with an operation for which every disk needs free space.
+    pub(super) fn has_final_operation(&self) -> bool {
+        self.recover || self.divergence != Divergence::None
+    }
+}
+
 impl fmt::Display for Operator {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(
@@ -205,6 +216,7 @@ impl fmt::Display for Operator {
         if self.divergence != Divergence::None {
             actions.push(format!("{} at the end", self.divergence.kind()));
         }
+        actions.extend((self.full_disk_ms > 0).then(|| "leave-disk-full at the end".into()));
         if actions.is_empty() {
             return Ok(());
         }
@@ -225,6 +237,7 @@ pub(super) fn generate_files(seed: u64) -> Operator {
         previous_release: false,
         recover: false,
         divergence: Divergence::None,
+        full_disk_ms: 0,
         plan: Vec::new(),
     }
 }
@@ -254,10 +267,10 @@ pub(super) fn generate_plan(scenario: &mut Scenario, is_set: &dyn Fn(&str) -> bo
     if operator.reconfig_enabled && cluster.voters < 3 && !is_set("operator.standalone_enabled") {
         operator.standalone_enabled = false;
     }
-    if !is_set("operator.recover") {
+    if !is_set("operator.recover") && operator.full_disk_ms == 0 {
         operator.recover = fork(scenario.seed, "recover").chance(250);
     }
-    if !is_set("operator.divergence") {
+    if !is_set("operator.divergence") && operator.full_disk_ms == 0 {
         let kinds = [Divergence::None, Divergence::Rollback, Divergence::Clone];
         operator.divergence = kinds[fork(scenario.seed, "diverge").weighted(&[4, 1, 1])];
     }

@@ -2,7 +2,7 @@
 
 use super::constraints::{client_bytes_min, link_bytes_min};
 use super::limits::{CLOSE_BYTES_MIN, EXPIRY_CHECKS_MIN};
-use super::profile::Feature;
+use super::profile::{FIXED_BY_FILES, Feature};
 use super::types::Timing;
 use super::{Kind, Scenario, Settings, Sizes, Start, Workload, operator};
 use gamekeeper_core::base::limits::{Limits, WatchLimits};
@@ -20,6 +20,8 @@ const HOSTILE: &str = "raw";
 
 /// Share of the seeds in which a client logs in with DIGEST-MD5.
 const LOGINS_PERMILLE: u64 = 200;
+/// Share of the seeds in which a disk stays full, of those that allow it.
+const FULL_DISK_PERMILLE: u64 = 250;
 
 /// The largest initial epoch. It leaves enough epochs for a run before zxids become negative.
 pub(super) const EPOCH_MAX: u64 = 0x7fff_f000;
@@ -54,6 +56,19 @@ pub(crate) fn add_operator(scenario: &mut Scenario, is_set: &dyn Fn(&str) -> boo
         && operator::has_operator(scenario.seed);
     if !is_set("operator.plan") && (is_set("operator") || is_generated) {
         operator::generate_plan(scenario, is_set);
+    }
+}
+
+/// Decides whether a disk stays full. The rest of the operator's plan must be final.
+pub(crate) fn add_full_disk(scenario: &mut Scenario, is_set: &dyn Fn(&str) -> bool) {
+    let rng = &mut fork(scenario.seed, "stays full");
+    let operator = &mut scenario.settings.operator;
+    let may_fill = !FIXED_BY_FILES.into_iter().any(is_set)
+        && !is_set("operator")
+        && scenario.intensity_permille > 0
+        && !operator.has_final_operation();
+    if may_fill && rng.chance(FULL_DISK_PERMILLE) {
+        operator.full_disk_ms = rng.log_range(500, 10_000);
     }
 }
 

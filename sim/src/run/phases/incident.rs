@@ -136,7 +136,7 @@ impl Conductor {
         self.inject_now(rng.log_range(1, 500), Fault::Kill { target, mode });
     }
 
-    fn inject_now(&mut self, for_ms: u64, fault: Fault) {
+    pub(super) fn inject_now(&mut self, for_ms: u64, fault: Fault) {
         let planned = PlannedFault::new(0, for_ms, fault);
         (self.nemesis).inject(self.world.now_ns(), &planned, &mut self.injector);
     }
@@ -158,7 +158,7 @@ impl Conductor {
         }
     }
 
-    fn disk(&self, server: ServerId) -> DiskControl {
+    pub(super) fn disk(&self, server: ServerId) -> DiskControl {
         self.world.disk(self.servers[usize::from(server.0) - 1])
     }
 
