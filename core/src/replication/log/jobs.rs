@@ -6,6 +6,7 @@
 //! complete. When a job fails, its later steps do not run. A step marked `best_effort`, such as
 //! deleting obsolete files, never fails the job.
 
+use super::leftovers::Leftovers;
 use super::{StoreError, StoreOut};
 use crate::base::disk::{DiskDone, DiskError, DiskLane, DiskOp, DiskRequest, DiskToken, DiskValue};
 use std::collections::VecDeque;
@@ -84,6 +85,7 @@ pub(super) struct Jobs {
     /// first, so a list is faster than a map.
     tokens: VecDeque<InFlight>,
     jobs: Vec<(JobId, Job)>,
+    leftovers: Leftovers,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -132,8 +134,17 @@ impl Jobs {
         id
     }
 
+    /// Tries again to remove the obsolete files whose removal has failed.
+    pub fn retry_removals(&mut self, out: &mut StoreOut) {
+        let ops = self.leftovers.take_failed();
+        if !ops.is_empty() {
+            self.start(DiskLane::Snapshot, vec![JobStep::best_effort(ops)], out);
+        }
+    }
+
     /// Handles a completion and returns the job if it is finished. Unknown tokens are ignored.
     pub fn done(&mut self, done: DiskDone, out: &mut StoreOut) -> Option<(JobId, JobResult)> {
+        self.leftovers.record_done(&done);
         let token = self.tokens.iter().position(|t| t.token == done.token)?;
         let InFlight { job: id, verb, .. } = self.tokens.remove(token)?;
         let at = self.jobs.iter().position(|(job, _)| *job == id)?;
@@ -179,6 +190,7 @@ impl Jobs {
         for op in ops {
             let token = DiskToken(self.next_token);
             self.next_token += 1;
+            self.leftovers.record_submitted(token, &op, best_effort);
             self.tokens.push_back(InFlight {
                 token,
                 job: id,

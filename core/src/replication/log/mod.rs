@@ -37,6 +37,7 @@ mod epochs;
 mod high_water_mark;
 mod inspect;
 mod jobs;
+mod leftovers;
 mod missing_files;
 mod names;
 mod reader;

@@ -114,6 +114,7 @@ impl Store {
                 let end = running.log.durable_end();
                 running.mark.timer(now, end, jobs, out);
                 if running.space.deadline().is_some_and(|at| at <= now) {
+                    jobs.retry_removals(out);
                     running.space.measure(running.usage(), jobs, out);
                 }
             }
@@ -456,6 +457,7 @@ impl RunningStore {
 
     /// Deletes the files that are not needed any more, and measures the free space again.
     fn purge(&mut self, jobs: &mut Jobs, out: &mut StoreOut) {
+        jobs.retry_removals(out);
         self.retire(jobs, out);
         self.space.invalidate(self.usage(), jobs, out);
     }

@@ -1,0 +1,83 @@
+//! *Leftovers*: obsolete files that could not be deleted or set aside. The store retries, because
+//! nothing else would remove them before the next restart.
+
+use super::names::{self, FileKind};
+use crate::base::disk::{DiskDone, DiskError, DiskOp, DiskToken};
+use std::collections::BTreeMap;
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct Leftovers {
+    in_flight: BTreeMap<DiskToken, DiskOp>,
+    failed: Vec<DiskOp>,
+}
+
+impl Leftovers {
+    /// Records an operation that is being submitted. Only one that `may_fail` is ever retried.
+    pub fn record_submitted(&mut self, token: DiskToken, op: &DiskOp, may_fail: bool) {
+        if let DiskOp::Create { file } | DiskOp::Rename { to: file, .. } = op {
+            // The name is in use again, so a retry would remove the new file.
+            self.in_flight.retain(|_, op| removed_by(op) != Some(file));
+            self.failed.retain(|op| removed_by(op) != Some(file));
+        }
+        // The small temporary files reuse their names on the log's lane, where a retry on another
+        // lane could race with them.
+        let is_large = |file: &String| !matches!(names::parse(file), FileKind::SmallTemp);
+        if may_fail && removed_by(op).is_some_and(is_large) {
+            self.in_flight.insert(token, op.clone());
+        }
+    }
+
+    pub fn record_done(&mut self, done: &DiskDone) {
+        if let Some(op) = self.in_flight.remove(&done.token)
+            && !matches!(done.result, Ok(_) | Err(DiskError::NotFound))
+        {
+            self.failed.push(op);
+        }
+    }
+
+    /// Returns the operations to retry. They must use the lane of the snapshots, whose names can
+    /// be reused.
+    pub fn take_failed(&mut self) -> Vec<DiskOp> {
+        std::mem::take(&mut self.failed)
+    }
+}
+
+/// The name that an operation removes.
+fn removed_by(op: &DiskOp) -> Option<&String> {
+    let (DiskOp::Delete { file } | DiskOp::Rename { from: file, .. }) = op else {
+        return None;
+    };
+    Some(file)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::base::Zxid;
+
+    #[test]
+    fn a_failed_deletion_is_retried_unless_its_name_is_reused() {
+        let name = |zxid| names::snapshot(0, Zxid(zxid));
+        let delete = |zxid| DiskOp::Delete { file: name(zxid) };
+        let reuse = |zxid| DiskOp::Rename {
+            from: names::snapshot_temp(0, Zxid(zxid), 0),
+            to: name(zxid),
+        };
+        let mut leftovers = Leftovers::default();
+        for zxid in 0..4 {
+            leftovers.record_submitted(DiskToken(zxid), &delete(zxid), true);
+        }
+        leftovers.record_submitted(DiskToken(4), &reuse(0), false);
+        let errors = [
+            DiskError::Io,
+            DiskError::Io,
+            DiskError::Io,
+            DiskError::NotFound,
+        ];
+        for (token, result) in (0..).map(DiskToken).zip(errors.map(Err)) {
+            leftovers.record_done(&DiskDone { token, result });
+        }
+        leftovers.record_submitted(DiskToken(5), &reuse(1), false);
+        assert_eq!(leftovers.take_failed(), [delete(2)]);
+    }
+}
