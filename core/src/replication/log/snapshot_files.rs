@@ -228,7 +228,7 @@ pub(super) struct Snapshots {
     files: BTreeSet<(u64, Zxid)>,
     /// The size of the newest snapshot, if this process has written it.
     newest_bytes: Option<u64>,
-    /// True once it is safe to keep only the newest snapshot; see [`Snapshots::confirm_newest`].
+    /// True once it is safe to delete older files; see [`Snapshots::confirm_newest`].
     is_confirmed: bool,
     /// The job that confirms the newest snapshot, and the serial number of the temporary name.
     confirming: Option<(JobId, u64)>,
@@ -494,21 +494,24 @@ impl Snapshots {
         self.confirming.is_some()
     }
 
-    /// Removes the snapshots beyond the retention count. Returns their names and the zxid from
-    /// which the log is still needed, or `None` while there are fewer snapshots than that count.
-    ///
-    /// If `is_tight`, only the newest snapshot is retained, once it is confirmed.
+    /// The number of snapshots beyond the retention count, and the zxid from which the log is still
+    /// needed. `None` while there are fewer snapshots than that count, which is 1 if `is_tight`.
+    pub fn oldest_retained(&self, is_tight: bool) -> Option<(usize, Zxid)> {
+        let kept = if is_tight { 1 } else { self.kept };
+        let older = self.files.len().checked_sub(kept)?;
+        let (_, zxid) = self.files.iter().nth(older)?;
+        Some((older, *zxid))
+    }
+
+    /// Removes the snapshots before the [oldest retained one](Snapshots::oldest_retained), and
+    /// returns their names and its zxid. Returns `None` until the newest snapshot is confirmed.
     pub fn retire(&mut self, is_tight: bool) -> Option<(Vec<String>, Zxid)> {
-        let kept = if is_tight {
-            2 - usize::from(self.is_confirmed)
-        } else {
-            self.kept
-        };
-        let oldest = *self.files.iter().rev().nth(kept - 1)?;
-        let newer = self.files.split_off(&oldest);
-        let old = std::mem::replace(&mut self.files, newer);
-        let names = old.iter().map(|(g, z)| names::snapshot(*g, *z)).collect();
-        Some((names, oldest.1))
+        if !self.is_confirmed {
+            return None;
+        }
+        let (older, zxid) = self.oldest_retained(is_tight)?;
+        let old = (0..older).filter_map(|_| self.files.pop_first());
+        Some((old.map(|(g, z)| names::snapshot(g, z)).collect(), zxid))
     }
 
     fn abandon(&mut self, local: bool, jobs: &mut Jobs, out: &mut StoreOut) -> SnapshotProgress {
@@ -583,7 +586,7 @@ mod tests {
             let outcome = snapshots.finished(job, &result, &mut jobs, &mut out);
             assert!(serial == 0 && matches!(outcome, Some(Ok(_))));
             assert_eq!(snapshots.has_failed_confirmation(), error.is_some());
-            let (deleted, _) = snapshots.retire(true).expect("two snapshots");
+            let (deleted, _) = snapshots.retire(true).unwrap_or_default();
             assert_eq!(deleted.is_empty(), error.is_some());
         }
     }

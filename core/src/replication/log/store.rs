@@ -462,8 +462,18 @@ impl RunningStore {
         self.space.invalidate(self.usage(), jobs, out);
     }
 
+    fn has_obsolete_files(&self) -> bool {
+        let oldest = self.snapshots.oldest_retained(self.space.is_tight());
+        oldest.is_some_and(|(older, zxid)| older > 0 || self.log.covered_bytes(zxid) > 0)
+    }
+
     /// Deletes snapshots and segments that are not needed any more.
     fn retire(&mut self, jobs: &mut Jobs, out: &mut StoreOut) {
+        // None of the snapshots that recovery has found is known to have a durable name, because
+        // each may have ended its process with a failed sync of the directory.
+        if self.has_obsolete_files() {
+            self.snapshots.confirm_newest(self.log.base(), jobs, out);
+        }
         let Some((mut names, zxid)) = self.snapshots.retire(self.space.is_tight()) else {
             return;
         };
