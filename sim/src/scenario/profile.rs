@@ -914,9 +914,14 @@ mod tests {
     use gamekeeper_runner::System;
 
     #[test]
-    fn a_third_of_runs_use_production_defaults_and_most_meet_the_stability_conditions() {
+    fn a_third_of_storms_use_production_defaults_and_most_meet_the_stability_conditions() {
         let generate = |seed| Gamekeeper::default().generate(seed, INTENSITY_NORMAL);
-        let all: Vec<Scenario> = (0..1000).map(generate).collect();
+        let is_storm = |s: &Scenario| s.settings.kind == crate::scenario::Kind::Storm;
+        let all: Vec<Scenario> = (0..2000)
+            .map(generate)
+            .filter(is_storm)
+            .take(1000)
+            .collect();
         let count = |feature| all.iter().filter(|s| s.settings.has(feature)).count();
         assert!((290..380).contains(&count(Feature::Production)));
         for (feature, _) in EXTREMES {
