@@ -33,6 +33,8 @@ pub(super) struct Cause {
     pub start_ns: u64,
     /// The end, including that of the operations which the cause has slowed down.
     pub end_ns: u64,
+    /// The number of exits of its server that the cause can still explain.
+    exits_left: u64,
 }
 
 impl Cause {
@@ -104,6 +106,7 @@ impl Causes {
             voters: Vec::new(),
             start_ns: 0,
             end_ns: 0,
+            exits_left: 0,
         };
         Causes {
             all: vec![bootstrap],
@@ -122,6 +125,18 @@ impl Causes {
                 1000 * extra_us
             }
             Fault::CrashLoop { times, up_ms, .. } => times * up_ms * NS_PER_MS,
+            Fault::IoError {
+                restart: Some(restart),
+                ..
+            } => restart.delay_ms * NS_PER_MS + self.restart_ns,
+            _ => 0,
+        };
+        let exits_left = match injected.fault {
+            Fault::KillAt { times, .. } => times,
+            Fault::Terminate { .. }
+            | Fault::FsyncError { .. }
+            | Fault::WriteError { .. }
+            | Fault::IoError { .. } => 1,
             _ => 0,
         };
         self.all.push(Cause {
@@ -130,6 +145,7 @@ impl Causes {
             voters,
             start_ns: injected.during_ns.start,
             end_ns: injected.during_ns.end + lingers_ns,
+            exits_left,
         });
     }
 
@@ -143,6 +159,7 @@ impl Causes {
             voters,
             start_ns: now_ns,
             end_ns: u64::MAX,
+            exits_left: 0,
         });
     }
 
@@ -156,10 +173,42 @@ impl Causes {
     /// time after their injection, so they last until the restart. An exit without such a cause
     /// explains nothing.
     pub fn record_exit(&mut self, now_ns: u64, server: u16) {
-        for cause in &mut self.all {
-            if cause.severity() != Severity::Delay && cause.servers.contains(&server) {
-                cause.end_ns = cause.end_ns.max(now_ns + self.restart_ns);
-            }
+        let mut latest_first = self.all.iter_mut().rev();
+        if let Some(cause) = latest_first.find(|it| it.exits_left > 0 && it.servers == [server]) {
+            cause.exits_left -= 1;
+            cause.end_ns = cause.end_ns.max(now_ns + self.restart_ns);
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use gamekeeper_runner::plan::Target;
+
+    #[test]
+    fn an_exit_extends_only_the_cause_that_awaits_it() {
+        let target = Target::Server(1);
+        let kill = Fault::Kill {
+            target,
+            mode: KillMode::Crash,
+        };
+        let mut causes = Causes::new(0);
+        for (fault, during_ns) in [(kill, 10..20), (Fault::Terminate { target }, 100..100)] {
+            causes.record_fault(
+                Injected {
+                    fault,
+                    servers: vec![1],
+                    during_ns,
+                },
+                vec![1, 2, 3],
+            );
+        }
+        causes.record_exit(110, 1);
+        causes.record_exit(500, 1);
+        assert_eq!(
+            Vec::from_iter(causes.all().iter().map(|it| it.end_ns)),
+            [0, 20, 110]
+        );
     }
 }

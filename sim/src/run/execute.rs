@@ -174,7 +174,13 @@ fn finished_run(world: &World, scenario: &Scenario, conductor: &Conductor, keep:
     let outcome = &mut run.outcome;
     outcome.messages = conductor.message_counts.counts();
     let liveness_failure = conductor.liveness_failure.as_ref();
-    let planned = scenario.plan.len();
+    // Faults that are aimed at an operator's action may miss it, and the action is still tested.
+    let settings = &scenario.settings;
+    let aimed = settings
+        .aimed
+        .iter()
+        .filter(|_| settings.operator.plan.is_empty());
+    let planned = scenario.plan.len() + aimed.map(|it| it.plan.len()).sum::<usize>();
     let before_ns = cpu_ns();
     outcome.verdict = verdict_of(&state, liveness_failure, &history, planned, outcome);
     if let Some(error) = conductor.recorder.protocol_error()

@@ -191,6 +191,10 @@ impl Conductor {
         }
         let faults_end_ns = (phases.warmup_ms + phases.faults_ms) * NS_PER_MS;
         self.run_until(faults_end_ns).await;
+        for planned in self.aimed.drain(..).flat_map(|it| it.plan) {
+            self.nemesis
+                .skip(planned.fault.kind(), "its server did not reach the stage");
+        }
         if self.is_violated() || !self.run_incident().await {
             return;
         }
@@ -198,6 +202,10 @@ impl Conductor {
             return;
         };
         let full_disk = self.fill_disk(&mut survivors).await;
+        if full_disk.is_none() && self.scenario.settings.operator.full_disk_ms > 0 {
+            let name = "operator leave-disk-full (no server can be spared)".to_string();
+            self.state.lock().skipped_actions.insert(name, 1);
+        }
         self.converge(&survivors).await;
         if let Some(full_disk) = full_disk.filter(|_| !self.has_failed()) {
             self.converge_full_disk(full_disk, &survivors).await;

@@ -30,6 +30,8 @@ const ELECTION_MS_MAX: u64 = 600_000;
 const CLIENTS_FEW: u64 = 20;
 /// Shortest time for an election and a write after the faults.
 const CONVERGE_MS_MIN: u64 = 5_000;
+/// Clocks drift in both directions, so this is half of what servers tolerate.
+const DRIFT_PPM_MAX: u64 = 5_000;
 
 /// How long a leader usually waits for a follower's acknowledgement.
 fn follower_response_ms(scenario: &Scenario) -> u64 {
@@ -246,10 +248,40 @@ pub(crate) fn check_constraints(scenario: &Scenario, cluster: Cluster, problems:
             wrong(key, what);
         }
     }
+    if scenario.clock.drift_ppm_max > DRIFT_PPM_MAX {
+        wrong(
+            "clock.drift_ppm_max",
+            format!(
+                "must be at most {DRIFT_PPM_MAX}: leases assume that two clocks differ in rate by at most 1%"
+            ),
+        );
+    }
+    let faults_ms = scenario.phases.faults_ms;
+    for (index, aimed) in scenario.settings.aimed.iter().enumerate() {
+        if aimed
+            .plan
+            .iter()
+            .any(|it| aimed.after_ms.saturating_add(it.at_ms) >= faults_ms)
+        {
+            wrong(
+                &format!("aimed[{index}]"),
+                format!(
+                    "has a fault after {faults_ms} ms, when the faults end (`phases.faults_ms`)"
+                ),
+            );
+        }
+    }
     if scenario.settings.kind == Kind::Episode && is_in_range(scenario) {
         if !meets_conditions(scenario) {
             let what = "an episode must meet the timing conditions; raise `timing.tick_ms` or `timing.sync_limit`";
             wrong("kind", what.into());
+        }
+        let settle_ms = election_ms_max(timing);
+        if scenario.phases.warmup_ms <= settle_ms {
+            wrong(
+                "phases.warmup_ms",
+                format!("must exceed {settle_ms} in an episode, so that the ensemble settles"),
+            );
         }
         if sizes.epoch_txns_max < EPOCH_TXNS_MAX {
             let what = "causes elections without a fault; remove it, or set `kind` to `storm`";

@@ -167,13 +167,23 @@ pub(crate) fn add_script(
 ) {
     let timing = scenario.settings.timing;
     let settle_ms = election_ms_max(&timing).max(timing.session_timeout_ms);
-    let mut span_ms = end_ms(&scenario.plan);
+    let mut plan_ms = end_ms(&scenario.plan);
     if !["plan", "aimed", "operator.plan"].into_iter().any(is_set) {
-        let script = Script::generate(scenario, params);
-        span_ms = end_ms(&script.plan) + script.aimed.as_ref().map_or(0, |it| end_ms(&it.plan));
+        let mut script = Script::generate(scenario, params);
+        if is_set("phases.faults_ms") {
+            script.end_at(scenario.phases.faults_ms);
+        }
+        plan_ms = end_ms(&script.plan);
         scenario.settings.operator.plan.extend(script.action);
         scenario.settings.aimed.extend(script.aimed);
     }
+    let actions = scenario.settings.operator.plan.iter().map(|it| it.at_ms);
+    let fixed_ms = actions.fold(plan_ms, u64::max);
+    // A server may reach its stage only when the last fixed fault ends.
+    let aimed = scenario.settings.aimed.iter();
+    let span_ms = aimed
+        .map(|it| it.after_ms.max(fixed_ms) + end_ms(&it.plan))
+        .fold(fixed_ms, u64::max);
     let phases = &mut scenario.phases;
     if !is_set("phases.warmup_ms") {
         // The random part varies the phase of the first fault within a tick.
@@ -187,11 +197,25 @@ pub(crate) fn add_script(
     }
 }
 
-/// Generates the faults that begin at fixed times.
+/// Generates the faults that begin at fixed times, unless a file has its own actions or aimed faults.
 pub(crate) fn plan(scenario: &Scenario, params: &SystemParams) -> Vec<PlannedFault> {
-    let mut plan = Script::generate(scenario, params).plan;
-    plan.retain(|planned| planned.at_ms < scenario.phases.faults_ms);
-    plan
+    let mut script = Script::generate(scenario, params);
+    script.end_at(scenario.phases.faults_ms);
+    let settings = &scenario.settings;
+    let is_generated = settings
+        .aimed
+        .iter()
+        .all(|it| script.aimed.as_ref() == Some(it))
+        && settings
+            .operator
+            .plan
+            .iter()
+            .all(|it| script.action == Some(*it));
+    if is_generated {
+        script.plan
+    } else {
+        Vec::new()
+    }
 }
 
 fn end_ms(plan: &[PlannedFault]) -> u64 {
@@ -262,6 +286,14 @@ impl Script {
             plan.push(next);
         }
         script
+    }
+
+    /// Drops the faults that cannot begin before this time.
+    fn end_at(&mut self, end_ms: u64) {
+        self.plan.retain(|it| it.at_ms < end_ms);
+        if let Some(aimed) = &mut self.aimed {
+            aimed.plan.retain(|it| aimed.after_ms + it.at_ms < end_ms);
+        }
     }
 
     fn add(&mut self, at_ms: u64, parts: Vec<PlannedFault>) {

@@ -3,11 +3,13 @@
 use super::Scenario;
 use super::sample::{EPOCH_MAX, EPOCH_TXNS_MAX};
 use gamekeeper_reports::rundir::Cluster;
-use gamekeeper_runner::plan::Target;
+use gamekeeper_runner::plan::{Fault, Target};
 use gamekeeper_runner::scenario::{MS_MAX, Problems, SIZE_MAX};
 
 /// Limit for the clients of all workloads together.
 const CLIENTS_MAX: u64 = 256;
+/// The beginnings of the names of a server's files.
+const FILE_PREFIXES: [&str; 5] = ["log.", "snap.", "epoch.", "mark", "corrupt"];
 /// With a smaller watch limit, servers reject some watches, which the checker does not model.
 const WATCH_BYTES_MIN: u64 = 64 << 10;
 /// With a smaller limit, servers reject some recorded requests, which the checker does not model.
@@ -132,9 +134,22 @@ pub(crate) fn check(scenario: &Scenario, cluster: Cluster, problems: &mut Proble
     }
     for (index, aimed) in settings.aimed.iter().enumerate() {
         let key = format!("aimed[{index}]");
+        problems.check_ranges(&key, &[("after_ms", aimed.after_ms, 0, day)]);
         problems.check_server_ids(&format!("{key}.server"), &[aimed.server], cluster);
         for (index, planned) in aimed.plan.iter().enumerate() {
             problems.check_fault(&format!("{key}.plan[{index}]"), planned, cluster, day);
+        }
+    }
+    for (index, planned) in scenario.plan.iter().enumerate() {
+        if let Fault::IoError { file, .. } = &planned.fault
+            && !FILE_PREFIXES
+                .iter()
+                .any(|it| it.starts_with(file) || file.starts_with(it))
+        {
+            problems.add(
+                format!("plan[{index}].fault.file"),
+                format!("matches no file; their names begin with one of {FILE_PREFIXES:?}"),
+            );
         }
     }
     for (index, w) in settings.workloads.iter().enumerate() {
