@@ -70,6 +70,12 @@ pub(super) fn generate_ensemble(scenario: &mut Scenario, rng: &mut RandomStream)
     let settings = &mut scenario.settings;
     // As in ZooKeeper, a standalone server cannot be reconfigured.
     settings.operator.standalone_enabled &= cluster.spares == 0 || cluster.voters > 1;
+    // A server that needs a snapshot disconnects its clients, which would hide other mistakes.
+    if fork(scenario.seed, "long history").chance(750) {
+        let sizes = &mut settings.sizes;
+        sizes.history_entries_max = sizes.history_entries_max.max(10_000);
+        sizes.history_bytes_max = sizes.history_bytes_max.max(1 << 20);
+    }
     let timing = &mut settings.timing;
     // A sole voter must outlast faults that are longer than `syncLimit`.
     timing.sync_limit = if cluster.voters == 1 {

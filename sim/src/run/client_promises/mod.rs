@@ -207,9 +207,11 @@ impl<'a> ClientPromises<'a> {
             && first.severity() == Severity::Failover
             && first.voters.len() >= 3
             && !first.servers.contains(&server);
-        let catches_up = 2 * self.delays.commit_ms() < lost.timeout_ms / 3;
-        let session_ms = lost.timeout_ms * if catches_up { 65 } else { 33 } / 100;
-        let is_bridged = outage_ms(first.end_ns) < session_ms.min(sync_limit_ms * 7 / 8);
+        let outage_ms = outage_ms(first.end_ns);
+        // A server waits for a third of the timeout to catch up with an established leader.
+        let catch_up_ms = (outage_ms - renewal_ms).min(2 * self.delays.commit_ms());
+        let is_bridged = outage_ms < (lost.timeout_ms * 65 / 100).min(sync_limit_ms * 7 / 8)
+            && catch_up_ms < lost.timeout_ms * 33 / 100;
         (is_failover && is_bridged).then_some("only another server had stopped or handed over")
     }
 
