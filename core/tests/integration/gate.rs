@@ -82,6 +82,8 @@ fn a_session_outlasts_its_clients_trust_in_the_last_frame() {
         let client = Client::connect(&mut c, timeout_ms);
         c.run(timeout_ms / 3);
         c.mute(client.server);
+        c.partition(Some(client.server));
+        let expired_by = c.now().mono.plus_ms(2 * timeout_ms + 10_000);
         let mut received_at = Mono(0);
         while c
             .server(leader)
@@ -89,6 +91,7 @@ fn a_session_outlasts_its_clients_trust_in_the_last_frame() {
             .sessions()
             .contains(client.session)
         {
+            assert!(c.now().mono < expired_by, "{timeout_ms}");
             if client.ping(&mut c) {
                 received_at = c.now().mono;
             }
@@ -223,7 +226,7 @@ fn a_server_that_was_paused_does_not_mistake_its_client_for_a_silent_one() {
     c.pause(client.server);
     let (writer, ..) = c.connect(leader);
     c.expect_ok(leader, writer, 1, &set("/", "x"));
-    c.run(700);
+    c.run(650);
     c.resume(client.server);
     c.run_until_idle();
     assert!(c.reply(client.conn).is_none());

@@ -286,14 +286,13 @@ fn listing_children_does_not_read_the_path_of_their_parent() {
 fn a_connection_is_closed_if_reads_queued_before_a_write_become_too_expensive() {
     let mut c = cluster(3);
     let (conn, ..) = c.connect(ONE);
-    let long = |n| Id::new("digest", format!("{}{n:03}:x", "u".repeat(4000)));
-    let ids = (0..100).map(long).chain([Id::new("ip", "192.0.2.1")]);
-    let acl = ids.map(|id| Acl::new(perms::ALL, id)).collect();
-    c.expect_ok(ONE, conn, 1, &create_with("/p", acl));
+    let (other, ..) = c.connect(ONE);
+    c.expect_ok(ONE, conn, 1, &create_node("/p", 0));
+    let read = ReadRequest::MultiRead(vec![ReadOp::GetData { path: "/p".into() }; 10]);
+    c.send(ONE, other, 1, &set("/p", &"x".repeat(500_000)));
     c.send(ONE, conn, 0, &set("/", "first"));
-    (1..900).for_each(|xid| c.send(ONE, conn, xid, &Request::exists("/p", false)));
-    c.send(ONE, conn, 900, &set("/", "last"));
-    add_identities(&mut c, conn);
+    (1..5).for_each(|xid| c.send(ONE, conn, xid, &read.clone().into()));
+    c.send(ONE, conn, 5, &set("/", "last"));
     c.run_until_idle();
     assert!(c.inbox[&conn].back().is_some_and(|frame| frame.is_empty()));
 }
