@@ -367,7 +367,9 @@ impl Generator<'_> {
         let at_ms = self.time_after(previous);
         if self.rng.chance(ANY_FAULT_PERMILLE) {
             let mut storm = self.scenario.clone();
+            // The script must not depend on the phases, which are derived from it.
             storm.phases.faults_ms = STORM_MS;
+            storm.phases.bare_quorum = Some(false);
             let mut plan = generate(&storm, self.params);
             self.rng.shuffle(&mut plan);
             if let Some(planned) = plan.pop() {

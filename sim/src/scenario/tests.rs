@@ -324,6 +324,15 @@ fn most_seeds_are_storms_and_episodes_have_dozens_of_clients() {
 }
 
 #[test]
+fn every_episode_begins_with_a_fault_or_an_action() {
+    for seed in 91_002_000..91_003_000 {
+        let Scenario { plan, settings, .. } = generate(seed, INTENSITY_NORMAL);
+        let has_cause = !plan.is_empty() || !settings.operator.plan.is_empty();
+        assert!(has_cause || settings.kind == Kind::Storm, "seed {seed}");
+    }
+}
+
+#[test]
 fn handwritten_scenario_has_an_operator_only_if_it_asks_for_one() {
     for (text, has_operator) in [
         ("plan = []", false),
