@@ -770,6 +770,12 @@ fn faults_of(feature: Feature, scenario: &Scenario, rng: &mut RandomStream) -> V
             for at_ms in (start_ms..faults_ms).step_by(2 * limit_ms as usize) {
                 let for_ms = limit_ms * rng.range(60, 105) / 100;
                 faults.push(planned(at_ms, for_ms, Fault::StuckDisk { target: leader }));
+                if rng.chance(700) {
+                    // Requests queue longest if no quorum can commit without the leader's disk.
+                    for target in (2..scenario.cluster.voters).map(Target::Follower) {
+                        faults.push(planned(at_ms, for_ms, Fault::StuckDisk { target }));
+                    }
+                }
                 if rng.chance(500) {
                     // A follower rejoins the leader while its requests are queued there.
                     let target = Target::Follower(1);
