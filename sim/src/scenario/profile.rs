@@ -92,7 +92,7 @@ pub enum Feature {
     ReadOnlyMode,
     /// One server, with a client that abandons sessions, as in a developer's tests.
     SingleServer,
-    /// Requests queue at a leader whose disk repeatedly stalls for longer than a session timeout.
+    /// Requests queue at a leader whose disk repeatedly stalls for most of `syncLimit`.
     Stalls,
     /// A client searches for the most expensive request. The limits on work are small, so that
     /// cheap requests reach them.
@@ -411,7 +411,10 @@ fn set_values(scenario: &mut Scenario, feature: Feature, rng: &mut RandomStream)
         }
         Feature::Stalls => {
             timing.sync_limit = rng.range(10, 16);
-            timing.session_timeout_ms = timing.tick_ms * rng.range(4, 6);
+            // Short sessions could expire in a stall, and long ones stay connected through it.
+            let short_ticks = rng.range(4, 6);
+            timing.session_timeout_ms =
+                timing.tick_ms * rng.pick(&[short_ticks, TIMEOUT_TICKS_MAX]);
             sizes.proposals_max = rng.range(1, 4);
         }
         Feature::Costly => {
