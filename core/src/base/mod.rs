@@ -9,6 +9,7 @@ mod inventory;
 pub mod io;
 mod limit;
 pub mod limits;
+pub mod memory;
 pub mod probe;
 pub mod problem;
 pub mod text;
