@@ -1,9 +1,7 @@
-//! Limits on client connections and on the memory that holds their unread responses.
+//! Limits on client connections.
 //!
 //! Each connection occupies a slot. The slot is released only when the socket and its buffered
-//! responses are gone, which may be after the state machine has closed the connection. No client
-//! address can use all the memory: an address gets no large responses while its unread bytes exceed
-//! the memory that is still free.
+//! responses are gone, which may be after the state machine has closed the connection.
 //!
 //! The last slots are a reserve for addresses that have few connections, so that a few hosts
 //! cannot lock out all others. No connection is ever evicted.
@@ -15,7 +13,6 @@ use gamekeeper_core::base::limits::CLIENTS_MAX;
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv6Addr};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
 /// The cleanup interval: whenever the table has grown by this many groups, the groups without
 /// connections are removed.
@@ -62,29 +59,24 @@ enum Group {
     Site(IpAddr),
 }
 
-/// A count of unread bytes, shared by the table and by every slot that contributes to it.
-type Unread = Arc<AtomicUsize>;
+/// The number of slots of a group, as the references that the table and those slots hold.
+type Counter = Arc<()>;
 
 #[derive(Default)]
 pub(crate) struct ClientSlots {
-    all: Unread,
-    groups: BTreeMap<Group, Unread>,
+    all: Counter,
+    groups: BTreeMap<Group, Counter>,
     /// The size of `groups` after its last cleanup.
     groups_kept: usize,
 }
 
 pub(crate) struct ClientSlot {
-    /// Limit on the unread bytes of all clients together.
-    unread_max: usize,
-    unread: AtomicUsize,
-    of_host: Unread,
-    of_all: Unread,
-    /// The other groups toward which this slot counts.
-    _groups: (Unread, Option<Unread>),
+    /// The groups toward which this slot counts.
+    _counters: Vec<Counter>,
 }
 
 /// The number of slots that share a counter. The table holds the one other reference.
-fn taken(slots: &Unread) -> usize {
+fn taken(slots: &Counter) -> usize {
     Arc::strong_count(slots) - 1
 }
 
@@ -126,46 +118,12 @@ impl ClientSlots {
         if is_reserve && (count(host) * FREE_PER_TAKEN >= free || count(site) >= free) {
             return Err(Limit::ReservedConnections);
         }
-        let idle = self.groups.get(&host).filter(|slots| taken(slots) == 0);
-        assert!(
-            idle.is_none_or(|unread| unread.load(Relaxed) == 0),
-            "a host without connections has unread bytes"
-        );
         let mut join = |group| self.groups.entry(group).or_default().clone();
+        let mut counters = vec![self.all.clone(), join(addr), join(host)];
+        counters.extend(is_reserve.then(|| join(site)));
         Ok(Arc::new(ClientSlot {
-            unread_max: config.clients_backlog_bytes_max,
-            unread: AtomicUsize::new(0),
-            of_host: join(host),
-            of_all: self.all.clone(),
-            _groups: (join(addr), is_reserve.then(|| join(site))),
+            _counters: counters,
         }))
-    }
-}
-
-impl ClientSlot {
-    pub(crate) fn set_unread(&self, bytes: usize) {
-        let before = self.unread.load(Relaxed);
-        if bytes != before {
-            self.unread.store(bytes, Relaxed);
-            let old = self.of_host.fetch_add(bytes.wrapping_sub(before), Relaxed);
-            // An address can exceed its half, by one large response and by those that cannot wait.
-            // That must not leave the other addresses without any capacity.
-            let [old, new] =
-                [old, old + bytes - before].map(|sum| sum.min(self.unread_max / 4 * 3));
-            self.of_all.fetch_add(new.wrapping_sub(old), Relaxed);
-        }
-    }
-
-    /// Whether the client's address may accumulate more unread bytes.
-    pub(crate) fn has_capacity(&self) -> bool {
-        let free = self.unread_max.saturating_sub(self.of_all.load(Relaxed));
-        self.of_host.load(Relaxed) < free
-    }
-}
-
-impl Drop for ClientSlot {
-    fn drop(&mut self) {
-        self.set_unread(0);
     }
 }
 
@@ -229,31 +187,5 @@ mod tests {
             let held: Vec<_> = std::iter::from_fn(|| take(1)).collect();
             assert_eq!((held.len(), take(2).is_some()), (expected, admits_other));
         }
-    }
-
-    #[test]
-    fn one_address_can_use_only_half_of_the_memory() {
-        let mut slots = ClientSlots::default();
-        let mut config = config();
-        config.clients_backlog_bytes_max = 1000;
-        let mut take = |last| {
-            slots
-                .take([10, 0, 0, last].into(), &config)
-                .expect("is free")
-        };
-        let greedy: Vec<_> = (0..100).map(|_| take(1)).collect();
-        let other = take(2);
-        for slot in greedy.iter().cycle().take(1000) {
-            if slot.has_capacity() {
-                slot.set_unread(slot.unread.load(Relaxed) + 10);
-            }
-        }
-        assert_eq!(greedy[0].of_all.load(Relaxed), 500);
-        assert!(!greedy[0].has_capacity() && other.has_capacity());
-        greedy.iter().for_each(|slot| slot.set_unread(1000));
-        assert!(other.has_capacity());
-        drop(greedy);
-        assert_eq!(other.of_all.load(Relaxed), 0);
-        assert_eq!(taken(&slots.all), 1);
     }
 }

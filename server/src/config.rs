@@ -34,10 +34,6 @@ pub struct HostConfig {
     /// A client is disconnected if the responses that it has not read, excluding the largest one,
     /// exceed this many bytes.
     pub client_backlog_bytes_max: usize,
-    /// Limit on the unread bytes of all clients. A single address can use at most half of it. At
-    /// the limit, large responses are delayed, and a client must read its responses before its next
-    /// request is handled.
-    pub clients_backlog_bytes_max: usize,
     /// A link is closed if more than this many bytes are waiting to be sent to the peer.
     pub link_backlog_bytes_max: usize,
     /// The limit of the process on open files.
@@ -86,7 +82,6 @@ impl HostConfig {
             read_buffer_bytes: (4096, 64 << 10),
             read_ahead_bytes: crate::read_control::READ_AHEAD_BYTES,
             client_backlog_bytes_max: limits::CLIENT_BACKLOG_BYTES_MAX,
-            clients_backlog_bytes_max: limits::Limits::default().clients_backlog_bytes,
             link_backlog_bytes_max: limits::LINK_BACKLOG_BYTES_MAX,
             files_max: usize::MAX,
             clients_max: usize::MAX,

@@ -22,9 +22,11 @@
 
 mod outputs;
 
+use crate::client_reader::Frames;
 use crate::client_socket::ClientSocket;
 use crate::lingering::Lingering;
 use crate::log::RateLimiter;
+use crate::memory_queue::{MemoryQueue, Need};
 use crate::monitor::{Flow, Monitor, Report};
 use crate::read_control::ReadControl;
 use crate::records::RecordCipher;
@@ -33,6 +35,7 @@ use crate::wire::{FrameError, take_peer_frame};
 use crate::write_buffer::WriteBuffer;
 use bytes::Bytes;
 use gamekeeper_core::base::fair_queue::FairQueue;
+use gamekeeper_core::base::memory::Use;
 use gamekeeper_core::base::time::NS_PER_MS;
 use gamekeeper_core::base::{ConnId, Event, Limit, LinkId, Mono, Now, Offender, ServerId, earlier};
 use gamekeeper_core::members::Member;
@@ -167,9 +170,10 @@ pub(crate) struct Driver<R: Runtime, M, H> {
     /// An upper bound on the link events handled since clients were last served.
     link_events_taken: usize,
     link_priority: Option<LinkPriority>,
-    /// Clients that wait for memory for a large response, or for another step of the state machine
-    /// because the previous step used up its work budget.
+    /// Clients whose next response needs a step of its own. If there is no memory for it when their turn
+    /// comes, they move to `awaiting_memory`.
     awaiting_capacity: FairQueue,
+    awaiting_memory: MemoryQueue,
     /// Clients whose pause state has changed. They are queued behind the newly arrived requests of
     /// other clients.
     resumed: Vec<ConnId>,
@@ -201,6 +205,10 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
         Driver {
             timer: shared.runtime.timer(),
             lingering: Lingering::new(shared.config.linger_ms_max),
+            awaiting_memory: MemoryQueue::new(
+                shared.memory.clone(),
+                shared.config.client_frame_bytes_max,
+            ),
             shared,
             disk,
             deadline: None,
@@ -278,6 +286,7 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
                     self.link_events_taken = 0;
                     more |= self.serve_clients(begun, budget_ms);
                 }
+                more |= self.grant_memory();
                 more |= self.grant_capacity();
             }
             now = self.shared.runtime.now();
@@ -442,8 +451,7 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
         bytes
     }
 
-    /// Grants memory for large responses to waiting clients, one at a time, while memory is
-    /// available. Returns true if the time budget ran out first.
+    /// Resumes the deferred responses. Returns true if work remains.
     fn grant_capacity(&mut self) -> bool {
         if self.awaiting_capacity.is_empty() {
             return false;
@@ -451,28 +459,63 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
         let mut now = self.shared.runtime.now();
         let round_ends = now.mono.plus_ms(CLIENT_MS_PER_ROUND);
         let mut left = self.awaiting_capacity.len();
-        let mut blocked = Vec::new();
+        let waiters = self.awaiting_memory.waiters.len();
         while left > 0 && now.mono < round_ends {
             left -= 1;
             let conn = self.awaiting_capacity.take_next().expect("just counted");
-            let Some(client) = self.clients.get_mut(&conn) else {
+            let Some(client) = self.clients.get(&conn) else {
                 continue;
             };
-            let has_capacity = client.has_capacity();
-            client.needs_capacity =
-                !has_capacity && (client.needs_memory || client.buffer.backlog() > 0);
-            if client.needs_capacity {
-                blocked.push((conn, client.addr.ip()));
-            } else {
-                self.step(now, Input::ClientScheduled { conn, has_capacity });
-                self.end_client(now, conn);
-                now = self.shared.runtime.now();
+            match client.response_capacity(client.needed_bytes) {
+                Some(capacity) => now = self.resume_response(now, conn, capacity),
+                None => self
+                    .awaiting_memory
+                    .push(conn, Need::Response(client.needed_bytes)),
             }
         }
-        for (conn, addr) in blocked {
-            self.awaiting_capacity.wait(conn, addr, 1);
+        left > 0 || self.awaiting_memory.waiters.len() > waiters
+    }
+
+    /// Serves the waiting clients for which there is memory now. Returns true if the time ran out.
+    fn grant_memory(&mut self) -> bool {
+        if self.awaiting_memory.waiters.is_empty() {
+            return false;
         }
-        left > 0
+        let mut now = self.shared.runtime.now();
+        let round_ends = now.mono.plus_ms(CLIENT_MS_PER_ROUND);
+        let mut waiters = mem::take(&mut self.awaiting_memory.waiters);
+        waiters.retain(|waiter| {
+            let Some(client) = self.clients.get_mut(&waiter.conn) else {
+                return false;
+            };
+            match waiter.need {
+                Need::Frame(bytes) => !self.awaiting_memory.grant_frame(client, bytes),
+                Need::Response(_) if now.mono >= round_ends => true,
+                Need::Response(bytes) => {
+                    let Some(capacity) = self.awaiting_memory.grant_response(client, bytes) else {
+                        return true;
+                    };
+                    now = self.resume_response(now, waiter.conn, capacity);
+                    false
+                }
+            }
+        });
+        self.awaiting_memory.waiters = waiters;
+        now.mono >= round_ends
+    }
+
+    /// Lets the state machine produce a deferred response, and returns the time afterwards.
+    fn resume_response(&mut self, now: Now, conn: ConnId, capacity: usize) -> Now {
+        self.clients
+            .get_mut(&conn)
+            .expect("the client is waiting")
+            .needs_capacity = false;
+        self.step(now, Input::ClientScheduled { conn, capacity });
+        if let Some(client) = self.clients.get_mut(&conn) {
+            client.buffer.end_unused_overdraft();
+        }
+        self.end_client(now, conn);
+        self.shared.runtime.now()
     }
 
     /// Adds a client to the fair queue if it is ready. Call this whenever a client may have
@@ -545,6 +588,13 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
             return false;
         }
         self.lingering.expire(now.mono);
+        if self
+            .awaiting_memory
+            .deadline()
+            .is_some_and(|at| at <= now.mono)
+        {
+            self.review_memory(now);
+        }
         if self.deadline.is_some_and(|at| at <= now.mono) {
             self.step(now, Input::Timer);
         }
@@ -559,6 +609,7 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
             self.lingering.deadline(),
             self.link_priority.map(LinkPriority::end),
         );
+        let own = earlier(own, self.awaiting_memory.deadline());
         if let Some(at) = earlier(self.deadline, own) {
             self.timer.arm(at);
         }
@@ -573,9 +624,14 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
                 control,
                 slot,
             } => {
-                let buffer = WriteBuffer::new(control, write, slot);
-                let client =
-                    ClientSocket::new(buffer, addr, self.shared.config.client_backlog_bytes_max);
+                let account = self.shared.memory.account(conn, addr.ip());
+                let buffer = WriteBuffer::new(control, write, account.charge(Use::Responses), slot);
+                let client = ClientSocket::new(
+                    buffer,
+                    addr,
+                    account,
+                    self.shared.config.client_backlog_bytes_max,
+                );
                 let previous = self.clients.insert(conn, client);
                 assert!(previous.is_none(), "{conn:?} was opened twice");
                 self.step(now, Input::ClientOpened { conn, addr });
@@ -585,6 +641,9 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
                 frames,
                 received,
             } => self.client_frames(now, conn, frames, received),
+            IoEvent::ClientNeedsMemory { conn, bytes } => {
+                self.awaiting_memory.push(conn, Need::Frame(bytes))
+            }
             IoEvent::ClientGone { conn, end } => {
                 let Some(client) = self.clients.get_mut(&conn) else {
                     return;
@@ -613,7 +672,12 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
                 };
                 let up = PeerLink {
                     peer,
-                    buffer: WriteBuffer::new(control, write, None),
+                    buffer: WriteBuffer::new(
+                        control,
+                        write,
+                        self.shared.memory.charge(Use::Replication),
+                        None,
+                    ),
                     sequence: 0,
                     cipher,
                 };
@@ -682,7 +746,7 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
         }
     }
 
-    fn client_frames(&mut self, now: Now, conn: ConnId, frames: Bytes, received: Mono) {
+    fn client_frames(&mut self, now: Now, conn: ConnId, frames: Frames, received: Mono) {
         let Some(client) = self.clients.get_mut(&conn) else {
             return;
         };
@@ -709,7 +773,7 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
         if batch.is_empty() {
             return self.step(now, Input::LinkActive { link });
         }
-        up.buffer.handled(batch.len());
+        up.buffer.control().handled(batch.len());
         while self.links.contains_key(&link) {
             let Some(message) = take_peer_frame(&mut batch) else {
                 return;

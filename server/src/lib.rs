@@ -22,19 +22,21 @@
 //! | [`log`] | log messages for the operator |
 //! | `shared` | state shared by a server's tasks, and their events for the driver |
 //! | `read_control` | lets the driver pause or end the reading of a connection |
-//! | `reader` | turns received bytes into batches of frames |
+//! | `reader`, `client_reader` | turn received bytes into batches of frames |
 //! | `spill` | buffers the requests of a client that does not read while it writes |
 //! | `accept`, `dial` | connection establishment |
 //! | `probe` | reads the status of peers for offline commands |
 //! | `port` | a listener that follows reconfigurations |
 //! | `pending_links` | limits peer connections that have not completed the hello |
-//! | `client_slots` | limits client connections and the memory for unread responses |
+//! | `client_slots` | limits client connections |
 //! | `overflow` | serves monitoring commands when no connection slot is left |
 //! | `lingering` | sends the remaining output of closed connections |
 //! | `write_buffer`, `client_socket` | the write side of a connection; per-client state |
+//! | `memory_queue`, `slowness` | the clients that wait for memory, and the deadlines of those that hold it |
 //! | `driver` | the event loop that drives the state machine |
 
 mod accept;
+mod client_reader;
 mod client_slots;
 mod client_socket;
 pub mod config;
@@ -43,6 +45,7 @@ mod driver;
 pub mod hello;
 mod lingering;
 pub mod log;
+mod memory_queue;
 pub mod monitor;
 mod overflow;
 pub mod peer_auth;
@@ -54,6 +57,7 @@ mod reader;
 mod records;
 mod serve;
 mod shared;
+mod slowness;
 mod spill;
 pub mod wire;
 mod write_buffer;

@@ -6,6 +6,7 @@
 
 use crate::monitor::Report;
 use crate::write_buffer::Outgoing;
+use gamekeeper_core::base::memory::Account;
 use gamekeeper_core::base::{Mono, Now};
 use gamekeeper_core::server::Server;
 use std::collections::VecDeque;
@@ -74,6 +75,12 @@ impl<W: AsyncWrite + Unpin> Lingering<W> {
                 self.sockets.push_back(closed);
             }
         }
+    }
+
+    /// Drops the clients whose memory others need.
+    pub(crate) fn evict(&mut self, is_victim: impl Fn(&Account) -> bool) {
+        self.sockets
+            .retain(|closed| !closed.outgoing.account().is_some_and(|it| is_victim(&it)));
     }
 
     /// Writes what the sockets accept.

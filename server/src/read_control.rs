@@ -4,6 +4,7 @@
 //! The driver holds the [`ReadControl`], the reader the [`ReadPermit`]. Dropping the control stops
 //! the reader, so no frame is read once the connection has left the driver's tables.
 
+use gamekeeper_core::base::memory::Charge;
 use std::future::poll_fn;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, Waker};
@@ -17,6 +18,14 @@ struct ReadState {
     ahead: usize,
     /// The read-ahead limit: the connection is not read while this many bytes are unhandled.
     ahead_max: usize,
+    /// The limit in force, which is lower while memory is scarce.
+    ahead_limit: usize,
+    /// The bytes of an incomplete frame that have arrived.
+    partial: usize,
+    /// The reader waits for the memory of a frame, which the driver puts into `grant`.
+    awaits_grant: bool,
+    grant: Option<Charge>,
+    must_lapse: bool,
     /// The reader may [spill](crate::spill) beyond the read-ahead limit.
     may_spill: bool,
     /// Bytes read since the reader was last asked to shrink its buffer.
@@ -26,12 +35,22 @@ struct ReadState {
     waker: Option<Waker>,
 }
 
+impl ReadState {
+    fn may_read(&self) -> bool {
+        self.ahead < self.ahead_limit && !self.awaits_grant
+    }
+}
+
 /// What the reader must do next.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Debug)]
 pub(crate) enum ReadAction {
     Read,
     Spill,
     Shrink,
+    /// Allocate the buffer for a long frame.
+    Reserve(Charge),
+    /// Give up a reservation that is mostly unfilled.
+    Lapse,
     End,
 }
 
@@ -52,19 +71,43 @@ impl ReadControl {
     /// Records that the driver has handled a batch of this length.
     pub(crate) fn handled(&self, bytes: usize) {
         let mut state = lock(&self.0);
-        let was_full = state.ahead >= state.ahead_max;
+        let was_full = state.ahead >= state.ahead_limit;
         state.ahead -= bytes;
-        let waker = (was_full && state.ahead < state.ahead_max).then(|| state.waker.take());
+        let waker = (was_full && state.ahead < state.ahead_limit).then(|| state.waker.take());
         drop(state);
         wake(waker.flatten());
     }
 
-    /// Sets whether the reader may spill once it has reached the read-ahead limit.
+    /// Sets whether the reader may spill while it may not read.
     pub(crate) fn set_may_spill(&self, may_spill: bool) {
         let mut state = lock(&self.0);
-        let starts = may_spill && !state.may_spill && state.ahead >= state.ahead_max;
+        let starts = may_spill && !state.may_spill && !state.may_read();
         state.may_spill = may_spill;
         let waker = state.waker.take_if(|_| starts);
+        drop(state);
+        wake(waker);
+    }
+
+    /// The received part of an incomplete frame, in bytes, if the reader is waiting for its rest.
+    pub(crate) fn partial_bytes(&self) -> Option<usize> {
+        let state = lock(&self.0);
+        (state.partial > 0 && state.may_read()).then_some(state.partial)
+    }
+
+    /// See [`ReadAction::Reserve`].
+    pub(crate) fn grant(&self, charge: Charge) {
+        self.signal(|state| state.grant = Some(charge));
+    }
+
+    /// See [`ReadAction::Lapse`].
+    pub(crate) fn lapse(&self) {
+        self.signal(|state| state.must_lapse = true);
+    }
+
+    fn signal(&self, change: impl FnOnce(&mut ReadState)) {
+        let mut state = lock(&self.0);
+        change(&mut state);
+        let waker = state.waker.take();
         drop(state);
         wake(waker);
     }
@@ -85,20 +128,23 @@ impl ReadControl {
 
 impl Drop for ReadControl {
     fn drop(&mut self) {
-        let mut state = lock(&self.0);
-        state.closed = true;
-        let waker = state.waker.take();
-        drop(state);
-        wake(waker);
+        self.signal(|state| state.closed = true);
     }
 }
 
 impl ReadPermit {
-    /// Records that a batch of this length is being sent to the driver.
-    pub(crate) fn read(&self, bytes: usize) {
+    /// Records that a batch of this length is being sent to the driver, and that `partial` bytes of
+    /// the next frame remain.
+    pub(crate) fn read(&self, bytes: usize, partial: usize) {
         let mut state = lock(&self.0);
+        state.partial = partial;
         state.ahead += bytes;
         state.read_since_shrink += bytes;
+    }
+
+    /// Stops reading until the driver grants memory.
+    pub(crate) fn await_grant(&self) {
+        lock(&self.0).awaits_grant = true;
     }
 
     /// Stops spilling until the driver allows it again.
@@ -107,14 +153,21 @@ impl ReadPermit {
     }
 
     /// Pending while the read-ahead limit is reached and the reader has nothing else to do.
-    pub(crate) fn poll_action(&self, cx: &mut Context<'_>) -> Poll<ReadAction> {
+    /// `ahead_max` can lower that limit.
+    pub(crate) fn poll_action(&self, cx: &mut Context<'_>, ahead_max: usize) -> Poll<ReadAction> {
         let mut state = lock(&self.0);
         register(&mut state, cx);
+        state.ahead_limit = state.ahead_max.min(ahead_max);
         if state.closed {
             Poll::Ready(ReadAction::End)
         } else if std::mem::take(&mut state.must_shrink) {
             Poll::Ready(ReadAction::Shrink)
-        } else if state.ahead < state.ahead_max {
+        } else if std::mem::take(&mut state.must_lapse) {
+            Poll::Ready(ReadAction::Lapse)
+        } else if let Some(charge) = state.grant.take() {
+            state.awaits_grant = false;
+            Poll::Ready(ReadAction::Reserve(charge))
+        } else if state.may_read() {
             Poll::Ready(ReadAction::Read)
         } else if state.may_spill {
             Poll::Ready(ReadAction::Spill)
@@ -162,20 +215,20 @@ mod tests {
     use super::*;
 
     fn pass(permit: &ReadPermit) -> Poll<ReadAction> {
-        permit.poll_action(&mut Context::from_waker(Waker::noop()))
+        permit.poll_action(&mut Context::from_waker(Waker::noop()), usize::MAX)
     }
 
     #[test]
     fn a_reader_waits_for_the_driver_and_ends_with_its_connection() {
         let (control, permit) = permit(READ_AHEAD_BYTES);
-        permit.read(READ_AHEAD_BYTES - 1);
-        assert_eq!(pass(&permit), Poll::Ready(ReadAction::Read));
-        permit.read(1);
-        assert_eq!(pass(&permit), Poll::Pending);
+        permit.read(READ_AHEAD_BYTES - 1, 0);
+        assert!(matches!(pass(&permit), Poll::Ready(ReadAction::Read)));
+        permit.read(1, 0);
+        assert!(matches!(pass(&permit), Poll::Pending));
         control.handled(1);
-        assert_eq!(pass(&permit), Poll::Ready(ReadAction::Read));
-        permit.read(1);
+        assert!(matches!(pass(&permit), Poll::Ready(ReadAction::Read)));
+        permit.read(1, 0);
         drop(control);
-        assert_eq!(pass(&permit), Poll::Ready(ReadAction::End));
+        assert!(matches!(pass(&permit), Poll::Ready(ReadAction::End)));
     }
 }

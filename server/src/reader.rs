@@ -4,12 +4,12 @@
 //! so a frame costs no allocation. A retained frame keeps the whole batch in memory, so the state
 //! machine should copy long-lived data.
 
+use crate::client_reader::{ClientReader, Received};
 use crate::client_slots::ClientSlot;
 use crate::read_control::{ReadAction, ReadPermit};
 use crate::records::RecordReader;
 use crate::shared::{IoEvent, ReadEnd, Shared};
-use crate::spill::Spill;
-use crate::wire::{ClientFraming, FrameError, Framing, PeerFraming};
+use crate::wire::{FrameError, Framing, PeerFraming};
 use bytes::{Bytes, BytesMut};
 use gamekeeper_core::base::{ConnId, LinkId, ServerId};
 use gamekeeper_runtime::{Runtime, race};
@@ -20,28 +20,19 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use tokio::io::{AsyncRead, AsyncReadExt, copy, sink};
-use tokio::sync::mpsc;
 use tracing::debug;
 
-/// The size of a batch after which a client's buffer is freed immediately, in bytes. Smaller buffers
-/// are reused until the driver asks to shrink them.
-const LARGE_BATCH_BYTES: usize = 256 << 10;
-
-/// Reads frames from one connection.
-pub(crate) struct FrameReader<R, F> {
+/// Reads frames from a peer. The replication window bounds what a peer sends.
+struct LinkReader<R> {
     read: R,
     permit: ReadPermit,
-    framing: F,
+    framing: PeerFraming,
     buffer: BytesMut,
-    /// The bytes between the buffer and the socket. Only clients have a spill.
-    spill: Option<Spill>,
     /// Size of the next read. It grows while reads fill the buffer, so an idle connection uses
     /// little memory and a busy one needs few system calls.
     read_bytes: usize,
     read_bytes_min: usize,
     read_bytes_max: usize,
-    /// The size of the last batch after which the buffer was freed, or 0.
-    large_batch_bytes: usize,
     /// Length of the next frame as far as it is known.
     need: usize,
     /// A framing error that was found after valid frames. It is held back until those frames have
@@ -49,81 +40,62 @@ pub(crate) struct FrameReader<R, F> {
     error: Option<FrameError>,
 }
 
-impl<R: AsyncRead + Unpin, F: Framing> FrameReader<R, F> {
-    pub(crate) fn new(
+impl<R: AsyncRead + Unpin> LinkReader<R> {
+    fn new(
         read: R,
         permit: ReadPermit,
-        framing: F,
+        framing: PeerFraming,
         read_bytes: (usize, usize),
-        spill: Option<Spill>,
-    ) -> FrameReader<R, F> {
-        FrameReader {
+    ) -> LinkReader<R> {
+        LinkReader {
             read,
             permit,
             framing,
             buffer: BytesMut::new(),
-            spill,
             read_bytes: read_bytes.0,
             read_bytes_min: read_bytes.0,
             read_bytes_max: read_bytes.1,
-            large_batch_bytes: 0,
             need: 0,
             error: None,
         }
     }
 
-    /// Returns the next batch; see [`Framing::REPORTS_PROGRESS`] for empty batches. Waits while the
+    /// Returns the next batch, which is empty if only a part of a frame has arrived. Waits while the
     /// read-ahead limit is reached.
-    pub(crate) async fn batch(&mut self) -> Result<Bytes, ReadEnd> {
-        loop {
-            if let Some(error) = self.error {
-                return Err(error.into());
-            }
-            self.reserve_space();
-            if poll_fn(|cx| self.poll_fill(cx)).await? == 0 {
-                return Err(ReadEnd::Eof);
-            }
-            let found = self.framing.find_frames(&self.buffer);
-            match found.next {
-                Ok(need) => self.need = need,
-                Err(error) => self.error = Some(error),
-            }
-            if found.whole > 0 || F::REPORTS_PROGRESS {
-                self.permit.read(found.whole);
-                let batch = self.buffer.split_to(found.whole).freeze();
-                let is_client = self.spill.is_some();
-                if is_client && batch.len() > LARGE_BATCH_BYTES {
-                    self.large_batch_bytes = batch.len();
-                    self.free_spare_capacity();
-                }
-                return Ok(batch);
-            }
+    async fn batch(&mut self) -> Result<Bytes, ReadEnd> {
+        if let Some(error) = self.error {
+            return Err(error.into());
         }
+        self.reserve_space();
+        if poll_fn(|cx| self.poll_fill(cx)).await? == 0 {
+            return Err(ReadEnd::Eof);
+        }
+        let found = self.framing.find_frames(&self.buffer);
+        match found.next {
+            Ok(need) => self.need = need,
+            Err(error) => self.error = Some(error),
+        }
+        self.permit
+            .read(found.whole, self.buffer.len() - found.whole);
+        Ok(self.buffer.split_to(found.whole).freeze())
     }
 
-    /// Reserves space for the next read. The buffer at most doubles or regains its recent size, so a
-    /// header that claims a huge length cannot force a huge allocation.
+    /// Reserves space for the next read. The buffer at most doubles, so a header
+    /// that claims a huge length cannot force a huge allocation.
     fn reserve_space(&mut self) {
         let spare = self.buffer.capacity() - self.buffer.len();
         let missing = self.need.saturating_sub(self.buffer.len());
-        let growth_max = self.buffer.len().max(self.large_batch_bytes);
-        let wanted = missing.min(growth_max).max(self.read_bytes);
+        let wanted = missing.min(self.buffer.len()).max(self.read_bytes);
         if spare < wanted / 4 || spare < missing.min(wanted) {
             self.buffer.reserve(wanted);
         }
-    }
-
-    /// Replaces the buffer with one that just holds its content.
-    fn free_spare_capacity(&mut self) {
-        self.buffer = BytesMut::from(&self.buffer[..]);
     }
 
     /// Returns to the buffer size of a new connection, unless a long frame is arriving.
     fn shrink(&mut self) {
         if self.buffer.len() <= self.read_bytes_min {
             self.read_bytes = self.read_bytes_min;
-            self.large_batch_bytes = 0;
-            self.free_spare_capacity();
+            self.buffer = BytesMut::from(&self.buffer[..]);
             self.reserve_space();
         }
     }
@@ -131,23 +103,16 @@ impl<R: AsyncRead + Unpin, F: Framing> FrameReader<R, F> {
     /// Appends received bytes to the buffer. Returns their number, or 0 at the end of the stream.
     fn poll_fill(&mut self, cx: &mut Context<'_>) -> Poll<Result<usize, ReadEnd>> {
         loop {
-            match ready!(self.permit.poll_action(cx)) {
+            match ready!(self.permit.poll_action(cx, usize::MAX)) {
                 ReadAction::Read => break,
-                ReadAction::Spill => {
-                    if let Some(spill) = &mut self.spill {
-                        ready!(spill.poll_fill(cx, &mut self.read));
-                    }
-                    self.permit.stop_spilling();
+                action @ (ReadAction::Spill | ReadAction::Reserve(_) | ReadAction::Lapse) => {
+                    unreachable!("{action:?} is for clients")
                 }
                 ReadAction::Shrink => self.shrink(),
                 ReadAction::End => return Poll::Ready(Err(ReadEnd::ClosedLocally)),
             }
         }
-        let result = match self.spill.as_mut().and_then(|it| it.read(&mut self.buffer)) {
-            Some(spilled) => spilled,
-            None => ready!(pin!(self.read.read_buf(&mut self.buffer)).poll(cx)),
-        };
-        let count = result.map_err(ReadEnd::Io)?;
+        let count = ready!(pin!(self.read.read_buf(&mut self.buffer)).poll(cx))?;
         if count >= self.read_bytes {
             self.read_bytes = (self.read_bytes * 2).min(self.read_bytes_max);
         }
@@ -164,22 +129,30 @@ pub(crate) async fn read_client<R: Runtime>(
     addr: IpAddr,
     _slot: Arc<ClientSlot>,
 ) {
-    let framing = ClientFraming {
-        bytes_max: shared.config.client_frame_bytes_max,
+    let account = shared.memory.account(conn, addr);
+    let mut reader = ClientReader::new(&mut read, permit, account, &shared.config);
+    let end = loop {
+        let event = match poll_fn(|cx| reader.poll_next(cx)).await {
+            Ok(Received::Frames(frames)) => IoEvent::ClientFrames {
+                conn,
+                frames,
+                received: shared.runtime.now().mono,
+            },
+            Ok(Received::NeedsMemory(bytes)) => IoEvent::ClientNeedsMemory { conn, bytes },
+            Err(end) => break end,
+        };
+        if shared.client_events.send(event).await.is_err() {
+            return;
+        }
     };
-    let spill = Spill::new(shared.spills.clone(), addr);
-    let read_bytes = shared.config.read_buffer_bytes;
-    let reader = FrameReader::new(&mut read, permit, framing, read_bytes, Some(spill));
-    let batch = |frames| IoEvent::ClientFrames {
-        conn,
-        frames,
-        received: shared.runtime.now().mono,
-    };
-    if let Some(end) = read_all(&shared.client_events, reader, batch).await {
-        let gone = IoEvent::ClientGone { conn, end };
-        let _ = shared.client_events.send(gone).await;
-    } else {
+    drop(reader);
+    if matches!(end, ReadEnd::ClosedLocally) {
         wait_for_client_close(&shared, read).await;
+    } else {
+        let _ = shared
+            .client_events
+            .send(IoEvent::ClientGone { conn, end })
+            .await;
     }
 }
 
@@ -215,9 +188,8 @@ pub(crate) async fn read_link<R: Runtime>(
         bytes_max: shared.config.peer_frame_bytes_max,
         sequence: 0,
     };
-    let reader = FrameReader::new(read, permit, framing, shared.config.read_buffer_bytes, None);
-    let batch = |frames| IoEvent::LinkFrames { link, frames };
-    if let Some(end) = read_all(&shared.link_events, reader, batch).await {
+    let reader = LinkReader::new(read, permit, framing, shared.config.read_buffer_bytes);
+    if let Some(end) = read_all(shared, reader, link).await {
         match end {
             ReadEnd::Wire(error) => {
                 shared
@@ -239,53 +211,20 @@ pub(crate) async fn read_link<R: Runtime>(
 
 /// Sends every batch to the driver. Returns why reading ended, or `None` if the driver closed the
 /// connection.
-async fn read_all<R: AsyncRead + Unpin, W, F: Framing>(
-    events: &mpsc::Sender<IoEvent<W>>,
-    mut reader: FrameReader<R, F>,
-    batch: impl Fn(Bytes) -> IoEvent<W>,
+async fn read_all<R: Runtime>(
+    shared: &Shared<R>,
+    mut reader: LinkReader<RecordReader<R::Read>>,
+    link: LinkId,
 ) -> Option<ReadEnd> {
     loop {
         match reader.batch().await {
-            Ok(frames) => events.send(batch(frames)).await.ok()?,
+            Ok(frames) => shared
+                .link_events
+                .send(IoEvent::LinkFrames { link, frames })
+                .await
+                .ok()?,
             Err(ReadEnd::ClosedLocally) => return None,
             Err(end) => return Some(end),
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::read_control::permit;
-    use crate::spill::SpillPool;
-    use crate::wire::put_client_frame;
-    use tokio::io::{AsyncWriteExt, duplex};
-
-    /// Whether a waiting reader has let go of the buffer of its last request.
-    async fn frees_buffer(request_bytes: usize, is_asked_to_shrink: bool) -> bool {
-        let mut input = Vec::new();
-        put_client_frame(&mut input, &vec![0; request_bytes]);
-        // The start of the next frame must not keep the buffer alive.
-        input.push(0);
-        let (mut client, socket) = duplex(input.len());
-        client.write_all(&input).await.unwrap();
-        let (control, permit) = permit(usize::MAX);
-        let framing = ClientFraming { bytes_max: 1 << 20 };
-        let spill = Spill::new(SpillPool::default(), [10, 0, 0, 1].into());
-        let mut reader = FrameReader::new(socket, permit, framing, (4096, 64 << 10), Some(spill));
-        let batch = reader.batch().await.unwrap();
-        if is_asked_to_shrink {
-            control.shrink(4096);
-        }
-        race(reader.batch(), async {}).await;
-        assert_eq!(reader.buffer[..], [0]);
-        batch.is_unique()
-    }
-
-    #[tokio::test]
-    async fn a_large_buffer_is_freed_immediately_and_a_smaller_one_on_request() {
-        assert!(frees_buffer(900_000, false).await);
-        assert!(!frees_buffer(40_000, false).await);
-        assert!(frees_buffer(40_000, true).await);
     }
 }

@@ -77,7 +77,7 @@ pub async fn serve<R: Runtime, M: Machine, H: Monitor>(
         is_recovering: true.into(),
         known_addresses: Default::default(),
         auth_failures: Default::default(),
-        spills: Default::default(),
+        memory: machine.memory(),
         ports: Mutex::default(),
         _alive: alive,
     });

@@ -1,5 +1,6 @@
 //! State shared by the tasks of one server, and the events that they send to the driver.
 
+use crate::client_reader::Frames;
 use crate::client_slots::ClientSlot;
 use crate::config::HostConfig;
 use crate::dial::KnownAddresses;
@@ -7,9 +8,9 @@ use crate::log::LinkLog;
 use crate::peer_auth::Failures;
 use crate::read_control::ReadControl;
 use crate::records::RecordCipher;
-use crate::spill::SpillPool;
 use crate::wire::FrameError;
 use bytes::Bytes;
+use gamekeeper_core::base::memory::MemoryPool;
 use gamekeeper_core::base::{Addresses, ConnId, LinkId, Mono, ServerId};
 use gamekeeper_core::members::Member;
 use gamekeeper_core::replication::zab::LinkKind;
@@ -33,10 +34,11 @@ pub(crate) enum IoEvent<W> {
         /// `None` for a monitoring command that is served beyond the connection limit.
         slot: Option<Arc<ClientSlot>>,
     },
-    /// Complete frames, with their headers.
+    /// A client's next frame waits for this many bytes of memory.
+    ClientNeedsMemory { conn: ConnId, bytes: usize },
     ClientFrames {
         conn: ConnId,
-        frames: Bytes,
+        frames: Frames,
         received: Mono,
     },
     /// Reading from a client has ended.
@@ -92,7 +94,7 @@ pub(crate) struct Shared<R: Runtime> {
     pub(crate) is_recovering: AtomicBool,
     pub(crate) known_addresses: KnownAddresses,
     pub(crate) auth_failures: Failures,
-    pub(crate) spills: SpillPool,
+    pub(crate) memory: MemoryPool,
     /// Channels that send this server's `server.N` line to each listener after a reconfiguration
     /// has changed that line. (A `watch` channel wakes its receivers in a random order, which the
     /// simulator cannot replay.)

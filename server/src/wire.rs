@@ -47,9 +47,6 @@ pub struct WholeFrames {
 
 /// Finds the frame boundaries in one direction of a connection.
 pub trait Framing: Send {
-    /// Whether the driver is notified of bytes that do not complete a frame.
-    const REPORTS_PROGRESS: bool;
-
     /// Finds the complete frames at the start of `bytes`. The next call must start after them.
     fn find_frames(&mut self, bytes: &[u8]) -> WholeFrames;
 }
@@ -62,8 +59,6 @@ pub struct ClientFraming {
 }
 
 impl Framing for ClientFraming {
-    const REPORTS_PROGRESS: bool = false;
-
     fn find_frames(&mut self, bytes: &[u8]) -> WholeFrames {
         let mut whole = 0;
         loop {
@@ -126,9 +121,13 @@ pub(crate) fn remove_pings(batch: &mut Bytes, has_barrier: &mut bool) -> usize {
 
 /// Appends a client frame.
 pub fn put_client_frame(out: &mut Vec<u8>, payload: &[u8]) {
-    let length = i32::try_from(payload.len()).expect("a reply fits its length field");
-    out.put_i32(length);
+    put_client_length(out, payload.len());
     out.put_slice(payload);
+}
+
+/// Appends the header of a client frame.
+pub(crate) fn put_client_length(out: &mut Vec<u8>, bytes: usize) {
+    out.put_i32(i32::try_from(bytes).expect("a reply fits its length field"));
 }
 
 /// Frames between servers: the length, its bitwise complement, a checksum and the payload. The
@@ -147,8 +146,6 @@ pub struct PeerFraming {
 pub const PEER_HEADER_BYTES: usize = 12;
 
 impl Framing for PeerFraming {
-    const REPORTS_PROGRESS: bool = true;
-
     fn find_frames(&mut self, bytes: &[u8]) -> WholeFrames {
         let mut whole = 0;
         loop {

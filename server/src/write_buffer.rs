@@ -3,6 +3,10 @@
 
 use crate::client_slots::ClientSlot;
 use crate::read_control::ReadControl;
+use crate::wire::{put_client_frame, put_client_length};
+use bytes::Bytes;
+use gamekeeper_core::base::memory::{Account, Charge, Use};
+use std::collections::VecDeque;
 use std::io;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -10,77 +14,109 @@ use std::task::{Context, Poll, ready};
 use tokio::io::AsyncWrite;
 
 /// The capacity in bytes to which a larger buffer is shrunk once it is empty.
-const STAGED_KEPT_BYTES: usize = 64 * 1024;
+const STAGED_KEPT_BYTES: usize = 64 << 10;
+/// Output is kept in chunks of about this size, in bytes, so that it is never moved and its memory is
+/// freed as it is sent. A longer response becomes a chunk without being copied.
+const CHUNK_BYTES: usize = 256 << 10;
 
 /// Unsent bytes and their socket.
 pub(crate) struct Outgoing<W> {
     write: W,
+    chunks: VecDeque<Bytes>,
+    /// The total length of `chunks`.
+    chunk_bytes: usize,
+    /// The output after the last chunk.
     staged: Vec<u8>,
+    /// The bytes that have been sent of the first chunk, or of `staged` if there is none.
     written: usize,
+    is_flushed: bool,
+    charge: Charge,
     /// The connection slot, if the other side is a client.
-    slot: Option<Arc<ClientSlot>>,
+    _slot: Option<Arc<ClientSlot>>,
 }
 
 impl<W: AsyncWrite + Unpin> Outgoing<W> {
     /// Writes what the socket accepts. Ready when nothing is left, or the connection has failed.
     pub(crate) fn poll_write(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         let done = self.poll_write_all(cx);
-        self.update_slot();
+        self.update_charge();
         done
     }
 
     /// Appends to the unsent bytes.
     pub(crate) fn append<T>(&mut self, put: impl FnOnce(&mut Vec<u8>) -> T) -> T {
-        put(&mut self.staged)
+        let result = put(&mut self.staged);
+        if self.staged.len() >= CHUNK_BYTES {
+            self.seal_staged();
+        }
+        self.update_charge();
+        result
     }
 
-    fn update_slot(&self) {
-        if let Some(slot) = &self.slot {
-            slot.set_unread(self.staged.len());
+    /// The account of the client, if the other side is one.
+    pub(crate) fn account(&self) -> Option<Account> {
+        self.charge.account()
+    }
+
+    fn seal_staged(&mut self) {
+        let staged = std::mem::take(&mut self.staged).into_boxed_slice();
+        self.push_chunk(staged.into());
+    }
+
+    fn push_chunk(&mut self, chunk: Bytes) {
+        self.chunk_bytes += chunk.len();
+        self.chunks.push_back(chunk);
+    }
+
+    fn update_charge(&mut self) {
+        // A connection's first bytes are free, so that an idle one holds nothing.
+        let bytes = self.chunk_bytes + self.staged.capacity();
+        self.charge.set(bytes.saturating_sub(1));
+        if self.charge.purpose() == Use::Overdraft && self.backlog() == 0 {
+            self.charge.set_purpose(Use::Responses);
         }
     }
 
     fn poll_write_all(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        while self.written < self.staged.len() {
-            let rest = &self.staged[self.written..];
-            match Pin::new(&mut self.write).poll_write(cx, rest)? {
-                Poll::Ready(0) => return Poll::Ready(Err(io::ErrorKind::WriteZero.into())),
-                Poll::Ready(count) => self.written += count,
-                Poll::Pending => {
-                    self.compact();
-                    return Poll::Pending;
+        loop {
+            let first = self.chunks.front().map_or(&self.staged[..], |chunk| chunk);
+            if self.written < first.len() {
+                self.is_flushed = false;
+                match ready!(Pin::new(&mut self.write).poll_write(cx, &first[self.written..]))? {
+                    0 => return Poll::Ready(Err(io::ErrorKind::WriteZero.into())),
+                    count => self.written += count,
                 }
+            } else if let Some(sent) = self.chunks.pop_front() {
+                self.chunk_bytes -= sent.len();
+                self.written = 0;
+            } else {
+                break;
             }
         }
         ready!(Pin::new(&mut self.write).poll_flush(cx))?;
+        self.clear();
+        Poll::Ready(Ok(()))
+    }
+
+    fn clear(&mut self) {
+        self.chunks.clear();
+        self.chunk_bytes = 0;
         self.staged.clear();
         self.written = 0;
-        self.staged.shrink_to(STAGED_KEPT_BYTES);
-        Poll::Ready(Ok(()))
+        self.is_flushed = true;
+        let pool = self.charge.pool();
+        let kept_bytes = if pool.is_under_pressure() {
+            pool.small_bytes()
+        } else {
+            STAGED_KEPT_BYTES
+        };
+        self.staged.shrink_to(kept_bytes);
     }
 
     /// Number of unsent bytes. It stays at least 1 until the socket has been flushed.
     pub(crate) fn backlog(&self) -> usize {
-        let unsent = self.staged.len() - self.written;
-        unsent.max(usize::from(!self.staged.is_empty()))
-    }
-
-    /// Removes the sent bytes once they are more than half of the buffer.
-    fn compact(&mut self) {
-        if self.written > self.staged.len() / 2 {
-            self.staged.drain(..self.written);
-            self.written = 0;
-        }
-    }
-}
-
-/// Stops counting this buffer toward the memory limit for unread responses. This cannot wait until
-/// the connection slot is dropped, because the reader task may still hold the slot.
-impl<W> Drop for Outgoing<W> {
-    fn drop(&mut self) {
-        if let Some(slot) = &self.slot {
-            slot.set_unread(0);
-        }
+        let unsent = self.chunk_bytes + self.staged.len() - self.written;
+        unsent.max(usize::from(!self.is_flushed))
     }
 }
 
@@ -101,6 +137,7 @@ impl<W: AsyncWrite + Unpin> WriteBuffer<W> {
     pub(crate) fn new(
         control: ReadControl,
         write: W,
+        charge: Charge,
         slot: Option<Arc<ClientSlot>>,
     ) -> WriteBuffer<W> {
         WriteBuffer {
@@ -109,7 +146,11 @@ impl<W: AsyncWrite + Unpin> WriteBuffer<W> {
                 write,
                 staged: Vec::new(),
                 written: 0,
-                slot,
+                chunks: VecDeque::new(),
+                chunk_bytes: 0,
+                is_flushed: true,
+                charge,
+                _slot: slot,
             },
             is_listed: false,
             is_held: false,
@@ -117,20 +158,15 @@ impl<W: AsyncWrite + Unpin> WriteBuffer<W> {
         }
     }
 
-    /// Records that the driver has handled a received batch of this length.
-    pub(crate) fn handled(&self, bytes: usize) {
-        self.control.handled(bytes);
-    }
-
-    /// See [`ReadControl::set_may_spill`].
-    pub(crate) fn set_may_spill(&self, may_spill: bool) {
-        self.control.set_may_spill(may_spill);
+    pub(crate) fn control(&self) -> &ReadControl {
+        &self.control
     }
 
     /// Frees the unused capacity of the buffers of both directions, down to `kept_bytes` each.
     pub(crate) fn shrink(&mut self, kept_bytes: usize) {
         let staged = &mut self.outgoing.staged;
         staged.shrink_to(kept_bytes.max(2 * staged.len()));
+        self.outgoing.update_charge();
         self.control.shrink(kept_bytes);
     }
 
@@ -155,22 +191,38 @@ impl<W: AsyncWrite + Unpin> WriteBuffer<W> {
         fits
     }
 
-    /// Whether there is memory for a large response.
-    pub(crate) fn has_capacity(&self) -> bool {
-        self.outgoing
-            .slot
-            .as_ref()
-            .is_none_or(|slot| slot.has_capacity())
+    /// Charges the output to [`Use::Overdraft`] until all of it is sent.
+    pub(crate) fn begin_overdraft(&mut self) {
+        self.outgoing.staged.shrink_to_fit();
+        self.outgoing.update_charge();
+        self.outgoing.charge.set_purpose(Use::Overdraft);
+    }
+
+    /// Ends an overdraft for which the state machine has produced no output.
+    pub(crate) fn end_unused_overdraft(&mut self) {
+        self.outgoing.update_charge();
+    }
+
+    pub(crate) fn is_overdraft(&self) -> bool {
+        self.outgoing.charge.purpose() == Use::Overdraft
     }
 
     /// Appends a frame. Returns true when the driver must add the connection to its list of pending
     /// writes.
     pub(crate) fn stage(&mut self, put: impl FnOnce(&mut Vec<u8>)) -> bool {
-        put(&mut self.outgoing.staged);
-        if self.outgoing.staged.len() > STAGED_KEPT_BYTES {
-            self.outgoing.update_slot();
-        }
+        self.outgoing.append(put);
         !std::mem::replace(&mut self.is_listed, true)
+    }
+
+    /// Like [`WriteBuffer::stage`], for the payload of a frame to a client.
+    pub(crate) fn stage_client_frame(&mut self, payload: Bytes) -> bool {
+        if payload.len() < CHUNK_BYTES {
+            return self.stage(|out| put_client_frame(out, &payload));
+        }
+        put_client_length(&mut self.outgoing.staged, payload.len());
+        self.outgoing.seal_staged();
+        self.outgoing.push_chunk(payload);
+        self.stage(|_| {})
     }
 
     pub(crate) fn is_held(&self) -> bool {
@@ -188,8 +240,7 @@ impl<W: AsyncWrite + Unpin> WriteBuffer<W> {
     /// next wake-up.
     pub(crate) fn poll_write(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         let done = if self.is_held {
-            // The held bytes count as unread, and `set_held` lists the connection again.
-            self.outgoing.update_slot();
+            // `set_held` lists the connection again.
             Poll::Ready(Ok(()))
         } else {
             self.outgoing.poll_write(cx)
@@ -203,8 +254,7 @@ impl<W: AsyncWrite + Unpin> WriteBuffer<W> {
     /// Stops reading, and keeps the socket to send the remaining bytes unless they are held.
     pub(crate) fn into_outgoing(mut self) -> Outgoing<W> {
         if self.is_held {
-            self.outgoing.staged.clear();
-            self.outgoing.written = 0;
+            self.outgoing.clear();
         }
         self.outgoing
     }
@@ -214,18 +264,30 @@ impl<W: AsyncWrite + Unpin> WriteBuffer<W> {
 mod tests {
     use super::*;
     use crate::read_control::permit;
+    use gamekeeper_core::base::memory::MemoryPool;
     use std::task::Waker;
+    use tokio::io::AsyncReadExt;
 
-    #[test]
-    fn shrinking_frees_the_memory_of_sent_bytes_and_keeps_the_rest() {
-        for unsent in [0, 1000] {
-            let (socket, _client) = tokio::io::duplex(1_000_000 - unsent);
-            let mut buffer = WriteBuffer::new(permit(1).0, socket, None);
-            buffer.stage(|out| out.resize(1_000_000, 0));
+    #[tokio::test]
+    async fn output_keeps_its_order_and_is_charged_until_it_is_sent() {
+        let pool = MemoryPool::new(32 << 20);
+        let (socket, mut client) = tokio::io::duplex(70_000);
+        let mut buffer = WriteBuffer::new(permit(1).0, socket, pool.charge(Use::Responses), None);
+        let mut lengths = [100_000, 900_000, 10, 200_000, 200_000, 300_000, 50_000].into_iter();
+        let mut expected = Vec::new();
+        let mut received = Vec::with_capacity(2 << 20);
+        while lengths.len() > 0 || received.len() < expected.len() {
+            if let Some(length) = lengths.next() {
+                let payload = Vec::from_iter((0..251).cycle().take(length));
+                put_client_frame(&mut expected, &payload);
+                buffer.stage_client_frame(payload.into());
+            }
             let _written = buffer.poll_write(&mut Context::from_waker(Waker::noop()));
-            buffer.shrink(4096);
-            assert_eq!(buffer.backlog(), unsent);
-            assert!(buffer.outgoing.staged.capacity() <= 4096);
+            assert!(pool.usage().total() + pool.small_bytes() >= buffer.backlog());
+            client.read_buf(&mut received).await.unwrap();
         }
+        assert!(received == expected);
+        buffer.shrink(4096);
+        assert_eq!(pool.usage().total(), 0);
     }
 }

@@ -57,6 +57,8 @@ limits! {
         "rejected a read: its response is too large";
     RequestSize: "request_size", FRAME,
         "disconnected a client: its request is too large";
+    RequestDeadline: "request_deadline", BUDGET,
+        "disconnected a client: it was slow to send a request while others waited for memory";
     RequestWork: "request_work", FRAME,
         "rejected a request: it would keep the server busy for too long";
     PipelineWork: "pipeline_work", FRAME,

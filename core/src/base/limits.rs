@@ -4,7 +4,7 @@
 /// runs reach them.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Limits {
-    /// The memory budget from which the other sizes are derived, in bytes.
+    /// The size of the [memory pool](super::memory), in bytes.
     pub budget_bytes: usize,
     /// Maximum number of outstanding proposals on a leader. Further requests wait.
     pub proposals: u32,
@@ -20,14 +20,9 @@ pub struct Limits {
     /// Total size of one connection's pending requests at which the server stops reading from the
     /// socket, in bytes.
     pub conn_bytes: usize,
-    /// Total size of all clients' pending requests at which pipelining stops, in bytes. The server
-    /// then responds to a client before it reads the client's next request.
-    pub request_bytes: usize,
     /// Maximum size of the responses that may be queued for a slow client, in bytes. Beyond it the
     /// connection is closed. See [`unread_bytes`] and [`immediate_response_bytes`].
     pub client_backlog_bytes: usize,
-    /// Total number of bytes queued for all clients at which large responses are deferred.
-    pub clients_backlog_bytes: usize,
     /// Maximum size of the response to a read, in bytes. A read that exceeds it fails with an
     /// error. A server scales the value with `jute.maxbuffer`.
     pub response_bytes_max: usize,
@@ -76,17 +71,12 @@ impl Default for Limits {
 }
 
 impl Limits {
-    /// Divides a memory budget into shares, so that no use can starve another. The recent log
-    /// gets 3/8 and watches get 1/2. Watch events and responses get 1/8 each, and requests and the
-    /// proposals in flight 1/16 each. A queue is capped where a longer one would only add latency.
+    /// The limits for a [pool](super::memory) of this size. They cap the uses that cannot wait for
+    /// memory, and the queues for which more would only add latency.
     ///
-    /// Watches can thus borrow a quarter of the budget, which the caps leave unused from 1 GiB on. A
-    /// smaller budget is exceeded if all shares are full, because a watch cannot be revoked and
-    /// clients must not shrink the shares of replication.
-    ///
-    /// Every queue admits one item of any size, so the shares do not depend on the frame size.
+    /// Every queue admits one item of any size, so the caps do not depend on the frame size.
     pub fn within(budget_bytes: usize) -> Limits {
-        let quarter = budget_bytes / 4;
+        let half = budget_bytes / 2;
         let eighth = budget_bytes / 8;
         Limits {
             budget_bytes,
@@ -96,18 +86,15 @@ impl Limits {
             backlog_bytes: 4 << 20,
             conn_requests: 1000,
             conn_bytes: 4 << 20,
-            request_bytes: (eighth / 2).min(128 << 20),
             client_backlog_bytes: CLIENT_BACKLOG_BYTES_MAX,
-            clients_backlog_bytes: eighth,
-            response_bytes_max: eighth.min(64 << 20),
+            response_bytes_max: half.min(64 << 20),
             step_work: 4 << 20,
             request_work: 128 << 20,
             window_bytes: (eighth / 2).min(16 << 20),
             sync_backlog_bytes: (3 * eighth).min(128 << 20),
             watches: WatchLimits {
-                conn_bytes: quarter,
-                bytes: 2 * quarter,
-                log_bytes: eighth as u64,
+                bytes: half,
+                log_bytes: (half + eighth / 2) as u64,
                 congested_bytes: (eighth as u64 / 2).min(32 << 20),
                 unpaced_bytes: 256 << 10,
             },
@@ -134,24 +121,15 @@ impl Limits {
     pub fn urgent_work(&self) -> usize {
         self.request_work.min(self.budget_bytes / 2)
     }
-
-    /// True if [`Limits::request_bytes`] applies to a connection. `total_bytes` is the size of all
-    /// clients' pending requests, and `own_bytes` is the size of this connection's. Short pipelines
-    /// are exempt, so that one client cannot slow down all others.
-    pub fn stops_pipeline(&self, total_bytes: usize, own_bytes: usize) -> bool {
-        total_bytes >= self.request_bytes && own_bytes >= self.request_bytes / 2048
-    }
 }
 
 /// Memory limits for watches, in bytes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct WatchLimits {
-    /// The limit per connection.
-    pub conn_bytes: usize,
-    /// The limit for all connections together.
+    /// The cap for all connections together, which is needed because a watch cannot be revoked.
     pub bytes: usize,
-    /// Maximum total size of the unsent events, including their ACLs. Beyond it the connections
-    /// that are furthest behind are closed.
+    /// The memory that the watches and their unsent events may take together. The events get at least
+    /// an eighth of it. Beyond it the connections that are furthest behind are closed.
     pub log_bytes: u64,
     /// The size of the unsent events above which the event log is congested.
     pub congested_bytes: u64,
@@ -328,6 +306,9 @@ pub const DECODED_PATH_BYTES: usize = 40;
 /// Maximum number of closed connections per client address whose writes are still pending. For any
 /// further connection, the server discards the writes that it has not forwarded yet.
 pub const DISCONNECTED_CONNS_MAX: usize = 60;
+
+/// The memory of a pending request in addition to its frame, in bytes.
+pub const PENDING_REQUEST_BYTES: usize = 256;
 
 /// Overhead charged for each request in fair queueing, in bytes.
 pub const REQUEST_OVERHEAD_BYTES: usize = 1024;

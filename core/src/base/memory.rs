@@ -184,6 +184,12 @@ impl MemoryPool {
         self.ledger().all
     }
 
+    /// The bytes that remain for all clients together.
+    pub fn free_bytes(&self) -> usize {
+        self.size()
+            .saturating_sub(self.committed_bytes(&self.usage()))
+    }
+
     /// The address whose connections hold the most, without their watches.
     pub fn largest_holder(&self) -> Option<(IpAddr, Usage)> {
         let ledger = self.ledger();
@@ -228,16 +234,21 @@ impl MemoryPool {
         all.total() - all[Use::History] - all[Use::Overdraft] + unused_floor
     }
 
+    /// Requests have a cap, because a longer queue would not be served faster. It includes the
+    /// reservations that are not filled yet.
+    fn inbound_free_bytes(&self, all: &Usage) -> usize {
+        let free = self.size().saturating_sub(self.committed_bytes(all));
+        free.min((self.size() / 8 * 3).saturating_sub(all.inbound()))
+    }
+
     fn room(&self, purpose: Use, all: &Usage, address: &Usage, conn: &Usage) -> usize {
         let size = self.size();
         let free = size.saturating_sub(self.committed_bytes(all));
         // Each direction has its own margins, because requests release their memory only once their
         // responses have got some.
         match purpose {
-            // Requests take at most half of what the other uses leave. A longer queue would not be
-            // served faster, and this caps the reservations that are never filled.
             Use::ReadAhead | Use::Requests => {
-                let free = free.saturating_sub(all.inbound());
+                let free = self.inbound_free_bytes(all);
                 fair_room(size, free, address.inbound(), conn.inbound())
             }
             Use::Responses => fair_room(size, free, address[purpose], conn[purpose]),
@@ -260,11 +271,6 @@ pub struct Account {
 impl Account {
     pub fn pool(&self) -> &MemoryPool {
         &self.pool
-    }
-
-    /// The [`client_key`] of the connection's address.
-    pub fn address(&self) -> IpAddr {
-        self.holder.address
     }
 
     /// Creates an empty charge.
@@ -331,6 +337,18 @@ impl Charge {
         self.bytes
     }
 
+    pub fn pool(&self) -> &MemoryPool {
+        &self.pool
+    }
+
+    /// The account of the connection that holds this charge, if any.
+    pub fn account(&self) -> Option<Account> {
+        Some(Account {
+            pool: self.pool.clone(),
+            holder: self.holder?,
+        })
+    }
+
     pub fn purpose(&self) -> Use {
         self.purpose
     }
@@ -359,7 +377,7 @@ impl Charge {
         }
         self.bytes = bytes;
         let size = pool.size();
-        let free = size.saturating_sub(pool.committed_bytes(&ledger.all) + ledger.all.inbound());
+        let free = pool.inbound_free_bytes(&ledger.all);
         let room_min = fair_room(size, free, size, size);
         pool.0
             .is_under_pressure

@@ -42,14 +42,46 @@ impl DescendantCounts {
     }
 }
 
+/// The limits on the size of a response, in bytes.
+#[derive(Clone, Copy, Debug)]
+pub struct Capacity {
+    bytes: usize,
+    /// The size at which a read stops measuring a list that does not fit. This bounds its work.
+    measured_bytes: usize,
+}
+
+impl Capacity {
+    pub fn of(bytes: usize) -> Capacity {
+        let bytes = bytes.max(SMALL_RESPONSE_BYTES);
+        Capacity {
+            bytes,
+            measured_bytes: bytes,
+        }
+    }
+
+    pub fn measure_up_to(&mut self, bytes: usize) {
+        self.measured_bytes = self.bytes.max(bytes);
+    }
+
+    fn beyond_measure(self) -> ReadError {
+        ReadError::NoCapacity(self.measured_bytes + 1)
+    }
+}
+
+/// A response exceeds its [`Capacity`]. The read has had no effect.
+#[derive(Clone, Copy, Debug)]
+pub struct TooLarge {
+    /// A lower bound of the capacity that the response needs.
+    pub bytes_min: usize,
+}
+
 #[derive(Debug)]
 pub struct ReadContext<'a> {
     pub database: &'a Database,
     pub watches: &'a mut WatchTable,
     pub descendant_counts: &'a mut DescendantCounts,
     pub namespaces: &'a mut Namespaces,
-    /// The maximum size of the response, in bytes.
-    pub capacity: usize,
+    pub capacity: Capacity,
     /// The maximum work of a multiRead.
     pub work_max: usize,
     pub conn: ConnId,
@@ -84,7 +116,8 @@ pub fn set_watches(
 
 /// Why a read produced no result.
 enum ReadError {
-    NoCapacity,
+    /// See [`TooLarge`].
+    NoCapacity(usize),
     Error(ErrorCode),
     Exceeded(Limit, ErrorCode),
 }
@@ -101,24 +134,24 @@ impl From<ErrorCode> for ReadError {
     }
 }
 
-/// Evaluates a read. Returns `None` if the response exceeds the available capacity.
+/// Evaluates a read.
 pub fn respond(
     context: &mut ReadContext<'_>,
     xid: i32,
     request: &ReadRequest,
     outbox: &mut Outbox,
-) -> Option<Bytes> {
+) -> Result<Bytes, TooLarge> {
     let zxid = context.database.last_zxid();
     let mut reply = Writer::with_capacity(SMALL_RESPONSE_BYTES);
     ReplyHeader::new(xid, zxid, ErrorCode::Ok).write(&mut reply);
     match read(context, request, &mut reply) {
-        Ok(()) => Some(reply.finish()),
-        Err(ReadError::Error(code)) => Some(reply::header(xid, zxid, code)),
+        Ok(()) => Ok(reply.finish()),
+        Err(ReadError::Error(code)) => Ok(reply::header(xid, zxid, code)),
         Err(ReadError::Exceeded(limit, code)) => {
             outbox.push(limit.exceeded_by(Offender::Session(context.session)));
-            Some(reply::header(xid, zxid, code))
+            Ok(reply::header(xid, zxid, code))
         }
-        Err(ReadError::NoCapacity) => None,
+        Err(ReadError::NoCapacity(bytes_min)) => Err(TooLarge { bytes_min }),
     }
 }
 
@@ -149,15 +182,18 @@ fn read(
             context.check_capacity(node.data().map_or(0, <[u8]>::len))?;
             context.watch(r, WatchKind::Data)?;
             context.namespaces.count_read(&r.path, node.data_len());
+            // Otherwise the stat would double the allocation of a large response.
+            reply.reserve(node.data_len() + SMALL_RESPONSE_BYTES / 2);
             reply.buffer(data_of(node, context.hides_config));
             node.stat().write(reply);
             return Ok(());
         }
         ReadRequest::GetChildren(r) | ReadRequest::GetChildren2(r) => {
             let node = readable(tree, &r.path, perms::READ, context.identities)?;
-            let names = tree.child_names_within(node, context.response_bytes_max());
-            let names = names.ok_or(ReadError::NoCapacity)?;
+            let names = tree.child_names_within(node, context.capacity.measured_bytes);
+            let names = names.ok_or(context.capacity.beyond_measure())?;
             let bytes: usize = names.iter().map(|name| 4 + name.len()).sum();
+            context.check_capacity(bytes)?;
             context.watch(r, WatchKind::Child)?;
             (context.namespaces).count_read(&r.path, bytes - 4 * names.len());
             reply.reserve(bytes + SMALL_RESPONSE_BYTES);
@@ -242,12 +278,15 @@ fn multi_read(
             }
             (Ok(node), ReadOp::GetChildren { .. }) => {
                 children += node.child_count();
-                let names = tree.unsorted_child_names(node, context.response_bytes_max() - bytes);
-                ReadResult::Children(names.ok_or(ReadError::NoCapacity)?)
+                let names =
+                    tree.unsorted_child_names(node, context.capacity.measured_bytes - bytes);
+                ReadResult::Children(names.ok_or(context.capacity.beyond_measure())?)
             }
         };
         bytes += result.encoded_len();
-        context.check_capacity(bytes)?;
+        if bytes > context.capacity.measured_bytes {
+            return Err(ReadError::NoCapacity(bytes));
+        }
         if tree.meter().spent() > end {
             return Err(ReadError::Exceeded(
                 Limit::RequestWork,
@@ -256,6 +295,7 @@ fn multi_read(
         }
         results.push(result);
     }
+    context.check_capacity(bytes)?;
     for (op, result) in ops.iter().zip(&mut results) {
         let read_bytes = match result {
             ReadResult::Data(data, _) => data.map_or(0, <[u8]>::len),
@@ -301,15 +341,11 @@ fn readable<'a>(
 }
 
 impl ReadContext<'_> {
-    fn response_bytes_max(&self) -> usize {
-        self.capacity.max(SMALL_RESPONSE_BYTES)
-    }
-
     /// Checks that the response fits. Call this before registering a watch, because the read is
     /// repeated once there is capacity.
     fn check_capacity(&self, bytes: usize) -> Result<(), ReadError> {
-        if bytes > self.response_bytes_max() {
-            Err(ReadError::NoCapacity)
+        if bytes > self.capacity.bytes {
+            Err(ReadError::NoCapacity(bytes))
         } else {
             Ok(())
         }

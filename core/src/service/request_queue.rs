@@ -7,7 +7,7 @@
 
 use super::forwarding::{ForwardedRequest, ForwardedWrite, RequestId};
 use super::read_weight::Growth;
-use crate::base::limits::{Limits, outstanding_work};
+use crate::base::limits::{Limits, PENDING_REQUEST_BYTES, outstanding_work};
 use crate::base::{Mono, SessionId, Zxid, work};
 use crate::proto::{
     Acl, ErrorCode, MultiOp, ReadOp, ReadRequest, ReplyHeader, SetWatches, WriteRequest,
@@ -356,6 +356,11 @@ impl RequestQueue {
     /// The size of all requests, in bytes.
     pub fn bytes(&self) -> usize {
         self.bytes
+    }
+
+    /// The memory of the requests and of their evaluated responses, in bytes.
+    pub fn memory_bytes(&self) -> usize {
+        self.bytes + self.evaluated_bytes + self.len() * PENDING_REQUEST_BYTES
     }
 
     pub fn front(&self) -> Option<&PendingRequest> {

@@ -7,6 +7,7 @@ use gamekeeper_core::base::event::Notice;
 use gamekeeper_core::base::limits::{
     DISCONNECTED_CONNS_MAX, FRAME_BYTES_MAX, IDENTITIES_MAX, Limits,
 };
+use gamekeeper_core::base::memory::Use;
 use gamekeeper_core::base::{ConnId, Event, Limit, ServerId};
 use gamekeeper_core::proto::{
     Acl, AuthPacket, CheckRequest, CreateOp, CreateRequest, ErrorCode, Id, MultiOp, MultiResult,
@@ -409,7 +410,7 @@ fn a_long_user_name_hides_no_other_name_in_the_audit_log() {
 #[test]
 fn a_short_pipeline_continues_while_other_clients_use_all_request_memory() {
     let limits = Limits {
-        request_bytes: 500_000,
+        budget_bytes: 32 << 20,
         ..Limits::default()
     };
     let mut c = Cluster::with_limits(3, limits);
@@ -418,6 +419,8 @@ fn a_short_pipeline_continues_while_other_clients_use_all_request_memory() {
     let follower = c.others(leader)[0];
     let conns = [(); 2].map(|()| c.connect(follower).0);
     c.pause(leader);
+    let mut others = c.server(follower).clients().memory().charge(Use::Requests);
+    others.set(limits.budget_bytes);
     for (conn, bytes) in conns.into_iter().zip([300_000, 10]) {
         c.send(follower, conn, 1, &create_node(&"/n".repeat(bytes)));
     }

@@ -349,6 +349,10 @@ impl Listener for TokioListener {
         let (at, accepted) = poll_fn(|cx| self.poll_accept(cx)).await;
         let (stream, addr) = accepted?;
         stream.set_nodelay(true)?;
+        // Otherwise the kernel queues megabytes for a slow reader. They count toward a container's memory,
+        // and hide the reader's progress until a third of them is sent. A sandbox may lack the option.
+        #[cfg(target_os = "linux")]
+        let _unsupported = socket2::SockRef::from(&stream).set_tcp_notsent_lowat(256 << 10);
         let encryption = &self.sockets[at].1;
         let accepts_plaintext = matches!(encryption, Encryption::Both(_));
         let (read, write) = match encryption {

@@ -7,6 +7,7 @@ use crate::process::Usage;
 use crate::server_stats::{
     VERSION, is_standalone, mean_ms, mode, ms, node_count, outstanding, peer_state, proposal_bytes,
 };
+use gamekeeper_core::base::memory::Use;
 use gamekeeper_core::base::{Limit, Mono, Now};
 use gamekeeper_core::proto::OpCode;
 use gamekeeper_core::server::Server;
@@ -55,6 +56,13 @@ max_latency: maximum request latency, ms
 max_proposal_size: size of this leader's largest proposal, bytes
 membership_problems: membership conditions that need an operator; `gamekeeper status` lists them
 memory_budget_bytes: gamekeeper.memoryBudgetBytes, or its default on this host
+memory_events_bytes: part of the memory budget that undelivered watch events hold
+memory_free_bytes: part of the memory budget that clients can still use
+memory_history_bytes: part of the memory budget that holds recent writes for lagging members
+memory_largest_client_bytes: requests and responses of the client address that holds the most
+memory_replication_bytes: part of the memory budget that holds writes in flight
+memory_requests_bytes: part of the memory budget that clients' requests hold
+memory_responses_bytes: part of the memory budget that unread responses hold
 min_latency: minimum request latency, ms
 min_proposal_size: size of this leader's smallest proposal, bytes
 num_alive_connections: open client connections
@@ -117,6 +125,8 @@ pub enum Metric<'a> {
 
 pub fn metrics(server: &Server, now: Now) -> Vec<(String, Metric<'_>)> {
     let clients = server.clients();
+    let memory = clients.memory();
+    let usage = memory.usage();
     let database = server.database();
     let measured = server.statistics();
     let traffic = clients.traffic();
@@ -139,6 +149,22 @@ pub fn metrics(server: &Server, now: Now) -> Vec<(String, Metric<'_>)> {
         (
             "memory_budget_bytes",
             json!(server.config().zab.limits.budget_bytes),
+        ),
+        ("memory_free_bytes", json!(memory.free_bytes())),
+        (
+            "memory_requests_bytes",
+            json!(usage[Use::ReadAhead] + usage[Use::Requests] + usage[Use::Spills]),
+        ),
+        (
+            "memory_responses_bytes",
+            json!(usage[Use::Responses] + usage[Use::Overdraft]),
+        ),
+        ("memory_events_bytes", json!(usage[Use::Events])),
+        ("memory_replication_bytes", json!(usage[Use::Replication])),
+        ("memory_history_bytes", json!(usage[Use::History])),
+        (
+            "memory_largest_client_bytes",
+            json!(memory.largest_holder().map_or(0, |(_, held)| held.total())),
         ),
         ("ephemerals_count", json!(tree.ephemeral_count())),
         ("approximate_data_size", json!(tree.data_bytes())),

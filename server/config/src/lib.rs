@@ -213,7 +213,7 @@ pub struct ZooCfg {
     /// `admin.snapshot.enabled`: the admin server offers snapshots to the super user.
     pub serves_snapshots: bool,
     pub frame_bytes_max: usize,
-    /// The shares of `gamekeeper.memoryBudgetBytes`.
+    /// The limits that follow from `gamekeeper.memoryBudgetBytes`.
     pub limits: Limits,
     /// `gamekeeper.diskReserveBytes`.
     pub disk_reserve_bytes: u64,

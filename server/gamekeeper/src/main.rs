@@ -727,7 +727,6 @@ fn host_config(cfg: &ZooCfg) -> HostConfig {
     let mut config = HostConfig::new(cfg.me, cfg.client_addr, peer_addr, dir(&cfg.data_dir));
     config.log_dir = cfg.log_dir.as_ref().map(dir);
     config.peer_auth = cfg.peer_auth.clone();
-    config.clients_backlog_bytes_max = cfg.limits.clients_backlog_bytes;
     config.client_frame_bytes_max = cfg.frame_bytes_max;
     // Peers may have, or may have had, a larger `jute.maxbuffer`.
     config.peer_frame_bytes_max = peer_frame_bytes_max(FRAME_BYTES_CEILING);

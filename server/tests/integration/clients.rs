@@ -378,7 +378,7 @@ async fn connect_from(addr: [u8; 4], to: SocketAddr) -> TcpStream {
 #[cfg_attr(not(target_os = "linux"), ignore = "needs 127.0.0.2")]
 #[tokio::test]
 async fn large_responses_wait_until_their_address_has_read_earlier_ones() {
-    let mut server = Server::with(|config| config.clients_backlog_bytes_max = 40_000_000).await;
+    let mut server = Server::with(|_| ()).await;
     let mut first = server.client(1).await;
     let mut second = server.client(2).await;
     let mut other = connect_from([127, 0, 0, 2], server.client_addr).await;
@@ -398,7 +398,7 @@ async fn large_responses_wait_until_their_address_has_read_earlier_ones() {
 #[tokio::test]
 async fn an_aborted_connection_releases_its_memory_before_the_client_closes() {
     let mut server = Server::with(|config| {
-        config.clients_backlog_bytes_max = 500_000;
+        config.client_backlog_bytes_max = 32 << 20;
         config.half_closed_ms_max = 3_600_000;
     })
     .await;
@@ -406,7 +406,7 @@ async fn an_aborted_connection_releases_its_memory_before_the_client_closes() {
     let mut other = server.client(2).await;
     aborted.send_text("events 400").await;
     server.expect_note("closed 1").await;
-    other.send_text("long 1000").await;
+    other.send_text("long 50000000").await;
     server.expect_note("granted 2").await;
 }
 

@@ -24,7 +24,9 @@ impl ClientConnections {
         };
         let c = self.conns.get_mut(&conn).expect("a known connection");
         if !self.role.is_read_only() {
-            c.connect = Some(frame);
+            // The frame is a slice, which would retain all that was read with it.
+            c.connect = Some(Bytes::copy_from_slice(&frame));
+            c.charge_requests();
             if !replace(&mut c.paused, true) {
                 out.outbox.push(Output::ClientPause { conn, pause: true });
             }
@@ -189,6 +191,7 @@ impl ClientConnections {
         let c = self.conns.get_mut(&conn).expect("a known connection");
         c.stage = ConnectionStage::Open;
         c.connect = None;
+        c.charge_requests();
         c.paused = false;
         // This server has applied the session's transaction, so it has also applied everything that
         // was committed before the client's connect request.

@@ -8,6 +8,8 @@ pub struct StepWork {
     /// The connection whose input this step handles, if any. The driver has chosen that connection
     /// by fair queueing.
     scheduled: Option<ConnId>,
+    /// The scheduled connection has got capacity for a large response, and has not used it yet.
+    has_grant: bool,
     /// The work that this step has spent on responses that could not be deferred to a later step.
     urgent_work: usize,
 }
@@ -17,10 +19,20 @@ impl StepWork {
         self.number += 1;
         self.urgent_work = 0;
         self.scheduled = None;
+        self.has_grant = false;
     }
 
     pub fn schedule(&mut self, conn: ConnId) {
         self.scheduled = Some(conn);
+    }
+
+    pub fn grant_capacity(&mut self) {
+        self.has_grant = true;
+    }
+
+    /// Returns true for the first read of a connection that has got capacity in this step.
+    pub fn take_grant(&mut self, conn: ConnId) -> bool {
+        self.is_scheduled(conn) && std::mem::take(&mut self.has_grant)
     }
 
     pub fn is_scheduled(&self, conn: ConnId) -> bool {

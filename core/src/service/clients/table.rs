@@ -1,4 +1,4 @@
-//! The connections of one server, with their indexes and the size of their pending requests.
+//! The connections of one server, with their indexes.
 
 use crate::base::fair_queue::client_key;
 use crate::base::limits::{DISCONNECTED_CONNS_MAX, Limits};
@@ -15,8 +15,6 @@ pub struct ConnTable {
     by_session: BTreeMap<SessionId, ConnId>,
     /// The connections in the stage [`ConnectionStage::Disconnected`], by [`client_key`].
     disconnected: BTreeSet<(IpAddr, ConnId)>,
-    /// Bytes of all pending requests.
-    queued_bytes: usize,
 }
 
 /// Read access only: removals must update the indexes.
@@ -59,50 +57,43 @@ impl ConnTable {
         }
     }
 
-    pub fn queued_bytes(&self) -> usize {
-        self.queued_bytes
-    }
-
     /// Queues a request. Returns true if that pauses the connection.
     pub fn push(&mut self, conn: ConnId, request: PendingRequest, limits: &Limits) -> bool {
         let c = self.conns.get_mut(&conn).expect("a known connection");
-        self.queued_bytes += request.bytes;
         c.queue.push(request);
+        c.charge_requests();
         let full = c.queue.len() >= limits.conn_requests
             || c.queue.bytes() >= limits.conn_bytes
-            || limits.stops_pipeline(self.queued_bytes, c.queue.bytes());
+            || !c.may_pipeline();
         full && !std::mem::replace(&mut c.paused, true)
     }
 
     pub fn pop(&mut self, conn: ConnId) -> (&mut Conn, PendingRequest) {
         let c = self.conns.get_mut(&conn).expect("the connection exists");
         let done = c.queue.pop().expect("the connection has a request");
-        self.queued_bytes -= done.bytes;
+        c.charge_requests();
         (c, done)
     }
 
     /// Keeps only the writes of a connection that its client has closed. Returns whether the
     /// connection is over a limit, or `None` if it is unknown.
-    pub fn orphan(&mut self, conn: ConnId, limits: &Limits) -> Option<bool> {
+    pub fn orphan(&mut self, conn: ConnId) -> Option<bool> {
         let c = self.conns.get_mut(&conn)?;
         let key = client_key(c.addr.ip());
         let disconnected = self
             .disconnected
             .range((key, ConnId(0))..=(key, ConnId(u64::MAX)));
-        let is_over_limit = limits.stops_pipeline(self.queued_bytes, c.queue.bytes())
-            || disconnected.count() >= DISCONNECTED_CONNS_MAX;
+        let is_over_limit = !c.may_pipeline() || disconnected.count() >= DISCONNECTED_CONNS_MAX;
         self.disconnected.insert((key, conn));
-        self.queued_bytes -= c.queue.bytes();
         c.stage = ConnectionStage::Disconnected;
         c.queue.retain_writes();
-        self.queued_bytes += c.queue.bytes();
+        c.charge_requests();
         Some(is_over_limit)
     }
 
     pub fn remove(&mut self, conn: ConnId) -> Option<Conn> {
         let c = self.conns.remove(&conn)?;
         self.disconnected.remove(&(client_key(c.addr.ip()), conn));
-        self.queued_bytes -= c.queue.bytes();
         if self.by_session.get(&c.session) == Some(&conn) {
             self.by_session.remove(&c.session);
         }
@@ -111,19 +102,18 @@ impl ConnTable {
 
     pub fn add_to(&self, inventory: &mut Inventory) {
         #[rustfmt::skip]
-        let ConnTable { conns, by_session, disconnected, queued_bytes } = self;
+        let ConnTable { conns, by_session, disconnected } = self;
         inventory.add("conns", Owner::Conn, conns.keys());
         inventory.add("by_session", Owner::Session, by_session.keys());
         inventory.add("by_session", Owner::Conn, by_session.values());
         inventory.add("disconnected", |(_, conn)| Owner::Conn(conn), disconnected);
-        let owned_bytes: usize = conns.values().map(|c| c.queue.bytes()).sum();
-        inventory.add_unowned_if("queued_bytes", *queued_bytes > owned_bytes);
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::base::memory::MemoryPool;
 
     #[test]
     fn removal_keeps_the_newer_connection_of_a_session() {
@@ -134,7 +124,8 @@ mod tests {
         let addr = ([127, 0, 0, 1], 1).into();
         let now = Now { mono, wall_ms: 0 };
         for conn in [ConnId(1), ConnId(2)] {
-            table.insert(conn, Conn::new(addr, now, RequestQueue::new(100)));
+            let account = MemoryPool::new(1 << 20).account(conn, [10, 0, 0, 1].into());
+            table.insert(conn, Conn::new(addr, now, RequestQueue::new(100), account));
             table.bind(table[&conn].session, Some(conn));
         }
         assert_eq!(table.orphan(ConnId(1), &Limits::default()), Some(false));

@@ -493,7 +493,8 @@ impl WatchTable {
     /// `budget` is spent. It never moves a cursor past the last event, because the connection must
     /// stay in the round-robin schedule for its queued responses to be sent.
     pub fn too_far_behind(&mut self, budget: usize) -> Vec<ConnId> {
-        if self.log_bytes() <= self.limits.log_bytes || self.log.can_trim() {
+        let left_bytes = self.limits.log_bytes.saturating_sub(self.bytes as u64);
+        if self.log_bytes() <= left_bytes.max(self.limits.log_bytes / 8) || self.log.can_trim() {
             return Vec::new();
         }
         let lag_max = self.log.lag(self.log.event(self.log.first)) / 8 * 7;

@@ -7,9 +7,8 @@
 //!
 //! Invariants:
 //!
-//! * The memory of all watches is limited. Once half of it is used, a watch is rejected if its
-//!   client address would then hold more memory than remains free. This leaves capacity for other
-//!   addresses.
+//! * The memory of all watches has a cap, within which the pool's rule of fairness applies
+//!   ([`fair_room`]). No other use of memory can cause the rejection of a watch.
 //! * An event costs one pass over its path, however many of its ancestors are watched, because
 //!   paths are looked up by an incremental hash ([`PathId`]).
 //! * Long lists are registered in batches ([`SetWatchesProgress`]), and the watches of a closed
@@ -28,6 +27,7 @@ use crate::base::fair_queue::client_key;
 use crate::base::limits::{
     RECURSIVE_WATCH_BYTES, WATCH_BYTES, WATCHED_PATH_BYTES, WATCHES_PER_STEP, WatchLimits,
 };
+use crate::base::memory::fair_room;
 use crate::base::work::{self, Meter};
 use crate::base::{ConnId, Zxid};
 use crate::base::{Inventory, Owner};
@@ -216,11 +216,6 @@ impl WatchTable {
         self.bytes
     }
 
-    /// The part of the watches' memory limit that is not in use, in bytes.
-    pub fn unused_bytes(&self) -> usize {
-        self.limits.bytes.saturating_sub(self.bytes)
-    }
-
     /// How many watches were rejected since the start.
     pub fn rejected(&self) -> u64 {
         self.rejected
@@ -296,17 +291,14 @@ impl WatchTable {
         }
         if more > 0 {
             let of_addr = self.addr_bytes.get(&client.addr).copied().unwrap_or(0);
-            let after = self.bytes + more;
-            let is_scarce = after > self.limits.bytes / 2;
-            if client.bytes + alone > self.limits.conn_bytes
-                || is_scarce && of_addr + alone > self.limits.bytes.saturating_sub(after)
-            {
+            let cap = self.limits.bytes;
+            if more > fair_room(cap, cap - self.bytes, of_addr, client.bytes) {
                 self.rejected += 1;
                 return Err(TooManyWatches);
             }
             client.bytes += alone;
             self.addr_bytes.insert(client.addr, of_addr + alone);
-            self.bytes = after;
+            self.bytes += more;
         }
         if is_new {
             self.log.add_watcher(conn);
@@ -695,10 +687,8 @@ mod tests {
     #[test]
     fn one_address_cannot_exhaust_the_watch_memory() {
         let one = path_bytes("/00") + WATCH_BYTES;
-        let conn_bytes = 8 * one;
-        let bytes = 20 * one;
+        let bytes = 64 * (one + 1);
         let mut w = table(WatchLimits {
-            conn_bytes,
             bytes,
             ..WatchLimits::default()
         });
@@ -707,8 +697,8 @@ mod tests {
             let added = |path: &String| w.add(conn, path, WatchKind::Data).is_ok();
             paths.take_while(added).count()
         };
-        assert_eq!([add(A), add(B), add(C)], [7, 2, 5]);
-        assert_eq!(add(B), 2, "existing watches can be added again");
+        assert_eq!([add(A), add(B), add(C)], [52, 1, 3]);
+        assert_eq!(add(B), 1, "existing watches can be added again");
     }
 
     /// The memory of a path is charged only once, because thousands of clients may watch the same
@@ -767,7 +757,7 @@ mod tests {
         let plain = path_bytes("/n") + WATCH_BYTES;
         let conn_bytes = 2 * plain + RECURSIVE_WATCH_BYTES;
         let mut w = table(WatchLimits {
-            conn_bytes,
+            bytes: conn_bytes * 5 / 4,
             ..WatchLimits::default()
         });
         let mode = AddWatchMode::PersistentRecursive;

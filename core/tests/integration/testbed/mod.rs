@@ -462,10 +462,10 @@ impl Cluster {
                 | Output::PeerAddresses(_)
                 | Output::OpenClientPort
                 | Output::Listen(_) => {}
-                Output::ClientNeedsCapacity { conn, needs_memory } => {
-                    let has_capacity = needs_memory;
+                Output::ClientNeedsCapacity { conn, bytes } => {
+                    let capacity = if bytes > 0 { usize::MAX } else { 0 };
                     self.queue
-                        .push_back((id, Input::ClientScheduled { conn, has_capacity }));
+                        .push_back((id, Input::ClientScheduled { conn, capacity }));
                 }
                 Output::Dial { link, to, kind, .. } => self.dial(id, link, to, kind),
                 Output::LinkSend { link, message } => {

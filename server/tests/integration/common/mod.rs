@@ -4,6 +4,7 @@
 //! from a paused client, and at most one close notification per connection.
 
 use bytes::Bytes;
+use gamekeeper_core::base::memory::MemoryPool;
 use gamekeeper_core::base::{
     Addresses, ConnId, DiskDone, DiskLane, DiskOp, DiskRequest, DiskToken, DiskValue, Event,
     LinkId, Mono, Now, Probe, ServerId,
@@ -98,7 +99,7 @@ impl ScriptedMachine {
                 self.long.insert(conn, rest.parse().expect("a length"));
                 out.push(Output::ClientNeedsCapacity {
                     conn,
-                    needs_memory: true,
+                    bytes: self.long[&conn],
                 });
             }
             "alarm" => {
@@ -263,6 +264,10 @@ impl Machine for ScriptedMachine {
             | Input::ResetConnectionStats => {}
             Input::Stop => out.push(Output::Halt { reason: None }),
         }
+    }
+
+    fn memory(&self) -> MemoryPool {
+        MemoryPool::new(96 << 20)
     }
 
     fn deadline(&self) -> Option<Mono> {

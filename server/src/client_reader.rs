@@ -1,0 +1,282 @@
+//! Reads a client's frames into memory that is charged to the pool first.
+//!
+//! Every connection has a small buffer, which grows only while the pool has ample room. Complete
+//! frames are copied out of it, so they retain nothing else. A frame that does not fit *reserves* a
+//! buffer of its own length. It does so only once the small buffer is full, so a bare header reserves
+//! nothing. Under pressure, the driver grants the reservations in the order of their arrival.
+
+use crate::config::HostConfig;
+use crate::read_control::{ReadAction, ReadPermit};
+use crate::shared::ReadEnd;
+use crate::spill::Spill;
+use crate::wire::{ClientFraming, FrameError, Framing};
+use bytes::Bytes;
+use gamekeeper_core::base::memory::{Account, Charge, Use};
+use std::mem::replace;
+use std::pin::pin;
+use std::task::{Context, Poll, ready};
+use tokio::io::{AsyncRead, AsyncReadExt};
+
+/// A reservation can lapse until this many bytes of its frame have arrived. If longer parts waited
+/// for their rest, they could fill the pool without completing any frame.
+const LAPSING_BYTES_MAX: usize = 32 << 10;
+
+/// Complete frames, with their headers.
+pub(crate) struct Frames {
+    pub(crate) bytes: Bytes,
+    /// The charge of a single long frame.
+    pub(crate) reservation: Option<Charge>,
+}
+
+pub(crate) enum Received {
+    Frames(Frames),
+    /// The next frame waits until the driver grants it this many bytes.
+    NeedsMemory(usize),
+}
+
+pub(crate) struct ClientReader<R> {
+    read: R,
+    permit: ReadPermit,
+    framing: ClientFraming,
+    account: Account,
+    /// The beginning of the next frame. A read never exceeds the capacity.
+    buffer: Vec<u8>,
+    /// The charge of `buffer`, unless it is reserved for one frame.
+    read_ahead: Charge,
+    reservation: Option<Charge>,
+    /// The bytes between the buffer and the socket.
+    spill: Spill,
+    buffer_bytes_min: usize,
+    buffer_bytes_max: usize,
+    /// Length of the next frame as far as it is known. An error is held back until the frames before
+    /// it have been returned.
+    next: Result<usize, FrameError>,
+}
+
+impl<R: AsyncRead + Unpin> ClientReader<R> {
+    pub(crate) fn new(
+        read: R,
+        permit: ReadPermit,
+        account: Account,
+        config: &HostConfig,
+    ) -> ClientReader<R> {
+        let (buffer_bytes_min, buffer_bytes_max) = config.read_buffer_bytes;
+        ClientReader {
+            read,
+            permit,
+            framing: ClientFraming {
+                bytes_max: config.client_frame_bytes_max,
+            },
+            buffer: Vec::with_capacity(buffer_bytes_min),
+            read_ahead: account.charge(Use::ReadAhead),
+            reservation: None,
+            spill: Spill::new(account.clone()),
+            account,
+            buffer_bytes_min,
+            buffer_bytes_max,
+            next: Ok(0),
+        }
+    }
+
+    pub(crate) fn poll_next(&mut self, cx: &mut Context<'_>) -> Poll<Result<Received, ReadEnd>> {
+        loop {
+            let frame_bytes = self.next?;
+            match ready!(self.permit.poll_action(cx, self.ahead_bytes_max())) {
+                ReadAction::Read if self.is_full() => {
+                    if !self.try_reserve(frame_bytes) {
+                        self.permit.await_grant();
+                        return Poll::Ready(Ok(Received::NeedsMemory(frame_bytes)));
+                    }
+                }
+                ReadAction::Read => {
+                    ready!(self.poll_fill(cx))?;
+                    if let Some(frames) = self.take_frames() {
+                        return Poll::Ready(Ok(Received::Frames(frames)));
+                    }
+                }
+                ReadAction::Reserve(charge) => self.reserve(charge, frame_bytes),
+                ReadAction::Spill => {
+                    ready!(self.spill.poll_fill(cx, &mut self.read));
+                    self.permit.stop_spilling();
+                }
+                ReadAction::Shrink if self.reservation.is_some() => {}
+                ReadAction::Shrink | ReadAction::Lapse => self.shrink(),
+                ReadAction::End => return Poll::Ready(Err(ReadEnd::ClosedLocally)),
+            }
+        }
+    }
+
+    fn is_full(&self) -> bool {
+        self.buffer.len() == self.buffer.capacity()
+    }
+
+    /// The pool's limit on the bytes that the driver has not handled.
+    fn ahead_bytes_max(&self) -> usize {
+        if self.reservation.is_some() || self.account.has_ample_room(Use::ReadAhead) {
+            usize::MAX
+        } else {
+            self.account.pool().small_bytes()
+        }
+    }
+
+    fn try_reserve(&mut self, frame_bytes: usize) -> bool {
+        let has_room = !self.account.pool().is_under_pressure()
+            && self.account.room(Use::Requests) >= frame_bytes;
+        if has_room {
+            self.reserve(self.account.charge(Use::Requests), frame_bytes);
+        }
+        has_room
+    }
+
+    fn reserve(&mut self, mut charge: Charge, frame_bytes: usize) {
+        charge.set(frame_bytes);
+        self.reservation = Some(charge);
+        self.read_ahead.set(0);
+        self.reallocate(frame_bytes);
+    }
+
+    /// Gives up the reservation, if any, for an ordinary buffer of this size.
+    fn resize(&mut self, bytes: usize) {
+        self.reservation = None;
+        // The second half pays for the copy that is on its way to the driver.
+        self.read_ahead.set(2 * (bytes - self.buffer_bytes_min));
+        self.reallocate(bytes);
+    }
+
+    fn reallocate(&mut self, bytes: usize) {
+        let content = replace(&mut self.buffer, Vec::with_capacity(bytes));
+        self.buffer.extend_from_slice(&content);
+    }
+
+    /// Frees the unused part of the buffer. A little space remains, so that the frame asks for memory
+    /// again only if its client sends more.
+    fn shrink(&mut self) {
+        let bytes = (self.buffer.len() + 1).next_multiple_of(self.buffer_bytes_min);
+        if self.buffer.len() <= LAPSING_BYTES_MAX && bytes < self.buffer.capacity() {
+            self.resize(bytes);
+        }
+    }
+
+    fn poll_fill(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), ReadEnd>> {
+        let count = match self.spill.read(&mut self.buffer) {
+            Some(spilled) => spilled,
+            None => ready!(pin!(self.read.read_buf(&mut self.buffer)).poll(cx)),
+        }?;
+        Poll::Ready(if count == 0 {
+            Err(ReadEnd::Eof)
+        } else {
+            Ok(())
+        })
+    }
+
+    /// Removes the complete frames from the buffer, and sizes it for the next read.
+    fn take_frames(&mut self) -> Option<Frames> {
+        let found = self.framing.find_frames(&self.buffer);
+        self.next = found.next;
+        self.permit
+            .read(found.whole, self.buffer.len() - found.whole);
+        if self.reservation.is_some() {
+            return self.is_full().then(|| Frames {
+                bytes: replace(&mut self.buffer, Vec::with_capacity(self.buffer_bytes_min)).into(),
+                reservation: self.reservation.take(),
+            });
+        }
+        // A busy connection needs fewer system calls with a larger buffer.
+        let grows = self.is_full()
+            && self.buffer.capacity() < self.buffer_bytes_max
+            && found.next.is_ok_and(|bytes| bytes <= self.buffer_bytes_max)
+            && self.account.has_ample_room(Use::ReadAhead);
+        let bytes = Bytes::copy_from_slice(&self.buffer[..found.whole]);
+        self.buffer.drain(..found.whole);
+        if grows {
+            self.resize(self.buffer_bytes_max.min(2 * self.buffer.capacity()));
+        }
+        (found.whole > 0).then_some(Frames {
+            bytes,
+            reservation: None,
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::read_control::{ReadControl, permit};
+    use crate::wire::put_client_frame;
+    use gamekeeper_core::base::memory::MemoryPool;
+    use gamekeeper_core::base::{ConnId, ServerId};
+    use std::task::Waker;
+    use tokio::io::{AsyncWriteExt, DuplexStream, duplex};
+
+    struct Connection {
+        client: DuplexStream,
+        control: ReadControl,
+        reader: ClientReader<DuplexStream>,
+    }
+
+    impl Connection {
+        fn new(pool: &MemoryPool) -> Connection {
+            let (client, socket) = duplex(1 << 20);
+            let (control, permit) = permit(usize::MAX);
+            let config = HostConfig::new(ServerId(1), ([10, 0, 0, 1], 0).into(), None, "");
+            let account = pool.account(ConnId(1), [10, 0, 0, 2].into());
+            Connection {
+                client,
+                control,
+                reader: ClientReader::new(socket, permit, account, &config),
+            }
+        }
+
+        async fn send(&mut self, bytes: &[u8]) -> Poll<Received> {
+            self.client.write_all(bytes).await.unwrap();
+            self.reader
+                .poll_next(&mut Context::from_waker(Waker::noop()))
+                .map(Result::unwrap)
+        }
+    }
+
+    fn frame(bytes: usize) -> Vec<u8> {
+        let mut frame = Vec::new();
+        put_client_frame(
+            &mut frame,
+            &Vec::from_iter((0..251).cycle().take(bytes - 4)),
+        );
+        frame
+    }
+
+    #[tokio::test]
+    async fn a_long_frame_is_reserved_after_its_first_bytes_and_survives_a_lapse() {
+        let pool = MemoryPool::new(32 << 20);
+        let mut connection = Connection::new(&pool);
+        let frame = frame(512 << 10);
+        assert!(connection.send(&frame[..100]).await.is_pending());
+        assert_eq!(pool.usage().total(), 0);
+        assert!(connection.send(&frame[100..5000]).await.is_pending());
+        assert_eq!(pool.usage()[Use::Requests], frame.len());
+        connection.control.lapse();
+        assert!(connection.send(&[]).await.is_pending());
+        assert_eq!(pool.usage()[Use::Requests], 0);
+
+        let mut watches = pool.charge(Use::Watches);
+        watches.set(pool.size());
+        let waits = connection.send(&frame[5000..]).await;
+        assert!(matches!(waits, Poll::Ready(Received::NeedsMemory(bytes)) if bytes == frame.len()));
+        assert!(connection.send(&[]).await.is_pending());
+        connection.control.grant(pool.charge(Use::Requests));
+        let received = connection.send(&[]).await;
+        assert!(matches!(&received, Poll::Ready(Received::Frames(it)) if it.bytes == frame));
+        drop((received, watches));
+        assert_eq!(pool.usage().total(), 0);
+    }
+
+    #[tokio::test]
+    async fn a_grown_buffer_is_charged_until_it_is_shrunk() {
+        let pool = MemoryPool::new(32 << 20);
+        let mut connection = Connection::new(&pool);
+        assert!(connection.send(&frame(40_000)).await.is_ready());
+        assert!(pool.usage().total() >= 40_000);
+        connection.control.shrink(4096);
+        assert!(connection.send(&[0]).await.is_pending());
+        assert_eq!(pool.usage().total(), 0);
+    }
+}

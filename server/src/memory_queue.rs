@@ -1,0 +1,245 @@
+//! Decides which waiting client gets memory next, and which client must give its memory up.
+//!
+//! Clients wait in the order of their arrival, but one to which the pool's rule of fairness gives no
+//! room does not block those behind it. One request and one response at a time may exceed the pool.
+//! Otherwise connections that each hold some memory and need more could wait for each other forever.
+
+use crate::client_socket::ClientSocket;
+use crate::slowness::REVIEW_MS;
+use gamekeeper_core::base::limits::SMALL_RESPONSE_BYTES;
+use gamekeeper_core::base::memory::{Account, MemoryPool, Use};
+use gamekeeper_core::base::{ConnId, Limit, Mono};
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, VecDeque};
+use tokio::io::AsyncWrite;
+
+/// After this wait, a client gets the memory of stalled connections.
+const DELAYED_REVIEWS: u64 = 200 / REVIEW_MS;
+/// After this wait, it also gets the memory of an address that holds far more than its own.
+const STARVED_REVIEWS: u64 = 2_000 / REVIEW_MS;
+/// The longest wait that renews a session. The server cannot see whether the client is still alive,
+/// and must not keep a dead client's locks forever.
+const RENEWED_REVIEWS_MAX: u64 = 40_000 / REVIEW_MS;
+
+/// What a client waits for, with its size in bytes.
+#[derive(Clone, Copy)]
+pub(crate) enum Need {
+    Frame(usize),
+    Response(usize),
+}
+
+impl Need {
+    fn bytes(self) -> usize {
+        let (Need::Frame(bytes) | Need::Response(bytes)) = self;
+        bytes
+    }
+
+    /// True if nothing but memory keeps the client waiting.
+    fn is_due<W: AsyncWrite + Unpin>(self, client: &ClientSocket<W>) -> bool {
+        client.buffer.backlog() == 0
+            && match self {
+                Need::Frame(_) => !client.paused && !client.needs_capacity && !client.has_input(),
+                Need::Response(_) => true,
+            }
+    }
+}
+
+pub(crate) struct Waiter {
+    pub(crate) conn: ConnId,
+    pub(crate) need: Need,
+    /// The number of reviews at which the client had read all its output.
+    reviews: u64,
+}
+
+/// The memory that delayed clients lack.
+#[derive(Default)]
+pub(crate) struct Shortage {
+    bytes: usize,
+    /// False if only the cap on requests delays them, so that freeing output would not help.
+    concerns_output: bool,
+    /// The least that a starved client's address would hold with the memory that it needs.
+    poorest_bytes: Option<usize>,
+}
+
+impl Shortage {
+    /// True if a connection's address holds far more than that of a starved client.
+    pub(crate) fn is_caused_by(&self, account: &Account) -> bool {
+        let holds_more =
+            |bytes| account.address_usage().total() > 2 * bytes + account.pool().size() / 16;
+        self.concerns_output && self.poorest_bytes.is_some_and(holds_more)
+    }
+
+    /// The limit that a client has exceeded, if it must give up its memory.
+    fn blame<W>(&self, client: &ClientSocket<W>) -> Option<Limit> {
+        if client.slowness.is_frame_late() {
+            return (client.account.usage().total() > 0).then_some(Limit::RequestDeadline);
+        }
+        let is_stalled = self.concerns_output && client.slowness.is_output_late();
+        let is_blamed = client.is_refused
+            && (is_stalled || self.is_caused_by(&client.account))
+            && client.account.usage().total() >= client.account.pool().ample_bytes() / 16;
+        is_blamed.then_some(Limit::ResponseMemory)
+    }
+
+    /// The connections to close: the largest of the largest addresses, until the shortage ends.
+    pub(crate) fn choose_victims<W>(
+        &self,
+        clients: &BTreeMap<ConnId, ClientSocket<W>>,
+    ) -> Vec<(ConnId, Limit)> {
+        let blamed = clients
+            .iter()
+            .filter_map(|(conn, client)| Some((*conn, self.blame(client)?)));
+        let mut victims = Vec::from_iter(blamed);
+        victims.sort_by_cached_key(|(conn, _)| {
+            let account = &clients[conn].account;
+            Reverse((account.address_usage().total(), account.usage().total()))
+        });
+        let mut freed_bytes = 0;
+        victims.retain(|(conn, _)| {
+            let is_needed = freed_bytes < self.bytes;
+            freed_bytes += clients[conn].account.usage().total();
+            is_needed
+        });
+        victims
+    }
+}
+
+/// The result of a review.
+#[derive(Default)]
+pub(crate) struct Review {
+    /// The waiting clients whose sessions must be renewed, because their pings may be unread.
+    pub(crate) renewed: Vec<ConnId>,
+    pub(crate) shortage: Shortage,
+}
+
+pub(crate) struct MemoryQueue {
+    pool: MemoryPool,
+    /// The largest frame of a client, which also bounds the data of a znode.
+    frame_bytes_max: usize,
+    /// Oldest first.
+    pub(crate) waiters: VecDeque<Waiter>,
+    /// The connection whose frame has last exceeded the pool.
+    overdrawing: Option<Account>,
+    review_at: Mono,
+}
+
+impl MemoryQueue {
+    pub(crate) fn new(pool: MemoryPool, frame_bytes_max: usize) -> MemoryQueue {
+        MemoryQueue {
+            pool,
+            frame_bytes_max,
+            waiters: VecDeque::new(),
+            overdrawing: None,
+            review_at: Mono(0),
+        }
+    }
+
+    pub(crate) fn push(&mut self, conn: ConnId, need: Need) {
+        self.waiters.push_back(Waiter {
+            conn,
+            need,
+            reviews: 0,
+        });
+    }
+
+    /// Reserves the memory for a client's next frame. Returns false if the client must wait.
+    pub(crate) fn grant_frame<W: AsyncWrite + Unpin>(
+        &mut self,
+        client: &mut ClientSocket<W>,
+        bytes: usize,
+    ) -> bool {
+        self.overdrawing
+            .take_if(|account| account.usage()[Use::Requests] == 0);
+        if client.account.room(Use::Requests) < bytes {
+            if self.overdrawing.is_some() || !Need::Frame(bytes).is_due(client) {
+                return false;
+            }
+            self.overdrawing = Some(client.account.clone());
+        }
+        let mut charge = client.account.charge(Use::Requests);
+        charge.set(bytes);
+        client.buffer.control().grant(charge);
+        client.slowness.restart_frame();
+        true
+    }
+
+    /// Returns the capacity for a client's next response, or `None` if the client must wait.
+    pub(crate) fn grant_response<W: AsyncWrite + Unpin>(
+        &self,
+        client: &mut ClientSocket<W>,
+        bytes: usize,
+    ) -> Option<usize> {
+        if let Some(capacity) = client.response_capacity(bytes) {
+            return Some(capacity);
+        }
+        let usage = self.pool.usage();
+        if usage[Use::Overdraft] > 0 || !Need::Response(bytes).is_due(client) {
+            return None;
+        }
+        // A huge response can wait for other responses, because those need no memory to drain.
+        let capacity = if usage[Use::Responses] > self.pool.size() / 4 || self.pool.is_overdrawn() {
+            self.frame_bytes_max + SMALL_RESPONSE_BYTES
+        } else {
+            usize::MAX
+        };
+        if bytes > capacity {
+            return None;
+        }
+        client.buffer.begin_overdraft();
+        Some(capacity)
+    }
+
+    /// The time at which [`MemoryQueue::review`] must be called next.
+    pub(crate) fn deadline(&self) -> Option<Mono> {
+        (!self.waiters.is_empty() || self.pool.is_overdrawn()).then_some(self.review_at)
+    }
+
+    pub(crate) fn review<W: AsyncWrite + Unpin>(
+        &mut self,
+        now: Mono,
+        clients: &mut BTreeMap<ConnId, ClientSocket<W>>,
+    ) -> Review {
+        self.review_at = now.plus_ms(REVIEW_MS);
+        for client in clients.values_mut() {
+            client.slowness.review_input(client.buffer.control());
+            let spilled_bytes = client
+                .is_refused
+                .then(|| client.account.usage()[Use::Spills]);
+            client.slowness.review_output(spilled_bytes);
+        }
+        let mut review = Review::default();
+        let shortage = &mut review.shortage;
+        shortage.concerns_output = self.pool.free_bytes() < self.pool.size() / 16;
+        if self.pool.is_overdrawn() {
+            shortage.bytes = self.pool.size() / 16;
+            shortage.poorest_bytes = Some(0);
+        }
+        for waiter in &mut self.waiters {
+            let Some(client) = clients
+                .get(&waiter.conn)
+                .filter(|it| it.buffer.backlog() == 0)
+            else {
+                continue;
+            };
+            waiter.reviews += 1;
+            let is_frame = matches!(waiter.need, Need::Frame(_));
+            if (is_frame || client.has_input()) && waiter.reviews <= RENEWED_REVIEWS_MAX {
+                review.renewed.push(waiter.conn);
+            }
+            if waiter.reviews <= DELAYED_REVIEWS || !waiter.need.is_due(client) {
+                continue;
+            }
+            shortage.bytes += waiter.need.bytes();
+            shortage.concerns_output |= !is_frame;
+            if waiter.reviews > STARVED_REVIEWS {
+                let bytes = client.account.address_usage().total() + waiter.need.bytes();
+                shortage.poorest_bytes = Some(
+                    shortage
+                        .poorest_bytes
+                        .map_or(bytes, |least| least.min(bytes)),
+                );
+            }
+        }
+        review
+    }
+}
