@@ -30,7 +30,7 @@ def format_chart(results):
     """Returns a bar chart of the summary, in which every bar of the rival has the same length."""
     first = results["rows"][0]
     rows, rival = select(results, first["servers"]), systems(first)[1]
-    width, left, top, row_height, longest_bar = 760, 180, 56, 46, 430
+    width, left, top, row_height, longest_bar = 760, 220, 56, 46, 390
     height = top + row_height * len(rows) + 6
     unit = longest_bar / max(1, *map(ratio, rows))
     title = f"{TITLES[first['servers']]}: throughput relative to {rival}"
@@ -78,7 +78,10 @@ def ratio(row):
 
 def format_throughput(row):
     rates = [format_number(median_of(row[system], "per_second"), digits=3) for system in systems(row)]
-    return [row["workload"], *rates, f"{ratio(row):.2f}×"]
+    name = row["workload"]
+    if row["servers"] > 1:
+        name = name.replace("slow disk", "slow disk on a follower")
+    return [name, *rates, f"{ratio(row):.2f}×"]
 
 
 def format_range(row):
