@@ -1,4 +1,6 @@
-"""Three servers in memory cgroups of 256 MiB survive clients that pipeline large writes, and a restart.
+"""Servers in memory cgroups of 256 MiB stay within that limit, and serve heavy clients beside slow ones.
+
+No test limits a latency. A blocking client never resumes, and the other client must complete nevertheless.
 
 Needs root and kazoo.
 """
@@ -7,10 +9,18 @@ import contextlib
 import os
 import pathlib
 import re
+import socket
+import struct
 import subprocess
+import time
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from kazoo.client import KazooClient
+
+from . import test_waits as wire
+from .test_changes import Server
+from .test_load import BATCH, PING, ROOT, WATCH_ROOT, Session, error_of, read
 
 pytestmark = pytest.mark.nightly
 
@@ -19,6 +29,11 @@ IDS = (1, 2, 3)
 PORT = 23700
 LIMIT_BYTES = 256 << 20
 CLIENTS, WRITES, ZNODES = 32, 512, 8
+LARGE = bytes(900_000)
+READ_LARGE = read(wire.GET_DATA, "/large")
+WRITE_LARGE = wire.set_data("/large", LARGE)
+# Longer than the hang guard of a `Session`, so that no test passes because a blocking client expires.
+SESSION_MS = 3_600_000
 
 
 def create_cgroup(cleanup, name):
@@ -39,6 +54,12 @@ def create_cgroup(cleanup, name):
     return group
 
 
+def confine(cleanup, server):
+    """Returns a command prefix that runs a server in a new cgroup."""
+    group = create_cgroup(cleanup, f"gamekeeper-{os.getpid()}-{server}")
+    return ["sh", "-c", 'echo $$ > "$0" && exec "$@"', group / "cgroup.procs"]
+
+
 def start(cleanup, binary, root, server):
     home = root / str(server)
     home.mkdir(exist_ok=True)
@@ -47,8 +68,7 @@ def start(cleanup, binary, root, server):
     lines += [f"dataDir={home}", f"clientPort={PORT + server}", "clientPortAddress=127.0.0.1"]
     lines += ["maxSessionTimeout=300000", "admin.enableServer=false", "4lw.commands.whitelist=mntr"]
     (home / "zoo.cfg").write_text("\n".join(lines))
-    group = create_cgroup(cleanup, f"gamekeeper-{os.getpid()}-{server}")
-    command = ["sh", "-c", 'echo $$ > "$0" && exec "$@"', group / "cgroup.procs", binary, home / "zoo.cfg"]
+    command = [*confine(cleanup, server), binary, home / "zoo.cfg"]
     with open(home / "log", "a") as log:
         process = cleanup.enter_context(subprocess.Popen(command, stderr=log))
     cleanup.callback(process.kill)
@@ -64,7 +84,7 @@ def connect(cleanup, server):
 
 
 def check_memory(servers):
-    assert [server.poll() for server in servers] == [None] * len(IDS)
+    assert [server.poll() for server in servers] == [None] * len(servers)
     statuses = [pathlib.Path(f"/proc/{server.pid}/status").read_text() for server in servers]
     peaks = [int(re.search(r"VmHWM:\s*(\d+)", status)[1]) << 10 for status in statuses]
     print("peak RSS, MiB:", [peak >> 20 for peak in peaks])
@@ -94,3 +114,101 @@ def test_pipelined_large_writes_stay_within_the_limit(binary, tmp_path, targets)
             client = connect(cleanup, server)
             assert sum(client.exists(path).version for path in paths) >= succeeded
         check_memory(servers)
+
+
+@pytest.fixture
+def standalone(binary, tmp_path):
+    """Yields a standalone server that has the znode /large, and checks its peak memory after the test."""
+    server = Server(tmp_path, 1, binary)
+    server.configure([], ["tickTime=2000", "maxClientCnxns=0", f"maxSessionTimeout={SESSION_MS}"])
+    with contextlib.ExitStack() as cleanup:
+        server.start(confine(cleanup, server.number))
+        cleanup.callback(server.process.wait)
+        cleanup.callback(server.process.kill)
+        server.wait()
+        Session(server).call(wire.creates(["/large"]), WRITE_LARGE)
+        yield server
+        check_memory([server.process])
+
+
+def open_session(server, host=0):
+    return Session(server, host, SESSION_MS)
+
+
+def pause_readers(server, count, hosts=1):
+    """Returns sessions that each leave eight large responses unread."""
+    readers = [open_session(server, number % hosts) for number in range(count)]
+    for reader in readers:
+        reader.socket.sendall(READ_LARGE * 8)
+    # Let the responses fill the sockets.
+    time.sleep(2)
+    return readers
+
+
+def test_a_few_paused_readers_block_no_reader_and_stay_connected(standalone):
+    paused = pause_readers(standalone, 6)
+    assert open_session(standalone).call(READ_LARGE).startswith(wire.frame(LARGE))
+    for reader in paused:
+        for _ in range(8):
+            assert error_of(reader.response()) == 0
+
+
+@pytest.mark.parametrize("hosts", [1, 100], ids=["one_address", "many_addresses"])
+def test_paused_readers_that_fill_the_pool_block_no_reader(standalone, hosts):
+    _paused = pause_readers(standalone, 100, hosts)
+    assert open_session(standalone).call(READ_LARGE).startswith(wire.frame(LARGE))
+
+
+def test_a_list_of_250_000_children_is_served(standalone):
+    names = [f"{number:060}" for number in range(250_000)]
+    session = open_session(standalone)
+    session.populate([f"/list/{name}" for name in names])
+    response = session.call(read(wire.GET_CHILDREN, "/list"))
+    assert struct.unpack_from(">i", response)[0] == len(names)
+    assert len(response) == len(wire.texts(names))
+
+
+def test_a_watcher_60_000_events_behind_receives_them_all(standalone):
+    paths = [f"{ROOT}/{number:0150}" for number in range(BATCH)]
+    multis = 60_000 // BATCH
+    writer = open_session(standalone)
+    writer.populate(paths)
+    watcher = open_session(standalone)
+    watcher.call(WATCH_ROOT)
+    writer.call_each([wire.sets(paths)] * multis)
+    for path in paths * multis:
+        assert watcher.response().endswith(wire.text(path))
+
+
+def test_300_concurrent_large_writes_succeed(standalone):
+    writers = [open_session(standalone) for _ in range(300)]
+    with ThreadPoolExecutor(len(writers)) as executor:
+        for write in [executor.submit(writer.call, WRITE_LARGE) for writer in writers]:
+            write.result()
+
+
+@pytest.mark.parametrize("sent_bytes", [4, 10_000, 800_000], ids=["header", "short_part", "long_part"])
+def test_incomplete_requests_block_no_writer(standalone, sent_bytes):
+    blockers = [open_session(standalone) for _ in range(300)]
+    for blocker in blockers:
+        # The server may close the connection to reclaim its memory.
+        with contextlib.suppress(ConnectionError):
+            blocker.socket.sendall(WRITE_LARGE[:sent_bytes])
+    open_session(standalone).call(WRITE_LARGE)
+
+
+def test_a_slow_reader_of_a_pipeline_keeps_its_session(standalone):
+    reader = Session(standalone, timeout_ms=6_000)
+    # A small buffer lets the server see the reader's progress.
+    reader.socket.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 64 << 10)
+    reader.call(wire.creates(["/lock"], ephemeral=True))
+    response_bytes = len(wire.frame(reader.ask(READ_LARGE)))
+    reader.socket.sendall(READ_LARGE * 20)
+    unread_bytes = response_bytes * 20
+    # Read 150 KB per second for three session timeouts.
+    for _ in range(180):
+        unread_bytes -= len(reader.read(15_000))
+        reader.socket.sendall(PING)
+        time.sleep(0.1)
+    reader.read(unread_bytes)
+    open_session(standalone).call(read(wire.EXISTS, "/lock"))

@@ -17,10 +17,6 @@ use std::pin::pin;
 use std::task::{Context, Poll, ready};
 use tokio::io::{AsyncRead, AsyncReadExt};
 
-/// A reservation can lapse until this many bytes of its frame have arrived. If longer parts waited
-/// for their rest, they could fill the pool without completing any frame.
-const LAPSING_BYTES_MAX: usize = 32 << 10;
-
 /// Complete frames, with their headers.
 pub(crate) struct Frames {
     pub(crate) bytes: Bytes,
@@ -106,6 +102,10 @@ impl<R: AsyncRead + Unpin> ClientReader<R> {
         }
     }
 
+    fn is_next_short(&self) -> bool {
+        self.next.is_ok_and(|bytes| bytes <= self.buffer_bytes_max)
+    }
+
     fn is_full(&self) -> bool {
         self.buffer.len() == self.buffer.capacity()
     }
@@ -138,8 +138,10 @@ impl<R: AsyncRead + Unpin> ClientReader<R> {
     /// Gives up the reservation, if any, for an ordinary buffer of this size.
     fn resize(&mut self, bytes: usize) {
         self.reservation = None;
-        // The second half pays for the copy that is on its way to the driver.
-        self.read_ahead.set(2 * (bytes - self.buffer_bytes_min));
+        // Short frames are also charged for the copy that is on its way to the driver.
+        let copies = if self.is_next_short() { 2 } else { 1 };
+        self.read_ahead
+            .set(copies * (bytes - self.buffer_bytes_min));
         self.reallocate(bytes);
     }
 
@@ -152,7 +154,11 @@ impl<R: AsyncRead + Unpin> ClientReader<R> {
     /// again only if its client sends more.
     fn shrink(&mut self) {
         let bytes = (self.buffer.len() + 1).next_multiple_of(self.buffer_bytes_min);
-        if self.buffer.len() <= LAPSING_BYTES_MAX && bytes < self.buffer.capacity() {
+        // Without a bound, parts that wait for their rest could fill the pool, and none would complete.
+        let pool = self.account.pool();
+        let may_lapse = bytes <= 4 * self.buffer_bytes_min
+            || pool.usage()[Use::ReadAhead] + bytes <= pool.size() / 6;
+        if (self.reservation.is_none() || may_lapse) && bytes < self.buffer.capacity() {
             self.resize(bytes);
         }
     }
@@ -184,7 +190,7 @@ impl<R: AsyncRead + Unpin> ClientReader<R> {
         // A busy connection needs fewer system calls with a larger buffer.
         let grows = self.is_full()
             && self.buffer.capacity() < self.buffer_bytes_max
-            && found.next.is_ok_and(|bytes| bytes <= self.buffer_bytes_max)
+            && self.is_next_short()
             && self.account.has_ample_room(Use::ReadAhead);
         let bytes = Bytes::copy_from_slice(&self.buffer[..found.whole]);
         self.buffer.drain(..found.whole);

@@ -13,10 +13,10 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, VecDeque};
 use tokio::io::AsyncWrite;
 
-/// After this wait, a client gets the memory of stalled connections.
+/// After this wait, a client gets the memory of connections that have missed a deadline.
 const DELAYED_REVIEWS: u64 = 200 / REVIEW_MS;
 /// After this wait, it also gets the memory of an address that holds far more than its own.
-const STARVED_REVIEWS: u64 = 2_000 / REVIEW_MS;
+const STARVED_REVIEWS: u64 = 10_000 / REVIEW_MS;
 /// The longest wait that renews a session. The server cannot see whether the client is still alive,
 /// and must not keep a dead client's locks forever.
 const RENEWED_REVIEWS_MAX: u64 = 40_000 / REVIEW_MS;
@@ -25,13 +25,17 @@ const RENEWED_REVIEWS_MAX: u64 = 40_000 / REVIEW_MS;
 #[derive(Clone, Copy)]
 pub(crate) enum Need {
     Frame(usize),
+    /// See [`ClientSocket::must_delay_decoding`].
+    Decoding,
     Response(usize),
 }
 
 impl Need {
     fn bytes(self) -> usize {
-        let (Need::Frame(bytes) | Need::Response(bytes)) = self;
-        bytes
+        match self {
+            Need::Frame(bytes) | Need::Response(bytes) => bytes,
+            Need::Decoding => 1,
+        }
     }
 
     /// True if nothing but memory keeps the client waiting.
@@ -39,7 +43,7 @@ impl Need {
         client.buffer.backlog() == 0
             && match self {
                 Need::Frame(_) => !client.paused && !client.needs_capacity && !client.has_input(),
-                Need::Response(_) => true,
+                Need::Decoding | Need::Response(_) => true,
             }
     }
 }
@@ -59,6 +63,9 @@ pub(crate) struct Shortage {
     concerns_output: bool,
     /// The least that a starved client's address would hold with the memory that it needs.
     poorest_bytes: Option<usize>,
+    /// The least that a delayed client's address holds. An address with less is never blamed, so that
+    /// a client cannot disconnect others by exhausting its own room.
+    blameless_bytes: usize,
 }
 
 impl Shortage {
@@ -66,19 +73,33 @@ impl Shortage {
     pub(crate) fn is_caused_by(&self, account: &Account) -> bool {
         let holds_more =
             |bytes| account.address_usage().total() > 2 * bytes + account.pool().size() / 16;
-        self.concerns_output && self.poorest_bytes.is_some_and(holds_more)
+        self.poorest_bytes.is_some_and(holds_more)
     }
 
     /// The limit that a client has exceeded, if it must give up its memory.
     fn blame<W>(&self, client: &ClientSocket<W>) -> Option<Limit> {
-        if client.slowness.is_frame_late() {
-            return (client.account.usage().total() > 0).then_some(Limit::RequestDeadline);
-        }
-        let is_stalled = self.concerns_output && client.slowness.is_output_late();
-        let is_blamed = client.is_refused
-            && (is_stalled || self.is_caused_by(&client.account))
-            && client.account.usage().total() >= client.account.pool().ample_bytes() / 16;
-        is_blamed.then_some(Limit::ResponseMemory)
+        let account = &client.account;
+        let limit = if client.input_pace.is_late() {
+            Limit::RequestDeadline
+        } else if client.is_refused && self.blames_reader(client) {
+            Limit::ResponseMemory
+        } else {
+            return None;
+        };
+        (account.usage().total() > 0 && account.address_usage().total() >= self.blameless_bytes)
+            .then_some(limit)
+    }
+
+    fn blames_reader<W>(&self, client: &ClientSocket<W>) -> bool {
+        let held = client.account.usage();
+        // Requests stay in memory while their client does not read.
+        let useful_bytes = if self.concerns_output {
+            held.total()
+        } else {
+            held[Use::Requests] + held[Use::ReadAhead]
+        };
+        useful_bytes >= client.account.pool().ample_bytes() / 16
+            && (client.output_pace.is_late() || self.is_caused_by(&client.account))
     }
 
     /// The connections to close: the largest of the largest addresses, until the shortage ends.
@@ -94,10 +115,14 @@ impl Shortage {
             let account = &clients[conn].account;
             Reverse((account.address_usage().total(), account.usage().total()))
         });
+        // Far smaller holders are spared, because the next review may find that the shortage has ended.
+        let held_bytes = |conn: &ConnId| clients[conn].account.usage().total();
+        let bytes_min = victims.first().map_or(0, |(conn, _)| held_bytes(conn) / 2);
+        victims.retain(|(conn, _)| held_bytes(conn) >= bytes_min);
         let mut freed_bytes = 0;
         victims.retain(|(conn, _)| {
             let is_needed = freed_bytes < self.bytes;
-            freed_bytes += clients[conn].account.usage().total();
+            freed_bytes += held_bytes(conn);
             is_needed
         });
         victims
@@ -159,7 +184,7 @@ impl MemoryQueue {
         let mut charge = client.account.charge(Use::Requests);
         charge.set(bytes);
         client.buffer.control().grant(charge);
-        client.slowness.restart_frame();
+        client.input_pace.record_grant();
         true
     }
 
@@ -201,16 +226,18 @@ impl MemoryQueue {
     ) -> Review {
         self.review_at = now.plus_ms(REVIEW_MS);
         for client in clients.values_mut() {
-            client.slowness.review_input(client.buffer.control());
-            let spilled_bytes = client
-                .is_refused
-                .then(|| client.account.usage()[Use::Spills]);
-            client.slowness.review_output(spilled_bytes);
+            client.input_pace.review(client.buffer.control());
+            if client.is_refused {
+                client.output_pace.review(&client.account.usage());
+            }
         }
         let mut review = Review::default();
         let shortage = &mut review.shortage;
         shortage.concerns_output = self.pool.free_bytes() < self.pool.size() / 16;
+        shortage.blameless_bytes = usize::MAX;
         if self.pool.is_overdrawn() {
+            shortage.concerns_output = true;
+            shortage.blameless_bytes = 0;
             shortage.bytes = self.pool.size() / 16;
             shortage.poorest_bytes = Some(0);
         }
@@ -230,9 +257,11 @@ impl MemoryQueue {
                 continue;
             }
             shortage.bytes += waiter.need.bytes();
-            shortage.concerns_output |= !is_frame;
+            shortage.concerns_output |= matches!(waiter.need, Need::Response(_));
+            let held_bytes = client.account.address_usage().total();
+            shortage.blameless_bytes = shortage.blameless_bytes.min(held_bytes);
             if waiter.reviews > STARVED_REVIEWS {
-                let bytes = client.account.address_usage().total() + waiter.need.bytes();
+                let bytes = held_bytes + waiter.need.bytes();
                 shortage.poorest_bytes = Some(
                     shortage
                         .poorest_bytes

@@ -49,7 +49,7 @@ pub(crate) enum ReadAction {
     Shrink,
     /// Allocate the buffer for a long frame.
     Reserve(Charge),
-    /// Give up a reservation that is mostly unfilled.
+    /// Give up the unfilled part of a reservation.
     Lapse,
     End,
 }

@@ -4,74 +4,90 @@
 //! is not held against its clients.
 
 use crate::read_control::ReadControl;
+use gamekeeper_core::base::memory::{Usage, Use};
 
 /// The interval between two reviews, in ms.
 pub(crate) const REVIEW_MS: u64 = 100;
-/// After this time, a reservation lapses if little of its frame has arrived.
+/// The part of a frame that counts as progress, in bytes.
+const PROGRESS_BYTES: usize = 16 << 10;
+/// The time without progress after which a reservation lapses, and after which its frame is late.
 const LAPSE_REVIEWS: u64 = 200 / REVIEW_MS;
-/// The deadlines of an incomplete frame: for its next byte, and for its last.
-const SILENT_REVIEWS_MAX: u64 = 1_500 / REVIEW_MS;
+const IDLE_REVIEWS_MAX: u64 = 1_500 / REVIEW_MS;
+/// The time for a whole frame.
 const FRAME_REVIEWS_MAX: u64 = 10_000 / REVIEW_MS;
-/// A client with unread output is stalled if it moves less than [`MOVED_BYTES_MIN`] in this time.
-const UNREAD_REVIEWS_MAX: u64 = 10_000 / REVIEW_MS;
-const MOVED_BYTES_MIN: usize = 64 << 10;
+/// The period over which a reader's speed is measured.
+const PERIOD_REVIEWS: u64 = 3_000 / REVIEW_MS;
+/// A reader is late if it would need more periods than this for the memory that it holds.
+const PERIODS_MAX: usize = 10;
 
-/// How long a client has been slow to send a frame or to read its output, in reviews.
+/// The progress of a client's incomplete frame.
 #[derive(Default)]
-pub(crate) struct Slowness {
+pub(crate) struct InputPace {
+    /// The received part of the frame at its last progress, in bytes.
     partial_bytes: usize,
-    silent_reviews: u64,
-    frame_reviews: u64,
-    spilled_bytes: usize,
-    moved_bytes: usize,
-    unread_reviews: u64,
+    idle_reviews: u64,
+    /// The reviews since the frame began or last got memory.
+    reviews: u64,
 }
 
-impl Slowness {
-    pub(crate) fn restart_frame(&mut self) {
-        self.silent_reviews = 0;
-        self.frame_reviews = 0;
+impl InputPace {
+    pub(crate) fn record_grant(&mut self) {
+        self.reviews = 0;
     }
 
-    pub(crate) fn record_moved(&mut self, bytes: usize) {
-        self.moved_bytes += bytes;
-        if self.moved_bytes >= MOVED_BYTES_MIN {
-            self.moved_bytes = 0;
-            self.unread_reviews = 0;
+    pub(crate) fn review(&mut self, control: &ReadControl) {
+        let Some(bytes) = control.partial_bytes() else {
+            return;
+        };
+        if bytes >= self.partial_bytes + PROGRESS_BYTES {
+            self.partial_bytes = bytes;
+            self.idle_reviews = 0;
+        }
+        self.idle_reviews += 1;
+        self.reviews += 1;
+        if self.reviews.min(self.idle_reviews) > LAPSE_REVIEWS {
+            control.lapse();
         }
     }
 
-    pub(crate) fn review_input(&mut self, control: &ReadControl) {
-        if let Some(bytes) = control.partial_bytes() {
-            if bytes != self.partial_bytes {
-                self.partial_bytes = bytes;
-                self.silent_reviews = 0;
-            }
-            self.silent_reviews += 1;
-            self.frame_reviews += 1;
-            if self.frame_reviews >= LAPSE_REVIEWS {
-                control.lapse();
-            }
+    pub(crate) fn is_late(&self) -> bool {
+        self.idle_reviews > IDLE_REVIEWS_MAX || self.reviews > FRAME_REVIEWS_MAX
+    }
+}
+
+/// The progress of a client whose socket refuses output.
+#[derive(Default)]
+pub(crate) struct OutputPace {
+    /// The reviews of the current period, and the bytes that the client has read in it.
+    reviews: u64,
+    read_bytes: usize,
+    /// The size of the spill when the period began.
+    spilled_bytes: usize,
+    is_late: bool,
+}
+
+impl OutputPace {
+    pub(crate) fn record_read(&mut self, bytes: usize) {
+        self.read_bytes += bytes;
+    }
+
+    pub(crate) fn review(&mut self, held: &Usage) {
+        if self.reviews == 0 {
+            self.read_bytes = 0;
+            self.spilled_bytes = held[Use::Spills];
+        }
+        self.reviews += 1;
+        // A client that cannot read while it writes makes progress by writing.
+        let moved_bytes = self.read_bytes + held[Use::Spills].saturating_sub(self.spilled_bytes);
+        if moved_bytes * PERIODS_MAX >= held.total() {
+            *self = OutputPace::default();
+        } else if self.reviews > PERIOD_REVIEWS {
+            self.reviews = 0;
+            self.is_late = true;
         }
     }
 
-    /// `spilled_bytes` is the size of the spill, or `None` if the socket accepts output.
-    pub(crate) fn review_output(&mut self, spilled_bytes: Option<usize>) {
-        if let Some(spilled_bytes) = spilled_bytes {
-            // A client that cannot read while it writes makes progress by writing.
-            self.record_moved(spilled_bytes.saturating_sub(self.spilled_bytes));
-            self.spilled_bytes = spilled_bytes;
-            self.unread_reviews += 1;
-        } else {
-            self.unread_reviews = 0;
-        }
-    }
-
-    pub(crate) fn is_output_late(&self) -> bool {
-        self.unread_reviews > UNREAD_REVIEWS_MAX
-    }
-
-    pub(crate) fn is_frame_late(&self) -> bool {
-        self.silent_reviews > SILENT_REVIEWS_MAX || self.frame_reviews > FRAME_REVIEWS_MAX
+    pub(crate) fn is_late(&self) -> bool {
+        self.is_late
     }
 }

@@ -94,6 +94,16 @@ pub(crate) fn is_authentication(frame: &[u8]) -> bool {
     has_op(frame, OpCode::Auth) || has_op(frame, OpCode::Sasl)
 }
 
+/// The payload of the first frame of a batch that [`ClientFraming`] has checked.
+pub(crate) fn peek_client_frame(batch: &[u8]) -> Option<&[u8]> {
+    let (length, rest) = batch.split_first_chunk()?;
+    rest.get(..i32::from_be_bytes(*length) as usize)
+}
+
+pub(crate) fn is_ping(frame: &[u8]) -> bool {
+    has_op(frame, OpCode::Ping)
+}
+
 /// True for a request that may end its connection, so that no later ping may be answered first.
 fn is_ping_barrier(frame: &Bytes) -> bool {
     let decoded = RequestHeader::split(frame).map(|(header, _)| Request::decode(header.op, &[]));

@@ -87,7 +87,7 @@ impl Limits {
             conn_requests: 1000,
             conn_bytes: 4 << 20,
             client_backlog_bytes: CLIENT_BACKLOG_BYTES_MAX,
-            response_bytes_max: half.min(64 << 20),
+            response_bytes_max: (budget_bytes / 3).min(64 << 20),
             step_work: 4 << 20,
             request_work: 128 << 20,
             window_bytes: (eighth / 2).min(16 << 20),

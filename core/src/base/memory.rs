@@ -200,10 +200,12 @@ impl MemoryPool {
         largest.map(|(address, usage)| (*address, *usage))
     }
 
-    /// True if the uses that cannot wait have grown far beyond what the clients' buffers had left.
+    /// True if the uses that cannot wait have grown far beyond what the clients' buffers had left. The
+    /// part of an overdraft that only a raised `jute.maxbuffer` permits does not count.
     pub fn is_overdrawn(&self) -> bool {
-        self.is_under_pressure()
-            && self.committed_bytes(&self.usage()) > self.size() + self.size() / 4
+        let held_bytes =
+            |all: Usage| self.committed_bytes(&all) + all[Use::Overdraft].min(self.size() / 3);
+        self.is_under_pressure() && held_bytes(self.usage()) > self.size() + self.size() / 4
     }
 
     /// Creates an empty charge that belongs to no connection.
@@ -310,6 +312,13 @@ impl Account {
 
     pub fn has_ample_room(&self, purpose: Use) -> bool {
         !self.pool.is_under_pressure() || self.room(purpose) >= self.pool.ample_bytes()
+    }
+
+    /// False while the requests of other connections are far beyond their cap. That happens because a
+    /// decoded list of paths or ACL entries takes up to ten times as much memory as its frame.
+    pub fn may_decode(&self) -> bool {
+        !self.pool.is_under_pressure()
+            || self.pool.usage().inbound() - self.usage().inbound() < self.pool.size() / 2
     }
 
     /// Limits output that is produced without asking first. Small responses always fit.

@@ -128,7 +128,7 @@ mod tests {
             table.insert(conn, Conn::new(addr, now, RequestQueue::new(100), account));
             table.bind(table[&conn].session, Some(conn));
         }
-        assert_eq!(table.orphan(ConnId(1), &Limits::default()), Some(false));
+        assert_eq!(table.orphan(ConnId(1)), Some(false));
         table.remove(ConnId(1));
         assert!(table.sessions().values().eq([&ConnId(2)]));
         table.remove(ConnId(2));
