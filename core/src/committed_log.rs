@@ -4,6 +4,7 @@
 //! This module is all that either one knows about the other. Any source of [`Update`]s, such as a
 //! replayed log, an import or another ensemble, can replace replication.
 
+use crate::base::limits::ENTRY_OVERHEAD_BYTES;
 use crate::base::limits::EPOCH_ENDS_MAX;
 use crate::base::{
     Epoch, FeatureLevel, Incarnation, LinkId, Mono, ProcessId, ServerId, SessionId, Zxid,
@@ -30,6 +31,11 @@ impl fmt::Debug for Entry {
 }
 
 impl Entry {
+    /// The memory that the entry takes, in bytes. Its clones share the payload.
+    pub fn memory_bytes(&self) -> usize {
+        self.payload.len() + ENTRY_OVERHEAD_BYTES
+    }
+
     /// Creates the log entry for a configuration that no client requested.
     pub fn of_configuration(configuration: Configuration, time_ms: i64) -> Entry {
         let zxid = configuration.zxid;
@@ -174,6 +180,10 @@ pub enum Update {
     /// Stop proposing requests (true), because the leadership is being transferred, or continue
     /// (false).
     Pause(bool),
+    /// Propose requests only while the [memory](Entry::memory_bytes) of all proposals of this epoch
+    /// adds up to less than this many bytes. The limit rises as the leader's disk writes them. It
+    /// begins at [`Limits::unpaced_lag_bytes`](crate::base::limits::Limits::unpaced_lag_bytes).
+    ProposalLimit(u64),
     /// Reject writes that grow the data (true), because no quorum has disk space for them, or
     /// accept them again (false). This update may precede [`Update::Lead`], and its effect ends
     /// with [`Update::Stop`].

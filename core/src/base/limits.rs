@@ -37,8 +37,12 @@ pub struct Limits {
     /// sending to a learner, in bytes.
     pub window_bytes: usize,
     /// Maximum size of the committed entries kept in memory for a learner that is slow or is
-    /// receiving a snapshot, in bytes. Beyond it the learner's synchronisation restarts.
+    /// receiving a snapshot, in bytes. Beyond it, and beyond what the history can
+    /// [borrow](Limits::borrowed_backlog_bytes), the learner's synchronisation restarts.
     pub sync_backlog_bytes: usize,
+    /// Maximum memory of the entries that a leader has proposed but not made durable, in bytes. It
+    /// does not depend on the free memory, so that memory pressure cannot cause an election.
+    pub leader_lag_bytes: usize,
     /// Memory limits for clients' watches.
     pub watches: WatchLimits,
     /// Maximum number of transactions in an epoch. At this limit the leader forces a new epoch
@@ -91,7 +95,8 @@ impl Limits {
             step_work: 4 << 20,
             request_work: 128 << 20,
             window_bytes: (eighth / 2).min(16 << 20),
-            sync_backlog_bytes: (3 * eighth).min(128 << 20),
+            sync_backlog_bytes: (3 * eighth).min(SYNC_BACKLOG_BYTES_MAX),
+            leader_lag_bytes: (budget_bytes / 4).min(128 << 20),
             watches: WatchLimits {
                 bytes: half,
                 log_bytes: (half + eighth / 2) as u64,
@@ -105,6 +110,17 @@ impl Limits {
             countable_nodes: 2_000_000,
             countable_node_ns: 1000,
         }
+    }
+
+    /// The part of [`Limits::leader_lag_bytes`] within which the leader does not slow writes down.
+    pub fn unpaced_lag_bytes(&self) -> u64 {
+        self.leader_lag_bytes.div_ceil(2) as u64
+    }
+
+    /// The size to which [`Limits::sync_backlog_bytes`] grows while memory is free: half of the pool
+    /// instead of three eighths.
+    pub fn borrowed_backlog_bytes(&self) -> usize {
+        (self.sync_backlog_bytes / 3 * 4).min(SYNC_BACKLOG_BYTES_MAX)
     }
 
     /// Maximum payload size of the history that a leader keeps for a lagging member, in bytes.
@@ -216,6 +232,13 @@ pub const fn immediate_response_bytes(client_backlog_bytes: usize) -> usize {
 /// The history has at most one entry per this many of its bytes, because an entry takes memory in
 /// addition to its payload.
 pub const HISTORY_BYTES_PER_ENTRY: usize = 640;
+
+/// The memory of a log entry in addition to its payload, in bytes: its slots in the recent log and in
+/// the queues for the disk, and its reference count.
+pub const ENTRY_OVERHEAD_BYTES: usize = 128;
+
+/// The size beyond which [`Limits::sync_backlog_bytes`] does not grow with the pool.
+const SYNC_BACKLOG_BYTES_MAX: usize = 128 << 20;
 
 /// Target size of a batch of entries sent to a learner, in bytes. A single entry may be larger.
 pub const PROPOSE_BYTES: usize = 64 << 10;

@@ -215,6 +215,29 @@ impl Replication {
         (self.store).keep_reserve(reserve_bytes, size, &mut self.store_out);
     }
 
+    /// The memory of the entries that are not yet delivered or not yet durable, in bytes.
+    pub fn pending_bytes(&self) -> usize {
+        // Both are suffixes of the log, and they share their payloads.
+        let undelivered_bytes = self
+            .zab()
+            .map_or(0, |zab| zab.recent_log().undelivered_bytes());
+        undelivered_bytes.max(self.store.unwritten_bytes())
+    }
+
+    /// The memory of the other entries, which are kept only for lagging members, in bytes.
+    pub fn history_bytes(&self) -> usize {
+        let log_bytes = self.zab().map_or(0, |zab| zab.recent_log().memory_bytes());
+        log_bytes.saturating_sub(self.pending_bytes())
+    }
+
+    /// Reduces [`Replication::history_bytes`] to `bytes_max`, as far as the connected learners allow.
+    pub fn trim_history(&mut self, bytes_max: usize) {
+        let log_bytes_max = bytes_max + self.pending_bytes();
+        if let Some(zab) = &mut self.zab {
+            zab.shrink_log(log_bytes_max);
+        }
+    }
+
     /// Leaves the ensemble for a graceful shutdown; see [`Zab::leave`].
     pub fn leave(&mut self) {
         if let Some(zab) = &mut self.zab {
@@ -224,7 +247,11 @@ impl Replication {
 
     fn step(&mut self, now: Now, input: ZabInput) {
         if let Some(zab) = &mut self.zab {
-            zab.set_disk_keeps_up(self.store.keeps_up());
+            // A leader bounds its lag by limiting its proposals. A learner's lag stays short, because
+            // it delays that server's vote when the leader fails.
+            let is_leader = matches!(zab.role(), Role::Leading { .. });
+            let is_lag_allowed = is_leader || self.store.has_short_queue();
+            zab.set_disk_keeps_up(is_lag_allowed && self.store.has_ample_space());
             zab.step(now, input, &mut self.outputs);
             self.store.set_committed(zab.committed(), now.mono);
             if zab.role().serves() {

@@ -71,6 +71,12 @@ impl OutstandingChanges {
         }
     }
 
+    /// The memory of the records, in bytes. The transactions own most of their paths.
+    pub fn memory_bytes(&self) -> usize {
+        self.records.len() * size_of::<(Arc<str>, LastChange)>()
+            + self.changed.len() * size_of::<(Zxid, Arc<str>)>()
+    }
+
     /// The node after all outstanding transactions; `None` if it will not exist.
     pub fn record(&self, tree: &DataTree, path: &str) -> Option<ChangeRecord> {
         match self.last_change(path) {

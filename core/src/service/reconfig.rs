@@ -2,12 +2,13 @@
 //!
 //! In ZooKeeper: `PrepRequestProcessor` (case `OpCode.reconfig`) and `ReconfigCommand`.
 
+use super::backlog::Backlog;
 use super::forwarding::{ForwardedRequest, ForwardedWrite};
 use crate::base::limits::{MEMBERS_MAX, RECONFIG_BYTES_MAX};
 use crate::base::{Incarnation, Mono, ServerId, Zxid};
 use crate::members::{Configuration, Member, Members, Roles};
 use crate::proto::{ErrorCode, ReconfigRequest};
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet};
 
 /// How long a request waits for removed servers to catch up, in ms.
 const WAIT_MS: u64 = 2_000;
@@ -130,7 +131,7 @@ impl Reconfigs {
 
     /// Returns the held requests to the front of the `backlog` once the servers have caught up or
     /// the time is over.
-    pub fn review_wait(&mut self, now: Mono, backlog: &mut VecDeque<(ServerId, ForwardedRequest)>) {
+    pub fn review_wait(&mut self, now: Mono, backlog: &mut Backlog) {
         let is_synced = |id: &ServerId| self.synced.contains_key(id);
         let is_over = |wait: &mut Wait| wait.until <= now || wait.returning.iter().all(is_synced);
         if let Some(wait) = self.wait.take_if(is_over) {

@@ -21,7 +21,7 @@ use crate::base::time::{Mono, earlier};
 use bytes::Bytes;
 use std::collections::BTreeSet;
 
-/// The data tree is at most this many full batches ahead of the durable log. A server cannot vote
+/// A learner's data tree is at most this many full batches ahead of its durable log. It cannot vote
 /// until it has written them.
 const LAG_BATCHES_MAX: u64 = 2;
 
@@ -206,14 +206,26 @@ impl Store {
         }
     }
 
-    /// True if the log's queue is short and the disk has ample space, so that the server may apply
-    /// committed entries before they are durable here. Otherwise it waits for the disk. That slows
-    /// a leader's proposals down, and lets a snapshot free space without waiting for the log.
-    pub fn keeps_up(&self) -> bool {
+    /// True if the disk has ample space, even after the queued entries. Only then may the server apply
+    /// entries before they are durable here, because a snapshot that frees space waits for the log.
+    pub fn has_ample_space(&self) -> bool {
+        !self.full
+            && self
+                .running()
+                .is_some_and(|running| !running.space.is_tight())
+    }
+
+    /// True if the log has so little left to write that a learner need not wait for it.
+    pub fn has_short_queue(&self) -> bool {
         let lag_bytes_max = LAG_BATCHES_MAX * self.config.batch_bytes_max as u64;
-        self.running().is_some_and(|running| {
-            !self.full && !running.space.is_tight() && running.log.queued_bytes() <= lag_bytes_max
-        })
+        self.running()
+            .is_some_and(|running| running.log.queued_bytes() <= lag_bytes_max)
+    }
+
+    /// The memory of the entries that are not durable yet, in bytes.
+    pub fn unwritten_bytes(&self) -> usize {
+        self.running()
+            .map_or(0, |running| running.log.memory_bytes())
     }
 
     /// True while the free space is below the reserve.

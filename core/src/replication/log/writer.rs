@@ -119,6 +119,8 @@ pub(super) struct LogWriter {
     /// being written, in bytes.
     logged_bytes: u64,
     queued_bytes: u64,
+    /// The memory of the entries that are queued or being written, in bytes.
+    memory_bytes: usize,
     /// The size at which a segment is closed, in bytes.
     segment_bytes: u64,
     /// True while appends wait for a snapshot that frees disk space.
@@ -140,6 +142,7 @@ impl LogWriter {
             limit: None,
             logged_bytes: 0,
             queued_bytes: 0,
+            memory_bytes: 0,
             segment_bytes: config.segment_bytes,
             is_delayed: false,
             layout,
@@ -186,6 +189,10 @@ impl LogWriter {
         self.queued_bytes
     }
 
+    pub fn memory_bytes(&self) -> usize {
+        self.memory_bytes
+    }
+
     /// Applies the restrictions that protect the disk reserve: an upper limit on the segment size,
     /// and whether appends must wait for a snapshot to free disk space.
     pub fn restrict(&mut self, segment_bytes_max: Option<u64>, is_delayed: bool) {
@@ -217,6 +224,7 @@ impl LogWriter {
                 assert!(last.precedes(next), "{next:?} appended after {last:?}");
                 self.last = next;
                 self.queued_bytes += record::span(entry.payload.len());
+                self.memory_bytes += entry.memory_bytes();
             }
             LogCommand::Truncate { after } => self.limit_to(*after),
             LogCommand::Install { zxid } => {
@@ -252,7 +260,7 @@ impl LogWriter {
         self.limit = Some(self.limit.map_or(after, |l| l.min(after)));
     }
 
-    /// Recomputes `queued_bytes` after queued appends were dropped.
+    /// Recomputes `queued_bytes` and `memory_bytes` after queued appends were dropped.
     fn count_queued(&mut self) {
         let writing = match &self.work {
             LogWork::Batch { entries, .. } => &entries[..],
@@ -263,7 +271,9 @@ impl LogWriter {
             LogCommand::Truncate { .. } | LogCommand::Install { .. } => None,
         });
         let span = |entry: &Entry| record::span(entry.payload.len());
-        self.queued_bytes = queued.chain(writing).map(span).sum();
+        let entries = queued.chain(writing);
+        self.queued_bytes = entries.clone().map(span).sum();
+        self.memory_bytes = entries.map(Entry::memory_bytes).sum();
     }
 
     /// Allows the log to be replaced, because the leader's snapshot is durable.
@@ -497,6 +507,7 @@ impl LogWriter {
             self.layout.active_end += bytes;
             self.logged_bytes += bytes;
             self.queued_bytes -= bytes;
+            self.memory_bytes -= entry.memory_bytes();
             self.index.push_back(Indexed {
                 zxid: entry.zxid,
                 end: LogPosition {

@@ -57,8 +57,10 @@ pub struct LocalState {
     pub(super) durable: Zxid,
     /// True if the entries after `durable` are waiting for disk space.
     pub(super) disk_full: bool,
-    /// See [`Store::keeps_up`](crate::replication::log::Store::keeps_up).
+    /// True if entries may be delivered before they are durable on this server.
     pub(super) disk_keeps_up: bool,
+    /// True from when this server stops leading because of its slow disk until its log is durable.
+    pub(super) is_disk_overdue: bool,
     /// True if the files are corrupt or unreadable; see [`repair`](super::repair).
     pub(super) is_unrepaired: bool,
     /// True while the free disk space is below the reserve.
@@ -117,6 +119,7 @@ impl LocalState {
             entries: config.history_entries_max,
             bytes: config.history_bytes_max,
             bytes_for_learners: config.limits.sync_backlog_bytes,
+            borrowed_bytes: config.limits.borrowed_backlog_bytes(),
         };
         let log = RecentLog::new(boot.snapshot, boot.tail, limits);
         let mut local = LocalState {
@@ -130,6 +133,7 @@ impl LocalState {
             durable: log.last(),
             disk_full: false,
             disk_keeps_up: false,
+            is_disk_overdue: false,
             is_unrepaired: boot.is_unrepaired,
             is_disk_low: false,
             successor: None,

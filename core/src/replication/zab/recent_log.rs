@@ -7,7 +7,7 @@
 //! transactions, which are one list here.
 
 use crate::base::Zxid;
-use crate::base::limits::HISTORY_BYTES_PER_ENTRY;
+use crate::base::limits::{ENTRY_OVERHEAD_BYTES, HISTORY_BYTES_PER_ENTRY};
 use crate::committed_log::Entry;
 use std::collections::VecDeque;
 
@@ -47,6 +47,8 @@ pub struct RecentLog {
     /// The number of delivered entries at the front of `entries`, and their total payload size.
     kept: usize,
     kept_bytes: usize,
+    /// The memory of the other entries, in bytes.
+    undelivered_bytes: usize,
     limits: HistoryLimits,
     /// The size of a snapshot of the delivered state.
     state_bytes: usize,
@@ -62,6 +64,8 @@ pub struct HistoryLimits {
     /// Maximum total payload size while a connected learner still needs the entries, in bytes. One
     /// entry is retained whatever its size, because a non-voter receives it only after the commit.
     pub bytes_for_learners: usize,
+    /// The size to which `bytes_for_learners` grows, unless [`RecentLog::shrink`] takes it back.
+    pub borrowed_bytes: usize,
 }
 
 impl HistoryLimits {
@@ -74,6 +78,7 @@ impl HistoryLimits {
             entries: self.entries.min(useful_bytes / HISTORY_BYTES_PER_ENTRY),
             bytes: self.bytes.min(useful_bytes),
             bytes_for_learners: self.bytes_for_learners.max(state_bytes / 2),
+            ..self
         }
     }
 }
@@ -87,6 +92,7 @@ impl RecentLog {
             delivered: floor,
             kept: 0,
             kept_bytes: 0,
+            undelivered_bytes: 0,
             limits,
             state_bytes: 0,
         };
@@ -113,6 +119,16 @@ impl RecentLog {
         self.delivered
     }
 
+    /// The memory of all entries, in bytes.
+    pub fn memory_bytes(&self) -> usize {
+        self.kept_bytes + self.kept * ENTRY_OVERHEAD_BYTES + self.undelivered_bytes
+    }
+
+    /// The memory of the undelivered entries, in bytes.
+    pub fn undelivered_bytes(&self) -> usize {
+        self.undelivered_bytes
+    }
+
     /// True for the floor and for the zxid of any entry.
     pub fn contains(&self, zxid: Zxid) -> bool {
         let found = self.entries.binary_search_by_key(&zxid, |entry| entry.zxid);
@@ -136,6 +152,7 @@ impl RecentLog {
             entry.zxid,
             self.last()
         );
+        self.undelivered_bytes += entry.memory_bytes();
         self.entries.push_back(entry);
     }
 
@@ -167,6 +184,7 @@ impl RecentLog {
         {
             each(entry);
             self.delivered = entry.zxid;
+            self.undelivered_bytes -= entry.memory_bytes();
             self.kept += 1;
             self.kept_bytes += entry.payload.len();
         }
@@ -180,18 +198,39 @@ impl RecentLog {
     fn trim(&mut self, needed: Needed) {
         let limits = self.limits.scale_to(self.state_bytes, HISTORY_BYTES_MIN);
         let unacked_limits = self.limits.scale_to(self.state_bytes, UNACKED_BYTES_MIN);
+        let learner_bytes = limits.bytes_for_learners.max(limits.borrowed_bytes);
         while let Some(first) = self.entries.front()
-            && self.kept > 0
             && self.exceeds(limits)
             && (first.zxid <= needed.unacked_after || self.exceeds(unacked_limits))
-            && (first.zxid <= needed.unsent_after
-                || self.kept > 1 && self.kept_bytes > limits.bytes_for_learners)
+            && self.may_drop_first(needed, learner_bytes)
         {
-            let entry = self.entries.pop_front().expect("just seen");
-            self.kept -= 1;
-            self.kept_bytes -= entry.payload.len();
-            self.floor = entry.zxid;
+            self.drop_first();
         }
+    }
+
+    /// Drops delivered entries until [`RecentLog::memory_bytes`] is at most `bytes_max`. A connected
+    /// learner keeps [`HistoryLimits::bytes_for_learners`], so that clients cannot stop it from
+    /// catching up.
+    pub fn shrink(&mut self, bytes_max: usize, needed: Needed) {
+        let limits = self.limits.scale_to(self.state_bytes, HISTORY_BYTES_MIN);
+        while self.memory_bytes() > bytes_max
+            && self.may_drop_first(needed, limits.bytes_for_learners)
+        {
+            self.drop_first();
+        }
+    }
+
+    /// True if the first entry is delivered, and no learner within `learner_bytes` waits for it.
+    fn may_drop_first(&self, needed: Needed, learner_bytes: usize) -> bool {
+        self.kept > 0 && self.entries[0].zxid <= needed.unsent_after
+            || self.kept > 1 && self.kept_bytes > learner_bytes
+    }
+
+    fn drop_first(&mut self) {
+        let entry = self.entries.pop_front().expect("an entry is delivered");
+        self.kept -= 1;
+        self.kept_bytes -= entry.payload.len();
+        self.floor = entry.zxid;
     }
 
     /// The entries after `zxid`, which must not be below the floor.
@@ -212,7 +251,9 @@ impl RecentLog {
             self.delivered
         );
         let keep = self.entries.partition_point(|entry| entry.zxid <= after);
-        self.entries.truncate(keep);
+        for entry in self.entries.drain(keep..) {
+            self.undelivered_bytes -= entry.memory_bytes();
+        }
     }
 
     /// Discards all entries, because a snapshot at `zxid` has replaced them.
@@ -222,6 +263,7 @@ impl RecentLog {
         self.delivered = zxid;
         self.kept = 0;
         self.kept_bytes = 0;
+        self.undelivered_bytes = 0;
     }
 
     /// Summarises the entries that a leader can send: the floor, then the last zxid of each epoch
@@ -274,6 +316,7 @@ mod tests {
             entries,
             bytes: 100,
             bytes_for_learners: 4,
+            borrowed_bytes: 4,
         }
     }
 
@@ -288,6 +331,24 @@ mod tests {
         log.push(entry(2, 1));
         log.deliver(z(2, 1), Needed::after(z(2, 1)), |_| {});
         assert_eq!(log.floor(), z(1, 8));
+    }
+
+    #[test]
+    fn shrinking_takes_back_only_what_a_learner_has_borrowed() {
+        let tail = (1..=10).map(|counter| entry(1, counter)).collect();
+        let limits = HistoryLimits {
+            borrowed_bytes: 6,
+            ..limits(2)
+        };
+        let mut log = RecentLog::new(Zxid::ZERO, tail, limits);
+        log.deliver(z(1, 9), Needed::after(Zxid::ZERO), |_| {});
+        assert_eq!(log.floor(), z(1, 3));
+        log.shrink(0, Needed::after(z(1, 3)));
+        assert_eq!(log.floor(), z(1, 5));
+        log.shrink(0, Needed::after(z(1, 10)));
+        assert_eq!(log.floor(), z(1, 9));
+        log.truncate(z(1, 9));
+        assert_eq!(log.memory_bytes(), 0);
     }
 
     #[test]
@@ -325,6 +386,7 @@ mod tests {
             entries: 1000,
             bytes: 64 << 20,
             bytes_for_learners: 128 << 20,
+            borrowed_bytes: 128 << 20,
         };
         let payload = Bytes::from(vec![0; 1 << 20]);
         let retained_mib = |state_mib: usize, needed| {

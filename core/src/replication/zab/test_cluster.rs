@@ -696,6 +696,7 @@ impl TestCluster {
             | Update::Deployment(_)
             | Update::Pinged
             | Update::Pause(_)
+            | Update::ProposalLimit(_)
             | Update::RejectGrowth(_)
             | Update::Prospect(_)
             | Update::Confirmed { .. } => {}

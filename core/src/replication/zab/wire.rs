@@ -2,8 +2,11 @@
 //! crate adds framing and checksums.
 //!
 //! A message is one byte for the kind, followed by the fields in big-endian order. Flags and states
-//! take one byte, lists begin with a 4-byte count, and the last field has no length prefix. Decoded
-//! payloads share the memory of their frame. Malformed bytes yield an error, never a panic.
+//! take one byte, lists begin with a 4-byte count, and the last field has no length prefix.
+//! Malformed bytes yield an error, never a panic.
+//!
+//! Entries and snapshot chunks outlive their step, so they are copied: a slice would retain the link's
+//! whole read buffer. The entries of one message share a copy, because they are dropped in order.
 
 use super::message::{LeaderInfo, LearnerInfo, Message};
 use super::status::Status;
@@ -189,14 +192,14 @@ pub fn decode(bytes: &Bytes) -> Result<Message, MessageError> {
         7 => Message::SnapBegin {
             zxid: zxid_of(&mut b)?,
         },
-        8 => Message::SnapChunk(b),
+        8 => Message::SnapChunk(Bytes::copy_from_slice(&b)),
         9 => Message::SnapAck {
             chunks: u32_of(&mut b)?,
         },
         10 => Message::SnapEnd {
             crc: u32_of(&mut b)?,
         },
-        11 => Message::Propose(entries(b)?),
+        11 => Message::Propose(entries(Bytes::copy_from_slice(&b))?),
         12 => Message::NewLeader {
             epoch: Epoch(u32_of(&mut b)?),
             last: zxid_of(&mut b)?,
@@ -419,6 +422,14 @@ mod tests {
         #[test]
         fn messages_round_trip(message in message()) {
             prop_assert_eq!(decode(&encode(&message)), Ok(message));
+        }
+
+        /// The service decodes its own messages within the step.
+        #[test]
+        fn only_service_messages_retain_the_read_buffer(message in message()) {
+            let buffer = encode(&message);
+            let decoded = decode(&buffer);
+            prop_assert!(buffer.is_unique() || matches!(decoded, Ok(Message::App(_))));
         }
 
         /// A later release may append fields.

@@ -7,7 +7,7 @@ use super::{Leader, LeaderPhase};
 use crate::base::event::Notice;
 use crate::base::limits::PROPOSE_BYTES;
 use crate::base::{Event, Limit, Now, Offender, Probe, ReplicaId, Zxid};
-use crate::committed_log::Entry;
+use crate::committed_log::{Entry, Update};
 use crate::replication::zab::ZabOutput;
 use crate::replication::zab::local_state::{LocalState, Transition};
 use crate::replication::zab::message::Message;
@@ -24,6 +24,7 @@ impl Leader {
         self.next_counter += 1;
         let hash = crc32fast::hash(&entry.payload);
         out.push(Event::Proposed { zxid, hash }.into());
+        self.disk_lag.record_proposal(&entry);
         local.append(entry, out);
     }
 
@@ -110,6 +111,22 @@ impl Leader {
             }
         }
         self.deliver(local, out);
+        self.raise_proposal_limit(local, now, out);
+    }
+
+    /// Lets the service propose as much as this server's disk allows.
+    pub fn raise_proposal_limit(&mut self, local: &LocalState, now: Now, out: &mut Vec<ZabOutput>) {
+        if let Some(bytes) = self.disk_lag.raise_limit(&local.config, now.mono) {
+            out.push(Update::ProposalLimit(bytes).into());
+        }
+    }
+
+    /// True if the other voters form a responsive quorum that is ahead of this server's disk.
+    pub fn is_quorum_ahead(&self, local: &LocalState) -> bool {
+        local.voters().is_quorum(|voter| {
+            self.held_by(local, voter) > local.durable
+                && self.learner(voter).is_some_and(|it| !it.is_stalled)
+        })
     }
 
     /// Returns the zxid to commit. This is normally `reached`, the highest zxid that a quorum has
@@ -136,6 +153,11 @@ impl Leader {
         if let Some(last) = local.configuration() {
             self.absent.retain(|id, _| last.members.contains_key(id));
         }
+        local.deliver(self.committed, self.needed(local), out);
+    }
+
+    /// The delivered entries that the other members still need.
+    pub fn needed(&self, local: &LocalState) -> Needed {
         let learners = self.learners.values();
         let served = learners.filter(|learner| learner.stage >= SyncStage::Resetting);
         let sent = served.map(|learner| learner.sent).min();
@@ -148,11 +170,10 @@ impl Leader {
         let acked = resume_points
             .filter(|zxid| *zxid >= local.log.floor())
             .min();
-        let needed = Needed {
+        Needed {
             unsent_after: sent.unwrap_or(self.committed),
             unacked_after: acked.unwrap_or(self.committed),
-        };
-        local.deliver(self.committed, needed, out);
+        }
     }
 
     /// The last zxid that a replica holds durably in this epoch.
@@ -173,6 +194,7 @@ impl Leader {
         out: &mut Vec<ZabOutput>,
     ) -> Transition {
         self.progress_at = now.mono;
+        self.disk_lag.record_durable(local.durable);
         if self.phase == LeaderPhase::Broadcast {
             out.push(
                 Event::Acked {

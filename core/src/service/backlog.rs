@@ -1,0 +1,75 @@
+//! The requests that wait at a saturated leader.
+
+use super::forwarding::ForwardedRequest;
+use crate::base::ServerId;
+use crate::base::limits::MULTI_OP_BYTES;
+use crate::proto::WriteRequest;
+use std::collections::VecDeque;
+
+/// A request, and the server that forwarded it.
+type Queued = (ServerId, ForwardedRequest);
+
+/// A queue that counts its memory.
+#[derive(Debug)]
+pub struct Backlog {
+    me: ServerId,
+    queue: VecDeque<Queued>,
+    memory_bytes: usize,
+}
+
+impl Backlog {
+    pub fn new(me: ServerId) -> Backlog {
+        Backlog {
+            me,
+            queue: VecDeque::new(),
+            memory_bytes: 0,
+        }
+    }
+
+    /// The memory of the queue, without the writes that it shares with this server's connections.
+    pub fn memory_bytes(&self) -> usize {
+        self.memory_bytes
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.queue.is_empty()
+    }
+
+    pub fn iter(&self) -> impl Iterator<Item = &Queued> {
+        self.queue.iter()
+    }
+
+    pub fn push_back(&mut self, queued: Queued) {
+        self.memory_bytes += self.bytes_of(&queued);
+        self.queue.push_back(queued);
+    }
+
+    pub fn push_front(&mut self, queued: Queued) {
+        self.memory_bytes += self.bytes_of(&queued);
+        self.queue.push_front(queued);
+    }
+
+    pub fn pop_front(&mut self) -> Option<Queued> {
+        let queued = self.queue.pop_front()?;
+        self.memory_bytes -= self.bytes_of(&queued);
+        Some(queued)
+    }
+
+    pub fn retain(&mut self, keeps: impl FnMut(&Queued) -> bool) {
+        self.queue.retain(keeps);
+        self.memory_bytes = self.iter().map(|queued| self.bytes_of(queued)).sum();
+    }
+
+    fn bytes_of(&self, (origin, request): &Queued) -> usize {
+        let mut bytes = size_of::<Queued>();
+        if let ForwardedRequest::Write(write) = request
+            && *origin != self.me
+        {
+            bytes += size_of_val(&**write) + write.bytes;
+            if let WriteRequest::Multi(ops) = &write.request {
+                bytes += ops.len() * MULTI_OP_BYTES;
+            }
+        }
+        bytes
+    }
+}
