@@ -80,6 +80,8 @@ const INVARIANTS: &[(&str, &str, &str)] = &[
         "a timeout that runs while the leader cannot hear the client, or a server that holds its clients too long"),
     ("LatencyRecovers", "once the ensemble has settled after a fault, every request gets a timely response",
         "a request that was dropped during the fault, or a state that outlasts its cause"),
+    ("LeaderOutlastsDisk", "requests get timely responses while a quorum commits without the leader's slow or hung disk",
+        "a leader that waits for its own log, or slows writes before half of its cap"),
     ("BoundedHold", "a server without a leader disconnects its clients in time for them to move their sessions", "a server that responds to pings while it cannot report them to a leader"),
     ("CurrentSync", "a sync completes only after everything that was committed before it arrived", "a sync that a deposed leader, an old ping or an earlier write confirms"),
     ("BoundedStaleness", "a server that serves clients is at most syncLimit behind", "a server that keeps serving without a leader, or with a hung disk"),

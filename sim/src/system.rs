@@ -154,6 +154,7 @@ impl System for Gamekeeper {
                 episode::add_clients(scenario, is_set);
                 scenario::profile::fit_cluster(scenario, is_set);
                 scenario::adjust(scenario, is_set);
+                episode::fit_sizes(scenario, is_set);
                 episode::add_script(scenario, &self.params(scenario), is_set);
             }
         }

@@ -82,6 +82,7 @@ pub fn server_config(
                 request_work: narrow(sizes.request_work_max),
                 window_bytes: narrow(sizes.learner_window_bytes),
                 sync_backlog_bytes: narrow(sizes.sync_backlog_bytes_max),
+                leader_lag_bytes: narrow(sizes.leader_lag_bytes_max),
                 epoch_txns: narrow(sizes.epoch_txns_max),
                 close_bytes: narrow(sizes.close_bytes_max),
                 expiries_per_step: narrow(sizes.expiries_per_step),

@@ -117,6 +117,11 @@ pub(crate) fn adjust(scenario: &mut Scenario, is_set: &dyn Fn(&str) -> bool) {
             &mut sizes.sync_backlog_bytes_max,
             1 << 24,
         );
+        raise(
+            "sizes.leader_lag_bytes_max",
+            &mut sizes.leader_lag_bytes_max,
+            1 << 22,
+        );
         raise("network.window_bytes", &mut network.window_bytes, 1 << 18);
     }
     let sizes = &mut scenario.settings.sizes;

@@ -24,6 +24,8 @@ const STORM_PERMILLE: u64 = 550;
 const CAUSES_MAX: u64 = 3;
 /// Share of the episodes that begin with an operator action.
 const OPERATED_PERMILLE: u64 = 150;
+/// Share of the other episodes of an ensemble in which the leader's disk lags behind steady writes.
+const LEADER_DISK_PERMILLE: u64 = 150;
 /// Share of the faults after a leader's fault that wait for a stage of the victim's recovery.
 const AIMED_PERMILLE: u64 = 800;
 /// Share of the later faults that are taken from a storm, so that every kind occurs.
@@ -95,6 +97,29 @@ fn is_operated(seed: u64) -> bool {
     fork(seed, "operated episode").chance(OPERATED_PERMILLE)
 }
 
+fn is_about_leader_disk(scenario: &Scenario) -> bool {
+    scenario.cluster.voters > 1
+        && !is_operated(scenario.seed)
+        && fork(scenario.seed, "leader's disk").chance(LEADER_DISK_PERMILLE)
+}
+
+/// Lowers the limits on a log's lag to what the writes of an episode can reach. Slow disks keep their
+/// large limits, because they could otherwise not serve that many clients.
+pub(crate) fn fit_sizes(scenario: &mut Scenario, is_set: &dyn Fn(&str) -> bool) {
+    let is_generated = !["plan", "disk"].into_iter().any(is_set);
+    if !is_generated || !is_about_leader_disk(scenario) || scenario.settings.has(Feature::SlowFsync)
+    {
+        return;
+    }
+    let sizes = &mut scenario.settings.sizes;
+    if !is_set("sizes.batch_bytes_max") {
+        sizes.batch_bytes_max = 1 << 10;
+    }
+    if !is_set("sizes.leader_lag_bytes_max") {
+        sizes.leader_lag_bytes_max = fork(scenario.seed, "lag").log_range(16 << 10, 256 << 10);
+    }
+}
+
 /// Adds the idle clients, and removes what would keep the ensemble from settling.
 pub(crate) fn add_clients(scenario: &mut Scenario, is_set: &dyn Fn(&str) -> bool) {
     let settings = &mut scenario.settings;
@@ -157,7 +182,16 @@ pub(crate) fn add_clients(scenario: &mut Scenario, is_set: &dyn Fn(&str) -> bool
         think_ms_max: timeout_ms / 2 + 1,
         ..idle.clone()
     };
+    let steady = is_about_leader_disk(scenario).then(|| Workload {
+        clients: 3,
+        think_ms_min: 0,
+        think_ms_max: tick_ms,
+        value_bytes_max: 4 << 10,
+        roam_permille: 0,
+        ..idle.clone()
+    });
     scenario.settings.workloads.extend([idle, pinned, leaving]);
+    scenario.settings.workloads.extend(steady);
 }
 
 fn victim(scenario: &Scenario) -> u16 {
@@ -252,6 +286,8 @@ impl Script {
         };
         if is_operated(scenario.seed) {
             script.action = Some(generator.action());
+        } else if is_about_leader_disk(scenario) {
+            script.plan = vec![generator.leader_disk_fault()];
         } else {
             script.plan = generator.first_fault();
         }
@@ -342,6 +378,19 @@ impl Generator<'_> {
                 .into_iter()
                 .map(|fault| PlannedFault::new(0, for_ms, fault)),
         )
+    }
+
+    /// Generates a hung disk, or one that makes progress but falls behind.
+    fn leader_disk_fault(&mut self) -> PlannedFault {
+        let timing = &self.scenario.settings.timing;
+        let target = Target::Leader;
+        let fault = if self.rng.chance(600) {
+            Fault::StuckDisk { target }
+        } else {
+            let extra_us = timing.tick_ms * self.rng.range(250, 1000);
+            Fault::SlowDisk { target, extra_us }
+        };
+        PlannedFault::new(0, self.duration_ms(), fault)
     }
 
     /// Generates the fault that hits the victim in a stage of its recovery. A partition is most

@@ -79,6 +79,7 @@ pub(crate) fn check(scenario: &Scenario, cluster: Cluster, problems: &mut Proble
             ("conn_bytes_max", s.conn_bytes_max, 1, most),
             ("request_bytes_max", s.request_bytes_max, 1, most),
             ("sync_backlog_bytes_max", s.sync_backlog_bytes_max, 1, most),
+            ("leader_lag_bytes_max", s.leader_lag_bytes_max, 1, most),
             ("epoch_txns_max", s.epoch_txns_max, 10, EPOCH_TXNS_MAX),
             ("backlog_bytes_max", s.backlog_bytes_max, 1, most),
             ("learner_window_bytes", s.learner_window_bytes, 1, most),

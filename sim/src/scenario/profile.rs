@@ -566,6 +566,7 @@ fn production_sizes() -> Sizes {
         conn_bytes_max: limits.conn_bytes as u64,
         request_bytes_max: limits.request_bytes as u64,
         sync_backlog_bytes_max: limits.sync_backlog_bytes as u64,
+        leader_lag_bytes_max: limits.leader_lag_bytes as u64,
         epoch_txns_max: limits.epoch_txns.into(),
         backlog_bytes_max: limits.backlog_bytes as u64,
         learner_window_bytes: limits.window_bytes as u64,

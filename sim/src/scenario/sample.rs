@@ -161,6 +161,7 @@ fn sizes(rng: &mut RandomStream) -> Sizes {
         expiry_checks_per_step: rng.log_range(EXPIRY_CHECKS_MIN, 64),
         countable_nodes_max: rng.log_range(4, 16),
         countable_node_us: rng.log_range(100_000, 5_000_000),
+        leader_lag_bytes_max: rng.log_range(4 << 10, 1 << 20),
     };
     sizes.link_backlog_bytes_max += link_bytes_min(&sizes);
     sizes.client_backlog_bytes_max += client_bytes_min(&sizes);

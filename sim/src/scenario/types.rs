@@ -190,6 +190,8 @@ pub struct Sizes {
     pub request_bytes_max: u64,
     /// Maximum bytes queued for a learner while it receives a snapshot.
     pub sync_backlog_bytes_max: u64,
+    /// Maximum memory of the entries that a leader has proposed but not made durable.
+    pub leader_lag_bytes_max: u64,
     /// Maximum number of transactions in an epoch; 4294967294 in production.
     pub epoch_txns_max: u64,
     /// Maximum total size of the requests that queue at a leader.

@@ -18,16 +18,18 @@ use gamekeeper_checker::history::{Body, History};
 use gamekeeper_core::base::SessionId;
 use gamekeeper_io::time::NS_PER_MS;
 use gamekeeper_reports::rundir::{Evidence, Source, seconds};
-use gamekeeper_runner::plan::{Direction, Fault};
+use gamekeeper_runner::plan::{Direction, Fault, Target};
 use gamekeeper_workload::{LostConnection, WorkloadKind};
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 /// The names of the rows that apply only to episodes.
-pub(super) const EPISODE_CHECKS: [&str; 4] = [
+pub(super) const EPISODE_CHECKS: [&str; 5] = [
     "ConnectionKept",
     "ClientReleased",
     "SessionKept",
     "LatencyRecovers",
+    "LeaderOutlastsDisk",
 ];
 
 /// An election and a synchronisation take at most as long as this many commits.
@@ -35,6 +37,8 @@ const COMMITS_PER_ELECTION_MAX: u64 = 4;
 /// The history that a leader retains whatever the size of the tree, unless its limits are lower.
 const HISTORY_BYTES_MIN: u64 = 8 << 20;
 const HISTORY_ENTRIES_MIN: u64 = 10_000;
+/// What each write adds to a leader's lag besides its size.
+const LAG_BYTES_PER_WRITE: u64 = 128;
 /// The longest time for which a `swarm` client stops reading.
 const READ_PAUSE_MS_MAX: u64 = 100;
 /// The least time that a client has to move its session after it has timed out on its server.
@@ -388,9 +392,8 @@ impl<'a> ClientPromises<'a> {
             })
     }
 
-    /// `LatencyRecovers`. The wait for a pipelined request begins at the previous response.
+    /// Checks the wait for each request. That of a pipelined one begins at the previous response.
     fn check_latency(&self) -> Result<(), Violation> {
-        let bound_ns = self.delays.request_ms() * NS_PER_MS;
         let mut requests = BTreeMap::new();
         let mut responded_ns = BTreeMap::new();
         for (index, record) in self.history.records.iter().enumerate() {
@@ -409,28 +412,89 @@ impl<'a> ClientPromises<'a> {
                 continue;
             };
             let since_ns = previous_ns.max(self.history.records[request].time);
-            let until_ns = record.time.min(self.end_ns);
-            let is_settled = |ns| {
-                self.causes_at(ns, self.history.header.timeout_ms_max)
-                    .is_empty()
-            };
-            if since_ns + bound_ns < until_ns
-                && is_settled(until_ns - bound_ns)
-                && is_settled(until_ns)
-            {
-                let what = format!(
-                    "a request waited for more than {} after the ensemble had settled",
-                    seconds(bound_ns)
-                );
+            let wait_ns = since_ns..record.time.min(self.end_ns);
+            let violation = |row, what: String| {
                 let records = vec![
                     what.into(),
                     cite(self.history, request),
                     cite(self.history, index),
                 ];
-                return Err(Violation::new("LatencyRecovers", records));
+                Violation::new(row, records)
+            };
+            self.check_settled_wait(&wait_ns)
+                .map_err(|what| violation("LatencyRecovers", what))?;
+            for cause in self.causes {
+                self.check_disk_wait(cause, &wait_ns)
+                    .map_err(|what| violation("LeaderOutlastsDisk", what))?;
             }
         }
         Ok(())
+    }
+
+    /// `LatencyRecovers`.
+    fn check_settled_wait(&self, wait_ns: &Range<u64>) -> Result<(), String> {
+        let bound_ns = self.delays.request_ms() * NS_PER_MS;
+        let is_settled = |ns| {
+            self.causes_at(ns, self.history.header.timeout_ms_max)
+                .is_empty()
+        };
+        if wait_ns.start + bound_ns < wait_ns.end
+            && is_settled(wait_ns.end - bound_ns)
+            && is_settled(wait_ns.end)
+        {
+            return Err(format!(
+                "a request waited for more than {} after the ensemble had settled",
+                seconds(bound_ns)
+            ));
+        }
+        Ok(())
+    }
+
+    /// `LeaderOutlastsDisk`.
+    fn check_disk_wait(&self, cause: &Cause, wait_ns: &Range<u64>) -> Result<(), String> {
+        let Event::Fault(Fault::StuckDisk { target } | Fault::SlowDisk { target, .. }) =
+            cause.event
+        else {
+            return Ok(());
+        };
+        let settings = &self.scenario.settings;
+        // The disk may have been writing when the fault began.
+        let behind_ns = cause
+            .start_ns
+            .saturating_sub(self.delays.commit_ms() * NS_PER_MS);
+        let sync_limit_ns = settings.timing.sync_limit * settings.timing.tick_ms * NS_PER_MS;
+        let promised_ns = cause.end_ns.min(behind_ns + sync_limit_ns * 99 / 100);
+        // A request may wait for one other write, and its response for a lease renewal.
+        let bound_ns = (2 * self.delays.response_ms() + self.delays.renewal_ms()) * NS_PER_MS;
+        let due_ns = wait_ns.start.max(cause.start_ns) + bound_ns;
+        if target != Target::Leader
+            || cause.voters.len() < 3
+            || wait_ns.end.min(promised_ns) <= due_ns
+        {
+            return Ok(());
+        }
+        let is_only_cause = self
+            .causes_at(due_ns, self.history.header.timeout_ms_max)
+            .len()
+            == 1;
+        let mut earlier = self.causes.iter().take_while(|it| it.start_ns <= due_ns);
+        let may_lack_space = earlier.any(|it| {
+            matches!(
+                it.event,
+                Event::Fault(Fault::DiskFull { .. }) | Event::Action(_)
+            )
+        });
+        let writes = self.ledger.sizes_during(behind_ns..due_ns);
+        let lag_bytes: u64 = writes.map(|bytes| bytes + LAG_BYTES_PER_WRITE).sum();
+        if !is_only_cause || may_lack_space || lag_bytes >= settings.sizes.leader_lag_bytes_max / 2
+        {
+            return Ok(());
+        }
+        Err(format!(
+            "a request waited for more than {}, although a quorum could commit without the leader's \
+             disk, which was at most {lag_bytes} bytes behind",
+            seconds(bound_ns)
+        ))
     }
 
     /// The causes that may affect a client at `at_ns`: those in the unbroken chain of causes and
