@@ -91,6 +91,10 @@ pub(super) fn generate_ensemble(scenario: &mut Scenario, rng: &mut RandomStream)
         TIMEOUT_TICKS_MAX,
     ];
     timing.session_timeout_ms = timing.tick_ms * ticks[rng.weighted(&[2, 2, 1])];
+    // The lag needs time to grow before the leader steps down.
+    if is_about_leader_disk(scenario) && rng.chance(800) {
+        scenario.settings.timing.sync_limit = rng.range(7, 10);
+    }
 }
 
 fn is_operated(seed: u64) -> bool {
@@ -297,7 +301,11 @@ impl Script {
                 .plan
                 .iter()
                 .all(|it| it.fault.targets() == [Target::Leader]);
-        let weights = if is_election { [2, 6, 2] } else { [6, 3, 1] };
+        let weights = if is_election && !is_about_leader_disk(scenario) {
+            [2, 6, 2]
+        } else {
+            [6, 3, 1]
+        };
         let later_faults = generator.rng.weighted(&weights) as u64;
         let mut start_ms = 0;
         if script.action.is_none() {

@@ -780,11 +780,16 @@ fn faults_of(feature: Feature, scenario: &Scenario, rng: &mut RandomStream) -> V
                         faults.push(planned(at_ms, for_ms, Fault::StuckDisk { target }));
                     }
                 }
-                if rng.chance(500) {
+                if rng.chance(800) {
                     // A follower rejoins the leader while its requests are queued there.
                     let target = Target::Follower(1);
                     let other = leader;
-                    let at_ms = at_ms + rng.below(for_ms);
+                    // It keeps its clients only if the stall ends soon after it has rejoined.
+                    let rejoin_ms =
+                        Delays::of(scenario).leader_timeout_ms + rng.range(1, 2 * timing.tick_ms);
+                    let late_ms = for_ms.saturating_sub(rejoin_ms);
+                    let any_ms = rng.below(for_ms);
+                    let at_ms = at_ms + rng.pick(&[late_ms, late_ms, any_ms]);
                     faults.push(planned(at_ms, 0, Fault::HalfOpen { target, other }));
                 }
             }
