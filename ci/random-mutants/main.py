@@ -55,8 +55,9 @@ class Simulator:
             for what in ("reached", "active")
         )
         if not done.stdout:
-            verdict = "unknown" if -done.returncode == signal.SIGXCPU else "invalid"
-            return Run(verdict, f"sim ended with status {done.returncode} and no verdict", "", reached, active)
+            if -done.returncode == signal.SIGXCPU:
+                return Run("unknown", "sim ended with SIGXCPU", "", reached, active)
+            return Run("invalid", f"sim ended with status {done.returncode} and no verdict", "", reached, active)
         outcome = json.loads(done.stdout)
         why = outcome.get("why") or next(iter(outcome.get("records", [])), "")
         description = " ".join(f"{outcome.get('property', outcome['verdict'])}: {why}".split())[:200]

@@ -2,7 +2,9 @@
 
 from dataclasses import dataclass, field
 
-FOUND, ALWAYS, SURVIVED, NOT_REACHED = RESULTS = ("found", "fails every seed", "survived", "not reached")
+FOUND, ALWAYS, TIMED_OUT, SURVIVED, NOT_REACHED = RESULTS = ("found", "fails every seed", "timed out", "survived", "not reached")
+# A mutant gets no further seeds once this many of its runs have exceeded the CPU limit, because it could take hours.
+TIMEOUTS_MAX = 2
 
 
 @dataclass
@@ -54,6 +56,8 @@ class Score:
             return FOUND
         if self.first_failure and self.runs >= min(self.always_after, len(self.seeds)):
             return ALWAYS
+        if sum("SIGXCPU" in run for run in self.inconclusive) >= TIMEOUTS_MAX:
+            return ALWAYS if self.first_failure else TIMED_OUT
         if self.runs < len(self.seeds):
             return None
         return SURVIVED if self.is_reached else NOT_REACHED

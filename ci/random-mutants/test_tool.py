@@ -6,7 +6,7 @@ import unittest
 from pathlib import Path
 
 import mutation
-from scoring import ALWAYS, FOUND, NOT_REACHED, SURVIVED, Run, score_all
+from scoring import ALWAYS, FOUND, NOT_REACHED, SURVIVED, TIMED_OUT, Run, score_all
 
 PROGRAM = b"""
 const LIMIT: i32 = 1 + 2;
@@ -57,7 +57,7 @@ class Scoring(unittest.TestCase):
         def simulate(seed, enabled):
             self.runs += bool(enabled)
             verdict, fingerprint = behave(seed, enabled)
-            return Run(verdict, "", fingerprint, range(10), range(10))
+            return Run(verdict, fingerprint, fingerprint, range(10), range(10))
 
         baselines = {seed: simulate(seed, []) for seed in range(20)}
         return {score.id: score.result() for score in score_all(ids, baselines, simulate, always_after)}
@@ -85,6 +85,10 @@ class Scoring(unittest.TestCase):
 
         self.assertEqual(self.score([0, 1], behave), {0: FOUND, 1: FOUND})
         self.assertEqual(self.score([0, 1], behave, always_after=5), {0: ALWAYS, 1: FOUND})
+
+    def test_mutant_that_exceeds_the_cpu_limit_gets_no_further_seeds(self):
+        results = self.score([0], lambda seed, ids: ("unknown", "SIGXCPU") if ids else ("valid", ""))
+        self.assertEqual((results, self.runs), ({0: TIMED_OUT}, 2))
 
     def test_quiet_mutants_share_their_runs(self):
         self.score(range(10), lambda seed, ids: ("valid", ""))
