@@ -76,7 +76,7 @@ pub fn server_config(
                 backlog_bytes: narrow(sizes.backlog_bytes_max),
                 conn_requests: narrow(sizes.conn_requests_max),
                 conn_bytes: narrow(sizes.conn_bytes_max),
-                request_bytes: narrow(sizes.request_bytes_max),
+                budget_bytes: narrow(sizes.budget_bytes),
                 client_backlog_bytes: narrow(sizes.client_backlog_bytes_max),
                 step_work: narrow(sizes.step_work),
                 request_work: narrow(sizes.request_work_max),
@@ -90,7 +90,6 @@ pub fn server_config(
                 countable_nodes: narrow(sizes.countable_nodes_max),
                 countable_node_ns: sizes.countable_node_us * 1000,
                 watches: WatchLimits {
-                    conn_bytes: narrow(sizes.conn_watch_bytes_max),
                     bytes: narrow(sizes.watch_bytes_max),
                     log_bytes: sizes.event_bytes_max,
                     congested_bytes: sizes.congested_event_bytes,

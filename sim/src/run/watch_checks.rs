@@ -234,7 +234,8 @@ impl WatchChecks {
         violation
     }
 
-    /// A connection may fill its own limit, and an address may take as much as remains free.
+    /// An address must leave as much free as it holds, up to an eighth of the cap. A connection must
+    /// leave up to another sixteenth.
     fn check_limit(&mut self, client: Offender) -> Option<String> {
         let mut by_address = BTreeMap::new();
         for connection in self.conns.values() {
@@ -246,8 +247,9 @@ impl WatchChecks {
         for connection in self.conns.values_mut() {
             let is_named = client == Offender::Address(connection.addr)
                 || Some(client) == connection.session.map(Offender::Session);
-            let is_address_full = all + by_address[&connection.addr.ip()] > limits.bytes;
-            if is_named && (is_address_full || connection.bytes() > limits.conn_bytes) {
+            let margin =
+                by_address[&connection.addr.ip()].min(limits.bytes / 8) + limits.bytes / 16;
+            if is_named && all + margin > limits.bytes {
                 connection.rejections += 1;
                 is_justified = true;
             }
@@ -271,7 +273,7 @@ mod tests {
     #[test]
     fn only_watches_that_have_not_fired_justify_a_rejection() {
         let limits = WatchLimits {
-            conn_bytes: 300,
+            bytes: 300,
             ..WatchLimits::default()
         };
         let mut checks = WatchChecks::new(ServerId(1), RunStateHandle::new(1, 1, false), limits);

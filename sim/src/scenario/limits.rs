@@ -10,6 +10,8 @@ use gamekeeper_runner::scenario::{MS_MAX, Problems, SIZE_MAX};
 const CLIENTS_MAX: u64 = 256;
 /// The beginnings of the names of a server's files.
 const FILE_PREFIXES: [&str; 5] = ["log.", "snap.", "epoch.", "mark", "corrupt"];
+/// In a smaller pool, the buffers of idle connections would leave no room.
+pub(super) const BUDGET_BYTES_MIN: u64 = 64 << 10;
 /// With a smaller watch limit, servers reject some watches, which the checker does not model.
 const WATCH_BYTES_MIN: u64 = 64 << 10;
 /// With a smaller limit, servers reject some recorded requests, which the checker does not model.
@@ -77,7 +79,7 @@ pub(crate) fn check(scenario: &Scenario, cluster: Cluster, problems: &mut Proble
             ("backlog_max", s.backlog_max, 1, most),
             ("conn_requests_max", s.conn_requests_max, 1, most),
             ("conn_bytes_max", s.conn_bytes_max, 1, most),
-            ("request_bytes_max", s.request_bytes_max, 1, most),
+            ("budget_bytes", s.budget_bytes, BUDGET_BYTES_MIN, 2 * most),
             ("sync_backlog_bytes_max", s.sync_backlog_bytes_max, 1, most),
             ("leader_lag_bytes_max", s.leader_lag_bytes_max, 1, most),
             ("epoch_txns_max", s.epoch_txns_max, 10, EPOCH_TXNS_MAX),
@@ -90,7 +92,7 @@ pub(crate) fn check(scenario: &Scenario, cluster: Cluster, problems: &mut Proble
                 1,
                 most,
             ),
-            ("event_bytes_max", s.event_bytes_max, 1, most),
+            ("event_bytes_max", s.event_bytes_max, 1, 2 * most),
             ("congested_event_bytes", s.congested_event_bytes, 0, most),
             ("unpaced_event_bytes", s.unpaced_event_bytes, 0, most),
             ("step_work", s.step_work, 1, most),
@@ -111,12 +113,6 @@ pub(crate) fn check(scenario: &Scenario, cluster: Cluster, problems: &mut Proble
             ("countable_nodes_max", s.countable_nodes_max, 1, 1 << 24),
             ("countable_node_us", s.countable_node_us, 1, 60_000_000),
             ("watch_bytes_max", s.watch_bytes_max, WATCH_BYTES_MIN, most),
-            (
-                "conn_watch_bytes_max",
-                s.conn_watch_bytes_max,
-                WATCH_BYTES_MIN,
-                most,
-            ),
         ],
     );
     let full_disk_ms = settings.operator.full_disk_ms;

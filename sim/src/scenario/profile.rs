@@ -390,7 +390,6 @@ fn set_values(scenario: &mut Scenario, feature: Feature, rng: &mut RandomStream)
         Feature::Bursts => {
             sizes.conn_requests_max = sizes.conn_requests_max.max(100);
             sizes.conn_bytes_max = sizes.conn_bytes_max.max(64 << 10);
-            sizes.request_bytes_max = sizes.request_bytes_max.max(256 << 10);
             network.window_bytes = network.window_bytes.clamp(2 << 10, 8 << 10);
             if rng.chance(500) {
                 // Slow the responses down, so that a failover can occur in the middle of a burst.
@@ -564,7 +563,7 @@ fn production_sizes() -> Sizes {
         backlog_max: limits.backlog as u64,
         conn_requests_max: limits.conn_requests as u64,
         conn_bytes_max: limits.conn_bytes as u64,
-        request_bytes_max: limits.request_bytes as u64,
+        budget_bytes: limits.budget_bytes as u64,
         sync_backlog_bytes_max: limits.sync_backlog_bytes as u64,
         leader_lag_bytes_max: limits.leader_lag_bytes as u64,
         epoch_txns_max: limits.epoch_txns.into(),
@@ -573,7 +572,6 @@ fn production_sizes() -> Sizes {
         link_backlog_bytes_max: LINK_BACKLOG_BYTES_MAX as u64,
         client_backlog_bytes_max: limits.client_backlog_bytes as u64,
         watch_bytes_max: limits.watches.bytes as u64,
-        conn_watch_bytes_max: limits.watches.conn_bytes as u64,
         event_bytes_max: limits.watches.log_bytes,
         congested_event_bytes: limits.watches.congested_bytes,
         unpaced_event_bytes: limits.watches.unpaced_bytes as u64,

@@ -133,7 +133,7 @@ fn sizes(rng: &mut RandomStream) -> Sizes {
         proposal_bytes_max: rng.log_range(256, 1 << 20),
         conn_requests_max: rng.log_range(1, 1000),
         conn_bytes_max: rng.log_range(64, 1 << 20),
-        request_bytes_max: rng.log_range(256, 1 << 20),
+        budget_bytes: rng.log_range(8 << 20, 32 << 20),
         // A smaller limit would not hold the writes made during a snapshot transfer, so the learner
         // would restart its synchronisation repeatedly.
         sync_backlog_bytes_max: rng.log_range(128 << 10, 1 << 20),
@@ -150,7 +150,6 @@ fn sizes(rng: &mut RandomStream) -> Sizes {
         link_backlog_bytes_max: rng.log_range(1 << 10, 1 << 18),
         client_backlog_bytes_max: rng.log_range(64 << 10, 1 << 20),
         watch_bytes_max: rng.log_range(256 << 10, 1 << 22),
-        conn_watch_bytes_max: rng.log_range(64 << 10, 1 << 20),
         event_bytes_max: WatchLimits::default().log_bytes,
         congested_event_bytes: WatchLimits::default().congested_bytes,
         unpaced_event_bytes: WatchLimits::default().unpaced_bytes as u64,

@@ -186,8 +186,8 @@ pub struct Sizes {
     /// Maximum number and total size of one client's outstanding requests.
     pub conn_requests_max: u64,
     pub conn_bytes_max: u64,
-    /// Maximum total size of all clients' outstanding requests.
-    pub request_bytes_max: u64,
+    /// The size of a server's memory pool.
+    pub budget_bytes: u64,
     /// Maximum bytes queued for a learner while it receives a snapshot.
     pub sync_backlog_bytes_max: u64,
     /// Maximum memory of the entries that a leader has proposed but not made durable.
@@ -201,9 +201,8 @@ pub struct Sizes {
     /// Maximum unsent bytes on a connection to another server, and to a client.
     pub link_backlog_bytes_max: u64,
     pub client_backlog_bytes_max: u64,
-    /// Maximum total size of all clients' watches, and of one client's watches.
+    /// Maximum total size of all clients' watches.
     pub watch_bytes_max: u64,
-    pub conn_watch_bytes_max: u64,
     /// Maximum size of a server's unsent watch events.
     pub event_bytes_max: u64,
     /// The size of a server's unsent watch events above which it paces writers.
