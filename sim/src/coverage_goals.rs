@@ -2,9 +2,11 @@
 //! reach.
 
 use crate::invariants::all::PROTOCOL_ERRORS;
+use crate::run::memory::MemoryProbe;
 use crate::run::message_counts::MESSAGES;
 use gamekeeper_core::base::Probe;
 use gamekeeper_runner::CoverageGoals;
+use strum::VariantArray;
 
 /// The errors with which each request type must be rejected at least once.
 const REJECTIONS: &[(&str, &[&str])] = &[
@@ -57,7 +59,8 @@ fn probes_reachable() -> Vec<String> {
             .map(move |error| format!("{request}: {error}"))
     });
     let probes = probes.map(|probe| probe.to_string());
-    probes.chain(rejections).collect()
+    let memory = MemoryProbe::VARIANTS.iter().map(MemoryProbe::to_string);
+    probes.chain(memory).chain(rejections).collect()
 }
 
 #[cfg(test)]

@@ -231,6 +231,11 @@ pub fn host_config(scenario: &Scenario, me: ServerId, file: &ServerFile, ip: IpA
     if !scenario.settings.has(Feature::Production) {
         let default = config.read_ahead_bytes as u64;
         config.read_ahead_bytes = narrow(fork(scenario.seed, "read-ahead").log_range(64, default));
+        // As in production, a read buffer is a small part of the pool.
+        let rng = &mut fork(scenario.seed, "read buffers");
+        let bytes_max = rng.log_range(512, (sizes.budget_bytes / 64).min(64 << 10));
+        let bytes_min = rng.log_range(128, bytes_max.min(4096));
+        config.read_buffer_bytes = (narrow(bytes_min), narrow(bytes_max));
     }
     config.link_backlog_bytes_max = sizes.link_backlog_bytes_max as usize;
     config.client_backlog_bytes_max = sizes.client_backlog_bytes_max as usize;

@@ -136,6 +136,10 @@ fn recorded_run(
     outcome.ops = ops_of(history);
     let probes = state.probes.iter();
     outcome.probes = probes.map(|(name, n)| (name.to_string(), *n)).collect();
+    let probes = state.memory_probes.iter();
+    outcome
+        .probes
+        .extend(probes.map(|(name, n)| (name.to_string(), *n)));
     if state.later_releases_rejected > 0 {
         let name = "rejected the data of a later release".into();
         outcome.probes.insert(name, state.later_releases_rejected);

@@ -4,6 +4,7 @@ use super::cpu::{Cpu, WorkNs, compute};
 use super::hindrances::HindranceMonitor;
 use super::leaks::LeakCheck;
 use super::limit_checks::LimitChecks;
+use super::memory::{MemoryChecks, MeteredRuntime};
 use super::message_counts::MessageCounts;
 use super::peer_checks::PeerChecks;
 use super::reconfig_checks::ReconfigChecks;
@@ -158,8 +159,12 @@ impl WorldBuilder {
             return state.lock().invariants.replace_main(id);
         }
         let watch_limits = server_config.zab.limits.watches;
+        let core = Box::new(gamekeeper_core::server::Server::new(server_config));
+        let memory = MemoryChecks::new(&core, &host_config, state.clone());
+        let monitor = monitor.with_memory_checks(memory.clone());
         let sim_machine = SimMachine {
-            server: Box::new(gamekeeper_core::server::Server::new(server_config)),
+            server: core,
+            memory: memory.clone(),
             message_counts,
             checks: ServiceChecks::new(server, state.clone()),
             leaks: LeakCheck::new(server, state.clone()),
@@ -212,12 +217,16 @@ impl WorldBuilder {
             state.violated("FilesComplete", vec![what, files.join(", ").into()]);
         }
         let served = serve(
-            runtime.clone(),
+            MeteredRuntime {
+                inner: runtime.clone(),
+                checks: memory.clone(),
+            },
             host_config,
             sim_machine,
             monitor,
             machine.trigger.terminated(),
         );
+        let served = memory.audit_while(&runtime, served);
         let halted = compute(&runtime, work_ns, served).await;
         // The sockets and the disk of a simulated host can always be opened.
         halted.unwrap_or_else(|error| panic!("server {server} cannot start: {error}"));

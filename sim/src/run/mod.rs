@@ -26,6 +26,7 @@
 //! | `session_timeouts` | liveness: sessions expire neither late nor early |
 //! | `hindrances` | why a server holds back requests, for liveness reports |
 //! | `limit_checks` | the limits that divide a leader's work |
+//! | `memory` | the memory pool, against a count of the bytes held |
 //! | `leaks` | what servers may keep in memory for clients |
 //! | `service_checks` | leases, staleness, stuck disks and the length of the log, checked at each step |
 //! | [`server_monitor`] | what one server reports and sends; crash points |
@@ -62,6 +63,7 @@ mod leaks;
 mod limit_checks;
 pub mod log_first;
 mod log_writes;
+pub(crate) mod memory;
 pub mod message_counts;
 mod offline;
 mod operator;

@@ -9,6 +9,7 @@ use super::file_writes::FileWrites;
 use super::hindrances::Onset;
 use super::last_copies::LastCopies;
 use super::limit_checks::LimitLedger;
+use super::memory::MemoryProbe;
 use super::reconfig_checks::ReconfigLedger;
 use super::rejoin_check::RejoinCheck;
 use super::removed_servers::MembershipHistory;
@@ -168,6 +169,7 @@ pub struct RunState {
     pub(super) violation: Option<Violation>,
     pub(super) statuses: BTreeMap<ServerId, ServerStatus>,
     pub(super) probes: BTreeMap<Probe, u64>,
+    pub(super) memory_probes: BTreeMap<MemoryProbe, u64>,
     /// How often a server has halted because its data is of a later release.
     pub(super) later_releases_rejected: u64,
     pub(super) ledger: Ledger,

@@ -131,6 +131,11 @@ impl ServerLog {
         bytes.filter(|_| !seen.is_closed)
     }
 
+    /// The size of a committed transaction in bytes, if its proposal was seen.
+    pub fn bytes_of(&self, zxid: Zxid) -> Option<usize> {
+        self.lock().sizes.get(&zxid).copied()
+    }
+
     /// Ends the history. Later transactions are ignored.
     pub fn close(&self) {
         self.lock().is_closed = true;

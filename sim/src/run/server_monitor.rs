@@ -5,6 +5,7 @@ use super::disk_corruption::{LOG_PREFIX, Segment};
 use super::divergence::Inspection;
 use super::log_first::LogFirst;
 use super::log_writes::LogWrites;
+use super::memory::MemoryChecks;
 use super::run_state::{RunStateHandle, Signal};
 use super::server_log::ServerLog;
 use crate::interpreter::event as stored;
@@ -117,6 +118,7 @@ pub struct ServerMonitor {
     log_first: LogFirst,
     log_writes: LogWrites,
     server_log: ServerLog,
+    memory: Option<MemoryChecks>,
 }
 
 impl ServerMonitor {
@@ -142,6 +144,28 @@ impl ServerMonitor {
             log_first: LogFirst::default(),
             log_writes: LogWrites::default(),
             server_log,
+            memory: None,
+        }
+    }
+
+    pub fn with_memory_checks(mut self, memory: MemoryChecks) -> ServerMonitor {
+        self.memory = Some(memory);
+        self
+    }
+
+    fn check_memory(&self, event: &Event) {
+        let Some(memory) = &self.memory else { return };
+        match *event {
+            Event::Delivered { zxid, .. } => {
+                // After a rollback, a zxid no longer identifies an entry.
+                let is_unique = !self.state.lock().invariants.is_suspended();
+                let bytes = self.server_log.bytes_of(zxid).filter(|_| is_unique);
+                memory.lock().record_delivered(zxid, bytes.unwrap_or(0));
+            }
+            Event::Notice(Notice::LimitExceeded(limit, offender)) => {
+                memory.lock().check_limit(limit, offender)
+            }
+            _ => {}
         }
     }
 
@@ -417,6 +441,7 @@ impl Monitor for ServerMonitor {
         self.state.lock().status(self.server).rejoin.record(event);
         self.check_log(event);
         self.check_epoch(event);
+        self.check_memory(event);
         self.check_rewrite(event);
         if let Event::RewriteFile { members, .. } = event
             && (self.state.lock().deployment).rewrite_file(self.server, members)
@@ -456,6 +481,9 @@ impl Monitor for ServerMonitor {
             let segment = Segment::read(data);
             if !self.is_in_other_ensemble() {
                 for (zxid, payload) in segment.payloads() {
+                    if let Some(memory) = &self.memory {
+                        memory.lock().record_logged(zxid, payload.len());
+                    }
                     self.server_log.propose(zxid, data.slice(payload));
                 }
             }
@@ -493,6 +521,9 @@ impl Monitor for ServerMonitor {
             return Flow::Continue;
         }
         self.trigger.set(None);
+        if let Some(memory) = &self.memory {
+            memory.lock().stop();
+        }
         self.state.signal(Signal::CrashPoint(self.server));
         Flow::Crash
     }

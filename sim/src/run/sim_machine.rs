@@ -4,6 +4,7 @@ use super::cpu::Cpu;
 use super::hindrances::HindranceMonitor;
 use super::leaks::LeakCheck;
 use super::limit_checks::LimitChecks;
+use super::memory::MemoryChecks;
 use super::message_counts::MessageCounts;
 use super::peer_checks::PeerChecks;
 use super::reconfig_checks::ReconfigChecks;
@@ -30,6 +31,7 @@ pub struct SimMachine {
     pub cpu: Cpu,
     pub checks: ServiceChecks,
     pub leaks: LeakCheck,
+    pub memory: MemoryChecks,
     pub limit_checks: LimitChecks,
     pub hindrances: HindranceMonitor,
     pub leader: LeaderMonitor,
@@ -119,6 +121,7 @@ impl Machine for SimMachine {
         self.removal_check.step(&input, &self.server, out);
         self.watch_checks.step(&input, &self.server, out);
         self.limit_checks.step(now.mono, &self.server, out);
+        self.memory.lock().step(&input, &self.server, out);
         self.leaks.step(now_ns, &input, &self.server);
         self.hindrances
             .step(now_ns, Some(&input), peer, &self.server, out);

@@ -3,10 +3,14 @@
 //! The check counts watches from the frames between the server and its clients, so it does not
 //! depend on the server's accounting. The count is an upper bound, because it includes the requests
 //! that have no response yet.
+//!
+//! The same count bounds the charge of the watches, for `MemoryCharged`.
 
+use super::memory::rounding_bytes;
 use super::run_state::RunStateHandle;
 use gamekeeper_core::base::event::Notice;
 use gamekeeper_core::base::limits::WatchLimits;
+use gamekeeper_core::base::memory::Use;
 use gamekeeper_core::base::{ConnId, Event, Limit, Offender, ServerId, SessionId};
 use gamekeeper_core::jute::Record;
 use gamekeeper_core::proto::{
@@ -22,6 +26,8 @@ use std::sync::Arc;
 const OVERHEAD_BYTES: usize = 220;
 /// The same if one of the watches is recursive.
 const RECURSIVE_OVERHEAD_BYTES: usize = 290;
+/// The charge is checked once in this many steps, because that visits every watch.
+const CHARGE_STEPS: u64 = 256;
 const REPLY_HEADER_BYTES: usize = 16;
 
 /// The kinds of watches, as bits.
@@ -109,6 +115,18 @@ impl Connection {
         all.map(|(path, kinds)| path.len() + overhead(*kinds)).sum()
     }
 
+    /// The size of the paths whose watches can neither have fired nor have been removed.
+    fn bytes_min(&self) -> usize {
+        if !self.pending.is_empty() {
+            return 0;
+        }
+        let lasting = self
+            .watches
+            .iter()
+            .filter(|(_, kinds)| **kinds & (PERSISTENT | RECURSIVE) != 0);
+        lasting.map(|(path, _)| path.len()).sum()
+    }
+
     fn remove(&mut self, path: &str, kinds: u8) {
         if let Some(left) = self.watches.get_mut(path) {
             *left &= !kinds;
@@ -169,6 +187,7 @@ pub struct WatchChecks {
     conns: BTreeMap<ConnId, Connection>,
     /// The closed connections whose watches the server may not have freed yet.
     closed: Vec<ConnId>,
+    steps: u64,
 }
 
 impl WatchChecks {
@@ -179,6 +198,7 @@ impl WatchChecks {
             limits,
             conns: BTreeMap::new(),
             closed: Vec::new(),
+            steps: 0,
         }
     }
 
@@ -188,6 +208,26 @@ impl WatchChecks {
         if let Some(what) = self.check(input, outputs, is_freeing) {
             self.state.violated_by(self.server, "WatchRejection", what);
         }
+        self.steps += 1;
+        if self.steps.is_multiple_of(CHARGE_STEPS)
+            && let Some(what) = self.check_charge(server)
+        {
+            self.state.violated_by(self.server, "MemoryCharged", what);
+        }
+    }
+
+    fn check_charge(&self, server: &Server) -> Option<String> {
+        let pool = server.clients().memory();
+        let charge = pool.usage()[Use::Watches];
+        let open = self
+            .conns
+            .iter()
+            .filter(|(conn, _)| !self.closed.contains(conn));
+        // Connections may share their paths.
+        let least = open.map(|(_, it)| it.bytes_min()).max().unwrap_or(0);
+        let most: usize = self.conns.values().map(Connection::bytes).sum();
+        (charge + rounding_bytes(pool.size()) < least || charge > most)
+            .then(|| format!("charges {charge} bytes for watches that take {least} to {most}"))
     }
 
     /// Checks one step, and returns the violation, if any. `is_freeing` is true if the server still

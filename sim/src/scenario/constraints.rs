@@ -6,10 +6,11 @@
 
 use super::sample::EPOCH_TXNS_MAX;
 use super::types::Timing;
-use super::{Kind, Scenario, Sizes, is_in_range, meets_conditions};
+use super::{Kind, Scenario, Sizes, Workload, is_in_range, meets_conditions};
 use gamekeeper_core::base::limits::{SMALL_RESPONSE_BYTES, SNAPSHOT_CHUNKS_MAX};
 use gamekeeper_reports::rundir::Cluster;
-use gamekeeper_runner::scenario::Problems;
+use gamekeeper_runner::scenario::{Problems, SIZE_MAX};
+use gamekeeper_workload::{CROWD_FRAME_BYTES_MAX, WorkloadKind};
 
 /// Shortest session timeout that a server grants, in ticks.
 pub const TIMEOUT_TICKS_MIN: u64 = 2;
@@ -89,6 +90,29 @@ pub(crate) fn needs_large_limits(scenario: &Scenario) -> bool {
     follower_response_ms(scenario) > FOLLOWER_RESPONSE_MS_MIN || clients > CLIENTS_FEW
 }
 
+/// The smallest pool for a workload. The margins that protect clients from each other are fractions of
+/// the pool, so it must hold many requests. The smallest pool of a real server holds 32 of the longest.
+fn budget_bytes_min(workload: &Workload) -> u64 {
+    match workload.kind {
+        WorkloadKind::Hostile => 16 * CROWD_FRAME_BYTES_MAX as u64,
+        WorkloadKind::Costly | WorkloadKind::Caches => 2 << 20,
+        _ => workload.value_bytes_max.saturating_mul(16),
+    }
+}
+
+/// Fits the pool to the workloads, and the cap on watches to the pool.
+fn adjust_memory(scenario: &mut Scenario, is_set: &dyn Fn(&str) -> bool) {
+    let sizes = &mut scenario.settings.sizes;
+    if !is_set("sizes.budget_bytes") {
+        let needs = scenario.settings.workloads.iter().map(budget_bytes_min);
+        sizes.budget_bytes = needs.fold(sizes.budget_bytes, u64::max).min(2 * SIZE_MAX);
+    }
+    if !is_set("sizes.watch_bytes_max") {
+        let half = (sizes.budget_bytes / 2).max(256 << 10);
+        sizes.watch_bytes_max = sizes.watch_bytes_max.min(half);
+    }
+}
+
 /// Adjusts the values that the file does not set to be consistent with those that it does.
 pub(crate) fn adjust(scenario: &mut Scenario, is_set: &dyn Fn(&str) -> bool) {
     let follower_timeout_ms_min = follower_response_ms(scenario).saturating_mul(2);
@@ -123,7 +147,9 @@ pub(crate) fn adjust(scenario: &mut Scenario, is_set: &dyn Fn(&str) -> bool) {
             1 << 22,
         );
         raise("network.window_bytes", &mut network.window_bytes, 1 << 18);
+        raise("sizes.budget_bytes", &mut sizes.budget_bytes, 32 << 20);
     }
+    adjust_memory(scenario, is_set);
     let sizes = &mut scenario.settings.sizes;
     if !is_set("sizes.link_backlog_bytes_max") {
         sizes.link_backlog_bytes_max = sizes.link_backlog_bytes_max.max(link_bytes_min(sizes));

@@ -1,7 +1,7 @@
 //! Generates the settings from a seed. Each part has its own random stream.
 
 use super::constraints::{client_bytes_min, link_bytes_min};
-use super::limits::{CLOSE_BYTES_MIN, EXPIRY_CHECKS_MIN};
+use super::limits::{BUDGET_BYTES_MIN, CLOSE_BYTES_MIN, EXPIRY_CHECKS_MIN};
 use super::profile::{FIXED_BY_FILES, Feature};
 use super::types::Timing;
 use super::{Kind, Scenario, Settings, Sizes, Start, Workload, operator};
@@ -133,7 +133,7 @@ fn sizes(rng: &mut RandomStream) -> Sizes {
         proposal_bytes_max: rng.log_range(256, 1 << 20),
         conn_requests_max: rng.log_range(1, 1000),
         conn_bytes_max: rng.log_range(64, 1 << 20),
-        budget_bytes: rng.log_range(8 << 20, 32 << 20),
+        budget_bytes: rng.log_range(BUDGET_BYTES_MIN, 2 << 20),
         // A smaller limit would not hold the writes made during a snapshot transfer, so the learner
         // would restart its synchronisation repeatedly.
         sync_backlog_bytes_max: rng.log_range(128 << 10, 1 << 20),

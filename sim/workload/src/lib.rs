@@ -34,6 +34,7 @@ pub use chroot::Chroot;
 pub use final_reads::{FinalReads, final_reads, final_reads_below};
 pub use kinds::acls::USERS;
 pub use kinds::costly::COSTLY_ROOTS;
+pub use kinds::hostile::CROWD_FRAME_BYTES_MAX;
 pub use kinds::logins::SASL_USERS;
 pub use kinds::members::{SUPER_CREDENTIALS, super_identity};
 pub use kinds::mix::TTL_MS_MAX;

@@ -1,6 +1,7 @@
 //! Clients that bypass the client library and abuse the protocol: they send malformed, unknown and
 //! oversized requests, pipeline more than a server can handle, never read their responses, and use
-//! sessions after closing them or on two connections.
+//! sessions after closing them or on two connections. They also occupy a server's memory with crowds
+//! of connections that complete no frame or read no response.
 //!
 //! Servers must survive this and send only responses that the protocol allows. These clients are
 //! not recorded in the history, so they must not change any znode: all their writes are designed to
@@ -38,6 +39,8 @@ const UNKNOWN_OPS: [i32; 8] = [i32::MIN, -10, -1, 0, 10, 13, 20, 9999];
 const BAD_LENGTHS: [i32; 5] = [i32::MIN, -1, 0, i32::MAX, 100];
 /// The number of requests sent on a connection whose responses are never read.
 const UNREAD: usize = 300;
+/// The longest frame that a connection of a crowd begins.
+pub const CROWD_FRAME_BYTES_MAX: usize = 48 << 10;
 
 /// A request that was sent.
 #[derive(Debug)]
@@ -87,13 +90,58 @@ pub(super) type Checked<T> = Result<T, String>;
 pub(super) async fn work<R: Runtime>(actor: &mut Actor<R>) {
     let mut limit = TimeLimit::new(actor.rt.clone());
     let mut closed = None;
+    let mut crowd = Vec::new();
     while actor.should_continue() {
         actor.think().await;
-        if let Err(error) = visit(actor, &mut limit, &mut closed).await {
+        let checked = if actor.chance(8) {
+            replace_crowd(actor, &mut limit, &mut crowd).await
+        } else {
+            visit(actor, &mut limit, &mut closed).await
+        };
+        if let Err(error) = checked {
             let error = format!("{error} (hostile client {})", actor.index);
             actor.recorder.report_protocol_error(error);
         }
     }
+}
+
+/// Opens connections to one server that occupy its memory, and leaves them open.
+async fn replace_crowd<R: Runtime>(
+    actor: &mut Actor<R>,
+    limit: &mut TimeLimit<R>,
+    crowd: &mut Vec<Connection<R>>,
+) -> Checked<()> {
+    crowd.clear();
+    let server = *pick(actor, &actor.servers.clone());
+    let hello = ConnectRequest {
+        timeout_ms: i32::MAX,
+        ..ConnectRequest::default()
+    }
+    .to_bytes();
+    let reader_percent = *pick(actor, &[0, 0, 50, 100]);
+    for _ in 0..actor.rng.random_range(4..=16) {
+        let connection = connect_to(actor, limit, server, &hello).await?;
+        let Some(mut connection) = connection.filter(|_| actor.should_continue()) else {
+            break;
+        };
+        let mut bytes = Vec::new();
+        if actor.chance(reader_percent) {
+            let reads =
+                vec![ReadOp::GetChildren { path: "/".into() }; actor.rng.random_range(200..1500)];
+            connection.append_copies(&Request::Read(ReadRequest::MultiRead(reads)), 3, &mut bytes);
+        } else {
+            let length = actor
+                .rng
+                .random_range(CROWD_FRAME_BYTES_MAX / 2..CROWD_FRAME_BYTES_MAX);
+            let part = actor.rng.random_range(0..length);
+            bytes = framed(&vec![0; length]);
+            bytes.truncate(size_of::<i32>() + pick(actor, &[0, part, part, length - 1]));
+        }
+        // The server may have no memory to read all the bytes.
+        limit.run(100, connection.write.write_all(&bytes)).await;
+        crowd.push(connection);
+    }
+    Ok(())
 }
 
 /// Opens a session, sends requests, and ends in one of several bad ways. `closed` is a session that

@@ -5,7 +5,7 @@ pub(crate) mod acls;
 mod bursts;
 mod caches;
 pub(crate) mod costly;
-mod hostile;
+pub(crate) mod hostile;
 mod lock;
 pub(crate) mod logins;
 pub(crate) mod members;

@@ -1,0 +1,280 @@
+//! Counts the bytes that a server holds for one client connection: those that have passed its socket
+//! but not the state machine, or the reverse, and the requests that have no response.
+
+use super::{Allowances, KEPT_OUTPUT_BYTES};
+use gamekeeper_core::base::ConnId;
+use gamekeeper_core::base::memory::{Account, Usage};
+use gamekeeper_core::jute::Record;
+use gamekeeper_core::proto::{DecodeError, OpCode, ReplyHeader, Request, RequestHeader, xid};
+use std::collections::VecDeque;
+use std::net::SocketAddr;
+use std::ops::RangeInclusive;
+
+const LENGTH_BYTES: usize = 4;
+const PING_BYTES: usize = 12;
+/// The most that a queued frame may cost in addition to its content.
+const OVERHEAD_BYTES: usize = 768;
+/// Decoding may multiply the size of a list of operations or paths by this much.
+const LIST_FACTOR: usize = 24;
+/// The unused space at both ends of a spill.
+const SPILL_SLACK_BYTES: usize = 32 << 10;
+
+/// The frame that is being read from a socket.
+#[derive(Default)]
+pub struct PartialFrame {
+    header: [u8; LENGTH_BYTES],
+    pub received_bytes: usize,
+}
+
+impl PartialFrame {
+    /// The length with the header, as far as it is known.
+    pub fn bytes(&self) -> usize {
+        if self.received_bytes < LENGTH_BYTES {
+            LENGTH_BYTES
+        } else {
+            LENGTH_BYTES + u32::from_be_bytes(self.header) as usize
+        }
+    }
+
+    pub fn missing_bytes(&self) -> usize {
+        self.bytes() - self.received_bytes
+    }
+
+    /// Consumes the next bytes of the stream, and returns the number of frames that they complete.
+    fn advance(&mut self, mut data: &[u8]) -> usize {
+        let mut frames = 0;
+        while !data.is_empty() {
+            let (part, rest) = data.split_at(self.missing_bytes().min(data.len()));
+            if self.received_bytes < LENGTH_BYTES {
+                self.header[self.received_bytes..][..part.len()].copy_from_slice(part);
+            }
+            self.received_bytes += part.len();
+            if self.missing_bytes() == 0 {
+                self.received_bytes = 0;
+                frames += 1;
+            }
+            data = rest;
+        }
+        frames
+    }
+}
+
+/// A request without a response, and the bounds of its memory.
+struct Pending {
+    xid: i32,
+    bytes_min: usize,
+    bytes_max: usize,
+    sets_watches: bool,
+}
+
+/// The connection as the state machine knows it.
+pub struct Opened {
+    pub conn: ConnId,
+    pub account: Account,
+}
+
+/// What a client waits for, with its size in bytes.
+#[derive(Clone, Copy, Debug, strum::Display)]
+pub enum Need {
+    #[strum(to_string = "a request of {0} bytes")]
+    Frame(usize),
+    #[strum(to_string = "a response of {0} bytes")]
+    Response(usize),
+}
+
+#[derive(Default)]
+pub(super) struct Client {
+    pub addr: Option<SocketAddr>,
+    pub opened: Option<Opened>,
+    pub is_read_closed: bool,
+    pub is_write_closed: bool,
+    /// The state machine has closed the connection, or has learned of its end.
+    pub is_closed: bool,
+    /// The server may discard further requests.
+    is_ending: bool,
+    pub is_paused: bool,
+    /// The number of audits in a row at which the client has waited without a reason.
+    pub needless_waits: u32,
+
+    pub frame: PartialFrame,
+    /// The server has allocated a buffer for exactly this frame.
+    pub is_reserved: bool,
+    /// The last read has found no data.
+    pub is_drained: bool,
+    /// The most that the read buffer is known to have held.
+    buffer_bytes: usize,
+    /// The input that the state machine has not received.
+    unhandled_bytes: usize,
+    pub unhandled_frames: usize,
+
+    has_connect_request: bool,
+    has_connect_response: bool,
+    /// The size of the credentials, whose identities every write carries.
+    credential_bytes: usize,
+    pending: VecDeque<Pending>,
+    /// The size of a response that the state machine has deferred.
+    pub deferred_bytes: Option<usize>,
+
+    pub unsent_bytes: usize,
+    /// The output since nothing was last unsent, and its maximum.
+    burst_bytes: usize,
+    burst_bytes_max: usize,
+    /// The socket has refused output at some time.
+    was_full: bool,
+}
+
+impl Client {
+    pub fn new(addr: SocketAddr) -> Client {
+        Client {
+            addr: Some(addr),
+            ..Client::default()
+        }
+    }
+
+    pub fn name(&self) -> String {
+        let conn = self.opened.as_ref().map_or(0, |it| it.conn.0);
+        let from = self.addr.map(|addr| format!(" from {addr}"));
+        format!("connection {conn}{}", from.unwrap_or_default())
+    }
+
+    /// What the pool charges to this connection.
+    pub fn usage(&self) -> Usage {
+        self.opened
+            .as_ref()
+            .map(|it| it.account.usage())
+            .unwrap_or_default()
+    }
+
+    /// True while the server keeps what it reads.
+    pub fn is_reading(&self) -> bool {
+        self.opened.is_some() && !self.is_closed && !self.is_read_closed && !self.is_write_closed
+    }
+
+    pub fn is_gone(&self) -> bool {
+        self.is_read_closed && self.is_write_closed
+    }
+
+    /// Records a read into `space` bytes.
+    pub fn record_read(&mut self, space: usize, data: &[u8]) {
+        self.buffer_bytes = self.buffer_bytes.max(self.frame.received_bytes + space);
+        let frames = self.frame.advance(data);
+        self.is_reserved &= frames == 0;
+        self.unhandled_frames += frames;
+        self.unhandled_bytes += data.len();
+        self.is_drained = data.is_empty();
+        self.needless_waits = 0;
+    }
+
+    pub fn record_write(&mut self, offered: usize, accepted: usize) {
+        self.was_full |= accepted < offered;
+        self.unsent_bytes = self.unsent_bytes.saturating_sub(accepted);
+        if self.unsent_bytes == 0 {
+            self.burst_bytes = 0;
+        }
+    }
+
+    pub fn record_ping(&mut self) {
+        self.unhandled_frames -= 1;
+        self.unhandled_bytes -= PING_BYTES;
+    }
+
+    pub fn record_request(&mut self, frame: &[u8]) {
+        self.unhandled_frames -= 1;
+        self.unhandled_bytes -= LENGTH_BYTES + frame.len();
+        if !std::mem::replace(&mut self.has_connect_request, true) {
+            return;
+        }
+        let Ok((header, _)) = RequestHeader::split(frame) else {
+            return;
+        };
+        let op = OpCode::from_wire(header.op);
+        match op {
+            Some(OpCode::Ping) => return,
+            Some(OpCode::Auth | OpCode::Sasl) => {
+                self.credential_bytes += frame.len() + OVERHEAD_BYTES
+            }
+            _ => {}
+        }
+        let sets_watches = matches!(op, Some(OpCode::SetWatches | OpCode::SetWatches2));
+        let is_list = sets_watches || matches!(op, Some(OpCode::Multi | OpCode::MultiRead));
+        let factor = if is_list { LIST_FACTOR } else { 1 };
+        self.pending.push_back(Pending {
+            xid: header.xid,
+            bytes_min: if self.is_ending { 0 } else { frame.len() },
+            bytes_max: factor * frame.len() + self.credential_bytes + OVERHEAD_BYTES,
+            sets_watches,
+        });
+        self.is_ending |= op == Some(OpCode::CloseSession)
+            || matches!(
+                Request::decode(header.op, &[]),
+                Err(DecodeError::Unimplemented(_))
+            );
+    }
+
+    /// Records a frame for the client. Returns true for the notification of an event that was queued,
+    /// as opposed to one that `setWatches` triggers.
+    pub fn record_sent(&mut self, frame: &[u8]) -> bool {
+        self.unsent_bytes += LENGTH_BYTES + frame.len();
+        self.burst_bytes += LENGTH_BYTES + frame.len();
+        self.burst_bytes_max = self.burst_bytes_max.max(self.burst_bytes);
+        if !std::mem::replace(&mut self.has_connect_response, true) {
+            return false;
+        }
+        let Ok(header) = ReplyHeader::from_slice(frame) else {
+            return false;
+        };
+        if header.xid == xid::NOTIFICATION && header.err == 0 {
+            return !self.pending.iter().any(|it| it.sets_watches);
+        }
+        if let Some(at) = self.pending.iter().position(|it| it.xid == header.xid) {
+            self.pending.remove(at);
+        }
+        false
+    }
+
+    /// What the client waits for, unless its own unread output or its earlier requests explain that.
+    pub fn need(&self) -> Option<Need> {
+        if self.is_closed || self.is_write_closed || self.unsent_bytes > 0 {
+            return None;
+        }
+        let is_unread =
+            self.is_reading() && !self.is_drained && !self.is_paused && self.unhandled_frames == 0;
+        let frame = is_unread.then(|| Need::Frame(self.frame.bytes()));
+        self.deferred_bytes.map(Need::Response).or(frame)
+    }
+
+    /// The bounds of the memory for the connection's input and pending requests.
+    pub fn input_bytes(&self, allowances: &Allowances) -> RangeInclusive<usize> {
+        let mut least = 0;
+        if self.is_reading() {
+            least += self.unhandled_bytes;
+            least += self.pending.iter().map(|it| it.bytes_min).sum::<usize>();
+        }
+        let mut most: usize = self.pending.iter().map(|it| it.bytes_max).sum();
+        if !self.pending.is_empty() {
+            most += allowances.unasked_output_bytes;
+        }
+        if !self.is_gone() {
+            most += self.unhandled_bytes + (self.unhandled_frames + 1) * OVERHEAD_BYTES;
+            // The buffer may have doubled since the last read, and is charged for a copy as well.
+            // The first batch also keeps its handled frames.
+            most += 5 * self.buffer_bytes;
+            if self.frame.received_bytes >= allowances.buffer_bytes_min {
+                most += self.frame.missing_bytes();
+            }
+            if self.was_full {
+                most += SPILL_SLACK_BYTES + 3 * allowances.buffer_bytes_max;
+            }
+        }
+        least..=most
+    }
+
+    /// The bounds of the memory for the connection's output, whose buffer grows by doubling.
+    pub fn output_bytes(&self) -> RangeInclusive<usize> {
+        if self.is_write_closed {
+            return 0..=0;
+        }
+        let kept_bytes = KEPT_OUTPUT_BYTES.min(2 * self.burst_bytes_max);
+        self.unsent_bytes..=kept_bytes.max(2 * self.burst_bytes)
+    }
+}
