@@ -117,9 +117,28 @@ struct Ledger {
     all: Usage,
     addresses: BTreeMap<IpAddr, Usage>,
     conns: BTreeMap<ConnId, Usage>,
+    /// The sums over all addresses of their [first bytes](MemoryPool::first_room) in each direction.
+    first_inbound_bytes: usize,
+    first_response_bytes: usize,
 }
 
-fn update_entry<K: Ord + Copy>(map: &mut BTreeMap<K, Usage>, key: K, update: impl Fn(&mut Usage)) {
+impl Ledger {
+    fn update_address(&mut self, address: IpAddr, first_bytes: usize, update: impl Fn(&mut Usage)) {
+        update_entry(&mut self.addresses, address, |usage| {
+            self.first_inbound_bytes -= usage.inbound().min(first_bytes);
+            self.first_response_bytes -= usage[Use::Responses].min(first_bytes);
+            update(usage);
+            self.first_inbound_bytes += usage.inbound().min(first_bytes);
+            self.first_response_bytes += usage[Use::Responses].min(first_bytes);
+        });
+    }
+}
+
+fn update_entry<K: Ord + Copy>(
+    map: &mut BTreeMap<K, Usage>,
+    key: K,
+    update: impl FnOnce(&mut Usage),
+) {
     let usage = map.entry(key).or_default();
     update(usage);
     if usage.total() == 0 {
@@ -243,6 +262,20 @@ impl MemoryPool {
         free.min((self.size() / 8 * 3).saturating_sub(all.inbound()))
     }
 
+    /// The room of an address that holds little, however full the pool is. The margins of the rule of
+    /// fairness are not enough, because one address can use them up with an overdraft and with requests
+    /// that grow when they are decoded. It ends once a few addresses have taken their first bytes.
+    fn first_room(&self, purpose: Use, address: &Usage) -> usize {
+        let (own_bytes, all_bytes) = match purpose {
+            Use::Requests => (address.inbound(), self.ledger().first_inbound_bytes),
+            Use::Responses => (address[purpose], self.ledger().first_response_bytes),
+            _ => return 0,
+        };
+        let all_bytes_max = (self.size() / 8).min(8 * self.ample_bytes());
+        let own_room = self.ample_bytes().saturating_sub(own_bytes);
+        own_room.min(all_bytes_max.saturating_sub(all_bytes))
+    }
+
     fn room(&self, purpose: Use, all: &Usage, address: &Usage, conn: &Usage) -> usize {
         let size = self.size();
         let free = size.saturating_sub(self.committed_bytes(all));
@@ -302,12 +335,11 @@ impl Account {
 
     /// The most bytes that the connection may add for this use now.
     pub fn room(&self, purpose: Use) -> usize {
-        self.pool.room(
-            purpose,
-            &self.pool.usage(),
-            &self.address_usage(),
-            &self.usage(),
-        )
+        let address = self.address_usage();
+        let room = self
+            .pool
+            .room(purpose, &self.pool.usage(), &address, &self.usage());
+        room.max(self.pool.first_room(purpose, &address))
     }
 
     pub fn has_ample_room(&self, purpose: Use) -> bool {
@@ -317,8 +349,17 @@ impl Account {
     /// False while the requests of other connections are far beyond their cap. That happens because a
     /// decoded list of paths or ACL entries takes up to ten times as much memory as its frame.
     pub fn may_decode(&self) -> bool {
-        !self.pool.is_under_pressure()
-            || self.pool.usage().inbound() - self.usage().inbound() < self.pool.size() / 2
+        let pool = &self.pool;
+        if !pool.is_under_pressure() {
+            return true;
+        }
+        // An address that holds little stops later, so that a single other address cannot stop it.
+        let bytes_max = if self.address_usage().inbound() <= pool.ample_bytes() {
+            pool.size() / 3 * 2
+        } else {
+            pool.size() / 2
+        };
+        pool.usage().inbound() - self.usage().inbound() < bytes_max
     }
 
     /// Limits output that is produced without asking first. Small responses always fit.
@@ -382,7 +423,7 @@ impl Charge {
         update(&mut ledger.all);
         if let Some(Holder { conn, address }) = self.holder {
             update_entry(&mut ledger.conns, conn, update);
-            update_entry(&mut ledger.addresses, address, update);
+            ledger.update_address(address, pool.ample_bytes(), update);
         }
         self.bytes = bytes;
         let size = pool.size();
