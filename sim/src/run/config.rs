@@ -233,7 +233,7 @@ pub fn host_config(scenario: &Scenario, me: ServerId, file: &ServerFile, ip: IpA
         config.read_ahead_bytes = narrow(fork(scenario.seed, "read-ahead").log_range(64, default));
         // As in production, a read buffer is a small part of the pool.
         let rng = &mut fork(scenario.seed, "read buffers");
-        let bytes_max = rng.log_range(512, (sizes.budget_bytes / 64).min(64 << 10));
+        let bytes_max = rng.log_range(256, (sizes.budget_bytes / 128).min(64 << 10));
         let bytes_min = rng.log_range(128, bytes_max.min(4096));
         config.read_buffer_bytes = (narrow(bytes_min), narrow(bytes_max));
     }

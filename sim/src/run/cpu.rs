@@ -182,6 +182,13 @@ impl Cpu {
         }
     }
 
+    /// Records that a client was not ready for its next request until now.
+    pub fn record_backpressure(&mut self, conn: ConnId) {
+        if let Some(client) = self.clients.get_mut(&conn) {
+            client.ready_ns = self.work_ns.load(Ordering::Relaxed);
+        }
+    }
+
     /// Call this with the outputs of each step.
     pub fn outputs(&mut self, outputs: &[Output]) {
         for output in outputs {
@@ -191,11 +198,7 @@ impl Cpu {
                         client.sent_bytes += (size_of::<i32>() + frame.len()) as u64;
                     }
                 }
-                Output::ClientPause { conn, .. } => {
-                    if let Some(client) = self.clients.get_mut(conn) {
-                        client.ready_ns = self.work_ns.load(Ordering::Relaxed);
-                    }
-                }
+                Output::ClientPause { conn, .. } => self.record_backpressure(*conn),
                 Output::ClientClose { conn } => drop(self.clients.remove(conn)),
                 Output::ClientNeedsCapacity { .. }
                 | Output::ClientHold { .. }

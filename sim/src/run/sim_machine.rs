@@ -126,6 +126,11 @@ impl Machine for SimMachine {
         self.hindrances
             .step(now_ns, Some(&input), peer, &self.server, out);
         self.cpu.outputs(out);
+        if matches!(input, Input::ClientFrame { .. }) {
+            for conn in self.memory.lock().held_back() {
+                self.cpu.record_backpressure(conn);
+            }
+        }
         if let Some(io) = &mut self.server_io {
             io.outputs(out);
         }

@@ -92,10 +92,12 @@ pub(crate) fn needs_large_limits(scenario: &Scenario) -> bool {
 
 /// The smallest pool for a workload. The margins that protect clients from each other are fractions of
 /// the pool, so it must hold many requests. The smallest pool of a real server holds 32 of the longest.
-fn budget_bytes_min(workload: &Workload) -> u64 {
+fn budget_bytes_min(workload: &Workload, has_hostile: bool) -> u64 {
     match workload.kind {
         WorkloadKind::Hostile => 16 * CROWD_FRAME_BYTES_MAX as u64,
         WorkloadKind::Costly | WorkloadKind::Caches => 2 << 20,
+        // Hostile clients may leave only 1/32 of the pool, and a request may have several values.
+        _ if has_hostile => workload.value_bytes_max.saturating_mul(128),
         _ => workload.value_bytes_max.saturating_mul(16),
     }
 }
@@ -104,7 +106,9 @@ fn budget_bytes_min(workload: &Workload) -> u64 {
 fn adjust_memory(scenario: &mut Scenario, is_set: &dyn Fn(&str) -> bool) {
     let sizes = &mut scenario.settings.sizes;
     if !is_set("sizes.budget_bytes") {
-        let needs = scenario.settings.workloads.iter().map(budget_bytes_min);
+        let workloads = &scenario.settings.workloads;
+        let has_hostile = workloads.iter().any(|it| it.kind == WorkloadKind::Hostile);
+        let needs = workloads.iter().map(|it| budget_bytes_min(it, has_hostile));
         sizes.budget_bytes = needs.fold(sizes.budget_bytes, u64::max).min(2 * SIZE_MAX);
     }
     if !is_set("sizes.watch_bytes_max") {

@@ -3,8 +3,9 @@
 use super::client::{Client, Need};
 use super::{MemoryCount, MemoryProbe, input_charge, output_charge};
 use gamekeeper_core::base::memory::{Usage, Use};
-use gamekeeper_core::base::{Limit, Offender, Owner};
+use gamekeeper_core::base::{ConnId, Limit, Offender, Owner};
 use gamekeeper_core::server::Server;
+use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 
 /// A reader runs only after the audit that follows its grant, and its process may be paused in between.
@@ -55,11 +56,15 @@ impl MemoryCount {
         let mut held = 0;
         let mut reserved = 0;
         let mut overdrafts = 0;
+        let mut addresses = BTreeSet::new();
         for client in self.clients.values() {
             let usage = client.usage();
             let (input, most) = client.input_bytes(sizes).into_inner();
-            let charges =
-                INPUT_CHARGES + client.unhandled_frames.min(input / sizes.buffer_bytes_min);
+            let charges = INPUT_CHARGES
+                + client
+                    .unhandled_frames
+                    .len()
+                    .min(input / sizes.buffer_bytes_min);
             let input =
                 input.saturating_sub(sizes.buffer_bytes_min + charges * sizes.rounding_bytes);
             self.check_charge(input_charge(&usage), input..=most, || {
@@ -72,6 +77,9 @@ impl MemoryCount {
             });
             charged += usage.total();
             held += input + output.saturating_sub(sizes.unasked_output_bytes);
+            if usage.total() > 0 {
+                addresses.extend(client.addr.map(|addr| addr.ip()));
+            }
             overdrafts += usize::from(usage[Use::Overdraft] > 0);
             if client.is_reserved && client.is_drained && client.is_reading() {
                 held += client.frame.missing_bytes();
@@ -84,11 +92,15 @@ impl MemoryCount {
             || "all connections".into(),
         );
         let size = sizes.pool_bytes;
+        // A few addresses get their first bytes in each direction even in a full pool.
+        let first_bytes = addresses.len().min(4) * (size / 32);
         let what = if overdrafts > 1 {
             format!("lets {overdrafts} responses exceed its pool")
-        } else if reserved > self.request_cap() + self.request_bytes_max {
+        } else if reserved > self.request_cap() + first_bytes + self.request_bytes_max {
             format!("has allocated {reserved} bytes for incomplete frames, with a pool of {size}")
-        } else if held > size - size / 4 + self.request_bytes_max + self.response_bytes_max {
+        } else if held
+            > size - size / 4 + 2 * first_bytes + self.request_bytes_max + self.response_bytes_max
+        {
             format!("holds {held} bytes for its clients, with a pool of {size}")
         } else {
             return;
@@ -128,7 +140,7 @@ impl MemoryCount {
     }
 
     /// The history yields to clients, but a quarter of the pool is reserved for replication.
-    fn free_bytes(&self, all: &Usage) -> usize {
+    pub(super) fn free_bytes(&self, all: &Usage) -> usize {
         let size = self.allowances.pool_bytes;
         let clients =
             input_charge(all) + all[Use::Responses] + all[Use::Watches] + all[Use::Events];
@@ -139,6 +151,7 @@ impl MemoryCount {
     fn has_room(&self, all: &Usage, need: Need) -> bool {
         let margin = self.allowances.pool_bytes / 5;
         match need {
+            Need::Decoding => all[Use::ReadAhead] + all[Use::Requests] <= self.request_cap(),
             Need::Response(bytes) => bytes + margin <= self.free_bytes(all),
             Need::Frame(bytes) => {
                 let requests = all[Use::ReadAhead] + all[Use::Requests];
@@ -148,9 +161,22 @@ impl MemoryCount {
         }
     }
 
+    /// The connections to which a lack of memory applies backpressure: those with unread output, or all
+    /// of them while the requests exceed their cap.
+    pub fn held_back(&self) -> impl Iterator<Item = ConnId> {
+        let all = self.pool.usage();
+        let stops_all = !self.has_room(&all, Need::Decoding);
+        let stops_readers = all[Use::Overdraft] > 0
+            || !self.has_room(&all, Need::Response(self.allowances.pool_bytes / 32));
+        self.clients
+            .values()
+            .filter(move |it| stops_all || stops_readers && it.unsent_bytes > 0)
+            .filter_map(|it| Some(it.opened.as_ref()?.conn))
+    }
+
     fn is_short(&self, all: &Usage) -> bool {
         let mut needs = self.clients.values().filter_map(Client::need);
-        self.free_bytes(all) == 0 || needs.any(|need| !self.has_room(all, need))
+        self.free_bytes(all) <= all[Use::Overdraft] || needs.any(|need| !self.has_room(all, need))
     }
 
     fn check_waits(&mut self, all: &Usage) {
@@ -158,6 +184,7 @@ impl MemoryCount {
         for (socket, client) in &self.clients {
             let Some(need) = client.need() else { continue };
             let (probe, may_overdraw) = match need {
+                Need::Decoding => (MemoryProbe::FrameWaits, false),
                 Need::Frame(_) => (MemoryProbe::FrameWaits, all[Use::Requests] == 0),
                 Need::Response(bytes) => (
                     MemoryProbe::ResponseWaits,

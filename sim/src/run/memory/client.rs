@@ -3,7 +3,7 @@
 
 use super::{Allowances, KEPT_OUTPUT_BYTES};
 use gamekeeper_core::base::ConnId;
-use gamekeeper_core::base::memory::{Account, Usage};
+use gamekeeper_core::base::memory::{Account, Usage, Use};
 use gamekeeper_core::jute::Record;
 use gamekeeper_core::proto::{DecodeError, OpCode, ReplyHeader, Request, RequestHeader, xid};
 use std::collections::VecDeque;
@@ -40,9 +40,9 @@ impl PartialFrame {
         self.bytes() - self.received_bytes
     }
 
-    /// Consumes the next bytes of the stream, and returns the number of frames that they complete.
-    fn advance(&mut self, mut data: &[u8]) -> usize {
-        let mut frames = 0;
+    /// Consumes the next bytes of the stream, and returns the lengths of the frames that they complete.
+    fn advance(&mut self, mut data: &[u8]) -> Vec<usize> {
+        let mut frames = Vec::new();
         while !data.is_empty() {
             let (part, rest) = data.split_at(self.missing_bytes().min(data.len()));
             if self.received_bytes < LENGTH_BYTES {
@@ -50,8 +50,7 @@ impl PartialFrame {
             }
             self.received_bytes += part.len();
             if self.missing_bytes() == 0 {
-                self.received_bytes = 0;
-                frames += 1;
+                frames.push(std::mem::take(&mut self.received_bytes));
             }
             data = rest;
         }
@@ -78,6 +77,8 @@ pub struct Opened {
 pub enum Need {
     #[strum(to_string = "a request of {0} bytes")]
     Frame(usize),
+    #[strum(to_string = "a decoded request")]
+    Decoding,
     #[strum(to_string = "a response of {0} bytes")]
     Response(usize),
 }
@@ -103,9 +104,9 @@ pub(super) struct Client {
     pub is_drained: bool,
     /// The most that the read buffer is known to have held.
     buffer_bytes: usize,
-    /// The input that the state machine has not received.
+    /// The input that the state machine has not received, and the lengths of its complete frames.
     unhandled_bytes: usize,
-    pub unhandled_frames: usize,
+    pub unhandled_frames: VecDeque<usize>,
 
     has_connect_request: bool,
     has_connect_response: bool,
@@ -115,6 +116,8 @@ pub(super) struct Client {
     /// The size of a response that the state machine has deferred.
     pub deferred_bytes: Option<usize>,
 
+    /// The client has been granted a response for which the pool had no room, and none of it is sent.
+    pub must_overdraw: bool,
     pub unsent_bytes: usize,
     /// The output since nothing was last unsent, and its maximum.
     burst_bytes: usize,
@@ -158,8 +161,8 @@ impl Client {
     pub fn record_read(&mut self, space: usize, data: &[u8]) {
         self.buffer_bytes = self.buffer_bytes.max(self.frame.received_bytes + space);
         let frames = self.frame.advance(data);
-        self.is_reserved &= frames == 0;
-        self.unhandled_frames += frames;
+        self.is_reserved &= frames.is_empty();
+        self.unhandled_frames.extend(frames);
         self.unhandled_bytes += data.len();
         self.is_drained = data.is_empty();
         self.needless_waits = 0;
@@ -174,12 +177,19 @@ impl Client {
     }
 
     pub fn record_ping(&mut self) {
-        self.unhandled_frames -= 1;
+        if let Some(at) = self
+            .unhandled_frames
+            .iter()
+            .position(|it| *it == PING_BYTES)
+        {
+            self.unhandled_frames.remove(at);
+        }
         self.unhandled_bytes -= PING_BYTES;
     }
 
     pub fn record_request(&mut self, frame: &[u8]) {
-        self.unhandled_frames -= 1;
+        self.needless_waits = 0;
+        self.unhandled_frames.pop_front();
         self.unhandled_bytes -= LENGTH_BYTES + frame.len();
         if !std::mem::replace(&mut self.has_connect_request, true) {
             return;
@@ -237,10 +247,19 @@ impl Client {
         if self.is_closed || self.is_write_closed || self.unsent_bytes > 0 {
             return None;
         }
-        let is_unread =
-            self.is_reading() && !self.is_drained && !self.is_paused && self.unhandled_frames == 0;
-        let frame = is_unread.then(|| Need::Frame(self.frame.bytes()));
-        self.deferred_bytes.map(Need::Response).or(frame)
+        if let Some(bytes) = self.deferred_bytes {
+            return Some(Need::Response(bytes));
+        }
+        if !self.is_reading() || self.is_paused {
+            return None;
+        }
+        // A frame that was spilled still needs a buffer.
+        let has_spill = self.usage()[Use::Spills] > 0;
+        match self.unhandled_frames.front() {
+            Some(bytes) if has_spill => Some(Need::Frame(*bytes)),
+            Some(_) => Some(Need::Decoding),
+            None => (has_spill || !self.is_drained).then(|| Need::Frame(self.frame.bytes())),
+        }
     }
 
     /// The bounds of the memory for the connection's input and pending requests.
@@ -255,7 +274,7 @@ impl Client {
             most += allowances.unasked_output_bytes;
         }
         if !self.is_gone() {
-            most += self.unhandled_bytes + (self.unhandled_frames + 1) * OVERHEAD_BYTES;
+            most += self.unhandled_bytes + (self.unhandled_frames.len() + 1) * OVERHEAD_BYTES;
             // The buffer may have doubled since the last read, and is charged for a copy as well.
             // The first batch also keeps its handled frames.
             most += 5 * self.buffer_bytes;

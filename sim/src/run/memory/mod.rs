@@ -3,7 +3,7 @@
 //! * `MemoryCharged`: each charge is within the bounds of that count. A read buffer is charged before
 //!   its first use, and nothing stays charged for a connection that is gone.
 //! * `BoundedMemory`: the count is within the pool, except for one request, one response and a small
-//!   allowance per connection.
+//!   allowance per connection and address.
 //! * `MemoryRejection`: no client waits for memory, or is disconnected for it, while the pool has room.
 //!
 //! Most checks are part of an *audit*, which runs while the event loop is idle, because only then has
@@ -197,6 +197,9 @@ impl MemoryCount {
         for output in outputs {
             self.record_output(output, has_applied);
         }
+        if let Input::ClientScheduled { conn, capacity } = *input {
+            self.record_grant(conn, capacity);
+        }
         self.before_step = self.pool.usage();
         self.applied = server.database().last_zxid();
         self.serves = server.role().serves();
@@ -285,6 +288,16 @@ impl MemoryCount {
         Some(())
     }
 
+    /// Call this after recording the responses for which a client has got `capacity` bytes.
+    fn record_grant(&mut self, conn: ConnId, capacity: usize) {
+        let room = self
+            .free_bytes(&self.pool.usage())
+            .max(self.allowances.pool_bytes / 32);
+        if let Some(client) = self.client(conn) {
+            client.must_overdraw |= client.unsent_bytes.min(capacity) > room;
+        }
+    }
+
     fn add_socket(&mut self, client: Option<SocketAddr>) -> SocketId {
         self.last_socket.0 += 1;
         if let Some(addr) = client {
@@ -334,8 +347,15 @@ impl MemoryCount {
             link.write_bytes_max = link.write_bytes_max.max(offered);
         } else if let Some(client) = self.clients.get_mut(&socket) {
             client.record_write(offered, accepted);
+            let must_overdraw = std::mem::take(&mut client.must_overdraw);
             if client.usage()[Use::Overdraft] > 0 {
                 self.reach(MemoryProbe::Overdraft);
+            } else if must_overdraw {
+                let what = format!(
+                    "has granted {} a response without room or an overdraft",
+                    client.name()
+                );
+                self.report("BoundedMemory", what);
             }
         }
     }
