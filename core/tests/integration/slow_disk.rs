@@ -15,7 +15,12 @@ const VALUE_BYTES: usize = 1 << 10;
 /// Pauses the disk of the leader or of a follower. Returns that server and a connection to it.
 fn with_paused_disk(is_leader: bool) -> (Cluster, ServerId, ConnId) {
     let mut c = Cluster::configured(3, |config| {
-        config.store.batch_bytes_max = BATCH_BYTES;
+        // A lagging leader writes 16 batches with one sync.
+        config.store.batch_bytes_max = if is_leader {
+            BATCH_BYTES / 16
+        } else {
+            BATCH_BYTES
+        };
         config.zab.limits.leader_lag_bytes = LAG_BYTES;
         config.zab.limits.budget_bytes = POOL_BYTES;
     });

@@ -107,7 +107,7 @@ pub struct EpochRecord {
 pub struct StoreConfig {
     /// Size at which a segment is closed, bytes.
     pub segment_bytes: u64,
-    /// Maximum number of bytes written between two syncs.
+    /// Maximum number of bytes written between two syncs, unless a quorum has already committed them.
     pub batch_bytes_max: usize,
     /// Size from which a batch is appended without preallocation, bytes.
     pub large_batch_bytes: u64,

@@ -181,6 +181,7 @@ impl Store {
     pub fn set_committed(&mut self, zxid: Zxid, now: Mono) {
         if let StorePhase::Running(running) = &mut self.phase {
             running.mark.committed = zxid;
+            running.log.committed = zxid;
             running.mark.durable(running.log.durable_end().0, now);
         }
     }

@@ -26,6 +26,9 @@ use std::collections::VecDeque;
 
 static ZEROES: [u8; 1 << 20] = [0; 1 << 20];
 
+/// A batch of committed entries may be this many times as large as another batch.
+const CATCH_UP_BATCHES: usize = 16;
+
 /// A closed segment that belongs to the log.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Closed {
@@ -121,6 +124,8 @@ pub(super) struct LogWriter {
     queued_bytes: u64,
     /// The memory of the entries that are queued or being written, in bytes.
     memory_bytes: usize,
+    /// The last zxid that is known to be committed.
+    pub committed: Zxid,
     /// The size at which a segment is closed, in bytes.
     segment_bytes: u64,
     /// True while appends wait for a snapshot that frees disk space.
@@ -143,6 +148,7 @@ impl LogWriter {
             logged_bytes: 0,
             queued_bytes: 0,
             memory_bytes: 0,
+            committed: Zxid::ZERO,
             segment_bytes: config.segment_bytes,
             is_delayed: false,
             layout,
@@ -441,13 +447,22 @@ impl LogWriter {
         let start = self.layout.active_end;
         let mut bytes = 0;
         let mut entries = Vec::new();
-        while bytes < self.config.batch_bytes_max {
-            let Some(LogCommand::Append(entry)) = self
-                .queue
-                .pop_front_if(|c| matches!(c, LogCommand::Append(_)))
-            else {
-                break;
-            };
+        let batch_bytes_max = self.config.batch_bytes_max;
+        // A server cannot vote until it has written what was committed without it, so that must take few
+        // syncs. A disk that is short of space needs small steps instead.
+        let is_restricted = self.segment_bytes < self.config.segment_bytes;
+        let catch_up_bytes_max = if is_restricted {
+            0
+        } else {
+            CATCH_UP_BATCHES * batch_bytes_max
+        };
+        let fits = |entry: &Entry, bytes| {
+            bytes < batch_bytes_max || entry.zxid <= self.committed && bytes < catch_up_bytes_max
+        };
+        while let Some(LogCommand::Append(entry)) = self
+            .queue
+            .pop_front_if(|c| matches!(c, LogCommand::Append(entry) if fits(entry, bytes)))
+        {
             bytes += record::span(entry.payload.len()) as usize;
             entries.push(entry);
         }
