@@ -148,7 +148,8 @@ async fn client_that_does_not_read_is_closed() {
             sleep_ms(1).await;
         }
     };
-    race(server.expect_note("closed 1"), flood).await;
+    race(server.expect_note("exceeded response_memory"), flood).await;
+    server.expect_note("closed 1").await;
     other.expect_echo().await;
 }
 
@@ -405,6 +406,7 @@ async fn an_aborted_connection_releases_its_memory_before_the_client_closes() {
     let mut aborted = server.client(1).await;
     let mut other = server.client(2).await;
     aborted.send_text("events 400").await;
+    server.expect_note("exceeded response_memory").await;
     server.expect_note("closed 1").await;
     other.send_text("long 50000000").await;
     server.expect_note("granted 2").await;

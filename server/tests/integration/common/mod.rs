@@ -4,6 +4,7 @@
 //! from a paused client, and at most one close notification per connection.
 
 use bytes::Bytes;
+use gamekeeper_core::base::event::Notice;
 use gamekeeper_core::base::memory::MemoryPool;
 use gamekeeper_core::base::{
     Addresses, ConnId, DiskDone, DiskLane, DiskOp, DiskRequest, DiskToken, DiskValue, Event,
@@ -290,7 +291,11 @@ impl Monitor for TestMonitor {
     }
 
     fn event(&mut self, _now: Now, event: &Event) {
-        let _ = self.notes.send(format!("{event:?}"));
+        let note = match event {
+            Event::Notice(Notice::LimitExceeded(limit, _)) => format!("exceeded {}", limit.name()),
+            _ => format!("{event:?}"),
+        };
+        let _ = self.notes.send(note);
     }
 
     fn before(&mut self, _now: Now, output: &Output) -> Flow {
