@@ -713,6 +713,10 @@ impl ServiceChecks {
         state: &RunState,
         server: &Server,
     ) -> Option<(&'static str, String)> {
+        // A server that has just halted, such as after a failed snapshot, takes no further step.
+        if server.role() == Role::Halted {
+            return None;
+        }
         let config = server.config();
         let txns = self.txns_since_snapshot;
         let store = server.replication().store();
@@ -740,7 +744,6 @@ impl ServiceChecks {
         if self.is_log_blocked
             && txns > 0
             && !store.snapshot_busy()
-            && server.role() != Role::Halted
             && server.database().last_zxid() <= store.durable()
         {
             let what = format!(
