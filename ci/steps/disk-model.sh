@@ -6,7 +6,7 @@
 #
 #   KEEP=DIR    keep the observations here (default: target/disk-model)
 #
-# After fixing a model, add the observation that it failed to harness/executables/tests/disk/.
+# After fixing a model, add the observation that it failed to harness/linux/tests/disk/.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 keep=$(realpath -m "${KEEP:-${CARGO_TARGET_DIR:-target}/disk-model}")

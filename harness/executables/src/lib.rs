@@ -31,45 +31,30 @@
 
 #![cfg(all(target_os = "linux", target_arch = "x86_64"))]
 
-mod action;
-mod assertions;
-mod attempts;
-mod cli;
-mod command;
-mod compose;
-mod conductor;
-mod config;
-mod container;
-mod crash_points;
-mod debug;
-mod dns;
-mod exec;
-mod explore;
-mod export;
-mod faults;
-mod fs;
-mod history;
-mod image;
-mod inputs;
-mod kernel;
-mod machine;
-mod pack;
-mod plan;
-mod platform;
-mod read_error;
-mod run;
-mod sanitizer;
-mod schedule;
-mod setup;
-mod sites;
-mod source;
-mod stalls;
-mod symptom;
-mod system;
-mod templates;
-mod wiring;
+extern crate self as gamekeeper_linux;
 
-pub use cli::{Inspection, main};
-pub use history::JsonHistory;
-pub use schedule::Schedule;
-pub use system::{Executables, Settings};
+#[path = "../../linux/src/dns.rs"]
+mod dns;
+#[path = "../../linux/src/fs/mod.rs"]
+mod fs;
+#[path = "../../linux/src/inputs.rs"]
+mod inputs;
+#[path = "../../linux/src/kernel/mod.rs"]
+mod kernel;
+#[path = "../../linux/src/machine.rs"]
+mod machine;
+#[path = "../../linux/src/schedule.rs"]
+mod schedule;
+#[path = "../../linux/src/source/mod.rs"]
+mod source;
+#[path = "../../linux/src/stalls.rs"]
+mod stalls;
+
+mod commands;
+mod run;
+mod spec;
+
+pub use commands::cli::{Inspection, main};
+pub use gamekeeper_linux::schedule::Schedule;
+pub use run::history::JsonHistory;
+pub use run::system::{Executables, Settings};

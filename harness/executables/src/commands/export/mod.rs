@@ -1,0 +1,178 @@
+//! `sim-exec export`: replays a run, and writes a bug report that needs no simulator.
+//!
+//! The harmful crash of a run is often not its last, so the report has a numbered *state* for each.
+
+mod recorder;
+mod report;
+mod script;
+mod workload;
+
+pub use recorder::{Occasion, Recorder};
+
+use crate::run::conductor::Observation;
+use crate::run::history::{self, JsonHistory};
+use crate::run::system::{Executables, Settings};
+use gamekeeper_reports::cli::print;
+use gamekeeper_reports::output;
+use gamekeeper_runner::rundir::{self, REVISION, Recorded};
+use gamekeeper_runner::{Keep, Run};
+use recorder::State;
+use report::Report;
+use std::fs::{self, Permissions};
+use std::io;
+use std::os::unix::fs::PermissionsExt;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+#[derive(clap::Args)]
+pub struct ExportArgs {
+    /// The run directory, or its archive.
+    #[arg(value_name = "RUN")]
+    pub run: PathBuf,
+    /// Write to this directory, which must be empty or missing.
+    #[arg(long, value_name = "DIR")]
+    to: PathBuf,
+    /// Write only the states with these numbers, such as 2,3 (default: all).
+    #[arg(long, value_name = "N", value_delimiter = ',')]
+    only: Vec<usize>,
+}
+
+impl ExportArgs {
+    /// Exports the run, and prints its states.
+    ///
+    /// # Errors
+    ///
+    /// If the replay differs from the recording, or a file cannot be written. No files are left then.
+    pub fn export(&self, system: &Executables) -> Result<(), String> {
+        if let Some(name) = system.config.images.keys().next() {
+            return Err(format!(
+                "an export runs the host's programs, but this system uses the image `{name}`; use `pack`, or `replay --export-disk`"
+            ));
+        }
+        let recorded = rundir::read(system, &self.run)?;
+        create_empty(&self.to)?;
+        // The first error is the one to report.
+        let states = self
+            .write(system, &recorded)
+            .inspect_err(|_| _ = clear(&self.to))?;
+        print(&format!(
+            "verdict    {}\n{}exported   {}\nnext       run open.sh in each state, to find the first that shows the failure\n",
+            recorded.outcome.verdict,
+            report::list(&states),
+            self.to.join("README.md").display()
+        ))
+    }
+
+    fn write(
+        &self,
+        system: &Executables,
+        recorded: &Recorded<Settings>,
+    ) -> Result<Vec<State>, String> {
+        let recorder = Arc::new(Recorder::new(self.to.clone(), self.only.clone()));
+        let observation = Observation {
+            recorder: Some(recorder.clone()),
+            ..Observation::default()
+        };
+        let run =
+            system.simulate_on_new_thread(&recorded.scenario, Keep::Everything, observation)?;
+        check_replay(&self.run, recorded, &run)?;
+        let states = recorder.finish()?;
+        let count = states.len();
+        if let Some(number) = self.only.iter().find(|it| !(1..=count).contains(*it)) {
+            return Err(format!(
+                "--only {number}: the run has no such state; choose from 1 to {count}"
+            ));
+        }
+        let report = Report::new(&gamekeeper_reports::read::read(&self.run, &JsonHistory)?);
+        for state in states.iter().filter(|it| it.is_selected) {
+            let dir = self.to.join(&state.name);
+            write(&dir.join("calls.txt"), report.calls(state))?;
+            write(
+                &dir.join("operations.txt"),
+                history::operations_at(&run.history, state.at_ns),
+            )?;
+            let path = dir.join("open.sh");
+            write(&path, script::generate(&system.config, &state.launch))?;
+            fs::set_permissions(&path, Permissions::from_mode(0o755)).map_err(at(&path))?;
+        }
+        workload::copy(&system.config, &run.inputs, &self.to)?;
+        write(
+            &self.to.join("inputs.sha256"),
+            report::checksums(&run, false),
+        )?;
+        write(&self.to.join("timeline.txt"), report.timeline())?;
+        write(&self.to.join("scenario.toml"), recorded.scenario.to_toml())?;
+        let readme = report.readme(&system.config, &recorded.scenario.settings, &run, &states);
+        write(&self.to.join("README.md"), readme)?;
+        Ok(states)
+    }
+}
+
+/// Fails unless `run` repeats the run that is recorded in `dir`.
+pub fn check_replay(dir: &Path, recorded: &Recorded<Settings>, run: &Run) -> Result<(), String> {
+    if run.outcome.fingerprint == recorded.outcome.fingerprint
+        && run.outcome.verdict.signature() == recorded.outcome.verdict.signature()
+    {
+        return Ok(());
+    }
+    let cause = match rundir::changed_inputs(dir, run).first() {
+        Some(path) => format!(" ({path} has changed)"),
+        None if recorded.revision != *REVISION => " (sim-exec has changed)".into(),
+        None => String::new(),
+    };
+    Err(format!(
+        "{}: the replay differs from the recorded run{cause}; use `replay` to see where, or record its scenario.toml again with --scenario",
+        dir.display()
+    ))
+}
+
+/// Returns a function that prefixes an error with its path.
+fn at(path: &Path) -> impl Fn(io::Error) -> String {
+    move |error| format!("{}: {error}", path.display())
+}
+
+fn write(path: &Path, text: String) -> Result<(), String> {
+    fs::write(path, text).map_err(at(path))
+}
+
+/// Returns the entries of an output directory, without its marker.
+fn contents(dir: &Path) -> Result<Vec<PathBuf>, String> {
+    let entries = fs::read_dir(dir).and_then(Iterator::collect::<io::Result<Vec<_>>>);
+    let paths = entries
+        .map_err(at(dir))?
+        .into_iter()
+        .map(|entry| entry.path());
+    Ok(paths
+        .filter(|path| !path.ends_with(output::MARKER))
+        .collect())
+}
+
+/// Creates the directory `--to`. Fails if it exists and is not empty.
+pub fn create_empty(dir: &Path) -> Result<(), String> {
+    output::create_dir(dir).map_err(at(dir))?;
+    if contents(dir)?.is_empty() {
+        Ok(())
+    } else {
+        Err(format!(
+            "{}: the directory is not empty; choose another --to",
+            dir.display()
+        ))
+    }
+}
+
+/// Removes what has been written to a directory since [`create_empty`].
+pub fn clear(dir: &Path) -> Result<(), String> {
+    contents(dir)?
+        .iter()
+        .try_for_each(|path| remove(path).map_err(at(path)))
+}
+
+/// Like [`fs::remove_dir_all`], but also removes a file, and directories whose modes deny access.
+fn remove(path: &Path) -> io::Result<()> {
+    if !fs::symlink_metadata(path)?.is_dir() {
+        return fs::remove_file(path);
+    }
+    fs::set_permissions(path, Permissions::from_mode(0o700))?;
+    fs::read_dir(path)?.try_for_each(|entry| remove(&entry?.path()))?;
+    fs::remove_dir(path)
+}

@@ -1,0 +1,147 @@
+//! Saves the disk of a server whenever the server stops or first sees a disk error.
+
+use crate::spec::config::Node;
+use gamekeeper_linux::fs::LoggedCall;
+use gamekeeper_linux::machine::Machine;
+use gamekeeper_world::lock;
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::Ipv4Addr;
+use std::path::PathBuf;
+use std::sync::Mutex;
+
+/// Why a state was saved.
+#[derive(Clone, Copy, PartialEq, Eq, strum::Display)]
+#[strum(serialize_all = "kebab-case")]
+pub enum Occasion {
+    PowerCut,
+    Kill,
+    /// The server's processes have ended by themselves, or after `SIGTERM`.
+    Exit,
+    DiskError,
+    /// The run has ended.
+    End,
+}
+
+/// How a server was last started.
+#[derive(Clone)]
+pub(super) struct Launch {
+    pub(super) id: u16,
+    pub(super) ip: Ipv4Addr,
+    pub(super) node: Node,
+    pub(super) env: Vec<String>,
+}
+
+/// The disk of one server at one time.
+pub(super) struct State {
+    /// The name of its directory, such as `02-s1-power-cut`.
+    pub(super) name: String,
+    pub(super) at_ns: u64,
+    pub(super) is_selected: bool,
+    pub(super) launch: Launch,
+    /// The call that has failed, or at which the server was killed.
+    pub(super) call: Option<String>,
+    /// All calls on the disk so far. Empty unless the state is selected.
+    pub(super) calls: Vec<LoggedCall>,
+}
+
+#[derive(Default)]
+struct Recording {
+    states: Vec<State>,
+    /// By host name.
+    launches: BTreeMap<String, Launch>,
+    started_ns: BTreeMap<String, u64>,
+    /// The hosts that have seen a disk error since their start.
+    failing: BTreeSet<String>,
+    error: Option<String>,
+}
+
+/// Observes a run without affecting it.
+pub struct Recorder {
+    to: PathBuf,
+    /// The numbers of the states to write, from 1. Empty for all.
+    only: Vec<usize>,
+    recording: Mutex<Recording>,
+}
+
+impl Recorder {
+    pub(super) fn new(to: PathBuf, only: Vec<usize>) -> Recorder {
+        Recorder {
+            to,
+            only,
+            recording: Mutex::default(),
+        }
+    }
+
+    /// Forgets all states, and removes their files.
+    pub fn reset(&self) -> Result<(), String> {
+        *lock(&self.recording) = Recording::default();
+        super::clear(&self.to)
+    }
+
+    pub fn observe_start(&self, id: u16, machine: &Machine, node: &Node, env: &[String]) {
+        let launch = Launch {
+            id,
+            ip: machine.ip,
+            node: node.clone(),
+            env: env.into(),
+        };
+        let mut recording = lock(&self.recording);
+        recording.launches.insert(machine.name.clone(), launch);
+        recording
+            .started_ns
+            .insert(machine.name.clone(), machine.true_ns());
+        recording.failing.remove(&machine.name);
+    }
+
+    /// Saves the state after the first error since the start, because a full disk fails many calls.
+    pub fn observe_disk_error(&self, machine: &Machine, call: String) {
+        let is_first = lock(&self.recording).failing.insert(machine.name.clone());
+        if is_first {
+            self.save_at(machine, Occasion::DiskError, Some(call));
+        }
+    }
+
+    /// Saves the current state of a machine, if it is a server that has been started.
+    pub fn save(&self, machine: &Machine, occasion: Occasion) {
+        let started_ns = lock(&self.recording).started_ns.remove(&machine.name);
+        let call = started_ns.and_then(|started_ns| {
+            let disk = machine.disk();
+            let log = disk.log.borrow();
+            let mut calls = log.calls.iter();
+            let call = calls.rfind(|it| it.awaits_kill && it.began_ns >= started_ns);
+            call.map(LoggedCall::to_string)
+        });
+        self.save_at(machine, occasion, call);
+    }
+
+    fn save_at(&self, machine: &Machine, occasion: Occasion, call: Option<String>) {
+        let mut recording = lock(&self.recording);
+        let Some(launch) = recording.launches.get(&machine.name).cloned() else {
+            return;
+        };
+        let number = recording.states.len() + 1;
+        let mut state = State {
+            name: format!("{number:02}-{}-{occasion}", machine.label()),
+            at_ns: machine.true_ns(),
+            is_selected: self.only.is_empty() || self.only.contains(&number),
+            launch,
+            call,
+            calls: Vec::new(),
+        };
+        if state.is_selected && recording.error.is_none() {
+            let disk = machine.disk();
+            disk.mark_unsynced_calls();
+            state.calls = disk.log.borrow().calls.clone();
+            let files = self.to.join(&state.name).join("files");
+            let exported = std::fs::create_dir_all(&files).and_then(|()| disk.export(&files));
+            recording.error = exported.map_err(super::at(&files)).err();
+        }
+        recording.states.push(state);
+    }
+
+    /// Returns the states in order, or the first error in writing one.
+    pub(super) fn finish(&self) -> Result<Vec<State>, String> {
+        let recording = std::mem::take(&mut *lock(&self.recording));
+        recording.error.map_or(Ok(recording.states), Err)
+    }
+}

@@ -1,0 +1,9 @@
+//! The subcommands of `sim-exec`.
+
+pub mod cli;
+pub mod debug;
+pub mod exec;
+pub mod explore;
+pub mod export;
+pub mod pack;
+pub mod run;

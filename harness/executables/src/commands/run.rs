@@ -1,0 +1,160 @@
+//! The subcommand `run`, which saves a command line as a system file with a `[test]`, and sweeps it.
+
+use crate::run::system::Executables;
+use crate::spec::config::Test;
+use gamekeeper_reports::output;
+use gamekeeper_runner::System;
+use gamekeeper_runner::cli::{BatchArgs, parse_seeds, report_batch};
+use gamekeeper_runner::scenario::quoted;
+use gamekeeper_runner::sweep::sweep;
+use nix::unistd::{AccessFlags, access};
+use serde::Serialize;
+use sha2::{Digest, Sha256};
+use std::collections::BTreeMap;
+use std::io::{self, Write};
+use std::num::NonZeroU32;
+use std::path::{Path, PathBuf};
+use std::{env, fs};
+
+#[derive(clap::Args)]
+pub struct Arguments {
+    /// Run this half-open range of seeds, each of which is one schedule.
+    #[arg(long, value_name = "A..B", value_parser = parse_seeds, default_value = "0..50")]
+    seeds: (u64, u64),
+    /// Pass this environment variable to the command. Its value is saved with the runs.
+    #[arg(long, value_name = "NAME[=VALUE]")]
+    env: Vec<String>,
+    /// End a run as unknown after this many system calls.
+    #[arg(long, value_name = "N", default_value = "1000000")]
+    syscall_limit: NonZeroU32,
+    /// End a run as unknown after this much real CPU time.
+    #[arg(long, value_name = "SECONDS", default_value = "60")]
+    cpu_limit_s: NonZeroU32,
+    /// Start the clock at this Unix time (default: the coming midnight, UTC).
+    #[arg(long, value_name = "SECONDS")]
+    start_time: Option<u32>,
+    #[command(flatten)]
+    batch: BatchArgs,
+    /// The program and its arguments.
+    #[arg(required = true, trailing_var_arg = true)]
+    command: Vec<String>,
+}
+
+#[derive(Serialize)]
+struct SystemFile {
+    syscall_limit: NonZeroU32,
+    cpu_limit_s: NonZeroU32,
+    compute_limit_s: u16,
+    start_time: u32,
+    test: Test,
+}
+
+impl Arguments {
+    /// Runs the command with each seed, and returns the exit code.
+    pub fn run(&self) -> Result<u8, String> {
+        let file = SystemFile {
+            syscall_limit: self.syscall_limit,
+            cpu_limit_s: self.cpu_limit_s,
+            // The rest of the budget is for finding out whether the thread only polls.
+            compute_limit_s: self
+                .cpu_limit_s
+                .get()
+                .div_ceil(6)
+                .try_into()
+                .unwrap_or(u16::MAX),
+            start_time: self.start_time.unwrap_or_else(coming_midnight),
+            test: self.test()?,
+        };
+        let text = toml::to_string(&file).expect("a system file always serializes");
+        let mut options = self.batch.prepare(String::new(), self.seeds)?;
+        let path = save(&options.out, &text)
+            .map_err(|error| format!("{}: {error}; choose another --out", options.out.display()))?;
+        let system = Executables::open(&path)?;
+        let (first, end) = self.seeds;
+        options.command = format!("{} sweep --seeds {first}..{end}", system.command());
+        report_batch(&system, &self.batch, sweep(&system, &options)?)
+    }
+
+    fn test(&self) -> Result<Test, String> {
+        let mut variables = BTreeMap::from_iter(env::var("PATH").map(|it| ("PATH".into(), it)));
+        for text in &self.env {
+            let (name, value) = parse_variable(text)?;
+            let is_identifier = name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_')
+                && !name.starts_with(|c: char| c.is_ascii_digit());
+            if !is_identifier {
+                return Err(format!(
+                    "--env {name}: a shell drops such a name; run `env {name}=VALUE COMMAND`"
+                ));
+            }
+            variables.insert(name.to_string(), value);
+        }
+        if let Some(search_path) = variables.get("PATH") {
+            check_program(&self.command[0], search_path)?;
+        }
+        let directory =
+            env::current_dir().map_err(|error| format!("the current directory: {error}"))?;
+        let directory = directory
+            .to_str()
+            .ok_or("the path of the current directory is not UTF-8; rename it")?;
+        let words = Vec::from_iter(self.command.iter().map(|word| quoted(word)));
+        Ok(Test {
+            command: format!("exec {}", words.join(" ")),
+            directory: directory.into(),
+            env: variables,
+        })
+    }
+}
+
+/// A time after the last change of every real file, because tools such as make compare such times.
+#[allow(
+    clippy::disallowed_methods,
+    clippy::disallowed_types,
+    reason = "the system file records the result"
+)]
+fn coming_midnight() -> u32 {
+    const DAY_S: u32 = 86_400;
+    let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH);
+    (now.unwrap_or_default().as_secs() as u32 + 1).next_multiple_of(DAY_S)
+}
+
+fn parse_variable(text: &str) -> Result<(&str, String), String> {
+    match text.split_once('=') {
+        Some(("", _)) => Err(format!("--env {text}: the name is empty; use NAME=VALUE")),
+        Some((name, value)) => Ok((name, value.into())),
+        None => env::var(text)
+            .map(|value| (text, value))
+            .map_err(|error| format!("--env {text}: {error}; export it, or use {text}=VALUE")),
+    }
+}
+
+/// Rejects a mistyped program, which would otherwise look like a failing test.
+fn check_program(program: &str, search_path: &str) -> Result<(), String> {
+    let is_executable = |path: &Path| path.is_file() && access(path, AccessFlags::X_OK).is_ok();
+    if program.contains('/') {
+        if !is_executable(program.as_ref()) {
+            return Err(format!(
+                "`{program}` is not an executable file; build it first"
+            ));
+        }
+    } else if !env::split_paths(search_path).any(|it| is_executable(&it.join(program))) {
+        return Err(format!(
+            "`{program}` is not on PATH; specify its path, such as ./{program}"
+        ));
+    }
+    Ok(())
+}
+
+/// Saves a system file under its hash, because the runs of earlier commands still need theirs.
+fn save(out: &Path, text: &str) -> io::Result<PathBuf> {
+    let hash = Sha256::digest(text);
+    let name = String::from_iter(hash[..6].iter().map(|byte| format!("{byte:02x}")));
+    let path = out.join(format!("test-{name}.toml"));
+    output::create_dir(out)?;
+    if !fs::read(&path).is_ok_and(|saved| saved == text.as_bytes()) {
+        // Another shard must not read a partial file.
+        let mut file = tempfile::NamedTempFile::new_in(out)?;
+        file.write_all(text.as_bytes())?;
+        file.persist(&path)?;
+    }
+    Ok(path)
+}

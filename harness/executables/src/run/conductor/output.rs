@@ -1,0 +1,220 @@
+//! Interprets the output of a command: the lines that a verdict quotes, and what they reveal about
+//! the end of a process.
+
+use crate::run::history::shortened;
+use crate::run::symptom::Tail;
+use gamekeeper_linux::kernel::Status;
+use libc::{SIGABRT, SIGBUS, SIGFPE, SIGILL, SIGSEGV, SIGSYS, SIGTRAP};
+use std::collections::VecDeque;
+
+const QUOTED_LINES: usize = 6;
+const STACK_LINES: usize = 12;
+/// For this long, an error message is not replaced by a less severe one. That is enough for the
+/// stack trace and the diagnostics that follow it.
+const ERROR_NS: u64 = 1_000_000_000;
+const GO_PANIC: Status = Status::Code(2);
+const RUST_PANIC: Status = Status::Code(101);
+const JAVA_NULL_POINTER: &str = "Exception in thread \"main\" java.lang.NullPointerException";
+/// The beginnings of the lines with which runtimes report a memory error before they panic or abort.
+const MEMORY_ERRORS: [&str; 16] = [
+    // Go
+    "panic: runtime error: ",
+    "[signal SIG",
+    "SIGSEGV: ",
+    "fatal error: concurrent map",
+    // Rust
+    "index out of bounds: ",
+    "null pointer dereference",
+    "fatal runtime error: stack overflow",
+    // The JVM
+    JAVA_NULL_POINTER,
+    "#  SIGSEGV ",
+    // glibc
+    "double free or corruption",
+    "free(): ",
+    "malloc(): ",
+    "realloc(): ",
+    "munmap_chunk(): ",
+    "*** stack smashing detected",
+    "*** buffer overflow detected",
+];
+
+/// How a process has ended, independently of its language.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Ending {
+    /// An exit with any code, or a signal such as `SIGTERM`.
+    Exit,
+    /// A deliberate stop: `abort()`, a trap instruction, or a panic in Go or Rust.
+    Panic,
+    /// An error that the CPU or the runtime has detected, such as an invalid memory access.
+    Defect,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Severity {
+    Error,
+    Fatal,
+    Panic,
+    /// The panic message of a runtime. Go does not indent the function names in the stack trace
+    /// that follows, so they may have any of the other severities.
+    RuntimePanic,
+}
+
+impl Severity {
+    fn of(line: &str) -> Option<Severity> {
+        if announced_exit(line).is_some() {
+            return Some(Severity::RuntimePanic);
+        }
+        // The frames of a stack trace are indented.
+        if line.starts_with(char::is_whitespace) {
+            return None;
+        }
+        let severity = |word: &str| match word {
+            "panic" => Some(Severity::Panic),
+            "fatal" | "assertion" => Some(Severity::Fatal),
+            _ => {
+                (word.ends_with("error") || word.ends_with("exception")).then_some(Severity::Error)
+            }
+        };
+        let lower = line.to_lowercase();
+        let words = lower.split(|c: char| !c.is_alphanumeric() && c != '_');
+        words.filter_map(severity).max()
+    }
+}
+
+struct ErrorLine {
+    text: String,
+    /// The lines after a runtime's panic message. Go prints the failing goroutine first, so the last
+    /// lines of its output belong to another one.
+    stack: Vec<String>,
+    severity: Severity,
+    at_ns: u64,
+}
+
+/// The output of a command since its start.
+#[derive(Default)]
+pub(super) struct Output {
+    pub(super) tail: Tail,
+    last_lines: VecDeque<String>,
+    error: Option<ErrorLine>,
+    /// The exit status that is expected to follow the latest panic message.
+    panic: Option<Status>,
+    has_memory_error: bool,
+}
+
+impl Output {
+    pub(super) fn push(&mut self, line: &str, at_ns: u64) {
+        self.tail.push(line, at_ns);
+        self.panic = announced_exit(line).or(self.panic);
+        self.has_memory_error |= MEMORY_ERRORS.iter().any(|start| line.starts_with(start));
+        let text = shortened(line);
+        if let Some(severity) = Severity::of(line)
+            && self
+                .recent_error(at_ns)
+                .is_none_or(|error| severity >= error.severity)
+        {
+            self.error = Some(ErrorLine {
+                text: text.clone(),
+                stack: Vec::new(),
+                severity,
+                at_ns,
+            });
+        } else if let Some(error) = &mut self.error
+            && error.severity == Severity::RuntimePanic
+            && error.stack.len() < STACK_LINES
+        {
+            error.stack.push(text.clone());
+        }
+        self.last_lines.push_back(text);
+        if self.last_lines.len() > QUOTED_LINES {
+            self.last_lines.pop_front();
+        }
+    }
+
+    fn recent_error(&self, now_ns: u64) -> Option<&ErrorLine> {
+        self.error
+            .as_ref()
+            .filter(|error| now_ns - error.at_ns < ERROR_NS)
+    }
+
+    /// The line that most likely explains why a process ends now.
+    pub(super) fn reason(&self, now_ns: u64) -> Option<&String> {
+        self.recent_error(now_ns)
+            .map(|error| &error.text)
+            .or(self.last_lines.back())
+    }
+
+    /// The last lines, preceded by the latest error message if they do not include it.
+    pub(super) fn quote(&self) -> impl Iterator<Item = String> {
+        let earlier = self
+            .error
+            .iter()
+            .flat_map(|error| [&error.text].into_iter().chain(&error.stack))
+            .filter(|line| !self.last_lines.contains(line));
+        let earlier = earlier.map(|line| format!("earlier output: {line}"));
+        earlier.chain(self.last_lines.iter().map(|line| format!("output: {line}")))
+    }
+
+    /// Classifies the end of a process. If it ends the server, Rust's exit code 101 is rare enough
+    /// to count even without a panic message, which may have gone to a file.
+    pub(super) fn ending(&self, status: Status, ends_server: bool) -> Ending {
+        let is_panic = matches!(status, Status::Signal(SIGABRT | SIGILL | SIGTRAP))
+            || self.panic == Some(status)
+            || ends_server && status == RUST_PANIC;
+        match status {
+            Status::Signal(SIGSEGV | SIGBUS | SIGFPE | SIGSYS) => Ending::Defect,
+            _ if !is_panic => Ending::Exit,
+            _ if self.has_memory_error => Ending::Defect,
+            _ => Ending::Panic,
+        }
+    }
+}
+
+/// If the line is the panic message of a runtime, returns the status with which the process is
+/// expected to exit.
+fn announced_exit(line: &str) -> Option<Status> {
+    if ["panic: ", "fatal error: ", "SIGSEGV: ", "SIGABRT: "]
+        .iter()
+        .any(|start| line.starts_with(start))
+    {
+        Some(GO_PANIC)
+    } else if line.starts_with(JAVA_NULL_POINTER) {
+        Some(Status::Code(1))
+    } else {
+        (line.starts_with("thread '") && line.contains(" panicked at ")).then_some(RUST_PANIC)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_panic_is_quoted_with_the_first_stack() {
+        let mut output = Output::default();
+        output.push("fatal error: fault", 0);
+        output.push("main.culprit()", 0);
+        (0..100).for_each(|_| output.push("main.bystander()", 0));
+        assert!(output.quote().any(|line| line.ends_with("main.culprit()")));
+    }
+
+    #[test]
+    fn fatal_message_outlasts_its_diagnostics_but_not_a_later_error() {
+        let mut output = Output::default();
+        for line in [
+            "[FATAL] pwrite",
+            "[ERROR] got signal 6",
+            "handle_fatal_signal",
+        ] {
+            output.push(line, 0);
+        }
+        (0..QUOTED_LINES).for_each(|_| output.push("Max open files", 1));
+        assert_eq!(
+            output.quote().next().unwrap(),
+            "earlier output: [FATAL] pwrite"
+        );
+        output.push("IOError", ERROR_NS);
+        output.push("bye", ERROR_NS);
+        assert_eq!(output.reason(ERROR_NS).unwrap(), "IOError");
+    }
+}

@@ -1,0 +1,305 @@
+//! Applies the faults of the nemesis to machines. Network and clock faults are passed to the
+//! simulated world (`harness/world`), as for any other system under test.
+
+use crate::commands::export::Occasion;
+use crate::run::read_error::ReadError;
+use gamekeeper_io::time::NS_PER_MS;
+use gamekeeper_linux::kernel::Event;
+use gamekeeper_linux::machine::Machine;
+use gamekeeper_linux::stalls::{Slowdown, Stalls};
+use gamekeeper_reports::rundir::seconds;
+use gamekeeper_runner::nemesis::{
+    Adjustment, Condition, Corruption, Endpoint, FaultInjector, ServerFaults, WorldFaultInjector,
+};
+use gamekeeper_runner::plan::{CrashPoint, Fault, Interruption, KillMode, PlannedFault};
+use gamekeeper_world::random::fork;
+use gamekeeper_world::{HostId, World};
+use std::rc::Rc;
+
+/// The maximum free space that remains when a `disk-full` fault begins.
+const SPARE_BYTES_MAX: u64 = 2048;
+
+struct Servers(Vec<Rc<Machine>>);
+
+impl Servers {
+    fn get(&self, server: u16) -> &Machine {
+        &self.0[usize::from(server) - 1]
+    }
+}
+
+impl ServerFaults for Servers {
+    const LOG_PREFIX: &'static str = "";
+
+    fn arm(&mut self, server: u16, point: Option<CrashPoint>) {
+        self.get(server).arm(point);
+    }
+}
+
+/// An operator action that the nemesis has begun, and that the conductor performs.
+#[derive(Clone)]
+pub struct ActionRequest {
+    pub name: String,
+    pub target: u16,
+    pub interrupt: Option<Interruption>,
+    pub random: u64,
+}
+
+pub struct Injector {
+    /// The action in progress.
+    pub action: Option<ActionRequest>,
+    world: WorldFaultInjector<Servers>,
+    servers: Servers,
+}
+
+impl Injector {
+    /// Creates an injector. `drifts` are the initial drifts of the servers' clocks.
+    pub fn new(
+        world: &World,
+        servers: &[Rc<Machine>],
+        clients: Vec<HostId>,
+        drifts: Vec<i64>,
+    ) -> Injector {
+        let hosts = servers.iter().map(|machine| machine.host).collect();
+        Injector {
+            action: None,
+            world: WorldFaultInjector::new(
+                world.clone(),
+                Servers(servers.to_vec()),
+                hosts,
+                clients,
+                drifts,
+            ),
+            servers: Servers(servers.to_vec()),
+        }
+    }
+
+    /// Ends the remaining faults, such as a write error that no write has hit yet.
+    pub fn heal(&mut self) {
+        self.world.heal();
+        for machine in &self.servers.0 {
+            *machine.disk_faults() = Default::default();
+            if std::mem::take(&mut *machine.cpu_faults()).is_active() {
+                machine.kernel().inspect(|kernel| kernel.reconsider_waits());
+            }
+        }
+    }
+
+    fn reconsider_waits(&self, server: u16) {
+        self.servers
+            .get(server)
+            .kernel()
+            .inspect(|kernel| kernel.reconsider_waits());
+    }
+}
+
+impl FaultInjector for Injector {
+    fn log_fault(&mut self, server: u16, what: &str) {
+        self.world.log_fault(server, what);
+    }
+
+    fn set(&mut self, condition: Condition, on: bool) {
+        match condition {
+            Condition::DiskFull(server) => {
+                let machine = self.servers.get(server);
+                let spare_bytes = on.then(|| machine.timing().below(SPARE_BYTES_MAX));
+                machine.disk_faults().spare_bytes = spare_bytes;
+                self.log_fault(
+                    server,
+                    if on {
+                        "the disk is full"
+                    } else {
+                        "the disk has free space again"
+                    },
+                );
+            }
+            Condition::DiskStuck(server) => {
+                self.servers.get(server).disk_faults().is_stuck = on;
+                self.reconsider_waits(server);
+                self.log_fault(
+                    server,
+                    if on {
+                        "syncs hang"
+                    } else {
+                        "syncs complete again"
+                    },
+                );
+            }
+            Condition::Paused(server) => {
+                self.world.set(condition, on);
+                self.servers
+                    .get(server)
+                    .kernel()
+                    .inspect(|kernel| kernel.set_paused(on));
+            }
+            _ => self.world.set(condition, on),
+        }
+    }
+
+    fn adjust(&mut self, adjustment: Adjustment, to: i64) {
+        let Adjustment::DiskLatency(server) = adjustment else {
+            self.world.adjust(adjustment, to);
+            return self.reconsider_waits(adjustment.server());
+        };
+        let extra_ns = to.max(0) as u64 * 1000;
+        self.servers.get(server).disk_faults().extra_ns = extra_ns;
+        if extra_ns > 0 {
+            self.log_fault(
+                server,
+                &format!("each sync is delayed by up to {}", seconds(extra_ns)),
+            );
+        }
+    }
+
+    fn break_connections(&mut self, server: u16) {
+        self.world.break_connections(server);
+    }
+
+    fn half_open(&mut self, end: Endpoint, other: Endpoint) {
+        self.world.half_open(end, other);
+    }
+
+    fn kill(&mut self, server: u16, mode: KillMode, random: u64) {
+        // Kill the host in the world first, so that dropping the sockets does not close their
+        // connections.
+        self.world.kill(server, mode, random);
+        let machine = self.servers.get(server);
+        let occasion = match machine.kernel() {
+            _ if mode == KillMode::PowerLoss => Occasion::PowerCut,
+            Some(kernel) if !kernel.has_live_process() => Occasion::Exit,
+            _ => Occasion::Kill,
+        };
+        machine.stop();
+        if mode == KillMode::PowerLoss {
+            machine.lose_power();
+        }
+        machine.export_state(occasion);
+    }
+
+    fn terminate(&mut self, server: u16) -> bool {
+        let machine = self.servers.get(server);
+        machine.is_terminating.set(true);
+        machine.kernel().inspect(|kernel| kernel.terminate());
+        if machine.is_container() {
+            machine.report(Event::StopRequested);
+        }
+        true
+    }
+
+    fn start(&mut self, server: u16) {
+        self.world.start(server);
+    }
+
+    fn fail_next_sync(&mut self, server: u16) {
+        self.servers.get(server).disk_faults().fails_next_sync = true;
+        self.log_fault(server, "the next sync of a file fails");
+    }
+
+    fn fail_next_write(&mut self, server: u16, random: u64) {
+        let written_permille = (random % 2000).saturating_sub(1000);
+        self.servers.get(server).disk_faults().fails_next_write = Some(written_permille);
+        let partly = if written_permille > 0 {
+            ", possibly after a partial write"
+        } else {
+            ""
+        };
+        self.log_fault(server, &format!("the next write to the disk fails{partly}"));
+    }
+
+    fn corrupt(&mut self, server: u16, corruption: Corruption, _random: u64) -> bool {
+        if corruption == Corruption::Replace {
+            self.servers.get(server).replace_disk();
+            self.log_fault(server, "the disk is replaced by an empty one");
+        }
+        corruption == Corruption::Replace
+    }
+
+    fn inject_custom(
+        &mut self,
+        server: u16,
+        planned: &PlannedFault,
+        random: u64,
+    ) -> Result<(), &'static str> {
+        let machine = self.servers.get(server);
+        let until_ns = machine.true_ns() + planned.for_ms * NS_PER_MS;
+        match &planned.fault {
+            Fault::Action { .. } if self.action.is_some() => {
+                return Err("another action is in progress");
+            }
+            Fault::Action {
+                name, interrupt, ..
+            } => {
+                self.action = Some(ActionRequest {
+                    name: name.clone(),
+                    target: server,
+                    interrupt: *interrupt,
+                    random,
+                });
+            }
+            Fault::ReadError {
+                skip_files,
+                after,
+                times,
+                ..
+            } => {
+                machine.disk_faults().read_error = Some(ReadError::new(*skip_files, *after, *times))
+            }
+            Fault::Stall {
+                at,
+                stall_ms,
+                every_ms,
+                ..
+            } => {
+                let stalls = &mut machine.cpu_faults().stalls;
+                if stalls.is_some() {
+                    return Err("threads already stall");
+                }
+                let salt = fork(random, &machine.name).word();
+                *stalls = Some(Stalls::new(
+                    until_ns,
+                    at.clone(),
+                    *stall_ms,
+                    *every_ms,
+                    salt,
+                ));
+            }
+            Fault::SlowCpu { extra_us, .. } => {
+                if machine.cpu_faults().slowdown.is_some() {
+                    return Err("the CPU is already slow");
+                }
+                machine.cpu_faults().slowdown = Some(Slowdown {
+                    until_ns,
+                    extra_ns: extra_us * 1000,
+                    salt: random,
+                });
+                let time = seconds(until_ns - machine.true_ns());
+                let what =
+                    format!("the CPU is slow for {time}: up to {extra_us} µs per system call");
+                self.log_fault(server, &what);
+            }
+
+            Fault::BitRot { .. } => {
+                let flipped = machine.flip_bit(&mut fork(random, "bit rot"));
+                flipped.then_some(()).ok_or("nothing to corrupt")?;
+            }
+            other => unreachable!("the nemesis injects `{}`", other.kind()),
+        }
+        Ok(())
+    }
+
+    fn can_lose(&self, server: u16, _is_corrupt: &dyn Fn(u16) -> bool) -> bool {
+        (1..)
+            .zip(&self.servers.0)
+            .all(|(id, machine)| id == server || !machine.disk().has_bit_rot.get())
+    }
+
+    fn has_corruption(&self, _server: u16) -> bool {
+        false
+    }
+
+    fn jump_wall(&mut self, server: u16, by_ms: i64) {
+        self.world.jump_wall(server, by_ms);
+        self.reconsider_waits(server);
+    }
+
+    fn suspend_invariants(&mut self) {}
+}

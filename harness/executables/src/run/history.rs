@@ -1,0 +1,561 @@
+//! The history: the operations that processes print as JSON lines, in Jepsen's terms.
+
+use crate::spec::config::Config;
+use gamekeeper_linearizability::formats::{self, Format, Parsed};
+use gamekeeper_linearizability::transactions;
+use gamekeeper_linearizability::{Budget, Verdict as Checked};
+use gamekeeper_reports::rundir::{Error, Evidence, File, MachineNames, Ops, Symptom, Verdict};
+use gamekeeper_reports::system::{
+    ClientRecord, Completion, Generic, Interpreter, Meaning, RecordKind,
+};
+use gamekeeper_reports::timeline::{Actor, seconds};
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use std::collections::{BTreeMap, BTreeSet};
+
+const CONFIGURATIONS_MAX: u64 = 20_000_000;
+/// Longer texts are shortened in verdicts and timelines.
+const SHOWN_CHARS_MAX: usize = 240;
+
+#[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+enum Type {
+    Invoke,
+    Ok,
+    Fail,
+    Info,
+}
+
+/// One line of the history. Processes omit `time` and `host`, and may omit `process`.
+#[derive(Serialize, Deserialize)]
+struct Event {
+    #[serde(default)]
+    process: Value,
+    r#type: Type,
+    f: String,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    key: Option<Value>,
+    #[serde(default)]
+    value: Value,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    error: Option<Value>,
+    #[serde(default)]
+    time: Value,
+    #[serde(default)]
+    host: Value,
+}
+
+impl Event {
+    fn record(&self) -> ClientRecord {
+        let mut record = self.unabridged_record();
+        record.text = shortened(&record.text);
+        record
+    }
+
+    fn unabridged_record(&self) -> ClientRecord {
+        let completed = |completion| RecordKind::Complete { id: 0, completion };
+        let (word, kind) = match self.r#type {
+            Type::Invoke => (
+                "invoke",
+                RecordKind::Invoke {
+                    id: 0,
+                    name: self.f.clone(),
+                    class: "operations".into(),
+                },
+            ),
+            Type::Ok => ("ok", completed(Completion::Ok)),
+            Type::Fail => ("fail", completed(Completion::Failed)),
+            Type::Info => ("info", completed(Completion::Unknown)),
+        };
+        let key = self
+            .key
+            .as_ref()
+            .map_or(String::new(), |key| format!(" key {key}"));
+        let error = self
+            .error
+            .as_ref()
+            .map_or(String::new(), |error| format!(": {error}"));
+        // A null value is meaningful only as the result of an operation.
+        let value = if self.value.is_null() && self.r#type != Type::Ok {
+            String::new()
+        } else {
+            format!(" {}", self.value)
+        };
+        ClientRecord {
+            process: self.process.as_u64().unwrap_or_default() as u32,
+            time: self.time.as_u64().unwrap_or_default(),
+            owner: (self.host.as_str())
+                .and_then(|host| host.strip_prefix('c')?.parse().ok())
+                .map(Actor::Machine),
+            server: None,
+            kind,
+            text: format!("{word} {}{key}{value}{error}", self.f),
+        }
+    }
+}
+
+/// Returns the property that an invalid history of this system violates.
+pub fn property(config: &Config) -> &'static str {
+    match config.model.as_deref() {
+        Some("list-append") => "isolation",
+        _ => "linearizability",
+    }
+}
+
+/// Lists the operations that were acknowledged by `at_ns`, and those whose outcome was unknown then.
+/// `history` comes from [`History::to_json_lines`].
+pub fn operations_at(history: &[u8], at_ns: u64) -> String {
+    let mut acknowledged = String::new();
+    let mut unknown = String::new();
+    let mut in_flight = BTreeMap::<u32, String>::new();
+    for event in serde_json::Deserializer::from_slice(history).into_iter::<Event>() {
+        let event = event.expect("the simulator has written the history");
+        let ClientRecord {
+            time,
+            process,
+            text,
+            ..
+        } = event.unabridged_record();
+        let line = format!("{:>10}  process {process}  {text}\n", seconds(time));
+        let invocation = in_flight.remove(&process);
+        match event.r#type {
+            // A response can reach its client after the server has crashed.
+            _ if time > at_ns => unknown.extend(invocation.map(|invocation| invocation + &line)),
+            Type::Invoke => _ = in_flight.insert(process, line),
+            Type::Ok => acknowledged += &line,
+            Type::Info => unknown.extend(invocation),
+            Type::Fail => {}
+        }
+    }
+    unknown.extend(in_flight.into_values());
+    let time = seconds(at_ns);
+    format!(
+        "# Acknowledged by {time} s:\n{acknowledged}\n# Unknown outcome at that time, each with its later result if it has one:\n{unknown}"
+    )
+}
+
+/// Returns the machine that has printed a record. `history` comes from [`History::to_json_lines`].
+pub fn host_of_record(history: &[u8], index: usize) -> Option<String> {
+    let line = history.split(|byte| *byte == b'\n').nth(index)?;
+    let event: Event = serde_json::from_slice(line).ok()?;
+    event.host.as_str().map(String::from)
+}
+
+/// Keeps both ends of a long text.
+pub fn shortened(text: &str) -> String {
+    let chars: Vec<char> = text.chars().collect();
+    let head = SHOWN_CHARS_MAX * 2 / 3;
+    let tail = SHOWN_CHARS_MAX / 3;
+    if chars.len() <= SHOWN_CHARS_MAX {
+        return text.into();
+    }
+    chars[..head]
+        .iter()
+        .chain(&['…'])
+        .chain(&chars[chars.len() - tail..])
+        .collect()
+}
+
+/// Shortens the observation and the possible states separately. A cut that joined them would read
+/// as if the client had observed the end of a state.
+fn shorten_reason(reason: &str) -> String {
+    const BETWEEN: &str = ", but every order";
+    match reason.split_once(BETWEEN) {
+        Some((observed, states)) => {
+            format!("{}{BETWEEN}{}", shortened(observed), shortened(states))
+        }
+        None => shortened(reason),
+    }
+}
+
+/// What identifies a history process.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct ProcessName {
+    host: String,
+    /// The machine's start count.
+    start: u64,
+    /// The `process` value that the process prints.
+    printed: String,
+}
+
+#[derive(Default)]
+pub struct History {
+    names: MachineNames,
+    events: Vec<Event>,
+    /// The number of each history process.
+    processes: BTreeMap<ProcessName, usize>,
+    /// The processes with an operation in flight, and the time of its invocation.
+    pending: BTreeMap<usize, u64>,
+    /// By the name of the machine.
+    activity: BTreeMap<String, Activity>,
+    last_success_ns: Option<u64>,
+}
+
+/// The last line of the history that a machine has printed.
+pub struct Activity {
+    /// The index of the line.
+    pub last: usize,
+    pub printed_ns: u64,
+    /// Whether the line is an `ok`.
+    pub has_succeeded: bool,
+    /// The start count of the machine, and the operations that were in flight in that start.
+    pub start: u64,
+    pub in_flight: u64,
+}
+
+impl History {
+    pub fn new(names: MachineNames) -> History {
+        History {
+            names,
+            ..History::default()
+        }
+    }
+
+    /// Records the operations among `lines`, which a machine has printed with one write. Returns the
+    /// other lines.
+    ///
+    /// # Errors
+    ///
+    /// If an operation is malformed, if a process's invocations and completions do not alternate,
+    /// or if an invocation is printed together with its completion, which makes its time
+    /// unreliable.
+    pub fn record(
+        &mut self,
+        host: &str,
+        start: u64,
+        time_ns: u64,
+        lines: Vec<String>,
+    ) -> Result<Vec<String>, Verdict> {
+        let label = self.names.get(host).unwrap_or(host).to_string();
+        let malformed = |what: &str, line: &str| {
+            Verdict::invalid(
+                "malformed history",
+                vec![format!("{label} {what}").into(), shortened(line).into()],
+            )
+        };
+        let mut others = Vec::new();
+        let mut invoked = BTreeSet::new();
+        for line in lines {
+            // Threads that print concurrently may put several objects on one line.
+            let events: Result<Vec<Event>, _> = serde_json::Deserializer::from_str(&line)
+                .into_iter()
+                .collect();
+            let events = match events {
+                Ok(events) if line.trim_start().starts_with('{') => events,
+                Err(error)
+                    if line.starts_with('{')
+                        && line.contains("\"invoke\"")
+                        && line.contains("\"f\"") =>
+                {
+                    return Err(malformed(
+                        &format!("printed an operation that cannot be parsed: {error}"),
+                        &line,
+                    ));
+                }
+                Ok(_) | Err(_) => {
+                    others.push(line);
+                    continue;
+                }
+            };
+            for mut event in events {
+                let name = ProcessName {
+                    host: host.to_string(),
+                    start,
+                    printed: event.process.to_string(),
+                };
+                let next = self.processes.len();
+                let process = *self.processes.entry(name).or_insert(next);
+                if event.r#type == Type::Invoke {
+                    invoked.insert(process);
+                    if self.pending.insert(process, time_ns).is_some() {
+                        let what = "invoked an operation while another was in flight; give each thread its own `process`, \
+                                    and print `info` after a timeout";
+                        return Err(malformed(what, &line));
+                    }
+                } else if !self.pending.contains_key(&process) {
+                    return Err(malformed(
+                        "completed an operation that it had not invoked",
+                        &line,
+                    ));
+                } else if invoked.contains(&process) {
+                    let what = "printed an invocation together with its completion; print and flush the invocation \
+                                before the operation starts";
+                    return Err(malformed(what, &line));
+                }
+                event.process = process.into();
+                event.time = time_ns.into();
+                event.host = host.into();
+                self.track(host, start, time_ns, process, event.r#type);
+                self.events.push(event);
+            }
+        }
+        Ok(others)
+    }
+
+    fn track(&mut self, host: &str, start: u64, time_ns: u64, process: usize, r#type: Type) {
+        let before = self.activity(host).filter(|it| it.start == start);
+        let mut in_flight = before.map_or(0, |it| it.in_flight);
+        let has_succeeded = r#type == Type::Ok;
+        if r#type == Type::Invoke {
+            in_flight += 1;
+        } else {
+            in_flight -= 1;
+            let invoked_ns = self.pending.remove(&process).filter(|_| has_succeeded);
+            self.last_success_ns = self.last_success_ns.max(invoked_ns);
+        }
+        let activity = Activity {
+            last: self.events.len(),
+            printed_ns: time_ns,
+            has_succeeded,
+            start,
+            in_flight,
+        };
+        self.activity.insert(host.into(), activity);
+    }
+
+    pub fn activity(&self, host: &str) -> Option<&Activity> {
+        self.activity.get(host)
+    }
+
+    /// The latest invocation time of a successful operation.
+    pub fn last_success_ns(&self) -> Option<u64> {
+        self.last_success_ns
+    }
+
+    /// The names of the operations whose `ok` is not among the first `lines` lines.
+    pub fn successes_since(&self, lines: usize) -> impl Iterator<Item = &str> {
+        let successes = self.events[lines..]
+            .iter()
+            .filter(|it| it.r#type == Type::Ok);
+        successes.map(|it| it.f.as_str())
+    }
+
+    pub fn len(&self) -> usize {
+        self.events.len()
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.events.is_empty()
+    }
+
+    /// Cites a line of the history in a verdict.
+    pub fn cite(&self, index: usize) -> Evidence {
+        Evidence::record(index, &self.events[index].record())
+    }
+
+    pub fn to_json_lines(&self) -> Vec<u8> {
+        let line = |event| serde_json::to_string(event).expect("an event always serializes") + "\n";
+        self.events
+            .iter()
+            .map(line)
+            .collect::<String>()
+            .into_bytes()
+    }
+
+    pub fn ops(&self) -> Ops {
+        let count = |wanted| {
+            self.events
+                .iter()
+                .filter(|event| event.r#type == wanted)
+                .count() as u64
+        };
+        let ok = count(Type::Ok);
+        let failed = count(Type::Fail);
+        Ops {
+            ok,
+            failed,
+            unknown: count(Type::Invoke) - ok - failed,
+        }
+    }
+
+    /// Checks the history against its model. An empty history is valid unless a model is set.
+    pub fn check(&self, config: &Config) -> Verdict {
+        if self.events.is_empty() && config.model.is_none() {
+            return Verdict::Valid;
+        }
+        if self.ops().ok == 0 {
+            let why = "no operation succeeded; see the output of the clients in the report".into();
+            return Verdict::Vacuous { why };
+        }
+        let settings = formats::Settings {
+            format: Some(Format::Json),
+            model: config.model.as_deref().and_then(|name| name.parse().ok()),
+            start: Some(
+                config
+                    .initial_value
+                    .as_ref()
+                    .map_or("nil".into(), Value::to_string),
+            ),
+            any_start: false,
+            ignore_zxid: false,
+            budget: Budget {
+                configurations: CONFIGURATIONS_MAX,
+                ..Budget::default()
+            },
+        };
+        let report = match formats::read(&self.to_json_lines(), &settings) {
+            Ok(Parsed::Objects(file)) => file.check(&settings),
+            Ok(Parsed::Transactions(history)) => {
+                let isolation = config
+                    .isolation
+                    .as_deref()
+                    .and_then(|name| name.parse().ok());
+                let Some(isolation) = isolation else {
+                    let why = "transactions need `model = \"list-append\"` and `isolation` in the system file";
+                    return Verdict::Unknown { why: why.into() };
+                };
+                return self.judge(&history.check(isolation));
+            }
+            Err(error) => {
+                return Verdict::invalid(
+                    "malformed history",
+                    vec![format!("history.jsonl: {error}").into()],
+                );
+            }
+        };
+        match report.verdict {
+            Checked::Valid(_) => Verdict::Valid,
+            Checked::Unknown(why) => Verdict::Unknown {
+                why: why.to_string(),
+            },
+            Checked::Malformed { reason: why, .. } => Verdict::Unknown { why },
+            Checked::Invalid(violation) => {
+                // If the linearizability search found the violation, the other operations in the
+                // report were merely in flight at the time. (Every earlier `info` operation counts
+                // as in flight.) Of those operations, cite only the preceding write.
+                let writer = violation.preceding_writer();
+                let is_involved = (violation.with.iter())
+                    .map(|(other, _)| violation.returned.is_none() || Some(*other) == writer);
+                let mut cited: Vec<usize> = (report.records.iter())
+                    .zip([true].into_iter().chain(is_involved))
+                    .filter(|(_, is_involved)| *is_involved)
+                    .filter_map(|((line, _), _)| self.completion_of(*line))
+                    .collect();
+                cited.sort_unstable();
+                let first = format!("no order of the operations is valid for a {}", report.model);
+                let records = [first.into(), shorten_reason(&violation.reason).into()]
+                    .into_iter()
+                    .chain(cited.into_iter().map(|index| self.cite(index)));
+                Verdict::invalid("linearizability", records.collect())
+            }
+        }
+    }
+
+    /// Returns the verdict on transactions, which explains the most severe anomaly.
+    fn judge(&self, report: &transactions::Report) -> Verdict {
+        let anomaly = match report.verdict() {
+            transactions::Verdict::Valid => return Verdict::Valid,
+            transactions::Verdict::Unknown(why) => {
+                return Verdict::Unknown {
+                    why: why.to_string(),
+                };
+            }
+            transactions::Verdict::Invalid(anomaly) => anomaly,
+        };
+        let history = &report.history;
+        let involved = &anomaly.transactions;
+        let definition = format!("{}: {}", anomaly.name(), anomaly.kind.definition());
+        let cited = involved.iter().enumerate().map(|(position, index)| {
+            let record = self.completion_of(history.line(*index) as u32);
+            Evidence {
+                cites: record.and_then(|record| self.cite(record).cites),
+                dependency: anomaly.cycle.get(position).map(ToString::to_string),
+                ..shortened(&history.describe(*index)).into()
+            }
+        });
+        let state = |line: &String| Evidence::from(shortened(line));
+        let evidence = [state(&definition), state(&report.reason())]
+            .into_iter()
+            .chain(cited)
+            .chain(anomaly.explanation.iter().map(state));
+        let name = anomaly.name().to_string();
+        Verdict::with_symptom("isolation", Symptom::Anomaly { name }, evidence.collect())
+    }
+
+    /// The index of the record that completes the invocation on `line`, or of the invocation itself
+    /// if it never completed.
+    fn completion_of(&self, line: u32) -> Option<usize> {
+        let index = (line as usize).checked_sub(1)?;
+        let is_same = |later: &usize| self.events[*later].process == self.events[index].process;
+        Some(
+            (index + 1..self.events.len())
+                .find(is_same)
+                .unwrap_or(index),
+        )
+    }
+}
+
+/// Interprets the run directories of executables for reports.
+pub struct JsonHistory;
+
+impl Interpreter for JsonHistory {
+    fn history(&self, file: &File) -> Result<Vec<ClientRecord>, Error> {
+        file.parse_lines(|line| {
+            Ok(serde_json::from_str::<Event>(line)
+                .map_err(|error| error.to_string())?
+                .record())
+        })
+    }
+
+    fn meaning(&self, property: &str) -> Option<Meaning> {
+        let (requires, usual_cause) = match property {
+            "linearizability" => (
+                "every operation appears to take effect at one instant between its invocation and its completion",
+                "a response that was sent before the data was durable or replicated, or a client that prints `fail` for an operation whose outcome is unknown",
+            ),
+            "isolation" => (
+                "the transactions have no anomaly that the level `isolation` forbids",
+                "a bug in concurrency control or recovery, a database that runs at a weaker level, or a client that prints `fail` for a commit whose outcome is unknown",
+            ),
+            "server cannot start" => (
+                "every server keeps running while there are no faults",
+                "a wrong command, or recovery code that rejects the files that a crash has left",
+            ),
+            "server crashed" => (
+                "no server dies from a signal, panics, or fails before the first fault",
+                "a failed assertion or a memory error",
+            ),
+            crate::run::conductor::RECOVERY => (
+                "if the workload keeps trying after the faults, an operation succeeds within `recovery_limit_ms`",
+                "a deadlock, an election that cannot end, or a client that never times out or reconnects",
+            ),
+            "client failed" => (
+                "no client crashes or exits with an error",
+                "an error of the server that the client does not handle",
+            ),
+            "check failed" => (
+                "the command of `[check]` succeeds after the faults",
+                "data that a crash has lost or corrupted",
+            ),
+            "setup failed" => (
+                "every set-up command succeeds within `setup_ms`",
+                "a wrong command, or a server that does not start",
+            ),
+            "action failed" => (
+                "every step of an operator action succeeds, unless a fault interferes",
+                "a wrong command, or a procedure that cannot resume after a fault",
+            ),
+            "timeout" => (
+                "the final check and the clients with `wait` exit within `finish_ms`",
+                "a deadlock, or a request without a timeout",
+            ),
+            "out of memory" => (
+                "the processes and the files of a run fit into `memory_limit_mb`",
+                "a memory leak, an unbounded queue or log, or a limit that is too low",
+            ),
+            "endless computation" => (
+                "every thread makes a system call from time to time",
+                "an infinite loop, or a spin loop that counts its iterations while it waits for another thread",
+            ),
+            "determinism" => (
+                "a scenario always produces the same run",
+                "generated code that uses `rdrand` or `cpuid`, or a real file that has changed",
+            ),
+            _ => return Generic.meaning(property),
+        };
+        Some(Meaning {
+            requires,
+            usual_cause: Some(usual_cause),
+        })
+    }
+}

@@ -1,0 +1,263 @@
+//! Generates the faults of a run. Each seed has a [`Theme`], because faults compete: a server that
+//! is killed every second never reaches a timeout, a compaction or a race.
+
+mod actions;
+mod disks;
+mod outages;
+mod races;
+mod restarts;
+
+pub use races::shrink_stalls;
+
+use crate::run::system::{Settings, params};
+use crate::spec::config::Config;
+use gamekeeper_runner::plan::{
+    CrashPoint, Family, Fault, FaultKind, KillMode, PlannedFault, Target, generate,
+};
+use gamekeeper_runner::scenario::{INTENSITY_NORMAL, Scenario};
+use gamekeeper_world::random::{RandomStream, fork};
+use serde::{Deserialize, Serialize};
+
+/// The warm-up of a run whose faults begin while the servers bootstrap.
+const NO_WARMUP_MS: u64 = 1;
+const NO_WARMUP_PERMILLE: u64 = 400;
+const KILL_MODES: [KillMode; 2] = [KillMode::Crash, KillMode::PowerLoss];
+
+/// The class of bugs at which the faults of a run aim.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize, strum::Display)]
+#[serde(rename_all = "kebab-case")]
+#[strum(serialize_all = "kebab-case")]
+pub enum Theme {
+    /// A random subset of all faults.
+    #[default]
+    Mixed,
+    /// Power cuts during syncs and after replies.
+    Durability,
+    /// Kills within rare sequences of disk operations.
+    RarePaths,
+    /// Faults during starts and shutdowns.
+    Restarts,
+    /// Failing writes, syncs and reads, and bit rot.
+    DiskErrors,
+    /// Stuck disks, pauses and isolation that last as long as the system's timeouts.
+    Timeouts,
+    /// Overlapping partitions and link faults.
+    Network,
+    /// Stalls of single threads, and slow CPUs.
+    Races,
+}
+
+impl Theme {
+    /// Consecutive seeds take the themes in this order, so that a short sweep has all of them.
+    pub const ROTATION: &[Theme] = &[
+        Theme::Mixed,
+        Theme::Durability,
+        Theme::Races,
+        Theme::Timeouts,
+        Theme::RarePaths,
+        Theme::Restarts,
+        Theme::Races,
+        Theme::Network,
+        Theme::DiskErrors,
+        Theme::Mixed,
+        Theme::Races,
+        Theme::Timeouts,
+        Theme::RarePaths,
+    ];
+
+    pub fn of(seed: u64, config: &Config) -> Theme {
+        let themes = Vec::from_iter(config.themes.iter().filter(|theme| theme.suits(config)));
+        *themes[(seed % themes.len() as u64) as usize]
+    }
+
+    /// False if the system file excludes the faults on which the theme depends.
+    pub fn suits(self, config: &Config) -> bool {
+        let has_any = |kinds: &[FaultKind]| kinds.iter().any(|kind| config.generates(*kind));
+        match self {
+            Theme::Mixed => true,
+            Theme::Races => has_any(&[FaultKind::Stall, FaultKind::SlowCpu]),
+            Theme::Durability | Theme::RarePaths => has_any(&[FaultKind::KillAt]),
+            Theme::Restarts => has_any(&[FaultKind::Kill, FaultKind::Terminate]),
+            Theme::DiskErrors => has_any(&[
+                FaultKind::WriteError,
+                FaultKind::DiskFull,
+                FaultKind::FsyncError,
+                FaultKind::ReadError,
+                FaultKind::BitRot,
+            ]),
+            Theme::Timeouts => {
+                has_any(&[FaultKind::StuckDisk, FaultKind::Pause, FaultKind::Isolate])
+            }
+            Theme::Network => has_any(&[
+                FaultKind::Isolate,
+                FaultKind::PartitionHalves,
+                FaultKind::PartitionLink,
+            ]),
+        }
+    }
+}
+
+/// Adapts the phases that the system file asks for to the theme.
+pub fn adjust_phases(scenario: &mut Scenario<Settings>, config: &Config) {
+    let phases = &mut scenario.phases;
+    match scenario.settings.theme {
+        Theme::Timeouts => phases.faults_ms = phases.faults_ms.max(outages::phase_ms(config)),
+        Theme::Mixed | Theme::Durability | Theme::RarePaths | Theme::Restarts
+            if fork(scenario.seed, "early faults").chance(NO_WARMUP_PERMILLE) =>
+        {
+            phases.faults_ms += phases.warmup_ms - NO_WARMUP_MS;
+            phases.warmup_ms = NO_WARMUP_MS;
+        }
+        _ => {}
+    }
+}
+
+/// Generates the plan for a scenario whose other parts are complete.
+pub fn generate(scenario: &Scenario<Settings>, config: &Config) -> Vec<PlannedFault> {
+    if scenario.intensity_permille == 0
+        || config.test.is_some()
+        || !scenario.settings.site_faults.is_empty()
+    {
+        return Vec::new();
+    }
+    let rng = fork(scenario.seed, "executables");
+    let mut planner = Planner {
+        scenario,
+        config,
+        rng,
+        plan: Vec::new(),
+    };
+    // A server has one crash point at a time, and that of `rare_paths` also covers the first start.
+    if scenario.phases.warmup_ms == NO_WARMUP_MS && scenario.settings.theme != Theme::RarePaths {
+        disks::first_start(&mut planner);
+    }
+    match scenario.settings.theme {
+        Theme::Mixed => planner.mixed(),
+        Theme::Durability => disks::durability(&mut planner),
+        Theme::RarePaths => disks::rare_paths(&mut planner),
+        Theme::Restarts => restarts::generate(&mut planner),
+        Theme::DiskErrors => disks::errors(&mut planner),
+        Theme::Timeouts => outages::generate(&mut planner),
+        Theme::Network => planner.network(),
+        Theme::Races => races::generate(&mut planner),
+    }
+    disks::last_power_cut(&mut planner);
+    actions::generate(&mut planner);
+    planner.plan.sort_by_key(|planned| planned.at_ms);
+    planner.plan
+}
+
+struct Planner<'a> {
+    scenario: &'a Scenario<Settings>,
+    config: &'a Config,
+    rng: RandomStream,
+    plan: Vec<PlannedFault>,
+}
+
+impl Planner<'_> {
+    /// Adds a fault, unless the system file excludes it or it begins too late.
+    fn add(&mut self, at_ms: u64, for_ms: u64, fault: Fault) {
+        if at_ms < self.end_ms() && self.config.generates(fault.kind()) {
+            self.plan.push(PlannedFault::new(
+                at_ms,
+                for_ms.min(self.end_ms() - at_ms),
+                fault,
+            ));
+        }
+    }
+
+    fn end_ms(&self) -> u64 {
+        self.scenario.phases.faults_ms
+    }
+
+    /// Samples a pause, whose mean is `mean_ms` at the normal intensity.
+    fn pause_ms(&mut self, mean_ms: u64) -> u64 {
+        let mean_ms =
+            mean_ms * u64::from(INTENSITY_NORMAL) / u64::from(self.scenario.intensity_permille);
+        self.rng.range(mean_ms / 4, mean_ms * 7 / 4) + 1
+    }
+
+    /// Calls `episode` with start times that are separated by pauses, until the faults end.
+    /// `episode` returns its duration.
+    fn repeat(&mut self, pause_ms: u64, mut episode: impl FnMut(&mut Self, u64) -> u64) {
+        let mut at_ms = self.pause_ms(pause_ms.min(self.end_ms()) / 2);
+        while at_ms < self.end_ms() {
+            at_ms += episode(self, at_ms) + self.pause_ms(pause_ms);
+        }
+    }
+
+    /// All servers that faults may hit.
+    fn all_servers(&self) -> Vec<Target> {
+        self.config
+            .fault_targets()
+            .into_iter()
+            .map(Target::Server)
+            .collect()
+    }
+
+    fn any_server(&mut self) -> Target {
+        let all = self.all_servers();
+        self.rng.pick(&all)
+    }
+
+    /// Picks one server, preferring the leader.
+    fn target(&mut self) -> Target {
+        if self.rng.chance(500) {
+            Target::Leader
+        } else {
+            self.any_server()
+        }
+    }
+
+    /// Picks one server or all, because replication hides most faults of a single disk.
+    fn one_or_all(&mut self) -> Vec<Target> {
+        if self.rng.chance(500) {
+            vec![self.target()]
+        } else {
+            self.all_servers()
+        }
+    }
+
+    /// Generates faults of a random subset of all kinds.
+    fn swarm(&self, scenario: &Scenario<Settings>) -> Vec<PlannedFault> {
+        generate::generate_for(scenario, &params(scenario), self.config.fault_targets())
+    }
+
+    fn mixed(&mut self) {
+        for planned in self.swarm(self.scenario) {
+            match planned.fault {
+                Fault::Kill {
+                    target,
+                    mode: KillMode::Crash,
+                } if self.config.generates(FaultKind::Terminate) && self.rng.chance(400) => {
+                    self.add(planned.at_ms, 0, Fault::Terminate { target });
+                }
+                // This theme has no stalls.
+                Fault::KillAt {
+                    target,
+                    point: CrashPoint::DuringStall,
+                    mode,
+                    times,
+                } => {
+                    let fault =
+                        disks::kill_at(target, CrashPoint::AmongDiskOperations, mode, times);
+                    self.add(planned.at_ms, planned.for_ms, fault);
+                }
+                fault => self.add(planned.at_ms, planned.for_ms, fault),
+            }
+        }
+    }
+
+    fn network(&mut self) {
+        let mut denser = self.scenario.clone();
+        denser.intensity_permille *= 4;
+        for planned in self.swarm(&denser) {
+            if matches!(
+                planned.fault.family(),
+                Family::Partition | Family::Link | Family::Clock
+            ) {
+                self.add(planned.at_ms, planned.for_ms, planned.fault);
+            }
+        }
+    }
+}

@@ -1,0 +1,228 @@
+//! Translates a Compose project into the model of a system file. `docs/COMPOSE.md` is the guide.
+//!
+//! Each replica of a service becomes one machine. A key is implemented, listed as having no effect,
+//! or rejected; none is ignored silently.
+
+mod faults;
+mod model;
+mod mounts;
+mod network;
+mod project;
+mod roles;
+mod service;
+
+pub use project::{Project, is_compose_file};
+
+use crate::spec::config::{CLIENTS_MAX, Config, Node, Ready, SERVERS_MAX};
+use crate::spec::container::{ContainerImage, Images};
+use gamekeeper_linux::inputs::Inputs;
+use gamekeeper_linux::source::Source;
+use gamekeeper_runner::scenario::quoted;
+use model::{Extension, File, ServiceExtension, Unused};
+use roles::Role;
+use serde::Deserialize;
+use std::sync::Arc;
+
+type Result<T> = std::result::Result<T, String>;
+
+/// The keys of a system file that describe what the services do instead.
+const REPLACED_KEYS: [&str; 4] = ["server", "client", "test", "copy"];
+
+/// A service, while it is being translated.
+struct Service {
+    name: String,
+    spec: model::Service,
+    extension: ServiceExtension,
+    image: Arc<ContainerImage>,
+    role: Role,
+    /// One for each replica.
+    nodes: Vec<Node>,
+}
+
+impl Service {
+    /// Prefixes an error with the name of the service.
+    fn blame(&self, problem: impl std::fmt::Display) -> String {
+        format!("service `{}`: {problem}", self.name)
+    }
+
+    fn machine_names(&self) -> Vec<String> {
+        match self.spec.replicas() {
+            1 => vec![self.name.clone()],
+            count => Vec::from_iter((1..=count).map(|number| format!("{}-{number}", self.name))),
+        }
+    }
+}
+
+/// Translates a project whose bind mounts are in `source`. An image is loaded unless `images` has it.
+///
+/// # Errors
+///
+/// One line that starts with the path of the first Compose file.
+pub fn translate(source: Source, project: Project, images: Images) -> Result<Config> {
+    let path = project.paths()[0].to_path_buf();
+    let here = std::env::current_dir().unwrap_or_default();
+    let shown = path.strip_prefix(here).unwrap_or(&path).display();
+    translate_project(source, project, images).map_err(|problem| format!("{shown}: {problem}"))
+}
+
+fn translate_project(source: Source, mut project: Project, images: Images) -> Result<Config> {
+    let file = File::deserialize(&project.config).map_err(|it| it.to_string())?;
+    let extension = Option::<Extension>::deserialize(&file.extension);
+    let extension = extension
+        .map_err(|it| format!("`x-sim`: {it}"))?
+        .unwrap_or_default();
+    let mut config = parse_system_keys(&extension)?;
+    config.path = project.paths()[0].into();
+    config.inputs = Inputs::new(source, config.directory());
+    config.images = images;
+    let hash = project.hash(&config.inputs);
+    config
+        .inputs
+        .record_constant("compose:project".into(), &hash);
+
+    let mut unused = Unused::default();
+    unused.check("", &file.others, &[])?;
+    let mut services = load_services(&file, &extension, &project, &mut config)?;
+    config.has_templates = services
+        .iter()
+        .any(|it| roles::has_templates(it, config.source()));
+    roles::assign(&mut services, &extension, config.source())?;
+    for index in 0..services.len() {
+        let service = &services[index];
+        let nodes = service::create_nodes(service, &services, &mut unused);
+        services[index].nodes = nodes.map_err(|it| service.blame(it))?;
+    }
+    network::connect(&mut services, &file, &mut unused)?;
+    mounts::mount(&mut services, &file, &mut config, &mut unused)?;
+    let all_faults = project.all_faults || extension.all_faults;
+    project.spares_servers = !all_faults && faults::is_for_antithesis(&services, &config);
+    faults::restrict(&mut services, project.spares_servers, &mut config)?;
+    project.summary = summarize(&services, &unused);
+
+    for service in services {
+        match service.role {
+            Role::Server => config.servers.extend(service.nodes),
+            Role::Client => config.clients.extend(service.nodes),
+            Role::Setup => config.setup.extend(service.nodes),
+            Role::Check => config.check = service.nodes.into_iter().next(),
+        }
+    }
+    config.ready = config.ready.or(default_readiness(&config));
+    config.validate().map_err(|it| format!("`x-sim`: {it}"))?;
+    config.assign_names()?;
+    let digests = config
+        .images
+        .iter()
+        .map(|(name, it)| (name.clone(), it.digest().into()));
+    project.images = digests.collect();
+    config.compose = Some(project);
+    Ok(config)
+}
+
+/// Parses the keys of `x-sim` that are top-level keys of a system file.
+fn parse_system_keys(extension: &Extension) -> Result<Config> {
+    if let Some(key) = REPLACED_KEYS
+        .iter()
+        .find(|it| extension.system.contains_key(**it))
+    {
+        return Err(format!(
+            "`x-sim`: `{key}` applies only to system files; use services and their mounts"
+        ));
+    }
+    Config::deserialize(&extension.system).map_err(|error| match error.to_string().split_once(", expected one of `server`") {
+        Some((unknown, _)) => format!(
+            "`x-sim`: {unknown}; use `servers`, `clients`, `setup`, `check`, `services`, `all_faults`, or a top-level key of a system file"
+        ),
+        None => format!("`x-sim`: {error}"),
+    })
+}
+
+/// Parses the services that have replicas, and loads their images.
+fn load_services(
+    file: &File,
+    extension: &Extension,
+    project: &Project,
+    config: &mut Config,
+) -> Result<Vec<Service>> {
+    let mut services = Vec::new();
+    for (name, value) in &file.services {
+        let at_service = |problem: String| format!("service `{name}`: {problem}");
+        let spec = model::Service::deserialize(value).map_err(|it| at_service(it.to_string()))?;
+        if spec.replicas() == 0 {
+            continue;
+        }
+        if spec.replicas() > SERVERS_MAX.max(CLIENTS_MAX) {
+            return Err(at_service(format!(
+                "there must be at most {CLIENTS_MAX} replicas"
+            )));
+        }
+        // This is the name that Compose gives to an image that it builds.
+        let image_name = spec
+            .image
+            .clone()
+            .unwrap_or(format!("{}-{name}", file.name));
+        let image = config.load_image(&image_name).map_err(|why| {
+            let mut problem = format!("image `{image_name}`: {why}");
+            if spec.build.is_some() {
+                let paths = project.paths().into_iter();
+                let files = String::from_iter(
+                    paths.map(|it| format!(" -f {}", quoted(&it.to_string_lossy()))),
+                );
+                problem += &format!("; `docker compose{files} build {name}` builds it");
+            }
+            at_service(problem)
+        })?;
+        services.push(Service {
+            name: name.clone(),
+            extension: extension.services.get(name).cloned().unwrap_or_default(),
+            spec,
+            image,
+            role: Role::Server,
+            nodes: Vec::new(),
+        });
+    }
+    Ok(services)
+}
+
+/// Few entry points survive a fault in their first start, so faults wait for it if they can.
+fn default_readiness(config: &Config) -> Option<Ready> {
+    if config.has_templates {
+        Some(Ready::SetupComplete)
+    } else {
+        config.has_health_commands().then_some(Ready::Health)
+    }
+}
+
+fn summarize(services: &[Service], unused: &Unused) -> Vec<String> {
+    let mut lines = Vec::new();
+    for (role, title) in [
+        (Role::Server, "servers"),
+        (Role::Client, "clients"),
+        (Role::Setup, "set-up"),
+        (Role::Check, "check"),
+    ] {
+        let nodes = services
+            .iter()
+            .filter(|it| it.role == role)
+            .flat_map(|it| &it.nodes);
+        let names = Vec::from_iter(nodes.map(|node| {
+            let exemption = if node.faults == Some(false) {
+                " (no faults)"
+            } else {
+                ""
+            };
+            format!("{}{exemption}", node.name.as_deref().unwrap_or_default())
+        }));
+        if !names.is_empty() {
+            lines.push(format!("{title:<10} {}", names.join(", ")));
+        }
+    }
+    if !unused.0.is_empty() {
+        let keys = Vec::from_iter(unused.0.iter().map(String::as_str)).join(", ");
+        lines.push(format!(
+            "{:<10} not applied in the simulator: {keys}",
+            "note"
+        ));
+    }
+    lines
+}

@@ -1,0 +1,306 @@
+//! The parts of Compose's normalised output that the simulator implements.
+//!
+//! Every struct collects its other keys, so that [`Unused`] can list or reject each of them.
+
+use crate::spec::wiring::Condition;
+use serde::Deserialize;
+use serde_json::{Map, Value};
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::Ipv4Addr;
+use std::path::PathBuf;
+
+pub(super) type Others = Map<String, Value>;
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub(super) struct File {
+    pub(super) name: String,
+    /// Each is parsed as a [`Service`] on its own, so that an error can name it.
+    pub(super) services: BTreeMap<String, Value>,
+    pub(super) networks: BTreeMap<String, Network>,
+    pub(super) volumes: BTreeMap<String, Volume>,
+    pub(super) secrets: BTreeMap<String, Secret>,
+    pub(super) configs: BTreeMap<String, Secret>,
+    #[serde(rename = "x-sim")]
+    pub(super) extension: Value,
+    #[serde(rename = "x-sim-variables")]
+    pub(super) variables: BTreeMap<String, String>,
+    #[serde(flatten)]
+    pub(super) others: Others,
+}
+
+/// The top-level `x-sim`.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub(super) struct Extension {
+    pub(super) servers: Vec<String>,
+    pub(super) clients: Vec<String>,
+    pub(super) setup: Vec<String>,
+    pub(super) check: Option<String>,
+    pub(super) all_faults: bool,
+    pub(super) services: BTreeMap<String, ServiceExtension>,
+    /// Top-level keys of a system file.
+    #[serde(flatten)]
+    pub(super) system: Others,
+}
+
+/// The keys of a system file's sections for which Compose has no equivalent.
+#[derive(Clone, Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub(super) struct ServiceExtension {
+    pub(super) faults: Option<bool>,
+    pub(super) leader: Option<String>,
+    pub(super) allow_panics: bool,
+    pub(super) wait: bool,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub(super) struct Service {
+    pub(super) image: Option<String>,
+    pub(super) build: Option<Value>,
+    pub(super) platform: Option<String>,
+    pub(super) entrypoint: Option<Vec<String>>,
+    pub(super) command: Option<Vec<String>>,
+    /// A variable without a value was not set when Compose ran.
+    pub(super) environment: BTreeMap<String, Option<String>>,
+    pub(super) user: Option<String>,
+    pub(super) working_dir: Option<String>,
+    pub(super) init: bool,
+    pub(super) security_opt: Vec<String>,
+    pub(super) stop_signal: Option<String>,
+    pub(super) stop_grace_period: Option<String>,
+    pub(super) restart: Option<String>,
+    pub(super) healthcheck: Healthcheck,
+    pub(super) depends_on: BTreeMap<String, DependsOn>,
+    pub(super) hostname: Option<String>,
+    pub(super) container_name: Option<String>,
+    pub(super) networks: BTreeMap<String, Option<Endpoint>>,
+    /// Each is `SERVICE` or `SERVICE:ALIAS`.
+    pub(super) links: Vec<String>,
+    /// Each is `NAME=ADDRESS`, or `NAME:ADDRESS` in older versions.
+    pub(super) extra_hosts: Vec<String>,
+    pub(super) volumes: Vec<ServiceVolume>,
+    /// Each is `PATH` or `PATH:OPTIONS`.
+    pub(super) tmpfs: Vec<String>,
+    pub(super) secrets: Vec<ServiceSecret>,
+    pub(super) configs: Vec<ServiceSecret>,
+    pub(super) scale: Option<usize>,
+    pub(super) deploy: Deploy,
+    pub(super) labels: BTreeMap<String, String>,
+    #[serde(flatten)]
+    pub(super) others: Others,
+}
+
+impl Service {
+    pub(super) fn replicas(&self) -> usize {
+        self.deploy.replicas.or(self.scale).unwrap_or(1)
+    }
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub(super) struct Healthcheck {
+    pub(super) test: Option<Vec<String>>,
+    pub(super) disable: bool,
+    #[serde(flatten)]
+    pub(super) others: Others,
+}
+
+#[derive(Deserialize)]
+pub(super) struct DependsOn {
+    pub(super) condition: Condition,
+    pub(super) required: Option<bool>,
+    #[serde(flatten)]
+    pub(super) others: Others,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub(super) struct Deploy {
+    pub(super) replicas: Option<usize>,
+    #[serde(flatten)]
+    pub(super) others: Others,
+}
+
+/// A service's connection to one network.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub(super) struct Endpoint {
+    pub(super) aliases: Vec<String>,
+    pub(super) ipv4_address: Option<Ipv4Addr>,
+    #[serde(flatten)]
+    pub(super) others: Others,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub(super) struct Network {
+    pub(super) driver: Option<String>,
+    pub(super) ipam: Ipam,
+    #[serde(flatten)]
+    pub(super) others: Others,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub(super) struct Ipam {
+    pub(super) config: Vec<Pool>,
+    #[serde(flatten)]
+    pub(super) others: Others,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub(super) struct Pool {
+    pub(super) subnet: Option<String>,
+    pub(super) ip_range: Option<String>,
+    #[serde(flatten)]
+    pub(super) others: Others,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub(super) struct Volume {
+    pub(super) name: Option<String>,
+    pub(super) driver: Option<String>,
+    #[serde(flatten)]
+    pub(super) others: Others,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub(super) struct ServiceVolume {
+    #[serde(rename = "type")]
+    pub(super) kind: String,
+    /// `None` for an anonymous volume or a tmpfs.
+    pub(super) source: Option<String>,
+    pub(super) target: String,
+    pub(super) read_only: bool,
+    /// Present if the short syntax was used.
+    pub(super) bind: Option<BindOptions>,
+    pub(super) volume: VolumeOptions,
+    pub(super) tmpfs: TmpfsOptions,
+    #[serde(flatten)]
+    pub(super) others: Others,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub(super) struct BindOptions {
+    pub(super) create_host_path: Option<bool>,
+    #[serde(flatten)]
+    pub(super) others: Others,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub(super) struct VolumeOptions {
+    pub(super) nocopy: bool,
+    #[serde(flatten)]
+    pub(super) others: Others,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub(super) struct TmpfsOptions {
+    pub(super) mode: Option<Mode>,
+    #[serde(flatten)]
+    pub(super) others: Others,
+}
+
+/// A secret or a config.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub(super) struct Secret {
+    pub(super) file: Option<PathBuf>,
+    pub(super) environment: Option<String>,
+    pub(super) content: Option<String>,
+    #[serde(flatten)]
+    pub(super) others: Others,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub(super) struct ServiceSecret {
+    pub(super) source: String,
+    pub(super) target: Option<String>,
+    pub(super) uid: Option<String>,
+    pub(super) gid: Option<String>,
+    pub(super) mode: Option<Mode>,
+    #[serde(flatten)]
+    pub(super) others: Others,
+}
+
+/// Permission bits, whose form depends on the version of Compose.
+#[derive(Deserialize)]
+#[serde(untagged)]
+pub(super) enum Mode {
+    Number(u32),
+    Octal(String),
+}
+
+impl Mode {
+    pub(super) fn bits(&self) -> Result<u32, String> {
+        match self {
+            Mode::Number(bits) => Ok(*bits),
+            Mode::Octal(text) => u32::from_str_radix(text.trim_start_matches("0o"), 8)
+                .map_err(|_| format!("`{text}` is not an octal mode")),
+        }
+    }
+}
+
+/// The keys that a project sets, and that have no effect in the simulator.
+#[derive(Default)]
+pub(super) struct Unused(pub(super) BTreeSet<String>);
+
+impl Unused {
+    pub(super) fn add(&mut self, what: &str) {
+        self.0.insert(what.into());
+    }
+
+    /// Lists the keys that are `harmless`, and rejects any other. `prefix` is the path of the object.
+    /// A key whose value is empty or `false` asks for nothing.
+    pub(super) fn check(
+        &mut self,
+        prefix: &str,
+        others: &Others,
+        harmless: &[&str],
+    ) -> Result<(), String> {
+        let mut rejected = Vec::new();
+        for (key, value) in others {
+            // Compose gives every volume, network and secret a name, which only the engine uses.
+            if is_unset(value) || key == "name" || key.starts_with("x-") {
+                continue;
+            }
+            if harmless.contains(&key.as_str()) {
+                self.add(&format!("{prefix}{key}"));
+            } else {
+                rejected.push(format!("{prefix}{key}"));
+            }
+        }
+        match &rejected[..] {
+            [] => Ok(()),
+            [key] => Err(unsupported(key)),
+            keys => Err(format!(
+                "`{}` are not simulated; remove them, or set them to `!reset null` in a second Compose file",
+                keys.join("`, `")
+            )),
+        }
+    }
+}
+
+pub(super) fn unsupported(what: &str) -> String {
+    format!(
+        "`{what}` is not simulated; remove it, or set it to `!reset null` in a second Compose file"
+    )
+}
+
+fn is_unset(value: &Value) -> bool {
+    match value {
+        Value::Null | Value::Bool(false) => true,
+        Value::Array(items) => items.is_empty(),
+        Value::Object(object) => object.values().all(is_unset),
+        Value::Bool(true) | Value::Number(_) | Value::String(_) => false,
+    }
+}

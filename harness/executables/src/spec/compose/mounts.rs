@@ -1,0 +1,522 @@
+//! Translates volumes, bind mounts, secrets and configs. Each becomes a volume of the run, which is
+//! on the disk of a server if that server alone among the servers can write it.
+
+use super::model::{File, Mode, Secret, ServiceSecret, ServiceVolume, Unused, unsupported};
+use super::roles::Role;
+use super::{Result, Service};
+use crate::spec::config::Config;
+use crate::spec::image::SDK_LIBRARY;
+use crate::spec::wiring::{Mount, MountSource};
+use gamekeeper_linux::fs::{Origin, Owner, below};
+use gamekeeper_linux::source::{Metadata, Source};
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::ErrorKind;
+use std::path::{Path, PathBuf};
+
+const TMPFS_MODE: u32 = 0o1777;
+const SECRET_MODE: u32 = 0o444;
+/// The host's directories that describe or control the real machine.
+const HOST_INTERFACES: [&str; 3] = ["/dev", "/proc", "/sys"];
+
+/// A replica, as the indices of its service and of its node.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Replica {
+    service: usize,
+    node: usize,
+}
+
+/// Identifies what is mounted. Mounts with equal keys show the same files.
+#[derive(Clone, PartialEq)]
+enum Key {
+    Named(String),
+    Bind(PathBuf),
+    /// An anonymous volume, or the text of a secret.
+    Private(Replica, PathBuf),
+}
+
+#[derive(Clone)]
+enum Contents {
+    /// Docker fills a new volume from the image, unless `nocopy` is set.
+    Image,
+    Nothing,
+    Host {
+        may_create: bool,
+    },
+    Text(Origin),
+}
+
+/// One mount of a volume.
+#[derive(Clone)]
+struct Use {
+    key: Key,
+    /// The part of the volume that is mounted, relative to its root.
+    path: PathBuf,
+    replica: Replica,
+    target: PathBuf,
+    is_read_only: bool,
+    contents: Contents,
+}
+
+/// Collects the mounts of one replica.
+struct Collector<'a> {
+    file: &'a File,
+    unused: &'a mut Unused,
+    replica: Replica,
+    uses: &'a mut Vec<Use>,
+    tmpfs: Vec<Mount>,
+}
+
+pub(super) fn mount(
+    services: &mut [Service],
+    file: &File,
+    config: &mut Config,
+    unused: &mut Unused,
+) -> Result<()> {
+    check_definitions(file, unused)?;
+    let mut uses = Vec::new();
+    for (index, service) in services.iter_mut().enumerate() {
+        for node in 0..service.nodes.len() {
+            let collector = Collector {
+                file,
+                unused,
+                replica: Replica {
+                    service: index,
+                    node,
+                },
+                uses: &mut uses,
+                tmpfs: Vec::new(),
+            };
+            service.nodes[node].wiring.mounts =
+                collector.collect(service).map_err(|it| service.blame(it))?;
+        }
+    }
+    resolve_binds(&mut uses, services, config)?;
+    merge_nested_binds(&mut uses, services);
+    add_nested_mounts(&mut uses);
+    // The order of the volumes must not depend on paths, which differ between checkouts.
+    while let Some(key) = uses.first().map(|it| it.key.clone()) {
+        let group = Vec::from_iter(uses.extract_if(.., |it| it.key == key));
+        add_volume(&group, services, config)?;
+    }
+    for node in services.iter_mut().flat_map(|it| &mut it.nodes) {
+        let mounts = &mut node.wiring.mounts;
+        mounts.sort_by_key(|it| Path::new(&it.target).components().count());
+    }
+    Ok(())
+}
+
+fn check_definitions(file: &File, unused: &mut Unused) -> Result<()> {
+    for volume in file.volumes.values() {
+        if volume.driver.as_ref().is_some_and(|it| it != "local") {
+            return Err(unsupported("volumes.driver"));
+        }
+        unused.check("volumes.", &volume.others, &["labels"])?;
+    }
+    for (prefix, section) in [("secrets.", &file.secrets), ("configs.", &file.configs)] {
+        for secret in section.values() {
+            unused.check(prefix, &secret.others, &["labels"])?;
+        }
+    }
+    Ok(())
+}
+
+impl Collector<'_> {
+    /// Adds the uses of volumes, and returns the other mounts.
+    fn collect(mut self, service: &Service) -> Result<Vec<Mount>> {
+        let spec = &service.spec;
+        spec.volumes.iter().try_for_each(|it| self.add_volume(it))?;
+        for entry in &spec.tmpfs {
+            let (target, options) = entry.split_once(':').unwrap_or((entry, ""));
+            let mut mode = TMPFS_MODE;
+            for option in options.split(',').filter(|it| !it.is_empty()) {
+                match option.split_once('=').unwrap_or((option, "")) {
+                    ("mode", octal) => mode = Mode::Octal(octal.into()).bits()?,
+                    ("rw" | "exec", _) => {}
+                    (name @ ("size" | "noexec" | "nosuid" | "nodev"), _) => {
+                        self.unused.add(&format!("tmpfs.{name}"))
+                    }
+                    (name, _) => return Err(unsupported(&format!("tmpfs.{name}"))),
+                }
+            }
+            self.add_tmpfs(target, mode)?;
+        }
+        for secret in &spec.secrets {
+            self.add_secret(secret, &self.file.secrets, "/run/secrets")?;
+        }
+        for secret in &spec.configs {
+            self.add_secret(secret, &self.file.configs, "/")?;
+        }
+        // Docker creates an anonymous volume for each `VOLUME` of the image that is not mounted.
+        for path in service.image.directories().skip(1) {
+            let target = parse_target(&path)?;
+            let mut volumes = self.uses.iter().filter(|it| it.replica == self.replica);
+            let is_tmpfs = self.tmpfs.iter().any(|it| target == Path::new(&it.target));
+            if !is_tmpfs && !volumes.any(|it| it.target == target) {
+                let key = Key::Private(self.replica, target.clone());
+                self.add_use(key, target, false, Contents::Image);
+            }
+        }
+        Ok(self.tmpfs)
+    }
+
+    fn add_tmpfs(&mut self, target: &str, mode: u32) -> Result<()> {
+        self.tmpfs.push(Mount {
+            target: parse_target(target)?.display().to_string(),
+            source: MountSource::Tmpfs { mode },
+        });
+        Ok(())
+    }
+
+    fn add_use(&mut self, key: Key, target: PathBuf, is_read_only: bool, contents: Contents) {
+        if target == Path::new(SDK_LIBRARY) {
+            return self.unused.add(&format!("the mount of {SDK_LIBRARY}"));
+        }
+        self.uses.push(Use {
+            key,
+            path: PathBuf::new(),
+            replica: self.replica,
+            target,
+            is_read_only,
+            contents,
+        });
+    }
+
+    fn add_volume(&mut self, mount: &ServiceVolume) -> Result<()> {
+        self.unused
+            .check("volumes.", &mount.others, &["consistency"])?;
+        self.unused
+            .check("volumes.volume.", &mount.volume.others, &["labels"])?;
+        self.unused
+            .check("volumes.tmpfs.", &mount.tmpfs.others, &["size"])?;
+        if let Some(bind) = &mount.bind {
+            self.unused
+                .check("volumes.bind.", &bind.others, &["selinux", "propagation"])?;
+        }
+        let target = parse_target(&mount.target)?;
+        let initial = if mount.volume.nocopy {
+            Contents::Nothing
+        } else {
+            Contents::Image
+        };
+        let (key, contents) = match (mount.kind.as_str(), &mount.source) {
+            ("tmpfs", _) if !mount.read_only => {
+                let mode = mount
+                    .tmpfs
+                    .mode
+                    .as_ref()
+                    .map_or(Ok(TMPFS_MODE), Mode::bits)?;
+                return self.add_tmpfs(&mount.target, mode);
+            }
+            ("bind", Some(path)) => {
+                let may_create = mount
+                    .bind
+                    .as_ref()
+                    .is_some_and(|it| it.create_host_path != Some(false));
+                (Key::Bind(path.into()), Contents::Host { may_create })
+            }
+            ("volume", Some(name)) => {
+                let defined = self.file.volumes.get(name).and_then(|it| it.name.as_ref());
+                (Key::Named(defined.unwrap_or(name).clone()), initial)
+            }
+            ("volume", None) => (Key::Private(self.replica, target.clone()), initial),
+            (kind, _) => return Err(unsupported(&format!("type: {kind}"))),
+        };
+        self.add_use(key, target, mount.read_only, contents);
+        Ok(())
+    }
+
+    fn add_secret(
+        &mut self,
+        mount: &ServiceSecret,
+        defined: &BTreeMap<String, Secret>,
+        directory: &str,
+    ) -> Result<()> {
+        self.unused.check("secrets.", &mount.others, &[])?;
+        let name = &mount.source;
+        let secret = defined
+            .get(name)
+            .ok_or(format!("`{name}` is not defined"))?;
+        let target = Path::new(directory).join(mount.target.as_ref().unwrap_or(name));
+        let target = parse_target(&target.to_string_lossy())?;
+        if let Some(path) = &secret.file {
+            // Compose does not apply these to a file either.
+            if mount.uid.is_some() || mount.gid.is_some() || mount.mode.is_some() {
+                self.unused.add("the owner and mode of secrets from files");
+            }
+            self.add_use(
+                Key::Bind(path.clone()),
+                target,
+                true,
+                Contents::Host { may_create: false },
+            );
+            return Ok(());
+        }
+        let variable = secret
+            .environment
+            .as_ref()
+            .and_then(|it| self.file.variables.get(it));
+        let id = |text: &Option<String>| {
+            let text = text.as_deref().unwrap_or("0");
+            text.parse()
+                .map_err(|_| format!("`{name}`: the id `{text}` must be a number"))
+        };
+        let origin = Origin::Text {
+            text: variable
+                .or(secret.content.as_ref())
+                .cloned()
+                .unwrap_or_default(),
+            mode: mount.mode.as_ref().map_or(Ok(SECRET_MODE), Mode::bits)?,
+            owner: Owner {
+                user: id(&mount.uid)?,
+                group: id(&mount.gid)?,
+            },
+        };
+        self.add_use(
+            Key::Private(self.replica, target.clone()),
+            target,
+            true,
+            Contents::Text(origin),
+        );
+        Ok(())
+    }
+}
+
+fn parse_target(text: &str) -> Result<PathBuf> {
+    let target = below("/".as_ref(), text.as_ref());
+    if text.starts_with('/') && target.file_name().is_some() {
+        Ok(target)
+    } else {
+        Err(format!(
+            "cannot mount anything at `{text}`; use an absolute path below /"
+        ))
+    }
+}
+
+impl Use {
+    /// The real path that a bind mount shows.
+    fn real_path(&self) -> Option<PathBuf> {
+        match &self.key {
+            Key::Bind(root) => Some(root.join(&self.path).components().collect()),
+            Key::Named(_) | Key::Private(..) => None,
+        }
+    }
+}
+
+fn writers<'a>(uses: &'a [Use], key: &'a Key) -> impl Iterator<Item = Replica> + 'a {
+    let writable = uses
+        .iter()
+        .filter(move |it| it.key == *key && !it.is_read_only);
+    writable.map(|it| it.replica)
+}
+
+/// Gives each bind mount the canonical path of its source, and checks that it can be mounted.
+fn resolve_binds(uses: &mut [Use], services: &[Service], config: &mut Config) -> Result<()> {
+    for it in uses.iter_mut() {
+        if let Key::Bind(path) = &mut it.key {
+            config.inputs.record(path);
+            *path = canonicalize(config.source(), path);
+        }
+    }
+    for it in uses.iter() {
+        let (Key::Bind(path), Contents::Host { may_create }) = (&it.key, &it.contents) else {
+            continue;
+        };
+        // Docker creates a missing directory. If nothing can fill it, its name is misspelled.
+        let can_fill = |other: &Use| {
+            let related = other
+                .real_path()
+                .filter(|other| path.starts_with(other) || other.starts_with(path));
+            related.is_some() && !other.is_read_only
+        };
+        check_bind(
+            path,
+            *may_create && uses.iter().any(can_fill),
+            config.source(),
+        )
+        .map_err(|problem| services[it.replica.service].blame(problem))?;
+    }
+    Ok(())
+}
+
+/// Resolves the symbolic links in the part of a path that exists.
+fn canonicalize(source: &Source, path: &Path) -> PathBuf {
+    match (
+        source.canonicalize(path),
+        path.parent().zip(path.file_name()),
+    ) {
+        (Ok(real), _) => real,
+        (Err(_), Some((parent, name))) => canonicalize(source, parent).join(name),
+        (Err(_), None) => path.into(),
+    }
+}
+
+fn check_bind(path: &Path, may_be_missing: bool, source: &Source) -> Result<()> {
+    // A project may keep ordinary files in /dev/shm.
+    let is_interface = HOST_INTERFACES.iter().any(|it| path.starts_with(it))
+        && !path.parent().is_some_and(|it| it.starts_with("/dev/shm"));
+    let metadata = source.metadata(path);
+    let is_special = match &metadata {
+        Ok(metadata) => *metadata == Metadata::Special,
+        Err(_) => path.extension().is_some_and(|it| it == "sock"),
+    };
+    let shown = path.display();
+    match metadata {
+        _ if is_interface || is_special => Err(format!(
+            "{shown} is a socket, a device or a kernel interface of the host, which no machine can reach; remove its mount"
+        )),
+        Ok(_) => Ok(()),
+        Err(error) if may_be_missing && error.kind() == ErrorKind::NotFound => Ok(()),
+        Err(error) => Err(format!(
+            "cannot mount {shown}: {error}; create it, or remove its mount"
+        )),
+    }
+}
+
+/// Makes a bind mount a part of the writable one that contains it. It stays a volume of its own if
+/// a further server writes it, so that it is on that server's disk.
+fn merge_nested_binds(uses: &mut [Use], services: &[Service]) {
+    // An outer path precedes the paths within it.
+    for path in BTreeSet::from_iter(uses.iter().filter_map(Use::real_path)) {
+        let inner = Key::Bind(path.clone());
+        let mut above = path.ancestors().skip(1);
+        let Some(root) = above.find(|root| uses.iter().any(|it| it.key == Key::Bind(root.into())))
+        else {
+            continue;
+        };
+        let outer = Key::Bind(root.into());
+        let outer_writers = Vec::from_iter(writers(uses, &outer));
+        let is_further_server =
+            |it: Replica| services[it.service].role == Role::Server && !outer_writers.contains(&it);
+        if outer_writers.is_empty() || writers(uses, &inner).any(is_further_server) {
+            continue;
+        }
+        for it in uses.iter_mut().filter(|it| it.key == inner) {
+            it.key = outer.clone();
+            it.path = path
+                .strip_prefix(root)
+                .expect("the root is an ancestor")
+                .into();
+        }
+    }
+}
+
+/// Mounts each remaining writable volume also within the bind mounts that contain its path. A
+/// checker often mounts the parent of the servers' data directories.
+fn add_nested_mounts(uses: &mut Vec<Use>) {
+    let declared = uses.clone();
+    for outer in &declared {
+        for inner in declared.iter().filter(|it| !it.is_read_only) {
+            let (Some(above), Key::Bind(root)) = (outer.real_path(), &inner.key) else {
+                continue;
+            };
+            let Some(relative) = root.strip_prefix(&above).ok().filter(|_| *root != above) else {
+                continue;
+            };
+            let target = outer.target.join(relative);
+            let is_taken = |other: &Use| {
+                other.replica == outer.replica
+                    && target.starts_with(&other.target)
+                    && !outer.target.starts_with(&other.target)
+            };
+            let is_added = |other: &Use| other.replica == outer.replica && other.target == target;
+            if !declared.iter().any(is_taken) && !uses.iter().any(is_added) {
+                uses.push(Use {
+                    key: inner.key.clone(),
+                    path: PathBuf::new(),
+                    target,
+                    ..outer.clone()
+                });
+            }
+        }
+    }
+}
+
+/// Creates the volume that all of `uses` mount.
+fn add_volume(uses: &[Use], services: &mut [Service], config: &mut Config) -> Result<()> {
+    let index = u16::try_from(config.volumes.len()).or(Err("there are too many mounts"))?;
+    config
+        .volumes
+        .push(choose_origin(uses, services, config.source()));
+    for it in uses {
+        let node = &mut services[it.replica.service].nodes[it.replica.node];
+        node.wiring.mounts.push(Mount {
+            target: it.target.display().to_string(),
+            source: MountSource::Volume {
+                index,
+                path: it.path.clone(),
+                is_read_only: it.is_read_only,
+            },
+        });
+        // The kernel knows the volume of a file, but not the mount through which it was reached.
+        if it.is_read_only && writers(uses, &it.key).any(|writer| writer == it.replica) {
+            config.notes.push(format!(
+                "{} can write {} despite `:ro`, because it also has a writable mount of that volume",
+                node.name.as_deref().unwrap_or_default(),
+                it.target.display()
+            ));
+        }
+    }
+    let is_server = |it: &Replica| services[it.service].role == Role::Server;
+    let servers = BTreeSet::from_iter(writers(uses, &uses[0].key).filter(is_server));
+    config.has_shared_disk |=
+        servers.len() == 1 && uses.iter().any(|it| !servers.contains(&it.replica));
+    match Vec::from_iter(servers)[..] {
+        [] => {}
+        [server] => services[server.service].nodes[server.node]
+            .wiring
+            .stored_volumes
+            .push(index),
+        ref several => {
+            let names = several
+                .iter()
+                .filter_map(|it| services[it.service].nodes[it.node].name.as_deref());
+            config.notes.push(format!(
+                "{} is writable by the servers {}, so it loses nothing and has no disk faults",
+                uses[0].target.display(),
+                Vec::from_iter(names).join(", ")
+            ));
+        }
+    }
+    Ok(())
+}
+
+fn choose_origin(uses: &[Use], services: &[Service], source: &Source) -> Origin {
+    if let Key::Bind(path) = &uses[0].key {
+        return bind_origin(path, uses, services, source);
+    }
+    let mut directories = Vec::new();
+    for it in uses {
+        let image = &services[it.replica.service].image;
+        let files = image.files();
+        match &it.contents {
+            Contents::Text(origin) => return origin.clone(),
+            Contents::Image => {
+                let id = files.find_id(&it.target.to_string_lossy());
+                if let Some((id, entries)) = id.zip(id.and_then(|id| files.entries(id))) {
+                    directories.push((entries.is_empty(), Origin::Image(image.clone(), id)));
+                }
+            }
+            Contents::Nothing | Contents::Host { .. } => {}
+        }
+    }
+    // Docker copies for as long as the volume is empty.
+    let first = directories
+        .into_iter()
+        .min_by_key(|(is_empty, _)| *is_empty);
+    first.map_or(Origin::Empty(Owner::ROOT), |(_, origin)| origin)
+}
+
+fn bind_origin(path: &Path, uses: &[Use], services: &[Service], source: &Source) -> Origin {
+    // Real owners differ between hosts, so the files go to a user who is meant to write them.
+    let container = |it: Replica| services[it.service].nodes[it.node].container.as_ref();
+    let containers = writers(uses, &uses[0].key).filter_map(container);
+    let mut owners = containers.map(|it| it.process.owner);
+    let owner = owners.find(|it| it.user != 0).unwrap_or_default();
+    match source.metadata(path) {
+        Ok(_) => Origin::Host {
+            path: path.into(),
+            owner,
+        },
+        Err(_) => Origin::Empty(owner),
+    }
+}

@@ -1,0 +1,286 @@
+//! Resolves Compose files with Compose itself, and stores the result for replays.
+
+use crate::spec::container::{ContainerImage, Images};
+use gamekeeper_linux::inputs::{Inputs, hash_text};
+use gamekeeper_linux::source::Source;
+use gamekeeper_reports::cli::print_error;
+use gamekeeper_reports::rundir::{COMPOSE_PROJECT, RunDir};
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value, json};
+use std::collections::BTreeMap;
+use std::io::Write;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Output};
+use std::sync::Arc;
+
+const COMMANDS: [&[&str]; 2] = [&["docker", "compose"], &["docker-compose"]];
+/// The key under which Compose is asked for the values of variables that hold secrets.
+const VARIABLES: &str = "x-sim-variables";
+/// The sections whose entries have a `name` that starts with that of the project.
+const NAMED_SECTIONS: [&str; 4] = ["volumes", "networks", "secrets", "configs"];
+
+pub fn is_compose_file(path: &Path) -> bool {
+    path.extension()
+        .is_some_and(|it| it == "yaml" || it == "yml")
+}
+
+/// Merged Compose files, in which all variables have been replaced. It may hold passwords.
+#[derive(Clone, Serialize, Deserialize)]
+pub struct Project {
+    /// Relative paths refer to the directory of the first file.
+    files: Vec<PathBuf>,
+    /// Whether the command line had `--all-faults`.
+    pub all_faults: bool,
+    /// The digests of the images, by name. The translation sets them.
+    pub(super) images: BTreeMap<String, String>,
+    /// The output of `docker compose config`, in which `$$` has become `$`.
+    pub(super) config: Value,
+    /// The lines that show the user what the translation has decided.
+    #[serde(skip)]
+    pub summary: Vec<String>,
+    /// Whether the translation has turned kills and disk faults off.
+    #[serde(skip)]
+    pub spares_servers: bool,
+}
+
+impl Project {
+    /// Runs Compose, which needs no engine for this.
+    ///
+    /// # Errors
+    ///
+    /// One line, if a file is invalid or Compose is not installed.
+    pub fn resolve(paths: &[PathBuf], all_faults: bool) -> Result<Project, String> {
+        let files = locate_files(paths)?;
+        let config = Compose::find().and_then(|compose| compose.resolve(&files));
+        Ok(Project {
+            config: config.map_err(|why| format!("{}: {why}", paths[0].display()))?,
+            files,
+            all_faults,
+            images: BTreeMap::new(),
+            summary: Vec::new(),
+            spares_servers: false,
+        })
+    }
+
+    /// Reads the project of a run directory or an archive, if it has one.
+    pub fn read(run: &Path) -> Result<Option<Project>, String> {
+        let Some(text) = RunDir::open(run)?.optional_text(COMPOSE_PROJECT) else {
+            return Ok(None);
+        };
+        let project = serde_json::from_str::<Project>(&text).ok();
+        let project = project.filter(|it| !it.files.is_empty());
+        project.map(Some).ok_or_else(|| {
+            let path = run.join(COMPOSE_PROJECT);
+            format!(
+                "{}: the file is corrupt; remove it, and specify the Compose files with --system",
+                path.display()
+            )
+        })
+    }
+
+    pub fn to_json(&self) -> Vec<u8> {
+        serde_json::to_vec_pretty(self).expect("the paths are UTF-8")
+    }
+
+    pub fn paths(&self) -> Vec<&Path> {
+        self.files.iter().map(PathBuf::as_path).collect()
+    }
+
+    /// Makes the paths of bind mounts and secrets follow the first file to its new `path`.
+    pub fn moved_to(mut self, path: &Path, source: &Source) -> Project {
+        let old = self.files[0].clone();
+        let relocate = |text: &str| {
+            let pairs = old.ancestors().zip(path.ancestors()).skip(1);
+            let mut candidates = pairs.filter_map(|(old, new)| {
+                let relative = Path::new(text).strip_prefix(old).ok()?;
+                Some((old, new.join(relative).components().collect::<PathBuf>()))
+            });
+            // A path outside the project's directory may have been absolute in the Compose file.
+            match candidates.next() {
+                Some((base, moved))
+                    if Some(base) == old.parent()
+                        || base.parent().is_some() && source.metadata(&moved).is_ok() =>
+                {
+                    moved.display().to_string()
+                }
+                _ => text.into(),
+            }
+        };
+        map_host_paths(&mut self.config, relocate);
+        self.files[0] = path.into();
+        self
+    }
+
+    /// Returns the recorded images that are in the cache, even if their names have been reused.
+    pub fn cached_images(&self) -> Images {
+        let find = |(name, digest): (&String, &String)| {
+            Some((name.clone(), Arc::new(ContainerImage::find_cached(digest)?)))
+        };
+        self.images.iter().filter_map(find).collect()
+    }
+
+    /// Hashes what a run depends on. The result is the same in every checkout.
+    pub(super) fn hash(&self, inputs: &Inputs) -> String {
+        let mut config = self.config.clone();
+        map_host_paths(&mut config, |path| inputs.name_of(path.as_ref()));
+        remove(&mut config, "name");
+        entries(&mut config, "services").for_each(|it| remove(it, "build"));
+        for section in NAMED_SECTIONS {
+            entries(&mut config, section).for_each(|it| remove(it, "name"));
+        }
+        hash_text(&format!("{config} {}", self.all_faults))
+    }
+}
+
+fn remove(object: &mut Value, key: &str) {
+    object.as_object_mut().map(|it| it.remove(key));
+}
+
+/// Returns the values of the object under `key`.
+fn entries<'a>(object: &'a mut Value, key: &str) -> impl Iterator<Item = &'a mut Value> {
+    let section = object.get_mut(key).and_then(Value::as_object_mut);
+    section.into_iter().flat_map(Map::values_mut)
+}
+
+/// Changes each path of a real file.
+fn map_host_paths(config: &mut Value, change: impl Fn(&str) -> String) {
+    let apply = |value: Option<&mut Value>| {
+        if let Some(Value::String(path)) = value {
+            *path = change(path);
+        }
+    };
+    for service in entries(config, "services") {
+        let mounts = service.get_mut("volumes").and_then(Value::as_array_mut);
+        let binds = mounts
+            .into_iter()
+            .flatten()
+            .filter(|it| it["type"] == "bind");
+        binds.for_each(|it| apply(it.get_mut("source")));
+    }
+    for section in ["secrets", "configs"] {
+        entries(config, section).for_each(|it| apply(it.get_mut("file")));
+    }
+}
+
+fn locate_files(paths: &[PathBuf]) -> Result<Vec<PathBuf>, String> {
+    let read = |path: &PathBuf| {
+        let at_path = |why: String| format!("{}: {why}", path.display());
+        if !is_compose_file(path) {
+            return Err(at_path(
+                "only Compose files can be merged; remove this --system".into(),
+            ));
+        }
+        std::fs::metadata(path).map_err(|it| at_path(it.to_string()))?;
+        // Compose uses the directory of a symbolic link, and not that of its target.
+        let directory =
+            std::path::absolute(path).and_then(|it| it.with_file_name("").canonicalize());
+        let directory = directory.map_err(|it| at_path(it.to_string()))?;
+        let path = directory.join(path.file_name().unwrap_or_default());
+        match path.to_str() {
+            Some(_) => Ok(path),
+            None => Err(at_path("the path is not UTF-8; move the project".into())),
+        }
+    };
+    paths.iter().map(read).collect()
+}
+
+/// The words that start Compose 2 or later.
+struct Compose(&'static [&'static str]);
+
+impl Compose {
+    fn find() -> Result<Compose, String> {
+        let is_usable = |compose: &Compose| {
+            let output = compose.command().args(["version", "--short"]).output();
+            output.is_ok_and(|it| it.status.success() && !it.stdout.starts_with(b"1."))
+        };
+        COMMANDS.map(Compose).into_iter().find(is_usable).ok_or_else(|| {
+            "a Compose file needs `docker compose`, or `docker-compose` 2 or later; install either, \
+             for example from conda-forge, and no engine"
+                .into()
+        })
+    }
+
+    fn command(&self) -> Command {
+        let mut command = Command::new(self.0[0]);
+        command.args(&self.0[1..]);
+        command
+    }
+
+    /// Runs `config`. An error has Compose's own message.
+    fn print(&self, paths: &[&Path], format: &str) -> Result<Output, String> {
+        let mut command = self.command();
+        for path in paths {
+            command.arg("--file").arg(path);
+        }
+        let name = self.0.join(" ");
+        let output = command.args(["config", "--format", format]).output();
+        let output = output.map_err(|error| format!("cannot run `{name}`: {error}"))?;
+        if output.status.success() {
+            return Ok(output);
+        }
+        let message = String::from_utf8_lossy(&output.stderr);
+        let message = Vec::from_iter(message.lines().map(str::trim)).join(" ");
+        Err(format!("`{name} config` has failed: {message}"))
+    }
+
+    fn resolve(&self, files: &[PathBuf]) -> Result<Value, String> {
+        let paths = Vec::from_iter(files.iter().map(PathBuf::as_path));
+        let output = self.print(&paths, "json")?;
+        // Compose warns about variables that are not set.
+        String::from_utf8_lossy(&output.stderr)
+            .lines()
+            .for_each(print_error);
+        let mut config = parse(&output)?;
+        // The JSON omits the extensions of services, so only the YAML can show a misplaced one.
+        let yaml = self.print(&paths, "yaml")?.stdout;
+        if String::from_utf8_lossy(&yaml)
+            .lines()
+            .any(|it| it.starts_with("    x-sim:"))
+        {
+            return Err(
+                "Compose does not pass on the `x-sim` of a service; move its keys to \
+                        `services.NAME` in the top-level `x-sim`"
+                    .into(),
+            );
+        }
+        let variables = secret_variables(&mut config);
+        if !variables.is_empty() {
+            config[VARIABLES] = self.interpolate(&paths, &variables)?;
+        }
+        Ok(config)
+    }
+
+    /// Returns the values of variables. Compose has to supply them, because `.env` may define them.
+    fn interpolate(&self, paths: &[&Path], variables: &[String]) -> Result<Value, String> {
+        let reference = |name: &String| {
+            (
+                name.clone(),
+                json!(format!("${{{name}?a secret needs it}}")),
+            )
+        };
+        let request = json!({VARIABLES: Map::from_iter(variables.iter().map(reference))});
+        let temporary_error = |error| format!("cannot write a temporary file: {error}; set TMPDIR");
+        let mut file = tempfile::NamedTempFile::with_suffix(".yaml").map_err(temporary_error)?;
+        write!(file, "{request}").map_err(temporary_error)?;
+        let output = self.print(&[paths, &[file.path()]].concat(), "json")?;
+        Ok(parse(&output)?[VARIABLES].take())
+    }
+}
+
+/// Returns the variables from which secrets and configs take their contents.
+fn secret_variables(config: &mut Value) -> Vec<String> {
+    let mut variables = Vec::new();
+    for section in ["secrets", "configs"] {
+        let names = entries(config, section).filter_map(|it| it.get("environment")?.as_str());
+        variables.extend(names.map(String::from));
+    }
+    variables
+}
+
+/// Parses the output of `config`, which doubles each `$` so that it could be read again.
+fn parse(output: &Output) -> Result<Value, String> {
+    let text = String::from_utf8_lossy(&output.stdout).replace("$$", "$");
+    let object: Map<_, _> = serde_json::from_str(&text)
+        .map_err(|error| format!("Compose has printed invalid JSON ({error}); update Compose"))?;
+    Ok(object.into())
+}

@@ -1,0 +1,268 @@
+//! Translates the keys of a service that concern its processes.
+
+use super::model::Unused;
+use super::roles::Role;
+use super::{Result, Service};
+use crate::spec::command::Command;
+use crate::spec::config::Node;
+use crate::spec::container::{self, parse_signal};
+use crate::spec::wiring::{Condition, Dependency};
+use jiff::SignedDuration;
+use std::collections::BTreeMap;
+
+/// The keys that concern only the host, or resources that are not simulated.
+const HARMLESS: [&str; 31] = [
+    "annotations",
+    "attach",
+    "blkio_config",
+    "cpu_count",
+    "cpu_percent",
+    "cpu_period",
+    "cpu_quota",
+    "cpu_rt_period",
+    "cpu_rt_runtime",
+    "cpu_shares",
+    "cpus",
+    "cpuset",
+    "develop",
+    "expose",
+    "label_file",
+    "logging",
+    "mem_limit",
+    "mem_reservation",
+    "mem_swappiness",
+    "memswap_limit",
+    "oom_kill_disable",
+    "oom_score_adj",
+    "pids_limit",
+    "ports",
+    "profiles",
+    "pull_policy",
+    "pull_refresh_after",
+    "shm_size",
+    "storage_opt",
+    "ulimits",
+    "env_file",
+];
+const HEALTH_TIMING: [&str; 5] = [
+    "interval",
+    "timeout",
+    "retries",
+    "start_period",
+    "start_interval",
+];
+/// A service's own values would send its assertions to a file that is never checked.
+const SDK_VARIABLES: [&str; 2] = ["ANTITHESIS_OUTPUT_DIR", "ANTITHESIS_SDK_LOCAL_OUTPUT"];
+const NO_NEW_PRIVILEGES: [&str; 3] = [
+    "no-new-privileges",
+    "no-new-privileges:true",
+    "no-new-privileges=true",
+];
+pub(super) const HOSTNAME_BYTES_MAX: usize = 64;
+const STOP_GRACE_MAX: SignedDuration = SignedDuration::from_hours(1);
+
+/// Returns one node for each replica, without its names in the network and its mounts.
+pub(super) fn create_nodes(
+    service: &Service,
+    all: &[Service],
+    unused: &mut Unused,
+) -> Result<Vec<Node>> {
+    let Service {
+        spec, extension, ..
+    } = service;
+    check_keys(service, unused)?;
+    let mut node = Node::default();
+    node.count = 1;
+    node.container = Some(container_settings(service)?);
+    node.entrypoint = spec.entrypoint.clone();
+    node.command = spec.command.clone().map(Command::Exec);
+    node.health = health_command(service);
+    node.env = environment(service, unused);
+    node.data = service.image.directories().collect();
+    if let Some(directory) = spec.working_dir.clone() {
+        if !directory.starts_with('/') {
+            return Err("`working_dir` must be an absolute path".into());
+        }
+        node.data[0] = directory;
+    }
+    node.faults = extension.faults;
+    node.leader = extension.leader.clone();
+    node.allow_panics = extension.allow_panics;
+    // The check starts once the clients with `wait` have exited.
+    let is_awaited = |check: &Service| {
+        let dependency = check.spec.depends_on.get(&service.name);
+        check.role == Role::Check
+            && dependency.is_some_and(|it| it.condition == Condition::Completed)
+    };
+    node.wait = extension.wait || service.role == Role::Client && all.iter().any(is_awaited);
+    node.relies_on_restarts = spec.restart.as_ref().is_some_and(|it| it != "no")
+        || spec.deploy.others.contains_key("restart_policy");
+    node.wiring.dependencies = dependencies(service, all)?;
+    check_node(&node, service.role)?;
+    let replicas = service.machine_names().into_iter().map(|name| {
+        let mut replica = node.clone();
+        replica.name = Some(name);
+        replica
+    });
+    Ok(replicas.collect())
+}
+
+fn check_keys(service: &Service, unused: &mut Unused) -> Result<()> {
+    let spec = &service.spec;
+    unused.check("", &spec.others, &HARMLESS)?;
+    unused.check(
+        "deploy.",
+        &spec.deploy.others,
+        &["resources", "restart_policy", "labels"],
+    )?;
+    if spec
+        .deploy
+        .others
+        .get("resources")
+        .is_some_and(|it| it["reservations"]["devices"].is_array())
+    {
+        return Err(super::model::unsupported(
+            "deploy.resources.reservations.devices",
+        ));
+    }
+    unused.check("healthcheck.", &spec.healthcheck.others, &HEALTH_TIMING)?;
+    for dependency in spec.depends_on.values() {
+        unused.check("depends_on.", &dependency.others, &["restart"])?;
+        if dependency.required == Some(false) {
+            unused.add("depends_on.required");
+        }
+    }
+    // No process can gain privileges in any case.
+    if let Some(option) = spec
+        .security_opt
+        .iter()
+        .find(|it| !NO_NEW_PRIVILEGES.contains(&it.as_str()))
+    {
+        return Err(super::model::unsupported(&format!(
+            "security_opt: {option}"
+        )));
+    }
+    if spec
+        .hostname
+        .as_ref()
+        .is_some_and(|it| it.len() > HOSTNAME_BYTES_MAX)
+    {
+        return Err(format!(
+            "`hostname` must have at most {HOSTNAME_BYTES_MAX} characters"
+        ));
+    }
+    if spec.restart.is_some() {
+        unused.add("restart");
+    }
+    if spec.labels.keys().any(|it| it != super::faults::LABEL) {
+        unused.add("labels");
+    }
+    match spec.platform.as_deref() {
+        None | Some("linux" | "linux/amd64" | "linux/x86_64" | "amd64") => Ok(()),
+        Some(other) => Err(format!("`platform` is {other}; use linux/amd64")),
+    }
+}
+
+fn check_node(node: &Node, role: Role) -> Result<()> {
+    let has_server_keys = node.faults.is_some() || node.leader.is_some() || node.allow_panics;
+    let is_script = matches!(node.health, Some(Command::Shell(_)));
+    let has_shell = node
+        .container
+        .as_ref()
+        .is_some_and(|it| it.image.has_file("/bin/sh"));
+    if node.main_command().is_empty() {
+        Err("the image has no command; add `command`".into())
+    } else if is_script && !has_shell {
+        Err("the image has no /bin/sh; write the health check as [CMD, PROGRAM, ARGUMENT…]".into())
+    } else if has_server_keys && role != Role::Server {
+        Err("`x-sim`: `faults`, `leader` and `allow_panics` apply only to servers".into())
+    } else if node.wait && role != Role::Client {
+        Err("`x-sim`: `wait` applies only to clients".into())
+    } else if let Err(error) = node.leader_pattern() {
+        Err(format!(
+            "`x-sim`: `leader` is not a regular expression: {error}"
+        ))
+    } else {
+        Ok(())
+    }
+}
+
+fn container_settings(service: &Service) -> Result<container::Settings> {
+    let spec = &service.spec;
+    let mut settings = container::Settings::new(service.image.clone(), spec.user.as_deref())?;
+    settings.process.has_init = spec.init;
+    let unset = spec.environment.iter().filter(|(_, value)| value.is_none());
+    settings.unset_variables = unset.map(|(name, _)| name.clone()).collect();
+    if let Some(name) = &spec.stop_signal {
+        let signal = parse_signal(name);
+        settings.process.stop_signal =
+            signal.ok_or(format!("`stop_signal`: `{name}` is not a signal"))?;
+    }
+    if let Some(text) = &spec.stop_grace_period {
+        let period = text.parse::<SignedDuration>().ok();
+        let period = period.filter(|it| (SignedDuration::ZERO..=STOP_GRACE_MAX).contains(it));
+        let period = period.ok_or(format!(
+            "`stop_grace_period`: `{text}` is not a duration of up to 1h"
+        ))?;
+        settings.stop_grace_ns = period.as_nanos() as u64;
+    }
+    Ok(settings)
+}
+
+/// Returns `None` to keep the image's health check, and an empty command to disable it.
+fn health_command(service: &Service) -> Option<Command> {
+    let disabled = Command::Exec(Vec::new());
+    let healthcheck = &service.spec.healthcheck;
+    if healthcheck.disable {
+        return Some(disabled);
+    }
+    let test = healthcheck.test.as_ref().filter(|it| !it.is_empty())?;
+    Some(service.image.parse_health_test(test).unwrap_or(disabled))
+}
+
+fn has_health_check(service: &Service) -> bool {
+    let command = health_command(service).or(service.image.health_command());
+    command.is_some_and(|it| !it.is_empty())
+}
+
+fn environment(service: &Service, unused: &mut Unused) -> BTreeMap<String, String> {
+    let mut env = BTreeMap::new();
+    for (name, value) in &service.spec.environment {
+        if SDK_VARIABLES.contains(&name.as_str()) {
+            unused.add(&format!("environment.{name}"));
+        } else if let Some(value) = value {
+            env.insert(name.clone(), value.clone());
+        }
+    }
+    env
+}
+
+fn dependencies(service: &Service, all: &[Service]) -> Result<Vec<Dependency>> {
+    let mut dependencies = Vec::new();
+    for (name, wanted) in &service.spec.depends_on {
+        let condition = wanted.condition;
+        let Some(other) = all.iter().find(|it| it.name == *name) else {
+            if wanted.required == Some(false) || condition == Condition::Started {
+                continue;
+            }
+            return Err(format!(
+                "`depends_on`: `{name}` does not run; give it a replica"
+            ));
+        };
+        let problem = match (condition, other.role) {
+            (_, Role::Check) => "is the final check, which starts last; remove the dependency",
+            _ if service.role == Role::Check => continue,
+            (Condition::Healthy, _) if !has_health_check(other) => "has no health check; add one",
+            (Condition::Completed, Role::Server) => {
+                "is a server, which must not exit; change its role in `x-sim`"
+            }
+            _ => {
+                let machines = other.machine_names().into_iter();
+                dependencies.extend(machines.map(|machine| Dependency { machine, condition }));
+                continue;
+            }
+        };
+        return Err(format!("`depends_on`: `{name}` {problem}"));
+    }
+    Ok(dependencies)
+}

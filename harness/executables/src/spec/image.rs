@@ -1,0 +1,515 @@
+//! The files that a machine has when it is powered on.
+
+use crate::spec::config::{Config, Node, setting_text};
+use crate::spec::container::{self, SYSTEM_DIRECTORY};
+use crate::spec::wiring::{HostNames, Mount, MountSource};
+use gamekeeper_linux::dns::NAME_SERVER;
+use gamekeeper_linux::fs::{Device, FileSystem, Inode, Kind, Volume};
+use gamekeeper_linux::inputs::observe;
+use gamekeeper_linux::kernel::{CPUS, MEMORY_BYTES, USER};
+use gamekeeper_linux::source::{Metadata, Source, is_unrecorded};
+use gamekeeper_tracee::{Cpu, libvoidstar};
+use nix::errno::Errno;
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
+use std::rc::Rc;
+
+/// The path to which an Antithesis SDK writes.
+pub const ASSERTIONS: &str = "/dev/assertions";
+/// The value of `ANTITHESIS_OUTPUT_DIR`. Programs without an SDK write to `sdk.jsonl` in it.
+pub const SDK_OUTPUT: &str = "/dev/antithesis";
+/// An SDK prefers this library to [`ASSERTIONS`], so a stub here would discard every assertion.
+pub const SDK_LIBRARY: &str = "/usr/lib/libvoidstar.so";
+/// Writable directories in memory. They hide the real directories of the same names.
+const TEMPORARY: [&str; 4] = ["/tmp", "/var/tmp", "/run", "/dev/shm"];
+
+/// The system files that Docker does not replace.
+const LEFT_TO_CONTAINERS: [&str; 9] = [
+    "/tmp",
+    "/var/tmp",
+    "/run",
+    "/etc/group",
+    "/etc/localtime",
+    "/etc/machine-id",
+    "/etc/nsswitch.conf",
+    "/etc/passwd",
+    "/etc/timezone",
+];
+
+type Result<T> = std::result::Result<T, String>;
+
+/// Describes the initial files of one machine.
+pub struct Image {
+    pub names: HostNames,
+    node: Node,
+    /// Whether the working directory is a writable view of the real one, instead of a disk.
+    is_test: bool,
+    cpu: Cpu,
+    /// Real files, with the paths at which they appear.
+    real: Vec<(PathBuf, PathBuf)>,
+}
+
+impl Image {
+    pub fn new(config: &Config, node: &Node, names: HostNames) -> Image {
+        let mut real: Vec<(PathBuf, PathBuf)> = match node.container {
+            Some(_) if config.compose.is_some() => Vec::new(),
+            Some(_) => vec![(config.directory().into(), SYSTEM_DIRECTORY.into())],
+            None => hidden_inputs(config, node)
+                .into_iter()
+                .map(|path| (path.clone(), path))
+                .collect(),
+        };
+        for path in &config.copy {
+            let at = Path::new(&node.data[0]).join(path.file_name().unwrap_or_default());
+            real.push((config.directory().join(path), at));
+        }
+        let mut node = node.clone();
+        node.files.remove(SDK_LIBRARY);
+        Image {
+            names,
+            node,
+            is_test: config.test.is_some(),
+            cpu: config.cpu,
+            real,
+        }
+    }
+
+    /// Describes the real files that the machine shows in other places. No lookup records how their
+    /// symbolic links are resolved.
+    pub fn describe_mounts(&self, source: &Source) -> String {
+        let describe = |(real, at): &(PathBuf, PathBuf)| {
+            let target = source.canonicalize(real).unwrap_or_default();
+            format!("{at:?} {target:?} {:?}", observe(source, &target))
+        };
+        Vec::from_iter(self.real.iter().map(describe)).join("\n")
+    }
+
+    pub fn container(&self) -> Option<&container::Settings> {
+        self.node.container.as_ref()
+    }
+
+    /// True if the system file supplies the contents of this file.
+    pub fn has_file(&self, path: &Path) -> bool {
+        self.node
+            .files
+            .keys()
+            .any(|name| Path::new(&self.node.data[0]).join(name) == path)
+    }
+
+    /// The indices of the volumes that are on this machine's disk.
+    pub fn stored_volumes(&self) -> &[u16] {
+        &self.node.wiring.stored_volumes
+    }
+
+    /// Completes a new file system. An empty disk receives its initial files.
+    pub fn mount(&self, fs: FileSystem) -> Result<FileSystem> {
+        if self.is_test {
+            return self.mount_for_test(fs);
+        }
+        if let Some(container) = self.container() {
+            return self.mount_container(fs, container);
+        }
+        let disk = &fs.disk;
+        let is_new = disk.roots.borrow().is_empty();
+        self.install_system_files(&fs)?;
+        let is_on_disk = |path: &Path| self.node.data.iter().any(|data| path.starts_with(data));
+        let (copies, others): (Vec<_>, Vec<_>) =
+            self.real.iter().partition(|(_, at)| is_on_disk(at));
+        others
+            .into_iter()
+            .try_for_each(|(real, at)| install_real(&fs, real, at))?;
+        if is_new {
+            let root = |path: &String| {
+                (
+                    path.into(),
+                    fs.inode(Volume::Disk, Kind::directory(), 0o700),
+                )
+            };
+            disk.roots
+                .replace(self.node.data.iter().map(root).collect());
+        }
+        for (path, root) in disk.roots.borrow().iter() {
+            install(&fs, path, |_| root.clone())?;
+        }
+        for (path, text) in &self.node.files {
+            let path = Path::new(&self.node.data[0]).join(path);
+            if is_new || !is_on_disk(&path) {
+                install_text(&fs, &path, text.as_bytes())?;
+            }
+        }
+        if is_new {
+            copies
+                .into_iter()
+                .try_for_each(|(real, at)| install_real(&fs, real, at))?;
+            disk.sync_all(fs.now.get().true_ns);
+        }
+        Ok(fs)
+    }
+
+    /// Mounts a disk that has the whole root directory, as the writable layer of a container does.
+    fn mount_container(
+        &self,
+        mut fs: FileSystem,
+        container: &container::Settings,
+    ) -> Result<FileSystem> {
+        fs.image = Some(container.image.clone());
+        // Another machine may have added a volume to the disk already.
+        let is_root = |(path, _): &(PathBuf, _)| path.parent().is_none();
+        let is_new = !fs.disk.roots.borrow().iter().any(is_root);
+        if is_new {
+            let root = fs
+                .image_root(container.image.files())
+                .map_err(|errno| format!("cannot mount the image: {errno}"))?;
+            fs.disk.roots.borrow_mut().insert(0, ("/".into(), root));
+        }
+        fs.root = fs.disk.roots.borrow()[0].1.clone();
+        self.install_system_files(&fs)?;
+        self.remount(&fs)?;
+        for path in container.image.directories().chain(self.node.data.clone()) {
+            if fs
+                .resolve(&fs.root, path.as_bytes(), true)
+                .and_then(|it| it.existing())
+                .is_err()
+            {
+                let directory = install(&fs, path.as_ref(), |volume| {
+                    fs.inode(volume, Kind::directory(), 0o755)
+                })?;
+                directory.owner.set(container.process.owner);
+            }
+        }
+        if is_new {
+            for (real, at) in &self.real {
+                install_real(&fs, real, at)?;
+            }
+        }
+        for (path, text) in &self.node.files {
+            let path = Path::new(&self.node.data[0]).join(path);
+            let nearest = path.ancestors().find_map(|it| find(&fs, it));
+            // Only the disk has survived the power cut.
+            if is_new || nearest.is_some_and(|it| it.volume() != Volume::Disk) {
+                // Servers such as Redis and ZooKeeper rewrite their configuration.
+                install_for_user(&fs, &path, text.as_bytes(), container)?;
+            }
+        }
+        fs.disk.sync_all(fs.now.get().true_ns);
+        Ok(fs)
+    }
+
+    /// Mounts the volumes of a container that starts. Each tmpfs is empty again.
+    pub fn remount(&self, fs: &FileSystem) -> Result<()> {
+        if self.container().is_none() {
+            return Ok(());
+        }
+        let mount = |path: &str, root: nix::Result<Rc<Inode>>, is_read_only| {
+            let result = root.and_then(|root| fs.mount(path.as_ref(), root, is_read_only));
+            fs.inputs.borrow().check_available()?;
+            result.map_err(|errno| format!("cannot mount {path}: {errno}"))
+        };
+        fs.unmount_all();
+        fs.attach_mounts();
+        for Mount { target, source } in &self.node.wiring.mounts {
+            match source {
+                MountSource::Volume {
+                    index,
+                    path,
+                    is_read_only,
+                } => mount(target, fs.open_volume(*index, path), *is_read_only)?,
+                MountSource::Tmpfs { mode } => {
+                    let root = fs.inode(Volume::Memory, Kind::directory(), *mode);
+                    root.links.set(1);
+                    mount(target, Ok(root), false)?
+                }
+            }
+        }
+        // As the last mount, the library can be neither hidden by a stub nor removed.
+        let library = fs.inode(Volume::Host, Kind::file(), 0o644);
+        library.links.set(1);
+        fs.write(&library, 0, libvoidstar().to_vec());
+        mount(SDK_LIBRARY, Ok(library), true)
+    }
+
+    /// True if the machine's container image decides what is at the path of a system file.
+    fn leaves_to_container(&self, path: &str) -> bool {
+        self.container().is_some() && LEFT_TO_CONTAINERS.contains(&path)
+    }
+
+    fn mount_for_test(&self, mut fs: FileSystem) -> Result<FileSystem> {
+        let directory = Path::new(&self.node.data[0]);
+        fs.inputs.borrow_mut().record(directory);
+        let view = fs
+            .host_inode(directory, Volume::Memory)
+            .filter(|it| it.is_directory());
+        let view = view.ok_or_else(|| format!("{} is not a directory", directory.display()))?;
+        // The view hides a temporary directory, but not the system files below it.
+        let is_temporary = TEMPORARY.iter().any(|it| directory.starts_with(it));
+        if directory.parent().is_none() {
+            view.links.set(1);
+            fs.root = view.clone();
+        } else if !is_temporary {
+            install(&fs, directory, |_| view.clone())?;
+        }
+        self.install_system_files(&fs)?;
+        for (real, at) in &self.real {
+            install_real(&fs, real, at)?;
+        }
+        if is_temporary {
+            install(&fs, directory, |_| view)?;
+        }
+        Ok(fs)
+    }
+
+    /// Replaces everything that describes the real machine.
+    fn install_system_files(&self, fs: &FileSystem) -> Result<()> {
+        let add = |path: &str, volume, kind, mode| {
+            if self.leaves_to_container(path) {
+                return Ok(());
+            }
+            install(fs, Path::new(path), |_| fs.inode(volume, kind, mode)).map(drop)
+        };
+        for path in ["/proc", "/sys", "/dev"] {
+            add(path, Volume::Host, Kind::directory(), 0o755)?;
+        }
+        for path in TEMPORARY {
+            add(path, Volume::Memory, Kind::directory(), 0o1777)?;
+        }
+        add(SDK_OUTPUT, Volume::Memory, Kind::directory(), 0o1777)?;
+        for (path, device) in [
+            ("/dev/null", Device::Null),
+            ("/dev/zero", Device::Zero),
+            ("/dev/random", Device::Random),
+            ("/dev/urandom", Device::Random),
+            ("/dev/stdin", Device::Descriptor(0)),
+            ("/dev/stdout", Device::Descriptor(1)),
+            ("/dev/stderr", Device::Descriptor(2)),
+            (ASSERTIONS, Device::Assertions),
+            (&format!("{SDK_OUTPUT}/sdk.jsonl"), Device::Assertions),
+        ] {
+            add(path, Volume::Memory, Kind::Device(device), 0o666)?;
+        }
+        for (path, target) in [
+            ("/dev/fd", "/proc/self/fd"),
+            ("/etc/localtime", "/usr/share/zoneinfo/UTC"),
+        ] {
+            add(path, Volume::Host, Kind::Symlink(target.into()), 0o777)?;
+        }
+        install_system_text(fs, SDK_LIBRARY, libvoidstar())?;
+        let name = &self.names.hostname;
+        let kilobytes = MEMORY_BYTES / 1024;
+        let last_cpu = CPUS - 1;
+        let free = kilobytes / 4 * 3;
+        let unused = [
+            "Buffers",
+            "Cached",
+            "Active",
+            "Inactive",
+            "SwapTotal",
+            "SwapFree",
+            "Shmem",
+            "SReclaimable",
+        ];
+        let flags = self.cpu.flags().join(" ");
+        let describe_cpu =
+            |cpu| format!("processor\t: {cpu}\nmodel name\t: simulated\nflags\t\t: {flags}\n\n");
+        let mut constants = BTreeMap::<&str, String>::new();
+        for line in include_str!("system_files.txt").lines().skip(1) {
+            let mut parts = line.splitn(2, ' ');
+            let text = constants
+                .entry(parts.next().unwrap_or_default())
+                .or_default();
+            text.extend(parts.flat_map(|rest| [rest, "\n"]));
+        }
+        for (path, text) in constants {
+            install_text(fs, Path::new(path), text.as_bytes())?;
+        }
+        for cpu in 0..CPUS {
+            for (name, value) in [
+                ("core_id", cpu),
+                ("physical_package_id", 0),
+                ("thread_siblings_list", cpu),
+            ] {
+                let path = format!("/sys/devices/system/cpu/cpu{cpu}/topology/{name}");
+                install_text(fs, Path::new(&path), format!("{value}\n").as_bytes())?;
+            }
+        }
+        for (path, text) in [
+            ("/etc/hosts", self.names.hosts_file.clone()),
+            ("/etc/hostname", format!("{name}\n")),
+            (
+                "/etc/machine-id",
+                format!("{:032x}\n", crc32fast::hash(name.as_bytes())),
+            ),
+            (
+                "/etc/resolv.conf",
+                format!("nameserver {}\n", NAME_SERVER.ip()),
+            ),
+            (
+                "/etc/nsswitch.conf",
+                "passwd: files\ngroup: files\nhosts: files\n".into(),
+            ),
+            (
+                "/etc/passwd",
+                format!("root:x:0:0::/root:/bin/sh\nsim:x:{USER}:{USER}::/tmp:/bin/sh\n"),
+            ),
+            ("/etc/group", format!("root:x:0:\nsim:x:{USER}:\n")),
+            ("/etc/timezone", "Etc/UTC\n".into()),
+            ("/proc/cpuinfo", (0..CPUS).map(describe_cpu).collect()),
+            (
+                "/proc/meminfo",
+                format!("MemTotal: {kilobytes} kB\nMemFree: {free} kB\nMemAvailable: {free} kB\n")
+                    + &unused.map(|name| format!("{name}: 0 kB\n")).concat()
+                    + "Hugepagesize: 2048 kB\n",
+            ),
+            ("/proc/sys/kernel/hostname", format!("{name}\n")),
+            ("/sys/devices/system/cpu/present", format!("0-{last_cpu}\n")),
+            ("/sys/devices/system/cpu/online", format!("0-{last_cpu}\n")),
+            (
+                "/sys/devices/system/cpu/possible",
+                format!("0-{last_cpu}\n"),
+            ),
+        ] {
+            if !self.leaves_to_container(path) {
+                install_system_text(fs, path, text.as_bytes())?;
+            }
+        }
+        Ok(())
+    }
+}
+
+fn install(
+    fs: &FileSystem,
+    path: &Path,
+    make: impl FnOnce(Volume) -> Rc<Inode>,
+) -> Result<Rc<Inode>> {
+    fs.install(path, make)
+        .map_err(|errno| format!("cannot create {}: {errno}", path.display()))
+}
+
+/// The mode of a file with this text, which is executable if it is a script.
+pub fn text_mode(text: &[u8]) -> u32 {
+    if text.starts_with(b"#!") {
+        0o755
+    } else {
+        0o644
+    }
+}
+
+/// Installs a file with the mode [`text_mode`].
+pub fn install_text(fs: &FileSystem, path: &Path, text: &[u8]) -> Result<()> {
+    let mode = text_mode(text);
+    let inode = install(fs, path, |volume| fs.inode(volume, Kind::file(), mode))?;
+    fs.write(&inode, 0, text.to_vec());
+    Ok(())
+}
+
+fn find(fs: &FileSystem, path: &Path) -> Option<Rc<Inode>> {
+    let path = path.as_os_str().as_encoded_bytes();
+    fs.resolve(&fs.root, path, true).ok()?.inode
+}
+
+/// Installs a file, and gives it and its new directories to the user of a container. A file that
+/// has this text already is kept, because its replacement would not be durable.
+pub fn install_for_user(
+    fs: &FileSystem,
+    path: &Path,
+    text: &[u8],
+    container: &container::Settings,
+) -> Result<()> {
+    let has_text = |inode: Rc<Inode>| {
+        inode.owner.get() == container.process.owner
+            && matches!(&inode.kind, Kind::File(it) if it.borrow().read(0, inode.size()) == text)
+    };
+    if find(fs, path).is_some_and(has_text) {
+        return Ok(());
+    }
+    let is_created = |it: &&Path| *it == path || find(fs, it).is_none();
+    let created = Vec::from_iter(path.ancestors().take_while(is_created));
+    install_text(fs, path, text)?;
+    for inode in created.into_iter().filter_map(|it| find(fs, it)) {
+        inode.owner.set(container.process.owner);
+    }
+    Ok(())
+}
+
+/// Installs a file that faults of the disk do not affect, even if its directory is on the disk.
+fn install_system_text(fs: &FileSystem, path: &str, text: &[u8]) -> Result<()> {
+    let inode = install(fs, path.as_ref(), |parent| {
+        // A stub that overwrote the library would swallow assertions.
+        let volume = if path == SDK_LIBRARY {
+            Volume::Host
+        } else if parent == Volume::Disk {
+            Volume::Memory
+        } else {
+            parent
+        };
+        fs.inode(volume, Kind::file(), text_mode(text))
+    })?;
+    fs.write(&inode, 0, text.to_vec());
+    Ok(())
+}
+
+fn install_real(fs: &FileSystem, real: &Path, at: &Path) -> Result<()> {
+    fs.inputs.borrow_mut().record(real);
+    fs.inputs.borrow().check_available()?;
+    let inode = fs
+        .source()
+        .canonicalize(real)
+        .ok()
+        .and_then(|real| fs.host_inode(&real, Volume::Host));
+    let inode =
+        inode.ok_or_else(|| format!("cannot read {}: {}", real.display(), Errno::ENOENT))?;
+    install(fs, at, |_| inode).map(drop)
+}
+
+/// Returns the top-level entries of the real temporary directories that must stay visible, although
+/// the simulated machine's temporary directories hide the real ones. Such an entry is, or contains,
+/// one of the following:
+///
+/// * the system file, or the directory of its test;
+/// * a file named in a command, a setting, the environment or the contents of `node.files`;
+/// * a directory on a search path such as `PATH`.
+fn hidden_inputs(config: &Config, node: &Node) -> BTreeSet<PathBuf> {
+    let settings = Vec::from_iter(config.settings.values().flatten().map(setting_text));
+    let command = node.main_command();
+    let texts = command
+        .texts()
+        .iter()
+        .chain(&node.setup)
+        .chain(config.actions.iter().flat_map(|action| action.scripts()))
+        .chain(&settings)
+        .chain(node.env.values())
+        .chain(node.files.values());
+    let words =
+        texts.flat_map(|text| text.split(|c: char| c.is_whitespace() || "=:;'\"".contains(c)));
+    // A path that an archive does not describe is kept, so that mounting it reports that.
+    let may_be = |path: &Path, is_wanted: fn(Metadata) -> bool| {
+        let is_temporary = TEMPORARY.iter().any(|it| path.starts_with(it));
+        is_temporary
+            && config
+                .source()
+                .metadata(path)
+                .map_or_else(|error| is_unrecorded(&error), is_wanted)
+    };
+    let files = words
+        .map(Path::new)
+        .filter(|path| may_be(path, |it| matches!(it, Metadata::File { .. })));
+    let search_paths = node.env.iter().filter(|(name, _)| name.ends_with("PATH"));
+    let directories = search_paths
+        .flat_map(|(_, value)| value.split(':'))
+        .map(Path::new);
+    let needed = files
+        .chain(
+            directories.filter(|path| may_be(path, |it| matches!(it, Metadata::Directory { .. }))),
+        )
+        .chain([config
+            .test
+            .as_ref()
+            .map_or(config.path.as_path(), |it| it.directory.as_ref())]);
+    let is_hidden = |path: &&Path| {
+        path.parent()
+            .is_some_and(|parent| TEMPORARY.iter().any(|it| parent == Path::new(it)))
+    };
+    needed
+        .filter_map(|path| path.ancestors().find(is_hidden))
+        .map(PathBuf::from)
+        .collect()
+}

@@ -1,0 +1,322 @@
+//! A model of the Linux kernel, which handles the system calls of the processes on one machine.
+//!
+//! Each thread of a process is served by one [`task::Task`]. The task runs its thread until the
+//! next system call, handles the call, and lets a random amount of virtual time pass. Only one
+//! thread runs at a time, and the seed decides the order. Process ids, descriptors, signals, files
+//! and sockets exist only here; the real kernel manages nothing but memory and registers.
+//!
+//! `dispatch` lists every system call. The other modules implement one family of calls each.
+
+mod abi;
+mod container;
+mod control;
+mod credentials;
+mod debuggee;
+mod descriptors;
+mod disk_calls;
+mod dispatch;
+mod edges;
+mod environment;
+mod exec;
+mod executor;
+mod files;
+mod futex;
+mod inotify;
+mod interleaving;
+mod ipv6;
+mod locks;
+mod memory;
+mod messages;
+mod netlink;
+mod paths;
+mod pipe;
+mod poll;
+mod ports;
+mod preemption;
+mod process;
+mod procfs;
+mod scheduling;
+mod segments;
+mod sigio;
+mod signal;
+mod slack;
+mod socket;
+mod sockopt;
+mod strace;
+mod system;
+mod task;
+mod tcp;
+mod time;
+mod time_wait;
+mod unimplemented;
+mod waiting;
+
+pub use container::Container;
+pub use debuggee::{Debuggee, ThreadView};
+pub use inotify::Watchers;
+pub use process::{Job, ProcessName, Status};
+pub use segments::Segments;
+pub use strace::SyscallFilter;
+pub use system::{CPUS, MEMORY_BYTES, USER};
+pub use tcp::ConnectionHistory;
+pub use time_wait::TimeWait;
+pub use unimplemented::{Rejection, Unimplemented};
+pub use waiting::ThreadStack;
+
+use crate::commands::debug::Fate;
+use crate::fs::{FileSystem, InodeId, Time};
+use crate::machine::Machine;
+use crate::run::setup::RecordedSetup;
+use executor::{Executor, WaitQueue};
+use gamekeeper_io::time::NS_PER_MS;
+use gamekeeper_reports::rundir::Evidence;
+use gamekeeper_runtime::Runtime;
+use gamekeeper_world::SimRuntime;
+use nix::errno::Errno;
+use process::Process;
+use std::cell::{Cell, OnceCell, RefCell};
+use std::collections::{BTreeMap, BTreeSet};
+use std::rc::{Rc, Weak};
+use std::task::Waker;
+
+/// Why a system call does not return a value.
+#[derive(Clone, PartialEq, Eq, Debug)]
+enum Failure {
+    Errno(Errno),
+    /// A signal has interrupted a call that is restarted if the handler has `SA_RESTART`.
+    Interrupted,
+    /// The thread has exited, or resumes at another address after `execve` or `rt_sigreturn`.
+    NoReturn,
+    /// The simulator cannot do what the call asks for. This ends the run.
+    Unsupported(String),
+}
+
+impl From<Errno> for Failure {
+    fn from(errno: Errno) -> Failure {
+        Failure::Errno(errno)
+    }
+}
+
+type Result<T = u64> = std::result::Result<T, Failure>;
+
+fn fail<T>(errno: Errno) -> Result<T> {
+    Err(Failure::Errno(errno))
+}
+
+/// Fails with `EINVAL` if `flags` has a bit that is not in `known`.
+fn check_flags(flags: i32, known: i32) -> Result<()> {
+    if flags & !known == 0 {
+        Ok(())
+    } else {
+        fail(Errno::EINVAL)
+    }
+}
+
+fn unsupported<T>(what: impl Into<String>) -> Result<T> {
+    Err(Failure::Unsupported(what.into()))
+}
+
+/// What a kernel reports to the conductor, the main task of the run.
+pub enum Event {
+    /// Complete lines on standard output or standard error, from one write.
+    Output(Vec<String>),
+    /// The same for a health command.
+    HealthOutput(Vec<String>),
+    /// The same for the test command with this number.
+    TestCommandOutput(u32, Vec<String>),
+    /// The same for the command of `sim-exec exec`.
+    VisitOutput(Vec<String>),
+    /// Complete lines on the device for assertions.
+    Assertions(Vec<String>),
+    /// A recorded set-up has reached its end.
+    SetupReplayed,
+    Exited {
+        process: ProcessName,
+        status: Status,
+        job: Job,
+        /// Whether this is the first process of its job.
+        is_main: bool,
+        /// Whether its job has no process left.
+        is_last: bool,
+    },
+    /// A process has exited or aborted from its handler for an invalid memory access. The text
+    /// names the process.
+    FatalAccess(ProcessName),
+    /// The machine has reached its crash point, and is to be killed after this many nanoseconds.
+    CrashPoint(u64),
+    /// The nemesis has asked the machine's command to stop.
+    StopRequested,
+    /// A thread has reached the call at which a site fault is due.
+    SiteFault,
+    /// A process has done something that cannot be simulated. The text names the process.
+    Unsupported(Evidence),
+    /// A thread has run for too long without a system call. The text names the thread.
+    Computing(Evidence),
+    /// The run has exceeded its limit on real memory. The text says what uses the memory.
+    OutOfMemory(String),
+}
+
+/// The state of a machine from one start of its command until it is stopped.
+pub struct Kernel {
+    machine: Rc<Machine>,
+    runtime: SimRuntime,
+    fs: Rc<FileSystem>,
+    /// Set if the machine has an image.
+    container: OnceCell<Container>,
+    executor: Executor,
+    /// Wakes the waiting threads whenever a descriptor, a lock or a child process may have become
+    /// ready.
+    waiters: Rc<WaitQueue>,
+    processes: RefCell<BTreeMap<i32, Rc<Process>>>,
+    /// The last id of a process or thread.
+    last_id: Cell<i32>,
+    /// The latest monotonic time that a thread has read. It may be slightly ahead of the simulated
+    /// world's clock.
+    last_observed_ns: Cell<u64>,
+    /// Counts the signals, for edge-triggered epoll on a signalfd.
+    signals_sent: Cell<u64>,
+    notifier: Rc<inotify::Notifier>,
+    futexes: RefCell<Vec<Weak<futex::Waiter>>>,
+    locks: RefCell<Vec<locks::Lock>>,
+    /// The locks that threads are waiting for.
+    lock_requests: RefCell<Vec<Weak<locks::Lock>>>,
+    /// The number of buffers that have been created for pipes and sockets.
+    pipes: Cell<u64>,
+    bindings: RefCell<Vec<(socket::Endpoint, Weak<socket::Socket>)>>,
+    last_port: Cell<u16>,
+    /// Each background task that will wake a thread at a later time holds a clone.
+    pending_timers: Rc<()>,
+    /// The programs of a test that have exited with generated code.
+    jit_programs: RefCell<BTreeSet<String>>,
+    fifos: RefCell<BTreeMap<InodeId, Weak<pipe::Pipe>>>,
+}
+
+impl Kernel {
+    /// Creates a kernel without processes. It wakes `conductor` whenever it has work to do.
+    pub fn new(
+        machine: Rc<Machine>,
+        fs: Rc<FileSystem>,
+        runtime: SimRuntime,
+        conductor: Waker,
+    ) -> Rc<Kernel> {
+        // Process ids and ports differ between starts, as they do on a real machine.
+        let starts = machine.starts();
+        let kernel = Rc::new(Kernel {
+            fs,
+            notifier: Rc::new(inotify::Notifier::new(machine.all_watchers())),
+            machine,
+            runtime,
+            container: OnceCell::new(),
+            executor: Executor::new(conductor),
+            waiters: Rc::default(),
+            processes: RefCell::default(),
+            last_id: Cell::new((starts % 1000 * 1000) as i32 - 1),
+            last_observed_ns: Cell::new(0),
+            signals_sent: Cell::new(0),
+            futexes: RefCell::default(),
+            locks: RefCell::default(),
+            lock_requests: RefCell::default(),
+            pipes: Cell::new(0),
+            pending_timers: Rc::default(),
+            jit_programs: RefCell::default(),
+            bindings: RefCell::default(),
+            last_port: Cell::new(40_000 + (starts % 40 * 500) as u16),
+            fifos: RefCell::default(),
+        });
+        kernel
+            .executor
+            .spawn_background(kernel.clone().write_back());
+        kernel
+    }
+
+    /// Reports the output and the end of a set-up at their recorded times, without running it.
+    pub fn replay(self: &Rc<Self>, setup: &RecordedSetup) {
+        self.last_id.set(setup.last_id);
+        let output = setup.output.iter().map(|it| {
+            let event = if it.is_assertion {
+                Event::Assertions
+            } else {
+                Event::Output
+            };
+            (it.at_ns, event(it.lines.clone()))
+        });
+        let events = Vec::from_iter(output.chain([(setup.ended_ns, Event::SetupReplayed)]));
+        let kernel = self.clone();
+        self.executor.spawn_background(async move {
+            for (at_ns, event) in events {
+                kernel
+                    .sleep_ns(at_ns.saturating_sub(kernel.runtime.true_ns()))
+                    .await;
+                kernel.machine.report(event);
+            }
+        });
+    }
+
+    /// The last id of a process or thread.
+    pub fn last_id(&self) -> i32 {
+        self.last_id.get()
+    }
+
+    /// Runs one task. Returns false if none is ready.
+    pub fn run_next(&self) -> bool {
+        self.executor.run_next()
+    }
+
+    /// Pauses or resumes all threads. Connections continue to receive data.
+    pub fn set_paused(&self, is_paused: bool) {
+        self.executor.set_paused(is_paused);
+    }
+
+    /// Stops the existing threads for good. New ones run.
+    pub fn freeze(&self) {
+        self.executor.freeze();
+    }
+
+    /// Makes all waits evaluate their deadlines again, after a change to the machine's clocks or
+    /// disk.
+    pub fn reconsider_waits(&self) {
+        self.executor.wake_all();
+    }
+
+    /// Kills all processes immediately.
+    pub fn shut_down(&self) {
+        for process in self.processes.borrow().values() {
+            self.announce_end(process, Fate::Stopped);
+        }
+        self.executor.clear();
+        for process in self.processes.take().values() {
+            self.release(process);
+        }
+    }
+
+    /// Returns the monotonic time in nanoseconds, and the offset of the wall clock from it.
+    fn clocks(&self) -> (u64, u64) {
+        let now = self.runtime.now();
+        let offset_ms =
+            now.wall_ms + self.machine.wall_offset_ms() - (now.mono.0 / NS_PER_MS) as i64;
+        let offset_ns = offset_ms.saturating_mul(NS_PER_MS as i64) as u64;
+        (now.mono.0.max(self.last_observed_ns.get()), offset_ns)
+    }
+
+    fn monotonic_ns(&self) -> u64 {
+        self.clocks().0
+    }
+
+    fn wall_ns(&self) -> u64 {
+        let (monotonic_ns, offset_ns) = self.clocks();
+        monotonic_ns.wrapping_add(offset_ns)
+    }
+
+    /// Returns the file system, with its time set to now.
+    pub fn fs(&self) -> &FileSystem {
+        let true_ns = self.runtime.true_ns();
+        let wall_ns = self.wall_ns();
+        self.fs.now.set(Time { true_ns, wall_ns });
+        &self.fs
+    }
+
+    fn next_id(&self) -> i32 {
+        self.last_id.update(|id| id + 1);
+        self.last_id.get()
+    }
+}

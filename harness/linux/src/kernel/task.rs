@@ -1,0 +1,450 @@
+//! The task that serves one thread: its main loop, its waits, and access to its memory.
+
+use super::abi;
+use super::credentials::Credentials;
+use super::disk_calls::DiskCall;
+use super::executor::TaskKind;
+use super::interleaving::Preemption;
+use super::process::{Process, Status, ThreadState};
+use super::slack::TimerSlack;
+use super::time::Deadline;
+use super::{Event, Failure, Job, Kernel, ProcessName, Result, fail};
+use crate::run::symptom::Backtrace;
+use crate::stalls::Point;
+use bytemuck::Pod;
+use gamekeeper_io::Mono;
+use gamekeeper_runtime::{Runtime, Timer};
+use gamekeeper_tracee::{Stop, Thread};
+use nix::errno::Errno;
+use std::cell::{Cell, RefCell};
+use std::future::{pending, poll_fn};
+use std::rc::Rc;
+use std::task::Poll;
+use syscalls::Sysno;
+
+/// The range of virtual time that a system call and the computation before it take.
+const CALL_NS: (u64, u64) = (500, 3_000);
+/// The probability that a thread is preempted after a call, in thousandths, and for how long.
+const PREEMPTION_PERMILLE: u64 = 4;
+const PREEMPTION_NS: (u64, u64) = (10_000, 2_000_000);
+/// A thread that has waited this long is not in a busy loop.
+const IDLE_THRESHOLD_NS: u64 = 50_000;
+/// Limits the memory that one call can make the simulator allocate.
+pub(super) const TRANSFER_BYTES_MAX: u64 = 1 << 30;
+const PATH_BYTES_MAX: usize = 4096;
+
+pub(super) struct Task {
+    pub(super) kernel: Rc<Kernel>,
+    pub(super) process: Rc<Process>,
+    pub(super) thread: Rc<ThreadState>,
+    pub(super) tracee: RefCell<Thread>,
+    /// The strings and buffers of the current system call, by address. `None` unless the simulator
+    /// prints this process's system calls.
+    pub(super) decoded: Option<RefCell<Vec<(u64, String)>>>,
+    /// The number of the current system call.
+    pub(super) call: Cell<u64>,
+    pub(super) disk_call: Cell<DiskCall>,
+    pub(super) preemption: RefCell<Option<Preemption>>,
+    /// Whether the thread has created another since it last waited.
+    pub(super) is_spawning: Cell<bool>,
+    /// The deadline of the current wait, or `Now` outside one.
+    pub(super) blocked_until: Cell<Deadline>,
+    /// The number of ptrace stops since the thread last waited.
+    busy_stops: Cell<u64>,
+    /// The number of consecutive stops at which the thread only polled.
+    polling_stops: Cell<u64>,
+    slack: TimerSlack,
+}
+
+/// The kind of a wait. It determines when the condition is checked, and whether a signal ends the
+/// wait.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Wait {
+    /// The condition is checked whenever the kernel's condition variable (`Kernel::waiters`) is
+    /// notified. A signal ends the wait.
+    Io,
+    /// The condition is checked when the thread is woken. A signal ends the wait.
+    Sleep,
+    /// Like `Io`, but signals are deferred, and the deadline has no timer slack.
+    Uninterruptible,
+}
+
+impl Task {
+    /// Starts to serve a thread.
+    pub(super) fn spawn(
+        kernel: &Rc<Kernel>,
+        process: Rc<Process>,
+        thread: Rc<ThreadState>,
+        tracee: Thread,
+    ) {
+        process.threads.borrow_mut().push(thread.clone());
+        let task = Rc::new(Task {
+            decoded: kernel
+                .machine
+                .prints_calls_of(process.id)
+                .then(RefCell::default),
+            kernel: kernel.clone(),
+            process,
+            thread: thread.clone(),
+            tracee: RefCell::new(tracee),
+            call: Cell::new(0),
+            disk_call: Cell::default(),
+            preemption: RefCell::default(),
+            is_spawning: Cell::new(false),
+            blocked_until: Cell::new(Deadline::Now),
+            busy_stops: Cell::new(0),
+            polling_stops: Cell::new(0),
+            slack: TimerSlack::new(kernel.machine.timer_slack_ns()),
+        });
+        thread.served_by.replace(Rc::downgrade(&task));
+        let id = kernel
+            .executor
+            .spawn(TaskKind::Thread, Box::pin(task.serve_as_user()));
+        thread.task.set(Some(id));
+    }
+
+    /// Serves the thread, with its identity in effect for the file system whenever the task runs.
+    async fn serve_as_user(self: Rc<Self>) {
+        let mut serving = std::pin::pin!(self.clone().serve());
+        poll_fn(|context| {
+            self.act_as(Credentials::caller);
+            self.kernel.fs.attach_mounts();
+            let progress = serving.as_mut().poll(context);
+            self.kernel.fs.caller.take();
+            progress
+        })
+        .await
+    }
+
+    async fn serve(self: Rc<Self>) {
+        let mut is_polling = false;
+        while !self.thread.has_exited.get() {
+            self.pass_time(is_polling).await;
+            self.slow_down().await;
+            self.deliver_signals(None);
+            if !self.thread.has_exited.get() {
+                is_polling = self.run_to_next_stop().await;
+            }
+        }
+    }
+
+    /// Runs the thread and handles its stop. Returns true if the thread has only polled.
+    async fn run_to_next_stop(&self) -> bool {
+        let kernel = &self.kernel;
+        let tracer = self.kernel.machine.tracer();
+        let (monotonic_ns, wall_offset_ns) = kernel.clocks();
+        tracer.set_clock(monotonic_ns, wall_offset_ns);
+        self.announce_turn();
+        let stop = self.resume();
+        // Clamp the time that is read back from the shared clock page, because the process can
+        // write any value to that page.
+        kernel
+            .last_observed_ns
+            .set(tracer.clock_ns().clamp(monotonic_ns, monotonic_ns + 10_000));
+        match stop {
+            Ok(Stop::Syscall { number, args }) => return self.handle_call(number, args).await,
+            Ok(Stop::Breakpoint(address)) => {
+                if self.preemption.borrow().is_some() {
+                    // The frequent preemptions of a test must not pass for a busy loop.
+                    self.busy_stops.update(|stops| stops.saturating_sub(1));
+                }
+                self.stall(Point::Instruction(address)).await;
+                return false;
+            }
+            Ok(Stop::ReadTimestampCounter) => {}
+            // The thread is known to poll, so make `pass_time` advance in larger steps.
+            Ok(Stop::Spinning) => self.polling_stops.update(|stops| stops.max(120)),
+            Ok(Stop::Fault(info)) => self.raise_fault(info),
+            Ok(Stop::Computing) => {
+                self.record_backtrace();
+                let text = self
+                    .describe()
+                    .at(&format!("in {}", self.tracee.borrow().location()));
+                return self.end_run(Event::Computing(text)).await;
+            }
+            Err(Errno::ENOMEM) => {
+                let what = format!(
+                    "while {} runs, the processes of all machines",
+                    self.describe()
+                );
+                return self.end_run(Event::OutOfMemory(what)).await;
+            }
+            Err(_) => {
+                let what = "was killed by the real kernel: the real machine is out of memory, or \
+                            the process has made a 32-bit system call";
+                let text = self.describe().did(what);
+                return self.end_run(Event::Unsupported(text)).await;
+            }
+        }
+        true
+    }
+
+    async fn handle_call(&self, number: u64, args: [u64; 6]) -> bool {
+        let machine = &self.kernel.machine;
+        let call = Sysno::new(number as usize);
+        let began_ns = self.kernel.runtime.true_ns();
+        let previous = self.call.replace(number);
+        self.thread.pending_call.set(call);
+        // The threads of a scheduler such as Go's cannot be joined, and their creator is no parent
+        // of their work.
+        let is_joinable = args[0] & libc::CLONE_CHILD_CLEARTID as u64 != 0;
+        if call == Some(Sysno::clone3) || call == Some(Sysno::clone) && is_joinable {
+            self.is_spawning.set(true);
+        }
+        let result = match call {
+            Some(call) => {
+                self.stall_if_due(Point::BeforeCall { call, previous })
+                    .await;
+                self.begin_call(args);
+                let result = self.dispatch(call, args).await;
+                self.end_call(&result);
+                if result.is_ok() && !self.thread.has_exited.get() {
+                    self.stall_if_due(Point::AfterCall { call, previous }).await;
+                }
+                result
+            }
+            None if number == gamekeeper_tracee::SYS_SDK_EVENT => {
+                self.sys_sdk_event(args[0], args[1])
+            }
+            None => self.dispatch_unknown(number),
+        };
+        self.thread.pending_call.set(None);
+        if let Err(Failure::Errno(Errno::ECONNREFUSED | Errno::ECONNRESET)) = result {
+            self.note_connection_failure();
+        }
+        self.print_call(number, args, &result, began_ns);
+        let value = match &result {
+            Ok(value) => *value as i64,
+            Err(Failure::Errno(errno)) => -(*errno as i64),
+            Err(Failure::Interrupted) => -(Errno::EINTR as i64),
+            Err(Failure::NoReturn) => 0,
+            Err(Failure::Unsupported(what)) => {
+                let name = call.map_or(format!("number {number}"), |call| format!("`{call}`"));
+                let evidence = self
+                    .describe()
+                    .did(format!("made the system call {name}: {what}"));
+                return self.end_run(Event::Unsupported(evidence)).await;
+            }
+        };
+        machine.record_call(self.thread.id.get(), number, value);
+        if result != Err(Failure::NoReturn) {
+            self.tracee.borrow_mut().set_result(value);
+        }
+        if value != -(Errno::EINTR as i64) {
+            self.restore_mask();
+        }
+        self.deliver_signals((result == Err(Failure::Interrupted)).then_some(number));
+        let has_polled = call.is_some_and(|call| is_poll(call, value));
+        if !has_polled {
+            self.slack.record_work();
+        }
+        if self.kernel.runtime.true_ns() - began_ns >= IDLE_THRESHOLD_NS {
+            self.busy_stops.set(0);
+            return false;
+        }
+        has_polled
+    }
+
+    /// Records a failed connection, unless it belongs to a health command or an operator's tool.
+    pub(super) fn note_connection_failure(&self) {
+        if self.process.state.borrow().job == Job::Main {
+            self.kernel.connections().has_failed = true;
+        }
+    }
+
+    /// Reports an event that ends the run.
+    async fn end_run<T>(&self, event: Event) -> T {
+        self.kernel.machine.report(event);
+        pending().await
+    }
+
+    /// Advances virtual time after a ptrace stop. The longer the thread has been busy, the larger
+    /// the advance, because simulating a busy loop at full speed would cost several times its real
+    /// CPU time.
+    async fn pass_time(&self, is_polling: bool) {
+        self.busy_stops.update(|stops| stops + 1);
+        self.polling_stops
+            .update(|stops| if is_polling { stops + 1 } else { 0 });
+        let polling_factor = match self.polling_stops.get() {
+            stops @ 0..1_000 => 1 << (stops.saturating_sub(32) / 16).min(9),
+            _ => 4_096,
+        };
+        let factor = (1 + self.busy_stops.get() / 1_000)
+            .min(200)
+            .max(polling_factor);
+        let (cost_ns, preempted_ns) = {
+            let mut rng = self.kernel.machine.timing();
+            let is_preempted = rng.chance(PREEMPTION_PERMILLE);
+            let preempted_ns =
+                is_preempted.then(|| rng.log_range(PREEMPTION_NS.0, PREEMPTION_NS.1));
+            (
+                rng.range(CALL_NS.0, CALL_NS.1) * factor,
+                preempted_ns.unwrap_or(0),
+            )
+        };
+        self.process.cpu_ns.update(|ns| ns + cost_ns);
+        self.thread.cpu_ns.update(|ns| ns + cost_ns);
+        self.kernel.sleep_ns(cost_ns + preempted_ns).await;
+    }
+
+    /// Waits until `attempt` returns something other than `EAGAIN`. Fails with `EAGAIN` at the
+    /// deadline, and with [`Failure::Interrupted`] if a signal arrives.
+    pub(super) async fn wait<T>(
+        &self,
+        kind: Wait,
+        deadline: Deadline,
+        mut attempt: impl FnMut() -> Result<T>,
+    ) -> Result<T> {
+        let kernel = &self.kernel;
+        let mut timer = None;
+        let slack_ns = match (kind, deadline) {
+            (Wait::Uninterruptible, _) | (_, Deadline::Now | Deadline::Never) => 0,
+            _ => self.slack.delay_ns(deadline.remaining_ns(kernel)),
+        };
+        poll_fn(|cx| {
+            self.blocked_until.set(Deadline::Now);
+            match attempt() {
+                Err(Failure::Errno(Errno::EAGAIN)) => {}
+                result => return Poll::Ready(result),
+            }
+            if deadline == Deadline::Now {
+                return Poll::Ready(fail(Errno::EAGAIN));
+            }
+            if kind != Wait::Uninterruptible && self.has_signal() {
+                return Poll::Ready(Err(Failure::Interrupted));
+            }
+            if let Some(at_ns) = deadline.monotonic_ns(kernel) {
+                // The deadline moves if the wall clock jumps.
+                timer.take_if(|(armed_ns, _)| *armed_ns != at_ns);
+                let (_, timer) = timer.get_or_insert_with(|| (at_ns, kernel.runtime.timer()));
+                timer.arm(Mono(at_ns + slack_ns));
+                if timer.poll_due(cx).is_ready() {
+                    self.slack.record_timeout();
+                    return Poll::Ready(fail(Errno::EAGAIN));
+                }
+            }
+            if kind != Wait::Sleep {
+                kernel.waiters.listen(cx.waker());
+            }
+            self.blocked_until.set(deadline);
+            self.is_spawning.set(false);
+            Poll::Pending
+        })
+        .await
+    }
+
+    /// Names the process in reports: `redis-server (pid 1002)`.
+    pub(super) fn describe(&self) -> ProcessName {
+        self.process.describe()
+    }
+
+    /// Saves the stack of this thread for the verdict.
+    pub(super) fn record_backtrace(&self) {
+        let title = format!(
+            "the stack of thread {} of {}:",
+            self.thread.id.get(),
+            self.describe()
+        );
+        let tracee = self.tracee.borrow();
+        let machine = &self.kernel.machine;
+        machine.backtrace.replace(Some(Backtrace {
+            title,
+            frames: tracee.backtrace().collect(),
+            at_ns: machine.true_ns(),
+        }));
+    }
+
+    /// Ends the process of this thread.
+    pub(super) fn exit_process(&self, status: Status) {
+        if matches!(status, Status::Code(1..)) {
+            self.note_error_exit();
+        }
+        if self.thread.handled_fault.get() != 0 && status != Status::Code(0) {
+            self.record_backtrace();
+            self.kernel
+                .machine
+                .report(Event::FatalAccess(self.describe()));
+        }
+        self.kernel.end_process(&self.process, status);
+    }
+
+    pub(super) fn read_bytes(&self, address: u64, len: u64) -> Result<Vec<u8>> {
+        if len > TRANSFER_BYTES_MAX {
+            return fail(Errno::EFAULT);
+        }
+        Ok(self.process.tracee.borrow().read(address, len as usize)?)
+    }
+
+    pub(super) fn write_bytes(&self, address: u64, bytes: &[u8]) -> Result<()> {
+        Ok(self.process.tracee.borrow().write(address, bytes)?)
+    }
+
+    pub(super) fn read<T: Pod>(&self, address: u64) -> Result<T> {
+        let mut value = T::zeroed();
+        let bytes = bytemuck::bytes_of_mut(&mut value);
+        self.process.tracee.borrow().read_into(address, bytes)?;
+        Ok(value)
+    }
+
+    pub(super) fn read_array<T: Pod>(&self, address: u64, count: u64) -> Result<Vec<T>> {
+        let bytes = self.read_bytes(address, count.saturating_mul(size_of::<T>() as u64))?;
+        Ok(abi::decode_array(&bytes).collect())
+    }
+
+    /// Writes a value, unless the address is null. Returns 0, the result of most such calls.
+    pub(super) fn write<T: Pod>(&self, address: u64, value: T) -> Result {
+        if address != 0 {
+            self.write_bytes(address, bytemuck::bytes_of(&value))?;
+        }
+        Ok(0)
+    }
+
+    /// Reads a string of at most `len_max` bytes that ends with a zero byte.
+    pub(super) fn read_string(&self, address: u64, len_max: usize) -> Result<Vec<u8>> {
+        // An aligned chunk never crosses into an unmapped page.
+        const CHUNK_BYTES: u64 = 256;
+        let mut text = Vec::new();
+        while text.len() < len_max {
+            let at = address.wrapping_add(text.len() as u64);
+            let chunk = self.read_bytes(at, CHUNK_BYTES - at % CHUNK_BYTES)?;
+            text.extend(chunk.iter().take_while(|byte| **byte != 0));
+            if chunk.contains(&0) {
+                self.decode(address, || format!("\"{}\"", text.escape_ascii()));
+                return Ok(text);
+            }
+        }
+        fail(Errno::ENAMETOOLONG)
+    }
+
+    pub(super) fn read_path(&self, address: u64) -> Result<Vec<u8>> {
+        self.read_string(address, PATH_BYTES_MAX)
+    }
+}
+
+/// True if a call with this result has only looked at the time or found nothing to do.
+fn is_poll(call: Sysno, result: i64) -> bool {
+    use Sysno::*;
+    match call {
+        clock_gettime | gettimeofday | time | times | getrusage | sched_yield => true,
+        nanosleep | clock_nanosleep | poll | ppoll | select | pselect6 | wait4 => result == 0,
+        epoll_wait | epoll_pwait | epoll_pwait2 => result == 0,
+        _ => result == -(Errno::EAGAIN as i64) || result == -(Errno::ETIMEDOUT as i64),
+    }
+}
+
+/// Converts an interrupted wait to `EINTR`. Used by calls that are never restarted after a signal
+/// handler.
+pub(super) fn without_restart<T>(result: Result<T>) -> Result<T> {
+    match result {
+        Err(Failure::Interrupted) => fail(Errno::EINTR),
+        other => other,
+    }
+}
+
+/// Converts a wait that timed out to the result 0, and an interrupted wait to `EINTR`.
+pub(super) fn zero_at_deadline(result: Result) -> Result {
+    match result {
+        Err(Failure::Errno(Errno::EAGAIN)) => Ok(0),
+        other => without_restart(other),
+    }
+}
