@@ -600,7 +600,8 @@ impl Machine {
 
     pub fn prints_calls_of(&self, process: i32) -> bool {
         let filter = self.shared.printed_calls.as_ref();
-        filter.is_some_and(|it| it.host == self.name && it.process.is_none_or(|id| id == process))
+        filter
+            .is_some_and(|it| it.has_host(&self.name) && it.process.is_none_or(|id| id == process))
     }
 
     /// Prints a datagram or a part of a stream, if the replay asks for this machine's messages.

@@ -188,6 +188,7 @@ impl Extension<Executables, Options> for Command {
 #[derive(Clone, PartialEq, Eq, Debug, Default, clap::Args)]
 pub struct Inspection {
     /// Print the system calls on this machine, such as s1 or its name, or of one process: s1:1000.
+    /// `*` selects all machines. `crc` is a checksum of what a call has written to the process.
     #[arg(long, value_name = "HOST[:PID]")]
     pub strace: Option<String>,
     /// Print the contents of the messages between this machine and others.

@@ -579,8 +579,10 @@ impl System for Executables {
         if let Some(host) = &inspection.messages {
             observation.printed_messages = Some(self.config.find_host(host)?);
         }
-        if let Some(filter) = &mut observation.printed_calls {
-            filter.host = self.config.find_host(&filter.host)?;
+        if let Some(filter) = &mut observation.printed_calls
+            && let Some(host) = &mut filter.host
+        {
+            *host = self.config.find_host(host)?;
         }
         if let Some((host, to)) = inspection.export_disk.clone().zip(inspection.to.clone()) {
             let host = self.config.find_host(&host)?;

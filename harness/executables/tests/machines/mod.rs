@@ -95,6 +95,8 @@ fn reports_and_flags_use_names() {
         ("report run --server db-1", 0, "servers [db-1]"),
         ("report run --server db", 2, "proxy, db-1, db-2"),
         ("replay run --strace check", 1, " check 1000/"),
+        ("replay run --strace *", 1, " check 1000/"),
+        ("replay run --strace check", 1, ") = 0 [crc "),
         ("replay run --strace db", 2, "proxy, db-1, db-2, check"),
         ("replay run --export-disk db-2 --to disk", 1, "matches"),
     ] {

@@ -10,11 +10,18 @@ use syscalls::Sysno;
 /// The number of bytes that are shown of a buffer.
 pub(super) const SHOWN_BYTES: usize = 64;
 
-/// Selects the processes whose calls are printed: `s1` for all on a machine, or `s1:1002` for one.
+/// Selects the processes whose calls are printed: `s1` for all on a machine, `s1:1002` for one, or
+/// `*` for those of every machine.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct SyscallFilter {
-    pub host: String,
+    pub host: Option<String>,
     pub process: Option<i32>,
+}
+
+impl SyscallFilter {
+    pub fn has_host(&self, name: &str) -> bool {
+        self.host.as_ref().is_none_or(|host| host == name)
+    }
 }
 
 impl FromStr for SyscallFilter {
@@ -28,7 +35,7 @@ impl FromStr for SyscallFilter {
         let process = process
             .map_err(|_| format!("`{text}` is not a host or HOST:PID, such as s1 or s1:1002"))?;
         Ok(SyscallFilter {
-            host: host.into(),
+            host: (host != "*").then(|| host.into()),
             process,
         })
     }
@@ -44,6 +51,15 @@ impl Task {
 
     pub(super) fn decode_buffer(&self, address: u64, data: &[u8]) {
         self.decode(address, || buffer_text(data));
+    }
+
+    /// Adds bytes that the current call has written to the process to the call's checksum.
+    pub(super) fn add_to_checksum(&self, bytes: &[u8]) {
+        if self.decoded.is_some() && !bytes.is_empty() {
+            let mut hasher = crc32fast::Hasher::new_with_initial(self.checksum.get().unwrap_or(0));
+            hasher.update(bytes);
+            self.checksum.set(Some(hasher.finalize()));
+        }
     }
 
     /// Prints a line with the current time and thread, if the calls of this process are printed.
@@ -86,12 +102,14 @@ impl Task {
                 shown.extend(decoded.into_iter().map(|(_, text)| text));
             }
             let result = result_text(result);
+            let checksum = self.checksum.get();
+            let checksum = checksum.map_or(String::new(), |it| format!(" [crc {it:08x}]"));
             let waited = match self.kernel.runtime.true_ns() - began_ns {
                 ..1_000 => String::new(),
                 ns => format!(" <{}>", seconds(ns)),
             };
             let name = call.map_or(format!("syscall_{number}"), |call| call.to_string());
-            format!("{name}({}) = {result}{waited}", shown.join(", "))
+            format!("{name}({}) = {result}{checksum}{waited}", shown.join(", "))
         });
     }
 }

@@ -41,6 +41,9 @@ pub(super) struct Task {
     /// The strings and buffers of the current system call, by address. `None` unless the simulator
     /// prints this process's system calls.
     pub(super) decoded: Option<RefCell<Vec<(u64, String)>>>,
+    /// The CRC-32 of the bytes that the current system call has written to the process, if the call
+    /// is printed and has written any.
+    pub(super) checksum: Cell<Option<u32>>,
     /// The number of the current system call.
     pub(super) call: Cell<u64>,
     pub(super) disk_call: Cell<DiskCall>,
@@ -87,6 +90,7 @@ impl Task {
             process,
             thread: thread.clone(),
             tracee: RefCell::new(tracee),
+            checksum: Cell::new(None),
             call: Cell::new(0),
             disk_call: Cell::default(),
             preemption: RefCell::default(),
@@ -184,6 +188,7 @@ impl Task {
         let call = Sysno::new(number as usize);
         let began_ns = self.kernel.runtime.true_ns();
         let previous = self.call.replace(number);
+        self.checksum.set(None);
         self.thread.pending_call.set(call);
         // The threads of a scheduler such as Go's cannot be joined, and their creator is no parent
         // of their work.
@@ -376,7 +381,9 @@ impl Task {
     }
 
     pub(super) fn write_bytes(&self, address: u64, bytes: &[u8]) -> Result<()> {
-        Ok(self.process.tracee.borrow().write(address, bytes)?)
+        self.process.tracee.borrow().write(address, bytes)?;
+        self.add_to_checksum(bytes);
+        Ok(())
     }
 
     pub(super) fn read<T: Pod>(&self, address: u64) -> Result<T> {

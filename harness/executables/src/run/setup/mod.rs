@@ -100,7 +100,7 @@ impl Setups {
             let request = Request::new(config, scenario, index);
             let entry = self.find_or_simulate(&request, &request.key(node), cost);
             let is_in_run = entry.as_ref().is_ok_and(|it| it.setup.is_none());
-            if !is_in_run && printed_calls.is_some_and(|it| it.host == request.host()) {
+            if !is_in_run && printed_calls.is_some_and(|it| it.has_host(&request.host())) {
                 request.simulate(printed_calls, cost)?;
             }
             prepared.insert(index, entry?);
