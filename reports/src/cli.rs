@@ -7,7 +7,7 @@ use crate::rundir::{RunDir, seconds};
 use crate::summary::Summary;
 use crate::sweep::{SweepSummary, merge};
 use crate::system::Interpreter;
-use crate::{at, ci, html, nightly, output, perfetto, sweep_page, timeline};
+use crate::{at, ci, html, nightly, output, sweep_page, timeline};
 use clap::Args;
 use std::fs;
 use std::io::{self, Write};
@@ -20,9 +20,6 @@ pub struct RunArguments {
     /// Write an HTML page with a latency plot and a diagram of servers, clients and messages.
     #[arg(long, value_name = "FILE")]
     html: Option<PathBuf>,
-    /// Write a trace for ui.perfetto.dev, with messages as flows.
-    #[arg(long, value_name = "FILE")]
-    trace: Option<PathBuf>,
     /// Print the state of every server at this time, in seconds.
     #[arg(long, value_name = "TIME", value_parser = time, conflicts_with_all = ["from", "to", "server", "json"])]
     at: Option<u64>,
@@ -109,11 +106,6 @@ impl RunArguments {
             let page = html::page(&run, &lanes, &summary);
             fs::write(file, page).map_err(|error| format!("{}: {error}", file.display()))?;
             print_error(&format!("page       {}", file.display()));
-        }
-        if let Some(file) = &self.trace {
-            let trace = perfetto::trace(&lanes).to_string();
-            fs::write(file, trace).map_err(|error| format!("{}: {error}", file.display()))?;
-            print_error(&format!("trace      {}", file.display()));
         }
         let text = match (self.at, self.window()) {
             (Some(time), _) => {

@@ -20,7 +20,6 @@ pub mod html;
 pub mod lanes;
 pub mod nightly;
 pub mod output;
-pub mod perfetto;
 pub mod read;
 pub mod results;
 pub mod rundir;

@@ -468,7 +468,7 @@ pub fn seconds(ns: u64) -> String {
     format!("{}.{:06}", ns / 1_000_000_000, ns / 1000 % 1_000_000)
 }
 
-/// Converts nanoseconds to microseconds, the unit of the diagram and of Perfetto traces.
+/// Converts nanoseconds to microseconds, the unit of the diagram.
 pub(crate) fn us(ns: u64) -> f64 {
     ns as f64 / 1000.0
 }

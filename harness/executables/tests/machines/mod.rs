@@ -86,7 +86,7 @@ fn reports_and_flags_use_names() {
             1,
             "s check: the command",
         ),
-        ("report run --html page --trace trace", 0, "10.0.0.3"),
+        ("report run --html page", 0, "10.0.0.3"),
         (
             "report run",
             0,
@@ -104,9 +104,8 @@ fn reports_and_flags_use_names() {
     }
     let read = |name| fs::read_to_string(dir.join(name)).unwrap();
     assert_eq!(read("disk/data/me"), "db-2\n");
-    for text in [read("page"), read("trace")] {
-        assert!(text.contains(r#""name":"db-2""#) && text.contains(r#""name":"check""#));
-    }
+    let page = read("page");
+    assert!(page.contains(r#""name":"db-2""#) && page.contains(r#""name":"check""#));
 }
 
 #[test]
