@@ -140,7 +140,7 @@ criterion() { part criterion ci/steps/criterion.sh; }
 
 # Runs three real servers, which are killed every few seconds and restarted immediately.
 crashes() {
-    SERVER=${CARGO_TARGET_DIR:-target}/release/gamekeeper CLIENTS='' KEEP=$reports/crashes-kept \
+    SERVER=${CARGO_TARGET_DIR:-target}/release/gamekeeper KEEP=$reports/crashes-kept \
         part crashes ci/steps/apache.sh "$(scaled 600 30)" "$((first % 30000))"
 }
 

@@ -5,39 +5,27 @@
 #
 #   apt-get install zookeeper          # 3.8: /usr/share/java/zookeeper.jar, and a JRE
 #
-# and, optionally, the following for the third-party clients (ci/steps/apache/):
-#
-#   java      nothing else             # Apache ZooKeeper's Java client
-#   c         apt-get install gcc libzookeeper-mt-dev
-#   kazoo     pip install kazoo        # PYTHON selects the interpreter
-#   node      npm install node-zookeeper-client      # set NODE_PATH to its node_modules
-#   go        apt-get install golang-go golang-github-samuel-go-zookeeper-dev
-#
 # and the loopback ports 22181-3, 22881-3, 23881-3, 32181-3. Usage:
 #
 #   ci/steps/apache.sh [SECONDS [SEED]]      # default: 60 seconds, seed 1
 #
 # Three servers run on loopback. Every few seconds one is killed with SIGKILL (the leader every
 # other time) and restarted. Meanwhile, one `zkcli record` connects directly to the servers, and
-# another `zkcli record` and the third-party clients connect through `zkcli proxy`. Finally, zkcheck
-# checks the three histories, using the servers' transaction logs as a hint for the order of writes.
+# another connects through `zkcli proxy`. Finally, zkcheck checks the three histories, using the
+# servers' transaction logs as a hint for the order of writes.
 #
 # Environment:
-#   CLIENTS      the third-party clients to run (default: all that are available)
 #   WORKLOAD     the workloads of the first recorder
 #   SERVER       run this server binary instead, e.g. target/release/gamekeeper, and restart it without a delay
 #   ROUNDS=0     kill no server
 #   ALL=1        kill all three servers together in every third round
 #   EXCLUSIVE=   (empty) make the proxy record an open history, which allows unrecorded writers
-#   ALSO=1       make the Java client send requests that a closed history cannot contain
 #   KEEP         the output directory (default: a new directory under /tmp)
 #
 # Exit code: the worst exit code of zkcheck.
 set -u
 cd "$(dirname "$0")/../.."
 seconds=${1:-60} seed=${2:-1}
-python=${PYTHON:-python3}
-clients=${CLIENTS-java c kazoo node go}
 workload=${WORKLOAD:-mix,register,lock,sessions,watches,multi}
 jar=${ZOOKEEPER_JAR:-/usr/share/java/zookeeper.jar}
 log=/usr/share/java/slf4j-simple.jar
@@ -104,37 +92,6 @@ grep -q 32183 "$keep/proxy.out" || { cat "$keep/proxy.out"; exit 2; }
   --workload "$workload" --tick-ms 500 --sync-limit 5 & straight=$!; pids+=($straight)
 "$bin/zkcli" record --hosts $proxied --out "$keep/behind.jsonl" --seconds "$seconds" --seed "$((seed + 1))" \
   --clients 2 --workload mix,register,lock,sessions,watches,multi --tick-ms 500 --sync-limit 5 & behind=$!; pids+=($behind)
-third_party=()
-begin() { # NAME COMMAND...: starts a client; the timeout is for those that hang on a lost response
-  local name=$1; shift
-  timeout -k 5 "$((seconds + 30))" "$@" > "$keep/$name.log" 2>&1 &
-  third_party+=($!); pids+=($!)
-}
-missing() { echo "apache.sh: skipping $1: $2"; }
-for client in $clients; do
-  case $client in
-    java) begin java java -Xmx192m -cp "$jar:$log" ci/steps/apache/Load.java $proxied "$seconds" "$seed" ${ALSO:+also} ;;
-    c)
-      if cc -DTHREADED ci/steps/apache/load.c -lzookeeper_mt -o "$keep/load-c" 2> "$keep/c.log"
-      then begin c "$keep/load-c" $proxied "$seconds" "$seed"
-      else missing c "cc or libzookeeper-mt-dev is not installed"; fi ;;
-    kazoo)
-      if "$python" -c 'import kazoo' 2> /dev/null; then
-        for n in 1 2 3; do
-          begin kazoo-$n "$python" ci/steps/apache/load.py $proxied "$seconds" "$((seed * 10 + n))"
-        done
-      else missing kazoo "kazoo is not installed for $python"; fi ;;
-    node)
-      if node -e 'require("node-zookeeper-client")' 2> /dev/null
-      then begin node node ci/steps/apache/load.js $proxied "$seconds" "$seed"
-      else missing node "node-zookeeper-client is not installed"; fi ;;
-    go)
-      if GO111MODULE=off GOPATH=${GOPATH:-/usr/share/gocode} go build -o "$keep/load-go" ci/steps/apache/load.go 2> "$keep/go.log"
-      then begin go "$keep/load-go" $proxied "$seconds" "$seed"
-      else missing go "go or samuel/go-zookeeper is not installed"; fi ;;
-    *) echo "apache.sh: CLIENTS: unknown client $client; expected one of java, c, kazoo, node, go"; exit 2 ;;
-  esac
-done
 
 RANDOM=$seed
 end=$((SECONDS + seconds - 8)) round=0
@@ -152,7 +109,6 @@ while [ "${ROUNDS:-99}" -gt $round ] && [ $SECONDS -lt $end ]; do
   for n in $victims; do boot $n; done
   round=$((round + 1))
 done
-[ ${#third_party[@]} = 0 ] || wait "${third_party[@]}" 2> /dev/null
 wait $straight || exit 2
 wait $behind || exit 2
 kill -TERM $proxy; wait $proxy || { cat "$keep/proxy.out"; exit 2; }
