@@ -338,7 +338,7 @@ impl Machine {
     /// Gives a stopped machine the files of a set-up, which becomes a part of the fingerprint.
     pub fn restore(&self, setup: &RecordedSetup) {
         let mut fs = setup.files.restore(self.shared.inputs.clone());
-        fs.image = self.image.container().map(|it| it.image.clone());
+        fs.image = self.image.container().map(|it| it.image.rootfs.clone());
         self.disk.replace(fs.disk.clone());
         self.file_system.replace(Some(Rc::new(fs)));
         self.shared

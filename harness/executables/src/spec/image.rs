@@ -152,7 +152,7 @@ impl Image {
         mut fs: FileSystem,
         container: &container::Settings,
     ) -> Result<FileSystem> {
-        fs.image = Some(container.image.clone());
+        fs.image = Some(container.image.rootfs.clone());
         // Another machine may have added a volume to the disk already.
         let is_root = |(path, _): &(PathBuf, _)| path.parent().is_none();
         let is_new = !fs.disk.roots.borrow().iter().any(is_root);

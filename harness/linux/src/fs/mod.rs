@@ -38,8 +38,8 @@ pub use states::{PowerCutState, Unsynced};
 pub use volumes::{Origin, SharedVolume};
 
 use crate::inputs::Inputs;
+use crate::source::{FileId, Rootfs};
 use crate::source::{Metadata, SYMLINKS_MAX, Source};
-use crate::spec::container::{ContainerImage, FileId};
 use disk::{Edit, Stamp};
 use gamekeeper_io::time::NS_PER_S;
 use nix::errno::Errno;
@@ -416,7 +416,7 @@ pub struct FileSystem {
     pub caller: RefCell<Option<Caller>>,
     pub inputs: Rc<RefCell<Inputs>>,
     /// The initial contents of the disk, if the root directory is on it.
-    pub image: Option<Arc<ContainerImage>>,
+    pub image: Option<Arc<Rootfs>>,
     /// All volumes of the run.
     pub volumes: Rc<[SharedVolume]>,
     /// A later mount hides an earlier one.

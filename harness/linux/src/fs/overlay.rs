@@ -9,7 +9,7 @@
 
 use super::disk::Stamp;
 use super::{Contents, Directory, FileSystem, Inode, Kind, PAGE_BYTES, Result, Volume};
-use crate::spec::container::{FileId, FileKind, Files, ROOT};
+use crate::source::{FileId, FileKind, Files, ROOT};
 use gamekeeper_io::time::NS_PER_S;
 use nix::errno::Errno;
 use serde::{Deserialize, Serialize};

@@ -7,7 +7,7 @@ use super::{
     Time, Volume,
 };
 use crate::inputs::Inputs;
-use crate::spec::container::FileId;
+use crate::source::FileId;
 use serde::{Deserialize, Serialize};
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};

@@ -6,7 +6,7 @@
 //! durable immediately. A volume without a disk loses nothing.
 
 use super::{Disk, FileSystem, Inode, InodeId, Kind, Name, Owner, Result, Volume};
-use crate::spec::container::{ContainerImage, FileId};
+use crate::source::{FileId, Rootfs};
 use gamekeeper_world::HostId;
 use nix::errno::Errno;
 use std::cell::{Cell, RefCell};
@@ -25,7 +25,7 @@ pub enum Origin {
     /// A real file or directory, all of which appears to belong to `owner`.
     Host { path: PathBuf, owner: Owner },
     /// A directory of an image.
-    Image(Arc<ContainerImage>, FileId),
+    Image(Arc<Rootfs>, FileId),
     /// A single file.
     Text {
         text: String,
@@ -219,7 +219,7 @@ impl FileSystem {
     }
 
     /// The image from which an inode has its initial data or entries.
-    pub fn image_of(&self, inode: &Inode) -> Option<&ContainerImage> {
+    pub fn image_of(&self, inode: &Inode) -> Option<&Rootfs> {
         match self.shared_volume(inode.volume()).map(|it| &it.origin) {
             Some(Origin::Image(image, _)) => Some(image),
             _ => self.image.as_deref(),

@@ -63,7 +63,10 @@ impl Kernel {
             Backing::Host(path) => self.open_host_file(path),
             Backing::Image(hash) => {
                 let image = self.fs.image_of(inode).expect("the file is from an image");
-                image.open(hash).map(Rc::new).or_else(super::unsupported)
+                image
+                    .open(hash)
+                    .map(Rc::new)
+                    .or_else(|error| super::unsupported(error.to_string()))
             }
         }
     }

@@ -1,25 +1,32 @@
-//! The read-only files from which machines start: the host's, or a [`Tree`] in memory.
+//! The read-only files from which machines start: the host's, the [`Tree`] of a packed run, or the
+//! [`Rootfs`] of an image.
 //!
 //! Every access to an input goes through a [`Source`]. That makes the list of a run's inputs
 //! complete, and keeps the host's files from the replay of an archive. All paths are absolute.
 
 mod host;
+mod image;
+mod layers;
+mod links;
 mod store;
 mod tree;
 
 pub use host::hex;
-pub use store::Store;
+pub use image::Rootfs;
+pub use layers::{Change, FileId, FileKind, Files, Latin1, ROOT, read_layer};
+pub use links::SYMLINKS_MAX;
+pub use store::{CACHE_VARIABLE, Store, StoreError, cache_directory};
 pub use tree::{Index, Tree, is_unrecorded};
 
 use gamekeeper_world::lock;
+use links::{Step, Unresolved};
 use nix::errno::Errno;
-use std::ffi::OsString;
+use std::ffi::{OsStr, OsString};
 use std::fs::{self, File};
 use std::io;
-use std::path::{Component, Path, PathBuf};
+use std::os::unix::ffi::{OsStrExt, OsStringExt};
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
-
-pub const SYMLINKS_MAX: u32 = 40;
 
 /// All metadata that a machine can see. It omits real owners and inode numbers.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -76,30 +83,27 @@ impl Source {
     pub fn canonicalize(&self, path: &Path) -> io::Result<PathBuf> {
         match self {
             Source::Host => path.canonicalize(),
-            _ => self.walk("/".into(), path, &mut 0),
+            _ => self.follow_links(path),
         }
     }
 
-    fn walk(&self, mut current: PathBuf, path: &Path, links: &mut u32) -> io::Result<PathBuf> {
-        for component in path.components() {
-            if !matches!(self.look_up(&current)?, Metadata::Directory { .. }) {
-                return Err(Errno::ENOTDIR.into());
-            }
-            match component {
-                Component::CurDir => {}
-                Component::ParentDir => _ = current.pop(),
-                _ => current.push(component),
-            }
-            if let Metadata::Symlink { target } = self.look_up(&current)? {
-                *links += 1;
-                if *links > SYMLINKS_MAX {
-                    return Err(Errno::ELOOP.into());
-                }
-                current.pop();
-                current = self.walk(current, &target, links)?;
-            }
-        }
-        Ok(current)
+    fn follow_links(&self, path: &Path) -> io::Result<PathBuf> {
+        let root = PathBuf::from("/");
+        // A recording must describe every directory on the way.
+        self.look_up(&root)?;
+        let found = links::resolve(root, path.as_os_str().as_bytes(), |parent, name| {
+            let path = parent.join(OsStr::from_bytes(name));
+            self.look_up(&path).map(|metadata| match metadata {
+                Metadata::Directory { .. } => Step::Directory(path),
+                Metadata::Symlink { target } => Step::Symlink(target.into_os_string().into_vec()),
+                Metadata::File { .. } | Metadata::Special => Step::File(path),
+            })
+        });
+        found.map_err(|why| match why {
+            Unresolved::Lookup(error) => error,
+            Unresolved::NotADirectory => Errno::ENOTDIR.into(),
+            Unresolved::Loop => Errno::ELOOP.into(),
+        })
     }
 
     /// Returns the metadata of a path whose parent is canonical.

@@ -3,7 +3,6 @@
 //! A file has its hash as its name. It appears by a rename, so processes need no locks.
 
 use super::host::{self, hash_uncached};
-use crate::run::setup::cache::{self, DIRECTORY_VARIABLE};
 use gamekeeper_reports::cli::print_error;
 use gamekeeper_reports::output;
 use nix::sys::statvfs::{FsFlags, statvfs};
@@ -17,6 +16,32 @@ use tempfile::{NamedTempFile, TempDir};
 /// Contents may be secret.
 const DIRECTORY_MODE: u32 = 0o700;
 
+pub const CACHE_VARIABLE: &str = "SIM_EXEC_CACHE";
+
+/// Returns the directory of the cache, or `None` if there is to be none.
+pub fn cache_directory() -> Option<PathBuf> {
+    if let Some(path) = std::env::var_os(CACHE_VARIABLE) {
+        return (!path.is_empty()).then(|| path.into());
+    }
+    let absolute =
+        |name| Some(PathBuf::from(std::env::var_os(name)?)).filter(|it| it.is_absolute());
+    let base = absolute("XDG_CACHE_HOME").or_else(|| Some(absolute("HOME")?.join(".cache")))?;
+    Some(base.join("sim-exec"))
+}
+
+#[derive(Debug, thiserror::Error)]
+pub enum StoreError {
+    #[error(
+        "cannot store files in {directory}: {error}; set {CACHE_VARIABLE} to a writable directory that allows executables"
+    )]
+    NoDirectory {
+        directory: PathBuf,
+        error: io::Error,
+    },
+    #[error("a cached file of the image is unusable ({0}); run the command again")]
+    LostContents(io::Error),
+}
+
 pub struct Store {
     directory: PathBuf,
     _temporary: Option<TempDir>,
@@ -24,16 +49,19 @@ pub struct Store {
 
 impl Store {
     /// Opens the user's cache, or else a temporary store.
-    pub fn open() -> Result<Store, String> {
+    pub fn open() -> Result<Store, StoreError> {
         let persistent = |cache: PathBuf| {
             output::create_dir(&cache)?;
             Store::at(&cache.join("contents"), None)
         };
 
-        let store = cache::directory().and_then(|cache| persistent(cache).ok());
-        store.map_or_else(Store::temporary, Ok).map_err(|error| {
-            format!("cannot store files in {}: {error}; set {DIRECTORY_VARIABLE} to a writable directory that allows executables", std::env::temp_dir().display())
-        })
+        let store = cache_directory().and_then(|cache| persistent(cache).ok());
+        store
+            .map_or_else(Store::temporary, Ok)
+            .map_err(|error| StoreError::NoDirectory {
+                directory: std::env::temp_dir(),
+                error,
+            })
     }
 
     /// Creates a store that is removed when it is dropped.
@@ -60,7 +88,7 @@ impl Store {
     /// Describes a failure to use the store.
     pub fn describe(&self, error: &io::Error) -> String {
         format!(
-            "cannot cache files in {}: {error}; delete that directory, or set {DIRECTORY_VARIABLE} to another",
+            "cannot cache files in {}: {error}; delete that directory, or set {CACHE_VARIABLE} to another",
             self.directory.display()
         )
     }

@@ -106,7 +106,7 @@ fn decode(file: File) -> Result<Contents, String> {
     let first = entries.next().ok_or_else(|| corrupt("no manifest"))?;
     let text = read_manifest(first.map_err(corrupt)?)?;
     let mut manifest: Manifest<Unpacked> = serde_json::from_str(&text).map_err(corrupt)?;
-    let store = Arc::new(Store::open()?);
+    let store = Arc::new(Store::open().map_err(|error| error.to_string())?);
     let mut images = Images::new();
     for (name, unpacked) in std::mem::take(&mut manifest.images) {
         let image = ContainerImage::from_pack(unpacked, store.clone()).map_err(corrupt)?;

@@ -10,25 +10,13 @@ use nix::sys::time::TimeSpec;
 use std::cmp::Reverse;
 use std::fs::{self, File};
 use std::io::{self, Write};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
-pub const DIRECTORY_VARIABLE: &str = "SIM_EXEC_CACHE";
 /// The limit on the size of all files, and separately on the entries in memory.
 pub const BYTES_MAX: u64 = 1 << 30;
 /// Only files with this suffix are ever removed. Temporary files have it too, because a killed
 /// process leaves them behind.
 const SUFFIX: &str = ".sim-setup";
-
-/// Returns the directory of the cache, or `None` if there is to be none.
-pub fn directory() -> Option<PathBuf> {
-    if let Some(path) = std::env::var_os(DIRECTORY_VARIABLE) {
-        return (!path.is_empty()).then(|| path.into());
-    }
-    let absolute =
-        |name| Some(PathBuf::from(std::env::var_os(name)?)).filter(|it| it.is_absolute());
-    let base = absolute("XDG_CACHE_HOME").or_else(|| Some(absolute("HOME")?.join(".cache")))?;
-    Some(base.join("sim-exec"))
-}
 
 pub fn load(directory: &Path, key: &str) -> Option<Entry> {
     let path = directory.join(format!("{key}{SUFFIX}"));

@@ -17,6 +17,7 @@ use crate::spec::wiring::HostNames;
 use gamekeeper_linux::fs::Snapshot;
 use gamekeeper_linux::inputs::{Observed, hash_text};
 use gamekeeper_linux::kernel::{SyscallFilter, Unimplemented};
+use gamekeeper_linux::source::{CACHE_VARIABLE, cache_directory};
 use gamekeeper_reports::cli::print_error;
 use gamekeeper_reports::rundir::{Outcome, Verdict};
 use gamekeeper_runner::rundir::REVISION;
@@ -122,7 +123,7 @@ impl Setups {
             return Ok(entry);
         }
         let mut slot = lock(&slot);
-        let directory = cache::directory();
+        let directory = cache_directory();
         let is_current = |entry: &Arc<Entry>| entry.observed.is_current(source);
         let load = || {
             cache::load(directory.as_ref()?, key)
@@ -143,7 +144,7 @@ impl Setups {
                 print_error(&format!(
                     "warning: cannot cache a set-up in {}: {error}; set {} to another directory, or to nothing",
                     directory.display(),
-                    cache::DIRECTORY_VARIABLE
+                    CACHE_VARIABLE
                 ));
             });
         }

@@ -493,7 +493,7 @@ fn choose_origin(uses: &[Use], services: &[Service], source: &Source) -> Origin 
             Contents::Image => {
                 let id = files.find_id(&it.target.to_string_lossy());
                 if let Some((id, entries)) = id.zip(id.and_then(|id| files.entries(id))) {
-                    directories.push((entries.is_empty(), Origin::Image(image.clone(), id)));
+                    directories.push((entries.is_empty(), Origin::Image(image.rootfs.clone(), id)));
                 }
             }
             Contents::Nothing | Contents::Host { .. } => {}

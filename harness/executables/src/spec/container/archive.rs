@@ -1,10 +1,10 @@
 //! Finds and verifies the configuration and the layers in a `docker save` archive or an OCI layout.
 
-use super::layers::{Files, read_layer};
 use super::settings::Defaults;
 use super::{Result, Unpacked, corrupt};
 use flate2::bufread::MultiGzDecoder;
 use gamekeeper_linux::fs::below;
+use gamekeeper_linux::source::{Files, read_layer};
 use gamekeeper_linux::source::{Metadata, Source, Store, hex};
 use oci_spec::image::{Descriptor, ImageIndex, ImageManifest, Platform};
 use ruzstd::decoding::errors::{FrameDecoderError, ReadFrameHeaderError};
@@ -372,7 +372,7 @@ impl Packed {
         Ok(Unpacked {
             digest: format!("sha256:{}", self.id),
             defaults: self.configuration.config.unwrap_or_default(),
-            files,
+            files: files.into(),
         })
     }
 }

@@ -5,14 +5,12 @@
 
 mod archive;
 mod engine;
-mod layers;
 mod settings;
 
-pub use layers::{FileId, FileKind, Files, ROOT};
 pub use settings::{Settings, parse_signal};
 
 use archive::Archive;
-use gamekeeper_linux::source::{Source, Store};
+use gamekeeper_linux::source::{Files, Rootfs, Source, Store};
 use serde::{Deserialize, Serialize};
 use settings::Defaults;
 use std::collections::BTreeMap;
@@ -38,9 +36,7 @@ type Result<T> = std::result::Result<T, String>;
 
 pub struct ContainerImage {
     unpacked: Unpacked,
-    store: Arc<Store>,
-    /// `None` for an image from a packed run, which must not pass for the original in the cache.
-    cache_name: Option<String>,
+    pub rootfs: Arc<Rootfs>,
 }
 
 /// Everything about an image except the contents of its files.
@@ -48,7 +44,7 @@ pub struct ContainerImage {
 pub struct Unpacked {
     digest: String,
     defaults: Defaults,
-    files: Files,
+    files: Arc<Files>,
 }
 
 fn corrupt(why: impl Display) -> String {
@@ -67,13 +63,22 @@ fn saved_archive(name: &str) -> Option<PathBuf> {
 }
 
 impl ContainerImage {
+    fn new(unpacked: Unpacked, store: Arc<Store>, cache_name: Option<String>) -> ContainerImage {
+        let rootfs = Arc::new(Rootfs {
+            files: unpacked.files.clone(),
+            store,
+            cache_name,
+        });
+        ContainerImage { unpacked, rootfs }
+    }
+
     /// Loads the image with this name, or at this path relative to `directory`.
     ///
     /// # Errors
     ///
     /// One line with a remedy, if the image is missing, corrupt or for another platform.
     pub fn load(source: &Source, directory: &Path, name: &str) -> Result<ContainerImage> {
-        let store = Store::open()?;
+        let store = Store::open().map_err(|error| error.to_string())?;
         let path = directory.join(name);
         let is_path = name.starts_with(['.', '/'])
             || ARCHIVE_SUFFIXES.iter().any(|it| name.ends_with(it))
@@ -108,11 +113,7 @@ impl ContainerImage {
         if !files.is_well_formed() || !files.contents().keys().all(|it| Store::is_hash(it)) {
             return Err("an image is malformed".into());
         }
-        Ok(ContainerImage {
-            unpacked,
-            store,
-            cache_name: None,
-        })
+        Ok(Self::new(unpacked, store, None))
     }
 
     pub fn unpacked(&self) -> &Unpacked {
@@ -146,11 +147,7 @@ impl ContainerImage {
                 unpacked
             }
         };
-        Ok(ContainerImage {
-            unpacked,
-            store: Arc::new(store),
-            cache_name: Some(cache_name),
-        })
+        Ok(Self::new(unpacked, Arc::new(store), Some(cache_name)))
     }
 
     /// The digest of the configuration, which contains those of the layers.
@@ -162,17 +159,8 @@ impl ContainerImage {
         &self.unpacked.files
     }
 
-    /// Opens the contents of a file.
-    ///
-    /// # Errors
-    ///
-    /// If the cache has lost them. The next start then unpacks the image again.
+    /// See [`Rootfs::open`].
     pub fn open(&self, hash: &str) -> Result<File> {
-        self.store.open_verified(hash).map_err(|error| {
-            self.cache_name
-                .iter()
-                .for_each(|name| self.store.remove_name(name));
-            format!("a cached file of the image is unusable ({error}); run the command again")
-        })
+        self.rootfs.open(hash).map_err(|error| error.to_string())
     }
 }

@@ -1,10 +1,11 @@
 //! What the configuration of an image says about its processes.
 
-use super::{ContainerImage, FileKind, Result};
+use super::{ContainerImage, Result};
 use crate::spec::command::Command;
 use gamekeeper_io::time::NS_PER_S;
 use gamekeeper_linux::fs::Owner;
 use gamekeeper_linux::kernel::Container;
+use gamekeeper_linux::source::FileKind;
 use nix::sys::signal::Signal;
 use serde::{Deserialize, Serialize};
 use std::io::Read;
@@ -163,7 +164,7 @@ impl ContainerImage {
         if let Some(FileKind::Regular { hash, .. }) = self.files().find(path).map(|it| &it.kind) {
             self.open(hash)?
                 .read_to_end(&mut bytes)
-                .map_err(|error| self.store.describe(&error))?;
+                .map_err(|error| self.rootfs.store.describe(&error))?;
         }
         let rows = String::from_utf8_lossy(&bytes)
             .lines()

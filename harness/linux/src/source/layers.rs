@@ -1,7 +1,8 @@
 //! Merges the layers of an image into one tree in memory.
 
-use gamekeeper_linux::fs::Owner;
-use gamekeeper_linux::source::{SYMLINKS_MAX, Store};
+use super::Store;
+use super::links::{self, Step, Unresolved};
+use crate::fs::Owner;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Read};
@@ -22,7 +23,7 @@ pub const ROOT: FileId = 0;
 pub struct Latin1(String);
 
 impl Latin1 {
-    fn new(bytes: &[u8]) -> Latin1 {
+    pub fn new(bytes: &[u8]) -> Latin1 {
         Latin1(bytes.iter().copied().map(char::from).collect())
     }
 
@@ -67,7 +68,7 @@ impl ImageFile {
     }
 }
 
-pub(super) struct Change {
+pub struct Change {
     path: Latin1,
     content: Content,
 }
@@ -84,7 +85,7 @@ fn invalid(path: &Latin1, why: &str) -> io::Error {
 }
 
 /// Reads an uncompressed layer, and adds the contents of its files to `store`.
-pub(super) fn read_layer(input: impl Read, store: &Store) -> io::Result<Vec<Change>> {
+pub fn read_layer(input: impl Read, store: &Store) -> io::Result<Vec<Change>> {
     let mut changes = Vec::new();
     for entry in tar::Archive::new(input).entries()? {
         let mut entry = entry?;
@@ -126,10 +127,10 @@ fn read_content(entry: &mut tar::Entry<'_, impl Read>, store: &Store) -> io::Res
     }))
 }
 
-/// Why a path leads to no file.
-enum Unresolved {
-    Missing { parent: FileId, name: Latin1 },
-    Loop,
+/// A name that its directory lacks.
+struct Missing {
+    parent: FileId,
+    name: Latin1,
 }
 
 /// The files of an image, including those that upper layers have made unreachable.
@@ -169,12 +170,12 @@ impl Files {
         }
     }
 
-    fn child(&self, parent: FileId, name: &Latin1) -> Option<FileId> {
+    pub fn child(&self, parent: FileId, name: &Latin1) -> Option<FileId> {
         self.entries(parent)?.get(name).copied()
     }
 
     /// Returns the file at a path, following symbolic links.
-    pub(super) fn find(&self, path: &str) -> Option<&ImageFile> {
+    pub fn find(&self, path: &str) -> Option<&ImageFile> {
         self.find_id(path).map(|id| self.get(id))
     }
 
@@ -199,7 +200,7 @@ impl Files {
 
     /// True if every entry refers to a file, and no directory has two names. This is for trees
     /// that another process has written.
-    pub(super) fn is_well_formed(&self) -> bool {
+    pub fn is_well_formed(&self) -> bool {
         let mut directories = BTreeSet::from([ROOT]);
         let entries = (0..self.files.len()).filter_map(|id| self.entries(id));
         let is_valid = |id: &FileId| {
@@ -208,43 +209,25 @@ impl Files {
         !self.files.is_empty() && entries.flat_map(Entries::values).all(is_valid)
     }
 
-    /// Follows symbolic links within the image: `/` is its root, and `..` stops there.
-    fn resolve(&self, path: &[Latin1]) -> Result<FileId, Unresolved> {
-        let mut left = Vec::from_iter(path.iter().rev().cloned());
-        let mut trail = Vec::new();
-        let mut links = 0;
-        loop {
-            let parent = trail.last().copied().unwrap_or(ROOT);
-            let Some(name) = left.pop() else {
-                return Ok(parent);
-            };
-            if name.0 == ".." {
-                trail.pop();
-                continue;
-            }
-            let id = self
-                .child(parent, &name)
-                .ok_or(Unresolved::Missing { parent, name })?;
-            match &self.get(id).kind {
-                FileKind::Symlink(_) if links == SYMLINKS_MAX => return Err(Unresolved::Loop),
-                FileKind::Symlink(target) => {
-                    links += 1;
-                    if target.0.starts_with('/') {
-                        trail.clear();
-                    }
-                    left.extend(target.components().into_iter().rev());
-                }
-                _ => trail.push(id),
-            }
-        }
+    fn resolve(&self, path: &[Latin1]) -> Result<FileId, Unresolved<Missing>> {
+        let path = Vec::from_iter(path.iter().map(Latin1::to_bytes)).join(&b'/');
+        links::resolve(ROOT, &path, |&parent, name| {
+            let name = Latin1::new(name);
+            let id = self.child(parent, &name).ok_or(Missing { parent, name })?;
+            Ok(match &self.get(id).kind {
+                FileKind::Directory(_) => Step::Directory(id),
+                FileKind::Symlink(target) => Step::Symlink(target.to_bytes()),
+                FileKind::Regular { .. } | FileKind::Fifo => Step::File(id),
+            })
+        })
     }
 
     fn create_directories(&mut self, path: &[Latin1]) -> Option<FileId> {
         loop {
             match self.resolve(path) {
                 Ok(id) => return Some(id),
-                Err(Unresolved::Loop) => return None,
-                Err(Unresolved::Missing { parent, name }) => {
+                Err(Unresolved::Loop | Unresolved::NotADirectory) => return None,
+                Err(Unresolved::Lookup(Missing { parent, name })) => {
                     self.create(parent, name, ImageFile::implied_directory())?
                 }
             }
@@ -259,7 +242,7 @@ impl Files {
     }
 
     /// Applies a layer. Its whiteouts come first, because they affect only the lower layers.
-    pub(super) fn apply(&mut self, changes: Vec<Change>) -> io::Result<()> {
+    pub fn apply(&mut self, changes: Vec<Change>) -> io::Result<()> {
         let is_whiteout = |it: &Change| it.path.0.split('/').any(|name| name.starts_with(WHITEOUT));
         let (whiteouts, additions): (Vec<_>, Vec<_>) = changes.into_iter().partition(is_whiteout);
         for whiteout in whiteouts {
