@@ -37,6 +37,8 @@ extern crate self as gamekeeper_linux;
 mod dns;
 #[path = "../../linux/src/fs/mod.rs"]
 mod fs;
+#[path = "../../linux/src/hooks.rs"]
+mod hooks;
 #[path = "../../linux/src/inputs.rs"]
 mod inputs;
 #[path = "../../linux/src/kernel/mod.rs"]

@@ -1,229 +1,148 @@
-//! A simulated machine: the state that outlives its processes, and the services that its kernel
-//! needs from the rest of the run.
+//! A simulated machine: the state that outlives its processes.
+//!
+//! A machine has a [`Kernel`] from each boot until it is stopped, a file system until it loses
+//! power, and a disk until that is replaced.
 
-use crate::commands::debug::Agent;
-use crate::commands::export::{Occasion, Recorder};
-use crate::fs::{Disk, DiskModel, FileSystem, Inode, InodeId, SECTOR_BYTES, SharedVolume, Time};
-use crate::inputs::Inputs;
+use crate::fs::{Disk, FileSystem, Inode, Snapshot, Time};
+use crate::hooks::{Direction, FaultPoint, Hooks, Message};
 use crate::kernel::{
-    ConnectionHistory, Event, Kernel, Rejection, Segments, SyscallFilter, TimeWait, Unimplemented,
-    Watchers,
+    Activity, Container, Diagnostics, DiskFaults, Event, Kernel, Segments, Shared, TimeWait,
+    Unimplemented,
 };
-use crate::run::crash_points::{CrashPoints, Kill};
-use crate::run::read_error::ReadError;
-use crate::run::setup::RecordedSetup;
-use crate::run::sites::{Access, Call, Counter, Effect, SiteFault};
-use crate::run::symptom::Backtrace;
 use crate::schedule::Scheduler;
-use crate::spec::image::Image;
 use crate::stalls::CpuFaults;
-use gamekeeper_io::simulated::mix;
 use gamekeeper_io::time::NS_PER_MS;
-use gamekeeper_reports::cli::print;
-use gamekeeper_reports::rundir::{MachineNames, TraceKind};
-use gamekeeper_reports::timeline::seconds;
-use gamekeeper_runner::plan::{CrashPoint, StallPlace};
-use gamekeeper_runner::scenario::Latency;
+use gamekeeper_reports::rundir::TraceKind;
 use gamekeeper_runtime::Runtime;
 use gamekeeper_tracee::Tracer;
 use gamekeeper_world::random::{RandomStream, fork};
-use gamekeeper_world::{HostId, SimRuntime, World};
-use nix::errno::Errno;
-use std::cell::{Cell, RefCell, RefMut};
-use std::collections::{BTreeMap, VecDeque};
-use std::ffi::OsStr;
+use gamekeeper_world::{HostId, SimRuntime};
+use std::cell::{Cell, Ref, RefCell, RefMut};
+use std::collections::BTreeMap;
+use std::error::Error;
 use std::fmt;
 use std::net::{Ipv4Addr, SocketAddrV4};
-use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
-use std::rc::{Rc, Weak};
-use std::sync::Arc;
-use std::sync::mpsc::Sender;
+use std::rc::Rc;
 use std::task::Waker;
 
-/// The number of bytes written between two checks of the total file size. Each write counts as at
-/// least one page.
-const UNCHECKED_BYTES_MAX: u64 = 16 << 20;
-const WRITE_BYTES_MIN: u64 = 4096;
+/// What is installed on a machine.
+pub trait BootImage {
+    /// Completes a new file system. An empty disk receives its initial files.
+    fn mount(&self, fs: FileSystem) -> Result<FileSystem, Box<dyn Error>>;
 
-/// What all machines of a run share.
-pub struct Shared {
-    pub names: MachineNames,
-    pub world: World,
-    pub tracer: Rc<Tracer>,
-    pub seed: u64,
-    pub disk_model: DiskModel,
-    pub sync_latency: Latency,
-    pub timer_slack_ns: u64,
-    /// Added to the wall clocks of the world.
-    pub wall_offset_ms: i64,
-    pub debug_agent: Option<Rc<Agent>>,
-    pub recorder: Option<Arc<Recorder>>,
-    pub printed_calls: Option<SyscallFilter>,
-    pub printed_messages: Option<String>,
-    pub stalled_places: Option<Sender<StallPlace>>,
-    pub machines: RefCell<BTreeMap<Ipv4Addr, Weak<Machine>>>,
-    pub events: RefCell<VecDeque<(HostId, Event)>>,
-    /// A hash of every system call, its result, and the data that it wrote.
-    pub digest: Cell<u64>,
-    pub calls: Cell<u64>,
-    /// The real files and directories that were read.
-    pub inputs: Rc<RefCell<Inputs>>,
-    pub written: RefCell<Written>,
-    pub volumes: Rc<[SharedVolume]>,
-    pub watchers: Rc<Watchers>,
-    pub sites: RefCell<Counter>,
-    pub unimplemented: RefCell<Unimplemented>,
+    /// Prepares the file system for a boot that follows no power cut.
+    fn remount(&self, fs: &FileSystem) -> Result<(), Box<dyn Error>>;
+
+    /// Completes a file system that was restored from a snapshot.
+    fn restore(&self, fs: &mut FileSystem);
+
+    /// True for a configuration file, which read errors and bit rot spare.
+    fn has_file(&self, path: &Path) -> bool;
+
+    /// The indices of the shared volumes that are on this machine's disk.
+    fn stored_volumes(&self) -> &[u16];
+
+    /// `None` unless the machine is a container.
+    fn container(&self) -> Option<&Container>;
+
+    /// The name that `uname` returns.
+    fn hostname(&self) -> &str;
+
+    /// What the name server knows, in the format of `/etc/hosts`.
+    fn dns_records(&self) -> &str;
 }
 
-/// The files that processes have written. Their data is in the simulator's memory.
-#[derive(Default)]
-pub struct Written {
-    files: BTreeMap<(Ipv4Addr, InodeId), Weak<Inode>>,
-    /// The bytes that were written since the total size was last checked.
-    unchecked_bytes: u64,
+/// A [`BootImage`] could not install its files.
+#[derive(Debug, thiserror::Error)]
+#[error("{cause} (on {machine})")]
+pub struct BootError {
+    machine: String,
+    cause: Box<dyn Error>,
 }
 
-/// The faults that currently affect a disk.
-#[derive(Default)]
-pub struct DiskFaults {
-    /// No sync completes.
-    pub is_stuck: bool,
-    /// The maximum latency that is added to a sync.
-    pub extra_ns: u64,
-    /// While the disk is full, how much files may still grow.
-    pub spare_bytes: Option<u64>,
-    pub fails_next_sync: bool,
-    pub read_error: Option<ReadError>,
-    /// A pending write error. The next write is a short write of this many thousandths of its data,
-    /// and the write after it fails. If that fraction is less than one byte, the next write itself
-    /// fails.
-    pub fails_next_write: Option<u64>,
-}
-
-impl DiskFaults {
-    /// Makes the next call fail that a disk error applies to. A crash has no effect here.
-    pub fn begin(&mut self, effect: Effect) {
-        match effect {
-            Effect::WriteError => self.fails_next_write = Some(0),
-            Effect::ShortWrite => self.fails_next_write = Some(500),
-            Effect::DiskFull => self.spare_bytes = Some(0),
-            Effect::FsyncError => self.fails_next_sync = true,
-            Effect::ReadError => self.read_error = Some(ReadError::new(0, 0, 1)),
-            Effect::Kill | Effect::KillInWrite(_) | Effect::PowerCut(_) => {}
-        }
-    }
-
-    fn allocate(&mut self, bytes: u64) -> Result<(), Errno> {
-        let left = self
-            .spare_bytes
-            .map(|spare| spare.checked_sub(bytes).ok_or(Errno::ENOSPC));
-        left.transpose().map(|left| self.spare_bytes = left)
-    }
-
-    fn admit_write(&mut self, offset: u64, len: u64, existing: u64) -> Result<u64, Errno> {
-        let mut len = len.min(existing.saturating_add(self.spare_bytes.unwrap_or(u64::MAX)));
-        if len == 0 {
-            return Err(Errno::ENOSPC);
-        }
-        if let Some(permille) = self.fails_next_write.take() {
-            len = len * permille / 1000;
-            // Linux never overwrites a part of a sector, and logs in preallocated files rely on that.
-            if len < existing {
-                len = len.saturating_sub((offset + len) % SECTOR_BYTES);
-            }
-            if len == 0 {
-                return Err(Errno::EIO);
-            }
-            self.fails_next_write = Some(0);
-        }
-        self.allocate(len.saturating_sub(existing)).map(|()| len)
-    }
-}
-
+/// A host of the simulated world that runs Linux processes.
 pub struct Machine {
+    /// The name in the world, from which the machine's random streams are derived.
     pub name: String,
     pub ip: Ipv4Addr,
     pub host: HostId,
-    /// True from the time that the nemesis sends `SIGTERM` until the machine is stopped.
-    pub is_terminating: Cell<bool>,
-    /// Whether a process has seen a fault of the disk since the machine's command was started.
-    pub has_seen_disk_fault: Cell<bool>,
     /// Whether the `setup` command has completed on this disk.
     pub is_set_up: Cell<bool>,
-    /// Whether a process has tried to reach another machine.
-    pub has_addressed_neighbour: Cell<bool>,
-    /// When a process last called `connect`.
-    pub connected_ns: Cell<Option<u64>>,
-    /// The number of system calls.
-    pub calls: Cell<u64>,
-    /// The stack of the latest thread that has crashed or computed endlessly since the
-    /// machine's command was started.
-    pub backtrace: RefCell<Option<Backtrace>>,
-    /// The latest request since that start which was rejected because it is not simulated.
-    pub rejection: RefCell<Option<Rejection>>,
-    pub connections: RefCell<ConnectionHistory>,
-    pub segments: RefCell<Segments>,
-    pub time_wait: RefCell<TimeWait>,
-    /// Set on the machine of a `[test]`.
-    pub scheduler: RefCell<Option<Scheduler>>,
-    shared: Rc<Shared>,
-    image: Image,
+    label: String,
+    pub(crate) shared: Rc<Shared>,
+    pub(crate) image: Box<dyn BootImage>,
     disk: RefCell<Rc<Disk>>,
-    /// `None` while the power is off.
-    file_system: RefCell<Option<Rc<FileSystem>>>,
+    pub(crate) volatile: Volatile,
     kernel: RefCell<Option<Rc<Kernel>>>,
+    is_terminating: Cell<bool>,
     disk_faults: RefCell<DiskFaults>,
     cpu_faults: RefCell<CpuFaults>,
-    crash_points: RefCell<CrashPoints>,
-    /// Separate random streams for the processes, the schedule and the faults.
-    random: RefCell<RandomStream>,
+    /// If set, this preempts threads instead of the stalls in `cpu_faults`.
+    pub(crate) scheduler: RefCell<Option<Scheduler>>,
+    pub(crate) diagnostics: RefCell<Diagnostics>,
+    pub(crate) activity: RefCell<Activity>,
+    streams: Streams,
+}
+
+/// The state that survives the machine's processes, but not a power cut.
+#[derive(Default)]
+pub(crate) struct Volatile {
+    /// `None` while the power is off.
+    file_system: RefCell<Option<Rc<FileSystem>>>,
+    pub(crate) segments: RefCell<Segments>,
+    pub(crate) time_wait: RefCell<TimeWait>,
+}
+
+/// The random streams are separate, so that a further sample from one does not shift the others.
+struct Streams {
+    /// The bytes that processes read.
+    bytes: RefCell<RandomStream>,
     timing: RefCell<RandomStream>,
-    chance: RefCell<RandomStream>,
+    faults: RefCell<RandomStream>,
 }
 
 impl Machine {
+    /// Adds a stopped machine with an empty disk to a run. Messages call it `label`.
+    ///
+    /// # Panics
+    ///
+    /// If another machine has the same address.
     pub fn new(
         shared: &Rc<Shared>,
         name: &str,
+        label: &str,
         ip: Ipv4Addr,
         host: HostId,
-        image: Image,
+        image: impl BootImage + 'static,
     ) -> Rc<Machine> {
-        let stream =
-            |purpose: &str| RefCell::new(fork(shared.seed, &format!("{purpose} of {name}")));
+        let stream = |purpose: &str| {
+            RefCell::new(fork(shared.options.seed, &format!("{purpose} of {name}")))
+        };
         let machine = Rc::new(Machine {
             name: name.into(),
             ip,
             host,
-            is_terminating: Cell::new(false),
-            has_seen_disk_fault: Cell::new(false),
             is_set_up: Cell::new(false),
-            has_addressed_neighbour: Cell::new(false),
-            connected_ns: Cell::new(None),
-            calls: Cell::new(0),
-            backtrace: RefCell::default(),
-            rejection: RefCell::default(),
-            connections: RefCell::default(),
-            segments: RefCell::default(),
-            time_wait: RefCell::default(),
-            scheduler: RefCell::default(),
+            label: label.into(),
             shared: shared.clone(),
-            image,
-            disk: RefCell::new(Rc::new(Disk::new(shared.disk_model))),
-            file_system: RefCell::default(),
+            image: Box::new(image),
+            disk: RefCell::new(Rc::new(Disk::new(shared.options.disk_model))),
+            volatile: Volatile::default(),
             kernel: RefCell::default(),
+            is_terminating: Cell::new(false),
             disk_faults: RefCell::default(),
             cpu_faults: RefCell::default(),
-            crash_points: RefCell::new(CrashPoints::new(stream("crash points").into_inner())),
-            random: stream("randomness"),
-            timing: stream("timing"),
-            chance: stream("faults"),
+            scheduler: RefCell::default(),
+            diagnostics: RefCell::default(),
+            activity: RefCell::default(),
+            streams: Streams {
+                bytes: stream("randomness"),
+                timing: stream("timing"),
+                faults: stream("faults"),
+            },
         });
-        shared
-            .machines
-            .borrow_mut()
-            .insert(ip, Rc::downgrade(&machine));
+        shared.add_machine(&machine);
         machine.store_volumes();
         machine
     }
@@ -238,7 +157,7 @@ impl Machine {
     /// Preempts threads with `scheduler`, and gives processes the same random bytes with every seed.
     pub fn vary_only(&self, scheduler: Scheduler) {
         self.scheduler.replace(Some(scheduler));
-        self.random.replace(fork(0, "randomness of a test"));
+        self.streams.bytes.replace(fork(0, "randomness of a test"));
     }
 
     /// Creates a kernel, and mounts the file system if the power was off.
@@ -246,13 +165,13 @@ impl Machine {
         self: &Rc<Self>,
         runtime: SimRuntime,
         conductor: Waker,
-    ) -> Result<(Rc<Kernel>, Rc<FileSystem>), String> {
+    ) -> Result<(Rc<Kernel>, Rc<FileSystem>), BootError> {
         let wall_ns = (runtime.now().wall_ms + self.wall_offset_ms()).max(0) as u64 * NS_PER_MS;
         let now = Time {
             true_ns: runtime.true_ns(),
             wall_ns,
         };
-        let fs = match self.file_system.take() {
+        let fs = match self.volatile.file_system.take() {
             Some(fs) => self.image.remount(&fs).map(|()| fs),
             None => {
                 let mut fs = FileSystem::new(self.disk(), now, self.shared.inputs.clone());
@@ -260,15 +179,15 @@ impl Machine {
                 self.image.mount(fs).map(Rc::new)
             }
         };
-        let fs = fs.map_err(|why| format!("{why} (on {})", self.label()))?;
-        self.file_system.replace(Some(fs.clone()));
-        self.has_seen_disk_fault.set(false);
-        self.backtrace.take();
-        self.rejection.take();
-        self.connections.take();
+        let fs = fs.map_err(|cause| BootError {
+            machine: self.label.clone(),
+            cause,
+        })?;
+        self.volatile.file_system.replace(Some(fs.clone()));
+        self.diagnostics.take();
         let kernel = Kernel::new(self.clone(), fs.clone(), runtime, conductor);
         if let Some(container) = self.image.container() {
-            kernel.set_container(container.process.clone());
+            kernel.set_container(container.clone());
         }
         self.kernel.replace(Some(kernel.clone()));
         Ok((kernel, fs))
@@ -277,6 +196,21 @@ impl Machine {
     /// `None` while the machine is stopped.
     pub fn kernel(&self) -> Option<Rc<Kernel>> {
         self.kernel.borrow().clone()
+    }
+
+    /// Asks the processes to stop, as [`Kernel::terminate`] does, and expects the machine to be stopped
+    /// afterwards.
+    pub fn terminate(&self) {
+        self.is_terminating.set(true);
+        self.kernel().inspect(|kernel| kernel.terminate());
+        if self.is_container() {
+            self.report(Event::StopRequested);
+        }
+    }
+
+    /// True from [`Self::terminate`] until the machine is stopped.
+    pub fn is_terminating(&self) -> bool {
+        self.is_terminating.get()
     }
 
     /// True if the processes have been killed or asked to terminate.
@@ -290,15 +224,19 @@ impl Machine {
         self.kernel.take().inspect(|kernel| kernel.shut_down());
     }
 
+    fn power_off(&self) {
+        self.volatile.file_system.take();
+        self.volatile.segments.take();
+        self.volatile.time_wait.take();
+    }
+
     /// Applies a power cut to the files of a stopped machine, and logs what is lost.
     pub fn lose_power(&self) {
         const LOGGED_MAX: usize = 12;
-        self.file_system.take();
-        self.segments.take();
-        self.time_wait.take();
+        self.power_off();
         let losses = self
             .disk()
-            .lose_power(self.shared.world.now_ns(), &mut self.chance.borrow_mut());
+            .lose_power(self.shared.world.now_ns(), &mut self.fault_stream());
         let mut counts: BTreeMap<&String, u64> = BTreeMap::new();
         for loss in &losses {
             *counts.entry(loss).or_default() += 1;
@@ -327,30 +265,44 @@ impl Machine {
     /// Gives a stopped machine an empty disk.
     pub fn replace_disk(&self) {
         self.is_set_up.set(false);
-        self.file_system.take();
-        self.segments.take();
-        self.time_wait.take();
+        self.power_off();
         self.disk
-            .replace(Rc::new(Disk::new(self.shared.disk_model)));
+            .replace(Rc::new(Disk::new(self.shared.options.disk_model)));
         self.store_volumes();
     }
 
-    /// Gives a stopped machine the files of a set-up, which becomes a part of the fingerprint.
-    pub fn restore(&self, setup: &RecordedSetup) {
-        let mut fs = setup.files.restore(self.shared.inputs.clone());
-        fs.image = self.image.container().map(|it| it.image.rootfs.clone());
+    /// Gives a stopped machine the files that another run has left. The [digest](Shared::digest) and
+    /// the rejected requests of that run become a part of this one.
+    pub fn restore(&self, files: &Snapshot, digest: u64, unimplemented: &Unimplemented) {
+        let mut fs = files.restore(self.shared.inputs.clone());
+        self.image.restore(&mut fs);
         self.disk.replace(fs.disk.clone());
-        self.file_system.replace(Some(Rc::new(fs)));
-        self.shared
-            .digest
-            .update(|digest| mix(digest ^ setup.digest));
-        self.unimplemented().add_all(&setup.unimplemented);
+        self.volatile.file_system.replace(Some(Rc::new(fs)));
+        self.shared.add_to_digest(digest);
+        self.unimplemented().add_all(unimplemented);
     }
 
+    /// What may explain a failure since the last boot.
+    pub fn diagnostics(&self) -> Ref<'_, Diagnostics> {
+        self.diagnostics.borrow()
+    }
+
+    /// What the machine has done during the whole run.
+    pub fn activity(&self) -> Activity {
+        *self.activity.borrow()
+    }
+
+    /// The scheduler that [`Self::vary_only`] has installed.
+    pub fn scheduler(&self) -> Ref<'_, Option<Scheduler>> {
+        self.scheduler.borrow()
+    }
+
+    /// The current disk.
     pub fn disk(&self) -> Rc<Disk> {
         self.disk.borrow().clone()
     }
 
+    /// The faults that affect the disk now. After ending a hang, call [`Kernel::reconsider_waits`].
     pub fn disk_faults(&self) -> RefMut<'_, DiskFaults> {
         self.disk_faults.borrow_mut()
     }
@@ -364,178 +316,57 @@ impl Machine {
         faults
     }
 
-    pub fn record_stall(&self, place: impl FnOnce() -> Option<StallPlace>) {
-        if let Some(observer) = &self.shared.stalled_places
-            && let Some(place) = place()
-        {
-            observer.send(place).expect("the observer outlives the run");
-        }
-    }
-
-    /// Takes space on the disk for a new file or a larger one.
-    pub fn allocate(&self, bytes: u64) -> Result<(), Errno> {
-        let allocated = self.disk_faults().allocate(bytes);
-        allocated.inspect_err(|_| self.has_seen_disk_fault.set(true))
-    }
-
-    /// Returns how many bytes of a write the disk accepts. The first `existing` bytes need no space.
-    pub fn admit_write(&self, offset: u64, len: u64, existing: u64) -> Result<u64, Errno> {
-        let admitted = self.disk_faults().admit_write(offset, len, existing);
-        (self.has_seen_disk_fault).update(|seen| seen || admitted != Ok(len));
-        admitted
+    pub(crate) fn note_disk_fault(&self) {
+        self.diagnostics.borrow_mut().has_seen_disk_fault = true;
     }
 
     /// Accounts for a write, and ends the run if the files of all machines need too much memory.
-    pub fn count_write(&self, inode: &Rc<Inode>, len: u64) {
-        let mut written = self.shared.written.borrow_mut();
-        written
-            .files
-            .insert((self.ip, inode.id), Rc::downgrade(inode));
-        written.unchecked_bytes += len.max(WRITE_BYTES_MIN);
-        if written.unchecked_bytes < UNCHECKED_BYTES_MAX {
-            return;
-        }
-        written.unchecked_bytes = 0;
-        written.files.retain(|_, file| file.strong_count() > 0);
-        let files = written.files.values().filter_map(Weak::upgrade);
-        if files.map(|file| file.stored_bytes()).sum::<u64>() > self.tracer().limits.memory_bytes {
+    pub(crate) fn count_write(&self, inode: &Rc<Inode>, len: u64) {
+        if !self.shared.count_write(self.ip, inode, len) {
             let what = "the files of all machines and their unsynced changes";
             self.report(Event::OutOfMemory(what.into()));
         }
     }
 
-    pub fn sync_latency_ns(&self) -> u64 {
-        let latency = self.shared.sync_latency;
-        let mut rng = self.timing();
-        let tail_us = if rng.chance(latency.tail_permille) {
-            rng.range(0, latency.tail_us)
-        } else {
-            0
-        };
-        (rng.range(latency.base_us, latency.usual_us()) + tail_us) * 1000
-            + rng.range(0, self.disk_faults().extra_ns)
-    }
-
-    pub fn arm(&self, point: Option<CrashPoint>) {
-        let was_holding = self.holds_syncs();
-        self.crash_points.borrow_mut().arm(point);
-        if was_holding {
-            self.kernel().inspect(|kernel| kernel.reconsider_waits());
-        }
-    }
-
-    /// True while no sync completes.
-    pub fn holds_syncs(&self) -> bool {
-        self.disk_faults().is_stuck || self.crash_points.borrow().holds_syncs()
-    }
-
-    /// Passes an event to the crash points. Returns true if the machine is to be killed because of it.
-    pub fn pass_crash_point(&self, event: impl FnOnce(&mut CrashPoints) -> Option<Kill>) -> bool {
-        let Some(Kill { delay_ns, place }) = event(&mut self.crash_points.borrow_mut()) else {
-            return false;
-        };
-        self.log_as(TraceKind::Fault, format_args!("a kill follows {place}"));
-        // A premature reply shows only if its data is lost. The other kills may tear the data.
-        self.disk()
-            .loses_all
-            .set(delay_ns > 0 && self.chance.borrow_mut().chance(650));
-        self.report(Event::CrashPoint(delay_ns));
-        true
-    }
-
-    /// Counts a call that is about to access the disk. Returns the site fault if it is due.
-    pub fn pass_site(&self, access: Access, describe: impl FnOnce() -> Call) -> Option<SiteFault> {
-        let server = self.host.index() as u16;
-        let fault =
-            self.shared
-                .sites
-                .borrow_mut()
-                .count_call(self.true_ns(), server, access, describe)?;
-        self.disk_faults().begin(fault.fault);
-        self.report(Event::SiteFault);
-        Some(fault)
-    }
-
-    /// Chooses after how many pages a kill ends a write that crosses this many page boundaries.
-    /// Returns `None` if the kill precedes the write.
-    pub fn pages_before_kill(&self, boundaries: u64) -> Option<u64> {
-        let mut rng = self.chance.borrow_mut();
-        let has_space = self.disk_faults().spare_bytes.is_none();
-        (has_space && rng.chance(700)).then(|| rng.log_range(1, boundaries))
+    /// Tells the fault policies that the machine has reached a point. Returns true if a crash follows.
+    pub(crate) fn pass(&self, point: &FaultPoint<'_>) -> bool {
+        self.hooks()
+            .fault_policies
+            .iter()
+            .any(|it| it.pass(self, point))
     }
 
     /// Records that the machine has sent a message, which may depend on unsynced data.
     pub fn note_message_sent(&self) {
         if self.disk().has_unsynced_changes() {
-            self.pass_crash_point(CrashPoints::send_with_unsynced_changes);
+            self.pass(&FaultPoint::UnsyncedMessage);
         }
     }
 
-    /// Counts a read of data on the disk, which fails if a read error is due.
-    pub fn admit_read(&self, path: &[u8], offset: u64) -> Result<(), Errno> {
-        let is_due = |error: &mut ReadError| {
-            !self.image.has_file(Path::new(OsStr::from_bytes(path))) && error.count_read(path)
-        };
-        if !self.disk_faults().read_error.as_mut().is_some_and(is_due) {
-            return Ok(());
-        }
-        self.has_seen_disk_fault.set(true);
-        let path = path.escape_ascii();
-        self.log_as(
-            TraceKind::Fault,
-            format_args!("a read of `{path}` at byte {offset} fails with EIO"),
-        );
-        Err(Errno::EIO)
-    }
-
-    /// Flips a durable bit in a file that the machine has written. Returns false if there is none.
-    pub fn flip_bit(&self, rng: &mut RandomStream) -> bool {
-        let flipped = self.disk().flip_bit(rng, |path| !self.image.has_file(path));
-        if let Some((path, offset)) = &flipped {
-            self.log_as(
-                TraceKind::Fault,
-                format_args!("bit rot in byte {offset} of `{}`", path.display()),
-            );
-        }
-        flipped.is_some()
-    }
-
+    /// The machine of this run that has the address.
     pub fn neighbour(&self, ip: Ipv4Addr) -> Option<Rc<Machine>> {
-        self.shared.machines.borrow().get(&ip)?.upgrade()
+        self.shared.machine(ip)
     }
 
     /// The kernels of the other machines that are up.
-    pub fn other_kernels(&self) -> Vec<Rc<Kernel>> {
-        let machines = self.shared.machines.borrow();
-        let others = machines.iter().filter(|(ip, _)| **ip != self.ip);
-        others
-            .filter_map(|(_, it)| it.upgrade()?.kernel())
-            .collect()
+    pub(crate) fn other_kernels(&self) -> Vec<Rc<Kernel>> {
+        let others = self
+            .shared
+            .machines()
+            .into_iter()
+            .filter(|it| it.ip != self.ip);
+        others.filter_map(|it| it.kernel()).collect()
     }
 
-    /// The inotify instances of all machines.
-    pub fn all_watchers(&self) -> Rc<Watchers> {
-        self.shared.watchers.clone()
-    }
-
+    /// True if the main job runs as in a container.
     pub fn is_container(&self) -> bool {
         self.image.container().is_some()
     }
 
-    /// The name that `uname` returns.
-    pub fn hostname(&self) -> &str {
-        &self.image.names.hostname
-    }
-
-    /// What the name server knows, in the format of `/etc/hosts`.
-    pub fn dns_records(&self) -> &str {
-        &self.image.names.dns_records
-    }
-
     /// Returns the kernel that a datagram reaches and its latency, or `None` if it is lost.
-    pub fn datagram_route(&self, to: Ipv4Addr) -> Option<(Rc<Kernel>, u64)> {
+    pub(crate) fn datagram_route(&self, to: Ipv4Addr) -> Option<(Rc<Kernel>, u64)> {
         let there = self.neighbour(to)?;
-        self.has_addressed_neighbour.set(true);
+        self.activity.borrow_mut().has_addressed_neighbour = true;
         let latency_ns =
             self.shared
                 .world
@@ -550,80 +381,64 @@ impl Machine {
 
     /// The name that reports use.
     pub fn label(&self) -> &str {
-        self.shared.names.get(&self.name).unwrap_or(&self.name)
+        &self.label
     }
 
+    /// The virtual time since the start of the run, which no clock fault affects.
     pub fn true_ns(&self) -> u64 {
         self.shared.world.now_ns()
     }
 
-    pub fn wall_offset_ms(&self) -> i64 {
-        self.shared.wall_offset_ms
+    pub(crate) fn wall_offset_ms(&self) -> i64 {
+        self.shared.options.wall_offset_ms
     }
 
-    pub fn tracer(&self) -> &Rc<Tracer> {
+    pub(crate) fn tracer(&self) -> &Rc<Tracer> {
         &self.shared.tracer
     }
 
+    /// The random stream for latencies.
     pub fn timing(&self) -> RefMut<'_, RandomStream> {
-        self.timing.borrow_mut()
+        self.streams.timing.borrow_mut()
     }
 
-    pub fn timer_slack_ns(&self) -> u64 {
-        self.shared.timer_slack_ns
+    /// The random stream that decides what a crash destroys.
+    pub fn fault_stream(&self) -> RefMut<'_, RandomStream> {
+        self.streams.faults.borrow_mut()
     }
 
-    pub fn random_bytes(&self, len: usize) -> Vec<u8> {
-        let mut rng = self.random.borrow_mut();
+    pub(crate) fn random_bytes(&self, len: usize) -> Vec<u8> {
+        let mut rng = self.streams.bytes.borrow_mut();
         std::iter::repeat_with(|| rng.word().to_le_bytes())
             .flatten()
             .take(len)
             .collect()
     }
 
-    /// `None` unless the run is being debugged.
-    pub fn debug_agent(&self) -> Option<&Rc<Agent>> {
-        self.shared.debug_agent.as_ref()
+    pub(crate) fn hooks(&self) -> &Hooks {
+        &self.shared.hooks
     }
 
-    /// `None` unless the run is being exported.
-    pub fn recorder(&self) -> Option<&Recorder> {
-        self.shared.recorder.as_deref()
-    }
-
-    /// Saves the disk, if the run is being exported.
-    pub fn export_state(&self, occasion: Occasion) {
-        if let Some(recorder) = self.recorder() {
-            recorder.save(self, occasion);
+    pub(crate) fn announce_message(
+        &self,
+        direction: Direction,
+        [from, to]: [SocketAddrV4; 2],
+        data: &[u8],
+    ) {
+        let message = Message {
+            direction,
+            from,
+            to,
+            data,
+        };
+        for observer in &self.hooks().observers {
+            observer.observe_message(self, &message);
         }
     }
 
-    pub fn prints_calls_of(&self, process: i32) -> bool {
-        let filter = self.shared.printed_calls.as_ref();
-        filter
-            .is_some_and(|it| it.has_host(&self.name) && it.process.is_none_or(|id| id == process))
-    }
-
-    /// Prints a datagram or a part of a stream, if the replay asks for this machine's messages.
-    pub fn print_message(&self, verb: &str, [from, to]: [SocketAddrV4; 2], data: &[u8]) {
-        if self.shared.printed_messages.as_ref() != Some(&self.name) {
-            return;
-        }
-        let [from, to] = [from, to].map(|address| match self.neighbour(*address.ip()) {
-            Some(machine) => format!("{}:{}", machine.label(), address.port()),
-            None => address.to_string(),
-        });
-        let time = seconds(self.true_ns());
-        let text = data.escape_ascii();
-        // The reader of a pipe, such as `head`, may close it early.
-        let _ = print(&format!("{time:>10} {verb:<8} {from} > {to} \"{text}\"\n"));
-    }
-
+    /// Queues an event for the conductor.
     pub fn report(&self, event: Event) {
-        self.shared
-            .events
-            .borrow_mut()
-            .push_back((self.host, event));
+        self.shared.report(self.host, event);
     }
 
     /// Adds a line to the timeline.
@@ -631,49 +446,28 @@ impl Machine {
         self.log_as(TraceKind::Note, text);
     }
 
+    /// Adds a line of the given kind to the timeline.
     pub fn log_as(&self, kind: TraceKind, text: fmt::Arguments<'_>) {
         self.shared.world.log_line(self.host, kind, text);
     }
 
-    pub fn record_call(&self, thread: i32, number: u64, result: i64) {
+    pub(crate) fn record_call(&self, thread: i32, number: u64, result: i64) {
         let place = (self.host.index() as u64) << 48 | (thread as u64) << 16 | number;
-        self.shared
-            .digest
-            .update(|digest| mix(mix(digest ^ place) ^ result as u64));
-        self.shared.calls.update(|calls| calls + 1);
-        self.calls.update(|calls| calls + 1);
+        self.shared.add_to_digest(place);
+        self.shared.add_to_digest(result as u64);
+        self.shared.count_call();
+        self.activity.borrow_mut().calls += 1;
     }
 
-    pub fn record_data(&self, data: &[u8]) {
-        self.shared
-            .digest
-            .update(|digest| mix(digest ^ u64::from(crc32fast::hash(data))));
+    pub(crate) fn record_data(&self, data: &[u8]) {
+        self.shared.add_to_digest(crc32fast::hash(data).into());
     }
 
-    pub fn unimplemented(&self) -> RefMut<'_, Unimplemented> {
+    pub(crate) fn unimplemented(&self) -> RefMut<'_, Unimplemented> {
         self.shared.unimplemented.borrow_mut()
     }
 
-    pub fn record_input(&self, path: &Path) {
+    pub(crate) fn record_input(&self, path: &Path) {
         self.shared.inputs.borrow_mut().record(path);
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn failing_overwrite_ends_at_a_sector_boundary() {
-        let half = |offset, existing| {
-            DiskFaults {
-                fails_next_write: Some(500),
-                ..DiskFaults::default()
-            }
-            .admit_write(offset, 100, existing)
-        };
-        assert_eq!(half(500, 4096), Ok(12));
-        assert_eq!(half(600, 4096), Err(Errno::EIO));
-        assert_eq!(half(600, 0), Ok(50));
     }
 }

@@ -1,16 +1,13 @@
-//! Decides where the threads of a `[test]` are preempted.
+//! Decides where the threads of a test are preempted.
 //!
 //! A test may end within microseconds of virtual time, so preemptions are placed by counting *hits*
 //! of points from the start, as PCT counts steps (Burckhardt et al., ASPLOS 2010). Only the first
 //! few passes of each point are hits. A rare path is thus as likely to be preempted as a hot loop,
 //! and the loop then runs at full speed. To reach later iterations, some points are revisited.
 
-use crate::run::system::Executables;
 use crate::stalls::Point;
 use gamekeeper_io::simulated::mix;
 use gamekeeper_io::time::NS_PER_MS;
-use gamekeeper_runner::scenario::Problems;
-use gamekeeper_runner::shrink::Shrinker;
 use gamekeeper_tracee::{Operand, Site};
 use gamekeeper_world::random::{RandomStream, fork};
 use serde::{Deserialize, Serialize};
@@ -84,83 +81,6 @@ pub struct Schedule {
 }
 
 impl Schedule {
-    pub(crate) fn sample(seed: u64) -> Schedule {
-        let mut rng = fork(seed, "schedule");
-        // The threads start together, and take turns at each new point.
-        let lockstep = Schedule {
-            one_in: 1,
-            passes: 1,
-            revisits: 0,
-            shortest_us: 32,
-            longest_us: rng.pick(&[127, 1_023, 1_023]),
-            scope: Scope::Program,
-            parent_factor: 0,
-            overtakes: false,
-            from_hit: 0,
-            to_hit: u32::MAX,
-        };
-        let overtaking = Schedule {
-            scope: Scope::Shared,
-            overtakes: true,
-            passes: rng.pick(&[1, 2]),
-            longest_us: 127,
-            ..lockstep
-        };
-        let mixed = Schedule {
-            passes: rng.pick(&[1, 2, 4]),
-            revisits: rng.pick(&[0, 2, 16]),
-            scope: rng.pick(&[Scope::Program, Scope::Shared, Scope::Shared]),
-            parent_factor: rng.pick(&[1, 1, 4, 8]),
-            overtakes: rng.chance(500),
-            ..lockstep
-        };
-        // Python switches threads only after 5 ms, and Go after 10 ms.
-        let time_slices = Schedule {
-            one_in: 4_096,
-            revisits: 16,
-            shortest_us: 6_000,
-            longest_us: 16_383,
-            parent_factor: 1,
-            ..lockstep
-        };
-        // Consecutive seeds take turns, so that a short sweep has every kind.
-        match seed % 16 {
-            0 | 5 | 10 => lockstep,
-            1 | 6 | 9 | 13 => overtaking,
-            3 | 11 => time_slices,
-            4 => Schedule {
-                scope: Scope::Atomics,
-                passes: 32,
-                ..lockstep
-            },
-            8 => Schedule {
-                scope: Scope::All,
-                one_in: rng.pick(&[1, 4, 16]),
-                ..mixed
-            },
-            12 => Schedule {
-                one_in: 2,
-                shortest_us: 256,
-                scope: Scope::Shared,
-                ..time_slices
-            },
-            _ => mixed,
-        }
-    }
-
-    pub(crate) fn check(&self, problems: &mut Problems) {
-        for (key, value) in [
-            ("schedule.one_in", self.one_in),
-            ("schedule.passes", self.passes),
-            ("schedule.shortest_us", self.shortest_us),
-            ("schedule.longest_us", self.longest_us),
-        ] {
-            if value == 0 {
-                problems.add(key, "must be at least 1");
-            }
-        }
-    }
-
     /// Selects the sites of a file that get a breakpoint.
     pub(crate) fn select(&self, seed: u64, name: &str, sites: &[Site]) -> Vec<Site> {
         let is_runtime = RUNTIME_LIBRARIES.iter().any(|it| name.starts_with(it));
@@ -187,32 +107,6 @@ impl fmt::Display for Schedule {
             write!(f, ", within hits {}..{}", self.from_hit, self.to_hit)?;
         }
         Ok(())
-    }
-}
-
-/// Narrows the range of hits that preempt.
-pub fn shrink(shrinker: &mut Shrinker<'_, Executables>) {
-    let Some(mut best) = shrinker.best().settings.schedule else {
-        return;
-    };
-    let mut still_fails = |schedule| shrinker.try_with(|it| it.settings.schedule = Some(schedule));
-    let ends = (0..u32::BITS).map(|bits| best.from_hit.saturating_add((1 << bits) - 1));
-    best.to_hit = ends
-        .take_while(|end| *end < best.to_hit)
-        .find(|&to_hit| still_fails(Schedule { to_hit, ..best }))
-        .unwrap_or(best.to_hit);
-    let mut step = best.to_hit.saturating_sub(best.from_hit) / 2;
-    while step > 0 {
-        let from_hit = best.from_hit + step;
-        let to_hit = best.to_hit - step;
-        let candidates = [Schedule { from_hit, ..best }, Schedule { to_hit, ..best }];
-        match candidates.into_iter().find(|it| still_fails(*it)) {
-            Some(smaller) => {
-                best = smaller;
-                step = (best.to_hit - best.from_hit) / 2;
-            }
-            None => step /= 2,
-        }
     }
 }
 

@@ -6,8 +6,8 @@
 
 use gamekeeper_io::simulated::mix;
 use gamekeeper_io::time::NS_PER_MS;
-use gamekeeper_runner::plan::StallPlace;
 use gamekeeper_tracee::Site;
+use gamekeeper_world::StallPlace;
 use gamekeeper_world::random::{RandomStream, fork};
 use std::collections::{BTreeMap, BTreeSet};
 use syscalls::Sysno;

@@ -1,8 +1,14 @@
 //! Decides when a machine has reached the crash point that the nemesis has armed.
 
 use gamekeeper_linux::fs::{Inode, InodeId};
+use gamekeeper_linux::hooks::{Access, Decision, FaultPoint, FaultPolicy};
+use gamekeeper_linux::kernel::{DiskOperation, Event};
+use gamekeeper_linux::machine::Machine;
+use gamekeeper_reports::rundir::TraceKind;
 use gamekeeper_runner::plan::CrashPoint;
-use gamekeeper_world::random::RandomStream;
+use gamekeeper_world::HostId;
+use gamekeeper_world::random::{RandomStream, fork};
+use std::cell::{RefCell, RefMut};
 use std::collections::BTreeMap;
 
 /// Upper bounds on the number of disk operations before [`CrashPoint::AmongDiskOperations`], each
@@ -22,6 +28,103 @@ const PREFERRED_PERMILLE: u64 = 500;
 /// A sequence is common once it has occurred more than twice, and at more than one in this many
 /// operations.
 const COMMON_ONE_IN: u64 = 25;
+/// The probability that a kill at a write of several pages tears it, in thousandths.
+const TEAR_PERMILLE: u64 = 700;
+/// The probability that a power cut after hanging syncs loses all unsynced data, in thousandths.
+const TOTAL_LOSS_PERMILLE: u64 = 650;
+
+/// The fault policy that places kills at random.
+pub struct CrashPoints {
+    seed: u64,
+    countdowns: RefCell<BTreeMap<HostId, Countdown>>,
+}
+
+impl CrashPoints {
+    pub fn new(seed: u64) -> CrashPoints {
+        CrashPoints {
+            seed,
+            countdowns: RefCell::default(),
+        }
+    }
+
+    /// Replaces the crash point of a machine.
+    pub fn arm(&self, machine: &Machine, point: Option<CrashPoint>) {
+        let was_holding = machine.holds_syncs();
+        self.countdown(machine).arm(point);
+        if was_holding {
+            machine.kernel().inspect(|kernel| kernel.reconsider_waits());
+        }
+    }
+
+    fn countdown(&self, machine: &Machine) -> RefMut<'_, Countdown> {
+        let create = || {
+            Countdown::new(fork(
+                self.seed,
+                &format!("crash points of {}", machine.name),
+            ))
+        };
+        RefMut::map(self.countdowns.borrow_mut(), |all| {
+            all.entry(machine.host).or_insert_with(create)
+        })
+    }
+}
+
+impl FaultPolicy for CrashPoints {
+    fn decide(&self, operation: &DiskOperation<'_>) -> Decision {
+        let (inode, boundaries) = match (operation.inode, operation.access) {
+            (None, _) | (_, Access::Read) => return Decision::Proceed,
+            (Some(inode), Access::Write { boundaries, .. }) => (inode, boundaries),
+            (Some(inode), _) => (inode, 0),
+        };
+        let machine = operation.machine();
+        let call = operation.call() as u64;
+        let can_tear = boundaries > 0;
+        let Some(kill) = self
+            .countdown(machine)
+            .before_operation(call, inode, can_tear)
+        else {
+            return Decision::Proceed;
+        };
+        kill.with_detail(&format!("before {}", describe(operation)))
+            .request(machine);
+        let mut rng = machine.fault_stream();
+        let has_space = machine.disk_faults().spare_bytes.is_none();
+        if can_tear && has_space && rng.chance(TEAR_PERMILLE) {
+            Decision::Tear {
+                pages: rng.log_range(1, boundaries),
+            }
+        } else {
+            Decision::Crash
+        }
+    }
+
+    fn pass(&self, machine: &Machine, point: &FaultPoint<'_>) -> bool {
+        let mut countdown = self.countdown(machine);
+        let kill = match point {
+            FaultPoint::SyncBegun(sync) => countdown
+                .begin_sync()
+                .map(|it| it.with_detail(&describe(sync))),
+            FaultPoint::UnsyncedMessage => countdown.send_with_unsynced_changes(),
+            FaultPoint::StallEnded => countdown.end_stall(),
+        };
+        kill.inspect(|it| it.request(machine)).is_some()
+    }
+
+    fn holds_syncs(&self, machine: &Machine) -> bool {
+        self.countdown(machine).holds_syncs()
+    }
+}
+
+/// Names a system call, the file or directory that it changes, and its process.
+fn describe(operation: &DiskOperation<'_>) -> String {
+    let call = operation.call();
+    let process = operation.process();
+    let disk = operation.machine().disk();
+    match operation.inode.and_then(|inode| disk.path_of(inode)) {
+        Some(path) => format!("`{call}` on `{}` by {process}", path.display()),
+        None => format!("`{call}` by {process}"),
+    }
+}
 
 /// A disk operation, without the names and offsets that differ between two executions of the same
 /// code.
@@ -79,14 +182,26 @@ enum State {
 }
 
 /// A kill that is due.
-pub struct Kill {
-    pub delay_ns: u64,
+struct Kill {
+    delay_ns: u64,
     /// Completes "a kill follows".
-    pub place: String,
+    place: String,
 }
 
 impl Kill {
-    pub fn with_detail(self, detail: &str) -> Kill {
+    /// Asks the conductor for this kill.
+    fn request(&self, machine: &Machine) {
+        machine.log_as(
+            TraceKind::Fault,
+            format_args!("a kill follows {}", self.place),
+        );
+        // A premature reply shows only if its data is lost. The other kills may tear the data.
+        let loses_all = self.delay_ns > 0 && machine.fault_stream().chance(TOTAL_LOSS_PERMILLE);
+        machine.disk().loses_all.set(loses_all);
+        machine.report(Event::CrashPoint(self.delay_ns));
+    }
+
+    fn with_detail(self, detail: &str) -> Kill {
         Kill {
             place: format!("{}: {detail}", self.place),
             ..self
@@ -94,22 +209,23 @@ impl Kill {
     }
 }
 
-pub struct CrashPoints {
+/// The progress of one machine toward its crash point.
+struct Countdown {
     state: State,
     sequences: Sequences,
     rng: RandomStream,
 }
 
-impl CrashPoints {
-    pub fn new(rng: RandomStream) -> CrashPoints {
-        CrashPoints {
+impl Countdown {
+    fn new(rng: RandomStream) -> Countdown {
+        Countdown {
             state: State::Disarmed,
             sequences: Sequences::default(),
             rng,
         }
     }
 
-    pub fn arm(&mut self, point: Option<CrashPoint>) {
+    fn arm(&mut self, point: Option<CrashPoint>) {
         let rng = &mut self.rng;
         self.state = match point {
             None => State::Disarmed,
@@ -133,12 +249,12 @@ impl CrashPoints {
         };
     }
 
-    pub fn holds_syncs(&self) -> bool {
+    fn holds_syncs(&self) -> bool {
         self.state == State::Reached
     }
 
     /// Counts a change or a sync of an inode that the system call `call` is about to make.
-    pub fn before_operation(&mut self, call: u64, inode: &Inode, can_tear: bool) -> Option<Kill> {
+    fn before_operation(&mut self, call: u64, inode: &Inode, can_tear: bool) -> Option<Kill> {
         let occurrences = self.sequences.push(call, inode);
         let place = match &mut self.state {
             State::Operations {
@@ -178,7 +294,7 @@ impl CrashPoints {
         })
     }
 
-    pub fn begin_sync(&mut self) -> Option<Kill> {
+    fn begin_sync(&mut self) -> Option<Kill> {
         match &mut self.state {
             State::Syncs { left: 0 } => return Some(self.hold("during the sync that begins now")),
             State::Syncs { left } => *left -= 1,
@@ -187,12 +303,12 @@ impl CrashPoints {
         None
     }
 
-    pub fn send_with_unsynced_changes(&mut self) -> Option<Kill> {
+    fn send_with_unsynced_changes(&mut self) -> Option<Kill> {
         let place = "because the server sent data while its disk had unsynced changes";
         (self.state == State::UnsyncedMessage).then(|| self.hold(place))
     }
 
-    pub fn end_stall(&mut self) -> Option<Kill> {
+    fn end_stall(&mut self) -> Option<Kill> {
         (self.state == State::Stall).then(|| {
             self.state = State::Reached;
             Kill {

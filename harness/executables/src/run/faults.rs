@@ -1,10 +1,10 @@
 //! Applies the faults of the nemesis to machines. Network and clock faults are passed to the
 //! simulated world (`harness/world`), as for any other system under test.
 
-use crate::commands::export::Occasion;
-use crate::run::read_error::ReadError;
+use crate::commands::export::{Occasion, Recorder};
+use crate::run::crash_points::CrashPoints;
 use gamekeeper_io::time::NS_PER_MS;
-use gamekeeper_linux::kernel::Event;
+use gamekeeper_linux::kernel::ReadError;
 use gamekeeper_linux::machine::Machine;
 use gamekeeper_linux::stalls::{Slowdown, Stalls};
 use gamekeeper_reports::rundir::seconds;
@@ -15,15 +15,20 @@ use gamekeeper_runner::plan::{CrashPoint, Fault, Interruption, KillMode, Planned
 use gamekeeper_world::random::fork;
 use gamekeeper_world::{HostId, World};
 use std::rc::Rc;
+use std::sync::Arc;
 
 /// The maximum free space that remains when a `disk-full` fault begins.
 const SPARE_BYTES_MAX: u64 = 2048;
 
-struct Servers(Vec<Rc<Machine>>);
+#[derive(Clone)]
+struct Servers {
+    machines: Vec<Rc<Machine>>,
+    crash_points: Rc<CrashPoints>,
+}
 
 impl Servers {
     fn get(&self, server: u16) -> &Machine {
-        &self.0[usize::from(server) - 1]
+        &self.machines[usize::from(server) - 1]
     }
 }
 
@@ -31,7 +36,7 @@ impl ServerFaults for Servers {
     const LOG_PREFIX: &'static str = "";
 
     fn arm(&mut self, server: u16, point: Option<CrashPoint>) {
-        self.get(server).arm(point);
+        self.crash_points.arm(self.get(server), point);
     }
 }
 
@@ -49,6 +54,7 @@ pub struct Injector {
     pub action: Option<ActionRequest>,
     world: WorldFaultInjector<Servers>,
     servers: Servers,
+    recorder: Option<Arc<Recorder>>,
 }
 
 impl Injector {
@@ -58,25 +64,38 @@ impl Injector {
         servers: &[Rc<Machine>],
         clients: Vec<HostId>,
         drifts: Vec<i64>,
+        crash_points: Rc<CrashPoints>,
+        recorder: Option<Arc<Recorder>>,
     ) -> Injector {
         let hosts = servers.iter().map(|machine| machine.host).collect();
+        let servers = Servers {
+            machines: servers.to_vec(),
+            crash_points,
+        };
         Injector {
             action: None,
-            world: WorldFaultInjector::new(
-                world.clone(),
-                Servers(servers.to_vec()),
-                hosts,
-                clients,
-                drifts,
-            ),
-            servers: Servers(servers.to_vec()),
+            world: WorldFaultInjector::new(world.clone(), servers.clone(), hosts, clients, drifts),
+            servers,
+            recorder,
         }
+    }
+
+    /// Saves the disk of a machine, if the run is being exported.
+    pub fn export_state(&self, machine: &Machine, occasion: Occasion) {
+        if let Some(recorder) = &self.recorder {
+            recorder.save(machine, occasion);
+        }
+    }
+
+    /// Cancels the crash point of a machine.
+    pub fn disarm(&self, machine: &Machine) {
+        self.servers.crash_points.arm(machine, None);
     }
 
     /// Ends the remaining faults, such as a write error that no write has hit yet.
     pub fn heal(&mut self) {
         self.world.heal();
-        for machine in &self.servers.0 {
+        for machine in &self.servers.machines {
             *machine.disk_faults() = Default::default();
             if std::mem::take(&mut *machine.cpu_faults()).is_active() {
                 machine.kernel().inspect(|kernel| kernel.reconsider_waits());
@@ -172,16 +191,11 @@ impl FaultInjector for Injector {
         if mode == KillMode::PowerLoss {
             machine.lose_power();
         }
-        machine.export_state(occasion);
+        self.export_state(machine, occasion);
     }
 
     fn terminate(&mut self, server: u16) -> bool {
-        let machine = self.servers.get(server);
-        machine.is_terminating.set(true);
-        machine.kernel().inspect(|kernel| kernel.terminate());
-        if machine.is_container() {
-            machine.report(Event::StopRequested);
-        }
+        self.servers.get(server).terminate();
         true
     }
 
@@ -288,7 +302,7 @@ impl FaultInjector for Injector {
 
     fn can_lose(&self, server: u16, _is_corrupt: &dyn Fn(u16) -> bool) -> bool {
         (1..)
-            .zip(&self.servers.0)
+            .zip(&self.servers.machines)
             .all(|(id, machine)| id == server || !machine.disk().has_bit_rot.get())
     }
 

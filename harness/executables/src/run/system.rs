@@ -7,7 +7,7 @@ use crate::run::conductor::{
     excuse_limits, properties,
 };
 use crate::run::history::JsonHistory;
-use crate::run::plan::{self, Theme};
+use crate::run::plan::{self, Theme, schedule};
 use crate::run::platform;
 use crate::run::setup::{Prepared, Setups};
 use crate::run::sites::{Occurrence, SiteFault};
@@ -15,7 +15,7 @@ use crate::spec::compose::{self, Project};
 use crate::spec::config::Config;
 use crate::spec::container::Images;
 use gamekeeper_linux::fs::DiskModel;
-use gamekeeper_linux::schedule::{self, Schedule};
+use gamekeeper_linux::schedule::Schedule;
 use gamekeeper_linux::source::Source;
 use gamekeeper_reports::cli::print_error;
 use gamekeeper_reports::rundir::archive::is_archive;
@@ -385,7 +385,7 @@ impl System for Executables {
             scenario.clock.wall_offset_ms_max = 0;
             scenario.clock.drift_ppm_max = 0;
             scenario.settings.timer_slack_us = 0;
-            scenario.settings.schedule = Some(Schedule::sample(seed));
+            scenario.settings.schedule = Some(schedule::sample(seed));
         }
         let phases = &mut scenario.phases;
         let wanted = self.config.phases;
@@ -425,7 +425,7 @@ impl System for Executables {
             (Some(_), Some(_)) if self.count_faults(scenario) > 0 => {
                 problems.add("plan", "a [test] has no faults; remove them")
             }
-            (Some(schedule), Some(_)) => schedule.check(problems),
+            (Some(schedule), Some(_)) => schedule::check(schedule, problems),
             (None, None) => {}
             _ => problems.add(
                 "schedule",

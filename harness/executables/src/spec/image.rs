@@ -6,11 +6,13 @@ use crate::spec::wiring::{HostNames, Mount, MountSource};
 use gamekeeper_linux::dns::NAME_SERVER;
 use gamekeeper_linux::fs::{Device, FileSystem, Inode, Kind, Volume};
 use gamekeeper_linux::inputs::observe;
-use gamekeeper_linux::kernel::{CPUS, MEMORY_BYTES, USER};
+use gamekeeper_linux::kernel::{CPUS, Container, MEMORY_BYTES, USER};
+use gamekeeper_linux::machine::BootImage;
 use gamekeeper_linux::source::{Metadata, Source, is_unrecorded};
 use gamekeeper_tracee::{Cpu, libvoidstar};
 use nix::errno::Errno;
 use std::collections::{BTreeMap, BTreeSet};
+use std::error::Error;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
@@ -47,6 +49,47 @@ pub struct Image {
     cpu: Cpu,
     /// Real files, with the paths at which they appear.
     real: Vec<(PathBuf, PathBuf)>,
+}
+
+impl BootImage for Image {
+    fn mount(&self, fs: FileSystem) -> std::result::Result<FileSystem, Box<dyn Error>> {
+        Ok(Image::mount(self, fs)?)
+    }
+
+    fn remount(&self, fs: &FileSystem) -> std::result::Result<(), Box<dyn Error>> {
+        Ok(Image::remount(self, fs)?)
+    }
+
+    fn restore(&self, fs: &mut FileSystem) {
+        fs.image = self
+            .node
+            .container
+            .as_ref()
+            .map(|it| it.image.rootfs.clone());
+    }
+
+    fn has_file(&self, path: &Path) -> bool {
+        self.node
+            .files
+            .keys()
+            .any(|name| Path::new(&self.node.data[0]).join(name) == path)
+    }
+
+    fn stored_volumes(&self) -> &[u16] {
+        &self.node.wiring.stored_volumes
+    }
+
+    fn container(&self) -> Option<&Container> {
+        self.node.container.as_ref().map(|it| &it.process)
+    }
+
+    fn hostname(&self) -> &str {
+        &self.names.hostname
+    }
+
+    fn dns_records(&self) -> &str {
+        &self.names.dns_records
+    }
 }
 
 impl Image {
@@ -86,19 +129,6 @@ impl Image {
 
     pub fn container(&self) -> Option<&container::Settings> {
         self.node.container.as_ref()
-    }
-
-    /// True if the system file supplies the contents of this file.
-    pub fn has_file(&self, path: &Path) -> bool {
-        self.node
-            .files
-            .keys()
-            .any(|name| Path::new(&self.node.data[0]).join(name) == path)
-    }
-
-    /// The indices of the volumes that are on this machine's disk.
-    pub fn stored_volumes(&self) -> &[u16] {
-        &self.node.wiring.stored_volumes
     }
 
     /// Completes a new file system. An empty disk receives its initial files.

@@ -2,8 +2,9 @@
 
 use super::Kernel;
 use super::credentials::Credentials;
-use super::process::{INIT, Job, Process};
-use crate::commands::debug::Fate;
+use super::debuggee::Fate;
+use super::event::JobId;
+use super::process::{INIT, Process};
 use crate::fs::Owner;
 
 /// The id that Docker's init usually gives to the command.
@@ -23,7 +24,7 @@ pub struct Container {
 
 impl Kernel {
     /// Makes the machine a container. Call this once, before the first command starts.
-    pub fn set_container(&self, container: Container) {
+    pub(crate) fn set_container(&self, container: Container) {
         self.container.get_or_init(|| container);
         self.last_id.update(|id| id.max(CHILD_OF_INIT));
     }
@@ -47,9 +48,9 @@ impl Kernel {
     }
 
     /// Assigns the id of a command's first process.
-    pub(super) fn assign_first_id(&self, job: Job) -> i32 {
+    pub(super) fn assign_first_id(&self, job: JobId) -> i32 {
         match self.main_id() {
-            Some(id) if job == Job::Main && self.process(id).is_err() => id,
+            Some(id) if job == JobId::Main && self.process(id).is_err() => id,
             _ => self.next_id(),
         }
     }
@@ -63,11 +64,11 @@ impl Kernel {
         }
     }
 
-    /// Kills the processes that end with the main process. The steps of an operator action continue,
-    /// because they also run while a server is stopped.
+    /// Kills the processes that end with the main process. Linux kills the whole namespace when its
+    /// init exits (`pid_namespaces(7)`). Detached jobs count as outside of it.
     pub(super) fn end_container(&self) {
         let is_descendant =
-            |it: &Process| Some(it.id) != self.main_id() && it.state.borrow().job == Job::Main;
+            |it: &Process| Some(it.id) != self.main_id() && it.state.borrow().job == JobId::Main;
         for process in self.processes_where(is_descendant) {
             if process.status.get().is_none() {
                 self.announce_end(&process, Fate::Stopped);
@@ -79,6 +80,6 @@ impl Kernel {
             self.processes.borrow_mut().remove(&process.id);
             self.remove_proc_directory(process.id);
         }
-        self.kill_jobs(|job| matches!(job, Job::Health | Job::TestCommand(_)));
+        self.kill_jobs(|job| matches!(job, JobId::Attached(_)));
     }
 }

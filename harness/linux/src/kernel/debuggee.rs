@@ -1,20 +1,53 @@
 //! A debugger's view of a process. Nothing here changes the run.
 
 use super::Kernel;
-use super::process::Process;
+use super::process::{Process, ProcessName, Status};
 use super::task::Task;
-use crate::commands::debug::{Fate, Lifetime};
 use crate::fs::Kind;
+use crate::machine::Machine;
 use gamekeeper_tracee::{self as tracee, Region, RegisterFile, Thread};
+use std::fmt;
 use std::ops::Range;
 use std::os::unix::fs::FileExt;
 use std::rc::Rc;
 
+/// A handle through which a debugger inspects a process.
 pub struct Debuggee {
     kernel: Rc<Kernel>,
     process: Rc<Process>,
 }
 
+/// Why a process no longer runs its program.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Fate {
+    Ended(Status),
+    /// The process has executed another program.
+    Replaced,
+    /// A fault or the end of the run has stopped the machine.
+    Stopped,
+}
+
+impl fmt::Display for Fate {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Fate::Ended(status) => status.fmt(f),
+            Fate::Replaced => f.write_str("executed another program"),
+            Fate::Stopped => f.write_str("was stopped with its machine"),
+        }
+    }
+}
+
+/// What `ps` shows of a process.
+pub struct ProcessView {
+    pub name: ProcessName,
+    pub parent: i32,
+    /// The path of the executable.
+    pub executable: Vec<u8>,
+    /// The arguments, separated by spaces.
+    pub command: String,
+}
+
+/// A stopped thread.
 pub struct ThreadView {
     pub id: i32,
     /// The name of the thread, and the system call in which it waits.
@@ -26,12 +59,12 @@ impl Task {
     /// Tells the debugger, if there is one, that this thread is about to run.
     pub(super) fn announce_turn(&self) {
         let machine = &self.kernel.machine;
-        if let Some(agent) = machine.debug_agent() {
+        if let Some(control) = machine.hooks().control.clone() {
             let debuggee = Debuggee {
                 kernel: self.kernel.clone(),
                 process: self.process.clone(),
             };
-            let debugger = agent.begin_turn(debuggee, self.thread.id.get());
+            let debugger = control.begin_turn(debuggee, self.thread.id.get());
             machine.tracer().set_debugger(debugger);
         }
     }
@@ -41,33 +74,32 @@ impl Kernel {
     /// Tells the debugger, if there is one, that the memory and the threads of a process are about
     /// to be destroyed.
     pub(super) fn announce_end(&self, process: &Process, fate: Fate) {
-        if let Some(agent) = self.machine.debug_agent() {
-            agent.end_process(&process.tracee.borrow(), fate);
+        if let Some(control) = &self.machine.hooks().control {
+            control.end_process(&process.tracee.borrow(), fate);
             self.machine.tracer().set_debugger(None);
         }
     }
 }
 
 impl Debuggee {
+    /// The real process, which `execve` replaces.
     pub fn tracee(&self) -> Rc<tracee::Process> {
         self.process.tracee.borrow().clone()
     }
 
-    /// Describes a process that has not run yet.
-    pub fn begin_lifetime(&self) -> Lifetime {
+    /// The machine on which the process runs.
+    pub fn machine(&self) -> &Machine {
+        &self.kernel.machine
+    }
+
+    /// Describes the process as it is now.
+    pub fn describe(&self) -> ProcessView {
         let state = self.process.state.borrow();
-        Lifetime {
-            host: self.kernel.machine.name.clone(),
-            label: self.kernel.machine.label().into(),
-            id: self.process.id,
+        ProcessView {
+            name: self.process.describe(),
             parent: self.process.parent.get(),
-            name: self.process.name(),
             executable: state.executable.clone(),
             command: String::from_utf8_lossy(&state.args.join(&b' ')).into_owned(),
-            auxiliary_vector: self.tracee().auxiliary_vector().to_vec(),
-            turns: Vec::new(),
-            ended_ns: u64::MAX,
-            fate: Fate::Stopped,
         }
     }
 

@@ -1,5 +1,5 @@
-//! Logs the calls that change or sync the disk, in a format like that of `strace -y`, if the run is
-//! being exported.
+//! Logs the calls that change or sync the disk, in a format like that of `strace -y`, if an
+//! observer needs that log.
 
 use super::strace::{SHOWN_BYTES, buffer_text, result_text};
 use super::task::Task;
@@ -57,15 +57,22 @@ fn signature(call: Sysno) -> &'static [Argument] {
 }
 
 impl Task {
+    fn logs_disk_calls(&self) -> bool {
+        let observers = &self.kernel.machine.hooks().observers;
+        observers.iter().any(|it| it.needs_disk_log())
+    }
+
     pub(super) fn begin_call(&self, args: [u64; 6]) {
         self.disk_call.set(DiskCall { args, index: None });
     }
 
     /// Logs the current call unless it is logged already, and attributes the disk's next changes to
-    /// it. Returns its index in the log, or `None` if the run is not being exported.
+    /// it. Returns its index in the log, or `None` if no observer needs the log.
     pub(super) fn log_disk_call(&self, inode: Option<&Inode>) -> Option<usize> {
         let machine = &self.kernel.machine;
-        machine.recorder()?;
+        if !self.logs_disk_calls() {
+            return None;
+        }
         let call = Sysno::new(self.call.get() as usize)?;
         let DiskCall { args, index } = self.disk_call.get();
         let mut log = self.kernel.fs.disk.log.borrow_mut();
@@ -98,10 +105,10 @@ impl Task {
     /// Logs the result of the current call, if the call has reached the disk.
     pub(super) fn end_call(&self, result: &Result) {
         let machine = &self.kernel.machine;
-        let Some(recorder) = machine.recorder() else {
+        if !self.logs_disk_calls() {
             return;
-        };
-        let is_disk_error = machine.has_seen_disk_fault.get()
+        }
+        let is_disk_error = machine.diagnostics().has_seen_disk_fault
             && matches!(result, Err(Failure::Errno(Errno::EIO | Errno::ENOSPC)));
         if is_disk_error {
             self.log_disk_call(None);
@@ -115,7 +122,9 @@ impl Task {
         if is_disk_error {
             let call = log.calls[index].to_string();
             drop(log);
-            recorder.observe_disk_error(machine, call);
+            for observer in &machine.hooks().observers {
+                observer.observe_disk_error(machine, &call);
+            }
         }
     }
 

@@ -3,14 +3,14 @@
 //! All state of a process except its memory is in the simulator. `execve` therefore starts a new
 //! real process and kills the old one.
 
+use super::debuggee::Fate;
 use super::descriptors::{Descriptor, Object, OpenFile, Output};
+use super::event::JobId;
 use super::paths::At;
-use super::process::{INIT, Inherited, Job, ThreadState};
+use super::process::{INIT, Inherited, ThreadState};
 use super::task::Task;
 use super::{Event, Failure, Kernel, Result, fail, unsupported};
-use crate::commands::debug::Fate;
 use crate::fs::{Entry, Inode, InodeId, Kind};
-use crate::spec::command::Command;
 use gamekeeper_tracee::{Executable, MappedFile, Program, Thread};
 use nix::errno::Errno;
 use std::collections::BTreeMap;
@@ -31,20 +31,53 @@ struct Started {
     args: Strings,
 }
 
+/// The first process of a job.
+#[derive(Clone, Copy)]
+pub struct Launch<'a> {
+    /// A path, or a name to look up in the `PATH` of `env`.
+    pub program: &'a str,
+    /// The arguments, starting with the name of the program.
+    pub args: &'a [String],
+    /// Entries of the form `NAME=value`.
+    pub env: &'a [String],
+    /// The absolute path of the working directory.
+    pub directory: &'a str,
+}
+
+/// Why the first process of a job cannot be started.
+#[derive(Debug, thiserror::Error)]
+pub enum StartError {
+    /// `chdir` or `execvp` would fail on Linux too.
+    #[error(
+        "{program} cannot be started on {machine}: {errno}; check the command and its interpreter"
+    )]
+    Failed {
+        program: String,
+        machine: String,
+        errno: Errno,
+    },
+    /// The simulator cannot run the program.
+    #[error("{program} cannot be started: {why}")]
+    Unsupported { program: String, why: String },
+}
+
 impl Kernel {
-    /// Runs `command` in `directory`. Returns a one-line error if it cannot be started.
+    /// Starts a job, which reads from `/dev/null` and whose output becomes [`Event::Output`].
     pub fn start(
         self: &Rc<Self>,
-        job: Job,
-        command: &Command,
-        env: &[String],
-        directory: &str,
-    ) -> std::result::Result<(), String> {
-        let program = command.program();
-        self.start_process(job, command, env, directory)
+        job: JobId,
+        launch: Launch<'_>,
+    ) -> std::result::Result<(), StartError> {
+        let program = launch.program.into();
+        self.start_process(job, launch)
             .map_err(|failure| match failure {
-                Failure::Errno(errno) => format!("{program} cannot be started on {}: {errno}; check the command and its interpreter", self.machine.label()),
-                other => format!("{program} cannot be started: {other:?}"),
+                Failure::Errno(errno) => StartError::Failed {
+                    program,
+                    machine: self.machine.label().into(),
+                    errno,
+                },
+                Failure::Unsupported(why) => StartError::Unsupported { program, why },
+                Failure::Interrupted | Failure::NoReturn => unreachable!("no thread is running"),
             })
     }
 
@@ -68,18 +101,18 @@ impl Kernel {
         fail(Errno::ENOENT)
     }
 
-    fn start_process(
-        self: &Rc<Self>,
-        job: Job,
-        command: &Command,
-        env: &[String],
-        directory: &str,
-    ) -> Result<()> {
+    fn start_process(self: &Rc<Self>, job: JobId, launch: Launch<'_>) -> Result<()> {
+        let Launch {
+            program,
+            args,
+            env,
+            directory,
+        } = launch;
         self.fs.attach_mounts();
         let resolve = |path: &str| self.fs.resolve(&self.fs.root, path.as_bytes(), true);
         let directory = resolve(directory)?.existing()?;
-        let path = self.find_program(&directory, command.program(), env)?;
-        let args = command.args().into_iter().map(String::into_bytes).collect();
+        let path = self.find_program(&directory, program, env)?;
+        let args = args.iter().cloned().map(String::into_bytes).collect();
         let env: Strings = env.iter().map(|entry| entry.clone().into_bytes()).collect();
         let started = self.load(
             &directory,
@@ -114,12 +147,7 @@ impl Kernel {
             b"/dev/null".to_vec(),
             libc::O_RDONLY,
         )?;
-        let event = move |lines| match job {
-            Job::Main | Job::Step => Event::Output(lines),
-            Job::Health => Event::HealthOutput(lines),
-            Job::TestCommand(number) => Event::TestCommandOutput(number, lines),
-            Job::Visit => Event::VisitOutput(lines),
-        };
+        let event = move |lines| Event::Output { job, lines };
         let output = || OpenFile::new(Object::Output(Output::new(event)), libc::O_WRONLY);
         let descriptors = (0..).zip([input, output(), output()]);
         let descriptors = descriptors.map(|(fd, file)| {

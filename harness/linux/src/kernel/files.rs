@@ -5,13 +5,9 @@ use super::descriptors::{Buffers, Object, OpenFile};
 use super::inotify::OpenLink;
 use super::task::{Task, Wait};
 use super::time::Deadline;
-use super::{Kernel, Result, fail};
-use crate::fs::{
-    Backing, Device, Entry, Inode, InodeId, Kind, Name, PAGE_BYTES, SyncScope, Volume, WHOLE_FILE,
-};
-use crate::run::crash_points::CrashPoints;
-use crate::run::sites::{Access, Call, Effect};
-use gamekeeper_reports::rundir::TraceKind;
+use super::{Event, JobId, Kernel, Result, fail};
+use crate::fs::{Backing, Device, Inode, InodeId, Kind, Name, SyncScope, Volume, WHOLE_FILE};
+use crate::hooks::Access;
 use gamekeeper_runtime::Runtime;
 use libc::*;
 use nix::errno::Errno;
@@ -22,7 +18,6 @@ use std::ops::Range;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::rc::Rc;
-use syscalls::Sysno;
 
 /// `O_DIRECT` needs buffers, lengths and offsets that are multiples of the sector size.
 const DIRECT_ALIGNMENT: u64 = 512;
@@ -143,8 +138,7 @@ impl Task {
             (Kind::File(contents), _) => {
                 let data = contents.borrow().read(at, len);
                 if self.kernel.fs.is_on_own_disk(&node.inode) && !data.is_empty() {
-                    self.pass_site(Access::Read, || node.path.clone());
-                    self.kernel.machine.admit_read(&node.path, at)?;
+                    self.before_read(node, at)?;
                 }
                 data
             }
@@ -201,8 +195,11 @@ impl Task {
             from.len()
         };
         let data = self.gather(from, 0, len)?;
-        if let Some(lines) = crate::run::sanitizer::lines_in_write(&data) {
-            machine.report(super::Event::Output(lines));
+        if let Some(lines) = (machine.shared.options.output_in_write)(&data) {
+            machine.report(Event::Output {
+                job: JobId::Main,
+                lines,
+            });
         }
         self.kernel.fs().write(inode, at, data);
         machine.count_write(inode, len);
@@ -218,140 +215,6 @@ impl Task {
         Ok(len)
     }
 
-    /// Like [`Task::before_change`], for a write, which a kill can end in the middle.
-    async fn before_write(&self, file: &OpenFile, node: &NodeFile, from: &Buffers, at: u64) {
-        let inode = &node.inode;
-        let boundaries = if file.has_flag(O_DIRECT) {
-            0
-        } else {
-            (at % PAGE_BYTES + from.len() - 1) / PAGE_BYTES
-        };
-        let can_tear = boundaries > 0;
-        let access = Access::Write {
-            boundaries,
-            overwrites: at < inode.size(),
-            needs_space: at.saturating_add(from.len()) > allocated_len(inode),
-        };
-        let pages = if self.reaches_crash_point(inode, can_tear) {
-            can_tear
-                .then(|| self.kernel.machine.pages_before_kill(boundaries))
-                .flatten()
-        } else if self.kernel.fs.is_on_own_disk(inode) {
-            match self.pass_site(access, || node.path.clone()) {
-                Some(Effect::KillInWrite(pages)) => Some(boundaries.min(pages.into())),
-                Some(_) => None,
-                None => return,
-            }
-        } else {
-            return;
-        };
-        if let Some(pages @ 1..) = pages {
-            self.write_first_pages(node, from, at, pages);
-        }
-        self.await_kill().await;
-    }
-
-    /// Rule `interrupted-write`: `generic_perform_write` checks for a fatal signal before each page,
-    /// so a kill can leave only the first pages of a write.
-    fn write_first_pages(&self, node: &NodeFile, from: &Buffers, at: u64, pages: u64) {
-        let machine = &self.kernel.machine;
-        let len = pages * PAGE_BYTES - at % PAGE_BYTES;
-        if let Ok(data) =
-            check_size(at.saturating_add(len)).and_then(|()| self.gather(from, 0, len))
-        {
-            self.kernel.fs().write(&node.inode, at, data);
-            let path = node.path.escape_ascii();
-            machine.log_as(
-                TraceKind::Loss,
-                format_args!(
-                    "writes only {len} of {} bytes at {at} of `{path}` (interrupted-write)",
-                    from.len()
-                ),
-            );
-        }
-    }
-
-    /// Lets the conductor kill the machine here if a crash point or a site fault is due. This
-    /// precedes every change to an inode and every sync.
-    async fn before_change(&self, inode: &Inode, access: Access) {
-        let path = || {
-            let path = self.kernel.fs.disk.path_of(inode);
-            path.map_or("(deleted)".into(), |it| {
-                it.into_os_string().into_encoded_bytes()
-            })
-        };
-        self.before_change_at(inode, access, path).await;
-    }
-
-    pub(super) async fn before_entry_change(&self, entry: &Entry, access: Access) {
-        self.before_change_at(&entry.parent, access, || entry.path())
-            .await;
-    }
-
-    async fn before_change_at(&self, inode: &Inode, access: Access, path: impl Fn() -> Vec<u8>) {
-        if self.reaches_crash_point(inode, false)
-            || self.kernel.fs.is_on_own_disk(inode) && self.pass_site(access, path).is_some()
-        {
-            self.await_kill().await;
-        }
-    }
-
-    /// Counts the current call as a site. Returns the crash that must precede the call, if any.
-    fn pass_site(&self, access: Access, path: impl Fn() -> Vec<u8>) -> Option<Effect> {
-        let machine = &self.kernel.machine;
-        let disk = &self.kernel.fs.disk;
-        let path = || path().escape_ascii().to_string();
-        let fault = machine.pass_site(access, || Call {
-            name: self.call_name(),
-            path: path(),
-            stack: self.tracee.borrow().backtrace().collect(),
-            time_ns: machine.true_ns(),
-            disk_version: disk.version(),
-            unsynced: disk.unsynced(),
-        })?;
-        machine.log_as(
-            TraceKind::Fault,
-            format_args!(
-                "{fault}: `{}` on `{}` by {}",
-                self.call_name(),
-                path(),
-                self.describe()
-            ),
-        );
-        (fault.fault.is_crash() && fault.hold_ms == 0).then_some(fault.fault)
-    }
-
-    fn call_name(&self) -> &'static str {
-        Sysno::new(self.call.get() as usize).map_or("?", |call| call.name())
-    }
-
-    /// `can_tear` is true for a write that a kill can end in the middle.
-    fn reaches_crash_point(&self, inode: &Inode, can_tear: bool) -> bool {
-        self.notice_stores();
-        self.log_call_on(inode);
-        let count = |points: &mut CrashPoints| {
-            let kill = points.before_operation(self.call.get(), inode, can_tear)?;
-            Some(kill.with_detail(&format!("before {}", self.describe_call(Some(inode)))))
-        };
-        self.kernel.fs.is_on_own_disk(inode) && self.kernel.machine.pass_crash_point(count)
-    }
-
-    /// Yields to the conductor, which kills the machine unless the fault has ended.
-    async fn await_kill(&self) {
-        self.log_crash_point(true);
-        self.kernel.sleep_ns(1).await;
-        self.log_crash_point(false);
-    }
-
-    /// Names the current system call, the file or directory that it changes, and its process.
-    fn describe_call(&self, inode: Option<&Inode>) -> String {
-        let call = self.call_name();
-        match inode.and_then(|inode| self.kernel.fs.disk.path_of(inode)) {
-            Some(path) => format!("`{call}` on `{}` by {}", path.display(), self.describe()),
-            None => format!("`{call}` by {}", self.describe()),
-        }
-    }
-
     pub(super) async fn sync(&self, scope: SyncScope) -> Result {
         let inode = scope.inode();
         let kernel = &self.kernel;
@@ -361,19 +224,12 @@ impl Task {
         match inode {
             Some(inode) if !kernel.fs.is_on_own_disk(inode) => return Ok(0),
             Some(inode) => self.before_change(inode, access).await,
-            None if self.pass_site(access, || "/".into()).is_some() => self.await_kill().await,
-            None => _ = self.log_disk_call(None),
+            None => self.before_full_sync().await,
         }
         let disk = &kernel.fs.disk;
         let sync = disk.begin_sync(scope.clone(), kernel.runtime.true_ns());
-        machine.pass_crash_point(|points| {
-            Some(
-                points
-                    .begin_sync()?
-                    .with_detail(&self.describe_call(inode.map(Rc::as_ref))),
-            )
-        });
-        let done_ns = kernel.runtime.now().mono.0 + machine.sync_latency_ns();
+        self.announce_sync(inode.map(Rc::as_ref), access);
+        let done_ns = kernel.runtime.now().mono.0 + machine.sample_sync_latency_ns();
         let _ = self
             .wait(Wait::Uninterruptible, Deadline::Monotonic(done_ns), || {
                 fail::<()>(Errno::EAGAIN)
@@ -390,7 +246,7 @@ impl Task {
             .await?;
         if is_of_file && std::mem::take(&mut machine.disk_faults().fails_next_sync) {
             disk.fail_sync(sync);
-            machine.has_seen_disk_fault.set(true);
+            machine.note_disk_fault();
             return fail(Errno::EIO);
         }
         disk.finish_sync(sync);
@@ -629,8 +485,9 @@ impl Task {
             ),
             Volume::Host | Volume::Disk | Volume::Shared(_) => (EXT4_SUPER_MAGIC, None),
         };
-        let has_seen = &self.kernel.machine.has_seen_disk_fault;
-        has_seen.update(|seen| seen || free_bytes.is_some());
+        if free_bytes.is_some() {
+            self.kernel.machine.note_disk_fault();
+        }
         let blocks = DISK_BYTES / 4096;
         let free = free_bytes.unwrap_or(DISK_BYTES / 10 * 9) / 4096;
         let status = Statfs {
@@ -668,7 +525,7 @@ impl Task {
 }
 
 /// The offset up to which a write needs no new space.
-fn allocated_len(inode: &Inode) -> u64 {
+pub(super) fn allocated_len(inode: &Inode) -> u64 {
     match &inode.kind {
         Kind::File(contents) => inode.size().max(contents.borrow().reserved),
         _ => 0,
@@ -690,7 +547,7 @@ pub(super) fn check_alignment(file: &OpenFile, buffers: &Buffers, offset: u64) -
     Ok(())
 }
 
-fn check_size(len: u64) -> Result<()> {
+pub(super) fn check_size(len: u64) -> Result<()> {
     match len {
         ..=FILE_BYTES_MAX => Ok(()),
         _ if (len as i64) < 0 => fail(Errno::EINVAL),

@@ -10,6 +10,7 @@ use super::task::{Task, Wait, without_restart};
 use super::time::Deadline;
 use super::{Failure, Kernel, Result, fail, unsupported};
 use crate::dns::{self, NAME_SERVER};
+use crate::hooks::Direction;
 use libc::*;
 use nix::errno::Errno;
 use std::mem::offset_of;
@@ -64,7 +65,7 @@ impl Kernel {
             && socket.incoming.free() >= data.len() as u64
         {
             self.machine
-                .print_message("receives", [packet.from, packet.to], &data);
+                .announce_message(Direction::Received, [packet.from, packet.to], &data);
             socket.incoming.push(
                 data,
                 Envelope {
@@ -80,9 +81,9 @@ impl Kernel {
     /// Sends a datagram. It is lost if the route is blocked or the receiver's buffer is full.
     fn send_datagram(&self, sender: &Rc<Socket>, packet: Packet, data: Vec<u8>) {
         self.machine
-            .print_message("sends", [packet.from, packet.to], &data);
+            .announce_message(Direction::Sent, [packet.from, packet.to], &data);
         if packet.to == NAME_SERVER {
-            if let Some(response) = dns::respond(self.machine.dns_records(), &data) {
+            if let Some(response) = dns::respond(self.machine.image.dns_records(), &data) {
                 let reverse = Packet {
                     from: packet.to,
                     to: packet.from,

@@ -13,12 +13,16 @@ mod control;
 mod credentials;
 mod debuggee;
 mod descriptors;
+mod diagnostics;
 mod disk_calls;
+mod disk_faults;
 mod dispatch;
 mod edges;
 mod environment;
+mod event;
 mod exec;
 mod executor;
+mod fault_points;
 mod files;
 mod futex;
 mod inotify;
@@ -35,8 +39,10 @@ mod ports;
 mod preemption;
 mod process;
 mod procfs;
+mod read_error;
 mod scheduling;
 mod segments;
+mod shared;
 mod sigio;
 mod signal;
 mod slack;
@@ -52,24 +58,25 @@ mod unimplemented;
 mod waiting;
 
 pub use container::Container;
-pub use debuggee::{Debuggee, ThreadView};
-pub use inotify::Watchers;
-pub use process::{Job, ProcessName, Status};
+pub use debuggee::{Debuggee, Fate, ProcessView, ThreadView};
+pub use diagnostics::{Activity, Backtrace, ConnectionHistory, Diagnostics};
+pub use disk_faults::{DiskError, DiskFaults};
+pub use event::{Event, JobId};
+pub use exec::{Launch, StartError};
+pub use fault_points::DiskOperation;
+pub use process::{ProcessName, Status};
+pub use read_error::ReadError;
 pub use segments::Segments;
-pub use strace::SyscallFilter;
+pub use shared::{Options, Shared};
 pub use system::{CPUS, MEMORY_BYTES, USER};
-pub use tcp::ConnectionHistory;
 pub use time_wait::TimeWait;
 pub use unimplemented::{Rejection, Unimplemented};
 pub use waiting::ThreadStack;
 
-use crate::commands::debug::Fate;
 use crate::fs::{FileSystem, InodeId, Time};
 use crate::machine::Machine;
-use crate::run::setup::RecordedSetup;
 use executor::{Executor, WaitQueue};
 use gamekeeper_io::time::NS_PER_MS;
-use gamekeeper_reports::rundir::Evidence;
 use gamekeeper_runtime::Runtime;
 use gamekeeper_world::SimRuntime;
 use nix::errno::Errno;
@@ -116,46 +123,6 @@ fn unsupported<T>(what: impl Into<String>) -> Result<T> {
     Err(Failure::Unsupported(what.into()))
 }
 
-/// What a kernel reports to the conductor, the main task of the run.
-pub enum Event {
-    /// Complete lines on standard output or standard error, from one write.
-    Output(Vec<String>),
-    /// The same for a health command.
-    HealthOutput(Vec<String>),
-    /// The same for the test command with this number.
-    TestCommandOutput(u32, Vec<String>),
-    /// The same for the command of `sim-exec exec`.
-    VisitOutput(Vec<String>),
-    /// Complete lines on the device for assertions.
-    Assertions(Vec<String>),
-    /// A recorded set-up has reached its end.
-    SetupReplayed,
-    Exited {
-        process: ProcessName,
-        status: Status,
-        job: Job,
-        /// Whether this is the first process of its job.
-        is_main: bool,
-        /// Whether its job has no process left.
-        is_last: bool,
-    },
-    /// A process has exited or aborted from its handler for an invalid memory access. The text
-    /// names the process.
-    FatalAccess(ProcessName),
-    /// The machine has reached its crash point, and is to be killed after this many nanoseconds.
-    CrashPoint(u64),
-    /// The nemesis has asked the machine's command to stop.
-    StopRequested,
-    /// A thread has reached the call at which a site fault is due.
-    SiteFault,
-    /// A process has done something that cannot be simulated. The text names the process.
-    Unsupported(Evidence),
-    /// A thread has run for too long without a system call. The text names the thread.
-    Computing(Evidence),
-    /// The run has exceeded its limit on real memory. The text says what uses the memory.
-    OutOfMemory(String),
-}
-
 /// The state of a machine from one start of its command until it is stopped.
 pub struct Kernel {
     machine: Rc<Machine>,
@@ -193,7 +160,7 @@ pub struct Kernel {
 
 impl Kernel {
     /// Creates a kernel without processes. It wakes `conductor` whenever it has work to do.
-    pub fn new(
+    pub(crate) fn new(
         machine: Rc<Machine>,
         fs: Rc<FileSystem>,
         runtime: SimRuntime,
@@ -203,7 +170,7 @@ impl Kernel {
         let starts = machine.starts();
         let kernel = Rc::new(Kernel {
             fs,
-            notifier: Rc::new(inotify::Notifier::new(machine.all_watchers())),
+            notifier: Rc::new(inotify::Notifier::new(machine.shared.watchers.clone())),
             machine,
             runtime,
             container: OnceCell::new(),
@@ -229,18 +196,11 @@ impl Kernel {
         kernel
     }
 
-    /// Reports the output and the end of a set-up at their recorded times, without running it.
-    pub fn replay(self: &Rc<Self>, setup: &RecordedSetup) {
-        self.last_id.set(setup.last_id);
-        let output = setup.output.iter().map(|it| {
-            let event = if it.is_assertion {
-                Event::Assertions
-            } else {
-                Event::Output
-            };
-            (it.at_ns, event(it.lines.clone()))
-        });
-        let events = Vec::from_iter(output.chain([(setup.ended_ns, Event::SetupReplayed)]));
+    /// Stands in for a job of another run: reports its `events` at their true times in nanoseconds,
+    /// and [`Event::Replayed`] at `ended_ns`. Process ids continue after that run's `last_id`.
+    pub fn replay(self: &Rc<Self>, mut events: Vec<(u64, Event)>, ended_ns: u64, last_id: i32) {
+        self.last_id.set(last_id);
+        events.push((ended_ns, Event::Replayed));
         let kernel = self.clone();
         self.executor.spawn_background(async move {
             for (at_ns, event) in events {
@@ -279,7 +239,7 @@ impl Kernel {
     }
 
     /// Kills all processes immediately.
-    pub fn shut_down(&self) {
+    pub(crate) fn shut_down(&self) {
         for process in self.processes.borrow().values() {
             self.announce_end(process, Fate::Stopped);
         }

@@ -8,7 +8,7 @@ use super::process::Process;
 use super::task::Task;
 use super::{Event, Result, USER, check_flags, fail, unimplemented, unsupported};
 use crate::fs::{Device, Entry, Inode, Kind, without_trailing_slash};
-use crate::run::sites::Access;
+use crate::hooks::Access;
 use libc::*;
 use nix::errno::Errno;
 use std::rc::Rc;

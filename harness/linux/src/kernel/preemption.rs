@@ -3,11 +3,11 @@
 use super::fail;
 use super::task::{Task, Wait};
 use super::time::Deadline;
-use crate::run::crash_points::CrashPoints;
+use crate::hooks::FaultPoint;
 use crate::stalls::Point;
 use gamekeeper_reports::rundir::{TraceKind, seconds};
-use gamekeeper_runner::plan::StallPlace;
 use gamekeeper_tracee::{self as tracee, Location, Stop};
+use gamekeeper_world::StallPlace;
 use nix::errno::Errno;
 use std::fmt;
 
@@ -105,9 +105,13 @@ impl Task {
             TraceKind::Fault,
             format_args!("thread {id} of {process} stalls for {time} {position}"),
         );
-        machine.record_stall(|| position.place());
+        for observer in &machine.hooks().observers {
+            if let Some(place) = position.place() {
+                observer.observe_stall(&place);
+            }
+        }
         self.deschedule(stall_ns).await;
-        if machine.pass_crash_point(CrashPoints::end_stall) {
+        if machine.pass(&FaultPoint::StallEnded) {
             self.kernel.sleep_ns(1).await;
         }
     }

@@ -2,7 +2,9 @@
 
 use super::abi::{Rlimit, Siginfo};
 use super::credentials::Credentials;
+use super::debuggee::Fate;
 use super::descriptors::Descriptor;
+use super::event::JobId;
 use super::executor::TaskId;
 use super::memory::Mapping;
 use super::scheduling::Scheduling;
@@ -10,11 +12,9 @@ use super::signal::{Action, SignalInfo};
 use super::task::{Task, Wait};
 use super::time::{Deadline, ProcessTimers};
 use super::{Event, Failure, Kernel, Result, check_flags, fail, unsupported};
-use crate::commands::debug::Fate;
 use crate::fs::{Inode, InodeId};
 use crate::schedule::Visits;
 use crate::stalls::Points;
-use gamekeeper_reports::rundir::Evidence;
 use gamekeeper_tracee::{self as tracee, CloneRequest};
 use libc::*;
 use nix::errno::Errno;
@@ -55,7 +55,7 @@ impl fmt::Display for Status {
 /// The state of a process that a child inherits.
 #[derive(Clone)]
 pub(super) struct Inherited {
-    pub(super) job: Job,
+    pub(super) job: JobId,
     pub(super) group: i32,
     pub(super) session: i32,
     pub(super) directory: Rc<Inode>,
@@ -77,21 +77,6 @@ pub(super) struct Inherited {
     pub(super) actions: BTreeMap<i32, Action>,
     /// The shared memory mappings.
     pub(super) mappings: Vec<Mapping>,
-}
-
-/// The command from which a process descends.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Job {
-    /// The machine's own command, or its set-up.
-    Main,
-    /// A step of an operator action.
-    Step,
-    /// The health command of a server.
-    Health,
-    /// A command of a test template. The commands of a run are numbered.
-    TestCommand(u32),
-    /// The command of `sim-exec exec`.
-    Visit,
 }
 
 pub(super) struct Process {
@@ -159,20 +144,9 @@ impl ThreadState {
 /// Names a process in reports.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ProcessName {
-    binary: String,
-    id: i32,
-}
-
-impl ProcessName {
-    /// States what the process did. The cause omits the pid, which differs between runs.
-    pub fn did(&self, what: impl fmt::Display) -> Evidence {
-        Evidence::from(format!("{self} {what}")).with_cause(format!("{} {what}", self.binary))
-    }
-
-    /// Says where the process is. The cause is the binary alone.
-    pub fn at(&self, position: &str) -> Evidence {
-        Evidence::from(format!("{self} {position}")).with_cause(&self.binary)
-    }
+    /// The file name of the executable.
+    pub binary: String,
+    pub id: i32,
 }
 
 impl fmt::Display for ProcessName {

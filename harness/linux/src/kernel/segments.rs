@@ -54,7 +54,7 @@ impl Segment {
 
 impl Kernel {
     fn segments(&self) -> RefMut<'_, Segments> {
-        self.machine.segments.borrow_mut()
+        self.machine.volatile.segments.borrow_mut()
     }
 
     /// Updates the segments after `process` may have changed the mappings. Destroys those that are

@@ -2,10 +2,11 @@
 
 use super::abi::{Sigaction, Siginfo, SignalfdSiginfo};
 use super::descriptors::{Buffers, Object};
-use super::process::{INIT, Job, Process, Status, ThreadState};
+use super::event::JobId;
+use super::process::{INIT, Process, Status, ThreadState};
 use super::task::{Task, Wait, without_restart};
 use super::time::Deadline;
-use super::{Event, Failure, Kernel, Result, USER, check_flags, fail};
+use super::{Failure, Kernel, Result, USER, check_flags, fail};
 use gamekeeper_tracee::Handler;
 use libc::*;
 use nix::errno::Errno;
@@ -228,11 +229,11 @@ impl Kernel {
     }
 
     /// Sends `SIGKILL` to all processes of a job.
-    pub fn kill(&self, job: Job) {
+    pub fn kill(&self, job: JobId) {
         self.kill_jobs(|it| it == job);
     }
 
-    pub(super) fn kill_jobs(&self, selects: impl Fn(Job) -> bool) {
+    pub(super) fn kill_jobs(&self, selects: impl Fn(JobId) -> bool) {
         for process in self.processes_where(|it| selects(it.state.borrow().job)) {
             self.signal_process(
                 &process,
@@ -340,7 +341,7 @@ impl Task {
         if action.is_default() {
             if matches!(signal, SIGSTOP | SIGTSTP | SIGTTIN | SIGTTOU) {
                 let what = "was stopped by a signal, but job control is not simulated";
-                (self.kernel.machine).report(Event::Unsupported(self.describe().did(what)));
+                (self.kernel.machine).report(self.unsupported_event(what));
             }
             // `sys_kill` has recorded the sender's stack, which explains more.
             let is_own_kill = (info.code, info.sender) == (SI_USER, self.process.id);

@@ -600,7 +600,7 @@ impl Task {
         let socket = file.socket()?;
         let address = self.read_address(socket, at, len, AddressUse::Destination)?;
         let machine = &self.kernel.machine;
-        machine.connected_ns.set(Some(machine.true_ns()));
+        machine.activity.borrow_mut().connected_ns = Some(machine.true_ns());
         match (socket.state.get(), address) {
             (_, address) if socket.kind == SOCK_DGRAM => {
                 return self.connect_datagram(socket, address);

@@ -1,45 +1,12 @@
-//! Prints system calls, in a format like that of strace.
+//! Describes system calls for observers, in a format like that of strace.
 
 use super::task::Task;
 use super::{Failure, Result};
 use gamekeeper_reports::timeline::seconds;
-use std::io::Write;
-use std::str::FromStr;
 use syscalls::Sysno;
 
 /// The number of bytes that are shown of a buffer.
 pub(super) const SHOWN_BYTES: usize = 64;
-
-/// Selects the processes whose calls are printed: `s1` for all on a machine, `s1:1002` for one, or
-/// `*` for those of every machine.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct SyscallFilter {
-    pub host: Option<String>,
-    pub process: Option<i32>,
-}
-
-impl SyscallFilter {
-    pub fn has_host(&self, name: &str) -> bool {
-        self.host.as_ref().is_none_or(|host| host == name)
-    }
-}
-
-impl FromStr for SyscallFilter {
-    type Err = String;
-
-    fn from_str(text: &str) -> std::result::Result<SyscallFilter, String> {
-        let (host, process) = text
-            .split_once(':')
-            .map_or((text, None), |(host, id)| (host, Some(id)));
-        let process = process.map(str::parse).transpose();
-        let process = process
-            .map_err(|_| format!("`{text}` is not a host or HOST:PID, such as s1 or s1:1002"))?;
-        Ok(SyscallFilter {
-            host: (host != "*").then(|| host.into()),
-            process,
-        })
-    }
-}
 
 impl Task {
     /// Records how to show an argument of the current call that has the value `address`.
@@ -62,19 +29,17 @@ impl Task {
         }
     }
 
-    /// Prints a line with the current time and thread, if the calls of this process are printed.
+    /// Passes a line to the observers that trace this process.
     pub(super) fn print_line(&self, text: impl FnOnce() -> String) {
-        if self.decoded.is_some() {
-            let time = seconds(self.kernel.runtime.true_ns());
-            let host = self.kernel.machine.label();
-            let process = self.process.id;
-            let thread = self.thread.id.get();
-            // The reader of a pipe, such as `head`, may close it early.
-            let _ = writeln!(
-                std::io::stdout(),
-                "{time:>10} {host} {process}/{thread} {}",
-                text()
-            );
+        if self.decoded.is_none() {
+            return;
+        }
+        let machine = &self.kernel.machine;
+        let text = text();
+        for observer in &machine.hooks().observers {
+            if observer.traces(machine, self.process.id) {
+                observer.observe_call(machine, self.process.id, self.thread.id.get(), &text);
+            }
         }
     }
 

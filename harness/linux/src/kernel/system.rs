@@ -104,7 +104,7 @@ impl Task {
         let text = |text: &str| abi::decode_padded(text.as_bytes());
         let names = Utsname {
             system: text("Linux"),
-            host: text(self.kernel.machine.hostname()),
+            host: text(self.kernel.machine.image.hostname()),
             release: text("6.1.0"),
             version: text("#1 SMP"),
             machine: text("x86_64"),

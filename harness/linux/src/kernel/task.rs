@@ -2,14 +2,15 @@
 
 use super::abi;
 use super::credentials::Credentials;
+use super::diagnostics::Backtrace;
 use super::disk_calls::DiskCall;
+use super::event::JobId;
 use super::executor::TaskKind;
 use super::interleaving::Preemption;
 use super::process::{Process, Status, ThreadState};
 use super::slack::TimerSlack;
 use super::time::Deadline;
-use super::{Event, Failure, Job, Kernel, ProcessName, Result, fail};
-use crate::run::symptom::Backtrace;
+use super::{Event, Failure, Kernel, ProcessName, Result, fail};
 use crate::stalls::Point;
 use bytemuck::Pod;
 use gamekeeper_io::Mono;
@@ -82,9 +83,8 @@ impl Task {
     ) {
         process.threads.borrow_mut().push(thread.clone());
         let task = Rc::new(Task {
-            decoded: kernel
-                .machine
-                .prints_calls_of(process.id)
+            decoded: (kernel.machine.hooks().observers.iter())
+                .any(|it| it.traces(&kernel.machine, process.id))
                 .then(RefCell::default),
             kernel: kernel.clone(),
             process,
@@ -98,7 +98,7 @@ impl Task {
             blocked_until: Cell::new(Deadline::Now),
             busy_stops: Cell::new(0),
             polling_stops: Cell::new(0),
-            slack: TimerSlack::new(kernel.machine.timer_slack_ns()),
+            slack: TimerSlack::new(kernel.machine.shared.options.timer_slack_ns),
         });
         thread.served_by.replace(Rc::downgrade(&task));
         let id = kernel
@@ -161,10 +161,11 @@ impl Task {
             Ok(Stop::Fault(info)) => self.raise_fault(info),
             Ok(Stop::Computing) => {
                 self.record_backtrace();
-                let text = self
-                    .describe()
-                    .at(&format!("in {}", self.tracee.borrow().location()));
-                return self.end_run(Event::Computing(text)).await;
+                let event = Event::Computing {
+                    process: self.describe(),
+                    location: self.tracee.borrow().location().to_string(),
+                };
+                return self.end_run(event).await;
             }
             Err(Errno::ENOMEM) => {
                 let what = format!(
@@ -176,8 +177,7 @@ impl Task {
             Err(_) => {
                 let what = "was killed by the real kernel: the real machine is out of memory, or \
                             the process has made a 32-bit system call";
-                let text = self.describe().did(what);
-                return self.end_run(Event::Unsupported(text)).await;
+                return self.end_run(self.unsupported_event(what)).await;
             }
         }
         true
@@ -225,10 +225,8 @@ impl Task {
             Err(Failure::NoReturn) => 0,
             Err(Failure::Unsupported(what)) => {
                 let name = call.map_or(format!("number {number}"), |call| format!("`{call}`"));
-                let evidence = self
-                    .describe()
-                    .did(format!("made the system call {name}: {what}"));
-                return self.end_run(Event::Unsupported(evidence)).await;
+                let what = format!("made the system call {name}: {what}");
+                return self.end_run(self.unsupported_event(&what)).await;
             }
         };
         machine.record_call(self.thread.id.get(), number, value);
@@ -250,10 +248,17 @@ impl Task {
         has_polled
     }
 
-    /// Records a failed connection, unless it belongs to a health command or an operator's tool.
+    /// Records a failed connection, if it belongs to the main job.
     pub(super) fn note_connection_failure(&self) {
-        if self.process.state.borrow().job == Job::Main {
+        if self.process.state.borrow().job == JobId::Main {
             self.kernel.connections().has_failed = true;
+        }
+    }
+
+    pub(super) fn unsupported_event(&self, what: &str) -> Event {
+        Event::Unsupported {
+            process: self.describe(),
+            what: what.into(),
         }
     }
 
@@ -343,7 +348,7 @@ impl Task {
         self.process.describe()
     }
 
-    /// Saves the stack of this thread for the verdict.
+    /// Saves the stack of this thread in the machine's diagnostics.
     pub(super) fn record_backtrace(&self) {
         let title = format!(
             "the stack of thread {} of {}:",
@@ -352,11 +357,11 @@ impl Task {
         );
         let tracee = self.tracee.borrow();
         let machine = &self.kernel.machine;
-        machine.backtrace.replace(Some(Backtrace {
+        machine.diagnostics.borrow_mut().backtrace = Some(Backtrace {
             title,
             frames: tracee.backtrace().collect(),
             at_ns: machine.true_ns(),
-        }));
+        });
     }
 
     /// Ends the process of this thread.

@@ -1,11 +1,13 @@
 //! TCP between machines. A background task moves the data of each connection between the buffers of
 //! its socket and the simulated network, even while the processes are paused.
 
+use super::diagnostics::ConnectionHistory;
 use super::messages::Envelope;
 use super::pipe::Pipe;
 use super::ports::choose_receiver;
 use super::socket::{Address, Endpoint, Socket, State};
 use super::{Kernel, Result, fail};
+use crate::hooks::Direction;
 use gamekeeper_io::Mono;
 use gamekeeper_io::time::{NS_PER_MS, NS_PER_S};
 use gamekeeper_runtime::{Accepted, Listener, Runtime, Timer};
@@ -13,7 +15,6 @@ use gamekeeper_world::{PeerState, SimRead, SimTimer, SimWrite};
 use libc::*;
 use nix::errno::Errno;
 use std::cell::{RefCell, RefMut};
-use std::collections::BTreeMap;
 use std::future::poll_fn;
 use std::io::ErrorKind;
 use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4};
@@ -27,21 +28,11 @@ const CHUNK_BYTES: usize = 16 << 10;
 /// How long unacknowledged data is resent with the default value of `tcp_retries2`.
 const RETRANSMISSION_MS: u64 = 924_600;
 
-/// What has happened to the connections of a machine since its command was started.
-#[derive(Default)]
-pub struct ConnectionHistory {
-    /// Whether a connection with another machine was attempted or accepted.
-    pub has_used_network: bool,
-    /// Whether a connection was refused or reset, or has timed out.
-    pub has_failed: bool,
-    /// The machines that have closed a connection, each with its start count when that was opened.
-    /// A peer closes its sockets before it exits, so only later is it known to have stopped.
-    pub closed_by: BTreeMap<Ipv4Addr, u64>,
-}
-
 impl Kernel {
     pub(super) fn connections(&self) -> RefMut<'_, ConnectionHistory> {
-        self.machine.connections.borrow_mut()
+        RefMut::map(self.machine.diagnostics.borrow_mut(), |it| {
+            &mut it.connections
+        })
     }
 
     /// Makes a socket that starts to listen receive connections from other machines.
@@ -135,7 +126,7 @@ impl Kernel {
     ) {
         self.connections().has_used_network = true;
         if self.machine.neighbour(*to.ip()).is_some() {
-            self.machine.has_addressed_neighbour.set(true);
+            self.machine.activity.borrow_mut().has_addressed_neighbour = true;
         }
         socket.state.set(State::Connecting);
         socket.peer.replace(Some(Address::Inet(to)));
@@ -253,9 +244,11 @@ impl Connection {
             };
             let written = written.map_err(|_| Errno::ECONNRESET)?;
             self.outgoing.discard(written);
-            self.kernel
-                .machine
-                .print_message("sends", [self.local, self.remote], &data[..written]);
+            self.kernel.machine.announce_message(
+                Direction::Sent,
+                [self.local, self.remote],
+                &data[..written],
+            );
             self.kernel.machine.note_message_sent();
             let since_ns = self.unacknowledged_ns.unwrap_or(self.kernel.monotonic_ns());
             self.unacknowledged_ns =
@@ -288,8 +281,8 @@ impl Connection {
                     self.incoming.close_write();
                 }
                 Poll::Ready(Ok(())) => {
-                    self.kernel.machine.print_message(
-                        "receives",
+                    self.kernel.machine.announce_message(
+                        Direction::Received,
                         [self.remote, self.local],
                         into.filled(),
                     );

@@ -52,7 +52,7 @@ impl Socket {
         let machine = self.machine.upgrade()?;
         let now_ns = machine.true_ns();
         let reuse = self.reuse();
-        let connections = &mut machine.time_wait.borrow_mut().connections;
+        let connections = &mut machine.volatile.time_wait.borrow_mut().connections;
         let until_ns = now_ns + TIME_WAIT_NS;
         connections.insert(
             Endpoints {
@@ -76,7 +76,7 @@ impl Socket {
         if !peer.ip().is_loopback() {
             machine = machine.neighbour(*peer.ip())?;
         }
-        let connections = &mut machine.time_wait.borrow_mut().connections;
+        let connections = &mut machine.volatile.time_wait.borrow_mut().connections;
         connections
             .remove(&Endpoints {
                 local_port: peer.port(),
@@ -92,7 +92,7 @@ impl Socket {
         let Some(machine) = self.machine.upgrade().filter(|_| has_conflicts) else {
             return false;
         };
-        let (time_wait, any) = (machine.time_wait.borrow(), Ipv4Addr::UNSPECIFIED);
+        let (time_wait, any) = (machine.volatile.time_wait.borrow(), Ipv4Addr::UNSPECIFIED);
         let first = Endpoints {
             local_port: address.port(),
             local_ip: any,

@@ -84,13 +84,13 @@ impl Task {
     /// Fails as a kernel without the feature would.
     pub(super) fn reject<T>(&self, request: impl ToString, errno: Errno) -> Result<T> {
         let machine = &self.kernel.machine;
-        machine.rejection.replace(Some(Rejection {
+        machine.diagnostics.borrow_mut().rejection = Some(Rejection {
             program: self.process.name(),
             request: request.to_string(),
             errno,
-            calls: machine.calls.get(),
+            calls: machine.activity().calls,
             precedes_exit: false,
-        }));
+        });
         self.note_unimplemented(request);
         fail(errno)
     }
@@ -98,8 +98,8 @@ impl Task {
     /// Records that the process exits with an error.
     pub(super) fn note_error_exit(&self) {
         let machine = &self.kernel.machine;
-        if let Some(rejection) = &mut *machine.rejection.borrow_mut() {
-            rejection.precedes_exit |= machine.calls.get() == rejection.calls + 1;
+        if let Some(rejection) = &mut machine.diagnostics.borrow_mut().rejection {
+            rejection.precedes_exit |= machine.activity().calls == rejection.calls + 1;
         }
     }
 }

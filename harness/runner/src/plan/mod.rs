@@ -10,11 +10,10 @@
 pub mod generate;
 mod interruption;
 mod io_error;
-mod stall;
 
+pub use gamekeeper_world::StallPlace;
 pub use interruption::{Interruption, StepFault};
 pub use io_error::{DiskOperation, Restart};
-pub use stall::StallPlace;
 
 use serde::{Deserialize, Serialize};
 use std::fmt;

@@ -20,7 +20,7 @@ impl<S> Scenario<S> {
         WorldConfig {
             seed: self.seed,
             network: NetConfig {
-                latency: latency_model(self.network.peers),
+                latency: LatencyModel::from(self.network.peers),
                 window_bytes: self.network.window_bytes,
                 short_write_permille: SHORT_WRITE_PERMILLE,
                 notice_ns_max: self.network.notice_ms_max * NS_PER_MS,
@@ -29,8 +29,8 @@ impl<S> Scenario<S> {
                 ..NetConfig::default()
             },
             disk: DiskConfig {
-                write: latency_model(self.disk.write),
-                sync: latency_model(self.disk.sync),
+                write: LatencyModel::from(self.disk.write),
+                sync: LatencyModel::from(self.disk.sync),
             },
             log: match keep {
                 Keep::Outcome => LogDetail::Off,
@@ -50,7 +50,7 @@ impl<S> Scenario<S> {
     ) {
         let network = &self.network;
         let set = |latency: Latency, a: HostId, b: HostId, round_trip_ms: u64| {
-            let mut latency = latency_model(latency);
+            let mut latency = LatencyModel::from(latency);
             latency.base_ns += round_trip_ms * NS_PER_MS / 2;
             world.set_latency(a, b, latency);
             world.set_latency(b, a, latency);
@@ -99,11 +99,13 @@ impl<S> Scenario<S> {
     }
 }
 
-fn latency_model(latency: Latency) -> LatencyModel {
-    LatencyModel {
-        base_ns: latency.base_us * 1000,
-        spread_ns: latency.spread_us * 1000,
-        tail_permille: latency.tail_permille,
-        tail_ns: latency.tail_us * 1000,
+impl From<Latency> for LatencyModel {
+    fn from(latency: Latency) -> LatencyModel {
+        LatencyModel {
+            base_ns: latency.base_us * 1000,
+            spread_ns: latency.spread_us * 1000,
+            tail_permille: latency.tail_permille,
+            tail_ns: latency.tail_us * 1000,
+        }
     }
 }

@@ -1,9 +1,10 @@
 //! The part of the debugger that runs on the thread of the simulation. It halts a replay by
 //! blocking that thread, so that all machines wait and no virtual time passes.
 
-use super::choice::{Fate, Lifetime, Turn};
+use super::choice::{Lifetime, Turn};
 use super::moment::{Mark, Moment};
-use gamekeeper_linux::kernel::{Debuggee, ThreadView};
+use gamekeeper_linux::hooks::ProcessControl;
+use gamekeeper_linux::kernel::{Debuggee, Fate, ThreadView};
 use gamekeeper_tracee::{
     self as tracee, CountingLoop, Debugger, Process, Thread, Traps, Watchpoint,
 };
@@ -176,8 +177,21 @@ impl Agent {
         state.now_ns = now_ns;
     }
 
-    /// Called before any thread runs. Returns the debugger for this turn.
-    pub fn begin_turn(self: &Rc<Self>, process: Debuggee, thread: i32) -> Option<Rc<dyn Debugger>> {
+    fn observe(&self, thread: &Thread, marks: &[Mark]) -> tracee::Result<()> {
+        let mut state = self.state.borrow_mut();
+        if let Role::Control(control) = &self.role {
+            state.observe(control, thread, marks);
+        }
+        if state.is_abandoned {
+            Err(Errno::ECANCELED)
+        } else {
+            Ok(())
+        }
+    }
+}
+
+impl ProcessControl for Agent {
+    fn begin_turn(self: Rc<Self>, process: Debuggee, thread: i32) -> Option<Rc<dyn Debugger>> {
         let mut state = self.state.borrow_mut();
         let tracee = process.tracee();
         let turn = state.turn + 1;
@@ -186,7 +200,7 @@ impl Agent {
             Role::Survey(lifetimes) => {
                 let mut lifetimes = lock(lifetimes);
                 let index = *state.indices.entry(Rc::as_ptr(&tracee)).or_insert_with(|| {
-                    lifetimes.push(process.begin_lifetime());
+                    lifetimes.push(Lifetime::begin(&process));
                     lifetimes.len() - 1
                 });
                 lifetimes[index].turns.push(Turn {
@@ -213,8 +227,7 @@ impl Agent {
         Some(self.clone())
     }
 
-    /// Called before a process dies or executes another program.
-    pub fn end_process(&self, process: &Rc<Process>, fate: Fate) {
+    fn end_process(&self, process: &Rc<Process>, fate: Fate) {
         let mut state = self.state.borrow_mut();
         match &self.role {
             Role::Survey(lifetimes) => {
@@ -229,18 +242,6 @@ impl Agent {
                 state.debuggee = None;
             }
             Role::Control(_) => {}
-        }
-    }
-
-    fn observe(&self, thread: &Thread, marks: &[Mark]) -> tracee::Result<()> {
-        let mut state = self.state.borrow_mut();
-        if let Role::Control(control) = &self.role {
-            state.observe(control, thread, marks);
-        }
-        if state.is_abandoned {
-            Err(Errno::ECANCELED)
-        } else {
-            Ok(())
         }
     }
 }

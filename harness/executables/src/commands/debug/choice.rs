@@ -2,7 +2,7 @@
 
 use crate::run::history::{host_of_record, shortened};
 use gamekeeper_io::time::NS_PER_MS;
-use gamekeeper_linux::kernel::Status;
+use gamekeeper_linux::kernel::{Debuggee, Fate, Status};
 use gamekeeper_reports::rundir::{Source, Verdict};
 use gamekeeper_reports::timeline::seconds;
 use gamekeeper_runner::Run;
@@ -20,15 +20,6 @@ pub struct Turn {
     pub number: u64,
     pub at_ns: u64,
     pub thread: i32,
-}
-
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Fate {
-    Ended(Status),
-    /// The process has executed another program.
-    Replaced,
-    /// A fault or the end of the run has stopped the machine.
-    Stopped,
 }
 
 /// A process, for as long as it runs one program.
@@ -50,6 +41,24 @@ pub struct Lifetime {
 }
 
 impl Lifetime {
+    /// Describes a process that has not run yet.
+    pub fn begin(process: &Debuggee) -> Lifetime {
+        let view = process.describe();
+        Lifetime {
+            host: process.machine().name.clone(),
+            label: process.machine().label().into(),
+            id: view.name.id,
+            parent: view.parent,
+            name: view.name.binary,
+            executable: view.executable,
+            command: view.command,
+            auxiliary_vector: process.tracee().auxiliary_vector().to_vec(),
+            turns: Vec::new(),
+            ended_ns: u64::MAX,
+            fate: Fate::Stopped,
+        }
+    }
+
     pub fn started_ns(&self) -> u64 {
         self.turns[0].at_ns
     }
@@ -76,16 +85,6 @@ impl Lifetime {
 impl fmt::Display for Lifetime {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} (pid {}) on {}", self.name, self.id, self.label)
-    }
-}
-
-impl fmt::Display for Fate {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Fate::Ended(status) => status.fmt(f),
-            Fate::Replaced => f.write_str("executed another program"),
-            Fate::Stopped => f.write_str("was stopped with its machine"),
-        }
     }
 }
 

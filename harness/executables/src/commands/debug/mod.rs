@@ -10,7 +10,6 @@ mod session;
 mod stub;
 
 pub use agent::{Agent, Link};
-pub use choice::{Fate, Lifetime};
 
 use crate::commands::export::check_replay;
 use crate::run::conductor::Observation;

@@ -3,11 +3,12 @@
 //! A fault is postponed if another place has the same state or a worse one. A sync does not change
 //! what a kill leaves, for example, and a power cut can lose the most just before a sync.
 
-use crate::run::sites::{Access, Effect, Occurrence};
+use crate::run::sites::{Effect, Occurrence};
 use gamekeeper_linux::fs::PowerCutState::{
     AllKept, AllLost, DataLost, DataZeroed, NamesLost, PageLost, Random, SectorLost, ShortAppend,
 };
 use gamekeeper_linux::fs::{PAGE_BYTES, PowerCutState, SECTOR_BYTES};
+use gamekeeper_linux::hooks::Access;
 use gamekeeper_world::random::RandomStream;
 use std::collections::BTreeSet;
 
@@ -30,11 +31,11 @@ pub fn list(occurrence: &Occurrence, rng: &mut RandomStream) -> Vec<Candidate> {
     let mut all = Vec::new();
     let mut add = |rank, effect| all.push(Candidate { effect, rank });
     match occurrence.access {
-        Access::Write {
+        Some(Access::Write {
             boundaries,
             overwrites,
             needs_space,
-        } => {
+        }) => {
             add(SOON, Effect::Kill);
             add(SOON, Effect::WriteError);
             add(LATER, Effect::ShortWrite);
@@ -48,19 +49,19 @@ pub fn list(occurrence: &Occurrence, rng: &mut RandomStream) -> Vec<Candidate> {
                 );
             }
         }
-        Access::Allocation => {
+        Some(Access::Allocation) => {
             add(SOON, Effect::Kill);
             add(LATER, Effect::DiskFull);
         }
-        Access::Metadata => add(FIRST, Effect::Kill),
-        Access::Sync { is_of_file } => {
+        Some(Access::Metadata) => add(FIRST, Effect::Kill),
+        Some(Access::Sync { is_of_file }) => {
             add(LATER, Effect::Kill);
             if is_of_file {
                 add(SOON, Effect::FsyncError);
             }
         }
-        Access::Acknowledgement => add(SOON, Effect::Kill),
-        Access::Read => {
+        None => add(SOON, Effect::Kill),
+        Some(Access::Read) => {
             add(SOON, Effect::ReadError);
             return all;
         }
@@ -78,11 +79,11 @@ fn power_cuts(
 ) {
     let unsynced = occurrence.unsynced;
     let place = match occurrence.access {
-        Access::Sync { .. } | Access::Acknowledgement => FIRST,
-        Access::Metadata | Access::Allocation => SOON,
-        Access::Write { .. } | Access::Read => LATER,
+        Some(Access::Sync { .. }) | None => FIRST,
+        Some(Access::Metadata | Access::Allocation) => SOON,
+        Some(Access::Write { .. } | Access::Read) => LATER,
     };
-    let is_acknowledged = occurrence.access == Access::Acknowledgement;
+    let is_acknowledged = occurrence.access.is_none();
     // Unlike a kill, this also loses the files in memory and the connections.
     add(LAST, AllKept);
     if unsynced.names == 0 && unsynced.pages == 0 {

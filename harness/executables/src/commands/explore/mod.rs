@@ -11,9 +11,10 @@ mod queue;
 
 pub use cli::Arguments;
 
-use crate::run::sites::{Access, Effect, Occurrence, SiteFault, Trigger};
+use crate::run::sites::{Effect, Occurrence, SiteFault, Trigger};
 use crate::run::system::{Executables, Settings, allow_overtime};
 use gamekeeper_linux::fs::PowerCutState;
+use gamekeeper_linux::hooks::Access;
 use gamekeeper_reports::rundir::Verdict;
 use gamekeeper_reports::search::{Attempt, TrialRecord};
 use gamekeeper_runner::System;
@@ -146,7 +147,7 @@ impl Explorer<'_> {
         let can_crash_all = self.can_crash_all();
         let mut faults = Vec::new();
         for candidate in candidates {
-            let holds = matches!(occurrence.access, Access::Sync { .. })
+            let holds = matches!(occurrence.access, Some(Access::Sync { .. }))
                 && candidate.effect == Effect::PowerCut(PowerCutState::AllLost);
             let entry = |all_servers| Entry {
                 recording: self.recordings.len() - 1,

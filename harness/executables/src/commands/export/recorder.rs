@@ -2,6 +2,7 @@
 
 use crate::spec::config::Node;
 use gamekeeper_linux::fs::LoggedCall;
+use gamekeeper_linux::hooks::Observer;
 use gamekeeper_linux::machine::Machine;
 use gamekeeper_world::lock;
 use std::collections::{BTreeMap, BTreeSet};
@@ -93,14 +94,6 @@ impl Recorder {
         recording.failing.remove(&machine.name);
     }
 
-    /// Saves the state after the first error since the start, because a full disk fails many calls.
-    pub fn observe_disk_error(&self, machine: &Machine, call: String) {
-        let is_first = lock(&self.recording).failing.insert(machine.name.clone());
-        if is_first {
-            self.save_at(machine, Occasion::DiskError, Some(call));
-        }
-    }
-
     /// Saves the current state of a machine, if it is a server that has been started.
     pub fn save(&self, machine: &Machine, occasion: Occasion) {
         let started_ns = lock(&self.recording).started_ns.remove(&machine.name);
@@ -143,5 +136,19 @@ impl Recorder {
     pub(super) fn finish(&self) -> Result<Vec<State>, String> {
         let recording = std::mem::take(&mut *lock(&self.recording));
         recording.error.map_or(Ok(recording.states), Err)
+    }
+}
+
+impl Observer for Recorder {
+    fn needs_disk_log(&self) -> bool {
+        true
+    }
+
+    /// Saves the state after the first error since the start, because a full disk fails many calls.
+    fn observe_disk_error(&self, machine: &Machine, call: &str) {
+        let is_first = lock(&self.recording).failing.insert(machine.name.clone());
+        if is_first {
+            self.save_at(machine, Occasion::DiskError, Some(call.into()));
+        }
     }
 }

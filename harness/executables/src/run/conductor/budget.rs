@@ -1,7 +1,7 @@
 //! Limits the real cost of a run, and shows the progress of a long one.
 
 use crate::spec::config::Config;
-use gamekeeper_linux::machine::Shared;
+use gamekeeper_linux::kernel::Shared;
 use gamekeeper_reports::cli::print_error;
 use gamekeeper_reports::rundir::seconds;
 use std::io::{IsTerminal, stderr};
@@ -46,13 +46,13 @@ pub(super) struct Budget {
 
 impl Budget {
     /// Updates `overrun`, and prints the progress if that is due.
-    pub(super) fn account(&mut self, config: &Config, shared: &Shared) {
-        if shared.calls.get() >= config.syscall_limit.get() {
+    pub(super) fn account(&mut self, config: &Config, shared: &Shared, calls_max: Option<u64>) {
+        if shared.calls() >= config.syscall_limit.get() {
             self.overrun = Some(Overrun::SystemCalls);
         }
         // Debugging costs CPU time, so the replay may go as far as one without a debugger did.
-        if let Some(calls_max) = shared.debug_agent.as_ref().and_then(|it| it.calls_max()) {
-            if shared.calls.get() > calls_max {
+        if let Some(calls_max) = calls_max {
+            if shared.calls() > calls_max {
                 self.overrun = Some(Overrun::CpuTime);
             }
             return;
@@ -76,7 +76,7 @@ impl Budget {
             };
             print_error(&format!(
                 "{erase}seed {}: {}",
-                shared.seed,
+                shared.options.seed,
                 progress(shared)
             ));
         }
@@ -84,17 +84,14 @@ impl Budget {
 }
 
 fn progress(shared: &Shared) -> String {
-    let machines = shared.machines.borrow();
-    let busiest = machines
-        .values()
-        .filter_map(|it| it.upgrade())
-        .max_by_key(|it| it.calls.get());
+    let machines = shared.machines();
+    let busiest = machines.iter().max_by_key(|it| it.activity().calls);
     let busiest = busiest.expect("a run has a server");
     format!(
         "{} of virtual time and {} system calls, {} of them on {}",
         seconds(shared.world.now_ns()),
-        shared.calls.get(),
-        busiest.calls.get(),
+        shared.calls(),
+        busiest.activity().calls,
         busiest.label()
     )
 }

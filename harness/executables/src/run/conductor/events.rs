@@ -6,10 +6,11 @@ use super::output::{Ending, Output};
 use super::test::TEST_FAILED;
 use super::{Action, Checked, Conductor, OUT_OF_MEMORY, SETUP_FAILED};
 use crate::run::assertions::is_setup_complete;
+use crate::run::job::{Job, ProcessEvidence};
 use crate::run::sanitizer;
-use crate::run::symptom::Backtrace;
 use gamekeeper_io::time::NS_PER_MS;
-use gamekeeper_linux::kernel::{Event, Job, ProcessName, Status};
+use gamekeeper_linux::kernel::Backtrace;
+use gamekeeper_linux::kernel::{Event, ProcessName, Status};
 use gamekeeper_reports::rundir::{
     self, Evidence, ExcusedStop, Role, ServerEvent, Symptom, TraceKind, Verdict,
 };
@@ -37,7 +38,7 @@ impl Conductor<'_> {
         let member = &self.members[index];
         let is_test = self.config.test.is_some();
         match (event, member.part) {
-            (Event::Output(lines), _) if is_test => {
+            (Event::Output { lines, .. }, _) if is_test => {
                 for line in lines.iter().filter(|line| !line.trim().is_empty()) {
                     self.record_output(index, None, line);
                 }
@@ -55,19 +56,21 @@ impl Conductor<'_> {
             (Event::Exited { .. } | Event::FatalAccess(_) | Event::Assertions(_), _) if is_test => {
                 Ok(())
             }
-            (Event::Output(lines), _) => self.handle_output(index, None, lines),
-            (Event::TestCommandOutput(job, lines), _) => {
+            (Event::Output { job, lines }, _) if let Job::Main | Job::Step = job.into() => {
+                self.handle_output(index, None, lines)
+            }
+            (Event::Output { job, lines }, _) if let Job::TestCommand(job) = job.into() => {
                 self.handle_output(index, Some(job), lines)
             }
             (
                 Event::Exited {
-                    job: Job::TestCommand(job),
+                    job,
                     status,
                     is_main,
                     ..
                 },
                 _,
-            ) => {
+            ) if let Job::TestCommand(job) = job.into() => {
                 if is_main {
                     self.handle_command_exit(job, status)?;
                 }
@@ -83,7 +86,7 @@ impl Conductor<'_> {
                 }
                 Ok(())
             }
-            (Event::HealthOutput(lines), _) => {
+            (Event::Output { job, lines }, _) if let Job::Health = job.into() => {
                 for line in lines {
                     if !self.handle_assertion(index, &line)? {
                         self.members[index].record_probe_output(&line);
@@ -93,13 +96,13 @@ impl Conductor<'_> {
             }
             (
                 Event::Exited {
-                    job: Job::Health,
+                    job,
                     status,
                     is_main,
                     ..
                 },
                 _,
-            ) => {
+            ) if let Job::Health = job.into() => {
                 if is_main {
                     self.members[index].record_probe_exit(status);
                 }
@@ -108,9 +111,12 @@ impl Conductor<'_> {
             (Event::Assertions(lines), _) => lines
                 .iter()
                 .try_for_each(|line| self.handle_assertion(index, line).map(drop)),
-            (Event::SetupReplayed, _) => self.finish_setup(index),
-            (Event::Unsupported(what), _) => Err(not_simulated(member, &what.signature())),
-            (Event::Computing(what), _) => {
+            (Event::Replayed, _) => self.finish_setup(index),
+            (Event::Unsupported { process, what }, _) => {
+                Err(not_simulated(member, &process.did(what).signature()))
+            }
+            (Event::Computing { process, location }, _) => {
+                let what = process.at(&location);
                 let limit_s = self.config.compute_limit_s;
                 Err(self.failure(
                     member,
@@ -135,14 +141,16 @@ impl Conductor<'_> {
             }
             (
                 Event::Exited {
-                    job: Job::Step,
+                    job,
                     process,
                     status,
                     is_main,
                     ..
                 },
                 _,
-            ) => self.handle_step_exit(index, &process, status, is_main),
+            ) if let Job::Step = job.into() => {
+                self.handle_step_exit(index, &process, status, is_main)
+            }
             (Event::FatalAccess(process), Part::Server(_)) => {
                 let what = process.did("ended in its handler for an invalid memory access");
                 Err(self.command_failure(member, SERVER_CRASHED, what))
@@ -209,9 +217,9 @@ impl Conductor<'_> {
             (
                 Event::Exited { .. }
                 | Event::CrashPoint(_)
-                | Event::SiteFault
+                | Event::FaultBegun
                 | Event::StopRequested
-                | Event::VisitOutput(_)
+                | Event::Output { .. }
                 | Event::FatalAccess(_),
                 _,
             ) => Ok(()),
@@ -230,8 +238,8 @@ impl Conductor<'_> {
         member.machine.is_set_up.set(true);
         member.started_ns = now_ns;
         member.output = Output::default();
-        let started = kernel.start(
-            Job::Main,
+        let started = Job::Main.start(
+            &kernel,
             &member.node.main_command(),
             &member.env,
             &member.node.data[0],
@@ -450,7 +458,7 @@ impl Conductor<'_> {
         member.exits = if is_isolated { 0 } else { member.exits + 1 };
         member.has_ended = true;
         // After a `SIGTERM` of the nemesis, the machine restarts first.
-        if member.service == Service::Stopping && !member.machine.is_terminating.get() {
+        if member.service == Service::Stopping && !member.machine.is_terminating() {
             member.service = Service::Stopped;
             self.set_role(server, None);
             return Ok(());
@@ -516,7 +524,7 @@ impl Conductor<'_> {
         what: Evidence,
         symptom: Option<Symptom>,
     ) -> Verdict {
-        let backtrace = member.machine.backtrace.borrow();
+        let backtrace = &member.machine.diagnostics().backtrace;
         let tail = &output.tail;
         let symptom = symptom
             .unwrap_or_else(|| tail.symptom(what.signature(), backtrace.as_ref(), self.now_ns()));
@@ -526,8 +534,8 @@ impl Conductor<'_> {
         } else {
             self.now_ns()
         };
-        if let Some(rejection) = &*member.machine.rejection.borrow()
-            && rejection.explains(&tail.last_error(ended_ns), member.machine.calls.get())
+        if let Some(rejection) = &member.machine.diagnostics().rejection
+            && rejection.explains(&tail.last_error(ended_ns), member.machine.activity().calls)
         {
             let what = format!(
                 "{} has failed without `{}`",
@@ -545,7 +553,7 @@ impl Conductor<'_> {
         what: Evidence,
     ) -> Vec<Evidence> {
         let first = member.cite(self.now_ns(), what);
-        let backtrace = member.machine.backtrace.borrow();
+        let backtrace = &member.machine.diagnostics().backtrace;
         let lines = output
             .quote()
             .chain(backtrace.iter().flat_map(Backtrace::lines));

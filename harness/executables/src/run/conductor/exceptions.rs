@@ -40,7 +40,7 @@ impl Conductor<'_> {
         if server.is_terminating() {
             return Some("after SIGTERM");
         }
-        let connections = server.machine.connections.borrow();
+        let connections = &server.machine.diagnostics().connections;
         // Runtimes implement the timeouts of sockets themselves, so the kernel sees no error.
         let has_timed_out = kind == ExceptionKind::Timeout && connections.has_used_network;
         let has_lost_peer = self.members.iter().any(|peer| {

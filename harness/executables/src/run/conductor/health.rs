@@ -3,8 +3,9 @@
 use super::members::{Member, Part};
 use super::output::Output;
 use super::{Checked, Conductor};
+use crate::run::job::Job;
 use gamekeeper_io::time::NS_PER_MS;
-use gamekeeper_linux::kernel::{Job, Status};
+use gamekeeper_linux::kernel::Status;
 use gamekeeper_reports::rundir::{Evidence, ExcusedStop, Symptom, TraceKind, Verdict};
 
 pub const SERVER_UNHEALTHY: &str = "server unhealthy";
@@ -91,7 +92,7 @@ impl Member {
                     self.probe.due_ns = now_ns + RETRY_NS;
                     return Ok(());
                 };
-                kernel.start(Job::Health, &command, &self.env, &self.node.data[0])?;
+                Job::Health.start(&kernel, &command, &self.env, &self.node.data[0])?;
                 self.probe.state = State::Running;
                 self.probe.due_ns = now_ns + (TIMEOUT_NS << self.probe.timeouts);
                 self.probe.output = Output::default();
@@ -107,7 +108,9 @@ impl Member {
     }
 
     fn end_attempt(&mut self, next: State) {
-        self.machine.kernel().inspect(|it| it.kill(Job::Health));
+        self.machine
+            .kernel()
+            .inspect(|it| it.kill(Job::Health.into()));
         self.probe.state = next;
     }
 

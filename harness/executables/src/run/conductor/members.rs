@@ -8,7 +8,8 @@ use crate::spec::config::{Config, Node, setting_text};
 use crate::spec::container::SYSTEM_DIRECTORY;
 use crate::spec::image::{ASSERTIONS, Image, SDK_OUTPUT};
 use crate::spec::wiring::HostNames;
-use gamekeeper_linux::machine::{Machine, Shared};
+use gamekeeper_linux::kernel::Shared;
+use gamekeeper_linux::machine::Machine;
 use gamekeeper_reports::rundir::{Citation, Evidence, Source};
 use gamekeeper_runner::scenario::Scenario;
 use gamekeeper_runtime::Runtime;
@@ -92,7 +93,7 @@ impl Member {
 
     /// True if the nemesis or the operator has sent `SIGTERM`.
     pub(super) fn is_terminating(&self) -> bool {
-        self.machine.is_terminating.get() || self.service == Service::Stopping
+        self.machine.is_terminating() || self.service == Service::Stopping
     }
 
     pub(super) fn has_bit_rot(&self) -> bool {
@@ -101,7 +102,7 @@ impl Member {
 
     /// Why the server may panic now, if it may.
     pub(super) fn excuse(&self) -> Option<&'static str> {
-        if self.machine.has_seen_disk_fault.get() {
+        if self.machine.diagnostics().has_seen_disk_fault {
             Some("after a disk fault")
         } else if self.has_bit_rot() {
             Some("after bit rot")
@@ -242,6 +243,7 @@ pub(super) fn create_members(
             machine: Machine::new(
                 shared,
                 name,
+                config.names.get(name).unwrap_or(name),
                 ip,
                 host,
                 Image::new(config, &node, place.host_names(&all)),

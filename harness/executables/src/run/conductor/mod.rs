@@ -31,9 +31,13 @@ pub use visit::Visit;
 use crate::commands::debug::{Agent, Link};
 use crate::commands::export::{Occasion, Recorder};
 use crate::run::assertions::Assertions;
+use crate::run::crash_points::CrashPoints;
 use crate::run::faults::Injector;
 use crate::run::history::History;
+use crate::run::job::Job;
+use crate::run::observers::{MessagePrinter, StallLog, SyscallFilter};
 use crate::run::sanitizer;
+use crate::run::sites::Sites;
 use crate::run::system::{Settings, faults_end_ms, params};
 use crate::spec::command::Command;
 use crate::spec::config::Config;
@@ -42,9 +46,10 @@ use budget::{Budget, Overrun};
 use gamekeeper_io::simulated::mix;
 use gamekeeper_io::time::NS_PER_MS;
 use gamekeeper_linux::fs::SharedVolume;
+use gamekeeper_linux::hooks::{Hooks, Observer};
 use gamekeeper_linux::inputs::Inputs;
-use gamekeeper_linux::kernel::{Job, SyscallFilter};
-use gamekeeper_linux::machine::{Machine, Shared};
+use gamekeeper_linux::kernel::{Options, Shared};
+use gamekeeper_linux::machine::Machine;
 use gamekeeper_reports::rundir::{
     self, Evidence, ExcusedStop, Role, ServerEvent, TraceKind, Verdict,
 };
@@ -98,6 +103,25 @@ pub struct Export {
     pub to: PathBuf,
 }
 
+impl Observation {
+    fn observers(&self) -> Vec<Arc<dyn Observer>> {
+        let mut observers: Vec<Arc<dyn Observer>> = Vec::new();
+        if let Some(recorder) = &self.recorder {
+            observers.push(recorder.clone());
+        }
+        if let Some(filter) = &self.printed_calls {
+            observers.push(Arc::new(filter.clone()));
+        }
+        if let Some(host) = &self.printed_messages {
+            observers.push(Arc::new(MessagePrinter(host.clone())));
+        }
+        if let Some(places) = &self.stalled_places {
+            observers.push(Arc::new(StallLog(places.clone())));
+        }
+        observers
+    }
+}
+
 pub struct Finished {
     /// The result of the run. Its verdict does not include the check of the history yet.
     pub run: Run,
@@ -129,6 +153,9 @@ pub struct Conductor<'a> {
     config: &'a Config,
     scenario: &'a Scenario<Settings>,
     shared: Rc<Shared>,
+    sites: Rc<Sites>,
+    debug_agent: Option<Rc<Agent>>,
+    recorder: Option<Arc<Recorder>>,
     /// The servers, the clients and the machines for the check and the set-up, ordered by host id.
     members: Vec<Member>,
     booted: Arc<Mutex<Booted>>,
@@ -171,38 +198,38 @@ impl<'a> Conductor<'a> {
         tracer: Rc<Tracer>,
         observation: Observation,
     ) -> Conductor<'a> {
-        let shared = Rc::new(Shared {
-            names: config.names.clone(),
-            world: world.clone(),
-            tracer,
+        let options = Options {
             seed: scenario.seed,
             disk_model: scenario.settings.disk_model,
-            sync_latency: scenario.disk.sync,
+            sync_latency: scenario.disk.sync.into(),
             timer_slack_ns: u64::from(scenario.settings.timer_slack_us) * 1000,
             wall_offset_ms: config
                 .start_time
                 .map_or(0, |seconds| i64::from(seconds) * 1000 - EPOCH_WALL_MS),
-            debug_agent: observation.debug.map(Agent::new),
-            recorder: observation.recorder,
-            printed_calls: observation.printed_calls,
-            printed_messages: observation.printed_messages,
-            stalled_places: observation.stalled_places,
-            machines: Default::default(),
-            events: Default::default(),
-            digest: Default::default(),
-            calls: Default::default(),
-            inputs: Rc::new(config.inputs.clone().into()),
-            written: Default::default(),
-            volumes: config
-                .volumes
-                .iter()
-                .cloned()
-                .map(SharedVolume::new)
-                .collect(),
-            watchers: Default::default(),
-            sites: Default::default(),
-            unimplemented: Default::default(),
-        });
+            output_in_write: sanitizer::lines_in_write,
+        };
+        let crash_points = Rc::new(CrashPoints::new(scenario.seed));
+        let sites = Rc::new(Sites::default());
+        let debug_agent = observation.debug.clone().map(Agent::new);
+        let hooks = Hooks {
+            observers: observation.observers(),
+            fault_policies: vec![crash_points.clone(), sites.clone()],
+            control: debug_agent.clone().map(|agent| agent as _),
+        };
+        let volumes = config
+            .volumes
+            .iter()
+            .cloned()
+            .map(SharedVolume::new)
+            .collect();
+        let shared = Shared::new(
+            world.clone(),
+            tracer,
+            options,
+            hooks,
+            config.inputs.clone(),
+            volumes,
+        );
         let booted = Arc::default();
         let members = create_members(config, scenario, &shared, &booted);
         let machines: Vec<Rc<Machine>> = members
@@ -231,8 +258,18 @@ impl<'a> Conductor<'a> {
             nemesis: Nemesis::idle(scenario, &params(scenario), clients.len() as u32)
                 .with_targets(targets)
                 .with_names(config.names.clone()),
-            injector: Injector::new(&world, &machines[..servers.len()], clients, drifts),
+            injector: Injector::new(
+                &world,
+                &machines[..servers.len()],
+                clients,
+                drifts,
+                crash_points,
+                observation.recorder.clone(),
+            ),
             shared,
+            sites,
+            debug_agent,
+            recorder: observation.recorder,
             members,
             booted,
             has_faults: false,
@@ -272,7 +309,7 @@ impl<'a> Conductor<'a> {
         self.exported.clone()?;
         self.perform_visit().await;
         for server in self.servers() {
-            server.machine.export_state(Occasion::End);
+            self.injector.export_state(&server.machine, Occasion::End);
         }
         let world = &self.shared.world;
         let mut run = Run::new(self.scenario.seed);
@@ -287,10 +324,10 @@ impl<'a> Conductor<'a> {
         let hash = match &outcome.verdict {
             Verdict::Invalid { property, .. } if property == OUT_OF_MEMORY => self.scenario.seed,
             _ if self.budget.overrun == Some(Overrun::CpuTime) => self.scenario.seed,
-            _ => world.fingerprint() ^ self.shared.digest.get(),
+            _ => world.fingerprint() ^ self.shared.digest(),
         };
         outcome.fingerprint = format!("{:016x}", mix(hash));
-        outcome.events = self.shared.calls.get();
+        outcome.events = self.shared.calls();
         outcome.virtual_ns = world.now_ns();
         outcome.faults_ns = self.scenario.faults_ns(outcome.virtual_ns - self.setup_ns);
         outcome.setup_ns = self.setup_ns;
@@ -315,7 +352,7 @@ impl<'a> Conductor<'a> {
         outcome.unchecked = self.unchecked_properties(outcome);
         outcome.notes.extend(self.notes.iter().cloned());
         outcome.notes.extend(self.describe_weak_checks(outcome));
-        outcome.unimplemented = self.shared.unimplemented.take().describe();
+        outcome.unimplemented = self.shared.take_unimplemented().describe();
         let line = |event| serde_json::to_string(event).expect("an event always serializes") + "\n";
         run.events = self.roles.iter().map(line).collect::<String>().into_bytes();
         run.trace = world.log();
@@ -383,8 +420,7 @@ impl<'a> Conductor<'a> {
             .await?;
         // The end of the faults kills a server that is still stopping, but a container has a grace
         // period. `KillAfterGracePeriod` ends this wait in any case.
-        let is_stopping =
-            |it: &Member| it.machine.is_container() && it.machine.is_terminating.get();
+        let is_stopping = |it: &Member| it.machine.is_container() && it.machine.is_terminating();
         self.run_until(self.now_ns() + GRACE_WAIT_NS, |it| {
             !it.servers().any(is_stopping)
         })
@@ -496,7 +532,7 @@ impl<'a> Conductor<'a> {
 
     async fn run_until(&mut self, end_ns: u64, is_done: impl Fn(&Self) -> bool) -> Checked {
         loop {
-            if self.shared.sites.borrow().is_due {
+            if self.sites.counter.borrow().is_due {
                 // `run_faults` drops the phase here.
                 return pending().await;
             }
@@ -522,7 +558,7 @@ impl<'a> Conductor<'a> {
                 return Err(Verdict::Unknown { why });
             }
             self.boot_machines()?;
-            for (host, event) in self.shared.events.take() {
+            for (host, event) in self.shared.take_events() {
                 self.handle(host.index() - 1, event)?;
             }
             self.operate()?;
@@ -551,7 +587,7 @@ impl<'a> Conductor<'a> {
         let world = self.shared.world.clone();
         let mut sleep = pin!(world.sleep_until_ns(until_ns));
         poll_fn(|cx| {
-            if let Some(agent) = &self.shared.debug_agent {
+            if let Some(agent) = &self.debug_agent {
                 agent.advance_clock(world.now_ns());
             }
             // The export time may have passed since the last poll. No disk has changed since that
@@ -565,7 +601,7 @@ impl<'a> Conductor<'a> {
             if has_booted || self.is_visit_due() || sleep.as_mut().poll(cx).is_ready() {
                 return Poll::Ready(());
             }
-            while self.shared.events.borrow().is_empty() && self.budget.overrun.is_none() {
+            while !self.shared.has_events() && self.budget.overrun.is_none() {
                 if !self
                     .members
                     .iter()
@@ -574,7 +610,8 @@ impl<'a> Conductor<'a> {
                 {
                     return Poll::Pending;
                 }
-                self.budget.account(self.config, &self.shared);
+                let calls_max = self.debug_agent.as_ref().and_then(|it| it.calls_max());
+                self.budget.account(self.config, &self.shared, calls_max);
             }
             Poll::Ready(())
         })
@@ -634,36 +671,36 @@ impl<'a> Conductor<'a> {
     ) -> Result<(), String> {
         let recorded = member.prepared.as_ref().and_then(|it| it.setup.as_ref());
         if let Some(setup) = recorded {
-            member.machine.restore(setup);
+            member
+                .machine
+                .restore(&setup.files, setup.digest, &setup.unimplemented);
         } else if member.pending_setup().is_some() {
             // A fault can interrupt the set-up of a replaced disk, which then begins again.
             member.machine.replace_disk();
         }
-        let (kernel, fs) = member.machine.boot(runtime, waker)?;
+        let (kernel, fs) = member
+            .machine
+            .boot(runtime, waker)
+            .map_err(|error| error.to_string())?;
         if member.part == Part::Check {
             install_text(&fs, Path::new(HISTORY), &self.history.to_json_lines())?;
         }
-        if let (Some(recorder), Part::Server(id)) = (&self.shared.recorder, member.part) {
+        if let (Some(recorder), Part::Server(id)) = (&self.recorder, member.part) {
             recorder.observe_start(id, &member.machine, &member.node, &member.env);
         }
         if member.service != Service::Enabled {
             return Ok(());
         }
         if let Some(setup) = recorded {
-            kernel.replay(setup);
+            kernel.replay(setup.events(), setup.ended_ns, setup.last_id);
             return Ok(());
         }
         let command = match member.pending_setup() {
             Some(script) => Command::Shell(script.into()),
             None => member.node.main_command(),
         };
-        kernel.start(
-            Job::Main,
-            &command,
-            &member.main_env(),
-            &member.node.data[0],
-        )?;
-        if member.machine.is_terminating.get() {
+        Job::Main.start(&kernel, &command, &member.main_env(), &member.node.data[0])?;
+        if member.machine.is_terminating() {
             kernel.terminate();
         }
         Ok(())

@@ -6,11 +6,12 @@ use super::output::Ending;
 use super::{Action, Checked, Conductor};
 use crate::commands::export::Occasion;
 use crate::run::faults::ActionRequest;
+use crate::run::job::{Job, ProcessEvidence};
 use crate::spec::action::{Command, Machines, OperatorAction, Step, Work};
 use crate::spec::config::expand;
 use crate::spec::image::{install_for_user, install_text};
 use gamekeeper_io::time::NS_PER_MS;
-use gamekeeper_linux::kernel::{Job, Kernel, ProcessName, Status};
+use gamekeeper_linux::kernel::{Kernel, ProcessName, Status};
 use gamekeeper_reports::rundir::{Evidence, TraceKind, Verdict};
 use std::collections::{BTreeMap, VecDeque};
 use std::path::Path;
@@ -106,7 +107,7 @@ impl Procedure<'_> {
             ),
         );
         let command = crate::spec::command::Command::Shell(script);
-        kernel.start(Job::Step, &command, &member.env, &member.node.data[0])
+        Job::Step.start(&kernel, &command, &member.env, &member.node.data[0])
     }
 }
 
@@ -253,7 +254,7 @@ impl<'a> Conductor<'a> {
         // This bypasses the nemesis, so that an armed crash point applies to the new process.
         self.shared.world.exit(member.machine.host);
         member.machine.stop();
-        member.machine.export_state(Occasion::Exit);
+        self.injector.export_state(&member.machine, Occasion::Exit);
         self.shared.world.start(member.machine.host);
         None
     }
@@ -284,7 +285,7 @@ impl<'a> Conductor<'a> {
                     return Ok(Some(progress));
                 }
                 procedure.log(member, "times out");
-                kernel.kill(Job::Step);
+                kernel.kill(Job::Step.into());
                 return Ok(Some(self.begun(procedure, index)));
             }
             (Progress::Exited(Status::Code(0)), Some(kernel)) => {

@@ -50,7 +50,7 @@ impl Conductor<'_> {
         let attempt = |member: &Member| {
             let machine = &member.machine;
             let is_client = member.part == Part::Client;
-            let connected_ns = machine.connected_ns.get().filter(|_| is_client);
+            let connected_ns = machine.activity().connected_ns.filter(|_| is_client);
             match self.history.activity(&machine.name) {
                 _ if is_client && member.has_ended => None,
                 // A server that prints the history may hang before it has opened its store.

@@ -47,8 +47,8 @@ impl Conductor<'_> {
                 output,
                 ended_ns: self.now_ns(),
                 last_id: kernel.last_id(),
-                digest: self.shared.digest.get(),
-                unimplemented: self.shared.unimplemented.take(),
+                digest: self.shared.digest(),
+                unimplemented: self.shared.take_unimplemented(),
             }),
             observed: self.shared.inputs.take().observed.unwrap_or_default(),
             has_failed: ending == Ending::Failed,
@@ -64,7 +64,11 @@ impl Conductor<'_> {
         while self.now_ns() < end_ns {
             self.run_machines(end_ns).await;
             self.boot_machines()?;
-            if self.members[index].machine.has_addressed_neighbour.get() {
+            if self.members[index]
+                .machine
+                .activity()
+                .has_addressed_neighbour
+            {
                 break;
             }
             if let Some(overrun) = self.budget.overrun {
@@ -72,8 +76,8 @@ impl Conductor<'_> {
                 return Err(Verdict::Unknown { why });
             }
             let mut ending = None;
-            for (_, event) in self.shared.events.take() {
-                if let Event::Output(lines) | Event::Assertions(lines) = &event {
+            for (_, event) in self.shared.take_events() {
+                if let Event::Output { lines, .. } | Event::Assertions(lines) = &event {
                     output.push(RecordedOutput {
                         at_ns: self.now_ns(),
                         is_assertion: matches!(event, Event::Assertions(_)),
@@ -108,7 +112,7 @@ impl Conductor<'_> {
                     Ending::NotIsolated
                 }))
             }
-            Event::Unsupported(_) | Event::Computing(_) | Event::OutOfMemory(_) => {
+            Event::Unsupported { .. } | Event::Computing { .. } | Event::OutOfMemory(_) => {
                 self.handle(index, event).map(|()| None)
             }
             _ => Ok(self.handle(index, event).is_err().then_some(Ending::Failed)),

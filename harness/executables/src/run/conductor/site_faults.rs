@@ -1,10 +1,10 @@
 //! Runs the phases with faults, and interrupts them for a scenario's `site_faults`.
 
 use super::{Checked, Conductor};
-use crate::run::sites::{Counter, Effect, Occurrence, Recorder, SiteFault, Trigger};
+use crate::run::sites::{Counter, Effect, Occurrence, Recorder, SiteFault, Sites, Trigger};
 use crate::run::system::faults_end_ms;
 use gamekeeper_io::time::NS_PER_MS;
-use gamekeeper_linux::machine::{Machine, Shared};
+use gamekeeper_linux::machine::Machine;
 use gamekeeper_reports::rundir::TraceKind;
 use gamekeeper_runner::plan::{Fault, FaultKind, KillMode, PlannedFault, Target};
 use std::future::poll_fn;
@@ -29,17 +29,17 @@ impl Conductor<'_> {
     /// A phase does not know which fault will interrupt it, and so sets the same timers in every
     /// run. Two scenarios therefore have the same schedule until their first different fault.
     pub(super) async fn run_faults(&mut self) -> Checked {
-        let shared = self.shared.clone();
+        let sites = self.sites.clone();
         let faults = &self.scenario.settings.site_faults;
         for phase in 0..faults.len().max(1) {
             let fault = faults.get(phase).copied();
             self.count_sites(phase, fault);
             let checked = if phase == 0 {
-                until_due(&shared, self.run_plan()).await
+                until_due(&sites, self.run_plan()).await
             } else {
-                until_due(&shared, self.recover_from_site_fault()).await
+                until_due(&sites, self.recover_from_site_fault()).await
             };
-            let mut counter = shared.sites.take();
+            let mut counter = sites.counter.take();
             let is_open = counter.is_open(self.now_ns());
             if let Some(recorder) = counter
                 .recorder
@@ -78,12 +78,12 @@ impl Conductor<'_> {
         let last_ms = faults_end_ms(self.scenario).saturating_sub(2 * FAULT_MS);
         let window_ns = self.now_ns()..self.setup_ns + last_ms * NS_PER_MS;
         let counter = Counter::new(window_ns, &self.config.fault_targets(), fault, recorder);
-        self.shared.sites.replace(counter);
+        self.sites.counter.replace(counter);
     }
 
     /// Counts the operations that have succeeded since the history had `since` lines.
     pub(super) fn count_acknowledgements(&self, since: usize) {
-        let mut counter = self.shared.sites.borrow_mut();
+        let mut counter = self.sites.counter.borrow_mut();
         let invoked_ns = self.history.last_success_ns().unwrap_or(0);
         for operation in self.history.successes_since(since) {
             if let Some(trigger) = counter.count_acknowledgement(self.now_ns(), invoked_ns)
@@ -132,7 +132,9 @@ impl Conductor<'_> {
             }
             Trigger::Acknowledgement(_) | Trigger::End => {
                 machine.log_as(TraceKind::Fault, format_args!("{fault}"));
-                machine.disk_faults().begin(effect);
+                if let Some(error) = effect.disk_error() {
+                    machine.disk_faults().begin(error);
+                }
             }
         }
         self.has_faults = true;
@@ -198,10 +200,10 @@ impl Conductor<'_> {
 }
 
 /// Runs a phase until it ends, or until `run_until` suspends it because a site fault is due.
-async fn until_due(shared: &Shared, phase: impl Future<Output = Checked>) -> Checked {
+async fn until_due(sites: &Sites, phase: impl Future<Output = Checked>) -> Checked {
     let mut phase = pin!(phase);
     poll_fn(|cx| match phase.as_mut().poll(cx) {
-        Poll::Pending if shared.sites.borrow().is_due => Poll::Ready(Ok(())),
+        Poll::Pending if sites.counter.borrow().is_due => Poll::Ready(Ok(())),
         polled => polled,
     })
     .await

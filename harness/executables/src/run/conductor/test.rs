@@ -2,6 +2,7 @@
 
 use super::events::ENDLESS_COMPUTATION;
 use super::{Checked, Conductor, OUT_OF_MEMORY};
+use crate::run::job::ProcessEvidence;
 use gamekeeper_io::time::{NS_PER_MS, NS_PER_S};
 use gamekeeper_linux::kernel::{ProcessName, Status};
 use gamekeeper_linux::schedule::{Schedule, Scheduler};
@@ -59,7 +60,7 @@ impl Conductor<'_> {
     /// Reports the preemptions of a test, and the code that they could not reach.
     pub(super) fn describe_schedule(&self, outcome: &mut Outcome) {
         let machine = &self.members[0].machine;
-        if let Some(scheduler) = &*machine.scheduler.borrow() {
+        if let Some(scheduler) = &*machine.scheduler() {
             outcome
                 .faults
                 .insert("preemption".into(), scheduler.preemptions);

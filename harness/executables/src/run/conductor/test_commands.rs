@@ -6,10 +6,11 @@
 use super::members::{Member, Part, Service};
 use super::output::Output;
 use super::{Checked, Conductor, SETUP_FAILED, TIMEOUT};
+use crate::run::job::Job;
 use crate::spec::command::Command;
 use crate::spec::templates::{Kind, Selection, Templates, TestCommand};
 use gamekeeper_io::time::NS_PER_MS;
-use gamekeeper_linux::kernel::{Job, Status};
+use gamekeeper_linux::kernel::Status;
 use gamekeeper_reports::rundir::{Evidence, TraceKind, Verdict};
 use gamekeeper_world::random::{RandomStream, fork};
 use std::collections::BTreeMap;
@@ -214,13 +215,8 @@ impl Conductor<'_> {
         let kernel = member.machine.kernel().expect("the machine is up");
         member.machine.log(format_args!("runs `{}`", command.name));
         let program = Command::Exec(vec![command.path()]);
-        kernel
-            .start(
-                Job::TestCommand(job),
-                &program,
-                &member.env,
-                &member.node.data[0],
-            )
+        Job::TestCommand(job)
+            .start(&kernel, &program, &member.env, &member.node.data[0])
             .map_err(|why| Verdict::Unknown { why })?;
         let running = Running {
             command,
@@ -357,7 +353,7 @@ impl Conductor<'_> {
             machine.log(format_args!("kills `{}`", command.name));
             machine
                 .kernel()
-                .inspect(|it| it.kill(Job::TestCommand(*job)));
+                .inspect(|it| it.kill(Job::TestCommand(*job).into()));
         }
         killed.into_iter().map(|(_, it)| it.command).collect()
     }
@@ -399,7 +395,7 @@ impl Conductor<'_> {
         // The last command runs when all faults have ended, so an earlier fault does not excuse it.
         let runs_under_faults =
             running.command.kind.is_driver() || running.command.kind == Kind::Anytime;
-        if runs_under_faults && member.machine.has_seen_disk_fault.get() {
+        if runs_under_faults && member.machine.diagnostics().has_seen_disk_fault {
             self.commands().interrupted.push(running.command);
             self.record_excuse(
                 format!("{what} after a disk fault"),

@@ -2,9 +2,10 @@
 
 use super::Conductor;
 use super::members::Part;
+use crate::run::job::{Job, ProcessEvidence};
 use crate::spec::command::Command;
 use gamekeeper_io::time::NS_PER_MS;
-use gamekeeper_linux::kernel::{Event, Job, Status};
+use gamekeeper_linux::kernel::{Event, Status};
 use gamekeeper_reports::cli::print_error;
 use gamekeeper_reports::rundir::seconds;
 use std::sync::mpsc::Sender;
@@ -56,10 +57,10 @@ impl Conductor<'_> {
         }
         self.injector.heal();
         self.budget = Default::default();
-        self.shared.calls.set(0);
-        self.shared.events.take();
+        self.shared.reset_calls();
+        self.shared.take_events();
         for member in &self.members {
-            member.machine.arm(None);
+            self.injector.disarm(&member.machine);
             if let Some(kernel) = member.machine.kernel() {
                 kernel.set_paused(false);
                 if !(visit.is_live && matches!(member.part, Part::Server(_))) {
@@ -80,7 +81,7 @@ impl Conductor<'_> {
             Some(_) => visit.command.clone(),
             None => Command::Shell(visit.command.to_script()),
         };
-        kernel.start(Job::Visit, &command, &member.env, &member.node.data[0])
+        Job::Visit.start(&kernel, &command, &member.env, &member.node.data[0])
     }
 
     async fn run_visit(&mut self, visit: &Visit, output: &mut String) -> Result<u8, String> {
@@ -91,23 +92,25 @@ impl Conductor<'_> {
             self.run_machines(end_ns).await;
             // A machine that was about to start stays down.
             gamekeeper_world::lock(&self.booted).runtimes.clear();
-            for (_, event) in self.shared.events.take() {
+            for (_, event) in self.shared.take_events() {
                 match event {
-                    Event::VisitOutput(lines) => {
+                    Event::Output { job, lines } if job == Job::Visit.into() => {
                         output.extend(lines.into_iter().map(|it| it + "\n"))
                     }
                     Event::Exited {
-                        job: Job::Visit,
+                        job,
                         is_main: true,
                         status,
                         ..
-                    } => {
+                    } if job == Job::Visit.into() => {
                         return Ok(match status {
                             Status::Code(code) => code,
                             Status::Signal(signal) => 128 + signal as u8,
                         });
                     }
-                    Event::Unsupported(what) => return Err(what.to_string()),
+                    Event::Unsupported { process, what } => {
+                        return Err(process.did(what).to_string());
+                    }
                     _ => {}
                 }
             }

@@ -6,6 +6,7 @@ mod disks;
 mod outages;
 mod races;
 mod restarts;
+pub mod schedule;
 
 pub use races::shrink_stalls;
 

@@ -9,6 +9,7 @@ pub mod cache;
 
 use crate::run::attempts::{self, Attempt};
 use crate::run::conductor::{Conductor, Observation, placeholders};
+use crate::run::observers::SyscallFilter;
 use crate::run::platform::HOST;
 use crate::run::system::Settings;
 use crate::spec::config::{Config, Node};
@@ -16,7 +17,7 @@ use crate::spec::image::Image;
 use crate::spec::wiring::HostNames;
 use gamekeeper_linux::fs::Snapshot;
 use gamekeeper_linux::inputs::{Observed, hash_text};
-use gamekeeper_linux::kernel::{SyscallFilter, Unimplemented};
+use gamekeeper_linux::kernel::{Event, JobId, Unimplemented};
 use gamekeeper_linux::source::{CACHE_VARIABLE, cache_directory};
 use gamekeeper_reports::cli::print_error;
 use gamekeeper_reports::rundir::{Outcome, Verdict};
@@ -67,6 +68,25 @@ pub struct RecordedOutput {
     /// Whether the lines went to the device for assertions.
     pub is_assertion: bool,
     pub lines: Vec<String>,
+}
+
+impl RecordedSetup {
+    /// The output as the kernel has reported it, with its times in nanoseconds.
+    pub fn events(&self) -> Vec<(u64, Event)> {
+        let events = self.output.iter().map(|output| {
+            let lines = output.lines.clone();
+            let event = if output.is_assertion {
+                Event::Assertions(lines)
+            } else {
+                Event::Output {
+                    job: JobId::Main,
+                    lines,
+                }
+            };
+            (output.at_ns, event)
+        });
+        events.collect()
+    }
 }
 
 /// The set-ups of one run, by the index of the server.

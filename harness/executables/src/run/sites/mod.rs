@@ -4,11 +4,15 @@
 
 mod recorder;
 
-pub use recorder::{Access, Call, Occurrence, Recorder, Site};
+pub use recorder::{Occurrence, Recorder, Site};
 
 use gamekeeper_linux::fs::PowerCutState;
+use gamekeeper_linux::hooks::{Access, Decision, FaultPolicy};
+use gamekeeper_linux::kernel::{DiskError, DiskOperation, Event};
+use gamekeeper_reports::rundir::TraceKind;
 use gamekeeper_runner::plan::FaultKind;
 use serde::{Deserialize, Serialize};
+use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::ops::Range;
@@ -73,6 +77,18 @@ impl Effect {
         }
     }
 
+    /// `None` for a crash.
+    pub fn disk_error(self) -> Option<DiskError> {
+        match self {
+            Effect::Kill | Effect::KillInWrite(_) | Effect::PowerCut(_) => None,
+            Effect::WriteError => Some(DiskError::Write),
+            Effect::ShortWrite => Some(DiskError::ShortWrite),
+            Effect::DiskFull => Some(DiskError::Full),
+            Effect::FsyncError => Some(DiskError::Sync),
+            Effect::ReadError => Some(DiskError::Read),
+        }
+    }
+
     pub fn is_crash(self) -> bool {
         self.kind() == FaultKind::KillAt
     }
@@ -107,6 +123,41 @@ impl fmt::Display for SiteFault {
             Trigger::Read(number) => write!(f, "before disk read {number} of s{server}"),
             Trigger::Acknowledgement(number) => write!(f, "after acknowledgement {number}"),
             Trigger::End => write!(f, "at the end of the phase"),
+        }
+    }
+}
+
+/// The fault policy that places a fault by counting.
+#[derive(Default)]
+pub struct Sites {
+    /// The counter of the current phase.
+    pub counter: RefCell<Counter>,
+}
+
+impl FaultPolicy for Sites {
+    fn decide(&self, operation: &DiskOperation<'_>) -> Decision {
+        let Some(fault) = self.counter.borrow_mut().count_call(operation) else {
+            return Decision::Proceed;
+        };
+        let machine = operation.machine();
+        machine.report(Event::FaultBegun);
+        machine.log_as(
+            TraceKind::Fault,
+            format_args!(
+                "{fault}: `{}` on `{}` by {}",
+                operation.call(),
+                operation.path(),
+                operation.process()
+            ),
+        );
+        match fault.fault {
+            effect if let Some(error) = effect.disk_error() => Decision::Fail(error),
+            // The server continues while its syncs hang.
+            _ if fault.hold_ms > 0 => Decision::Proceed,
+            Effect::KillInWrite(pages) => Decision::Tear {
+                pages: pages.into(),
+            },
+            _ => Decision::Crash,
         }
     }
 }
@@ -151,15 +202,10 @@ impl Counter {
     }
 
     /// Counts a call that a server is about to make. Returns the fault if it is due now.
-    /// `describe` is called only for a recording.
-    pub fn count_call(
-        &mut self,
-        now_ns: u64,
-        server: u16,
-        access: Access,
-        describe: impl FnOnce() -> Call,
-    ) -> Option<SiteFault> {
-        if !self.is_open(now_ns) {
+    fn count_call(&mut self, operation: &DiskOperation<'_>) -> Option<SiteFault> {
+        let server = operation.machine().host.index() as u16;
+        let access = operation.access;
+        if !self.is_open(operation.machine().true_ns()) {
             return None;
         }
         let calls = self.servers.get_mut(&server)?;
@@ -171,7 +217,7 @@ impl Counter {
             Trigger::Change(calls.changes)
         };
         if let Some(recorder) = self.recorder.as_mut().filter(|it| it.records(access)) {
-            recorder.add_call(server, trigger, access, describe());
+            recorder.add_call(server, trigger, operation);
         }
         let due = self
             .fault

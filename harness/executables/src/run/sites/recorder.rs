@@ -2,43 +2,13 @@
 
 use super::Trigger;
 use gamekeeper_linux::fs::{Disk, Unsynced};
+use gamekeeper_linux::hooks::Access;
+use gamekeeper_linux::kernel::DiskOperation;
 use gamekeeper_tracee::Location;
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
 
 const FUNCTIONS_SHOWN: usize = 2;
-
-/// What happens at a site.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Access {
-    Write {
-        /// The page boundaries at which a kill can end the write.
-        boundaries: u64,
-        overwrites: bool,
-        needs_space: bool,
-    },
-    /// A new name, or `fallocate`.
-    Allocation,
-    /// A removal, a rename or a new length.
-    Metadata,
-    Sync {
-        is_of_file: bool,
-    },
-    Read,
-    /// Also the end of the phase, because stores through a mapping need no call.
-    Acknowledgement,
-}
-
-/// A system call that is about to access the disk.
-pub struct Call {
-    pub name: &'static str,
-    pub path: String,
-    pub stack: Vec<Location>,
-    pub time_ns: u64,
-    /// See [`gamekeeper_linux::fs::Disk::version`].
-    pub disk_version: u64,
-    pub unsynced: Unsynced,
-}
 
 /// What two executions of the same code have in common.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -57,7 +27,9 @@ pub struct Occurrence {
     pub site: Site,
     pub server: u16,
     pub trigger: Trigger,
-    pub access: Access,
+    /// `None` for an acknowledgement, and for the end of the phase, which is a site because stores
+    /// through a mapping need no call.
+    pub access: Option<Access>,
     pub time_ns: u64,
     pub unsynced: Unsynced,
 }
@@ -106,25 +78,27 @@ impl Recorder {
         server
     }
 
-    pub(super) fn add_call(&mut self, id: u16, trigger: Trigger, access: Access, call: Call) {
-        let server = self.settle(id, call.disk_version);
+    pub(super) fn add_call(&mut self, id: u16, trigger: Trigger, operation: &DiskOperation<'_>) {
+        let disk = operation.machine().disk();
+        let stack = operation.stack();
+        let server = self.settle(id, disk.version());
         let occurrence = Occurrence {
             site: Site {
-                call: format!("{} {}", call.name, file_pattern(&call.path)),
+                call: format!("{} {}", operation.call(), file_pattern(&operation.path())),
                 recent: server.recent.clone(),
-                stack: hash_stack(&call.stack),
-                functions: name_functions(&call.stack),
+                stack: hash_stack(&stack),
+                functions: name_functions(&stack),
             },
             server: id,
             trigger,
-            access,
-            time_ns: call.time_ns,
-            unsynced: call.unsynced,
+            access: Some(operation.access),
+            time_ns: operation.machine().true_ns(),
+            unsynced: disk.unsynced(),
         };
-        if access == Access::Read {
+        if operation.access == Access::Read {
             self.occurrences.push(occurrence);
         } else {
-            server.pending = Some((call.disk_version, occurrence));
+            server.pending = Some((disk.version(), occurrence));
         }
     }
 
@@ -144,7 +118,7 @@ impl Recorder {
             },
             server: id,
             trigger,
-            access: Access::Acknowledgement,
+            access: None,
             time_ns,
             unsynced,
         });

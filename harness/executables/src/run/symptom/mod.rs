@@ -22,6 +22,7 @@ mod uncaught;
 
 pub use runtimes::ExceptionKind;
 
+use gamekeeper_linux::kernel::Backtrace;
 use gamekeeper_reports::rundir::Symptom;
 use gamekeeper_tracee::Location;
 use std::collections::VecDeque;
@@ -34,55 +35,38 @@ const RECENT_NS: u64 = 1_500_000_000;
 const LINES_MAX: usize = 10_000;
 const LINE_BYTES_MAX: usize = 2_000;
 
-/// The stack of a thread, innermost frame first.
-pub struct Backtrace {
-    pub title: String,
-    pub frames: Vec<Location>,
-    pub at_ns: u64,
+/// The frames below any signal handler. A crash handler is the same for every crash.
+fn below_handlers(stack: &Backtrace) -> &[Location] {
+    let first = stack.frames.iter().rposition(|frame| frame.is_interrupted);
+    &stack.frames[first.unwrap_or(0)..]
 }
 
-impl Backtrace {
-    /// Formats the stack for a verdict.
-    pub fn lines(&self) -> impl Iterator<Item = String> {
-        let frames = self.frames.iter().map(|frame| format!("  in {frame}"));
-        [self.title.clone()].into_iter().chain(frames)
-    }
+/// Returns whether the process has sent the signal to itself.
+fn is_deliberate(stack: &Backtrace) -> bool {
+    let mut functions = below_handlers(stack).iter().filter_map(Location::function);
+    functions.any(|it| matches!(&*it.name(), "abort" | "raise" | "gsignal" | "kill"))
+}
 
-    /// The frames below any signal handler. A crash handler is the same for every crash.
-    fn below_handlers(&self) -> &[Location] {
-        let first = self.frames.iter().rposition(|frame| frame.is_interrupted);
-        &self.frames[first.unwrap_or(0)..]
-    }
-
-    /// Returns whether the process has sent the signal to itself.
-    fn is_deliberate(&self) -> bool {
-        let mut functions = self.below_handlers().iter().filter_map(Location::function);
-        functions.any(|it| matches!(&*it.name(), "abort" | "raise" | "gsignal" | "kill"))
-    }
-
-    /// Names the innermost frames outside the system's libraries. Generated code has no stable name.
-    fn application_frames(&self) -> Vec<String> {
-        let mut names = Vec::new();
-        for frame in self.below_handlers() {
-            let Some((file, _)) = &frame.file else {
-                continue;
-            };
-            let name = match frame.function() {
-                Some(function) => function.name(),
-                None => format!("{file}+{:#x}", frame.address),
-            };
-            let is_system = regex!(r"^(lib(c|pthread|stdc\+\+|gcc_s)\.so|ld-)").is_match(file)
-                || regex!(
-                    r"^(__|<?(std|core|alloc)::|(_start|abort|raise|gsignal|pthread_kill)\b)"
-                )
+/// Names the innermost frames outside the system's libraries. Generated code has no stable name.
+fn application_frames(stack: &Backtrace) -> Vec<String> {
+    let mut names = Vec::new();
+    for frame in below_handlers(stack) {
+        let Some((file, _)) = &frame.file else {
+            continue;
+        };
+        let name = match frame.function() {
+            Some(function) => function.name(),
+            None => format!("{file}+{:#x}", frame.address),
+        };
+        let is_system = regex!(r"^(lib(c|pthread|stdc\+\+|gcc_s)\.so|ld-)").is_match(file)
+            || regex!(r"^(__|<?(std|core|alloc)::|(_start|abort|raise|gsignal|pthread_kill)\b)")
                 .is_match(&name);
-            if !is_system && !names.contains(&name) {
-                names.push(name);
-            }
+        if !is_system && !names.contains(&name) {
+            names.push(name);
         }
-        names.truncate(FRAMES_MAX);
-        names
     }
+    names.truncate(FRAMES_MAX);
+    names
 }
 
 #[derive(Clone)]
@@ -165,9 +149,9 @@ impl Tail {
             });
         };
         let recent = &lines[lines.partition_point(|line| now_ns - line.at_ns > RECENT_NS)..];
-        let frames = backtrace.application_frames();
+        let frames = application_frames(backtrace);
         // An invalid access comes without a warning, so the output before it is unrelated.
-        if !backtrace.is_deliberate() {
+        if !is_deliberate(backtrace) {
             return Symptom::Frames { what, frames };
         }
         runtimes::last_report(recent).unwrap_or_else(|| {

@@ -14,6 +14,8 @@ pub struct ReadError {
 }
 
 impl ReadError {
+    /// Spares the first `skip_files` files that are read, and `after` reads of others. Then `times`
+    /// reads of one file fail.
     pub fn new(skip_files: u64, after: u64, times: u64) -> ReadError {
         ReadError {
             skip_files,
@@ -25,7 +27,7 @@ impl ReadError {
     }
 
     /// Counts a read. Returns true if it fails.
-    pub fn count_read(&mut self, path: &[u8]) -> bool {
+    pub(super) fn count_read(&mut self, path: &[u8]) -> bool {
         if (self.skipped.len() as u64) < self.skip_files {
             self.skipped.insert(path.into());
         }

@@ -1,0 +1,56 @@
+//! What a machine records so that the conductor can explain a failure. No process can observe it.
+
+use super::Rejection;
+use gamekeeper_tracee::Location;
+use std::collections::BTreeMap;
+use std::net::Ipv4Addr;
+
+/// What has gone wrong on a machine since its last boot.
+#[derive(Default)]
+pub struct Diagnostics {
+    /// Whether a process has seen a fault of the disk.
+    pub has_seen_disk_fault: bool,
+    /// The stack of the latest thread that has crashed or computed endlessly.
+    pub backtrace: Option<Backtrace>,
+    /// The latest request that was rejected because it is not simulated.
+    pub rejection: Option<Rejection>,
+    pub connections: ConnectionHistory,
+}
+
+/// What the processes of a machine have done during the whole run.
+#[derive(Clone, Copy, Default)]
+pub struct Activity {
+    /// The number of system calls.
+    pub calls: u64,
+    /// When a process last called `connect`.
+    pub connected_ns: Option<u64>,
+    /// Whether a process has tried to reach another machine.
+    pub has_addressed_neighbour: bool,
+}
+
+/// What has happened to the connections of a machine since its command was started.
+#[derive(Default)]
+pub struct ConnectionHistory {
+    /// Whether a connection with another machine was attempted or accepted.
+    pub has_used_network: bool,
+    /// Whether a connection was refused or reset, or has timed out.
+    pub has_failed: bool,
+    /// The machines that have closed a connection, each with its start count when that was opened.
+    /// A peer closes its sockets before it exits, so only later is it known to have stopped.
+    pub closed_by: BTreeMap<Ipv4Addr, u64>,
+}
+
+/// The stack of a thread, innermost frame first.
+pub struct Backtrace {
+    pub title: String,
+    pub frames: Vec<Location>,
+    pub at_ns: u64,
+}
+
+impl Backtrace {
+    /// Formats the stack with one line for each frame.
+    pub fn lines(&self) -> impl Iterator<Item = String> {
+        let frames = self.frames.iter().map(|frame| format!("  in {frame}"));
+        [self.title.clone()].into_iter().chain(frames)
+    }
+}
