@@ -19,7 +19,7 @@ ci/steps/install-packages.sh python3 e2fsprogs xfsprogs
 compare() {
     ci/steps/observe-disk.py --file-system "$1" --programs "$programs" --first "$first" >"$keep/$1.jsonl"
     DISK_MODEL=$2 OBSERVATIONS=$keep/$1.jsonl \
-        cargo test --quiet --locked -p gamekeeper-executables --lib new_observations -- --ignored --nocapture
+        cargo test --quiet --locked -p gamekeeper-linux --lib new_observations -- --ignored --nocapture
 }
 
 compare ext4 ext4

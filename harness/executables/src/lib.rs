@@ -31,27 +31,6 @@
 
 #![cfg(all(target_os = "linux", target_arch = "x86_64"))]
 
-extern crate self as gamekeeper_linux;
-
-#[path = "../../linux/src/dns.rs"]
-mod dns;
-#[path = "../../linux/src/fs/mod.rs"]
-mod fs;
-#[path = "../../linux/src/hooks.rs"]
-mod hooks;
-#[path = "../../linux/src/inputs.rs"]
-mod inputs;
-#[path = "../../linux/src/kernel/mod.rs"]
-mod kernel;
-#[path = "../../linux/src/machine.rs"]
-mod machine;
-#[path = "../../linux/src/schedule.rs"]
-mod schedule;
-#[path = "../../linux/src/source/mod.rs"]
-mod source;
-#[path = "../../linux/src/stalls.rs"]
-mod stalls;
-
 mod commands;
 mod run;
 mod spec;

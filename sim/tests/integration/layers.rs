@@ -100,8 +100,21 @@ fn simulator_of_executables_depends_on_no_zookeeper_crate() {
         "harness/world",
         "harness/runner",
         "harness/tracee",
+        "harness/linux",
     ];
     Workspace::read().assert_uses_only("harness/executables", &general);
+}
+
+#[test]
+fn model_of_linux_does_not_depend_on_the_runner() {
+    let below = [
+        "runtime/io",
+        "runtime",
+        "reports",
+        "harness/world",
+        "harness/tracee",
+    ];
+    Workspace::read().assert_uses_only("harness/linux", &below);
 }
 
 #[test]
@@ -109,7 +122,8 @@ fn only_the_simulator_of_executables_compiles_ptrace_code() {
     for (user, dependencies) in &Workspace::read().0 {
         assert!(!dependencies.contains("harness/executables"), "{user}");
         let is_used = dependencies.contains("harness/tracee");
-        assert_eq!(is_used, user == "harness/executables", "{user}");
+        let users = ["harness/linux", "harness/executables"];
+        assert_eq!(is_used, users.contains(&user.as_str()), "{user}");
     }
 }
 
