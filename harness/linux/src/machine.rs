@@ -233,6 +233,7 @@ impl Machine {
     /// Applies a power cut to the files of a stopped machine, and logs what is lost.
     pub fn lose_power(&self) {
         const LOGGED_MAX: usize = 12;
+        assert!(self.kernel().is_none(), "no process outlives a power cut");
         self.power_off();
         let losses = self
             .disk()

@@ -70,6 +70,7 @@ impl Slowdown {
     /// Returns the delay of each system call of a thread. Threads differ by a factor of up to 64,
     /// because a uniform delay would not change their order.
     pub fn delay_ns(&self, thread: i32, now_ns: u64) -> u64 {
+        assert!(now_ns < self.until_ns, "an expired fault is removed");
         (self.extra_ns >> (mix(self.salt ^ thread as u64) % 3 * 3)).min(self.until_ns - now_ns)
     }
 }
@@ -166,6 +167,7 @@ impl Stalls {
         };
         let armed = Vec::from_iter((0..count).map(pick));
         for point in &armed {
+            assert!(!points.is_armed(*point), "a point is either idle or armed");
             // A rare point would stay armed for long, so others must remain.
             let passes_max =
                 if points.idle.len() > points.armed.len() && self.rng.chance(LATER_PASS_PERMILLE) {

@@ -25,7 +25,13 @@ pub struct Container {
 impl Kernel {
     /// Makes the machine a container. Call this once, before the first command starts.
     pub(crate) fn set_container(&self, container: Container) {
-        self.container.get_or_init(|| container);
+        assert!(
+            self.processes.borrow().is_empty(),
+            "no process has an id yet"
+        );
+        self.container
+            .set(container)
+            .expect("a kernel becomes a container once");
         self.last_id.update(|id| id.max(CHILD_OF_INIT));
     }
 

@@ -77,7 +77,7 @@ impl Task {
                 (IPPROTO_IP, IP_TTL, [1..=255, _, _, _]) => overrides.ttl = Some(byte?),
                 (IPPROTO_IP, IP_TOS, [_] | [_, _, _, _]) => overrides.tos = Some(byte?),
                 (IPPROTO_IP, IP_PKTINFO | IP_TTL | IP_TOS, _) => return fail(Errno::EINVAL),
-                // Linux ignores these for IPv4 traffic.
+                // Linux ignores these for IPv4 traffic (`ip_cmsg_send`).
                 (IPPROTO_IPV6, ..) => {}
                 _ => {
                     return unsupported(format!(

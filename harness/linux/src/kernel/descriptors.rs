@@ -202,6 +202,7 @@ impl Task {
     /// Returns up to `len` bytes that the process writes, starting at `skip`. They become part of
     /// the fingerprint.
     pub(super) fn gather(&self, from: &Buffers, skip: u64, len: u64) -> Result<Vec<u8>> {
+        assert!(skip <= from.len(), "no more was written than requested");
         let len = len.min(from.len() - skip);
         let parts = match from {
             Buffers::Kernel(data) => return Ok(data[skip as usize..][..len as usize].to_vec()),
@@ -263,13 +264,12 @@ impl Task {
     pub(super) fn add_file(&self, file: Rc<OpenFile>, first: i32, flags: i32) -> Result {
         let fd = self.free_descriptor(first)?;
         let closes_on_exec = flags & O_CLOEXEC != 0;
-        self.process.descriptors.borrow_mut().insert(
-            fd,
-            Descriptor {
-                file,
-                closes_on_exec,
-            },
-        );
+        let descriptor = Descriptor {
+            file,
+            closes_on_exec,
+        };
+        let previous = self.process.descriptors.borrow_mut().insert(fd, descriptor);
+        assert!(previous.is_none(), "descriptor {fd} is free");
         Ok(fd as u64)
     }
 
@@ -317,6 +317,7 @@ impl Task {
         if old == new {
             return fail(Errno::EINVAL);
         }
+        // Errors of the implicit close are not reported (`dup(2)`).
         let _ = self.sys_close(new);
         self.add_file(file, new, flags)
     }
@@ -358,6 +359,7 @@ impl Task {
             }
             (F_GETPIPE_SZ, Object::Pipe(end)) => Ok(end.pipe.capacity()),
             (F_SETPIPE_SZ, Object::Pipe(end)) => {
+                // Linux rounds up to a power of two pages (`round_pipe_size`).
                 let capacity = argument.clamp(4096, 1 << 20).next_power_of_two();
                 if capacity < end.pipe.len() {
                     return fail(Errno::EBUSY);
@@ -526,6 +528,7 @@ impl Task {
             }
         };
         match self.wait(Wait::Io, deadline, attempt).await {
+            // After a partial write, the call returns the count instead of an error (`write(2)`).
             Err(Failure::Errno(_) | Failure::Interrupted) if done > 0 => Ok(done),
             Err(Failure::Errno(Errno::EPIPE)) if raises_sigpipe => {
                 self.raise(SIGPIPE);

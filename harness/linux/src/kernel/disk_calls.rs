@@ -118,6 +118,7 @@ impl Task {
         };
         let mut log = self.kernel.fs.disk.log.borrow_mut();
         log.current = None;
+        assert!(log.calls[index].result.is_none(), "a call returns once");
         log.calls[index].result = Some(result_text(result));
         if is_disk_error {
             let call = log.calls[index].to_string();

@@ -66,6 +66,7 @@ impl DiskFaults {
             return Err(Errno::ENOSPC);
         }
         if let Some(permille) = self.fails_next_write.take() {
+            assert!(permille < 1000, "a short write is incomplete");
             len = len * permille / 1000;
             // Linux never overwrites a part of a sector, and logs in preallocated files rely on that.
             if len < existing {

@@ -15,6 +15,10 @@ pub(super) struct Place {
 
 impl Place {
     pub(super) fn new(tail: &Rc<Cell<u64>>, position: Option<u64>) -> Rc<Place> {
+        assert!(
+            position <= Some(tail.get()),
+            "the instance has assigned the position"
+        );
         let tail = tail.clone();
         let position = Cell::new(position);
         Rc::new(Place { tail, position })

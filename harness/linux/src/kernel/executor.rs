@@ -94,6 +94,7 @@ impl Executor {
 
     /// Drops a task. A task that cancels itself is dropped when it next waits.
     pub(super) fn cancel(&self, id: TaskId) {
+        // Dropping a task closes its files, which must happen outside of the borrow.
         let slot = self.tasks.borrow_mut().remove(&id);
         drop(slot);
     }
@@ -133,6 +134,7 @@ impl Executor {
         let Some(id) = lock(&self.ready.queue).pop_front() else {
             return false;
         };
+        // A paused task loses its wake-up here, so `set_paused` wakes all tasks.
         let may_run = |slot: &&mut Slot| match slot.kind {
             TaskKind::Thread => !self.is_paused.get(),
             TaskKind::Background => true,
@@ -153,6 +155,7 @@ impl Executor {
             {
                 self.cancel(id);
             } else if let Some(slot) = self.tasks.borrow_mut().get_mut(&id) {
+                assert!(slot.future.is_none(), "task ids are not reused");
                 slot.future = Some(future);
             }
         }

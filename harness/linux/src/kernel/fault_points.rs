@@ -90,6 +90,7 @@ impl Task {
     fn write_first_pages(&self, node: &NodeFile, from: &Buffers, at: u64, pages: u64) {
         let machine = &self.kernel.machine;
         let len = pages * PAGE_BYTES - at % PAGE_BYTES;
+        assert!(len < from.len(), "a torn write is incomplete");
         if let Ok(data) =
             check_size(at.saturating_add(len)).and_then(|()| self.gather(from, 0, len))
         {

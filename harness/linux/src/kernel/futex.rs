@@ -12,13 +12,13 @@ use std::cell::Cell;
 use std::rc::Rc;
 
 const ANY: u32 = u32::MAX;
-/// Linux stops following a robust list after this many entries.
+/// Linux stops following a robust list after this many entries (`ROBUST_LIST_LIMIT`).
 const ROBUST_ENTRIES_MAX: usize = 2048;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Key {
     /// A futex that is used with `FUTEX_PRIVATE_FLAG`. Such a futex never matches an operation
-    /// without the flag.
+    /// without the flag (`get_futex_key`).
     Local {
         process: i32,
         address: u64,
@@ -56,6 +56,7 @@ fn key_of(process: &Process, address: u64) -> Key {
 impl Kernel {
     /// Returns up to `count` waiters on a futex, oldest first.
     fn futex_waiters(&self, key: Key, bits: u32, count: u32) -> Vec<Rc<Waiter>> {
+        assert!(bits != 0, "an empty bit set is rejected");
         let mut all = self.futexes.borrow_mut();
         all.retain(|waiter| waiter.strong_count() > 0);
         let waiters = all.iter().filter_map(|waiter| waiter.upgrade());
@@ -88,6 +89,7 @@ impl Kernel {
         let memory = process.tracee.borrow().clone();
         let read = |address: u64, len| memory.read(address, len).ok();
         let list: RobustListHead = abi::decode(&read(head, size_of::<RobustListHead>())?)?;
+        // Bit 0 of a link marks priority inheritance (`fetch_robust_entry`).
         let next = |entry: &u64| {
             abi::decode::<u64>(&read(*entry, 8)?)
                 .map(|next| next & !1)
@@ -149,11 +151,13 @@ impl Task {
                 )
                 .await
             }
+            // `futex_wake` compares the count after each wake-up, so 0 acts like 1.
             FUTEX_WAKE => Ok(kernel.wake_futex(key, ANY, value.max(1))),
             FUTEX_WAKE_BITSET => Ok(kernel.wake_futex(key, extra, value.max(1))),
             FUTEX_CMP_REQUEUE if self.read::<u32>(address)? != extra => fail(Errno::EAGAIN),
             FUTEX_REQUEUE | FUTEX_CMP_REQUEUE => {
                 let woken = kernel.wake_futex(key, ANY, value);
+                // This operation takes a count in place of the timeout (`val2` in `futex(2)`).
                 let moved = kernel.futex_waiters(key, ANY, timeout as u32);
                 let target = Some(key_at(other));
                 moved.iter().for_each(|waiter| waiter.key.set(target));
@@ -181,6 +185,7 @@ impl Task {
     fn modify_futex(&self, address: u64, encoded: u32) -> Result<bool> {
         let operation = (encoded >> 28) as i32;
         let comparison = (encoded >> 24 & 15) as i32;
+        // Both are signed fields of 12 bits (`futex_atomic_op_inuser`).
         let mut operand = (encoded as i32) << 8 >> 20;
         let bound = (encoded as i32) << 20 >> 20;
         if operation & FUTEX_OP_OPARG_SHIFT != 0 {
@@ -215,6 +220,7 @@ impl Task {
         bits: u32,
         deadline: Deadline,
     ) -> Result {
+        // No other thread runs between the comparison and the queueing, so no wake-up is lost.
         if self.read::<u32>(address)? != expected {
             return fail(Errno::EAGAIN);
         }
@@ -233,6 +239,7 @@ impl Task {
         match self.wait(Wait::Sleep, deadline, is_woken).await {
             Err(Failure::Errno(Errno::EAGAIN)) => fail(Errno::ETIMEDOUT),
             result if deadline == Deadline::Never => result,
+            // `futex_wait` returns `ERESTART_RESTARTBLOCK`, which ignores `SA_RESTART`.
             result => without_restart(result),
         }
     }

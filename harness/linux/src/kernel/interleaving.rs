@@ -1,4 +1,4 @@
-//! Applies the schedule of a `[test]` to a thread.
+//! Applies the schedule of a test to a thread.
 
 use super::Kernel;
 use super::process::Process;

@@ -1,4 +1,7 @@
 //! Advisory file locks: `flock`, and the record locks of `fcntl`.
+//!
+//! The locks of one owner never overlap, and those of different owners overlap only if both are
+//! read locks.
 
 use super::abi::Flock;
 use super::descriptors::OpenFile;
@@ -13,7 +16,7 @@ use std::ops::Range;
 use std::rc::{Rc, Weak};
 
 const END: u64 = 1 << 63;
-/// Linux follows a chain of waiting processes only this far.
+/// Linux follows a chain of waiting processes only this far (`MAX_DEADLK_ITERATIONS`).
 const DEADLOCK_STEPS_MAX: usize = 10;
 /// How often a thread retries a lock in a shared volume. Another machine's release does not wake it.
 const SHARED_RETRY_NS: u64 = 2 * NS_PER_MS;
@@ -57,7 +60,8 @@ impl Lock {
 }
 
 impl Kernel {
-    /// Releases the record locks of a process on an inode.
+    /// Releases the record locks of a process on an inode. Closing any descriptor of the file does
+    /// that, even one that was not used for locking (`fcntl(2)`).
     pub(super) fn release_process_locks(&self, process: i32, inode: InodeId) {
         self.locks.borrow_mut().retain(|lock| {
             let is_own = matches!(lock.owner, Owner::Process(owner) if owner == process);
@@ -113,6 +117,10 @@ impl Kernel {
 
     /// Replaces the owner's locks in the range of the request.
     fn try_lock(&self, request: &Lock) -> Result {
+        assert!(
+            !request.range.is_empty() && request.range.end <= END,
+            "the caller validates the range"
+        );
         if self.conflicting_lock(request).is_some() {
             return fail(Errno::EAGAIN);
         }
@@ -142,6 +150,12 @@ impl Kernel {
             merged.range =
                 merged.range.start.min(held.range.start)..merged.range.end.max(held.range.end);
         }
+        assert!(
+            !locks
+                .iter()
+                .any(|held| held.overlaps(&merged) && held.has_owner_of(&merged)),
+            "the locks of one owner are disjoint"
+        );
         locks.extend((request.kind != F_UNLCK).then_some(merged));
         self.waiters.notify_all();
         Ok(0)
@@ -157,6 +171,7 @@ impl Task {
         };
         let kernel = &self.kernel;
         let request = Rc::new(request.clone());
+        // Linux detects no deadlocks among locks of open files (`posix_locks_deadlock`).
         let detects_deadlock = blocks && matches!(request.owner, Owner::Process(_));
         if detects_deadlock {
             let mut requests = kernel.lock_requests.borrow_mut();
@@ -197,7 +212,7 @@ impl Task {
             range: 0..END,
             kind,
         };
-        // Converting a lock is not atomic: the old lock is released first.
+        // Converting a lock is not atomic: the old lock is released first (`flock(2)`).
         self.kernel.try_lock(&Lock {
             kind: F_UNLCK,
             ..request.clone()
@@ -223,6 +238,7 @@ impl Task {
             _ => return fail(Errno::EINVAL),
         };
         let start = base.wrapping_add(given.start);
+        // A negative length selects the bytes before the start (`flock_to_posix_lock`).
         let other_end = if len == 0 {
             END
         } else {

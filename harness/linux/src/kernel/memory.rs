@@ -47,6 +47,10 @@ impl Process {
 
     /// Records that `addresses` now refer to `shared`, or to no shared memory.
     fn remap(&self, addresses: Range<u64>, shared: Option<(Rc<Inode>, u64)>) {
+        assert!(
+            addresses.start.is_multiple_of(PAGE_BYTES),
+            "the real kernel has accepted the range"
+        );
         let mappings = &mut self.state.borrow_mut().mappings;
         for old in std::mem::take(mappings) {
             let Range { start, end } = old.addresses;
@@ -232,6 +236,7 @@ impl Task {
             offset,
         } in mappings
         {
+            // `MS_ASYNC` does nothing, because Linux tracks dirty pages anyway (`msync(2)`).
             if flags & MS_SYNC != 0 && addresses.start < range.end && range.start < addresses.end {
                 let start = offset + range.start.saturating_sub(addresses.start);
                 let end = offset + range.end.min(addresses.end) - addresses.start;

@@ -93,7 +93,7 @@ impl Kernel {
             }
             return;
         }
-        // By default, only a connected socket learns that the port is closed.
+        // By default, only a connected socket learns that the port is closed (`__udp4_lib_err`).
         let connected = if sender.peer.borrow().is_some() || sender.queues_errors() {
             Rc::downgrade(sender)
         } else {
@@ -302,7 +302,7 @@ impl Task {
                 return Ok(());
             }
             if socket.kind != SOCK_STREAM {
-                // A pending error comes before the queued messages.
+                // A pending error comes before the queued messages (`__skb_recv_udp`).
                 if let Some(errno) = incoming.error.take() {
                     return fail(errno);
                 }

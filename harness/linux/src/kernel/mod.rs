@@ -201,6 +201,10 @@ impl Kernel {
     pub fn replay(self: &Rc<Self>, mut events: Vec<(u64, Event)>, ended_ns: u64, last_id: i32) {
         self.last_id.set(last_id);
         events.push((ended_ns, Event::Replayed));
+        assert!(
+            events.is_sorted_by_key(|(at_ns, _)| *at_ns),
+            "events are recorded in order"
+        );
         let kernel = self.clone();
         self.executor.spawn_background(async move {
             for (at_ns, event) in events {

@@ -169,7 +169,8 @@ impl Kernel {
                     .find(|it| link.index == it.index || name == Some(&it.terminated_name()));
                 Ok(vec![found.ok_or(Errno::ENODEV)?.link()])
             }
-            // Each kind of object has four request types, and only the GET request is unprivileged.
+            // Each kind of object has four request types, and only the GET request is unprivileged
+            // (`rtnetlink_rcv_msg`).
             _ if kind % 4 != RTM_GETLINK % 4 => fail(Errno::EPERM),
             _ => unsupported(format!("the netlink request {kind} is not simulated")),
         }

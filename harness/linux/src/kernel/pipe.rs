@@ -16,7 +16,8 @@ use std::collections::VecDeque;
 use std::rc::{Rc, Weak};
 
 const PIPE_BYTES: u64 = 64 << 10;
-/// A write of up to this size is atomic. A buffer is writable if it has this much free space.
+/// A write of up to this size is atomic (`PIPE_BUF` in `pipe(7)`). A buffer is writable if it has
+/// this much free space.
 const ATOMIC_BYTES: u64 = 4096;
 
 /// The first inode number for pipes and sockets. Lower numbers belong to standard output and
@@ -133,6 +134,10 @@ impl Pipe {
         // large message may be waiting for more space.
         let was_filling = self.free() < (self.capacity() / 2).max(ATOMIC_BYTES);
         self.len.update(|len| len - bytes as u64);
+        assert!(
+            !self.is_empty() || self.len() == 0,
+            "the length is that of the messages"
+        );
         if was_filling {
             self.notify(&self.drains);
         }
@@ -152,7 +157,7 @@ impl Pipe {
     }
 
     /// Returns up to `len` bytes of a stream, or none at its end. The read stops after a message
-    /// that carries descriptors.
+    /// that carries descriptors (`unix_stream_read_generic`).
     pub(super) fn take_bytes(&self, len: u64, keeps: bool) -> Result<(Vec<u8>, Envelope)> {
         if self.is_empty() && len > 0 {
             return self.nothing();
@@ -177,6 +182,10 @@ impl Pipe {
 
     /// Removes bytes from the front of a stream.
     pub(super) fn discard(&self, count: usize) {
+        assert!(
+            count as u64 <= self.len(),
+            "only buffered bytes are discarded"
+        );
         let mut left = count;
         while left > 0 {
             let front = self.messages.borrow_mut().pop_front();
@@ -216,7 +225,7 @@ pub(super) struct PipeEnd {
     /// Whether the end reads, and whether it writes.
     directions: [bool; 2],
     /// If no writer was open when this end was opened, the number of writers that had been opened
-    /// until then. This end reports a hang-up only after a later writer has closed.
+    /// until then. This end reports a hang-up only after a later writer has closed (`pipe_poll`).
     earlier_writers: Option<u64>,
 }
 
@@ -309,6 +318,7 @@ impl Task {
         let only_writes = flags & O_ACCMODE == O_WRONLY;
         let blocks = flags & O_NONBLOCK == 0;
         let other = usize::from(!only_writes);
+        // Only a reader can open its end early without blocking (`fifo(7)`).
         if only_writes && !blocks && pipe.ends[other].get() == 0 {
             return fail(Errno::ENXIO);
         }
@@ -328,6 +338,7 @@ impl Task {
 
     /// Writes as much as fits, after skipping `done` bytes.
     pub(super) fn write_pipe(&self, pipe: &Pipe, from: &Buffers, done: u64) -> Result {
+        // An empty write succeeds even without a reader (`pipe_write`).
         if from.len() == 0 {
             return Ok(0);
         }
@@ -339,6 +350,7 @@ impl Task {
         }
         let data = self.gather(from, done, pipe.free())?;
         let count = data.len() as u64;
+        assert!(count <= pipe.free(), "a pipe does not exceed its capacity");
         pipe.push(data, Envelope::default());
         Ok(count)
     }

@@ -54,7 +54,7 @@ pub(super) struct Epoll {
 
 struct Interest {
     fd: i32,
-    /// The interest ends when the open file is dropped.
+    /// The interest ends when the open file is dropped, which may be after `fd` is closed (`epoll(7)`).
     file: Weak<OpenFile>,
     /// `None` after a report with `EPOLLONESHOT`.
     events: Option<i32>,
@@ -153,6 +153,7 @@ impl Task {
     /// The requested events that a descriptor has, for `poll` and `select`.
     fn events_of(&self, fd: i32, wanted: i32) -> i32 {
         match self.file_for_io(fd) {
+            // A negative descriptor disables its entry (`poll(2)`).
             _ if fd < 0 => 0,
             Ok(file) => self.readiness(&file).events & (wanted | ALWAYS),
             Err(_) => POLLNVAL.into(),
@@ -160,7 +161,7 @@ impl Task {
     }
 
     /// The result of one attempt of `poll` or `select`. A pending signal interrupts these calls
-    /// even if their timeout is zero.
+    /// even if their timeout is zero (`do_poll`).
     fn ready_count(&self, ready: u64) -> Result {
         match ready {
             0 if self.has_signal() => Err(Failure::Interrupted),
@@ -197,6 +198,7 @@ impl Task {
         timeout: u64,
         to_ns: fn(T) -> std::result::Result<u64, Errno>,
     ) -> Result {
+        // `POLLIN_SET`, `POLLOUT_SET` and `POLLEX_SET` in `fs/select.c`.
         const WANTED: [i32; 3] = [EPOLLIN | ALWAYS, EPOLLOUT | EPOLLERR, EPOLLPRI];
         if count as u64 > DESCRIPTORS_MAX {
             return fail(Errno::EINVAL);
@@ -248,6 +250,7 @@ impl Task {
         let instance = self.file(epoll_fd)?;
         let file = self.file(fd)?;
         let epoll = match (&instance.object, &file.object) {
+            // Regular files and directories do not support epoll (`epoll_ctl(2)`).
             (_, Object::Node(_)) => return fail(Errno::EPERM),
             _ if Rc::ptr_eq(&instance, &file) => return fail(Errno::EINVAL),
             (Object::Epoll(outer), Object::Epoll(inner)) if inner.reaches(outer) => {
@@ -321,6 +324,10 @@ impl Task {
             }
             ready.sort_by_key(|(interest, _)| interest.place.position.get());
             for (interest, readiness) in ready.into_iter().take(capacity as usize) {
+                assert!(
+                    interest.events.is_some(),
+                    "a one-shot interest is reported once"
+                );
                 events.push(EpollEvent {
                     events: readiness.events,
                     data: interest.data,
@@ -329,7 +336,7 @@ impl Task {
                 interest
                     .events
                     .take_if(|events| *events & EPOLLONESHOT != 0);
-                // A level-triggered interest moves to the end of the list.
+                // A level-triggered interest moves to the end of the list (`ep_send_events`).
                 interest.place.position.set(None);
                 if interest.events.is_some_and(|events| events & EPOLLET == 0) {
                     interest.place.enqueue();

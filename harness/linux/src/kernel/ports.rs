@@ -8,11 +8,13 @@ use nix::errno::Errno;
 use std::net::{Ipv4Addr, SocketAddrV4};
 use std::rc::Rc;
 
+/// The default of `ip_local_port_range`.
 const EPHEMERAL_PORTS: (u16, u16) = (32_768, 60_999);
 
 /// Chooses the socket that receives traffic from `from`, among sockets that are listed oldest first.
 /// A connected socket is preferred, and then one with a specific address. Among equals, those with
-/// `SO_REUSEPORT` share the traffic by its source, and otherwise the newest receives it.
+/// `SO_REUSEPORT` share the traffic by its source, and otherwise the newest receives it
+/// (`compute_score`, `reuseport_select_sock`).
 pub(super) fn choose_receiver(
     mut sockets: Vec<Rc<Socket>>,
     from: SocketAddrV4,
@@ -84,6 +86,7 @@ impl Kernel {
             self.last_port.set(free.ok_or(Errno::EADDRINUSE)?);
             address.set_port(self.last_port.get());
         }
+        assert!(address.port() != 0, "a bound socket has a port");
         let endpoints = socket.endpoints(address);
         let may_share = |other: &Rc<Socket>| {
             let both = |name| {
@@ -91,6 +94,7 @@ impl Kernel {
                     .iter()
                     .all(|it| it.option(SOL_SOCKET, name) != 0)
             };
+            // `SO_REUSEADDR` does not allow binding to the port of a listener (`socket(7)`).
             both(SO_REUSEPORT) || both(SO_REUSEADDR) && !other.is_listening()
         };
         if !(endpoints.iter()).all(|it| self.bound_to(it).iter().all(may_share)) {

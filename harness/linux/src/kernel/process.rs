@@ -1,4 +1,7 @@
 //! Processes and threads: `clone`, `exit` and `wait`.
+//!
+//! A process is live while it has a thread. It is then a zombie, which has a status and no
+//! descriptors, until its parent reaps it.
 
 use super::abi::{Rlimit, Siginfo};
 use super::credentials::Credentials;
@@ -207,7 +210,8 @@ impl Kernel {
             holds_parent: Cell::new(false),
             status: Cell::new(None),
         });
-        self.processes.borrow_mut().insert(id, process.clone());
+        let previous = self.processes.borrow_mut().insert(id, process.clone());
+        assert!(previous.is_none(), "the process id {id} is in use");
         process
     }
 
@@ -235,6 +239,7 @@ impl Kernel {
 
     /// Stops serving a thread, and releases the futexes that it owns.
     pub(super) fn end_thread(&self, process: &Process, thread: &Rc<ThreadState>) {
+        assert!(!thread.has_exited.get(), "a thread exits once");
         thread.has_exited.set(true);
         (process.threads.borrow_mut()).retain(|other| !Rc::ptr_eq(other, thread));
         self.release_robust_futexes(process, thread);
@@ -264,6 +269,7 @@ impl Kernel {
             if !parent.action(SIGCHLD).is_ignore() {
                 self.signal_process(&parent, signal);
             }
+            // Such a child does not become a zombie (`wait(2)`, NOTES).
             if parent.action(SIGCHLD).discards_children() {
                 process.parent.set(self.supervisor());
             }
@@ -271,6 +277,7 @@ impl Kernel {
     }
 
     pub(super) fn end_process(&self, process: &Rc<Process>, status: Status) {
+        assert!(process.status.get().is_none(), "a process ends once");
         self.note_jit(process);
         self.announce_end(process, Fate::Ended(status));
         for thread in process.threads.take() {
@@ -281,6 +288,7 @@ impl Kernel {
         if Some(process.id) == self.main_id() {
             self.end_container();
         }
+        // Orphans go to the nearest subreaper, and otherwise to init (`find_new_reaper`).
         let init = self
             .process(INIT)
             .ok()
@@ -367,7 +375,7 @@ impl Task {
         thread.mask.set(self.thread.mask.get());
         thread.scheduling.set(self.thread.scheduling.get());
         thread.name.replace(self.thread.name.borrow().clone());
-        // Like Linux, ignore invalid addresses.
+        // Linux ignores invalid addresses here (`kernel_clone`, `schedule_tail`).
         if has(CLONE_PARENT_SETTID) {
             let _ = self.write(parent_tid, id as u32);
         }
@@ -390,6 +398,7 @@ impl Task {
         kernel.count_attachments(self.process.id);
         process.holds_parent.set(has(CLONE_VFORK));
         Task::spawn(kernel, process.clone(), thread, child);
+        // The parent handles signals only after the child has released it (`vfork(2)`).
         let is_released = || {
             if process.holds_parent.get() {
                 fail(Errno::EAGAIN)
@@ -407,6 +416,7 @@ impl Task {
         }
         self.kernel.end_thread(&self.process, &self.thread);
         self.tracee.borrow_mut().exit();
+        // `pthread_join` waits on this futex (`set_tid_address(2)`).
         let address = self.thread.clear_on_exit.get();
         if address != 0 && self.write::<u32>(address, 0).is_ok() {
             self.kernel.wake_futex_at(&self.process, address);
@@ -448,6 +458,11 @@ impl Task {
             Err(Failure::Errno(Errno::EAGAIN)) => return Ok(None),
             other => other?,
         };
+        assert!(child.threads.borrow().is_empty(), "a zombie has no threads");
+        assert!(
+            child.descriptors.borrow().is_empty(),
+            "a zombie has no descriptors"
+        );
         if options & WNOWAIT == 0 {
             self.kernel.processes.borrow_mut().remove(&child.id);
             self.kernel.remove_proc_directory(child.id);
@@ -483,7 +498,7 @@ impl Task {
         let word = match child.status.get() {
             Some(Status::Signal(signal)) => signal as u32,
             Some(Status::Code(code)) => u32::from(code) << 8,
-            None => 0,
+            None => unreachable!("the child has ended"),
         };
         self.write::<u32>(status, word)?;
         self.write_usage(usage, child.cpu_ns.get())?;
@@ -500,6 +515,7 @@ impl Task {
             _ => return fail(Errno::EINVAL),
         };
         let child = self.wait_for_child(selector, options).await?;
+        // If no child has ended, Linux clears `si_pid` and `si_signo` (`waitid(2)`).
         let signal = child.and_then(|child| child.child_signal());
         self.write(info, Siginfo::from(signal.unwrap_or_default()))
     }
@@ -527,6 +543,7 @@ impl Task {
             return fail(Errno::ESRCH);
         }
         let exists = group == process.id || !self.kernel.processes_where(is_member).is_empty();
+        // A group stays within its session, and a session leader in its group (`setpgid(2)`).
         if !exists || session == process.id || session != self.process.state.borrow().session {
             return fail(Errno::EPERM);
         }

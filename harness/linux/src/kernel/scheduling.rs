@@ -78,7 +78,7 @@ impl Task {
 
     pub(super) fn sys_ioprio_set(&self, which: i32, id: i32, priority: i32) -> Result {
         self.scheduling_of_one(which == IOPRIO_WHO_PROCESS, id)?;
-        // The classes are none, real time, best effort and idle.
+        // The classes are none, real time, best effort and idle (`ioprio_set(2)`).
         match priority >> IOPRIO_CLASS_SHIFT {
             0 | 2 | 3 => self.reschedule(id, |it| it.io_priority = priority),
             1 => fail(Errno::EPERM),

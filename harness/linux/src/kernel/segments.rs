@@ -111,7 +111,8 @@ impl Task {
             inode: fs.inode(Volume::Memory, Kind::file(), 0),
         };
         fs.resize(&segment.inode, len);
-        segments.by_id.insert(id, segment);
+        let previous = segments.by_id.insert(id, segment);
+        assert!(previous.is_none(), "segment ids are not reused");
         segments.next_id += 1;
         Ok(id as u64)
     }
@@ -149,6 +150,8 @@ impl Task {
         match command {
             IPC_RMID => {
                 let segment = segment?;
+                // The key is free immediately, while the memory lasts until the last detach
+                // (`do_shm_rmid`).
                 segment.key = IPC_PRIVATE;
                 segment.mode |= SHM_DEST;
                 drop(segments);

@@ -14,7 +14,7 @@ use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 
 const SIGNAL_MAX: i32 = 64;
-/// Signals from this number on are queued. A lower signal is pending at most once.
+/// Signals from this number on are queued. A lower signal is pending at most once (`signal(7)`).
 const FIRST_REAL_TIME: i32 = 32;
 const UNBLOCKABLE: u64 = bit(SIGKILL) | bit(SIGSTOP);
 /// The signals for which the stack of the thread is reported.
@@ -22,6 +22,10 @@ const CRASHES: [i32; 7] = [SIGSEGV, SIGABRT, SIGBUS, SIGILL, SIGFPE, SIGTRAP, SI
 const SIGNALFD_INFO_BYTES: u64 = size_of::<SignalfdSiginfo>() as u64;
 
 const fn bit(signal: i32) -> u64 {
+    assert!(
+        1 <= signal && signal <= SIGNAL_MAX,
+        "the caller validates the signal"
+    );
     1 << (signal - 1)
 }
 
@@ -159,7 +163,8 @@ impl Process {
         }
     }
 
-    /// True if the signal has no effect because process 1 has no handler for it.
+    /// True if the signal has no effect because process 1 has no handler for it
+    /// (`sig_task_ignored`).
     fn is_immune_to(&self, info: &SignalInfo) -> bool {
         let is_forced = match info.signal {
             SIGKILL => info.sender == 0,
@@ -179,6 +184,7 @@ impl Process {
 
 fn enqueue(pending: &RefCell<Vec<SignalInfo>>, info: SignalInfo) {
     let mut pending = pending.borrow_mut();
+    // A timer has at most one pending signal (`timer_getoverrun(2)`).
     if info.timer().is_some()
         && let Some(queued) = pending
             .iter_mut()
@@ -271,6 +277,10 @@ impl Task {
     /// from its own queue and from that of the process. As on Linux, a signal for the process is
     /// handled by the oldest thread that does not block it.
     fn deliverable(&self) -> (u64, u64) {
+        assert!(
+            self.thread.mask.get() & UNBLOCKABLE == 0,
+            "SIGKILL and SIGSTOP are never blocked"
+        );
         let own = !self.thread.mask.get();
         let threads = self.process.threads.borrow();
         let older = threads
@@ -278,6 +288,7 @@ impl Task {
             .take_while(|other| !Rc::ptr_eq(other, &self.thread));
         let shared = older.fold(own, |set, other| set & other.mask.get()) | bit(SIGKILL);
         for (pending, set) in [(&self.thread.pending, own), (&self.process.pending, shared)] {
+            // A blocked signal stays, because its action may still change (`sig_ignored`).
             let is_kept = |info: &SignalInfo| {
                 set & bit(info.signal) == 0
                     || !(self.process.ignores(info.signal) || self.process.is_immune_to(info))
@@ -338,6 +349,10 @@ impl Task {
         let signal = info.signal;
         let action = self.process.action(info.signal);
         self.print_line(|| format!("--- signal {signal} ---"));
+        assert!(
+            !self.process.ignores(signal),
+            "an ignored signal is discarded before delivery"
+        );
         if action.is_default() {
             if matches!(signal, SIGSTOP | SIGTSTP | SIGTTIN | SIGTTOU) {
                 let what = "was stopped by a signal, but job control is not simulated";
@@ -357,6 +372,7 @@ impl Task {
             .tracee
             .borrow_mut()
             .enter_handler(action.handler, &bytes, saved);
+        // The stack has no space for the signal frame (`signal_setup_done`).
         if entered.is_err() {
             self.record_backtrace();
             return self.exit_process(Status::Signal(SIGSEGV));
@@ -372,7 +388,8 @@ impl Task {
         }
     }
 
-    /// Handles a signal that an instruction has raised. It cannot be blocked or ignored.
+    /// Handles a signal that an instruction has raised. It cannot be blocked or ignored
+    /// (`force_sig_info_to_task`).
     pub(super) fn raise_fault(&self, bytes: gamekeeper_tracee::SignalInfo) {
         let info = SignalInfo::from(bytemuck::cast::<_, Siginfo>(bytes));
         let action = self.process.action(info.signal);
@@ -435,6 +452,7 @@ impl Task {
                 restorer,
             };
             (self.process.state.borrow_mut().actions).insert(signal, Action { handler, mask });
+            // Ignoring a signal discards it even if it is blocked (`do_sigaction`).
             if self.process.ignores(signal) {
                 let threads = self.process.threads.borrow();
                 for pending in threads
@@ -546,6 +564,7 @@ impl Task {
         targets
             .iter()
             .for_each(|target| self.kernel.signal_process(target, info));
+        // A broadcast does not report `EPERM` (`kill_something_info`).
         if targets.is_empty() && selector != -1 {
             fail(Errno::EPERM)
         } else {

@@ -23,9 +23,11 @@ use std::mem::offset_of;
 use std::net::{Ipv4Addr, SocketAddrV4};
 use std::rc::{Rc, Weak};
 
+/// The default of `rmem_default` and `wmem_default`.
 pub(super) const BUFFER_BYTES: u64 = 208 << 10;
 /// The time before a lost connection request is resent. It doubles with each attempt.
 const SYN_RETRY_NS: u64 = 1_000_000_000;
+/// The first request, and the default of `tcp_syn_retries` (`tcp(7)`).
 const SYN_ATTEMPTS_MAX: u32 = 7;
 const ADDRESS_BYTES_MAX: u32 = 128;
 
@@ -150,6 +152,10 @@ impl Socket {
 
     /// Connects two sockets of one machine.
     fn join(self: &Rc<Self>, other: &Rc<Socket>) {
+        assert!(
+            (self.family, self.kind) == (other.family, other.kind),
+            "both ends have the same protocol"
+        );
         for (from, to) in [(self, other), (other, self)] {
             let before = from.outgoing.replace(to.incoming.clone());
             to.incoming.drains.inherit(&before.drains);
@@ -192,7 +198,7 @@ impl Socket {
             .filter(|_| self.family == AF_INET)
         {
             Some(_) if self.has_finished() => {}
-            // Linux reports a reset after the end of the stream as a broken pipe.
+            // Linux reports a reset after the end of the stream as a broken pipe (`tcp_reset`).
             Some(partner) if outgoing.is_write_closed.get() => partner.set_broken(Errno::EPIPE),
             Some(partner) => partner.set_broken(Errno::ECONNRESET),
             None => outgoing.set_error(Errno::ECONNRESET),
@@ -207,6 +213,7 @@ impl Socket {
 
     /// Creates the socket for a new connection to this listener, and queues it for `accept`.
     pub(super) fn admit(&self, kernel: &Kernel, local: Address) -> Rc<Socket> {
+        assert!(self.can_admit(), "the caller checks the backlog");
         let socket = Socket::new(kernel, self.family, self.kind);
         socket.is_ipv6.set(self.is_ipv6.get());
         if let Address::Inet(address) = local {
@@ -234,6 +241,7 @@ impl Socket {
             || self.is_write_shut.get()
             || is_peer_gone
             || state == State::Broken;
+        // A stream socket reports a hang-up before it has connected (`tcp_poll`).
         let is_unconnected = state == State::Idle && self.kind != SOCK_DGRAM;
         let can_send = !matches!(state, State::Connecting | State::Listening { .. });
         let events = [
@@ -252,7 +260,8 @@ impl Socket {
         Readiness::new(&events, incoming.arrivals.count(), outgoing.drains.count())
     }
 
-    /// True if closing the socket resets its connection.
+    /// True if closing the socket resets its connection, as unread data or a linger time of zero
+    /// does (`tcp_close`).
     pub(super) fn resets_on_close(&self) -> bool {
         let linger = self
             .options
@@ -489,7 +498,7 @@ impl Task {
             }
             (_, Address::Netlink(port)) => return self.bind_netlink(&socket, port).map(|_| 0),
             (Address::Unix(old), Address::Unix(new)) if old.is_empty() && !new.is_empty() => new,
-            // Linux chooses an abstract name of five hexadecimal digits.
+            // Linux chooses an abstract name of five hexadecimal digits (`unix_autobind`).
             (Address::Unix(old), Address::Unix(_)) if old.is_empty() => {
                 format!("\0{:05x}", socket.incoming.number & 0xf_ffff).into_bytes()
             }
@@ -528,6 +537,7 @@ impl Task {
             State::Idle | State::Listening { .. } => {}
             State::Connecting | State::Connected | State::Broken => return fail(Errno::EINVAL),
         }
+        // The limit is `somaxconn`, and the queue holds one more (`sk_acceptq_is_full`).
         socket.state.set(State::Listening {
             backlog: backlog.min(4096) as usize + 1,
         });
@@ -633,6 +643,7 @@ impl Task {
             }
         };
         match self.wait_on_socket(&file, SO_SNDTIMEO, attempt).await {
+            // The attempt continues after `SO_SNDTIMEO` has passed (`socket(7)`).
             Err(Failure::Errno(Errno::EAGAIN)) => fail(Errno::EINPROGRESS),
             result => result,
         }
@@ -732,7 +743,8 @@ impl Task {
             }
         }
         socket.incoming.notify(&socket.incoming.arrivals);
-        // On an unconnected UDP socket, `shutdown` takes effect but still returns an error.
+        // On an unconnected UDP socket, `shutdown` takes effect but still returns an error
+        // (`inet_shutdown`).
         if (socket.family, socket.kind, socket.state.get()) == (AF_INET, SOCK_DGRAM, State::Idle) {
             return fail(Errno::ENOTCONN);
         }

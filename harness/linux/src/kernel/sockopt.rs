@@ -204,7 +204,7 @@ impl Task {
             _ => {}
         }
         if let (SOL_SOCKET, SO_RCVBUF | SO_SNDBUF) = (level, name) {
-            // Linux limits the size, and doubles it.
+            // Linux limits the size, and doubles it (`socket(7)`).
             let pipe = if name == SO_RCVBUF {
                 socket.incoming.clone()
             } else {

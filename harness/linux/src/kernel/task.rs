@@ -81,6 +81,8 @@ impl Task {
         thread: Rc<ThreadState>,
         tracee: Thread,
     ) {
+        assert!(process.status.get().is_none(), "a zombie creates no thread");
+        assert!(thread.task.get().is_none(), "a thread has only one task");
         process.threads.borrow_mut().push(thread.clone());
         let task = Rc::new(Task {
             decoded: (kernel.machine.hooks().observers.iter())
@@ -135,6 +137,7 @@ impl Task {
     /// Runs the thread and handles its stop. Returns true if the thread has only polled.
     async fn run_to_next_stop(&self) -> bool {
         let kernel = &self.kernel;
+        assert!(self.process.status.get().is_none(), "a zombie does not run");
         let tracer = self.kernel.machine.tracer();
         let (monotonic_ns, wall_offset_ns) = kernel.clocks();
         tracer.set_clock(monotonic_ns, wall_offset_ns);
@@ -185,6 +188,14 @@ impl Task {
 
     async fn handle_call(&self, number: u64, args: [u64; 6]) -> bool {
         let machine = &self.kernel.machine;
+        assert!(
+            self.thread.pending_call.get().is_none(),
+            "the previous call has returned"
+        );
+        assert!(
+            self.thread.saved_mask.get().is_none(),
+            "a temporary signal mask ends with its call"
+        );
         let call = Sysno::new(number as usize);
         let began_ns = self.kernel.runtime.true_ns();
         let previous = self.call.replace(number);
@@ -233,6 +244,8 @@ impl Task {
         if result != Err(Failure::NoReturn) {
             self.tracee.borrow_mut().set_result(value);
         }
+        // After an interruption, the temporary mask stays until the signal is delivered
+        // (`restore_saved_sigmask_unless`).
         if value != -(Errno::EINTR as i64) {
             self.restore_mask();
         }
@@ -306,12 +319,17 @@ impl Task {
         mut attempt: impl FnMut() -> Result<T>,
     ) -> Result<T> {
         let kernel = &self.kernel;
+        assert!(
+            !matches!(deadline, Deadline::CpuTime(_)),
+            "a waiting thread uses no CPU time"
+        );
         let mut timer = None;
         let slack_ns = match (kind, deadline) {
             (Wait::Uninterruptible, _) | (_, Deadline::Now | Deadline::Never) => 0,
             _ => self.slack.delay_ns(deadline.remaining_ns(kernel)),
         };
         poll_fn(|cx| {
+            // As in `wait_event_interruptible`, success takes precedence over a signal.
             self.blocked_until.set(Deadline::Now);
             match attempt() {
                 Err(Failure::Errno(Errno::EAGAIN)) => {}
@@ -445,7 +463,7 @@ fn is_poll(call: Sysno, result: i64) -> bool {
 }
 
 /// Converts an interrupted wait to `EINTR`. Used by calls that are never restarted after a signal
-/// handler.
+/// handler, which `signal(7)` lists.
 pub(super) fn without_restart<T>(result: Result<T>) -> Result<T> {
     match result {
         Err(Failure::Interrupted) => fail(Errno::EINTR),

@@ -128,6 +128,14 @@ impl Kernel {
         if self.machine.neighbour(*to.ip()).is_some() {
             self.machine.activity.borrow_mut().has_addressed_neighbour = true;
         }
+        assert!(
+            socket.state.get() == State::Idle,
+            "a socket has one connection"
+        );
+        assert!(
+            !self.is_local(*to.ip()),
+            "local traffic bypasses the network"
+        );
         socket.state.set(State::Connecting);
         socket.peer.replace(Some(Address::Inet(to)));
         let kernel = self.clone();
@@ -149,6 +157,10 @@ impl Kernel {
     }
 
     fn carry(self: &Rc<Self>, socket: &Rc<Socket>, read: SimRead, write: SimWrite) {
+        assert!(
+            (socket.family, socket.kind) == (libc::AF_INET, SOCK_STREAM),
+            "only TCP has connections between machines"
+        );
         socket.set_connected();
         self.connections().has_used_network = true;
         let peer = match &*socket.peer.borrow() {
@@ -219,7 +231,7 @@ impl Connection {
         let received = self.receive(cx);
         if let Err(errno) = sent.and(received).and_then(|()| self.watch(&socket, cx)) {
             self.kernel.connections().has_failed = true;
-            // Linux reports a reset after the end of the stream as a broken pipe.
+            // Linux reports a reset after the end of the stream as a broken pipe (`tcp_reset`).
             socket.set_broken(if self.has_peer_closed {
                 Errno::EPIPE
             } else {

@@ -155,6 +155,10 @@ impl Alarm {
             .take()
             .inspect(|task| kernel.executor.cancel(*task));
         if let Deadline::CpuTime(_) = next {
+            assert!(
+                self.cpu_clock.is_some(),
+                "the deadline is on the timer's clock"
+            );
             let run = Alarm::run_on_cpu_time(Rc::downgrade(self), kernel.clone());
             self.task.set(Some(kernel.executor.spawn_background(run)));
         } else if next != Deadline::Never {
@@ -260,6 +264,8 @@ impl Task {
     /// Returns a function that reads a CPU-time clock. `clock` must satisfy [`is_cpu_time`].
     fn cpu_clock(&self, clock: i32) -> Result<CpuClock> {
         const PER_THREAD: i32 = 4;
+        assert!(is_cpu_time(clock), "clock {clock} measures no CPU time");
+        // A negative clock encodes an id (`CPUCLOCK_PID`, `CPUCLOCK_PERTHREAD`).
         let (id, is_thread) = match clock {
             ..0 => (!(clock >> 3), clock & PER_THREAD != 0),
             _ => (0, clock == CLOCK_THREAD_CPUTIME_ID),
@@ -315,6 +321,7 @@ impl Task {
         if time == 0 {
             return fail(Errno::EFAULT);
         }
+        // Setting the wall clock affects only an absolute sleep (`clock_nanosleep(2)`).
         let is_absolute = flags & TIMER_ABSTIME != 0;
         let deadline = if is_absolute {
             self.deadline_at(clock, time)?
@@ -391,7 +398,7 @@ impl Task {
         if which == ITIMER_REAL {
             let alarm = self.real_timer()?;
             let result = self.exchange::<Timeval>(&alarm, 0, new, old);
-            // Disarming this timer also clears its interval.
+            // Disarming this timer also clears its interval (`do_setitimer`).
             if alarm.next.get() == Deadline::Never {
                 alarm.interval_ns.set(0);
             }
@@ -482,6 +489,7 @@ impl Task {
             return unsupported("TFD_TIMER_CANCEL_ON_SET is not simulated");
         }
         if new != 0 {
+            // Setting a timer discards its unread expirations (`timerfd_setup`).
             counter.value.set(0);
         }
         self.exchange::<Timespec>(alarm, flags, new, old)
