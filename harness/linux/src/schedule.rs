@@ -111,7 +111,7 @@ impl fmt::Display for Schedule {
 }
 
 /// A thread at a point.
-pub struct Pass {
+pub(crate) struct Pass {
     pub point: Point,
     pub thread: i32,
     pub now_ns: u64,
@@ -129,7 +129,7 @@ struct Visit {
 
 /// The points that one process has passed.
 #[derive(Default)]
-pub struct Visits {
+pub(crate) struct Visits {
     pub has_breakpoints: bool,
     points: BTreeMap<Point, Visit>,
     /// The points without passes left, in the order of their last hits.
@@ -173,15 +173,16 @@ impl Visits {
         thread == id
     }
 
-    pub fn is_armed(&self, point: Point) -> bool {
+    pub(crate) fn is_armed(&self, point: Point) -> bool {
         self.points.get(&point).is_none_or(|it| it.passes_left > 0)
     }
 }
 
 /// The state of a [`Schedule`] during a run.
 pub struct Scheduler {
-    pub schedule: Schedule,
-    pub seed: u64,
+    pub(crate) schedule: Schedule,
+    pub(crate) seed: u64,
+    /// The number of preemptions so far.
     pub preemptions: u64,
     rng: RandomStream,
     hits: u32,
@@ -204,7 +205,7 @@ impl Scheduler {
     }
 
     /// May arm a spent point again. Prefers recent ones, which a thread is likely to pass again.
-    pub fn revisit(&mut self, visits: &mut Visits) -> Option<Point> {
+    pub(crate) fn revisit(&mut self, visits: &mut Visits) -> Option<Point> {
         if visits.spent.is_empty() || !self.admit_revisit() {
             return None;
         }
@@ -263,7 +264,7 @@ impl Scheduler {
 
     /// Records that a thread passes a point, and returns for how many nanoseconds it is preempted.
     /// `others_idle_ns` returns the time until another thread can run.
-    pub fn pass(
+    pub(crate) fn pass(
         &mut self,
         visits: &mut Visits,
         pass: &Pass,

@@ -28,7 +28,7 @@ const NEW_POINT_PERMILLE: u64 = 60;
 const NEW_POINT_INTERVALS: u64 = 4;
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub enum Point {
+pub(crate) enum Point {
     Instruction(u64),
     /// The thread's previous call distinguishes the uses of a common one.
     BeforeCall {
@@ -49,11 +49,12 @@ pub struct CpuFaults {
 }
 
 impl CpuFaults {
+    /// True if either fault is in effect.
     pub fn is_active(&self) -> bool {
         self.stalls.is_some() || self.slowdown.is_some()
     }
 
-    pub fn expire(&mut self, now_ns: u64) {
+    pub(crate) fn expire(&mut self, now_ns: u64) {
         self.stalls.take_if(|it| it.until_ns <= now_ns);
         self.slowdown.take_if(|it| it.until_ns <= now_ns);
     }
@@ -69,7 +70,7 @@ pub struct Slowdown {
 impl Slowdown {
     /// Returns the delay of each system call of a thread. Threads differ by a factor of up to 64,
     /// because a uniform delay would not change their order.
-    pub fn delay_ns(&self, thread: i32, now_ns: u64) -> u64 {
+    pub(crate) fn delay_ns(&self, thread: i32, now_ns: u64) -> u64 {
         assert!(now_ns < self.until_ns, "an expired fault is removed");
         (self.extra_ns >> (mix(self.salt ^ thread as u64) % 3 * 3)).min(self.until_ns - now_ns)
     }
@@ -87,7 +88,7 @@ pub struct Stalls {
 
 /// The points of one process.
 #[derive(Default)]
-pub struct Points {
+pub(crate) struct Points {
     /// Identifies the fault to which the other fields belong.
     salt: Option<u64>,
     pub has_breakpoints: bool,
@@ -102,12 +103,14 @@ pub struct Points {
 }
 
 impl Points {
-    pub fn is_armed(&self, point: Point) -> bool {
+    pub(crate) fn is_armed(&self, point: Point) -> bool {
         self.armed.contains_key(&point)
     }
 }
 
 impl Stalls {
+    /// Until the true time `until_ns`, each process stalls about once in `every_ms`, for at most
+    /// `stall_ms`. `salt` seeds the choices.
     pub fn new(
         until_ns: u64,
         place: StallPlace,
@@ -125,7 +128,7 @@ impl Stalls {
         }
     }
 
-    pub fn needs_breakpoints(&self) -> bool {
+    pub(crate) fn needs_breakpoints(&self) -> bool {
         !matches!(
             self.place,
             StallPlace::SystemCalls | StallPlace::SystemCall(_)
@@ -133,7 +136,7 @@ impl Stalls {
     }
 
     /// Selects the sites of a file that get a breakpoint.
-    pub fn select(&self, name: &str, sites: &[Site]) -> Vec<Site> {
+    pub(crate) fn select(&self, name: &str, sites: &[Site]) -> Vec<Site> {
         let suitable = sites.iter().filter(|site| match &self.place {
             StallPlace::Memory => true,
             StallPlace::Atomics => site.is_atomic,
@@ -149,7 +152,7 @@ impl Stalls {
 
     /// Arms a point for each interval that has ended, and returns them. Returns `None` within an
     /// interval.
-    pub fn arm(&mut self, points: &mut Points, now_ns: u64) -> Option<Vec<Point>> {
+    pub(crate) fn arm(&mut self, points: &mut Points, now_ns: u64) -> Option<Vec<Point>> {
         if points.salt != Some(self.salt) {
             *points = Points {
                 salt: Some(self.salt),
@@ -184,7 +187,7 @@ impl Stalls {
 
     /// Records that a thread passes a point. Returns true if it is to stall.
     /// `is_shared` says whether another thread can observe the instruction.
-    pub fn pass(
+    pub(crate) fn pass(
         &mut self,
         points: &mut Points,
         point: Point,
@@ -218,7 +221,7 @@ impl Stalls {
         true
     }
 
-    pub fn sample_duration_ns(&mut self, now_ns: u64) -> u64 {
+    pub(crate) fn sample_duration_ns(&mut self, now_ns: u64) -> u64 {
         let stall_ms = self.rng.log_range(self.stall_ms.div_ceil(8), self.stall_ms);
         (stall_ms * NS_PER_MS).min(self.until_ns - now_ns)
     }

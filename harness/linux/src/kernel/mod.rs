@@ -66,10 +66,10 @@ pub use exec::{Launch, StartError};
 pub use fault_points::DiskOperation;
 pub use process::{ProcessName, Status};
 pub use read_error::ReadError;
-pub use segments::Segments;
+pub(crate) use segments::Segments;
 pub use shared::{Options, Shared};
 pub use system::{CPUS, MEMORY_BYTES, USER};
-pub use time_wait::TimeWait;
+pub(crate) use time_wait::TimeWait;
 pub use unimplemented::{Rejection, Unimplemented};
 pub use waiting::ThreadStack;
 
