@@ -54,7 +54,7 @@ while read -r command; do
     *) code=1 ;;
     esac
     case $command in
-    *--export-disk*) text='the disk of s1 to disk' ;;
+    'sim-exec export'*--at*) text=01-s1-snapshot ;;
     *--html*) text='page       report' ;;
     */no-sync.toml*) text='fewest faults' ;;
     *) text= ;;

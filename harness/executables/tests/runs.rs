@@ -22,13 +22,12 @@ mod schedules;
 mod setups;
 mod twins;
 
-use gamekeeper_executables::{Executables, Inspection, Settings};
+use gamekeeper_executables::{Executables, Settings};
 use gamekeeper_reports::rundir::Verdict;
 use gamekeeper_runner::scenario::{INTENSITY_NORMAL, Scenario, ScenarioFile};
 use gamekeeper_runner::{Keep, Run, System, rundir, shrink, sweep};
 use std::fs;
 use std::net::TcpListener;
-use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -737,29 +736,15 @@ fn faults_reach_the_server_that_has_announced_itself_as_leader() {
 }
 
 #[test]
-fn replay_exports_a_disk_and_names_changed_files() {
-    let text = "copy = ['../../input']\n[[server]]\ncommand = 'cat input > log; chmod 604 log; sleep 1; echo later >> log; sleep 1000'";
+fn replay_names_changed_files() {
+    let text = "copy = ['../../input']\n[[server]]\ncommand = 'cat input > log; sleep 1000'";
     let dir = Path::new(env!("CARGO_TARGET_TMPDIR"));
     fs::write(dir.join("input"), "first\n").unwrap();
-    let Some((system, dir)) = system("export", text) else {
+    let Some((system, dir)) = system("changed-input", text) else {
         return;
     };
     let scenario = planned(&system, "");
     let recorded = run(&system, "");
-    for (at, expected) in [(Some(500_000_000), "first\n"), (None, "first\nlater\n")] {
-        let to = dir.join(expected.len().to_string());
-        let inspection = Inspection {
-            export_disk: Some("s1".into()),
-            at,
-            to: Some(to.clone()),
-            ..Inspection::default()
-        };
-        let replayed = system.inspect(&scenario, &inspection).unwrap();
-        assert_eq!(replayed.outcome.fingerprint, recorded.outcome.fingerprint);
-        assert_eq!(fs::read_to_string(to.join("data/log")).unwrap(), expected);
-        let mode = |path| fs::metadata(to.join(path)).unwrap().mode() & 0o777;
-        assert_eq!(["data", "data/log"].map(mode), [0o700, 0o604]);
-    }
     rundir::write(&system, &dir.join("run"), &scenario, &recorded).unwrap();
     let mut replayed = recorded.clone();
     assert!(rundir::changed_inputs(&dir.join("run"), &replayed).is_empty());

@@ -151,8 +151,9 @@ enum Command {
     ///
     /// The report has a README, and a numbered state for each crash, exit or first disk error of a
     /// server, and for the end of the run. A state has the server's files, the calls that led to
-    /// them, the acknowledged operations, and a script that starts the server on a copy of the
-    /// files. Exit code: 0 whatever the verdict, and 2 if the replay differs from the recorded run.
+    /// them, and the acknowledged operations. Unless the server runs from an image, a script starts
+    /// it on a copy of the files. Exit code: 0 whatever the verdict, and 2 if the replay differs
+    /// from the recorded run.
     Export {
         #[command(flatten)]
         options: Options,
@@ -194,15 +195,6 @@ pub struct Inspection {
     /// Print the contents of the messages between this machine and others.
     #[arg(long, value_name = "HOST")]
     pub messages: Option<String>,
-    /// Write the files on the disk of this machine to the directory --to.
-    #[arg(long, value_name = "HOST", requires = "to")]
-    pub export_disk: Option<String>,
-    /// Export the disk as it is at this time, in seconds (default: the end of the run).
-    #[arg(long, value_name = "TIME", value_parser = gamekeeper_reports::cli::time, requires = "export_disk")]
-    pub at: Option<u64>,
-    /// The directory for --export-disk. It must be empty or missing.
-    #[arg(long, value_name = "DIR", requires = "export_disk")]
-    pub to: Option<PathBuf>,
 }
 
 /// Runs `sim-exec` with the arguments of this process.

@@ -95,8 +95,7 @@ pub fn run(
         accepted = next;
         loops = more;
     }
-    let has_output = observation.export.is_some()
-        || observation.debug.is_some()
+    let has_output = observation.debug.is_some()
         || observation.printed_calls.is_some()
         || observation.printed_messages.is_some()
         || observation.recorder.is_some();
@@ -105,9 +104,6 @@ pub fn run(
             io::stdout(),
             "the run starts again, because a polling loop has to yield"
         );
-        if let Some(export) = &observation.export {
-            crate::commands::export::clear(&export.to)?;
-        }
         if let Some(recorder) = &observation.recorder {
             recorder.reset()?;
         }

@@ -3,8 +3,8 @@
 use crate::commands::cli::{self, Inspection};
 use crate::run::attempts::{self, Attempt};
 use crate::run::conductor::{
-    Conductor, Export, NOT_SIMULATED, Observation, RECOVERY, Recording, SERVER_UNHEALTHY,
-    excuse_limits, properties,
+    Conductor, NOT_SIMULATED, Observation, RECOVERY, Recording, SERVER_UNHEALTHY, excuse_limits,
+    properties,
 };
 use crate::run::history::JsonHistory;
 use crate::run::plan::{self, Theme, schedule};
@@ -17,7 +17,6 @@ use crate::spec::container::Images;
 use gamekeeper_linux::fs::DiskModel;
 use gamekeeper_linux::schedule::Schedule;
 use gamekeeper_linux::source::Source;
-use gamekeeper_reports::cli::print_error;
 use gamekeeper_reports::rundir::archive::is_archive;
 use gamekeeper_reports::rundir::{Cluster, MachineNames, SystemFile, Verdict};
 use gamekeeper_reports::system::Interpreter;
@@ -186,7 +185,6 @@ impl Executables {
         let mut run = Run::new(scenario.seed);
         match ran {
             Ok(finished) => {
-                let finished = finished?;
                 run = finished.run;
                 let verdict = &mut run.outcome.verdict;
                 if *verdict == Verdict::Valid {
@@ -243,7 +241,6 @@ impl Executables {
                 .prepare(&self.config, scenario, printed_calls, &mut setup.outcome)
             {
                 Ok(prepared) => prepared,
-                Err(why) if observation.export.is_some() => return Err(why),
                 Err(why) => {
                     setup.outcome.verdict = Verdict::Unknown { why };
                     self.describe(scenario, &mut setup);
@@ -584,23 +581,7 @@ impl System for Executables {
         {
             *host = self.config.find_host(host)?;
         }
-        if let Some((host, to)) = inspection.export_disk.clone().zip(inspection.to.clone()) {
-            let host = self.config.find_host(&host)?;
-            crate::commands::export::create_empty(&to)?;
-            observation.export = Some(Export {
-                host,
-                at_ns: inspection.at,
-                to,
-            });
-        }
-        let run = self.simulate_on_new_thread(scenario, Keep::Everything, observation)?;
-        if let (Some(host), Some(to)) = (&inspection.export_disk, &inspection.to) {
-            print_error(&format!(
-                "exported   the disk of {host} to {}",
-                to.display()
-            ));
-        }
-        Ok(run)
+        self.simulate_on_new_thread(scenario, Keep::Everything, observation)
     }
 
     fn coverage_goals(&self) -> CoverageGoals {

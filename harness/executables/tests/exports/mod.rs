@@ -133,6 +133,31 @@ fn disk_error_without_a_crash_has_a_state() {
 }
 
 #[test]
+fn time_selects_one_state_of_each_server() {
+    let text = once("echo first > log; sleep 0.3; echo later >> log") + "count = 2";
+    let Some(dir) = record("export-time", &text, &[KILL], 1) else {
+        return;
+    };
+    expect(&dir, "export run --to out --at 0", 2, "a later --at");
+    expect(&dir, "export run --to out --at 999", 2, "an earlier --at");
+    // At the second time, s1 is down.
+    for (time, log) in [("0.25", "first\n"), ("0.9", "first\nlater\n")] {
+        let args = format!("export run --to {time} --at {time}");
+        expect(&dir, &args, 0, &format!("02-s2-snapshot  at {time}0"));
+        let state = dir.join(time).join("01-s1-snapshot");
+        let read = |name| fs::read_to_string(state.join(name)).unwrap();
+        assert_eq!(read("files/data/log"), log);
+        assert_eq!(read("calls.txt").contains("\"later"), log.contains("later"));
+    }
+    expect(
+        &dir,
+        "export run --to out --at 0.9 --only 3",
+        2,
+        "from 1 to 2",
+    );
+}
+
+#[test]
 fn export_keeps_the_kinds_of_files_and_opens_a_copy() {
     let text = r#"copy = ['system.toml']
 [[server]]

@@ -162,7 +162,6 @@ fn layers_and_configuration_apply_and_the_digest_is_an_input() {
         "{id} own /home/app /app kept opaque opaque/new /escaped",
     );
     assert!(!case.0.join("escaped").exists());
-    case.expect("export run --to out", 2, "use `pack`");
     case.expect("pack run", 0, "image.tar");
     config["config"]["Env"] = json!([]);
     case.save(&layers, &config);
@@ -201,8 +200,12 @@ fn power_cut_keeps_only_the_synced_changes_to_an_image() {
         ":c=old synced=oldnew unsynced=old .",
     );
 
-    case.expect("replay run --export-disk s1 --to disk", 0, "exported");
-    assert_eq!(fs::read(case.0.join("disk/d/synced")).unwrap(), b"oldnew\n");
+    case.expect("export run --to out", 0, "exported");
+    let state = case.0.join("out/01-s1-power-cut");
+    assert_eq!(fs::read(state.join("files/d/synced")).unwrap(), b"oldnew\n");
+    assert!(!state.join("open.sh").exists());
+    let readme = fs::read_to_string(case.0.join("out/README.md")).unwrap();
+    assert!(readme.contains("    sha256:"), "{readme}");
 }
 
 #[test]

@@ -27,11 +27,11 @@ fn listings_omit_only_our_output() {
         &format!("{seed} --out prepared"),
         seed,
         sweep,
-        "replay prepared --export-disk s1 --to e/disk",
         &format!("{sweep} --resume"),
     ] {
         expect(&dir, args, 1, "check failed");
     }
+    expect(&dir, "export prepared --to e/bug", 0, "check failed");
     expect(
         &dir,
         "shrink prepared --runs 1 --out f/small.toml",
@@ -42,11 +42,12 @@ fn listings_omit_only_our_output() {
     expect(&dir, &format!("{seed} --out ../listing"), 1, "check failed");
     assert!(!dir.join(output::MARKER).exists());
 
-    let text = format!("copy = ['../listing/e/disk']\n{IDLE}setup = 'echo $(find disk/)'");
+    let text =
+        format!("copy = ['../listing/e/bug/01-s1-end/files']\n{IDLE}setup = 'echo $(find files/)'");
     let (copying, _) = system("listing-copy", &text).unwrap();
     let trace = run(&copying, "").trace;
     assert!(
-        trace.contains("| disk/ disk/data disk/data/empty disk/data/runs\n"),
+        trace.contains("| files/ files/data files/data/empty files/data/runs\n"),
         "{trace}"
     );
 }
@@ -98,12 +99,12 @@ fn reports_and_flags_use_names() {
         ("replay run --strace *", 1, " check 1000/"),
         ("replay run --strace check", 1, ") = 0 [crc "),
         ("replay run --strace db", 2, "proxy, db-1, db-2, check"),
-        ("replay run --export-disk db-2 --to disk", 1, "matches"),
+        ("export run --at 0.4 --to out", 0, "03-db-2-snapshot"),
     ] {
         expect(&dir, args, code, text);
     }
     let read = |name| fs::read_to_string(dir.join(name)).unwrap();
-    assert_eq!(read("disk/data/me"), "db-2\n");
+    assert_eq!(read("out/03-db-2-snapshot/files/data/me"), "db-2\n");
     let page = read("page");
     assert!(page.contains(r#""name":"db-2""#) && page.contains(r#""name":"check""#));
 }

@@ -14,6 +14,7 @@ use crate::run::history::{self, JsonHistory};
 use crate::run::system::{Executables, Settings};
 use gamekeeper_reports::cli::print;
 use gamekeeper_reports::output;
+use gamekeeper_reports::timeline::seconds;
 use gamekeeper_runner::rundir::{self, REVISION, Recorded};
 use gamekeeper_runner::{Keep, Run};
 use recorder::State;
@@ -35,6 +36,9 @@ pub struct ExportArgs {
     /// Write only the states with these numbers, such as 2,3 (default: all).
     #[arg(long, value_name = "N", value_delimiter = ',')]
     only: Vec<usize>,
+    /// Write the state of each server at this time, in seconds, instead of those after crashes.
+    #[arg(long, value_name = "TIME", value_parser = gamekeeper_reports::cli::time)]
+    at: Option<u64>,
 }
 
 impl ExportArgs {
@@ -42,21 +46,29 @@ impl ExportArgs {
     ///
     /// # Errors
     ///
-    /// If the replay differs from the recording, or a file cannot be written. No files are left then.
+    /// If the replay differs from the recording, the run lacks a requested state, or a file cannot
+    /// be written. No files are left then.
     pub fn export(&self, system: &Executables) -> Result<(), String> {
-        if let Some(name) = system.config.images.keys().next() {
+        let recorded = rundir::read(system, &self.run)?;
+        let end_ns = recorded.outcome.virtual_ns;
+        if self.at.is_some_and(|at_ns| at_ns > end_ns) {
             return Err(format!(
-                "an export runs the host's programs, but this system uses the image `{name}`; use `pack`, or `replay --export-disk`"
+                "the run ends at {} s; choose an earlier --at, or omit it",
+                seconds(end_ns)
             ));
         }
-        let recorded = rundir::read(system, &self.run)?;
         create_empty(&self.to)?;
         // The first error is the one to report.
         let states = self
             .write(system, &recorded)
             .inspect_err(|_| _ = clear(&self.to))?;
+        let step = if states.iter().all(has_script) {
+            "run open.sh"
+        } else {
+            "examine files/"
+        };
         print(&format!(
-            "verdict    {}\n{}exported   {}\nnext       run open.sh in each state, to find the first that shows the failure\n",
+            "verdict    {}\n{}exported   {}\nnext       {step} in each state, to find the first that shows the failure\n",
             recorded.outcome.verdict,
             report::list(&states),
             self.to.join("README.md").display()
@@ -68,7 +80,7 @@ impl ExportArgs {
         system: &Executables,
         recorded: &Recorded<Settings>,
     ) -> Result<Vec<State>, String> {
-        let recorder = Arc::new(Recorder::new(self.to.clone(), self.only.clone()));
+        let recorder = Arc::new(Recorder::new(self.to.clone(), self.only.clone(), self.at));
         let observation = Observation {
             recorder: Some(recorder.clone()),
             ..Observation::default()
@@ -77,6 +89,9 @@ impl ExportArgs {
             system.simulate_on_new_thread(&recorded.scenario, Keep::Everything, observation)?;
         check_replay(&self.run, recorded, &run)?;
         let states = recorder.finish()?;
+        if self.at.is_some() && states.is_empty() {
+            return Err("no server has started by that time; choose a later --at".into());
+        }
         let count = states.len();
         if let Some(number) = self.only.iter().find(|it| !(1..=count).contains(*it)) {
             return Err(format!(
@@ -91,9 +106,11 @@ impl ExportArgs {
                 &dir.join("operations.txt"),
                 history::operations_at(&run.history, state.at_ns),
             )?;
-            let path = dir.join("open.sh");
-            write(&path, script::generate(&system.config, &state.launch))?;
-            fs::set_permissions(&path, Permissions::from_mode(0o755)).map_err(at(&path))?;
+            if has_script(state) {
+                let path = dir.join("open.sh");
+                write(&path, script::generate(&system.config, &state.launch))?;
+                fs::set_permissions(&path, Permissions::from_mode(0o755)).map_err(at(&path))?;
+            }
         }
         workload::copy(&system.config, &run.inputs, &self.to)?;
         write(
@@ -106,6 +123,12 @@ impl ExportArgs {
         write(&self.to.join("README.md"), readme)?;
         Ok(states)
     }
+}
+
+/// Whether a state has an `open.sh`. That script runs the host's programs, so it cannot start a
+/// server from an image.
+fn has_script(state: &State) -> bool {
+    state.launch.node.container.is_none()
 }
 
 /// Fails unless `run` repeats the run that is recorded in `dir`.
@@ -148,7 +171,7 @@ fn contents(dir: &Path) -> Result<Vec<PathBuf>, String> {
 }
 
 /// Creates the directory `--to`. Fails if it exists and is not empty.
-pub fn create_empty(dir: &Path) -> Result<(), String> {
+fn create_empty(dir: &Path) -> Result<(), String> {
     output::create_dir(dir).map_err(at(dir))?;
     if contents(dir)?.is_empty() {
         Ok(())
@@ -161,7 +184,7 @@ pub fn create_empty(dir: &Path) -> Result<(), String> {
 }
 
 /// Removes what has been written to a directory since [`create_empty`].
-pub fn clear(dir: &Path) -> Result<(), String> {
+fn clear(dir: &Path) -> Result<(), String> {
     contents(dir)?
         .iter()
         .try_for_each(|path| remove(path).map_err(at(path)))

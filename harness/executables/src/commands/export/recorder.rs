@@ -1,4 +1,5 @@
-//! Saves the disk of a server whenever the server stops or first sees a disk error.
+//! Saves the disk of a server whenever the server stops or first sees a disk error, or else at
+//! one requested time.
 
 use crate::spec::config::Node;
 use gamekeeper_linux::fs::LoggedCall;
@@ -21,6 +22,8 @@ pub enum Occasion {
     DiskError,
     /// The run has ended.
     End,
+    /// The requested time has come.
+    Snapshot,
 }
 
 /// How a server was last started.
@@ -53,6 +56,7 @@ struct Recording {
     started_ns: BTreeMap<String, u64>,
     /// The hosts that have seen a disk error since their start.
     failing: BTreeSet<String>,
+    has_taken_snapshots: bool,
     error: Option<String>,
 }
 
@@ -61,14 +65,17 @@ pub struct Recorder {
     to: PathBuf,
     /// The numbers of the states to write, from 1. Empty for all.
     only: Vec<usize>,
+    /// If set, the only states are those of the servers at this time.
+    at_ns: Option<u64>,
     recording: Mutex<Recording>,
 }
 
 impl Recorder {
-    pub(super) fn new(to: PathBuf, only: Vec<usize>) -> Recorder {
+    pub(super) fn new(to: PathBuf, only: Vec<usize>, at_ns: Option<u64>) -> Recorder {
         Recorder {
             to,
             only,
+            at_ns,
             recording: Mutex::default(),
         }
     }
@@ -94,6 +101,18 @@ impl Recorder {
         recording.failing.remove(&machine.name);
     }
 
+    /// Saves the state of each server once the requested time has passed. The caller must not have
+    /// changed a disk at `now_ns` yet.
+    pub fn advance_clock<'a>(&self, now_ns: u64, machines: impl Iterator<Item = &'a Machine>) {
+        let is_due = self.at_ns.is_some_and(|at_ns| at_ns < now_ns);
+        if is_due && !lock(&self.recording).has_taken_snapshots {
+            lock(&self.recording).has_taken_snapshots = true;
+            for machine in machines {
+                self.save_at(machine, Occasion::Snapshot, None);
+            }
+        }
+    }
+
     /// Saves the current state of a machine, if it is a server that has been started.
     pub fn save(&self, machine: &Machine, occasion: Occasion) {
         let started_ns = lock(&self.recording).started_ns.remove(&machine.name);
@@ -108,6 +127,9 @@ impl Recorder {
     }
 
     fn save_at(&self, machine: &Machine, occasion: Occasion, call: Option<String>) {
+        if self.at_ns.is_some() && occasion != Occasion::Snapshot {
+            return;
+        }
         let mut recording = lock(&self.recording);
         let Some(launch) = recording.launches.get(&machine.name).cloned() else {
             return;
@@ -115,7 +137,7 @@ impl Recorder {
         let number = recording.states.len() + 1;
         let mut state = State {
             name: format!("{number:02}-{}-{occasion}", machine.label()),
-            at_ns: machine.true_ns(),
+            at_ns: self.at_ns.unwrap_or_else(|| machine.true_ns()),
             is_selected: self.only.is_empty() || self.only.contains(&number),
             launch,
             call,

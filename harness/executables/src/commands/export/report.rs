@@ -12,6 +12,16 @@ use gamekeeper_reports::timeline::{self, Actor, TimelineEntry, printable, second
 use gamekeeper_runner::Run;
 use std::collections::BTreeSet;
 
+const IMAGES: &str = "\
+## Container images
+
+The state of a server that runs from an image has no `open.sh`. Its `files/` holds the files that the
+server has created or opened for writing, under their absolute paths. The other files are those of the
+image, unless `calls.txt` shows their removal or renaming. To open a state, copy its files into a
+container of the image, and give them to the server's user. These are the images:
+
+";
+
 const LEGEND: &str = "\
 # The calls that changed or synced this disk: start time in seconds, mark, [thread], call.
 # Lines with `--` are operations, faults and output. A range of bytes excludes its end.
@@ -87,6 +97,7 @@ impl Report {
             events = indented(&timeline::lines(&self.summary.timeline, &outcome.names)),
             states = indented(&list(states)),
             commands = String::from_iter(commands.iter().map(|it| indented(it))),
+            images = describe_images(config),
             disk_model = guarantees(settings.disk_model),
             executables = indented(&checksums(run, true)),
             version = gamekeeper_runner::VERSION,
@@ -146,6 +157,18 @@ pub(super) fn checksums(run: &Run, is_executables_only: bool) -> String {
         }
     }
     text
+}
+
+/// Returns the README's section on container images, which is empty if the system has none.
+fn describe_images(config: &Config) -> String {
+    if config.images.is_empty() {
+        return String::new();
+    }
+    let mut text = IMAGES.to_string();
+    for (name, image) in &config.images {
+        text += &indented(&format!("{}  {name}", image.digest()));
+    }
+    text + "\n"
 }
 
 fn guarantees(model: DiskModel) -> &'static str {

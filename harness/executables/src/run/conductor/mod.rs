@@ -64,7 +64,7 @@ use operator::Procedure;
 use output::Output;
 use std::collections::BTreeSet;
 use std::future::{pending, poll_fn};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::pin::pin;
 use std::rc::Rc;
 use std::sync::mpsc::Sender;
@@ -88,19 +88,9 @@ pub struct Observation {
     pub printed_messages: Option<String>,
     /// A command that ends an additional replay.
     pub visit: Option<Visit>,
-    pub export: Option<Export>,
     /// Receives the place of each stall.
     pub stalled_places: Option<Sender<StallPlace>>,
     pub recording: Option<Recording>,
-}
-
-/// A request to copy a machine's disk to a real directory.
-#[derive(Clone)]
-pub struct Export {
-    pub host: String,
-    /// `None` for the end of the run.
-    pub at_ns: Option<u64>,
-    pub to: PathBuf,
 }
 
 impl Observation {
@@ -186,8 +176,6 @@ pub struct Conductor<'a> {
     budget: Budget,
     visit: Option<Visit>,
     recording: Option<Recording>,
-    export: Option<Export>,
-    exported: Result<(), String>,
 }
 
 impl<'a> Conductor<'a> {
@@ -290,23 +278,16 @@ impl<'a> Conductor<'a> {
             budget: Budget::default(),
             visit: observation.visit,
             recording: observation.recording,
-            export: observation.export,
-            exported: Ok(()),
         }
     }
 
     /// Runs until the end or the first failure.
-    ///
-    /// # Errors
-    ///
-    /// If a disk cannot be exported.
-    pub async fn run(mut self) -> Result<Finished, String> {
+    pub async fn run(mut self) -> Finished {
         let checked = match self.scenario.settings.schedule {
             Some(schedule) => self.run_test(schedule).await,
             None => self.run_phases().await,
         };
         self.export_if_due(u64::MAX);
-        self.exported.clone()?;
         self.perform_visit().await;
         for server in self.servers() {
             self.injector.export_state(&server.machine, Occasion::End);
@@ -356,12 +337,12 @@ impl<'a> Conductor<'a> {
         let line = |event| serde_json::to_string(event).expect("an event always serializes") + "\n";
         run.events = self.roles.iter().map(line).collect::<String>().into_bytes();
         run.trace = world.log();
-        Ok(Finished {
+        Finished {
             run,
             history: std::mem::take(&mut self.history),
             // A debugger still reads files when the machines stop.
             inputs: self.shared.inputs.borrow().clone(),
-        })
+        }
     }
 
     fn now_ns(&self) -> u64 {
@@ -618,17 +599,9 @@ impl<'a> Conductor<'a> {
         .await;
     }
 
-    fn export_if_due(&mut self, now_ns: u64) {
-        let is_due = |export: &mut Export| {
-            now_ns == u64::MAX || export.at_ns.is_some_and(|at_ns| at_ns < now_ns)
-        };
-        if let Some(export) = self.export.take_if(is_due) {
-            let mut machines = self.members.iter().map(|member| &member.machine);
-            let machine = machines
-                .find(|machine| machine.name == export.host)
-                .expect("the name was checked");
-            self.exported = (machine.disk().export(&export.to))
-                .map_err(|error| format!("{}: {error}", export.to.display()));
+    fn export_if_due(&self, now_ns: u64) {
+        if let Some(recorder) = &self.recorder {
+            recorder.advance_clock(now_ns, self.members.iter().map(|it| &*it.machine));
         }
     }
 

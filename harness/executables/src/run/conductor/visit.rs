@@ -72,9 +72,7 @@ impl Conductor<'_> {
         let member = member.expect("the name was checked");
         let kernel = member.machine.kernel().ok_or_else(|| {
             let name = member.machine.label();
-            format!(
-                "{name} is down at that time; choose another --at, or use `replay --export-disk`"
-            )
+            format!("{name} is down at that time; choose another --at, or use `export --at`")
         })?;
         // An image may have no shell.
         let command = match member.node.container {
