@@ -208,13 +208,13 @@ pub fn main() -> ExitCode {
     };
     cli::main::<_, Options, Command>(&simulator, &|options, run| {
         let mut system = options.open(run)?;
-        if system.config.compose.is_some() && options.system.is_empty() {
+        if system.compose.is_some() && options.system.is_empty() {
             system.is_recorded = true;
             print_error(
                 "project    as recorded; with --system, the current files, variables and images apply",
             );
         }
-        for line in system.config.compose.iter().flat_map(|it| &it.summary) {
+        for line in system.compose.iter().flat_map(|it| &it.summary) {
             print_error(line);
         }
         Ok(system)

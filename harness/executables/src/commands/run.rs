@@ -1,7 +1,7 @@
 //! The subcommand `run`, which saves a command line as a system file with a `[test]`, and sweeps it.
 
 use crate::run::system::Executables;
-use crate::spec::config::Test;
+use crate::spec::file::Test;
 use gamekeeper_reports::output;
 use gamekeeper_runner::System;
 use gamekeeper_runner::cli::{BatchArgs, parse_seeds, report_batch};

@@ -5,7 +5,7 @@
 //! from `polling_loops` in the system file.
 
 use crate::run::conductor::Observation;
-use crate::spec::config::Config;
+use crate::spec::system::SystemSpec;
 use gamekeeper_reports::cli::print_error;
 use gamekeeper_reports::rundir::Verdict;
 use gamekeeper_runner::Run;
@@ -50,7 +50,7 @@ impl Attempt {
 }
 
 /// Creates the tracer of an attempt, in which `loops` and the declared loops yield.
-pub fn create_tracer(config: &Config, loops: &[CountingLoop]) -> Result<Rc<Tracer>, String> {
+pub fn create_tracer(config: &SystemSpec, loops: &[CountingLoop]) -> Result<Rc<Tracer>, String> {
     let tracer = Tracer::new(Limits {
         compute: Duration::from_secs(config.compute_limit_s.into()),
         memory_bytes: u64::from(config.memory_limit_mb) << 20,
@@ -65,7 +65,7 @@ pub fn create_tracer(config: &Config, loops: &[CountingLoop]) -> Result<Rc<Trace
 /// Calls `attempt` with a growing list of loops that yield. If a loop does not end although it
 /// yields, the result is the run that has reported it as endless.
 pub fn run(
-    config: &Config,
+    config: &SystemSpec,
     mut observation: Observation,
     attempt: impl Fn(Observation, &[CountingLoop]) -> Result<Attempt, String>,
 ) -> Result<Run, String> {
@@ -129,7 +129,7 @@ pub fn run(
 }
 
 /// Prints how to update `polling_loops`. A sweep prints each piece of advice once.
-fn advise(config: &Config, discovered: &[DeclaredLoop], stale: &[DeclaredLoop]) {
+fn advise(config: &SystemSpec, discovered: &[DeclaredLoop], stale: &[DeclaredLoop]) {
     static STALE: Mutex<BTreeSet<DeclaredLoop>> = Mutex::new(BTreeSet::new());
     static DISCOVERED: Mutex<BTreeSet<DeclaredLoop>> = Mutex::new(BTreeSet::new());
     for name in stale {

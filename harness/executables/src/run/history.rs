@@ -1,6 +1,6 @@
 //! The history: the operations that processes print as JSON lines, in Jepsen's terms.
 
-use crate::spec::config::Config;
+use crate::spec::system::SystemSpec;
 use gamekeeper_linearizability::formats::{self, Format, Parsed};
 use gamekeeper_linearizability::transactions;
 use gamekeeper_linearizability::{Budget, Verdict as Checked};
@@ -95,7 +95,7 @@ impl Event {
 }
 
 /// Returns the property that an invalid history of this system violates.
-pub fn property(config: &Config) -> &'static str {
+pub fn property(config: &SystemSpec) -> &'static str {
     match config.model.as_deref() {
         Some("list-append") => "isolation",
         _ => "linearizability",
@@ -369,7 +369,7 @@ impl History {
     }
 
     /// Checks the history against its model. An empty history is valid unless a model is set.
-    pub fn check(&self, config: &Config) -> Verdict {
+    pub fn check(&self, config: &SystemSpec) -> Verdict {
         if self.events.is_empty() && config.model.is_none() {
             return Verdict::Valid;
         }

@@ -7,13 +7,15 @@ use crate::run::conductor::{
     properties,
 };
 use crate::run::history::JsonHistory;
-use crate::run::plan::{self, Theme, schedule};
+use crate::run::plan::{self, schedule};
 use crate::run::platform;
 use crate::run::setup::{Prepared, Setups};
 use crate::run::sites::{Occurrence, SiteFault};
-use crate::spec::compose::{self, Project};
-use crate::spec::config::Config;
+use crate::spec::compose::{self, Project, Translation};
 use crate::spec::container::Images;
+use crate::spec::faults::{self, Theme};
+use crate::spec::file;
+use crate::spec::system::SystemSpec;
 use gamekeeper_linux::fs::DiskModel;
 use gamekeeper_linux::schedule::Schedule;
 use gamekeeper_linux::source::Source;
@@ -96,7 +98,9 @@ impl fmt::Display for Settings {
 }
 
 pub struct Executables {
-    pub(crate) config: Config,
+    pub(crate) config: SystemSpec,
+    /// Set if the system is a Compose project.
+    pub(crate) compose: Option<Translation>,
     setups: Setups,
     /// The real path of the system file, or of the archive that contains it.
     file: PathBuf,
@@ -116,40 +120,50 @@ impl Executables {
             return Executables::open_project(project, Images::new());
         }
         if !is_archive(path) {
-            return Executables::new(Config::read(Source::Host, path, Images::new())?);
+            return Executables::new(file::read(Source::Host, path, Images::new())?);
         }
         let packed = crate::commands::pack::read(path)?;
         let at_path = |error: String| format!("{}: {error}", path.display());
-        let config = match Project::read(path)? {
+        let opened = match Project::read(path)? {
             Some(project) => {
                 let project = project.moved_to(&packed.system, &packed.source);
-                compose::translate(packed.source, project, packed.images)
+                Executables::translate(packed.source, project, packed.images)
             }
-            None => Config::read(packed.source, &packed.system, packed.images),
+            None => {
+                file::read(packed.source, &packed.system, packed.images).and_then(Executables::new)
+            }
         };
         Ok(Executables {
             file: path
                 .canonicalize()
                 .map_err(|error| at_path(error.to_string()))?,
-            ..config.and_then(Executables::new).map_err(at_path)?
+            ..opened.map_err(at_path)?
         })
     }
 
     /// Opens a Compose project. An image is loaded unless `images` has it.
     pub(crate) fn open_project(project: Project, images: Images) -> Result<Executables, String> {
-        Executables::new(compose::translate(Source::Host, project, images)?)
+        Executables::translate(Source::Host, project, images)
+    }
+
+    fn translate(source: Source, project: Project, images: Images) -> Result<Executables, String> {
+        let (config, translation) = compose::translate(source, project, images)?;
+        Ok(Executables {
+            compose: Some(translation),
+            ..Executables::new(config)?
+        })
     }
 
     /// Opens the same system with the files of another source.
     pub(crate) fn reopen_in(&self, source: Source) -> Result<Executables, String> {
         let images = self.config.images.clone();
-        Executables::new(match self.config.compose.clone() {
-            Some(project) => compose::translate(source, project, images)?,
-            None => Config::read(source, &self.config.path, images)?,
-        })
+        match &self.compose {
+            Some(compose) => Executables::translate(source, compose.project.clone(), images),
+            None => Executables::new(file::read(source, &self.config.path, images)?),
+        }
     }
 
-    fn new(config: Config) -> Result<Executables, String> {
+    fn new(config: SystemSpec) -> Result<Executables, String> {
         platform::check_cpu(config.cpu, Cpu::Host)?;
         gamekeeper_tracee::raise_limits()?;
         // Run the check on a new thread, because a tracer pins its thread to one CPU.
@@ -162,6 +176,7 @@ impl Executables {
         Ok(Executables {
             file: config.path.clone(),
             config,
+            compose: None,
             setups: Setups::default(),
             is_recorded: false,
         })
@@ -254,7 +269,7 @@ impl Executables {
             run.unwrap_or_else(|| Err("the simulator has panicked".into()))
         })?;
         run.outcome.add_cpu_time(&setup.outcome);
-        if self.config.test.is_some() {
+        if self.config.is_test {
             excuse_limits(&mut run.outcome.verdict);
         }
         Ok(run)
@@ -372,10 +387,10 @@ impl System for Executables {
             schedule: None,
             disk_model: self.config.disk_model,
             timer_slack_us: fork(seed, "timer slack").pick(&TIMER_SLACKS_US),
-            theme: Theme::of(seed, &self.config),
+            theme: self.config.theme_of(seed),
         };
         let mut scenario = Scenario::sample(seed, self.smallest_cluster(), settings);
-        if self.config.test.is_some() {
+        if self.config.is_test {
             // Only the schedule depends on the seed.
             scenario = Scenario::sample(0, scenario.cluster, scenario.settings);
             scenario.seed = seed;
@@ -415,15 +430,15 @@ impl System for Executables {
                 format!("the system file has {}", self.smallest_cluster().describe()),
             );
         }
-        if !scenario.settings.theme.suits(&self.config) {
+        if !self.config.suits(scenario.settings.theme) {
             problems.add("theme", "the system file excludes the faults of this theme");
         }
-        match (&scenario.settings.schedule, &self.config.test) {
-            (Some(_), Some(_)) if self.count_faults(scenario) > 0 => {
+        match (&scenario.settings.schedule, self.config.is_test) {
+            (Some(_), true) if self.count_faults(scenario) > 0 => {
                 problems.add("plan", "a [test] has no faults; remove them")
             }
-            (Some(schedule), Some(_)) => schedule::check(schedule, problems),
-            (None, None) => {}
+            (Some(schedule), true) => schedule::check(schedule, problems),
+            (None, false) => {}
             _ => problems.add(
                 "schedule",
                 "set it if and only if the system file has a [test]",
@@ -463,7 +478,8 @@ impl System for Executables {
     }
 
     fn supports(&self, kind: FaultKind) -> bool {
-        Config::supports(kind) && !(kind == FaultKind::ReplaceDisk && self.config.has_shared_disk)
+        faults::is_supported(kind)
+            && !(kind == FaultKind::ReplaceDisk && self.config.has_shared_disk)
     }
 
     fn params(&self, scenario: &Scenario<Settings>) -> SystemParams {
@@ -508,9 +524,9 @@ impl System for Executables {
         let mut command = binary();
         // An archive has the whole project.
         let project = self
-            .config
             .compose
             .as_ref()
+            .map(|it| &it.project)
             .filter(|_| self.file == self.config.path);
         for file in project.map_or(vec![self.file.as_path()], Project::paths) {
             let file = file.strip_prefix(&here).unwrap_or(file);
@@ -531,7 +547,7 @@ impl System for Executables {
     }
 
     fn compose_project(&self) -> Option<Vec<u8>> {
-        self.config.compose.as_ref().map(Project::to_json)
+        self.compose.as_ref().map(|it| it.project.to_json())
     }
 
     fn hash_input(&self, name: &str) -> Option<String> {

@@ -1,7 +1,8 @@
 //! The files that a machine has when it is powered on.
 
-use crate::spec::config::{Config, Node, setting_text};
 use crate::spec::container::{self, SYSTEM_DIRECTORY};
+use crate::spec::machine::{MachineSpec, setting_text};
+use crate::spec::system::SystemSpec;
 use crate::spec::wiring::{HostNames, Mount, MountSource};
 use gamekeeper_linux::dns::NAME_SERVER;
 use gamekeeper_linux::fs::{Device, FileSystem, Inode, Kind, Volume};
@@ -43,7 +44,7 @@ type Result<T> = std::result::Result<T, String>;
 /// Describes the initial files of one machine.
 pub struct Image {
     pub names: HostNames,
-    node: Node,
+    node: MachineSpec,
     /// Whether the working directory is a writable view of the real one, instead of a disk.
     is_test: bool,
     cpu: Cpu,
@@ -93,9 +94,9 @@ impl BootImage for Image {
 }
 
 impl Image {
-    pub fn new(config: &Config, node: &Node, names: HostNames) -> Image {
+    pub fn new(config: &SystemSpec, node: &MachineSpec, names: HostNames) -> Image {
         let mut real: Vec<(PathBuf, PathBuf)> = match node.container {
-            Some(_) if config.compose.is_some() => Vec::new(),
+            Some(_) if !node.mounts_system_directory => Vec::new(),
             Some(_) => vec![(config.directory().into(), SYSTEM_DIRECTORY.into())],
             None => hidden_inputs(config, node)
                 .into_iter()
@@ -111,7 +112,7 @@ impl Image {
         Image {
             names,
             node,
-            is_test: config.test.is_some(),
+            is_test: config.is_test,
             cpu: config.cpu,
             real,
         }
@@ -497,7 +498,7 @@ fn install_real(fs: &FileSystem, real: &Path, at: &Path) -> Result<()> {
 /// * the system file, or the directory of its test;
 /// * a file named in a command, a setting, the environment or the contents of `node.files`;
 /// * a directory on a search path such as `PATH`.
-fn hidden_inputs(config: &Config, node: &Node) -> BTreeSet<PathBuf> {
+fn hidden_inputs(config: &SystemSpec, node: &MachineSpec) -> BTreeSet<PathBuf> {
     let settings = Vec::from_iter(config.settings.values().flatten().map(setting_text));
     let command = node.main_command();
     let texts = command
@@ -530,10 +531,11 @@ fn hidden_inputs(config: &Config, node: &Node) -> BTreeSet<PathBuf> {
         .chain(
             directories.filter(|path| may_be(path, |it| matches!(it, Metadata::Directory { .. }))),
         )
-        .chain([config
-            .test
-            .as_ref()
-            .map_or(config.path.as_path(), |it| it.directory.as_ref())]);
+        .chain([if config.is_test {
+            node.data[0].as_ref()
+        } else {
+            config.path.as_path()
+        }]);
     let is_hidden = |path: &&Path| {
         path.parent()
             .is_some_and(|parent| TEMPORARY.iter().any(|it| parent == Path::new(it)))

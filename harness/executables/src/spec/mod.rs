@@ -3,8 +3,11 @@
 pub mod action;
 pub mod command;
 pub mod compose;
-pub mod config;
 pub mod container;
+pub mod faults;
+pub mod file;
 pub mod image;
+pub mod machine;
+pub mod system;
 pub mod templates;
 pub mod wiring;

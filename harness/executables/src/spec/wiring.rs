@@ -48,7 +48,7 @@ pub struct Mount {
 #[derive(Clone)]
 pub enum MountSource {
     Volume {
-        /// An index into [`crate::spec::config::Config::volumes`].
+        /// An index into the volumes of the system.
         index: u16,
         /// The part of the volume that is mounted, relative to its root.
         path: PathBuf,

@@ -28,8 +28,7 @@ pub struct Arguments {
 impl Arguments {
     /// Searches, and returns the exit code.
     pub fn explore(&self, system: &Executables) -> Result<u8, String> {
-        let config = &system.config;
-        if config.compose.as_ref().is_some_and(|it| it.spares_servers) {
+        if system.compose.as_ref().is_some_and(|it| it.spares_servers) {
             let why = "`explore` injects only kills and disk faults, which are off for an Antithesis set-up";
             return Err(format!("{why}; add --all-faults"));
         }

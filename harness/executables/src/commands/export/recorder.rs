@@ -1,7 +1,7 @@
 //! Saves the disk of a server whenever the server stops or first sees a disk error, or else at
 //! one requested time.
 
-use crate::spec::config::Node;
+use crate::spec::machine::MachineSpec;
 use gamekeeper_linux::fs::LoggedCall;
 use gamekeeper_linux::hooks::Observer;
 use gamekeeper_linux::machine::Machine;
@@ -31,7 +31,7 @@ pub enum Occasion {
 pub(super) struct Launch {
     pub(super) id: u16,
     pub(super) ip: Ipv4Addr,
-    pub(super) node: Node,
+    pub(super) node: MachineSpec,
     pub(super) env: Vec<String>,
 }
 
@@ -86,7 +86,7 @@ impl Recorder {
         super::clear(&self.to)
     }
 
-    pub fn observe_start(&self, id: u16, machine: &Machine, node: &Node, env: &[String]) {
+    pub fn observe_start(&self, id: u16, machine: &Machine, node: &MachineSpec, env: &[String]) {
         let launch = Launch {
             id,
             ip: machine.ip,

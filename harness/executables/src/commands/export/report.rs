@@ -2,7 +2,7 @@
 
 use super::recorder::State;
 use crate::run::system::Settings;
-use crate::spec::config::Config;
+use crate::spec::system::SystemSpec;
 use gamekeeper_linux::fs::DiskModel;
 use gamekeeper_reports::lanes::Lanes;
 use gamekeeper_reports::read;
@@ -79,7 +79,7 @@ impl Report {
 
     pub(super) fn readme(
         &self,
-        config: &Config,
+        config: &SystemSpec,
         settings: &Settings,
         run: &Run,
         states: &[State],
@@ -160,7 +160,7 @@ pub(super) fn checksums(run: &Run, is_executables_only: bool) -> String {
 }
 
 /// Returns the README's section on container images, which is empty if the system has none.
-fn describe_images(config: &Config) -> String {
+fn describe_images(config: &SystemSpec) -> String {
     if config.images.is_empty() {
         return String::new();
     }

@@ -4,8 +4,8 @@
 //! allow no user namespaces.
 
 use super::recorder::Launch;
-use crate::spec::config::Config;
 use crate::spec::image::{ASSERTIONS, SDK_OUTPUT, text_mode};
+use crate::spec::system::SystemSpec;
 use gamekeeper_linux::fs::below;
 use gamekeeper_runner::scenario::quoted;
 use std::path::Path;
@@ -28,7 +28,7 @@ esac
 exec env -i \
 "#;
 
-pub(super) fn generate(config: &Config, launch: &Launch) -> String {
+pub(super) fn generate(config: &SystemSpec, launch: &Launch) -> String {
     let node = &launch.node;
     let absolute = |path: &String| {
         let path = Path::new(&node.data[0]).join(path);

@@ -1,7 +1,7 @@
 //! Adds the workload's own files to an export, because its reader cannot install them.
 
 use super::at;
-use crate::spec::config::Config;
+use crate::spec::system::SystemSpec;
 use gamekeeper_linux::source::{Metadata, Source};
 use std::collections::BTreeMap;
 use std::os::unix::fs::{PermissionsExt, symlink};
@@ -11,7 +11,7 @@ use std::{fs, io};
 /// Copies the inputs below the system file's directory to `system/`, and those that `copy` names to
 /// `copy/`. Files that the run has not looked up are omitted.
 pub(super) fn copy(
-    config: &Config,
+    config: &SystemSpec,
     inputs: &BTreeMap<String, String>,
     to: &Path,
 ) -> Result<(), String> {

@@ -2,8 +2,8 @@
 //! files by hash, in that order. No entry is ever extracted to its path.
 
 use super::manifest::Manifest;
-use crate::spec::config::Config;
 use crate::spec::container::{ContainerImage, Images, Unpacked};
+use crate::spec::system::SystemSpec;
 use flate2::Compression;
 use flate2::read::MultiGzDecoder;
 use flate2::write::GzEncoder;
@@ -33,7 +33,7 @@ pub struct Contents {
 }
 
 /// Writes a run, the images of its system, and the real files that `index` describes.
-pub fn write(to: &File, run: &RunDir, config: &Config, index: &Index) -> io::Result<()> {
+pub fn write(to: &File, run: &RunDir, config: &SystemSpec, index: &Index) -> io::Result<()> {
     let member = || GzEncoder::new(to, Compression::new(LEVEL));
     let mut builder = tar::Builder::new(member());
     for name in FILES {

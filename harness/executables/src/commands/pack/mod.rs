@@ -59,7 +59,7 @@ impl PackArgs {
         })?;
         let bytes = file.as_file().metadata().map_err(at_destination)?.len();
         file.persist(&to).map_err(|it| at_destination(it.error))?;
-        if config.compose.is_some() {
+        if system.compose.is_some() {
             print(&format!(
                 "project    {COMPOSE_PROJECT}, with the values of all variables\n"
             ))?;

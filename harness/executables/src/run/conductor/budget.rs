@@ -1,6 +1,6 @@
 //! Limits the real cost of a run, and shows the progress of a long one.
 
-use crate::spec::config::Config;
+use crate::spec::system::SystemSpec;
 use gamekeeper_linux::kernel::Shared;
 use gamekeeper_reports::cli::print_error;
 use gamekeeper_reports::rundir::seconds;
@@ -21,7 +21,7 @@ pub(super) enum Overrun {
 }
 
 impl Overrun {
-    pub(super) fn describe(self, config: &Config, shared: &Shared) -> String {
+    pub(super) fn describe(self, config: &SystemSpec, shared: &Shared) -> String {
         let reason = match self {
             Overrun::SystemCalls => format!(
                 "exceeded its budget (`syscall_limit` = {})",
@@ -46,7 +46,7 @@ pub(super) struct Budget {
 
 impl Budget {
     /// Updates `overrun`, and prints the progress if that is due.
-    pub(super) fn account(&mut self, config: &Config, shared: &Shared, calls_max: Option<u64>) {
+    pub(super) fn account(&mut self, config: &SystemSpec, shared: &Shared, calls_max: Option<u64>) {
         if shared.calls() >= config.syscall_limit.get() {
             self.overrun = Some(Overrun::SystemCalls);
         }

@@ -36,7 +36,7 @@ pub const NOT_SIMULATED: &str = "not simulated";
 impl Conductor<'_> {
     pub(super) fn handle(&mut self, index: usize, event: Event) -> Checked {
         let member = &self.members[index];
-        let is_test = self.config.test.is_some();
+        let is_test = self.config.is_test;
         match (event, member.part) {
             (Event::Output { lines, .. }, _) if is_test => {
                 for line in lines.iter().filter(|line| !line.trim().is_empty()) {
@@ -205,7 +205,7 @@ impl Conductor<'_> {
                     let has_succeeded = status == Status::Code(0);
                     member.machine.is_set_up.set(has_succeeded);
                     // Compose would not retry, so its users must learn that the simulator has.
-                    if !has_succeeded && self.config.compose.is_some() {
+                    if !has_succeeded && self.config.advice.lists_setup_retries {
                         self.excuse(index, format!("{what} and was retried"));
                     }
                 } else if status != Status::Code(0) {
@@ -256,7 +256,7 @@ impl Conductor<'_> {
             .into_iter()
             .chain(report.lines.iter().map(Evidence::from));
         Some(Verdict::with_symptom(
-            if self.config.test.is_some() {
+            if self.config.is_test {
                 TEST_FAILED
             } else {
                 failed_property(member.part)
@@ -477,8 +477,10 @@ impl Conductor<'_> {
             let mut what = what.clone();
             what.text +=
                 &format!("; the server has exited {exits} times without a fault in effect");
-            if status == Status::Code(0) && self.config.compose.is_some() {
-                what.text += "; if the service is meant to exit, list it under `setup` or `clients` in `x-sim`";
+            if status == Status::Code(0)
+                && let Some(remedy) = self.config.advice.on_clean_exits
+            {
+                what.text += &format!("; {remedy}");
             }
             return Err(self.command_failure(&self.members[index], CANNOT_START, what));
         }

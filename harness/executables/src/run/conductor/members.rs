@@ -4,9 +4,10 @@ use super::health::Probe;
 use super::output::Output;
 use crate::run::setup::Entry;
 use crate::run::system::{Settings, faults_end_ms};
-use crate::spec::config::{Config, Node, setting_text};
 use crate::spec::container::SYSTEM_DIRECTORY;
 use crate::spec::image::{ASSERTIONS, Image, SDK_OUTPUT};
+use crate::spec::machine::{MachineSpec, Role, setting_text};
+use crate::spec::system::SystemSpec;
 use crate::spec::wiring::HostNames;
 use gamekeeper_linux::kernel::Shared;
 use gamekeeper_linux::machine::Machine;
@@ -51,7 +52,7 @@ pub(super) enum Service {
 pub(super) struct Member {
     pub(super) machine: Rc<Machine>,
     pub(super) part: Part,
-    pub(super) node: Node,
+    pub(super) node: MachineSpec,
     pub(super) env: Vec<String>,
     pub(super) placeholders: Vec<(String, String)>,
     pub(super) service: Service,
@@ -140,7 +141,7 @@ struct Place<'a> {
     /// The name that the system file gives the machine.
     alias: Option<&'a str>,
     ip: Ipv4Addr,
-    node: &'a Node,
+    node: &'a MachineSpec,
 }
 
 impl Place<'_> {
@@ -182,16 +183,17 @@ impl Place<'_> {
 
 /// Places `s1` at 10.0.0.1 and so on, then `c1` at 10.0.1.1 and so on, unless a machine has an
 /// address. The last client machines run the final check, the set-up and the operator's commands.
-fn place_machines<'a>(config: &'a Config, operator: Option<&'a Node>) -> Vec<Place<'a>> {
+fn place_machines<'a>(config: &'a SystemSpec) -> Vec<Place<'a>> {
     let servers = (1..).zip(config.servers());
     let servers = servers.map(|(id, node)| (id, (Part::Server(u16::from(id)), node)));
-    let others = config
-        .clients()
-        .map(|node| (Part::Client, node))
-        .chain(config.check.iter().map(|node| (Part::Check, node)))
-        .chain(config.setup.iter().map(|node| (Part::Setup, node)))
-        .chain(operator.map(|node| (Part::Operator, node)));
-    let place = |(id, (part, node)): (u8, (Part, &'a Node))| {
+    let others = config.machines.iter().filter_map(|node| match node.role {
+        Role::Server => None,
+        Role::Client => Some((Part::Client, node)),
+        Role::Check => Some((Part::Check, node)),
+        Role::Setup => Some((Part::Setup, node)),
+        Role::Operator => Some((Part::Operator, node)),
+    });
+    let place = |(id, (part, node)): (u8, (Part, &'a MachineSpec))| {
         let (name, ip) = match part {
             Part::Server(_) => (format!("s{id}"), Ipv4Addr::new(10, 0, 0, id)),
             _ => (format!("c{id}"), Ipv4Addr::new(10, 0, 1, id)),
@@ -211,26 +213,22 @@ fn place_machines<'a>(config: &'a Config, operator: Option<&'a Node>) -> Vec<Pla
 
 /// Creates the machines, ordered by host id.
 pub(super) fn create_members(
-    config: &Config,
+    config: &SystemSpec,
     scenario: &Scenario<Settings>,
     shared: &Rc<Shared>,
     booted: &Arc<Mutex<Booted>>,
 ) -> Vec<Member> {
-    let operator = config.operator();
-    let all = place_machines(config, operator.as_ref());
+    let all = place_machines(config);
     let create = |place: &Place| {
         let Place {
             part, id, ip, node, ..
         } = *place;
         let name = &place.name;
         let placeholders = placeholders(config, &scenario.settings, node, name, ip);
-        let mut node = if config.test.is_some() {
-            node.clone()
-        } else if config.compose.is_some() {
-            // A Compose file was not written for the built-in placeholders, and may contain `{id}`.
-            node.expand(&placeholders[..scenario.settings.values.len()])
-        } else {
+        let mut node = if node.has_built_in_placeholders {
             node.expand(&placeholders)
+        } else {
+            node.expand(&placeholders[..scenario.settings.values.len()])
         };
         if let Some(alias) = place.alias {
             node.env.entry("SIM_NAME".into()).or_insert(alias.into());
@@ -274,9 +272,9 @@ pub(super) fn create_members(
 
 /// The values of the placeholders on one machine.
 pub fn placeholders(
-    config: &Config,
+    config: &SystemSpec,
     settings: &Settings,
-    node: &Node,
+    node: &MachineSpec,
     host: &str,
     ip: Ipv4Addr,
 ) -> Vec<(String, String)> {
@@ -317,7 +315,7 @@ fn environment(
     id: u8,
     name: &str,
     part: Part,
-    node: &Node,
+    node: &MachineSpec,
 ) -> Vec<String> {
     let servers: Vec<String> = (1..=scenario.cluster.voters)
         .map(|id| format!("s{id}"))

@@ -40,8 +40,8 @@ use crate::run::sanitizer;
 use crate::run::sites::Sites;
 use crate::run::system::{Settings, faults_end_ms, params};
 use crate::spec::command::Command;
-use crate::spec::config::Config;
 use crate::spec::image::install_text;
+use crate::spec::system::SystemSpec;
 use budget::{Budget, Overrun};
 use gamekeeper_io::simulated::mix;
 use gamekeeper_io::time::NS_PER_MS;
@@ -140,7 +140,7 @@ struct ScheduledAction {
 }
 
 pub struct Conductor<'a> {
-    config: &'a Config,
+    config: &'a SystemSpec,
     scenario: &'a Scenario<Settings>,
     shared: Rc<Shared>,
     sites: Rc<Sites>,
@@ -180,7 +180,7 @@ pub struct Conductor<'a> {
 
 impl<'a> Conductor<'a> {
     pub fn new(
-        config: &'a Config,
+        config: &'a SystemSpec,
         scenario: &'a Scenario<Settings>,
         world: World,
         tracer: Rc<Tracer>,
@@ -231,7 +231,8 @@ impl<'a> Conductor<'a> {
             servers,
             &Vec::from_iter(others.iter().map(|host| (*host, None))),
         );
-        let clients = others[..config.clients().count()].to_vec();
+        let clients = members.iter().filter(|it| it.part == Part::Client);
+        let clients = Vec::from_iter(clients.map(|it| it.machine.host));
         // Exempt servers also have exact clocks.
         let targets = config.fault_targets();
         let indices = targets.iter().map(|id| usize::from(*id) - 1);
@@ -560,7 +561,7 @@ impl<'a> Conductor<'a> {
     /// When a sanitizer's report ends the run. A test runs until it exits.
     fn sanitizer_due_ns(&self) -> Option<u64> {
         let report = self.sanitizer.as_ref()?;
-        self.config.test.is_none().then(|| report.due_ns())
+        (!self.config.is_test).then(|| report.due_ns())
     }
 
     /// Runs the kernels until a time, or until something needs the conductor's attention.

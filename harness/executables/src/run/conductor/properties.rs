@@ -6,15 +6,16 @@ use super::test::{DEADLOCK, TEST_FAILED};
 use super::test_commands::TEST_COMMAND_FAILED;
 use super::{Conductor, OUT_OF_MEMORY, RECOVERY, SERVER_UNHEALTHY, SETUP_FAILED, TIMEOUT};
 use crate::run::history;
-use crate::spec::config::Config;
+use crate::spec::machine::Role;
+use crate::spec::system::SystemSpec;
 use gamekeeper_reports::rundir::{AssertionKind, Outcome, Verdict};
 
 /// Returns the properties that the runs of a system check.
-pub fn properties(config: &Config) -> Vec<String> {
-    if config.test.is_some() {
+pub fn properties(config: &SystemSpec) -> Vec<String> {
+    if config.is_test {
         return vec![TEST_FAILED.into(), DEADLOCK.into()];
     }
-    let nodes = || config.servers().chain(config.clients());
+    let nodes = || config.machines.iter();
     selected([
         (SERVER_CRASHED, true),
         (CANNOT_START, true),
@@ -28,16 +29,16 @@ pub fn properties(config: &Config) -> Vec<String> {
         ),
         (
             SETUP_FAILED,
-            !config.setup.is_empty()
+            config.has(Role::Setup)
                 || config.ready.is_some()
                 || nodes().any(|node| node.setup.is_some()),
         ),
         (
             TIMEOUT,
-            config.check.is_some() || config.has_templates || nodes().any(|node| node.wait),
+            config.has(Role::Check) || config.has_templates || nodes().any(|node| node.wait),
         ),
-        (failed_property(Part::Client), config.clients().count() > 0),
-        (failed_property(Part::Check), config.check.is_some()),
+        (failed_property(Part::Client), config.has(Role::Client)),
+        (failed_property(Part::Check), config.has(Role::Check)),
         (TEST_COMMAND_FAILED, config.has_templates),
         (failed_property(Part::Operator), !config.actions.is_empty()),
     ])
@@ -55,15 +56,15 @@ impl Conductor<'_> {
                 )
         });
         let config = self.config;
-        if config.compose.is_none()
+        if !config.advice.notes_weak_checks
             || outcome.verdict != Verdict::Valid
             || has_asserted
             || !self.history.is_empty()
-            || config.check.is_some()
+            || config.has(Role::Check)
         {
             return None;
         }
-        let checked = if config.has_templates || config.clients().count() > 0 {
+        let checked = if config.has_templates || config.has(Role::Client) {
             "crashes, health and exit codes"
         } else {
             "crashes and health"

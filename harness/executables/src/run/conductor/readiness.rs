@@ -2,7 +2,7 @@
 
 use super::members::Part;
 use super::{Checked, Conductor, SETUP_FAILED};
-use crate::spec::config::Ready;
+use crate::spec::system::Ready;
 use gamekeeper_io::time::NS_PER_MS;
 use gamekeeper_reports::cli::print_error;
 use std::sync::Once;

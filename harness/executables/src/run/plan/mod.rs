@@ -11,95 +11,21 @@ pub mod schedule;
 pub use races::shrink_stalls;
 
 use crate::run::system::{Settings, params};
-use crate::spec::config::Config;
+use crate::spec::faults::Theme;
+use crate::spec::system::SystemSpec;
 use gamekeeper_runner::plan::{
     CrashPoint, Family, Fault, FaultKind, KillMode, PlannedFault, Target, generate,
 };
 use gamekeeper_runner::scenario::{INTENSITY_NORMAL, Scenario};
 use gamekeeper_world::random::{RandomStream, fork};
-use serde::{Deserialize, Serialize};
 
 /// The warm-up of a run whose faults begin while the servers bootstrap.
 const NO_WARMUP_MS: u64 = 1;
 const NO_WARMUP_PERMILLE: u64 = 400;
 const KILL_MODES: [KillMode; 2] = [KillMode::Crash, KillMode::PowerLoss];
 
-/// The class of bugs at which the faults of a run aim.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize, strum::Display)]
-#[serde(rename_all = "kebab-case")]
-#[strum(serialize_all = "kebab-case")]
-pub enum Theme {
-    /// A random subset of all faults.
-    #[default]
-    Mixed,
-    /// Power cuts during syncs and after replies.
-    Durability,
-    /// Kills within rare sequences of disk operations.
-    RarePaths,
-    /// Faults during starts and shutdowns.
-    Restarts,
-    /// Failing writes, syncs and reads, and bit rot.
-    DiskErrors,
-    /// Stuck disks, pauses and isolation that last as long as the system's timeouts.
-    Timeouts,
-    /// Overlapping partitions and link faults.
-    Network,
-    /// Stalls of single threads, and slow CPUs.
-    Races,
-}
-
-impl Theme {
-    /// Consecutive seeds take the themes in this order, so that a short sweep has all of them.
-    pub const ROTATION: &[Theme] = &[
-        Theme::Mixed,
-        Theme::Durability,
-        Theme::Races,
-        Theme::Timeouts,
-        Theme::RarePaths,
-        Theme::Restarts,
-        Theme::Races,
-        Theme::Network,
-        Theme::DiskErrors,
-        Theme::Mixed,
-        Theme::Races,
-        Theme::Timeouts,
-        Theme::RarePaths,
-    ];
-
-    pub fn of(seed: u64, config: &Config) -> Theme {
-        let themes = Vec::from_iter(config.themes.iter().filter(|theme| theme.suits(config)));
-        *themes[(seed % themes.len() as u64) as usize]
-    }
-
-    /// False if the system file excludes the faults on which the theme depends.
-    pub fn suits(self, config: &Config) -> bool {
-        let has_any = |kinds: &[FaultKind]| kinds.iter().any(|kind| config.generates(*kind));
-        match self {
-            Theme::Mixed => true,
-            Theme::Races => has_any(&[FaultKind::Stall, FaultKind::SlowCpu]),
-            Theme::Durability | Theme::RarePaths => has_any(&[FaultKind::KillAt]),
-            Theme::Restarts => has_any(&[FaultKind::Kill, FaultKind::Terminate]),
-            Theme::DiskErrors => has_any(&[
-                FaultKind::WriteError,
-                FaultKind::DiskFull,
-                FaultKind::FsyncError,
-                FaultKind::ReadError,
-                FaultKind::BitRot,
-            ]),
-            Theme::Timeouts => {
-                has_any(&[FaultKind::StuckDisk, FaultKind::Pause, FaultKind::Isolate])
-            }
-            Theme::Network => has_any(&[
-                FaultKind::Isolate,
-                FaultKind::PartitionHalves,
-                FaultKind::PartitionLink,
-            ]),
-        }
-    }
-}
-
 /// Adapts the phases that the system file asks for to the theme.
-pub fn adjust_phases(scenario: &mut Scenario<Settings>, config: &Config) {
+pub fn adjust_phases(scenario: &mut Scenario<Settings>, config: &SystemSpec) {
     let phases = &mut scenario.phases;
     match scenario.settings.theme {
         Theme::Timeouts => phases.faults_ms = phases.faults_ms.max(outages::phase_ms(config)),
@@ -114,9 +40,9 @@ pub fn adjust_phases(scenario: &mut Scenario<Settings>, config: &Config) {
 }
 
 /// Generates the plan for a scenario whose other parts are complete.
-pub fn generate(scenario: &Scenario<Settings>, config: &Config) -> Vec<PlannedFault> {
+pub fn generate(scenario: &Scenario<Settings>, config: &SystemSpec) -> Vec<PlannedFault> {
     if scenario.intensity_permille == 0
-        || config.test.is_some()
+        || config.is_test
         || !scenario.settings.site_faults.is_empty()
     {
         return Vec::new();
@@ -150,7 +76,7 @@ pub fn generate(scenario: &Scenario<Settings>, config: &Config) -> Vec<PlannedFa
 
 struct Planner<'a> {
     scenario: &'a Scenario<Settings>,
-    config: &'a Config,
+    config: &'a SystemSpec,
     rng: RandomStream,
     plan: Vec<PlannedFault>,
 }

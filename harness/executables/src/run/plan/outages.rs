@@ -2,7 +2,7 @@
 //! outdated view: a former leader, or the holder of an expired lease.
 
 use super::Planner;
-use crate::spec::config::Config;
+use crate::spec::system::SystemSpec;
 use gamekeeper_runner::plan::{Direction, Fault, Target};
 
 const PAUSE_MS: u64 = 1_200;
@@ -14,7 +14,7 @@ const FIRST_PERCENT: u64 = 200;
 const TIMEOUT_MS_MIN: u64 = 1_000;
 
 /// The length of a fault phase that has time for the longest fault.
-pub(super) fn phase_ms(config: &Config) -> u64 {
+pub(super) fn phase_ms(config: &SystemSpec) -> u64 {
     3 * config.timeouts_ms.iter().max().unwrap_or(&0)
 }
 

@@ -12,8 +12,9 @@ use crate::run::conductor::{Conductor, Observation, placeholders};
 use crate::run::observers::SyscallFilter;
 use crate::run::platform::HOST;
 use crate::run::system::Settings;
-use crate::spec::config::{Config, Node};
 use crate::spec::image::Image;
+use crate::spec::machine::MachineSpec;
+use crate::spec::system::SystemSpec;
 use crate::spec::wiring::HostNames;
 use gamekeeper_linux::fs::Snapshot;
 use gamekeeper_linux::inputs::{Observed, hash_text};
@@ -107,7 +108,7 @@ impl Setups {
     /// The reason why the run is `unknown`, if a set-up has reached a limit of the simulator.
     pub fn prepare(
         &self,
-        config: &Config,
+        config: &SystemSpec,
         scenario: &Scenario<Settings>,
         printed_calls: Option<&SyscallFilter>,
         cost: &mut Outcome,
@@ -186,7 +187,7 @@ impl Setups {
 
 /// The simulation of one server's set-up.
 struct Request<'a> {
-    config: &'a Config,
+    config: &'a SystemSpec,
     scenario: Scenario<Settings>,
     index: usize,
     /// How far the wall clock is behind. No skew in the run may put the set-up into the future.
@@ -194,7 +195,7 @@ struct Request<'a> {
 }
 
 impl<'a> Request<'a> {
-    fn new(config: &'a Config, run: &Scenario<Settings>, index: usize) -> Request<'a> {
+    fn new(config: &'a SystemSpec, run: &Scenario<Settings>, index: usize) -> Request<'a> {
         // A run with the same seed would repeat the random bytes of its set-up.
         let seed = fork(index as u64, "set-up").word();
         let mut scenario = Scenario::sample(seed, run.cluster, run.settings.clone());
@@ -219,7 +220,7 @@ impl<'a> Request<'a> {
 
     /// Hashes what the result depends on, apart from [`Entry::observed`]. A setting counts only if
     /// the set-up can see it.
-    fn key(&self, node: &Node) -> String {
+    fn key(&self, node: &MachineSpec) -> String {
         let config = self.config;
         let settings = &self.scenario.settings;
         let host = self.host();

@@ -1,9 +1,9 @@
 //! Restricts the faults to those that an Antithesis set-up expects.
 
-use super::roles::Role;
 use super::{Result, Service};
-use crate::spec::config::Config;
 use crate::spec::image::SDK_LIBRARY;
+use crate::spec::machine::Role;
+use crate::spec::system::SystemSpec;
 use gamekeeper_runner::plan::FaultKind::{self, *};
 use std::collections::BTreeSet;
 use strum::{Display, EnumString, VariantNames};
@@ -56,7 +56,7 @@ impl Class {
 }
 
 /// True if a service has test templates, a label of Antithesis, or its instrumentation.
-pub(super) fn is_for_antithesis(services: &[Service], config: &Config) -> bool {
+pub(super) fn is_for_antithesis(services: &[Service], config: &SystemSpec) -> bool {
     let is_marked = |service: &Service| {
         let is_mounted = |path: &str| {
             service
@@ -99,7 +99,7 @@ fn join(classes: &BTreeSet<Class>) -> String {
 pub(super) fn restrict(
     services: &mut [Service],
     spares_servers: bool,
-    config: &mut Config,
+    config: &mut SystemSpec,
 ) -> Result<()> {
     let mut skipped = BTreeSet::new();
     if spares_servers {
@@ -142,10 +142,7 @@ pub(super) fn restrict(
     skipped.extend(common);
     for (service, excluded) in targets {
         if !excluded.is_subset(&skipped) {
-            service
-                .nodes
-                .iter_mut()
-                .for_each(|it| it.faults = Some(false));
+            service.nodes.iter_mut().for_each(|it| it.is_exempt = true);
         }
     }
     config

@@ -1,4 +1,4 @@
-//! Translates a Compose project into the model of a system file. `docs/COMPOSE.md` is the guide.
+//! Translates a Compose project into a [`SystemSpec`]. `docs/COMPOSE.md` is the guide.
 //!
 //! Each replica of a service becomes one machine. A key is implemented, listed as having no effect,
 //! or rejected; none is ignored silently.
@@ -13,13 +13,13 @@ mod service;
 
 pub use project::{Project, is_compose_file};
 
-use crate::spec::config::{CLIENTS_MAX, Config, Node, Ready, SERVERS_MAX};
 use crate::spec::container::{ContainerImage, Images};
-use gamekeeper_linux::inputs::Inputs;
+use crate::spec::file::SystemFile;
+use crate::spec::machine::{MachineSpec, Role};
+use crate::spec::system::{Advice, CLIENTS_MAX, Ready, SERVERS_MAX, SystemSpec};
 use gamekeeper_linux::source::Source;
 use gamekeeper_runner::scenario::quoted;
 use model::{Extension, File, ServiceExtension, Unused};
-use roles::Role;
 use serde::Deserialize;
 use std::sync::Arc;
 
@@ -27,6 +27,24 @@ type Result<T> = std::result::Result<T, String>;
 
 /// The keys of a system file that describe what the services do instead.
 const REPLACED_KEYS: [&str; 4] = ["server", "client", "test", "copy"];
+
+/// Compose retries no set-up, and a Compose file states neither checks nor roles.
+const ADVICE: Advice = Advice {
+    lists_setup_retries: true,
+    notes_weak_checks: true,
+    on_clean_exits: Some(
+        "if the service is meant to exit, list it under `setup` or `clients` in `x-sim`",
+    ),
+};
+
+/// How a project was translated. Subcommands need this, and runs do not.
+pub struct Translation {
+    pub project: Project,
+    /// The lines that show the user what the translation has decided.
+    pub summary: Vec<String>,
+    /// Whether kills and disk faults have been turned off.
+    pub spares_servers: bool,
+}
 
 /// A service, while it is being translated.
 struct Service {
@@ -36,7 +54,7 @@ struct Service {
     image: Arc<ContainerImage>,
     role: Role,
     /// One for each replica.
-    nodes: Vec<Node>,
+    nodes: Vec<MachineSpec>,
 }
 
 impl Service {
@@ -58,23 +76,30 @@ impl Service {
 /// # Errors
 ///
 /// One line that starts with the path of the first Compose file.
-pub fn translate(source: Source, project: Project, images: Images) -> Result<Config> {
+pub fn translate(
+    source: Source,
+    project: Project,
+    images: Images,
+) -> Result<(SystemSpec, Translation)> {
     let path = project.paths()[0].to_path_buf();
     let here = std::env::current_dir().unwrap_or_default();
     let shown = path.strip_prefix(here).unwrap_or(&path).display();
     translate_project(source, project, images).map_err(|problem| format!("{shown}: {problem}"))
 }
 
-fn translate_project(source: Source, mut project: Project, images: Images) -> Result<Config> {
+fn translate_project(
+    source: Source,
+    mut project: Project,
+    images: Images,
+) -> Result<(SystemSpec, Translation)> {
     let file = File::deserialize(&project.config).map_err(|it| it.to_string())?;
     let extension = Option::<Extension>::deserialize(&file.extension);
     let extension = extension
         .map_err(|it| format!("`x-sim`: {it}"))?
         .unwrap_or_default();
-    let mut config = parse_system_keys(&extension)?;
-    config.path = project.paths()[0].into();
-    config.inputs = Inputs::new(source, config.directory());
-    config.images = images;
+    let path = project.paths()[0].into();
+    let mut config = parse_system_keys(&extension)?.without_machines(source, path, images);
+    config.advice = ADVICE;
     let hash = project.hash(&config.inputs);
     config
         .inputs
@@ -95,32 +120,28 @@ fn translate_project(source: Source, mut project: Project, images: Images) -> Re
     network::connect(&mut services, &file, &mut unused)?;
     mounts::mount(&mut services, &file, &mut config, &mut unused)?;
     let all_faults = project.all_faults || extension.all_faults;
-    project.spares_servers = !all_faults && faults::is_for_antithesis(&services, &config);
-    faults::restrict(&mut services, project.spares_servers, &mut config)?;
-    project.summary = summarize(&services, &unused);
+    let spares_servers = !all_faults && faults::is_for_antithesis(&services, &config);
+    faults::restrict(&mut services, spares_servers, &mut config)?;
+    let summary = summarize(&services, &unused);
 
-    for service in services {
-        match service.role {
-            Role::Server => config.servers.extend(service.nodes),
-            Role::Client => config.clients.extend(service.nodes),
-            Role::Setup => config.setup.extend(service.nodes),
-            Role::Check => config.check = service.nodes.into_iter().next(),
-        }
-    }
+    config.set_machines(services.into_iter().flat_map(|it| it.nodes).collect())?;
     config.ready = config.ready.or(default_readiness(&config));
     config.validate().map_err(|it| format!("`x-sim`: {it}"))?;
-    config.assign_names()?;
     let digests = config
         .images
         .iter()
         .map(|(name, it)| (name.clone(), it.digest().into()));
     project.images = digests.collect();
-    config.compose = Some(project);
-    Ok(config)
+    let translation = Translation {
+        project,
+        summary,
+        spares_servers,
+    };
+    Ok((config, translation))
 }
 
 /// Parses the keys of `x-sim` that are top-level keys of a system file.
-fn parse_system_keys(extension: &Extension) -> Result<Config> {
+fn parse_system_keys(extension: &Extension) -> Result<SystemFile> {
     if let Some(key) = REPLACED_KEYS
         .iter()
         .find(|it| extension.system.contains_key(**it))
@@ -129,7 +150,7 @@ fn parse_system_keys(extension: &Extension) -> Result<Config> {
             "`x-sim`: `{key}` applies only to system files; use services and their mounts"
         ));
     }
-    Config::deserialize(&extension.system).map_err(|error| match error.to_string().split_once(", expected one of `server`") {
+    SystemFile::deserialize(&extension.system).map_err(|error| match error.to_string().split_once(", expected one of `server`") {
         Some((unknown, _)) => format!(
             "`x-sim`: {unknown}; use `servers`, `clients`, `setup`, `check`, `services`, `all_faults`, or a top-level key of a system file"
         ),
@@ -142,7 +163,7 @@ fn load_services(
     file: &File,
     extension: &Extension,
     project: &Project,
-    config: &mut Config,
+    config: &mut SystemSpec,
 ) -> Result<Vec<Service>> {
     let mut services = Vec::new();
     for (name, value) in &file.services {
@@ -185,7 +206,7 @@ fn load_services(
 }
 
 /// Few entry points survive a fault in their first start, so faults wait for it if they can.
-fn default_readiness(config: &Config) -> Option<Ready> {
+fn default_readiness(config: &SystemSpec) -> Option<Ready> {
     if config.has_templates {
         Some(Ready::SetupComplete)
     } else {
@@ -206,11 +227,7 @@ fn summarize(services: &[Service], unused: &Unused) -> Vec<String> {
             .filter(|it| it.role == role)
             .flat_map(|it| &it.nodes);
         let names = Vec::from_iter(nodes.map(|node| {
-            let exemption = if node.faults == Some(false) {
-                " (no faults)"
-            } else {
-                ""
-            };
+            let exemption = if node.is_exempt { " (no faults)" } else { "" };
             format!("{}{exemption}", node.name.as_deref().unwrap_or_default())
         }));
         if !names.is_empty() {

@@ -2,10 +2,10 @@
 //! on the disk of a server if that server alone among the servers can write it.
 
 use super::model::{File, Mode, Secret, ServiceSecret, ServiceVolume, Unused, unsupported};
-use super::roles::Role;
 use super::{Result, Service};
-use crate::spec::config::Config;
 use crate::spec::image::SDK_LIBRARY;
+use crate::spec::machine::Role;
+use crate::spec::system::SystemSpec;
 use crate::spec::wiring::{Mount, MountSource};
 use gamekeeper_linux::fs::{Origin, Owner, below};
 use gamekeeper_linux::source::{Metadata, Source};
@@ -69,7 +69,7 @@ struct Collector<'a> {
 pub(super) fn mount(
     services: &mut [Service],
     file: &File,
-    config: &mut Config,
+    config: &mut SystemSpec,
     unused: &mut Unused,
 ) -> Result<()> {
     check_definitions(file, unused)?;
@@ -310,7 +310,7 @@ fn writers<'a>(uses: &'a [Use], key: &'a Key) -> impl Iterator<Item = Replica> +
 }
 
 /// Gives each bind mount the canonical path of its source, and checks that it can be mounted.
-fn resolve_binds(uses: &mut [Use], services: &[Service], config: &mut Config) -> Result<()> {
+fn resolve_binds(uses: &mut [Use], services: &[Service], config: &mut SystemSpec) -> Result<()> {
     for it in uses.iter_mut() {
         if let Key::Bind(path) = &mut it.key {
             config.inputs.record(path);
@@ -432,7 +432,7 @@ fn add_nested_mounts(uses: &mut Vec<Use>) {
 }
 
 /// Creates the volume that all of `uses` mount.
-fn add_volume(uses: &[Use], services: &mut [Service], config: &mut Config) -> Result<()> {
+fn add_volume(uses: &[Use], services: &mut [Service], config: &mut SystemSpec) -> Result<()> {
     let index = u16::try_from(config.volumes.len()).or(Err("there are too many mounts"))?;
     config
         .volumes

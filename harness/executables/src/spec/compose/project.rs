@@ -35,12 +35,6 @@ pub struct Project {
     pub(super) images: BTreeMap<String, String>,
     /// The output of `docker compose config`, in which `$$` has become `$`.
     pub(super) config: Value,
-    /// The lines that show the user what the translation has decided.
-    #[serde(skip)]
-    pub summary: Vec<String>,
-    /// Whether the translation has turned kills and disk faults off.
-    #[serde(skip)]
-    pub spares_servers: bool,
 }
 
 impl Project {
@@ -57,8 +51,6 @@ impl Project {
             files,
             all_faults,
             images: BTreeMap::new(),
-            summary: Vec::new(),
-            spares_servers: false,
         })
     }
 

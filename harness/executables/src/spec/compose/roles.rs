@@ -2,20 +2,13 @@
 
 use super::model::Extension;
 use super::{Result, Service};
-use crate::spec::config::{CLIENTS_MAX, SERVERS_MAX};
+use crate::spec::machine::Role;
+use crate::spec::system::{CLIENTS_MAX, SERVERS_MAX};
 use crate::spec::templates;
 use crate::spec::wiring::Condition;
 use gamekeeper_linux::source::Source;
 use std::collections::BTreeMap;
 use std::path::Path;
-
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Role {
-    Server,
-    Client,
-    Setup,
-    Check,
-}
 
 /// True if the image or a bind mount of a service supplies test templates.
 pub(super) fn has_templates(service: &Service, source: &Source) -> bool {

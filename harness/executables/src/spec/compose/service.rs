@@ -1,11 +1,10 @@
 //! Translates the keys of a service that concern its processes.
 
 use super::model::Unused;
-use super::roles::Role;
 use super::{Result, Service};
 use crate::spec::command::Command;
-use crate::spec::config::Node;
 use crate::spec::container::{self, parse_signal};
+use crate::spec::machine::{MachineSpec, Role};
 use crate::spec::wiring::{Condition, Dependency};
 use jiff::SignedDuration;
 use std::collections::BTreeMap;
@@ -66,28 +65,32 @@ pub(super) fn create_nodes(
     service: &Service,
     all: &[Service],
     unused: &mut Unused,
-) -> Result<Vec<Node>> {
+) -> Result<Vec<MachineSpec>> {
     let Service {
         spec, extension, ..
     } = service;
     check_keys(service, unused)?;
-    let mut node = Node::default();
-    node.count = 1;
-    node.container = Some(container_settings(service)?);
-    node.entrypoint = spec.entrypoint.clone();
-    node.command = spec.command.clone().map(Command::Exec);
-    node.health = health_command(service);
-    node.env = environment(service, unused);
-    node.data = service.image.directories().collect();
+    let mut node = MachineSpec {
+        role: service.role,
+        is_exempt: extension.faults == Some(false),
+        container: Some(container_settings(service)?),
+        // A Compose file was not written for them, and may contain `{id}`.
+        has_built_in_placeholders: false,
+        entrypoint: spec.entrypoint.clone(),
+        command: spec.command.clone().map(Command::Exec),
+        health: health_command(service),
+        env: environment(service, unused),
+        data: service.image.directories().collect(),
+        leader: extension.leader.clone(),
+        allow_panics: extension.allow_panics,
+        ..MachineSpec::default()
+    };
     if let Some(directory) = spec.working_dir.clone() {
         if !directory.starts_with('/') {
             return Err("`working_dir` must be an absolute path".into());
         }
         node.data[0] = directory;
     }
-    node.faults = extension.faults;
-    node.leader = extension.leader.clone();
-    node.allow_panics = extension.allow_panics;
     // The check starts once the clients with `wait` have exited.
     let is_awaited = |check: &Service| {
         let dependency = check.spec.depends_on.get(&service.name);
@@ -98,7 +101,7 @@ pub(super) fn create_nodes(
     node.relies_on_restarts = spec.restart.as_ref().is_some_and(|it| it != "no")
         || spec.deploy.others.contains_key("restart_policy");
     node.wiring.dependencies = dependencies(service, all)?;
-    check_node(&node, service.role)?;
+    check_node(&node, service)?;
     let replicas = service.machine_names().into_iter().map(|name| {
         let mut replica = node.clone();
         replica.name = Some(name);
@@ -163,8 +166,10 @@ fn check_keys(service: &Service, unused: &mut Unused) -> Result<()> {
     }
 }
 
-fn check_node(node: &Node, role: Role) -> Result<()> {
-    let has_server_keys = node.faults.is_some() || node.leader.is_some() || node.allow_panics;
+fn check_node(node: &MachineSpec, service: &Service) -> Result<()> {
+    let role = service.role;
+    let has_server_keys =
+        service.extension.faults.is_some() || node.leader.is_some() || node.allow_panics;
     let is_script = matches!(node.health, Some(Command::Shell(_)));
     let has_shell = node
         .container

@@ -1,0 +1,131 @@
+//! The kinds of faults that executables support, and the themes that combine them.
+
+use gamekeeper_runner::plan::FaultKind;
+use serde::{Deserialize, Serialize};
+
+/// The kinds of faults that are generated unless the file skips them.
+pub(super) const DEFAULT_FAULTS: [FaultKind; 26] = [
+    FaultKind::PartitionHalves,
+    FaultKind::PartitionRing,
+    FaultKind::PartitionBridge,
+    FaultKind::Isolate,
+    FaultKind::Depose,
+    FaultKind::PartitionLink,
+    FaultKind::PartitionClients,
+    FaultKind::LatencySpike,
+    FaultKind::Clog,
+    FaultKind::BreakConnections,
+    FaultKind::HalfOpen,
+    FaultKind::RefuseConnects,
+    FaultKind::Kill,
+    FaultKind::Terminate,
+    FaultKind::KillAll,
+    FaultKind::CrashLoop,
+    FaultKind::KillAt,
+    FaultKind::Pause,
+    FaultKind::Stall,
+    FaultKind::SlowCpu,
+    FaultKind::WriteError,
+    FaultKind::DiskFull,
+    FaultKind::SlowDisk,
+    FaultKind::StuckDisk,
+    FaultKind::WallJump,
+    FaultKind::Drift,
+];
+/// The kinds that few systems are designed to survive. They are generated only on request.
+pub(super) const OPTIONAL_FAULTS: [FaultKind; 5] = [
+    FaultKind::FsyncError,
+    FaultKind::ReadError,
+    FaultKind::BitRot,
+    FaultKind::CorruptBytes,
+    FaultKind::ReplaceDisk,
+];
+/// The kinds that need two servers.
+pub(super) const PEER_FAULTS: [FaultKind; 5] = [
+    FaultKind::PartitionHalves,
+    FaultKind::PartitionRing,
+    FaultKind::PartitionBridge,
+    FaultKind::Isolate,
+    FaultKind::Depose,
+];
+/// The kinds that need two servers that are not exempt from faults.
+pub(super) const PAIR_FAULTS: [FaultKind; 4] = [
+    FaultKind::PartitionLink,
+    FaultKind::Clog,
+    FaultKind::HalfOpen,
+    FaultKind::CorruptBytes,
+];
+
+/// True if faults of this kind can be injected.
+pub fn is_supported(kind: FaultKind) -> bool {
+    DEFAULT_FAULTS.contains(&kind) || OPTIONAL_FAULTS.contains(&kind) || kind == FaultKind::Action
+}
+
+/// The class of bugs at which the faults of a run aim.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize, strum::Display)]
+#[serde(rename_all = "kebab-case")]
+#[strum(serialize_all = "kebab-case")]
+pub enum Theme {
+    /// A random subset of all faults.
+    #[default]
+    Mixed,
+    /// Power cuts during syncs and after replies.
+    Durability,
+    /// Kills within rare sequences of disk operations.
+    RarePaths,
+    /// Faults during starts and shutdowns.
+    Restarts,
+    /// Failing writes, syncs and reads, and bit rot.
+    DiskErrors,
+    /// Stuck disks, pauses and isolation that last as long as the system's timeouts.
+    Timeouts,
+    /// Overlapping partitions and link faults.
+    Network,
+    /// Stalls of single threads, and slow CPUs.
+    Races,
+}
+
+impl Theme {
+    /// Consecutive seeds take the themes in this order, so that a short sweep has all of them.
+    pub const ROTATION: &[Theme] = &[
+        Theme::Mixed,
+        Theme::Durability,
+        Theme::Races,
+        Theme::Timeouts,
+        Theme::RarePaths,
+        Theme::Restarts,
+        Theme::Races,
+        Theme::Network,
+        Theme::DiskErrors,
+        Theme::Mixed,
+        Theme::Races,
+        Theme::Timeouts,
+        Theme::RarePaths,
+    ];
+
+    /// False if the theme depends on faults that are not generated.
+    pub(super) fn has_faults(self, is_generated: impl Fn(FaultKind) -> bool) -> bool {
+        let has_any = |kinds: &[FaultKind]| kinds.iter().any(|kind| is_generated(*kind));
+        match self {
+            Theme::Mixed => true,
+            Theme::Races => has_any(&[FaultKind::Stall, FaultKind::SlowCpu]),
+            Theme::Durability | Theme::RarePaths => has_any(&[FaultKind::KillAt]),
+            Theme::Restarts => has_any(&[FaultKind::Kill, FaultKind::Terminate]),
+            Theme::DiskErrors => has_any(&[
+                FaultKind::WriteError,
+                FaultKind::DiskFull,
+                FaultKind::FsyncError,
+                FaultKind::ReadError,
+                FaultKind::BitRot,
+            ]),
+            Theme::Timeouts => {
+                has_any(&[FaultKind::StuckDisk, FaultKind::Pause, FaultKind::Isolate])
+            }
+            Theme::Network => has_any(&[
+                FaultKind::Isolate,
+                FaultKind::PartitionHalves,
+                FaultKind::PartitionLink,
+            ]),
+        }
+    }
+}

@@ -1,0 +1,420 @@
+//! The description of a system, to which system files, Compose projects and `run` all resolve.
+
+use crate::spec::action::OperatorAction;
+use crate::spec::container::{ContainerImage, Images};
+use crate::spec::faults::{DEFAULT_FAULTS, PAIR_FAULTS, PEER_FAULTS, Theme};
+use crate::spec::machine::{DEFAULT_DATA, MachineSpec, Role};
+use gamekeeper_linearizability::formats::ModelName;
+use gamekeeper_linearizability::transactions::Isolation;
+use gamekeeper_linux::fs::{DiskModel, Origin};
+use gamekeeper_linux::inputs::Inputs;
+use gamekeeper_linux::source::Source;
+use gamekeeper_reports::rundir::{Cluster, MachineNames, Outcome, Verdict};
+use gamekeeper_reports::timeline::Actor;
+use gamekeeper_runner::plan::FaultKind;
+use gamekeeper_tracee::{Cpu, DeclaredLoop};
+use regex_lite::Regex;
+use serde::de::Error;
+use serde::{Deserialize, Deserializer};
+use serde_json::Value;
+use std::collections::BTreeMap;
+use std::num::NonZeroU64;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use strum::VariantNames;
+
+pub const SERVERS_MAX: usize = Cluster::WITHOUT_ROLES_MAX as usize;
+pub const CLIENTS_MAX: usize = 100;
+/// The maximum duration of a phase: one day.
+const PHASE_MS_MAX: u64 = 86_400_000;
+const PLACEHOLDERS: [&str; 5] = ["id", "host", "ip", "dir", "target"];
+const TIMEOUT_MS_MAX: u64 = 1_200_000;
+
+/// Everything that a run needs to know about a system. It does not say which format described it.
+pub struct SystemSpec {
+    /// The absolute path of the file. Relative paths refer to its directory.
+    pub path: PathBuf,
+    /// The inputs of every run: the description as it was parsed, and the images.
+    pub inputs: Inputs,
+    /// The container images, by name.
+    pub images: Images,
+    /// Ordered by role. Set with [`Self::set_machines`].
+    pub machines: Vec<MachineSpec>,
+    /// The names that reports use.
+    pub names: MachineNames,
+    /// Whether the only machine runs a command once, without faults, and its exit is the verdict.
+    pub is_test: bool,
+    /// The initial contents of the volumes that machines mount.
+    pub volumes: Vec<Origin>,
+    /// Whether a machine mounts a volume that is on the disk of another.
+    pub has_shared_disk: bool,
+    /// Whether some machine has Antithesis test templates.
+    pub has_templates: bool,
+    /// What the verdict of no run covers.
+    pub notes: Vec<String>,
+    pub advice: Advice,
+    pub ready: Option<Ready>,
+    pub actions: Vec<OperatorAction>,
+    /// Placeholders, each with the values among which a seed chooses.
+    pub settings: BTreeMap<String, Vec<Value>>,
+    pub(super) known: Vec<KnownFinding>,
+    /// Real files and directories that appear read-only in the working directory of every machine.
+    pub copy: Vec<PathBuf>,
+    /// The name of the model that the history is checked against.
+    pub model: Option<String>,
+    /// The name of the isolation level of the model `list-append`.
+    pub isolation: Option<String>,
+    /// The initial value of every object of the model.
+    pub initial_value: Option<Value>,
+    pub disk_model: DiskModel,
+    pub skip_faults: Vec<FaultKind>,
+    pub extra_faults: Vec<FaultKind>,
+    /// The themes that consecutive seeds take.
+    pub themes: Vec<Theme>,
+    /// The timeouts and leases of the system, which some faults must outlast.
+    pub timeouts_ms: Vec<u64>,
+    pub phases: Phases,
+    /// The processor that programs see.
+    pub cpu: Cpu,
+    /// Unix time at the start of a run, in seconds.
+    pub start_time: Option<u32>,
+    /// The real CPU time that a thread may use between two system calls.
+    pub compute_limit_s: u16,
+    /// The loops in which threads yield without first exceeding `compute_limit_s`.
+    pub polling_loops: Vec<DeclaredLoop>,
+    /// The limit on the real memory of all processes of a run. The same limit applies separately to
+    /// its files.
+    pub memory_limit_mb: u32,
+    /// The budget of a run, in system calls of all machines.
+    pub syscall_limit: NonZeroU64,
+    /// The budget of a run, in real CPU time.
+    pub cpu_limit_s: NonZeroU64,
+}
+
+/// What a verdict explains to a user whose description was not written for the simulator.
+#[derive(Default)]
+pub struct Advice {
+    /// Whether the retry of a set-up machine is listed as an excused stop.
+    pub lists_setup_retries: bool,
+    /// Whether a valid run has a note if no workload has checked anything.
+    pub notes_weak_checks: bool,
+    /// The remedy for a server that keeps exiting with 0.
+    pub on_clean_exits: Option<&'static str>,
+}
+
+/// What the warm-up and the faults wait for, after the set-up commands.
+#[derive(Clone, Copy, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Ready {
+    /// The health commands of all servers. The clients wait as well.
+    Health,
+    /// The event of an Antithesis SDK, from any process.
+    SetupComplete,
+}
+
+/// A failure that a sweep counts without failing.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct KnownFinding {
+    name: String,
+    /// Searched for in the signature, and in the verdict and its records, joined by spaces.
+    #[serde(deserialize_with = "selective_pattern")]
+    pattern: Regex,
+}
+
+fn selective_pattern<'de, D: Deserializer<'de>>(from: D) -> Result<Regex, D::Error> {
+    match Regex::new(&String::deserialize(from)?) {
+        Ok(pattern) if !pattern.is_match("") => Ok(pattern),
+        Ok(_) => Err(D::Error::custom(
+            "`pattern` matches every failure; quote a part of the verdict",
+        )),
+        Err(error) => Err(D::Error::custom(format!(
+            "`pattern` is not a regular expression: {error}"
+        ))),
+    }
+}
+
+/// Durations in virtual time.
+#[derive(Clone, Copy, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct Phases {
+    pub warmup_ms: u64,
+    pub faults_ms: u64,
+    /// How long every server must keep running after the faults.
+    pub recovery_ms: u64,
+    /// The time after the faults within which an operation must succeed. 0 disables the check.
+    pub recovery_limit_ms: u64,
+    /// The time within which all set-up commands must succeed.
+    pub setup_ms: u64,
+    /// The time within which the clients that have `wait` set must exit. The same timeout then
+    /// applies to the final check.
+    pub finish_ms: u64,
+}
+
+impl Default for Phases {
+    fn default() -> Phases {
+        Phases {
+            warmup_ms: 2_000,
+            faults_ms: 20_000,
+            recovery_ms: 5_000,
+            recovery_limit_ms: 60_000,
+            setup_ms: 60_000,
+            finish_ms: 60_000,
+        }
+    }
+}
+
+impl SystemSpec {
+    /// Returns an image, which becomes an input of every run. It is loaded only once.
+    pub(super) fn load_image(&mut self, name: &str) -> Result<Arc<ContainerImage>, String> {
+        if !self.images.contains_key(name) {
+            let image = ContainerImage::load(self.source(), self.directory(), name)?;
+            self.images.insert(name.into(), Arc::new(image));
+        }
+        let image = self.images[name].clone();
+        self.inputs
+            .record_constant(format!("image:{name}"), image.digest());
+        Ok(image)
+    }
+
+    /// Sets the machines and their names, and adds the operator's machine if there are actions.
+    ///
+    /// # Errors
+    ///
+    /// If two machines have the same name.
+    pub(super) fn set_machines(&mut self, mut machines: Vec<MachineSpec>) -> Result<(), String> {
+        if !self.actions.is_empty() {
+            machines.push(MachineSpec {
+                role: Role::Operator,
+                data: vec![DEFAULT_DATA.into()],
+                ..MachineSpec::default()
+            });
+        }
+        machines.sort_by_key(|it| it.role);
+        self.machines = machines;
+        let mut names = MachineNames::default();
+        for (actor, machine) in self.actors().zip(&self.machines) {
+            let name = match (&machine.name, machine.role) {
+                (Some(name), _) => name,
+                (None, Role::Server | Role::Client) => continue,
+                (None, Role::Check) => "check",
+                (None, Role::Setup) => "setup",
+                (None, Role::Operator) => "operator",
+            };
+            if names.find_host(name).is_some() {
+                return Err(format!("two machines are called `{name}`; rename one"));
+            }
+            names.insert(actor, name.into());
+        }
+        self.names = names;
+        Ok(())
+    }
+
+    /// Numbers the machines: `s1` and so on for the servers, and `c1` and so on for all others.
+    fn actors(&self) -> impl Iterator<Item = Actor> {
+        let servers = (1..).map(Actor::Server).take(self.servers().count());
+        servers
+            .chain((1..).map(Actor::Machine))
+            .take(self.machines.len())
+    }
+
+    /// The files that the machines see.
+    pub fn source(&self) -> &Source {
+        &self.inputs.source
+    }
+
+    /// The directory of the system file.
+    pub fn directory(&self) -> &Path {
+        self.path.parent().unwrap_or(&self.path)
+    }
+
+    pub fn servers(&self) -> impl Iterator<Item = &MachineSpec> {
+        self.machines.iter().filter(|it| it.role == Role::Server)
+    }
+
+    /// True if some machine has this role.
+    pub fn has(&self, role: Role) -> bool {
+        self.machines.iter().any(|it| it.role == role)
+    }
+
+    /// The ids of the servers that faults may hit. There is at least one.
+    pub fn fault_targets(&self) -> Vec<u16> {
+        let servers = (1..).zip(self.servers());
+        servers
+            .filter_map(|(id, node)| (!node.is_exempt).then_some(id))
+            .collect()
+    }
+
+    /// Returns the host name of the machine with this name or host name. An error lists the machines.
+    pub fn find_host(&self, name: &str) -> Result<String, String> {
+        let host = self.names.find_host(name).unwrap_or(name);
+        if self.actors().any(|machine| machine.to_string() == host) {
+            return Ok(host.into());
+        }
+        let known = Vec::from_iter(self.actors().map(|machine| self.names.label(machine)));
+        Err(format!(
+            "there is no machine `{name}`; use one of {}",
+            known.join(", ")
+        ))
+    }
+
+    pub fn has_health_commands(&self) -> bool {
+        self.servers()
+            .any(|server| server.health_command().is_some())
+    }
+
+    pub fn action(&self, name: &str) -> Option<&OperatorAction> {
+        self.actions.iter().find(|action| action.name == name)
+    }
+
+    /// Returns the name of the first known finding that matches the failure of a run.
+    pub fn known_finding(&self, outcome: &Outcome) -> Option<String> {
+        let records = outcome.evidence().iter().map(|record| format!(" {record}"));
+        let text = format!("{}{}", outcome.verdict, records.collect::<String>());
+        let signature = outcome.verdict.signature();
+        let found = self
+            .known
+            .iter()
+            .find(|known| known.pattern.is_match(&text) || known.pattern.is_match(&signature))?;
+        (outcome.verdict != Verdict::Valid).then(|| found.name.clone())
+    }
+
+    /// True if faults of this kind are generated.
+    pub fn generates(&self, kind: FaultKind) -> bool {
+        (DEFAULT_FAULTS.contains(&kind) || self.extra_faults.contains(&kind))
+            && !self.skip_faults.contains(&kind)
+            && (self.servers().count() > 1 || !PEER_FAULTS.contains(&kind))
+            && (!PAIR_FAULTS.contains(&kind) || self.fault_targets().len() > 1)
+            && (self.has(Role::Client) || kind != FaultKind::PartitionClients)
+    }
+
+    /// False if the system excludes the faults on which the theme depends.
+    pub fn suits(&self, theme: Theme) -> bool {
+        theme.has_faults(|kind| self.generates(kind))
+    }
+
+    pub fn theme_of(&self, seed: u64) -> Theme {
+        let themes = Vec::from_iter(self.themes.iter().filter(|theme| self.suits(**theme)));
+        *themes[(seed % themes.len() as u64) as usize]
+    }
+
+    fn validate_actions(&self) -> Result<(), String> {
+        for (index, action) in self.actions.iter().enumerate() {
+            action.validate(self.servers().count() as u16)?;
+            let name = &action.name;
+            if self.actions[..index].iter().any(|it| it.name == *name) {
+                return Err(format!("two actions are called `{name}`; rename one"));
+            }
+        }
+        Ok(())
+    }
+
+    fn validate_settings(&self) -> Result<(), String> {
+        let is_scalar =
+            |value: &Value| value.is_string() || value.is_number() || value.is_boolean();
+        for (name, values) in &self.settings {
+            if PLACEHOLDERS.contains(&name.as_str()) {
+                return Err(format!(
+                    "[settings]: `{name}` is a built-in placeholder; rename it"
+                ));
+            }
+            if values.is_empty() || !values.iter().all(is_scalar) {
+                return Err(format!(
+                    "[settings]: `{name}` must list strings, numbers or booleans"
+                ));
+            }
+        }
+        Ok(())
+    }
+
+    fn validate_isolation(&self) -> Result<(), String> {
+        let has_transactions = self.model == Some(ModelName::ListAppend.to_string());
+        let known = Isolation::VARIANTS.join(", ");
+        match &self.isolation {
+            None if has_transactions => Err(format!(
+                "`list-append` needs `isolation`; set it to one of {known}"
+            )),
+            Some(level) if level.parse::<Isolation>().is_err() => {
+                Err(format!("`isolation`: `{level}` is not one of {known}"))
+            }
+            Some(_) if !has_transactions => {
+                Err("`isolation` needs `model = \"list-append\"`".into())
+            }
+            _ if has_transactions && self.initial_value.is_some() => {
+                Err("the lists of `list-append` start empty; remove `initial_value`".into())
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Validates the keys of the whole system.
+    pub(super) fn validate(&self) -> Result<(), String> {
+        for path in &self.copy {
+            let found = self.source().metadata(&self.directory().join(path));
+            found.map_err(|error| {
+                format!(
+                    "`copy`: {}: {error}; the path is relative to this file",
+                    path.display()
+                )
+            })?;
+            path.file_name()
+                .ok_or_else(|| format!("`copy`: {} must end with a name", path.display()))?;
+        }
+        if let Some(model) = self
+            .model
+            .as_ref()
+            .filter(|name| name.parse::<ModelName>().is_err())
+        {
+            return Err(format!(
+                "`model`: `{model}` is not one of {}",
+                ModelName::VARIANTS.join(", ")
+            ));
+        }
+        if self.ready == Some(Ready::Health) && !self.has_health_commands() {
+            return Err(
+                "`ready`: no server has a health command; add `health` to a [[server]] section"
+                    .into(),
+            );
+        }
+        if self.has_shared_disk && self.extra_faults.contains(&FaultKind::ReplaceDisk) {
+            return Err("`replace-disk` cannot replace a volume that other services have mounted; remove the fault".into());
+        }
+        self.validate_isolation()?;
+        self.validate_actions()?;
+        self.validate_settings()?;
+        if !self.themes.iter().any(|theme| self.suits(*theme)) {
+            return Err("`themes`: none of them has faults for this system; add `mixed`".into());
+        }
+        if let Some(ms) = self
+            .timeouts_ms
+            .iter()
+            .find(|ms| !(1..=TIMEOUT_MS_MAX).contains(ms))
+        {
+            return Err(format!("`timeouts_ms`: {ms} is not 1 to {TIMEOUT_MS_MAX}"));
+        }
+        let Phases {
+            warmup_ms,
+            faults_ms,
+            recovery_ms,
+            finish_ms,
+            recovery_limit_ms,
+            setup_ms,
+        } = self.phases;
+        if [
+            warmup_ms,
+            faults_ms,
+            recovery_ms,
+            finish_ms,
+            setup_ms,
+            recovery_limit_ms.max(1),
+        ]
+        .iter()
+        .any(|ms| !(1..=PHASE_MS_MAX).contains(ms))
+        {
+            return Err(format!(
+                "[phases]: each duration must be 1 to {PHASE_MS_MAX} ms"
+            ));
+        }
+        Ok(())
+    }
+}
