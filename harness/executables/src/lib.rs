@@ -35,7 +35,8 @@ mod commands;
 mod run;
 mod spec;
 
-pub use commands::cli::{Inspection, main};
+pub use commands::cli::main;
+pub use commands::system::{Executables, Inspection};
 pub use gamekeeper_linux::schedule::Schedule;
 pub use run::history::JsonHistory;
-pub use run::system::{Executables, Settings};
+pub use run::scenario::Settings;

@@ -5,8 +5,8 @@ use crate::commands::exec::ExecArgs;
 use crate::commands::explore;
 use crate::commands::export::ExportArgs;
 use crate::commands::pack::PackArgs;
+use crate::commands::system::{Executables, NAME};
 use crate::run::history::JsonHistory;
-use crate::run::system::Executables;
 use crate::spec::compose::{self, Project};
 use crate::spec::container::Images;
 use gamekeeper_reports::cli::print_error;
@@ -16,7 +16,6 @@ use gamekeeper_runner::cli::{self, Context, Extension, RecordedRun, Simulator, S
 use std::path::PathBuf;
 use std::process::ExitCode;
 
-pub(crate) const NAME: &str = "sim-exec";
 const EXAMPLES: &str =
     "  sim-exec run -- ./my-test                           Run a test under 50 thread schedules
   sim-exec --system db.toml --seed 0 --intensity 0    Try a system file without faults
@@ -183,18 +182,6 @@ impl Extension<Executables, Options> for Command {
             }
         }
     }
-}
-
-/// What a replay of executables shows in addition to the outcome.
-#[derive(Clone, PartialEq, Eq, Debug, Default, clap::Args)]
-pub struct Inspection {
-    /// Print the system calls on this machine, such as s1 or its name, or of one process: s1:1000.
-    /// `*` selects all machines. `crc` is a checksum of what a call has written to the process.
-    #[arg(long, value_name = "HOST[:PID]")]
-    pub strace: Option<String>,
-    /// Print the contents of the messages between this machine and others.
-    #[arg(long, value_name = "HOST")]
-    pub messages: Option<String>,
 }
 
 /// Runs `sim-exec` with the arguments of this process.

@@ -1,7 +1,7 @@
 //! The subcommand `exec`, which runs a command inside a machine of a replay.
 
-use crate::run::conductor::{Observation, Visit};
-use crate::run::system::Executables;
+use crate::commands::system::Executables;
+use crate::run::observation::{Observation, Visit};
 use crate::spec::command::Command;
 use gamekeeper_reports::cli::print;
 use gamekeeper_runner::{Keep, rundir};

@@ -1,5 +1,6 @@
 //! The subcommands of `sim-exec`.
 
+pub mod archive;
 pub mod cli;
 pub mod debug;
 pub mod exec;
@@ -7,3 +8,4 @@ pub mod explore;
 pub mod export;
 pub mod pack;
 pub mod run;
+pub mod system;

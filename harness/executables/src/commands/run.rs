@@ -1,6 +1,6 @@
 //! The subcommand `run`, which saves a command line as a system file with a `[test]`, and sweeps it.
 
-use crate::run::system::Executables;
+use crate::commands::system::Executables;
 use crate::spec::file::Test;
 use gamekeeper_reports::output;
 use gamekeeper_runner::System;

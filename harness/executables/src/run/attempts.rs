@@ -4,7 +4,7 @@
 //! A known loop changes the schedule. A run therefore never learns loops from another seed, only
 //! from `polling_loops` in the system file.
 
-use crate::run::conductor::Observation;
+use crate::run::observation::Observation;
 use crate::spec::system::SystemSpec;
 use gamekeeper_reports::cli::print_error;
 use gamekeeper_reports::rundir::Verdict;

@@ -1,8 +1,8 @@
 //! Applies the faults of the nemesis to machines. Network and clock faults are passed to the
 //! simulated world (`harness/world`), as for any other system under test.
 
-use crate::commands::export::{Occasion, Recorder};
 use crate::run::crash_points::CrashPoints;
+use crate::run::recorder::{Occasion, Recorder};
 use gamekeeper_io::time::NS_PER_MS;
 use gamekeeper_linux::kernel::ReadError;
 use gamekeeper_linux::machine::Machine;

@@ -3,11 +3,10 @@
 
 use super::choice::{Lifetime, Turn};
 use super::moment::{Mark, Moment};
+use crate::run::observation::DebugAgent;
 use gamekeeper_linux::hooks::ProcessControl;
 use gamekeeper_linux::kernel::{Debuggee, Fate, ThreadView};
-use gamekeeper_tracee::{
-    self as tracee, CountingLoop, Debugger, Process, Thread, Traps, Watchpoint,
-};
+use gamekeeper_tracee::{self as tracee, Debugger, Process, Thread, Traps, Watchpoint};
 use gamekeeper_world::lock;
 use nix::errno::Errno;
 use std::cell::RefCell;
@@ -15,20 +14,12 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::mpsc::{Receiver, Sender};
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, Mutex};
 
 /// An interrupt waits for this many events for the end of the turn, which is an exact moment.
 const INTERRUPT_EVENTS: u32 = 64;
 /// A moment that takes more single steps than this is named by its address, which is faster.
 const ROUTE_STEPS_MAX: u64 = 1_000;
-
-/// Connects a replay with the debugger.
-#[derive(Clone)]
-pub struct Link {
-    /// The polling loops of the run. The survey sets them, so that later replays need one attempt.
-    pub loops: Arc<OnceLock<Vec<CountingLoop>>>,
-    pub(super) role: Role,
-}
 
 #[derive(Clone)]
 pub(super) enum Role {
@@ -110,7 +101,7 @@ pub(super) struct Halt {
     pub last_hit: Option<Hit>,
 }
 
-pub struct Agent {
+pub(super) struct Agent {
     role: Role,
     state: RefCell<State>,
 }
@@ -141,40 +132,16 @@ struct State {
 }
 
 impl Agent {
-    pub fn new(link: Link) -> Rc<Agent> {
+    pub(super) fn new(role: Role) -> Rc<Agent> {
         let mut state = State::default();
-        match &link.role {
+        match &role {
             Role::Survey(lifetimes) => lock(lifetimes).clear(),
             Role::Control(control) => state.accept(control.first_request.clone()),
         }
         Rc::new(Agent {
-            role: link.role,
+            role,
             state: RefCell::new(state),
         })
-    }
-
-    /// Returns the number of system calls that replaces the limit on CPU time, except in a survey.
-    pub fn calls_max(&self) -> Option<u64> {
-        match &self.role {
-            Role::Survey(_) => None,
-            Role::Control(_) if self.state.borrow().is_abandoned => Some(0),
-            Role::Control(control) => Some(control.calls),
-        }
-    }
-
-    /// Called before anything happens at `now_ns`, so that a blocked process can halt too.
-    pub fn advance_clock(&self, now_ns: u64) {
-        let mut state = self.state.borrow_mut();
-        if let Role::Control(control) = &self.role {
-            if let Some(at_ns) = state.request.at_ns.filter(|at_ns| *at_ns < now_ns) {
-                state.now_ns = at_ns;
-                state.halt_between_turns(control, Cause::Arrival);
-            } else if control.is_interrupted.load(Relaxed) {
-                state.is_abandoned |= state.turn < control.first_turn;
-                state.halt_between_turns(control, Cause::Interrupt);
-            }
-        }
-        state.now_ns = now_ns;
     }
 
     fn observe(&self, thread: &Thread, marks: &[Mark]) -> tracee::Result<()> {
@@ -187,6 +154,30 @@ impl Agent {
         } else {
             Ok(())
         }
+    }
+}
+
+impl DebugAgent for Agent {
+    fn calls_max(&self) -> Option<u64> {
+        match &self.role {
+            Role::Survey(_) => None,
+            Role::Control(_) if self.state.borrow().is_abandoned => Some(0),
+            Role::Control(control) => Some(control.calls),
+        }
+    }
+
+    fn advance_clock(&self, now_ns: u64) {
+        let mut state = self.state.borrow_mut();
+        if let Role::Control(control) = &self.role {
+            if let Some(at_ns) = state.request.at_ns.filter(|at_ns| *at_ns < now_ns) {
+                state.now_ns = at_ns;
+                state.halt_between_turns(control, Cause::Arrival);
+            } else if control.is_interrupted.load(Relaxed) {
+                state.is_abandoned |= state.turn < control.first_turn;
+                state.halt_between_turns(control, Cause::Interrupt);
+            }
+        }
+        state.now_ns = now_ns;
     }
 }
 

@@ -9,12 +9,10 @@ mod moment;
 mod session;
 mod stub;
 
-pub use agent::{Agent, Link};
-
 use crate::commands::export::check_replay;
-use crate::run::conductor::Observation;
-use crate::run::system::Executables;
-use agent::{Cause, Role};
+use crate::commands::system::Executables;
+use crate::run::observation::{DebugLink, Observation};
+use agent::{Agent, Cause, Role};
 use choice::Selection;
 use gamekeeper_linux::source::Tree;
 use gamekeeper_reports::cli::{print, print_error};
@@ -75,10 +73,13 @@ impl DebugArgs {
             at_ns: self.at,
         };
         let loops = Arc::new(OnceLock::new());
-        let replay = &|role| {
+        let replay = &|role: Role| {
             let loops = loops.clone();
             let observation = Observation {
-                debug: Some(Link { loops, role }),
+                debug: Some(DebugLink {
+                    loops,
+                    create_agent: Arc::new(move || Agent::new(role.clone())),
+                }),
                 ..Observation::default()
             };
             system.simulate_on_new_thread(&recorded.scenario, Keep::Everything, observation)

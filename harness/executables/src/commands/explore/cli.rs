@@ -1,7 +1,7 @@
 //! The subcommand `explore`.
 
 use super::Explorer;
-use crate::run::system::Executables;
+use crate::commands::system::Executables;
 use gamekeeper_runner::System;
 use gamekeeper_runner::cli::{BatchArgs, report_batch};
 use gamekeeper_runner::search::{SearchOptions, search};

@@ -11,8 +11,9 @@ mod queue;
 
 pub use cli::Arguments;
 
+use crate::commands::system::Executables;
+use crate::run::scenario::{Settings, allow_overtime};
 use crate::run::sites::{Effect, Occurrence, SiteFault, Trigger};
-use crate::run::system::{Executables, Settings, allow_overtime};
 use gamekeeper_linux::fs::PowerCutState;
 use gamekeeper_linux::hooks::Access;
 use gamekeeper_reports::rundir::Verdict;

@@ -2,25 +2,22 @@
 //!
 //! The harmful crash of a run is often not its last, so the report has a numbered *state* for each.
 
-mod recorder;
 mod report;
 mod script;
 mod workload;
 
-pub use recorder::{Occasion, Recorder};
-
-use crate::run::conductor::Observation;
+use crate::commands::system::Executables;
+use crate::run::directory::{at, clear, create_empty, remove};
 use crate::run::history::{self, JsonHistory};
-use crate::run::system::{Executables, Settings};
+use crate::run::observation::Observation;
+use crate::run::recorder::{Recorder, State};
+use crate::run::scenario::Settings;
 use gamekeeper_reports::cli::print;
-use gamekeeper_reports::output;
 use gamekeeper_reports::timeline::seconds;
 use gamekeeper_runner::rundir::{self, REVISION, Recorded};
 use gamekeeper_runner::{Keep, Run};
-use recorder::State;
 use report::Report;
 use std::fs::{self, Permissions};
-use std::io;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -149,53 +146,6 @@ pub fn check_replay(dir: &Path, recorded: &Recorded<Settings>, run: &Run) -> Res
     ))
 }
 
-/// Returns a function that prefixes an error with its path.
-fn at(path: &Path) -> impl Fn(io::Error) -> String {
-    move |error| format!("{}: {error}", path.display())
-}
-
 fn write(path: &Path, text: String) -> Result<(), String> {
     fs::write(path, text).map_err(at(path))
-}
-
-/// Returns the entries of an output directory, without its marker.
-fn contents(dir: &Path) -> Result<Vec<PathBuf>, String> {
-    let entries = fs::read_dir(dir).and_then(Iterator::collect::<io::Result<Vec<_>>>);
-    let paths = entries
-        .map_err(at(dir))?
-        .into_iter()
-        .map(|entry| entry.path());
-    Ok(paths
-        .filter(|path| !path.ends_with(output::MARKER))
-        .collect())
-}
-
-/// Creates the directory `--to`. Fails if it exists and is not empty.
-fn create_empty(dir: &Path) -> Result<(), String> {
-    output::create_dir(dir).map_err(at(dir))?;
-    if contents(dir)?.is_empty() {
-        Ok(())
-    } else {
-        Err(format!(
-            "{}: the directory is not empty; choose another --to",
-            dir.display()
-        ))
-    }
-}
-
-/// Removes what has been written to a directory since [`create_empty`].
-fn clear(dir: &Path) -> Result<(), String> {
-    contents(dir)?
-        .iter()
-        .try_for_each(|path| remove(path).map_err(at(path)))
-}
-
-/// Like [`fs::remove_dir_all`], but also removes a file, and directories whose modes deny access.
-fn remove(path: &Path) -> io::Result<()> {
-    if !fs::symlink_metadata(path)?.is_dir() {
-        return fs::remove_file(path);
-    }
-    fs::set_permissions(path, Permissions::from_mode(0o700))?;
-    fs::read_dir(path)?.try_for_each(|entry| remove(&entry?.path()))?;
-    fs::remove_dir(path)
 }

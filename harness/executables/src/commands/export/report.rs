@@ -1,7 +1,7 @@
 //! The texts of an export, for a reader who does not know the simulator.
 
-use super::recorder::State;
-use crate::run::system::Settings;
+use crate::run::recorder::State;
+use crate::run::scenario::Settings;
 use crate::spec::system::SystemSpec;
 use gamekeeper_linux::fs::DiskModel;
 use gamekeeper_reports::lanes::Lanes;

@@ -3,7 +3,7 @@
 //! The script rewrites paths instead of mounting the copy, because many distributions and containers
 //! allow no user namespaces.
 
-use super::recorder::Launch;
+use crate::run::recorder::Launch;
 use crate::spec::image::{ASSERTIONS, SDK_OUTPUT, text_mode};
 use crate::spec::system::SystemSpec;
 use gamekeeper_linux::fs::below;

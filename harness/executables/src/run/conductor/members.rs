@@ -2,8 +2,8 @@
 
 use super::health::Probe;
 use super::output::Output;
+use crate::run::scenario::{Settings, faults_end_ms};
 use crate::run::setup::Entry;
-use crate::run::system::{Settings, faults_end_ms};
 use crate::spec::container::SYSTEM_DIRECTORY;
 use crate::spec::image::{ASSERTIONS, Image, SDK_OUTPUT};
 use crate::spec::machine::{MachineSpec, Role, setting_text};

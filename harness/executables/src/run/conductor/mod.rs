@@ -24,21 +24,19 @@ pub use health::SERVER_UNHEALTHY;
 pub use members::placeholders;
 pub use properties::properties;
 pub use recovery::RECOVERY;
-pub use site_faults::Recording;
-pub use test::excuse_limits;
-pub use visit::Visit;
 
-use crate::commands::debug::{Agent, Link};
-use crate::commands::export::{Occasion, Recorder};
+pub use test::excuse_limits;
+
 use crate::run::assertions::Assertions;
 use crate::run::crash_points::CrashPoints;
 use crate::run::faults::Injector;
 use crate::run::history::History;
 use crate::run::job::Job;
-use crate::run::observers::{MessagePrinter, StallLog, SyscallFilter};
+use crate::run::observation::{DebugAgent, Observation, Recording, Visit};
+use crate::run::recorder::{Occasion, Recorder};
 use crate::run::sanitizer;
+use crate::run::scenario::{Settings, faults_end_ms, params};
 use crate::run::sites::Sites;
-use crate::run::system::{Settings, faults_end_ms, params};
 use crate::spec::command::Command;
 use crate::spec::image::install_text;
 use crate::spec::system::SystemSpec;
@@ -46,7 +44,7 @@ use budget::{Budget, Overrun};
 use gamekeeper_io::simulated::mix;
 use gamekeeper_io::time::NS_PER_MS;
 use gamekeeper_linux::fs::SharedVolume;
-use gamekeeper_linux::hooks::{Hooks, Observer};
+use gamekeeper_linux::hooks::Hooks;
 use gamekeeper_linux::inputs::Inputs;
 use gamekeeper_linux::kernel::{Options, Shared};
 use gamekeeper_linux::machine::Machine;
@@ -55,7 +53,6 @@ use gamekeeper_reports::rundir::{
 };
 use gamekeeper_runner::Run;
 use gamekeeper_runner::nemesis::Nemesis;
-use gamekeeper_runner::plan::StallPlace;
 use gamekeeper_runner::scenario::Scenario;
 use gamekeeper_tracee::Tracer;
 use gamekeeper_world::{EPOCH_WALL_MS, HostId, SimRuntime, World, lock};
@@ -67,7 +64,6 @@ use std::future::{pending, poll_fn};
 use std::path::Path;
 use std::pin::pin;
 use std::rc::Rc;
-use std::sync::mpsc::Sender;
 use std::sync::{Arc, Mutex};
 use std::task::{Poll, Waker};
 use test_commands::TestCommands;
@@ -77,40 +73,6 @@ const SETUP_FAILED: &str = "setup failed";
 const TIMEOUT: &str = "timeout";
 /// Longer than any grace period of a container.
 const GRACE_WAIT_NS: u64 = 7_200_000 * NS_PER_MS;
-
-/// Options for inspecting a run during a replay. They have no effect on the run.
-#[derive(Clone, Default)]
-pub struct Observation {
-    pub debug: Option<Link>,
-    pub recorder: Option<Arc<Recorder>>,
-    pub printed_calls: Option<SyscallFilter>,
-    /// The machine whose messages are printed.
-    pub printed_messages: Option<String>,
-    /// A command that ends an additional replay.
-    pub visit: Option<Visit>,
-    /// Receives the place of each stall.
-    pub stalled_places: Option<Sender<StallPlace>>,
-    pub recording: Option<Recording>,
-}
-
-impl Observation {
-    fn observers(&self) -> Vec<Arc<dyn Observer>> {
-        let mut observers: Vec<Arc<dyn Observer>> = Vec::new();
-        if let Some(recorder) = &self.recorder {
-            observers.push(recorder.clone());
-        }
-        if let Some(filter) = &self.printed_calls {
-            observers.push(Arc::new(filter.clone()));
-        }
-        if let Some(host) = &self.printed_messages {
-            observers.push(Arc::new(MessagePrinter(host.clone())));
-        }
-        if let Some(places) = &self.stalled_places {
-            observers.push(Arc::new(StallLog(places.clone())));
-        }
-        observers
-    }
-}
 
 pub struct Finished {
     /// The result of the run. Its verdict does not include the check of the history yet.
@@ -144,7 +106,7 @@ pub struct Conductor<'a> {
     scenario: &'a Scenario<Settings>,
     shared: Rc<Shared>,
     sites: Rc<Sites>,
-    debug_agent: Option<Rc<Agent>>,
+    debug_agent: Option<Rc<dyn DebugAgent>>,
     recorder: Option<Arc<Recorder>>,
     /// The servers, the clients and the machines for the check and the set-up, ordered by host id.
     members: Vec<Member>,
@@ -198,7 +160,7 @@ impl<'a> Conductor<'a> {
         };
         let crash_points = Rc::new(CrashPoints::new(scenario.seed));
         let sites = Rc::new(Sites::default());
-        let debug_agent = observation.debug.clone().map(Agent::new);
+        let debug_agent = observation.debug.as_ref().map(|it| (it.create_agent)());
         let hooks = Hooks {
             observers: observation.observers(),
             fault_policies: vec![crash_points.clone(), sites.clone()],

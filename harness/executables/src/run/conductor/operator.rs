@@ -4,9 +4,9 @@
 use super::members::{Member, Part, Service};
 use super::output::Ending;
 use super::{Action, Checked, Conductor};
-use crate::commands::export::Occasion;
 use crate::run::faults::ActionRequest;
 use crate::run::job::{Job, ProcessEvidence};
+use crate::run::recorder::Occasion;
 use crate::spec::action::{Command, Machines, OperatorAction, Step, Work};
 use crate::spec::image::{install_for_user, install_text};
 use crate::spec::machine::expand;

@@ -1,27 +1,19 @@
 //! Runs the phases with faults, and interrupts them for a scenario's `site_faults`.
 
 use super::{Checked, Conductor};
-use crate::run::sites::{Counter, Effect, Occurrence, Recorder, SiteFault, Sites, Trigger};
-use crate::run::system::faults_end_ms;
+use crate::run::scenario::faults_end_ms;
+use crate::run::sites::{Counter, Effect, Recorder, SiteFault, Sites, Trigger};
 use gamekeeper_io::time::NS_PER_MS;
 use gamekeeper_linux::machine::Machine;
 use gamekeeper_reports::rundir::TraceKind;
 use gamekeeper_runner::plan::{Fault, FaultKind, KillMode, PlannedFault, Target};
 use std::future::poll_fn;
 use std::pin::pin;
-use std::sync::mpsc::Sender;
+
 use std::task::Poll;
 
 /// For how long a server stays down or its disk fails. This outlasts the slowest sync.
 const FAULT_MS: u64 = 200;
-
-/// A request for the sites of one phase.
-#[derive(Clone)]
-pub struct Recording {
-    /// The number of site faults that precede the phase.
-    pub phase: usize,
-    pub occurrences: Sender<Vec<Occurrence>>,
-}
 
 impl Conductor<'_> {
     /// Runs from the warm-up to the end of the last fault.

@@ -3,30 +3,12 @@
 use super::Conductor;
 use super::members::Part;
 use crate::run::job::{Job, ProcessEvidence};
+use crate::run::observation::{Visit, Visited};
 use crate::spec::command::Command;
 use gamekeeper_io::time::NS_PER_MS;
 use gamekeeper_linux::kernel::{Event, Status};
 use gamekeeper_reports::cli::print_error;
 use gamekeeper_reports::rundir::seconds;
-use std::sync::mpsc::Sender;
-
-#[derive(Clone)]
-pub struct Visit {
-    pub host: String,
-    /// `None` for the end of the run.
-    pub at_ns: Option<u64>,
-    pub command: Command,
-    /// Whether the processes of the servers continue. Those of other machines never do.
-    pub is_live: bool,
-    pub result: Sender<Visited>,
-}
-
-pub struct Visited {
-    /// The lines on standard output and standard error.
-    pub output: String,
-    /// An error says why the command has not run to its end.
-    pub exit_code: Result<u8, String>,
-}
 
 impl Conductor<'_> {
     /// A timer would change the schedule. Instead, the run ends before the first event that follows

@@ -10,7 +10,7 @@ pub mod schedule;
 
 pub use races::shrink_stalls;
 
-use crate::run::system::{Settings, params};
+use crate::run::scenario::{Settings, params};
 use crate::spec::faults::Theme;
 use crate::spec::system::SystemSpec;
 use gamekeeper_runner::plan::{

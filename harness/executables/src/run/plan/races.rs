@@ -1,8 +1,10 @@
 //! Generates thread stalls and slow CPUs, and shrinks stalls to the place that matters.
 
 use super::{KILL_MODES, Planner};
-use crate::run::system::Executables;
+use crate::run::scenario::Settings;
+use gamekeeper_runner::System;
 use gamekeeper_runner::plan::{CrashPoint, Fault, StallPlace};
+use gamekeeper_runner::scenario::Scenario;
 use gamekeeper_runner::shrink::Shrinker;
 
 /// A longer fault phase is divided into rounds, each of which samples other code.
@@ -66,7 +68,11 @@ pub(super) fn generate(planner: &mut Planner) {
 
 /// Confines the stalls to one place, and makes them rarer. Removing single stalls would change
 /// the timing and lose the race, whereas repeated stalls at the right place make it likely.
-pub fn shrink_stalls(system: &Executables, shrinker: &mut Shrinker<'_, Executables>) {
+/// `stalled_places` runs a scenario, and returns the places of its stalls in order.
+pub fn shrink_stalls(
+    shrinker: &mut Shrinker<'_, impl System<Settings = Settings>>,
+    stalled_places: impl FnOnce(&Scenario<Settings>) -> Vec<StallPlace>,
+) {
     use StallPlace::{Atomics, Memory, SystemCalls};
     let is_broad = |it: &Fault| {
         matches!(
@@ -79,7 +85,7 @@ pub fn shrink_stalls(system: &Executables, shrinker: &mut Shrinker<'_, Executabl
     };
     if shrinker.best().plan.iter().any(|it| is_broad(&it.fault)) {
         let mut suspects = Vec::new();
-        for place in system.stalled_places(shrinker.best()).into_iter().rev() {
+        for place in stalled_places(shrinker.best()).into_iter().rev() {
             if suspects.len() < SUSPECTS_MAX && !suspects.contains(&place) {
                 suspects.push(place);
             }

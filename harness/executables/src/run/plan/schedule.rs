@@ -1,7 +1,8 @@
 //! Generates, checks and shrinks the thread schedule of a `[test]`.
 
-use crate::run::system::Executables;
+use crate::run::scenario::Settings;
 use gamekeeper_linux::schedule::{Schedule, Scope};
+use gamekeeper_runner::System;
 use gamekeeper_runner::scenario::Problems;
 use gamekeeper_runner::shrink::Shrinker;
 use gamekeeper_world::random::fork;
@@ -84,7 +85,7 @@ pub fn check(schedule: &Schedule, problems: &mut Problems) {
 }
 
 /// Narrows the range of hits that preempt.
-pub fn shrink(shrinker: &mut Shrinker<'_, Executables>) {
+pub fn shrink(shrinker: &mut Shrinker<'_, impl System<Settings = Settings>>) {
     let Some(mut best) = shrinker.best().settings.schedule else {
         return;
     };

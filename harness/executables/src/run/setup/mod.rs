@@ -8,10 +8,11 @@
 pub mod cache;
 
 use crate::run::attempts::{self, Attempt};
-use crate::run::conductor::{Conductor, Observation, placeholders};
+use crate::run::conductor::{Conductor, placeholders};
+use crate::run::observation::Observation;
 use crate::run::observers::SyscallFilter;
 use crate::run::platform::HOST;
-use crate::run::system::Settings;
+use crate::run::scenario::Settings;
 use crate::spec::image::Image;
 use crate::spec::machine::MachineSpec;
 use crate::spec::system::SystemSpec;

@@ -1,7 +1,8 @@
 //! Writes and reads archives. The entries are the run directory, the manifest, and the contents of
 //! files by hash, in that order. No entry is ever extracted to its path.
 
-use super::manifest::Manifest;
+mod manifest;
+
 use crate::spec::container::{ContainerImage, Images, Unpacked};
 use crate::spec::system::SystemSpec;
 use flate2::Compression;
@@ -11,6 +12,7 @@ use gamekeeper_linux::inputs::hash_text;
 use gamekeeper_linux::source::{Index, Metadata, Source, Store, Tree};
 use gamekeeper_reports::rundir::archive::{RUN, corrupt};
 use gamekeeper_reports::rundir::{FILES, RunDir};
+use manifest::Manifest;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::io::{self, Read, Write};

@@ -1,6 +1,7 @@
 //! Saves the disk of a server whenever the server stops or first sees a disk error, or else at
 //! one requested time.
 
+use crate::run::directory;
 use crate::spec::machine::MachineSpec;
 use gamekeeper_linux::fs::LoggedCall;
 use gamekeeper_linux::hooks::Observer;
@@ -28,24 +29,24 @@ pub enum Occasion {
 
 /// How a server was last started.
 #[derive(Clone)]
-pub(super) struct Launch {
-    pub(super) id: u16,
-    pub(super) ip: Ipv4Addr,
-    pub(super) node: MachineSpec,
-    pub(super) env: Vec<String>,
+pub struct Launch {
+    pub id: u16,
+    pub ip: Ipv4Addr,
+    pub node: MachineSpec,
+    pub env: Vec<String>,
 }
 
 /// The disk of one server at one time.
-pub(super) struct State {
+pub struct State {
     /// The name of its directory, such as `02-s1-power-cut`.
-    pub(super) name: String,
-    pub(super) at_ns: u64,
-    pub(super) is_selected: bool,
-    pub(super) launch: Launch,
+    pub name: String,
+    pub at_ns: u64,
+    pub is_selected: bool,
+    pub launch: Launch,
     /// The call that has failed, or at which the server was killed.
-    pub(super) call: Option<String>,
+    pub call: Option<String>,
     /// All calls on the disk so far. Empty unless the state is selected.
-    pub(super) calls: Vec<LoggedCall>,
+    pub calls: Vec<LoggedCall>,
 }
 
 #[derive(Default)]
@@ -71,7 +72,7 @@ pub struct Recorder {
 }
 
 impl Recorder {
-    pub(super) fn new(to: PathBuf, only: Vec<usize>, at_ns: Option<u64>) -> Recorder {
+    pub fn new(to: PathBuf, only: Vec<usize>, at_ns: Option<u64>) -> Recorder {
         Recorder {
             to,
             only,
@@ -83,7 +84,7 @@ impl Recorder {
     /// Forgets all states, and removes their files.
     pub fn reset(&self) -> Result<(), String> {
         *lock(&self.recording) = Recording::default();
-        super::clear(&self.to)
+        directory::clear(&self.to)
     }
 
     pub fn observe_start(&self, id: u16, machine: &Machine, node: &MachineSpec, env: &[String]) {
@@ -149,13 +150,13 @@ impl Recorder {
             state.calls = disk.log.borrow().calls.clone();
             let files = self.to.join(&state.name).join("files");
             let exported = std::fs::create_dir_all(&files).and_then(|()| disk.export(&files));
-            recording.error = exported.map_err(super::at(&files)).err();
+            recording.error = exported.map_err(directory::at(&files)).err();
         }
         recording.states.push(state);
     }
 
     /// Returns the states in order, or the first error in writing one.
-    pub(super) fn finish(&self) -> Result<Vec<State>, String> {
+    pub fn finish(&self) -> Result<Vec<State>, String> {
         let recording = std::mem::take(&mut *lock(&self.recording));
         recording.error.map_or(Ok(recording.states), Err)
     }

@@ -2,12 +2,8 @@
 //!
 //! The run is replayed twice: with a source that records every access, and then from the archive.
 
-mod archive;
-mod manifest;
-
-pub use archive::read;
-
-use crate::run::system::Executables;
+use crate::commands::archive;
+use crate::commands::system::Executables;
 use crate::spec::container::Images;
 use gamekeeper_linux::source::{Index, Metadata, Source};
 use gamekeeper_reports::cli::print;

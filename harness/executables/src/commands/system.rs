@@ -1,102 +1,52 @@
 //! The executables of a system file as a system under test for the runner.
 
-use crate::commands::cli::{self, Inspection};
-use crate::run::attempts::{self, Attempt};
-use crate::run::conductor::{
-    Conductor, NOT_SIMULATED, Observation, RECOVERY, Recording, SERVER_UNHEALTHY, excuse_limits,
-    properties,
-};
+use crate::commands::archive;
+use crate::run::conductor::properties;
 use crate::run::history::JsonHistory;
+use crate::run::observation::{Observation, Recording};
 use crate::run::plan::{self, schedule};
 use crate::run::platform;
-use crate::run::setup::{Prepared, Setups};
-use crate::run::sites::{Occurrence, SiteFault};
+use crate::run::scenario::{Settings, allow_overtime, params};
+use crate::run::setup::Setups;
+use crate::run::simulation::Simulation;
+use crate::run::sites::Occurrence;
 use crate::spec::compose::{self, Project, Translation};
 use crate::spec::container::Images;
-use crate::spec::faults::{self, Theme};
+use crate::spec::faults;
 use crate::spec::file;
 use crate::spec::system::SystemSpec;
-use gamekeeper_linux::fs::DiskModel;
-use gamekeeper_linux::schedule::Schedule;
 use gamekeeper_linux::source::Source;
 use gamekeeper_reports::rundir::archive::is_archive;
 use gamekeeper_reports::rundir::{Cluster, MachineNames, SystemFile, Verdict};
 use gamekeeper_reports::system::Interpreter;
-use gamekeeper_runner::plan::{CrashPoint, Fault, FaultKind, PlannedFault, StallPlace, Target};
-use gamekeeper_runner::scenario::{MS_MAX, Problems, Scenario, ScenarioFile, quoted};
+use gamekeeper_runner::plan::{Fault, FaultKind, PlannedFault, StallPlace, Target};
+use gamekeeper_runner::scenario::{Problems, Scenario, ScenarioFile, quoted};
 use gamekeeper_runner::shrink::Shrinker;
 use gamekeeper_runner::{CoverageGoals, Keep, Run, System, SystemParams};
-use gamekeeper_tracee::{CountingLoop, Cpu, Limits, Tracer};
+use gamekeeper_tracee::{Cpu, Limits, Tracer};
+use gamekeeper_world as world;
 use gamekeeper_world::random::fork;
-use gamekeeper_world::{self as world, World};
-use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
-use std::fmt;
 use std::path::{Path, PathBuf};
 use std::sync::mpsc;
 use syscalls::Sysno;
 
-/// The timeouts that the generated faults assume. They are typical of replicated systems.
-const STEP_DOWN_MS: u64 = 2_000;
-const ELECTION_TIMEOUT_MS: u64 = 1_000;
+pub(crate) const NAME: &str = "sim-exec";
 /// Most seeds have a large timer slack, because it makes runs cheaper.
 const TIMER_SLACKS_US: [u32; 8] = [0, 4_000, 10_000, 10_000, 20_000, 20_000, 20_000, 20_000];
 
-/// The part of a scenario that is specific to executables.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct Settings {
-    pub disk_model: DiskModel,
-    /// The maximum time by which a sleep or a timeout of a system call is late.
-    #[serde(default)]
-    pub timer_slack_us: u32,
-    /// Has no effect if the scenario has a plan.
-    #[serde(default)]
-    pub theme: Theme,
-    /// The value of each key in the system file's `[settings]`.
-    #[serde(
-        default,
-        rename = "settings",
-        skip_serializing_if = "BTreeMap::is_empty"
-    )]
-    pub values: BTreeMap<String, serde_json::Value>,
-    /// Faults at exact calls, instead of a plan.
-    #[serde(default)]
-    pub site_faults: Vec<SiteFault>,
-    /// For how long after the fault phase these faults may last, because each waits for a recovery.
-    #[serde(default)]
-    pub overtime_ms: u32,
-    /// Set if the system file has a `[test]`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub schedule: Option<Schedule>,
+/// What a replay of executables shows in addition to the outcome.
+#[derive(Clone, PartialEq, Eq, Debug, Default, clap::Args)]
+pub struct Inspection {
+    /// Print the system calls on this machine, such as s1 or its name, or of one process: s1:1000.
+    /// `*` selects all machines. `crc` is a checksum of what a call has written to the process.
+    #[arg(long, value_name = "HOST[:PID]")]
+    pub strace: Option<String>,
+    /// Print the contents of the messages between this machine and others.
+    #[arg(long, value_name = "HOST")]
+    pub messages: Option<String>,
 }
 
-impl Settings {
-    fn assignments(&self) -> impl Iterator<Item = String> {
-        self.values
-            .iter()
-            .map(|(name, value)| format!("{name} = {value}"))
-    }
-}
-
-impl fmt::Display for Settings {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        if let Some(schedule) = &self.schedule {
-            return writeln!(f, "schedule   {schedule}");
-        }
-        if self.site_faults.is_empty() {
-            writeln!(f, "theme      {}", self.theme)?;
-        }
-        for fault in &self.site_faults {
-            writeln!(f, "site fault {fault}")?;
-        }
-        writeln!(f, "timeouts   up to {} µs late", self.timer_slack_us)?;
-        for assignment in self.assignments() {
-            writeln!(f, "setting    {assignment}")?;
-        }
-        writeln!(f, "disk model {}", self.disk_model)
-    }
-}
-
+/// A system, and where it was read from.
 pub struct Executables {
     pub(crate) config: SystemSpec,
     /// Set if the system is a Compose project.
@@ -122,7 +72,7 @@ impl Executables {
         if !is_archive(path) {
             return Executables::new(file::read(Source::Host, path, Images::new())?);
         }
-        let packed = crate::commands::pack::read(path)?;
+        let packed = archive::read(path)?;
         let at_path = |error: String| format!("{}: {error}", path.display());
         let opened = match Project::read(path)? {
             Some(project) => {
@@ -182,101 +132,29 @@ impl Executables {
         })
     }
 
-    fn simulate(
-        &self,
-        scenario: &Scenario<Settings>,
-        keep: Keep,
-        observation: Observation,
-        loops: &[CountingLoop],
-        prepared: &Prepared,
-    ) -> Result<Attempt, String> {
-        let tracer = attempts::create_tracer(&self.config, loops)?;
-        let ran = world::run_here(scenario.world((1, u16::MAX), keep), async |world: World| {
-            Conductor::new(&self.config, scenario, world, tracer.clone(), observation)
-                .with_setups(prepared)
-                .run()
-                .await
-        });
-        let mut run = Run::new(scenario.seed);
-        match ran {
-            Ok(finished) => {
-                run = finished.run;
-                let verdict = &mut run.outcome.verdict;
-                if *verdict == Verdict::Valid {
-                    *verdict = finished.history.check(&self.config);
-                } else if yields_to_history(verdict)
-                    && let violation @ Verdict::Invalid { .. } =
-                        finished.history.check(&self.config)
-                {
-                    *verdict = violation;
-                }
-                if keep == Keep::Everything {
-                    run.history = finished.history.to_json_lines();
-                }
-                if let Err(why) = finished.inputs.check_available() {
-                    run.outcome.verdict = Verdict::Unknown { why };
-                }
-                run.inputs = finished.inputs.finish();
-            }
-            Err(panic) => {
-                let why = format!(
-                    "the simulator has panicked at {}: {}",
-                    panic.location, panic.message
-                );
-                run.outcome.verdict = Verdict::Unknown { why };
-            }
-        }
-        self.describe(scenario, &mut run);
-        Ok(Attempt::new(run, &tracer, loops))
-    }
-
-    /// Adds what the system file says about a run to its outcome.
-    fn describe(&self, scenario: &Scenario<Settings>, run: &mut Run) {
-        run.outcome.known = self.config.known_finding(&run.outcome);
-        run.outcome.names = self.machine_names();
-        run.outcome.system = Some(SystemFile {
-            path: self.file.display().to_string(),
-            disk_model: scenario.settings.disk_model.to_string(),
-            settings: scenario.settings.assignments().collect(),
-            host: platform::HOST.clone(),
-        });
-    }
-
+    /// Runs a scenario with [`Simulation::run`], and records where its system is.
     pub(crate) fn simulate_on_new_thread(
         &self,
         scenario: &Scenario<Settings>,
         keep: Keep,
         observation: Observation,
     ) -> Result<Run, String> {
-        let mut setup = Run::new(scenario.seed);
-        let printed_calls = observation.printed_calls.as_ref();
-        let prepared =
-            match self
-                .setups
-                .prepare(&self.config, scenario, printed_calls, &mut setup.outcome)
-            {
-                Ok(prepared) => prepared,
-                Err(why) => {
-                    setup.outcome.verdict = Verdict::Unknown { why };
-                    self.describe(scenario, &mut setup);
-                    return Ok(setup);
-                }
-            };
-        let mut run = attempts::run(&self.config, observation, |observation, loops| {
-            let run = world::on_new_thread(scenario.seed, || {
-                self.simulate(scenario, keep, observation, loops, &prepared)
-            });
-            run.unwrap_or_else(|| Err("the simulator has panicked".into()))
-        })?;
-        run.outcome.add_cpu_time(&setup.outcome);
-        if self.config.is_test {
-            excuse_limits(&mut run.outcome.verdict);
-        }
+        let simulation = Simulation {
+            config: &self.config,
+            setups: &self.setups,
+        };
+        let mut run = simulation.run(scenario, keep, observation)?;
+        run.outcome.system = Some(SystemFile {
+            path: self.file.display().to_string(),
+            disk_model: scenario.settings.disk_model.to_string(),
+            settings: scenario.settings.assignments().collect(),
+            host: platform::HOST.clone(),
+        });
         Ok(run)
     }
 
     /// Runs a scenario, and returns the places of its stalls in order.
-    pub(crate) fn stalled_places(&self, scenario: &Scenario<Settings>) -> Vec<StallPlace> {
+    fn stalled_places(&self, scenario: &Scenario<Settings>) -> Vec<StallPlace> {
         let (sender, places) = mpsc::channel();
         let observation = Observation {
             stalled_places: Some(sender),
@@ -343,16 +221,6 @@ impl Executables {
                 }
             }
         }
-    }
-}
-
-/// Returns whether a violation in the history replaces this verdict. A lost write matters more than
-/// the outage or the unsupported call that follows it.
-fn yields_to_history(verdict: &Verdict) -> bool {
-    match verdict {
-        Verdict::Invalid { property, .. } => property == RECOVERY || property == SERVER_UNHEALTHY,
-        Verdict::Unknown { why } => why.starts_with(NOT_SIMULATED),
-        Verdict::Valid | Verdict::Vacuous { .. } => false,
     }
 }
 
@@ -507,7 +375,7 @@ impl System for Executables {
                 }
             });
         }
-        plan::shrink_stalls(self, shrinker);
+        plan::shrink_stalls(shrinker, |scenario| self.stalled_places(scenario));
         schedule::shrink(shrinker);
     }
 
@@ -516,7 +384,7 @@ impl System for Executables {
     }
 
     fn name(&self) -> String {
-        cli::NAME.into()
+        NAME.into()
     }
 
     fn command(&self) -> String {
@@ -609,34 +477,5 @@ impl System for Executables {
 
     fn interpreter(&self) -> &dyn Interpreter {
         &JsonHistory
-    }
-}
-
-/// Leaves time for two slow recoveries between site faults.
-pub fn allow_overtime(scenario: &mut Scenario<Settings>) {
-    const RESTART_MS: u64 = 10_000;
-    let recovery_ms = scenario.phases.recovery_ms.min(MS_MAX);
-    scenario.settings.overtime_ms = 2 * (RESTART_MS + recovery_ms) as u32;
-}
-
-/// The time from the start of the warm-up after which there is no fault.
-pub fn faults_end_ms(scenario: &Scenario<Settings>) -> u64 {
-    scenario.phases.warmup_ms + scenario.phases.faults_ms + u64::from(scenario.settings.overtime_ms)
-}
-
-pub fn params(scenario: &Scenario<Settings>) -> SystemParams {
-    SystemParams {
-        tolerated: scenario.cluster.tolerated(),
-        restart_ms: fork(scenario.seed, "restart").log_range(20, 1_500),
-        step_down_ms: STEP_DOWN_MS,
-        election_timeout_ms: ELECTION_TIMEOUT_MS,
-        loses_power_often: true,
-        crash_points: &[
-            CrashPoint::AfterUnsyncedMessage,
-            CrashPoint::AmongDiskOperations,
-            CrashPoint::DuringSync,
-            CrashPoint::RareDiskOperations,
-            CrashPoint::DuringStall,
-        ],
     }
 }

@@ -1,0 +1,102 @@
+//! What a scenario for executables has in addition to the parts that every simulator shares.
+
+use crate::run::sites::SiteFault;
+use crate::spec::faults::Theme;
+use gamekeeper_linux::fs::DiskModel;
+use gamekeeper_linux::schedule::Schedule;
+use gamekeeper_runner::SystemParams;
+use gamekeeper_runner::plan::CrashPoint;
+use gamekeeper_runner::scenario::{MS_MAX, Scenario};
+use gamekeeper_world::random::fork;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use std::fmt;
+
+/// The timeouts that the generated faults assume. They are typical of replicated systems.
+const STEP_DOWN_MS: u64 = 2_000;
+const ELECTION_TIMEOUT_MS: u64 = 1_000;
+
+/// The part of a scenario that is specific to executables.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Settings {
+    pub disk_model: DiskModel,
+    /// The maximum time by which a sleep or a timeout of a system call is late.
+    #[serde(default)]
+    pub timer_slack_us: u32,
+    /// Has no effect if the scenario has a plan.
+    #[serde(default)]
+    pub theme: Theme,
+    /// The value of each key in the system file's `[settings]`.
+    #[serde(
+        default,
+        rename = "settings",
+        skip_serializing_if = "BTreeMap::is_empty"
+    )]
+    pub values: BTreeMap<String, serde_json::Value>,
+    /// Faults at exact calls, instead of a plan.
+    #[serde(default)]
+    pub site_faults: Vec<SiteFault>,
+    /// For how long after the fault phase these faults may last, because each waits for a recovery.
+    #[serde(default)]
+    pub overtime_ms: u32,
+    /// Set if the system file has a `[test]`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub schedule: Option<Schedule>,
+}
+
+impl Settings {
+    /// The chosen settings, each as `name = value`.
+    pub fn assignments(&self) -> impl Iterator<Item = String> {
+        self.values
+            .iter()
+            .map(|(name, value)| format!("{name} = {value}"))
+    }
+}
+
+impl fmt::Display for Settings {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if let Some(schedule) = &self.schedule {
+            return writeln!(f, "schedule   {schedule}");
+        }
+        if self.site_faults.is_empty() {
+            writeln!(f, "theme      {}", self.theme)?;
+        }
+        for fault in &self.site_faults {
+            writeln!(f, "site fault {fault}")?;
+        }
+        writeln!(f, "timeouts   up to {} µs late", self.timer_slack_us)?;
+        for assignment in self.assignments() {
+            writeln!(f, "setting    {assignment}")?;
+        }
+        writeln!(f, "disk model {}", self.disk_model)
+    }
+}
+
+/// Leaves time for two slow recoveries between site faults.
+pub fn allow_overtime(scenario: &mut Scenario<Settings>) {
+    const RESTART_MS: u64 = 10_000;
+    let recovery_ms = scenario.phases.recovery_ms.min(MS_MAX);
+    scenario.settings.overtime_ms = 2 * (RESTART_MS + recovery_ms) as u32;
+}
+
+/// The time from the start of the warm-up after which there is no fault.
+pub fn faults_end_ms(scenario: &Scenario<Settings>) -> u64 {
+    scenario.phases.warmup_ms + scenario.phases.faults_ms + u64::from(scenario.settings.overtime_ms)
+}
+
+pub fn params(scenario: &Scenario<Settings>) -> SystemParams {
+    SystemParams {
+        tolerated: scenario.cluster.tolerated(),
+        restart_ms: fork(scenario.seed, "restart").log_range(20, 1_500),
+        step_down_ms: STEP_DOWN_MS,
+        election_timeout_ms: ELECTION_TIMEOUT_MS,
+        loses_power_often: true,
+        crash_points: &[
+            CrashPoint::AfterUnsyncedMessage,
+            CrashPoint::AmongDiskOperations,
+            CrashPoint::DuringSync,
+            CrashPoint::RareDiskOperations,
+            CrashPoint::DuringStall,
+        ],
+    }
+}

@@ -1,0 +1,122 @@
+//! The entry to this layer: turns a scenario into a run, with its set-ups and its attempts.
+
+use crate::run::attempts::{self, Attempt};
+use crate::run::conductor::{Conductor, NOT_SIMULATED, RECOVERY, SERVER_UNHEALTHY, excuse_limits};
+use crate::run::observation::Observation;
+use crate::run::scenario::Settings;
+use crate::run::setup::{Prepared, Setups};
+use crate::spec::system::SystemSpec;
+use gamekeeper_reports::rundir::Verdict;
+use gamekeeper_runner::scenario::Scenario;
+use gamekeeper_runner::{Keep, Run};
+use gamekeeper_tracee::CountingLoop;
+use gamekeeper_world::{self as world, World};
+
+/// Simulates the scenarios of one system.
+pub struct Simulation<'a> {
+    pub config: &'a SystemSpec,
+    pub setups: &'a Setups,
+}
+
+impl Simulation<'_> {
+    /// Runs a scenario on a new thread.
+    ///
+    /// # Errors
+    ///
+    /// If the tracer cannot be created, or the simulator panics outside the run.
+    pub fn run(
+        &self,
+        scenario: &Scenario<Settings>,
+        keep: Keep,
+        observation: Observation,
+    ) -> Result<Run, String> {
+        let mut setup = Run::new(scenario.seed);
+        let printed_calls = observation.printed_calls.as_ref();
+        let prepared =
+            match self
+                .setups
+                .prepare(self.config, scenario, printed_calls, &mut setup.outcome)
+            {
+                Ok(prepared) => prepared,
+                Err(why) => {
+                    setup.outcome.verdict = Verdict::Unknown { why };
+                    self.describe(&mut setup);
+                    return Ok(setup);
+                }
+            };
+        let mut run = attempts::run(self.config, observation, |observation, loops| {
+            let run = world::on_new_thread(scenario.seed, || {
+                self.attempt(scenario, keep, observation, loops, &prepared)
+            });
+            run.unwrap_or_else(|| Err("the simulator has panicked".into()))
+        })?;
+        run.outcome.add_cpu_time(&setup.outcome);
+        if self.config.is_test {
+            excuse_limits(&mut run.outcome.verdict);
+        }
+        Ok(run)
+    }
+
+    fn attempt(
+        &self,
+        scenario: &Scenario<Settings>,
+        keep: Keep,
+        observation: Observation,
+        loops: &[CountingLoop],
+        prepared: &Prepared,
+    ) -> Result<Attempt, String> {
+        let tracer = attempts::create_tracer(self.config, loops)?;
+        let ran = world::run_here(scenario.world((1, u16::MAX), keep), async |world: World| {
+            Conductor::new(self.config, scenario, world, tracer.clone(), observation)
+                .with_setups(prepared)
+                .run()
+                .await
+        });
+        let mut run = Run::new(scenario.seed);
+        match ran {
+            Ok(finished) => {
+                run = finished.run;
+                let verdict = &mut run.outcome.verdict;
+                if *verdict == Verdict::Valid {
+                    *verdict = finished.history.check(self.config);
+                } else if yields_to_history(verdict)
+                    && let violation @ Verdict::Invalid { .. } = finished.history.check(self.config)
+                {
+                    *verdict = violation;
+                }
+                if keep == Keep::Everything {
+                    run.history = finished.history.to_json_lines();
+                }
+                if let Err(why) = finished.inputs.check_available() {
+                    run.outcome.verdict = Verdict::Unknown { why };
+                }
+                run.inputs = finished.inputs.finish();
+            }
+            Err(panic) => {
+                let why = format!(
+                    "the simulator has panicked at {}: {}",
+                    panic.location, panic.message
+                );
+                run.outcome.verdict = Verdict::Unknown { why };
+            }
+        }
+        self.describe(&mut run);
+        Ok(Attempt::new(run, &tracer, loops))
+    }
+
+    /// Adds what the system says about a run to its outcome.
+    fn describe(&self, run: &mut Run) {
+        run.outcome.known = self.config.known_finding(&run.outcome);
+        run.outcome.names = self.config.names.clone();
+    }
+}
+
+/// Returns whether a violation in the history replaces this verdict. A lost write matters more than
+/// the outage or the unsupported call that follows it.
+fn yields_to_history(verdict: &Verdict) -> bool {
+    match verdict {
+        Verdict::Invalid { property, .. } => property == RECOVERY || property == SERVER_UNHEALTHY,
+        Verdict::Unknown { why } => why.starts_with(NOT_SIMULATED),
+        Verdict::Valid | Verdict::Vacuous { .. } => false,
+    }
+}
