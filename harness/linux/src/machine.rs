@@ -67,8 +67,6 @@ pub struct Machine {
     pub name: String,
     pub ip: Ipv4Addr,
     pub host: HostId,
-    /// Whether the `setup` command has completed on this disk.
-    pub is_set_up: Cell<bool>,
     label: String,
     pub(crate) shared: Rc<Shared>,
     pub(crate) image: Box<dyn BootImage>,
@@ -123,7 +121,6 @@ impl Machine {
             name: name.into(),
             ip,
             host,
-            is_set_up: Cell::new(false),
             label: label.into(),
             shared: shared.clone(),
             image: Box::new(image),
@@ -265,7 +262,6 @@ impl Machine {
 
     /// Gives a stopped machine an empty disk.
     pub fn replace_disk(&self) {
-        self.is_set_up.set(false);
         self.power_off();
         self.disk
             .replace(Rc::new(Disk::new(self.shared.options.disk_model)));

@@ -32,7 +32,7 @@ impl ExecArgs {
         let recorded = rundir::read(system, dir)?;
         let (result, results) = mpsc::channel();
         let visit = Visit {
-            host: system.config.find_host(&self.machine)?,
+            host: system.spec.find_host(&self.machine)?,
             at_ns: self.at,
             command: Command::Exec(self.command.clone()),
             is_live: self.live,

@@ -47,9 +47,9 @@ impl PackArgs {
             .tempfile_in(to.parent().unwrap_or(&to));
         let file = file.map_err(at_destination)?;
         let index = self.record(system)?;
-        let config = &system.config;
+        let spec = &system.spec;
         let run = RunDir::open(&self.run)?;
-        archive::write(file.as_file(), &run, config, &index).map_err(at_destination)?;
+        archive::write(file.as_file(), &run, spec, &index).map_err(at_destination)?;
         replay(&Executables::open(file.path())?, file.path()).map_err(|why| {
             format!("{}: the archive fails its verification, because {why}; if no input has just changed, report this as a bug of sim-exec", self.run.display())
         })?;
@@ -62,7 +62,7 @@ impl PackArgs {
         }
         print(&summarize(
             &index,
-            &config.images,
+            &spec.images,
             &quoted(&to.to_string_lossy()),
             bytes,
         ))
@@ -94,12 +94,12 @@ impl PackArgs {
             )
         };
         for (name, hash) in rundir::recorded_inputs(&self.run) {
-            if system.config.inputs.current_hash(&name) != hash {
+            if system.spec.inputs.current_hash(&name) != hash {
                 return Err(reject(format!("{name} has changed since the run")));
             }
         }
         let index = Arc::new(Mutex::default());
-        let source = Source::Recording(Box::new(system.config.source().clone()), index.clone());
+        let source = Source::Recording(Box::new(system.spec.source().clone()), index.clone());
         for path in &self.include {
             let included = std::path::absolute(path).and_then(|path| source.canonicalize(&path));
             included

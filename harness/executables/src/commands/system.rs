@@ -1,11 +1,11 @@
 //! The executables of a system file as a system under test for the runner.
 
 use crate::commands::archive;
-use crate::run::conductor::properties;
 use crate::run::history::JsonHistory;
 use crate::run::observation::{Observation, Recording};
 use crate::run::plan::{self, schedule};
 use crate::run::platform;
+use crate::run::properties::properties;
 use crate::run::scenario::{Settings, allow_overtime, params};
 use crate::run::setup::Setups;
 use crate::run::simulation::Simulation;
@@ -48,7 +48,7 @@ pub struct Inspection {
 
 /// A system, and where it was read from.
 pub struct Executables {
-    pub(crate) config: SystemSpec,
+    pub(crate) spec: SystemSpec,
     /// Set if the system is a Compose project.
     pub(crate) compose: Option<Translation>,
     setups: Setups,
@@ -97,24 +97,24 @@ impl Executables {
     }
 
     fn translate(source: Source, project: Project, images: Images) -> Result<Executables, String> {
-        let (config, translation) = compose::translate(source, project, images)?;
+        let (spec, translation) = compose::translate(source, project, images)?;
         Ok(Executables {
             compose: Some(translation),
-            ..Executables::new(config)?
+            ..Executables::new(spec)?
         })
     }
 
     /// Opens the same system with the files of another source.
     pub(crate) fn reopen_in(&self, source: Source) -> Result<Executables, String> {
-        let images = self.config.images.clone();
+        let images = self.spec.images.clone();
         match &self.compose {
             Some(compose) => Executables::translate(source, compose.project.clone(), images),
-            None => Executables::new(file::read(source, &self.config.path, images)?),
+            None => Executables::new(file::read(source, &self.spec.path, images)?),
         }
     }
 
-    fn new(config: SystemSpec) -> Result<Executables, String> {
-        platform::check_cpu(config.cpu, Cpu::Host)?;
+    fn new(spec: SystemSpec) -> Result<Executables, String> {
+        platform::check_cpu(spec.cpu, Cpu::Host)?;
         gamekeeper_tracee::raise_limits()?;
         // Run the check on a new thread, because a tracer pins its thread to one CPU.
         world::on_new_thread(0, check_tracing).unwrap_or(Ok(())).map_err(|reason| {
@@ -124,8 +124,8 @@ impl Executables {
             )
         })?;
         Ok(Executables {
-            file: config.path.clone(),
-            config,
+            file: spec.path.clone(),
+            spec,
             compose: None,
             setups: Setups::default(),
             is_recorded: false,
@@ -140,7 +140,7 @@ impl Executables {
         observation: Observation,
     ) -> Result<Run, String> {
         let simulation = Simulation {
-            config: &self.config,
+            spec: &self.spec,
             setups: &self.setups,
         };
         let mut run = simulation.run(scenario, keep, observation)?;
@@ -197,7 +197,7 @@ impl Executables {
                 "a scenario cannot also have a `plan`; remove one of them",
             );
         }
-        let targets = self.config.fault_targets();
+        let targets = self.spec.fault_targets();
         for (index, fault) in faults.iter().enumerate() {
             if let Err(what) = fault.check(&targets) {
                 problems.add(format!("site_faults[{index}]"), what);
@@ -207,13 +207,13 @@ impl Executables {
 
     /// Reports the faults that name an exempt server. An operator action may name one.
     fn check_exemptions(&self, plan: &[PlannedFault], problems: &mut Problems) {
-        let targets = self.config.fault_targets();
+        let targets = self.spec.fault_targets();
         for id in (1..=self.smallest_cluster().voters).filter(|id| !targets.contains(id)) {
             for (index, PlannedFault { fault, .. }) in plan.iter().enumerate() {
                 if fault.kind() != FaultKind::Action
                     && fault.targets().contains(&Target::Server(id))
                 {
-                    let name = self.config.names.describe_server(id);
+                    let name = self.spec.names.describe_server(id);
                     let what = format!(
                         "{name} has `faults = false` in the system file; choose another server"
                     );
@@ -244,7 +244,7 @@ impl System for Executables {
     type Inspection = Inspection;
 
     fn sample(&self, seed: u64) -> Scenario<Settings> {
-        let values = self.config.settings.iter().map(|(name, values)| {
+        let values = self.spec.settings.iter().map(|(name, values)| {
             let index = fork(seed, &format!("setting {name}")).below(values.len() as u64);
             (name.clone(), values[index as usize].clone())
         });
@@ -253,12 +253,12 @@ impl System for Executables {
             site_faults: Vec::new(),
             overtime_ms: 0,
             schedule: None,
-            disk_model: self.config.disk_model,
+            disk_model: self.spec.disk_model,
             timer_slack_us: fork(seed, "timer slack").pick(&TIMER_SLACKS_US),
-            theme: self.config.theme_of(seed),
+            theme: self.spec.theme_of(seed),
         };
         let mut scenario = Scenario::sample(seed, self.smallest_cluster(), settings);
-        if self.config.is_test {
+        if self.spec.is_test {
             // Only the schedule depends on the seed.
             scenario = Scenario::sample(0, scenario.cluster, scenario.settings);
             scenario.seed = seed;
@@ -268,7 +268,7 @@ impl System for Executables {
             scenario.settings.schedule = Some(schedule::sample(seed));
         }
         let phases = &mut scenario.phases;
-        let wanted = self.config.phases;
+        let wanted = self.spec.phases;
         phases.warmup_ms = wanted.warmup_ms;
         phases.faults_ms = wanted.faults_ms;
         phases.recovery_ms = wanted.recovery_ms;
@@ -283,12 +283,12 @@ impl System for Executables {
             allow_overtime(scenario);
         }
         if is_generated && !has_site_faults {
-            plan::adjust_phases(scenario, &self.config);
+            plan::adjust_phases(scenario, &self.spec);
         }
     }
 
     fn smallest_cluster(&self) -> Cluster {
-        Cluster::without_roles(self.config.servers().count() as u16)
+        Cluster::without_roles(self.spec.servers().count() as u16)
     }
 
     fn check(&self, scenario: &Scenario<Settings>, cluster: Cluster, problems: &mut Problems) {
@@ -298,10 +298,10 @@ impl System for Executables {
                 format!("the system file has {}", self.smallest_cluster().describe()),
             );
         }
-        if !self.config.suits(scenario.settings.theme) {
+        if !self.spec.suits(scenario.settings.theme) {
             problems.add("theme", "the system file excludes the faults of this theme");
         }
-        match (&scenario.settings.schedule, self.config.is_test) {
+        match (&scenario.settings.schedule, self.spec.is_test) {
             (Some(_), true) if self.count_faults(scenario) > 0 => {
                 problems.add("plan", "a [test] has no faults; remove them")
             }
@@ -321,7 +321,7 @@ impl System for Executables {
             {
                 let key = format!("plan[{index}].fault");
                 match self
-                    .config
+                    .spec
                     .action(name)
                     .map(|it| it.step_count(cluster.voters))
                 {
@@ -346,8 +346,7 @@ impl System for Executables {
     }
 
     fn supports(&self, kind: FaultKind) -> bool {
-        faults::is_supported(kind)
-            && !(kind == FaultKind::ReplaceDisk && self.config.has_shared_disk)
+        faults::is_supported(kind) && !(kind == FaultKind::ReplaceDisk && self.spec.has_shared_disk)
     }
 
     fn params(&self, scenario: &Scenario<Settings>) -> SystemParams {
@@ -355,7 +354,7 @@ impl System for Executables {
     }
 
     fn plan(&self, scenario: &Scenario<Settings>) -> Vec<PlannedFault> {
-        plan::generate(scenario, &self.config)
+        plan::generate(scenario, &self.spec)
     }
 
     fn shrink(&self, shrinker: &mut Shrinker<'_, Self>) {
@@ -365,7 +364,7 @@ impl System for Executables {
                 shrinker.try_with(|it| it.settings.site_faults[index].hold_ms = 0);
             }
         }
-        for (name, values) in &self.config.settings {
+        for (name, values) in &self.spec.settings {
             shrinker.try_with(|it| _ = it.settings.values.insert(name.clone(), values[0].clone()));
         }
         for index in 0..shrinker.best().plan.len() {
@@ -395,7 +394,7 @@ impl System for Executables {
             .compose
             .as_ref()
             .map(|it| &it.project)
-            .filter(|_| self.file == self.config.path);
+            .filter(|_| self.file == self.spec.path);
         for file in project.map_or(vec![self.file.as_path()], Project::paths) {
             let file = file.strip_prefix(&here).unwrap_or(file);
             command += &format!(" --system {}", quoted(&file.to_string_lossy()));
@@ -419,7 +418,7 @@ impl System for Executables {
     }
 
     fn hash_input(&self, name: &str) -> Option<String> {
-        Some(self.config.inputs.current_hash(name))
+        Some(self.spec.inputs.current_hash(name))
     }
 
     fn is_hermetic(&self) -> bool {
@@ -427,7 +426,7 @@ impl System for Executables {
     }
 
     fn machine_names(&self) -> MachineNames {
-        self.config.names.clone()
+        self.spec.names.clone()
     }
 
     fn check_file(&self, file: &ScenarioFile) -> Result<(), String> {
@@ -458,19 +457,19 @@ impl System for Executables {
             ..Observation::default()
         };
         if let Some(host) = &inspection.messages {
-            observation.printed_messages = Some(self.config.find_host(host)?);
+            observation.printed_messages = Some(self.spec.find_host(host)?);
         }
         if let Some(filter) = &mut observation.printed_calls
             && let Some(host) = &mut filter.host
         {
-            *host = self.config.find_host(host)?;
+            *host = self.spec.find_host(host)?;
         }
         self.simulate_on_new_thread(scenario, Keep::Everything, observation)
     }
 
     fn coverage_goals(&self) -> CoverageGoals {
         CoverageGoals {
-            properties: properties(&self.config),
+            properties: properties(&self.spec),
             ..CoverageGoals::default()
         }
     }

@@ -14,8 +14,9 @@ struct Line {
     antithesis_assert: Assertion,
 }
 
+/// The declaration or one evaluation of an assertion.
 #[derive(Deserialize)]
-struct Assertion {
+pub struct Assertion {
     assert_type: AssertType,
     message: String,
     #[serde(default)]
@@ -30,6 +31,22 @@ struct Assertion {
     location: Value,
     #[serde(default)]
     details: Value,
+}
+
+impl Assertion {
+    /// Returns `None` if the line is not an assertion, and a verdict if it is a malformed one.
+    pub fn parse(line: &str) -> Option<Result<Assertion, Verdict>> {
+        if !line.contains("\"antithesis_assert\"") {
+            return None;
+        }
+        Some(match serde_json::from_str::<Line>(line) {
+            Ok(line) => Ok(line.antithesis_assert),
+            Err(error) => Err(Verdict::invalid(
+                "malformed assertion",
+                vec![error.to_string().into(), shortened(line).into()],
+            )),
+        })
+    }
 }
 
 #[derive(Clone, Copy, Deserialize)]
@@ -56,25 +73,12 @@ pub fn is_setup_complete(line: &str) -> bool {
 pub struct Assertions(BTreeMap<String, AssertionCounts>);
 
 impl Assertions {
-    /// Records a line. Returns `Ok(false)` if the line is not an assertion. If the assertion fails,
-    /// returns the verdict as an error. `origin` is the first record of that verdict.
+    /// Counts an assertion. If it fails, returns the verdict, whose first record is `origin`.
     pub fn record(
         &mut self,
-        line: &str,
+        assertion: Assertion,
         origin: impl FnOnce() -> Evidence,
-    ) -> Result<bool, Verdict> {
-        if !line.contains("\"antithesis_assert\"") {
-            return Ok(false);
-        }
-        let assertion = match serde_json::from_str::<Line>(line) {
-            Ok(line) => line.antithesis_assert,
-            Err(error) => {
-                return Err(Verdict::invalid(
-                    "malformed assertion",
-                    vec![error.to_string().into(), shortened(line).into()],
-                ));
-            }
-        };
+    ) -> Result<(), Verdict> {
         let Assertion {
             assert_type,
             message,
@@ -117,7 +121,7 @@ impl Assertions {
             let symptom = Symptom::Assertion { text: message };
             return Err(Verdict::with_symptom(property, symptom, records));
         }
-        Ok(true)
+        Ok(())
     }
 
     /// Lists an assertion in the outcome even if it is never evaluated, and returns its counts.

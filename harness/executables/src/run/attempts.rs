@@ -50,22 +50,22 @@ impl Attempt {
 }
 
 /// Creates the tracer of an attempt, in which `loops` and the declared loops yield.
-pub fn create_tracer(config: &SystemSpec, loops: &[CountingLoop]) -> Result<Rc<Tracer>, String> {
+pub fn create_tracer(spec: &SystemSpec, loops: &[CountingLoop]) -> Result<Rc<Tracer>, String> {
     let tracer = Tracer::new(Limits {
-        compute: Duration::from_secs(config.compute_limit_s.into()),
-        memory_bytes: u64::from(config.memory_limit_mb) << 20,
+        compute: Duration::from_secs(spec.compute_limit_s.into()),
+        memory_bytes: u64::from(spec.memory_limit_mb) << 20,
     });
     let tracer = tracer.map_err(|errno| format!("cannot create a tracer: {errno}"))?;
-    tracer.set_profile(config.cpu);
+    tracer.set_profile(spec.cpu);
     tracer.yield_in(loops);
-    tracer.declare_loops(&config.polling_loops);
+    tracer.declare_loops(&spec.polling_loops);
     Ok(tracer)
 }
 
 /// Calls `attempt` with a growing list of loops that yield. If a loop does not end although it
 /// yields, the result is the run that has reported it as endless.
 pub fn run(
-    config: &SystemSpec,
+    spec: &SystemSpec,
     mut observation: Observation,
     attempt: impl Fn(Observation, &[CountingLoop]) -> Result<Attempt, String>,
 ) -> Result<Run, String> {
@@ -124,12 +124,12 @@ pub fn run(
     if let Some(known) = known_loops {
         known.get_or_init(|| loops);
     }
-    advise(config, &discovered, &accepted.stale);
+    advise(spec, &discovered, &accepted.stale);
     Ok(accepted.run)
 }
 
 /// Prints how to update `polling_loops`. A sweep prints each piece of advice once.
-fn advise(config: &SystemSpec, discovered: &[DeclaredLoop], stale: &[DeclaredLoop]) {
+fn advise(spec: &SystemSpec, discovered: &[DeclaredLoop], stale: &[DeclaredLoop]) {
     static STALE: Mutex<BTreeSet<DeclaredLoop>> = Mutex::new(BTreeSet::new());
     static DISCOVERED: Mutex<BTreeSet<DeclaredLoop>> = Mutex::new(BTreeSet::new());
     for name in stale {
@@ -139,7 +139,7 @@ fn advise(config: &SystemSpec, discovered: &[DeclaredLoop], stale: &[DeclaredLoo
             ));
         }
     }
-    let declared = &config.polling_loops;
+    let declared = &spec.polling_loops;
     let mut undeclared = lock(&DISCOVERED);
     let before = undeclared.len();
     undeclared.extend(
@@ -154,7 +154,7 @@ fn advise(config: &SystemSpec, discovered: &[DeclaredLoop], stale: &[DeclaredLoo
         print_error(&format!(
             "note: discovering a polling loop takes {} s of CPU time in each run; to avoid that, put \
              this line at the top of the system file:",
-            config.compute_limit_s
+            spec.compute_limit_s
         ));
         print_error(&format!("polling_loops = {}", toml::Value::from(names)));
     }

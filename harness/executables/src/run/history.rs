@@ -1,5 +1,6 @@
 //! The history: the operations that processes print as JSON lines, in Jepsen's terms.
 
+use crate::run::properties::RECOVERY;
 use crate::spec::system::SystemSpec;
 use gamekeeper_linearizability::formats::{self, Format, Parsed};
 use gamekeeper_linearizability::transactions;
@@ -94,11 +95,28 @@ impl Event {
     }
 }
 
-/// Returns the property that an invalid history of this system violates.
-pub fn property(config: &SystemSpec) -> &'static str {
-    match config.model.as_deref() {
-        Some("list-append") => "isolation",
-        _ => "linearizability",
+/// A printed line that belongs to the history, or that was evidently meant to.
+pub struct OperationLine {
+    line: String,
+    /// Threads that print concurrently may put several objects on one line.
+    events: serde_json::Result<Vec<Event>>,
+}
+
+impl OperationLine {
+    /// Returns `None` for any other line, such as one of a log in JSON.
+    pub fn parse(line: &str) -> Option<OperationLine> {
+        if !line.trim_start().starts_with('{') {
+            return None;
+        }
+        let events: Result<_, _> = serde_json::Deserializer::from_str(line)
+            .into_iter::<Event>()
+            .collect();
+        let is_operation = events.is_ok()
+            || line.starts_with('{') && line.contains("\"invoke\"") && line.contains("\"f\"");
+        is_operation.then(|| OperationLine {
+            line: line.into(),
+            events,
+        })
     }
 }
 
@@ -211,8 +229,7 @@ impl History {
         }
     }
 
-    /// Records the operations among `lines`, which a machine has printed with one write. Returns the
-    /// other lines.
+    /// Records the operations that a machine has printed with one write.
     ///
     /// # Errors
     ///
@@ -224,8 +241,8 @@ impl History {
         host: &str,
         start: u64,
         time_ns: u64,
-        lines: Vec<String>,
-    ) -> Result<Vec<String>, Verdict> {
+        lines: Vec<OperationLine>,
+    ) -> Result<(), Verdict> {
         let label = self.names.get(host).unwrap_or(host).to_string();
         let malformed = |what: &str, line: &str| {
             Verdict::invalid(
@@ -233,30 +250,14 @@ impl History {
                 vec![format!("{label} {what}").into(), shortened(line).into()],
             )
         };
-        let mut others = Vec::new();
         let mut invoked = BTreeSet::new();
-        for line in lines {
-            // Threads that print concurrently may put several objects on one line.
-            let events: Result<Vec<Event>, _> = serde_json::Deserializer::from_str(&line)
-                .into_iter()
-                .collect();
-            let events = match events {
-                Ok(events) if line.trim_start().starts_with('{') => events,
-                Err(error)
-                    if line.starts_with('{')
-                        && line.contains("\"invoke\"")
-                        && line.contains("\"f\"") =>
-                {
-                    return Err(malformed(
-                        &format!("printed an operation that cannot be parsed: {error}"),
-                        &line,
-                    ));
-                }
-                Ok(_) | Err(_) => {
-                    others.push(line);
-                    continue;
-                }
-            };
+        for OperationLine { line, events } in lines {
+            let events = events.map_err(|error| {
+                malformed(
+                    &format!("printed an operation that cannot be parsed: {error}"),
+                    &line,
+                )
+            })?;
             for mut event in events {
                 let name = ProcessName {
                     host: host.to_string(),
@@ -289,7 +290,7 @@ impl History {
                 self.events.push(event);
             }
         }
-        Ok(others)
+        Ok(())
     }
 
     fn track(&mut self, host: &str, start: u64, time_ns: u64, process: usize, r#type: Type) {
@@ -369,8 +370,8 @@ impl History {
     }
 
     /// Checks the history against its model. An empty history is valid unless a model is set.
-    pub fn check(&self, config: &SystemSpec) -> Verdict {
-        if self.events.is_empty() && config.model.is_none() {
+    pub fn check(&self, spec: &SystemSpec) -> Verdict {
+        if self.events.is_empty() && spec.model.is_none() {
             return Verdict::Valid;
         }
         if self.ops().ok == 0 {
@@ -379,10 +380,9 @@ impl History {
         }
         let settings = formats::Settings {
             format: Some(Format::Json),
-            model: config.model.as_deref().and_then(|name| name.parse().ok()),
+            model: spec.model.as_deref().and_then(|name| name.parse().ok()),
             start: Some(
-                config
-                    .initial_value
+                spec.initial_value
                     .as_ref()
                     .map_or("nil".into(), Value::to_string),
             ),
@@ -396,10 +396,7 @@ impl History {
         let report = match formats::read(&self.to_json_lines(), &settings) {
             Ok(Parsed::Objects(file)) => file.check(&settings),
             Ok(Parsed::Transactions(history)) => {
-                let isolation = config
-                    .isolation
-                    .as_deref()
-                    .and_then(|name| name.parse().ok());
+                let isolation = spec.isolation.as_deref().and_then(|name| name.parse().ok());
                 let Some(isolation) = isolation else {
                     let why = "transactions need `model = \"list-append\"` and `isolation` in the system file";
                     return Verdict::Unknown { why: why.into() };
@@ -515,7 +512,7 @@ impl Interpreter for JsonHistory {
                 "no server dies from a signal, panics, or fails before the first fault",
                 "a failed assertion or a memory error",
             ),
-            crate::run::conductor::RECOVERY => (
+            RECOVERY => (
                 "if the workload keeps trying after the faults, an operation succeeds within `recovery_limit_ms`",
                 "a deadlock, an election that cannot end, or a client that never times out or reconnects",
             ),

@@ -1,7 +1,7 @@
 //! The purposes for which the conductor starts commands, which the kernel knows only as numbers.
 
 use crate::spec::command::Command;
-use gamekeeper_linux::kernel::{JobId, Kernel, Launch, ProcessName};
+use gamekeeper_linux::kernel::{JobId, Kernel, Launch, ProcessName, Status};
 use gamekeeper_reports::rundir::Evidence;
 use std::fmt;
 use std::rc::Rc;
@@ -63,6 +63,33 @@ impl From<JobId> for Job {
             JobId::Attached(number) => Job::TestCommand((number - 1) as u32),
             JobId::Detached(0) => Job::Step,
             JobId::Detached(_) => Job::Visit,
+        }
+    }
+}
+
+/// The end of a process.
+pub struct Exit {
+    pub process: ProcessName,
+    pub status: Status,
+    /// Whether this is the first process of its job.
+    pub is_main: bool,
+    /// Whether its job has no process left.
+    pub is_last: bool,
+}
+
+impl Exit {
+    pub fn is_success(&self) -> bool {
+        self.status == Status::Code(0)
+    }
+
+    /// Describes the exit. The main process is not named, because it is usually the shell.
+    pub fn describe(&self) -> Evidence {
+        match self.status {
+            Status::Code(_) if self.is_main => {
+                let what = format!("the command {}", self.status);
+                Evidence::from(&what).with_cause(what)
+            }
+            status => self.process.did(status),
         }
     }
 }

@@ -1,10 +1,13 @@
 //! The entry to this layer: turns a scenario into a run, with its set-ups and its attempts.
 
 use crate::run::attempts::{self, Attempt};
-use crate::run::conductor::{Conductor, NOT_SIMULATED, RECOVERY, SERVER_UNHEALTHY, excuse_limits};
+use crate::run::conductor::Conductor;
+use crate::run::judge::{check_history, excuse_limits};
 use crate::run::observation::Observation;
+use crate::run::phases;
+use crate::run::recorded_setup::Prepared;
 use crate::run::scenario::Settings;
-use crate::run::setup::{Prepared, Setups};
+use crate::run::setup::Setups;
 use crate::spec::system::SystemSpec;
 use gamekeeper_reports::rundir::Verdict;
 use gamekeeper_runner::scenario::Scenario;
@@ -14,7 +17,7 @@ use gamekeeper_world::{self as world, World};
 
 /// Simulates the scenarios of one system.
 pub struct Simulation<'a> {
-    pub config: &'a SystemSpec,
+    pub spec: &'a SystemSpec,
     pub setups: &'a Setups,
 }
 
@@ -35,7 +38,7 @@ impl Simulation<'_> {
         let prepared =
             match self
                 .setups
-                .prepare(self.config, scenario, printed_calls, &mut setup.outcome)
+                .prepare(self.spec, scenario, printed_calls, &mut setup.outcome)
             {
                 Ok(prepared) => prepared,
                 Err(why) => {
@@ -44,14 +47,14 @@ impl Simulation<'_> {
                     return Ok(setup);
                 }
             };
-        let mut run = attempts::run(self.config, observation, |observation, loops| {
+        let mut run = attempts::run(self.spec, observation, |observation, loops| {
             let run = world::on_new_thread(scenario.seed, || {
                 self.attempt(scenario, keep, observation, loops, &prepared)
             });
             run.unwrap_or_else(|| Err("the simulator has panicked".into()))
         })?;
         run.outcome.add_cpu_time(&setup.outcome);
-        if self.config.is_test {
+        if self.spec.is_test {
             excuse_limits(&mut run.outcome.verdict);
         }
         Ok(run)
@@ -65,25 +68,17 @@ impl Simulation<'_> {
         loops: &[CountingLoop],
         prepared: &Prepared,
     ) -> Result<Attempt, String> {
-        let tracer = attempts::create_tracer(self.config, loops)?;
+        let tracer = attempts::create_tracer(self.spec, loops)?;
         let ran = world::run_here(scenario.world((1, u16::MAX), keep), async |world: World| {
-            Conductor::new(self.config, scenario, world, tracer.clone(), observation)
-                .with_setups(prepared)
-                .run()
-                .await
+            let conductor =
+                Conductor::new(self.spec, scenario, world, tracer.clone(), &observation);
+            phases::run(conductor.with_setups(prepared), &observation).await
         });
         let mut run = Run::new(scenario.seed);
         match ran {
             Ok(finished) => {
                 run = finished.run;
-                let verdict = &mut run.outcome.verdict;
-                if *verdict == Verdict::Valid {
-                    *verdict = finished.history.check(self.config);
-                } else if yields_to_history(verdict)
-                    && let violation @ Verdict::Invalid { .. } = finished.history.check(self.config)
-                {
-                    *verdict = violation;
-                }
+                check_history(&mut run.outcome.verdict, &finished.history, self.spec);
                 if keep == Keep::Everything {
                     run.history = finished.history.to_json_lines();
                 }
@@ -106,17 +101,7 @@ impl Simulation<'_> {
 
     /// Adds what the system says about a run to its outcome.
     fn describe(&self, run: &mut Run) {
-        run.outcome.known = self.config.known_finding(&run.outcome);
-        run.outcome.names = self.config.names.clone();
-    }
-}
-
-/// Returns whether a violation in the history replaces this verdict. A lost write matters more than
-/// the outage or the unsupported call that follows it.
-fn yields_to_history(verdict: &Verdict) -> bool {
-    match verdict {
-        Verdict::Invalid { property, .. } => property == RECOVERY || property == SERVER_UNHEALTHY,
-        Verdict::Unknown { why } => why.starts_with(NOT_SIMULATED),
-        Verdict::Valid | Verdict::Vacuous { .. } => false,
+        run.outcome.known = self.spec.known_finding(&run.outcome);
+        run.outcome.names = self.spec.names.clone();
     }
 }

@@ -35,7 +35,7 @@ pub struct Contents {
 }
 
 /// Writes a run, the images of its system, and the real files that `index` describes.
-pub fn write(to: &File, run: &RunDir, config: &SystemSpec, index: &Index) -> io::Result<()> {
+pub fn write(to: &File, run: &RunDir, spec: &SystemSpec, index: &Index) -> io::Result<()> {
     let member = || GzEncoder::new(to, Compression::new(LEVEL));
     let mut builder = tar::Builder::new(member());
     for name in FILES {
@@ -50,11 +50,11 @@ pub fn write(to: &File, run: &RunDir, config: &SystemSpec, index: &Index) -> io:
         }
     }
     std::mem::replace(builder.get_mut(), member()).finish()?;
-    let images = config
+    let images = spec
         .images
         .iter()
         .map(|(name, it)| (name.clone(), it.unpacked()));
-    let manifest = serde_json::to_vec(&Manifest::new(&config.path, index, images.collect()))?;
+    let manifest = serde_json::to_vec(&Manifest::new(&spec.path, index, images.collect()))?;
     append(&mut builder, MANIFEST, manifest.len() as u64, &manifest[..])?;
     let mut written = BTreeSet::new();
     let mut append_contents = |hash: &str, open: &dyn Fn() -> io::Result<File>| {
@@ -66,9 +66,9 @@ pub fn write(to: &File, run: &RunDir, config: &SystemSpec, index: &Index) -> io:
         append(&mut builder, &format!("{CONTENTS}{hash}"), len, file)
     };
     for (path, hash) in index.contents() {
-        append_contents(hash, &|| config.source().open(path))?;
+        append_contents(hash, &|| spec.source().open(path))?;
     }
-    for image in config.images.values() {
+    for image in spec.images.values() {
         for hash in image.files().contents().into_keys() {
             append_contents(hash, &|| image.open(hash).map_err(io::Error::other))?;
         }

@@ -66,7 +66,7 @@ impl DebugArgs {
     /// If a replay differs from the recording, or gdb cannot be started.
     pub fn debug(&self, system: &Executables) -> Result<u8, String> {
         let recorded = rundir::read(system, &self.run)?;
-        let host = self.machine.as_ref().map(|it| system.config.find_host(it));
+        let host = self.machine.as_ref().map(|it| system.spec.find_host(it));
         let selection = Selection {
             host: host.transpose()?,
             process: self.process.clone(),
@@ -108,7 +108,7 @@ impl DebugArgs {
                 place += &format!(", just before it {}", process.fate);
             }
             print(&format!("debugging  {place}\n"))?;
-            let code = self.serve(&mut session, system.config.source().tree())?;
+            let code = self.serve(&mut session, system.spec.source().tree())?;
             let run = session.finish()?;
             check_replay(&self.run, &recorded, &run)?;
             let fingerprint = run.outcome.fingerprint;

@@ -71,7 +71,7 @@ impl Explorer<'_> {
 
     /// The number of runs that give each setting each of its values.
     fn covering_runs(&self) -> u64 {
-        let settings = self.system.config.settings.values();
+        let settings = self.system.spec.settings.values();
         settings
             .map(|values| values.len() as u64)
             .max()
@@ -84,7 +84,7 @@ impl Explorer<'_> {
         allow_overtime(&mut scenario);
         // Later runs have the random combinations of their seeds.
         if index < self.covering_runs() {
-            for (name, values) in &self.system.config.settings {
+            for (name, values) in &self.system.spec.settings {
                 let value = values[index as usize % values.len()].clone();
                 scenario.settings.values.insert(name.clone(), value);
             }
@@ -137,14 +137,14 @@ impl Explorer<'_> {
     }
 
     fn can_crash_all(&self) -> bool {
-        let config = &self.system.config;
-        config.fault_targets().len() > 1 && config.generates(FaultKind::KillAll)
+        let spec = &self.system.spec;
+        spec.fault_targets().len() > 1 && spec.generates(FaultKind::KillAll)
     }
 
     /// Queues the enabled faults at an occurrence in the latest recording. Returns its site's number.
     fn queue_faults(&mut self, occurrence: &Occurrence, factor: u64) -> usize {
         let mut candidates = candidates::list(occurrence, &mut self.rng);
-        candidates.retain(|it| self.system.config.generates(it.effect.kind()));
+        candidates.retain(|it| self.system.spec.generates(it.effect.kind()));
         let can_crash_all = self.can_crash_all();
         let mut faults = Vec::new();
         for candidate in candidates {
@@ -175,7 +175,7 @@ impl Explorer<'_> {
     /// Chooses the restart that shows whether the recovery from `fault` has left a sound disk.
     fn last_restart(&mut self, fault: SiteFault) -> SiteFault {
         // Acknowledgements do not show that a single server has recovered, if others can serve.
-        let has_survivors = self.system.config.servers().count() > 1 && !fault.all_servers;
+        let has_survivors = self.system.spec.servers().count() > 1 && !fault.all_servers;
         let at = if has_survivors || self.rng.chance(200) {
             Trigger::End
         } else {
@@ -220,7 +220,7 @@ impl Explorer<'_> {
         let faults = &mut scenario.settings.site_faults;
         let is_first = faults.is_empty();
         faults.push(fault);
-        let restarts = self.system.config.generates(FaultKind::KillAt);
+        let restarts = self.system.spec.generates(FaultKind::KillAt);
         faults.extend(restarts.then(|| self.last_restart(fault)));
         let state = kind_name(&fault);
         let is_power_cut = |it: &SiteFault| matches!(it.fault, Effect::PowerCut(_));

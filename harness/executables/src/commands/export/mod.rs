@@ -105,18 +105,18 @@ impl ExportArgs {
             )?;
             if has_script(state) {
                 let path = dir.join("open.sh");
-                write(&path, script::generate(&system.config, &state.launch))?;
+                write(&path, script::generate(&system.spec, &state.launch))?;
                 fs::set_permissions(&path, Permissions::from_mode(0o755)).map_err(at(&path))?;
             }
         }
-        workload::copy(&system.config, &run.inputs, &self.to)?;
+        workload::copy(&system.spec, &run.inputs, &self.to)?;
         write(
             &self.to.join("inputs.sha256"),
             report::checksums(&run, false),
         )?;
         write(&self.to.join("timeline.txt"), report.timeline())?;
         write(&self.to.join("scenario.toml"), recorded.scenario.to_toml())?;
-        let readme = report.readme(&system.config, &recorded.scenario.settings, &run, &states);
+        let readme = report.readme(&system.spec, &recorded.scenario.settings, &run, &states);
         write(&self.to.join("README.md"), readme)?;
         Ok(states)
     }

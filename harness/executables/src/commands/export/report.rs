@@ -79,7 +79,7 @@ impl Report {
 
     pub(super) fn readme(
         &self,
-        config: &SystemSpec,
+        spec: &SystemSpec,
         settings: &Settings,
         run: &Run,
         states: &[State],
@@ -97,12 +97,12 @@ impl Report {
             events = indented(&timeline::lines(&self.summary.timeline, &outcome.names)),
             states = indented(&list(states)),
             commands = String::from_iter(commands.iter().map(|it| indented(it))),
-            images = describe_images(config),
+            images = describe_images(spec),
             disk_model = guarantees(settings.disk_model),
             executables = indented(&checksums(run, true)),
             version = gamekeeper_runner::VERSION,
             fingerprint = outcome.fingerprint,
-            system = config.path.file_name().unwrap_or_default().display(),
+            system = spec.path.file_name().unwrap_or_default().display(),
         )
     }
 
@@ -160,12 +160,12 @@ pub(super) fn checksums(run: &Run, is_executables_only: bool) -> String {
 }
 
 /// Returns the README's section on container images, which is empty if the system has none.
-fn describe_images(config: &SystemSpec) -> String {
-    if config.images.is_empty() {
+fn describe_images(spec: &SystemSpec) -> String {
+    if spec.images.is_empty() {
         return String::new();
     }
     let mut text = IMAGES.to_string();
-    for (name, image) in &config.images {
+    for (name, image) in &spec.images {
         text += &indented(&format!("{}  {name}", image.digest()));
     }
     text + "\n"

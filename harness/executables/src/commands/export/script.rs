@@ -28,7 +28,7 @@ esac
 exec env -i \
 "#;
 
-pub(super) fn generate(config: &SystemSpec, launch: &Launch) -> String {
+pub(super) fn generate(spec: &SystemSpec, launch: &Launch) -> String {
     let node = &launch.node;
     let absolute = |path: &String| {
         let path = Path::new(&node.data[0]).join(path);
@@ -54,7 +54,7 @@ pub(super) fn generate(config: &SystemSpec, launch: &Launch) -> String {
         ("path_pattern", &patterns.join("|")),
         (
             "system_pattern",
-            &pattern(&config.directory().to_string_lossy()),
+            &pattern(&spec.directory().to_string_lossy()),
         ),
         ("address_pattern", &pattern(&launch.ip.to_string())),
     ] {

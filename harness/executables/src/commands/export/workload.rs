@@ -11,19 +11,19 @@ use std::{fs, io};
 /// Copies the inputs below the system file's directory to `system/`, and those that `copy` names to
 /// `copy/`. Files that the run has not looked up are omitted.
 pub(super) fn copy(
-    config: &SystemSpec,
+    spec: &SystemSpec,
     inputs: &BTreeMap<String, String>,
     to: &Path,
 ) -> Result<(), String> {
-    let source = config.source();
-    let directory = config.directory();
+    let source = spec.source();
+    let directory = spec.directory();
     let paths = Vec::from_iter(
         inputs
             .keys()
             .filter_map(|name| physical(source, &directory.join(name))),
     );
     copy_tree(source, directory, &paths, &to.join("system"))?;
-    for path in &config.copy {
+    for path in &spec.copy {
         let from = source
             .canonicalize(&directory.join(path))
             .map_err(at(path))?;

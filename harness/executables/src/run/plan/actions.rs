@@ -19,17 +19,16 @@ const FAULTS: [(StepFault, u64); 8] = [
 ];
 
 pub(super) fn generate(planner: &mut Planner) {
-    let config = planner.config;
+    let spec = planner.spec;
     let scenario = planner.scenario;
-    let faults = FAULTS.map(|(fault, weight)| {
-        weight * u64::from(config.generates(fault.sample(1, 0).fault.kind()))
-    });
+    let faults = FAULTS
+        .map(|(fault, weight)| weight * u64::from(spec.generates(fault.sample(1, 0).fault.kind())));
     // The other themes need servers that stay up.
     let interrupts = matches!(
         scenario.settings.theme,
         Theme::Mixed | Theme::Durability | Theme::RarePaths | Theme::Restarts | Theme::DiskErrors
     ) && faults.iter().any(|weight| *weight > 0);
-    for action in &config.actions {
+    for action in &spec.actions {
         let steps = Vec::from_iter(
             action
                 .sequence(1, scenario.cluster.voters)

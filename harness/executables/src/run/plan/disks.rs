@@ -163,7 +163,7 @@ pub(super) fn errors(planner: &mut Planner) {
         (FaultKind::ReadError, 4),
         (FaultKind::BitRot, 2),
     ];
-    let weights = kinds.map(|(kind, weight)| weight * u64::from(planner.config.generates(kind)));
+    let weights = kinds.map(|(kind, weight)| weight * u64::from(planner.spec.generates(kind)));
     planner.repeat(PAUSE_MS, |planner, at_ms| {
         let (kind, _) = kinds[planner.rng.weighted(&weights)];
         let targets = if kind == FaultKind::BitRot {

@@ -25,10 +25,10 @@ const NO_WARMUP_PERMILLE: u64 = 400;
 const KILL_MODES: [KillMode; 2] = [KillMode::Crash, KillMode::PowerLoss];
 
 /// Adapts the phases that the system file asks for to the theme.
-pub fn adjust_phases(scenario: &mut Scenario<Settings>, config: &SystemSpec) {
+pub fn adjust_phases(scenario: &mut Scenario<Settings>, spec: &SystemSpec) {
     let phases = &mut scenario.phases;
     match scenario.settings.theme {
-        Theme::Timeouts => phases.faults_ms = phases.faults_ms.max(outages::phase_ms(config)),
+        Theme::Timeouts => phases.faults_ms = phases.faults_ms.max(outages::phase_ms(spec)),
         Theme::Mixed | Theme::Durability | Theme::RarePaths | Theme::Restarts
             if fork(scenario.seed, "early faults").chance(NO_WARMUP_PERMILLE) =>
         {
@@ -40,17 +40,15 @@ pub fn adjust_phases(scenario: &mut Scenario<Settings>, config: &SystemSpec) {
 }
 
 /// Generates the plan for a scenario whose other parts are complete.
-pub fn generate(scenario: &Scenario<Settings>, config: &SystemSpec) -> Vec<PlannedFault> {
-    if scenario.intensity_permille == 0
-        || config.is_test
-        || !scenario.settings.site_faults.is_empty()
+pub fn generate(scenario: &Scenario<Settings>, spec: &SystemSpec) -> Vec<PlannedFault> {
+    if scenario.intensity_permille == 0 || spec.is_test || !scenario.settings.site_faults.is_empty()
     {
         return Vec::new();
     }
     let rng = fork(scenario.seed, "executables");
     let mut planner = Planner {
         scenario,
-        config,
+        spec,
         rng,
         plan: Vec::new(),
     };
@@ -76,7 +74,7 @@ pub fn generate(scenario: &Scenario<Settings>, config: &SystemSpec) -> Vec<Plann
 
 struct Planner<'a> {
     scenario: &'a Scenario<Settings>,
-    config: &'a SystemSpec,
+    spec: &'a SystemSpec,
     rng: RandomStream,
     plan: Vec<PlannedFault>,
 }
@@ -84,7 +82,7 @@ struct Planner<'a> {
 impl Planner<'_> {
     /// Adds a fault, unless the system file excludes it or it begins too late.
     fn add(&mut self, at_ms: u64, for_ms: u64, fault: Fault) {
-        if at_ms < self.end_ms() && self.config.generates(fault.kind()) {
+        if at_ms < self.end_ms() && self.spec.generates(fault.kind()) {
             self.plan.push(PlannedFault::new(
                 at_ms,
                 for_ms.min(self.end_ms() - at_ms),
@@ -115,7 +113,7 @@ impl Planner<'_> {
 
     /// All servers that faults may hit.
     fn all_servers(&self) -> Vec<Target> {
-        self.config
+        self.spec
             .fault_targets()
             .into_iter()
             .map(Target::Server)
@@ -147,7 +145,7 @@ impl Planner<'_> {
 
     /// Generates faults of a random subset of all kinds.
     fn swarm(&self, scenario: &Scenario<Settings>) -> Vec<PlannedFault> {
-        generate::generate_for(scenario, &params(scenario), self.config.fault_targets())
+        generate::generate_for(scenario, &params(scenario), self.spec.fault_targets())
     }
 
     fn mixed(&mut self) {
@@ -156,7 +154,7 @@ impl Planner<'_> {
                 Fault::Kill {
                     target,
                     mode: KillMode::Crash,
-                } if self.config.generates(FaultKind::Terminate) && self.rng.chance(400) => {
+                } if self.spec.generates(FaultKind::Terminate) && self.rng.chance(400) => {
                     self.add(planned.at_ms, 0, Fault::Terminate { target });
                 }
                 // This theme has no stalls.

@@ -14,12 +14,12 @@ const FIRST_PERCENT: u64 = 200;
 const TIMEOUT_MS_MIN: u64 = 1_000;
 
 /// The length of a fault phase that has time for the longest fault.
-pub(super) fn phase_ms(config: &SystemSpec) -> u64 {
-    3 * config.timeouts_ms.iter().max().unwrap_or(&0)
+pub(super) fn phase_ms(spec: &SystemSpec) -> u64 {
+    3 * spec.timeouts_ms.iter().max().unwrap_or(&0)
 }
 
 pub(super) fn generate(planner: &mut Planner) {
-    let mut timeouts = planner.config.timeouts_ms.clone();
+    let mut timeouts = planner.spec.timeouts_ms.clone();
     if timeouts.is_empty() {
         timeouts = vec![
             TIMEOUT_MS_MIN,
@@ -32,7 +32,7 @@ pub(super) fn generate(planner: &mut Planner) {
     let mut longest_ms = timeouts.iter().max().copied();
     planner.repeat(PAUSE_MS, |planner, at_ms| {
         let target = planner.target();
-        let config = planner.config;
+        let spec = planner.spec;
         let rng = &mut planner.rng;
         let timeout_ms = rng.pick(&timeouts);
         let for_ms = timeout_ms * rng.range(DURATION_PERCENT.0, DURATION_PERCENT.1) / 100 + 1;
@@ -59,7 +59,7 @@ pub(super) fn generate(planner: &mut Planner) {
         ];
         let weights = faults
             .each_ref()
-            .map(|(weight, fault)| weight * u64::from(config.generates(fault.kind())));
+            .map(|(weight, fault)| weight * u64::from(spec.generates(fault.kind())));
         let fault = faults[rng.weighted(&weights)].1.clone();
         let for_ms = if matches!(fault, Fault::WallJump { .. }) {
             0

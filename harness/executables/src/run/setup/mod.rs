@@ -8,18 +8,19 @@
 pub mod cache;
 
 use crate::run::attempts::{self, Attempt};
-use crate::run::conductor::{Conductor, placeholders};
+use crate::run::conductor::Conductor;
 use crate::run::observation::Observation;
 use crate::run::observers::SyscallFilter;
+use crate::run::phases::setup::{self, Simulated};
 use crate::run::platform::HOST;
+use crate::run::recorded_setup::{Entry, Prepared};
 use crate::run::scenario::Settings;
+use crate::run::supervisor::placeholders;
 use crate::spec::image::Image;
 use crate::spec::machine::MachineSpec;
 use crate::spec::system::SystemSpec;
 use crate::spec::wiring::HostNames;
-use gamekeeper_linux::fs::Snapshot;
-use gamekeeper_linux::inputs::{Observed, hash_text};
-use gamekeeper_linux::kernel::{Event, JobId, Unimplemented};
+use gamekeeper_linux::inputs::hash_text;
 use gamekeeper_linux::source::{CACHE_VARIABLE, cache_directory};
 use gamekeeper_reports::cli::print_error;
 use gamekeeper_reports::rundir::{Outcome, Verdict};
@@ -29,70 +30,9 @@ use gamekeeper_runner::{Keep, Run};
 use gamekeeper_tracee::CountingLoop;
 use gamekeeper_world::random::fork;
 use gamekeeper_world::{self as world, World, lock};
-use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 use std::sync::{Arc, Mutex, Once};
-
-/// The result of simulating a set-up alone.
-#[derive(Serialize, Deserialize)]
-pub struct Entry {
-    pub observed: Observed,
-    /// `None` if the command has to run within each run.
-    pub setup: Option<RecordedSetup>,
-    /// A failure is not cached, because its cause may be a shortage on the real machine.
-    #[serde(skip)]
-    pub has_failed: bool,
-}
-
-impl Entry {
-    fn data(&self) -> &[u8] {
-        self.setup.as_ref().map_or(&[], |setup| &setup.files.data)
-    }
-}
-
-/// The effects of a successful set-up.
-#[derive(Serialize, Deserialize)]
-pub struct RecordedSetup {
-    pub files: Snapshot,
-    pub output: Vec<RecordedOutput>,
-    pub ended_ns: u64,
-    /// The last id of a process or thread.
-    pub last_id: i32,
-    /// The hash of its system calls.
-    pub digest: u64,
-    pub unimplemented: Unimplemented,
-}
-
-#[derive(Clone, Serialize, Deserialize)]
-pub struct RecordedOutput {
-    pub at_ns: u64,
-    /// Whether the lines went to the device for assertions.
-    pub is_assertion: bool,
-    pub lines: Vec<String>,
-}
-
-impl RecordedSetup {
-    /// The output as the kernel has reported it, with its times in nanoseconds.
-    pub fn events(&self) -> Vec<(u64, Event)> {
-        let events = self.output.iter().map(|output| {
-            let lines = output.lines.clone();
-            let event = if output.is_assertion {
-                Event::Assertions(lines)
-            } else {
-                Event::Output {
-                    job: JobId::Main,
-                    lines,
-                }
-            };
-            (output.at_ns, event)
-        });
-        events.collect()
-    }
-}
-
-/// The set-ups of one run, by the index of the server.
-pub type Prepared = BTreeMap<usize, Arc<Entry>>;
 
 /// It is locked during a simulation, so that parallel jobs wait for the first one.
 type Slot = Mutex<Option<Arc<Entry>>>;
@@ -109,18 +49,18 @@ impl Setups {
     /// The reason why the run is `unknown`, if a set-up has reached a limit of the simulator.
     pub fn prepare(
         &self,
-        config: &SystemSpec,
+        spec: &SystemSpec,
         scenario: &Scenario<Settings>,
         printed_calls: Option<&SyscallFilter>,
         cost: &mut Outcome,
     ) -> Result<Prepared, String> {
         let mut prepared = Prepared::new();
-        for (index, node) in config
+        for (index, node) in spec
             .servers()
             .enumerate()
             .filter(|(_, it)| it.setup.is_some())
         {
-            let request = Request::new(config, scenario, index);
+            let request = Request::new(spec, scenario, index);
             let entry = self.find_or_simulate(&request, &request.key(node), cost);
             let is_in_run = entry.as_ref().is_ok_and(|it| it.setup.is_none());
             if !is_in_run && printed_calls.is_some_and(|it| it.has_host(&request.host())) {
@@ -139,7 +79,7 @@ impl Setups {
     ) -> Result<Arc<Entry>, String> {
         static WARNING: Once = Once::new();
         let slot = self.slot(key);
-        let source = request.config.source();
+        let source = request.spec.source();
         let known = lock(&slot).clone();
         if let Some(entry) = known.filter(|it| it.observed.is_current(source)) {
             return Ok(entry);
@@ -155,8 +95,10 @@ impl Setups {
         if let Some(entry) = slot.take().filter(is_current).or_else(load) {
             return Ok(slot.insert(entry).clone());
         }
-        let entry = Arc::new(request.simulate(None, cost)?);
-        if entry.has_failed || !is_current(&entry) {
+        let Simulated { entry, has_failed } = request.simulate(None, cost)?;
+        let entry = Arc::new(entry);
+        // A failure is not cached, because its cause may be a shortage on the real machine.
+        if has_failed || !is_current(&entry) {
             return Ok(entry);
         }
         if let Some(directory) = directory
@@ -188,7 +130,7 @@ impl Setups {
 
 /// The simulation of one server's set-up.
 struct Request<'a> {
-    config: &'a SystemSpec,
+    spec: &'a SystemSpec,
     scenario: Scenario<Settings>,
     index: usize,
     /// How far the wall clock is behind. No skew in the run may put the set-up into the future.
@@ -196,7 +138,7 @@ struct Request<'a> {
 }
 
 impl<'a> Request<'a> {
-    fn new(config: &'a SystemSpec, run: &Scenario<Settings>, index: usize) -> Request<'a> {
+    fn new(spec: &'a SystemSpec, run: &Scenario<Settings>, index: usize) -> Request<'a> {
         // A run with the same seed would repeat the random bytes of its set-up.
         let seed = fork(index as u64, "set-up").word();
         let mut scenario = Scenario::sample(seed, run.cluster, run.settings.clone());
@@ -204,11 +146,11 @@ impl<'a> Request<'a> {
         scenario.clock.wall_offset_ms_max = 0;
         scenario.clock.drift_ppm_max = 0;
         let skew_ms = run.clock.wall_offset_ms_max.max(WALL_OFFSET_MS_MAX);
-        let start_ms = config
+        let start_ms = spec
             .start_time
             .map_or(u64::MAX, |seconds| u64::from(seconds) * 1000);
         Request {
-            config,
+            spec,
             scenario,
             index,
             lag_ms: skew_ms.min(start_ms),
@@ -222,23 +164,23 @@ impl<'a> Request<'a> {
     /// Hashes what the result depends on, apart from [`Entry::observed`]. A setting counts only if
     /// the set-up can see it.
     fn key(&self, node: &MachineSpec) -> String {
-        let config = self.config;
+        let spec = self.spec;
         let settings = &self.scenario.settings;
         let host = self.host();
         let ip = Ipv4Addr::new(10, 0, 0, self.index as u8 + 1);
-        let node = node.expand(&placeholders(config, settings, node, &host, ip));
+        let node = node.expand(&placeholders(spec, settings, node, &host, ip));
         let key = serde_json::json!({
             "simulator": *REVISION,
             "platform": *HOST,
-            "directory": config.directory().to_string_lossy(),
-            "system file": config.inputs.clone().finish(),
+            "directory": spec.directory().to_string_lossy(),
+            "system file": spec.inputs.clone().finish(),
             "host": host,
             "command": node.setup,
             "env": node.env,
             "files": node.files,
             "data": node.data,
-            "mounts": Image::new(config, &node, HostNames::default()).describe_mounts(config.source()),
-            "tree": config.source().tree().map(|tree| &tree.digest),
+            "mounts": Image::new(spec, &node, HostNames::default()).describe_mounts(spec.source()),
+            "tree": spec.source().tree().map(|tree| &tree.digest),
             "disk model": settings.disk_model,
             "lag": self.lag_ms,
         });
@@ -249,13 +191,13 @@ impl<'a> Request<'a> {
         &self,
         printed_calls: Option<&SyscallFilter>,
         cost: &mut Outcome,
-    ) -> Result<Entry, String> {
+    ) -> Result<Simulated, String> {
         let observation = Observation {
             printed_calls: printed_calls.cloned(),
             ..Observation::default()
         };
         let last = Mutex::new(None);
-        let run = attempts::run(self.config, observation, |observation, loops| {
+        let run = attempts::run(self.spec, observation, |observation, loops| {
             world::on_new_thread(self.scenario.seed, || {
                 self.attempt(observation, loops, &last)
             })
@@ -277,20 +219,19 @@ impl<'a> Request<'a> {
         &self,
         observation: Observation,
         loops: &[CountingLoop],
-        result: &Mutex<Option<Entry>>,
+        result: &Mutex<Option<Simulated>>,
     ) -> Result<Attempt, String> {
-        let tracer = attempts::create_tracer(self.config, loops)?;
+        let tracer = attempts::create_tracer(self.spec, loops)?;
         let world = self.scenario.world((1, u16::MAX), Keep::Outcome);
         let ran = world::run_here(world, async |world: World| {
-            Conductor::new(
-                self.config,
+            let conductor = Conductor::new(
+                self.spec,
                 &self.scenario,
                 world,
                 tracer.clone(),
-                observation,
-            )
-            .record_setup(self.index, self.lag_ms)
-            .await
+                &observation,
+            );
+            setup::record(conductor, self.index, self.lag_ms).await
         });
         let ran = ran.map_err(|panic| {
             format!(

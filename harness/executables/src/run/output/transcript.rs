@@ -1,9 +1,10 @@
 //! Interprets the output of a command: the lines that a verdict quotes, and what they reveal about
 //! the end of a process.
 
+use super::symptom::{Exception, Tail};
 use crate::run::history::shortened;
-use crate::run::symptom::Tail;
-use gamekeeper_linux::kernel::Status;
+use gamekeeper_linux::kernel::{Backtrace, Status};
+use gamekeeper_reports::rundir::Symptom;
 use libc::{SIGABRT, SIGBUS, SIGFPE, SIGILL, SIGSEGV, SIGSYS, SIGTRAP};
 use std::collections::VecDeque;
 
@@ -41,7 +42,7 @@ const MEMORY_ERRORS: [&str; 16] = [
 
 /// How a process has ended, independently of its language.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Ending {
+pub enum Ending {
     /// An exit with any code, or a signal such as `SIGTERM`.
     Exit,
     /// A deliberate stop: `abort()`, a trap instruction, or a panic in Go or Rust.
@@ -93,8 +94,8 @@ struct ErrorLine {
 
 /// The output of a command since its start.
 #[derive(Default)]
-pub(super) struct Output {
-    pub(super) tail: Tail,
+pub struct Transcript {
+    tail: Tail,
     last_lines: VecDeque<String>,
     error: Option<ErrorLine>,
     /// The exit status that is expected to follow the latest panic message.
@@ -102,8 +103,8 @@ pub(super) struct Output {
     has_memory_error: bool,
 }
 
-impl Output {
-    pub(super) fn push(&mut self, line: &str, at_ns: u64) {
+impl Transcript {
+    pub fn push(&mut self, line: &str, at_ns: u64) {
         self.tail.push(line, at_ns);
         self.panic = announced_exit(line).or(self.panic);
         self.has_memory_error |= MEMORY_ERRORS.iter().any(|start| line.starts_with(start));
@@ -131,6 +132,28 @@ impl Output {
         }
     }
 
+    /// Records that one of the command's processes has ended.
+    pub fn note_exit(&mut self, status: Status, now_ns: u64) {
+        if let Status::Code(code) = status {
+            self.tail.note_exit(code, now_ns);
+        }
+    }
+
+    /// See [`Tail::fatal_exception`].
+    pub fn fatal_exception(&self, now_ns: u64, is_requested: bool) -> Option<Exception> {
+        self.tail.fatal_exception(now_ns, is_requested)
+    }
+
+    /// See [`Tail::last_error`].
+    pub fn last_error(&self, ended_ns: u64) -> String {
+        self.tail.last_error(ended_ns)
+    }
+
+    /// See [`Tail::symptom`].
+    pub fn symptom(&self, what: String, backtrace: Option<&Backtrace>, now_ns: u64) -> Symptom {
+        self.tail.symptom(what, backtrace, now_ns)
+    }
+
     fn recent_error(&self, now_ns: u64) -> Option<&ErrorLine> {
         self.error
             .as_ref()
@@ -138,14 +161,14 @@ impl Output {
     }
 
     /// The line that most likely explains why a process ends now.
-    pub(super) fn reason(&self, now_ns: u64) -> Option<&String> {
+    pub fn reason(&self, now_ns: u64) -> Option<&String> {
         self.recent_error(now_ns)
             .map(|error| &error.text)
             .or(self.last_lines.back())
     }
 
     /// The last lines, preceded by the latest error message if they do not include it.
-    pub(super) fn quote(&self) -> impl Iterator<Item = String> {
+    pub fn quote(&self) -> impl Iterator<Item = String> {
         let earlier = self
             .error
             .iter()
@@ -157,7 +180,7 @@ impl Output {
 
     /// Classifies the end of a process. If it ends the server, Rust's exit code 101 is rare enough
     /// to count even without a panic message, which may have gone to a file.
-    pub(super) fn ending(&self, status: Status, ends_server: bool) -> Ending {
+    pub fn ending(&self, status: Status, ends_server: bool) -> Ending {
         let is_panic = matches!(status, Status::Signal(SIGABRT | SIGILL | SIGTRAP))
             || self.panic == Some(status)
             || ends_server && status == RUST_PANIC;
@@ -191,7 +214,7 @@ mod tests {
 
     #[test]
     fn a_panic_is_quoted_with_the_first_stack() {
-        let mut output = Output::default();
+        let mut output = Transcript::default();
         output.push("fatal error: fault", 0);
         output.push("main.culprit()", 0);
         (0..100).for_each(|_| output.push("main.bystander()", 0));
@@ -200,7 +223,7 @@ mod tests {
 
     #[test]
     fn fatal_message_outlasts_its_diagnostics_but_not_a_later_error() {
-        let mut output = Output::default();
+        let mut output = Transcript::default();
         for line in [
             "[FATAL] pwrite",
             "[ERROR] got signal 6",

@@ -21,16 +21,15 @@ pub(super) enum Overrun {
 }
 
 impl Overrun {
-    pub(super) fn describe(self, config: &SystemSpec, shared: &Shared) -> String {
+    pub(super) fn describe(self, spec: &SystemSpec, shared: &Shared) -> String {
         let reason = match self {
             Overrun::SystemCalls => format!(
                 "exceeded its budget (`syscall_limit` = {})",
-                config.syscall_limit
+                spec.syscall_limit
             ),
-            Overrun::CpuTime => format!(
-                "exceeded its budget (`cpu_limit_s` = {})",
-                config.cpu_limit_s
-            ),
+            Overrun::CpuTime => {
+                format!("exceeded its budget (`cpu_limit_s` = {})", spec.cpu_limit_s)
+            }
             Overrun::Interrupted => "was interrupted".into(),
         };
         format!("the run {reason} after {}", progress(shared))
@@ -46,8 +45,8 @@ pub(super) struct Budget {
 
 impl Budget {
     /// Updates `overrun`, and prints the progress if that is due.
-    pub(super) fn account(&mut self, config: &SystemSpec, shared: &Shared, calls_max: Option<u64>) {
-        if shared.calls() >= config.syscall_limit.get() {
+    pub(super) fn account(&mut self, spec: &SystemSpec, shared: &Shared, calls_max: Option<u64>) {
+        if shared.calls() >= spec.syscall_limit.get() {
             self.overrun = Some(Overrun::SystemCalls);
         }
         // Debugging costs CPU time, so the replay may go as far as one without a debugger did.
@@ -64,7 +63,7 @@ impl Budget {
         self.measured = now;
         if gamekeeper_runner::cli::is_interrupted() {
             self.overrun = Some(Overrun::Interrupted);
-        } else if shared.tracer.cpu_time().as_secs() >= config.cpu_limit_s.get() {
+        } else if shared.tracer.cpu_time().as_secs() >= spec.cpu_limit_s.get() {
             self.overrun = Some(Overrun::CpuTime);
         } else if now - self.shown >= PROGRESS_INTERVAL {
             self.shown = now;

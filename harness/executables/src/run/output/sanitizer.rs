@@ -1,7 +1,7 @@
 //! Recognises the reports of the sanitizers of LLVM and GCC, and of Go's race detector.
 
+use super::symptom::FRAMES_MAX;
 use crate::run::history::shortened;
-use crate::run::symptom::FRAMES_MAX;
 use gamekeeper_reports::rundir::Symptom;
 use regex_lite::Regex;
 use std::sync::LazyLock;
@@ -14,7 +14,7 @@ const WRITE_BYTES_MAX: usize = 1024;
 
 /// If `text` has the first line of a report, returns the kind of error, such as
 /// `AddressSanitizer: heap-use-after-free`.
-fn finding(text: &str) -> Option<&str> {
+pub(super) fn finding(text: &str) -> Option<&str> {
     static FIRST_LINE: LazyLock<Regex> = LazyLock::new(|| {
         let pattern = r"(?:ERROR|WARNING): (\w+Sanitizer: [\w-]+(?: race)?|DATA RACE)|\.\w+:\d+:\d+: (runtime error: [a-z -]*[a-z])";
         Regex::new(pattern).expect("the pattern is well-formed")
@@ -49,14 +49,13 @@ pub struct Report {
 }
 
 impl Report {
-    /// Returns an empty report if `line` begins one.
-    pub fn begin(machine: usize, line: &str, began_ns: u64) -> Option<Report> {
-        Some(Report {
+    pub fn new(machine: usize, finding: String, began_ns: u64) -> Report {
+        Report {
             machine,
-            finding: finding(line)?.into(),
+            finding,
             began_ns,
             lines: Vec::new(),
-        })
+        }
     }
 
     pub fn push(&mut self, machine: usize, line: &str) {

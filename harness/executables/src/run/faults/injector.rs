@@ -81,7 +81,7 @@ impl Injector {
     }
 
     /// Saves the disk of a machine, if the run is being exported.
-    pub fn export_state(&self, machine: &Machine, occasion: Occasion) {
+    fn export_state(&self, machine: &Machine, occasion: Occasion) {
         if let Some(recorder) = &self.recorder {
             recorder.save(machine, occasion);
         }

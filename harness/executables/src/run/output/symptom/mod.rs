@@ -21,6 +21,7 @@ mod tests;
 mod uncaught;
 
 pub use runtimes::ExceptionKind;
+pub use uncaught::Exception;
 
 use gamekeeper_linux::kernel::Backtrace;
 use gamekeeper_reports::rundir::Symptom;
@@ -109,7 +110,7 @@ impl Tail {
 
     /// Returns the uncaught exception that ends the command now. `is_requested` says whether the
     /// command was told to stop.
-    pub fn fatal_exception(&self, now_ns: u64, is_requested: bool) -> Option<uncaught::Exception> {
+    pub fn fatal_exception(&self, now_ns: u64, is_requested: bool) -> Option<Exception> {
         self.uncaught.fatal(now_ns, is_requested)
     }
 

@@ -1,0 +1,167 @@
+//! The faults of one run. The nemesis decides when each begins and ends, and the injector applies it.
+
+mod injector;
+
+pub use injector::ActionRequest;
+
+use crate::run::crash_points::CrashPoints;
+use crate::run::recorder::Recorder;
+use crate::run::scenario::{Settings, params};
+use crate::spec::machine::Role;
+use crate::spec::system::SystemSpec;
+use gamekeeper_linux::machine::Machine;
+use gamekeeper_runner::nemesis::{FaultCounts, Nemesis};
+use gamekeeper_runner::plan::{FaultKind, PlannedFault};
+use gamekeeper_runner::scenario::Scenario;
+use gamekeeper_world::{HostId, World};
+use injector::Injector;
+use std::rc::Rc;
+use std::sync::Arc;
+
+/// The nemesis of a run, with the machines on which it acts.
+pub struct Faults {
+    world: World,
+    nemesis: Nemesis,
+    injector: Injector,
+    are_in_effect: bool,
+}
+
+impl Faults {
+    /// Gives the `machines` of the system their latencies and clocks. No fault is scheduled yet.
+    pub fn new(
+        spec: &SystemSpec,
+        scenario: &Scenario<Settings>,
+        world: World,
+        machines: &[Rc<Machine>],
+        crash_points: Rc<CrashPoints>,
+        recorder: Option<Arc<Recorder>>,
+    ) -> Faults {
+        let hosts: Vec<HostId> = machines.iter().map(|machine| machine.host).collect();
+        let (servers, others) = hosts.split_at(scenario.cluster.voters.into());
+        scenario.set_latencies(
+            &world,
+            servers,
+            &Vec::from_iter(others.iter().map(|host| (*host, None))),
+        );
+        let clients = spec
+            .machines
+            .iter()
+            .zip(&hosts)
+            .filter(|(it, _)| it.role == Role::Client);
+        let clients = Vec::from_iter(clients.map(|(_, host)| *host));
+        // Exempt servers also have exact clocks.
+        let targets = spec.fault_targets();
+        let indices = targets.iter().map(|id| usize::from(*id) - 1);
+        let skewed = Vec::from_iter(indices.clone().map(|index| servers[index]));
+        let mut drifts = vec![0; servers.len()];
+        for (index, ppm) in indices.zip(scenario.set_clocks(&world, &skewed)) {
+            drifts[index] = ppm;
+        }
+        Faults {
+            nemesis: Nemesis::idle(scenario, &params(scenario), clients.len() as u32)
+                .with_targets(targets)
+                .with_names(spec.names.clone()),
+            injector: Injector::new(
+                &world,
+                &machines[..servers.len()],
+                clients,
+                drifts,
+                crash_points,
+                recorder,
+            ),
+            world,
+            are_in_effect: false,
+        }
+    }
+
+    /// True from the first fault to the end of the run.
+    pub fn have_begun(&self) -> bool {
+        !self.counts().is_empty()
+    }
+
+    /// True during a phase with faults, in which a server may keep exiting.
+    pub fn are_in_effect(&self) -> bool {
+        self.are_in_effect
+    }
+
+    pub fn set_in_effect(&mut self, are_in_effect: bool) {
+        self.are_in_effect = are_in_effect;
+    }
+
+    pub fn counts(&self) -> FaultCounts {
+        self.nemesis.counts()
+    }
+
+    /// Schedules a plan whose times are relative to `start_ns`.
+    pub fn schedule(&mut self, plan: &[PlannedFault], start_ns: u64) {
+        self.nemesis.schedule_plan(plan, start_ns);
+    }
+
+    /// When [`Self::advance`] next has something to do.
+    pub fn next_ns(&self) -> Option<u64> {
+        self.nemesis.next_ns()
+    }
+
+    /// Begins and ends the faults that are due.
+    pub fn advance(&mut self) {
+        self.nemesis.step(self.world.now_ns(), &mut self.injector);
+    }
+
+    /// Begins a fault that is not in the plan.
+    pub fn inject(&mut self, fault: &PlannedFault) {
+        self.nemesis
+            .inject(self.world.now_ns(), fault, &mut self.injector);
+    }
+
+    /// Counts a fault that could not be injected.
+    pub fn skip(&mut self, kind: FaultKind, reason: &str) {
+        self.nemesis.skip(kind, reason);
+    }
+
+    /// Ends all faults, and restarts the servers that they have stopped.
+    pub fn heal(&mut self) {
+        self.nemesis.heal(&mut self.injector);
+        self.injector.heal();
+    }
+
+    /// Ends the faults of disks, CPUs and the network, but restarts no server.
+    pub fn heal_devices(&mut self) {
+        self.injector.heal();
+    }
+
+    /// Cancels the crash point of a machine.
+    pub fn disarm(&self, machine: &Machine) {
+        self.injector.disarm(machine);
+    }
+
+    pub fn observe_start(&mut self, server: u16) {
+        self.nemesis.observe_recovery(server);
+    }
+
+    /// Lets the faults aim at the leader. `term` is `None` for a server that does not lead.
+    pub fn observe_role(&mut self, server: u16, term: Option<u64>) {
+        self.nemesis
+            .observe_role(server, term, true, &self.injector);
+    }
+
+    /// Restarts a server that has stopped by itself, unless a fault keeps it down.
+    pub fn observe_halt(&mut self, server: u16) {
+        self.nemesis
+            .observe_halt(self.world.now_ns(), server, &mut self.injector);
+    }
+
+    /// Kills a server that has reached its crash point.
+    pub fn observe_crash_point(&mut self, server: u16) {
+        self.nemesis
+            .observe_crash_point(self.world.now_ns(), server, &mut self.injector);
+    }
+
+    /// The operator action that the nemesis has requested. It requests no other until this one ends.
+    pub fn action(&self) -> Option<&ActionRequest> {
+        self.injector.action.as_ref()
+    }
+
+    pub fn end_action(&mut self) {
+        self.injector.action = None;
+    }
+}

@@ -1,0 +1,435 @@
+//! Decides the verdict of a run. The judge sees the machines, and never starts or stops one.
+
+mod crashes;
+pub mod evidence;
+
+use crate::run::assertions::{Assertion, Assertions};
+use crate::run::history::{History, OperationLine};
+use crate::run::job::{Exit, ProcessEvidence};
+use crate::run::output::{Ending, Text, Transcript, sanitizer};
+use crate::run::properties::{
+    ACTION_FAILED, CANNOT_START, ENDLESS_COMPUTATION, NOT_SIMULATED, OUT_OF_MEMORY, RECOVERY,
+    SERVER_CRASHED, SERVER_UNHEALTHY, TEST_FAILED, TIMEOUT, failed_property, history_property,
+    properties, selected,
+};
+use crate::run::supervisor::{Member, Reaction};
+use crate::spec::action::OperatorAction;
+use crate::spec::machine::Role;
+use crate::spec::system::SystemSpec;
+use crashes::{CrashDetector, panic_excuse};
+use evidence::{command_failure, failure};
+use gamekeeper_io::time::NS_PER_MS;
+use gamekeeper_linux::kernel::ProcessName;
+use gamekeeper_reports::rundir::{AssertionKind, Evidence, ExcusedStop, Outcome, Verdict};
+use std::collections::BTreeSet;
+
+/// Before the first fault, an exit counts as a crash only if the server has been up for this long.
+/// A server that fails sooner may merely have started before a server that it depends on.
+const STARTED_NS: u64 = 1_000 * NS_PER_MS;
+
+/// An error ends the run with its verdict.
+pub type Checked = Result<(), Verdict>;
+
+/// The verdict on a run that the simulator cannot continue.
+pub fn unknown(why: String) -> Verdict {
+    Verdict::Unknown { why }
+}
+
+/// Collects what a run shows, and says when that is a failure.
+pub struct Judge<'a> {
+    spec: &'a SystemSpec,
+    history: History,
+    assertions: Assertions,
+    /// The first report of a sanitizer. It becomes the verdict, whatever ends the run.
+    sanitizer: Option<sanitizer::Report>,
+    /// By the index of the server.
+    crashes: Vec<CrashDetector>,
+    excused: Vec<ExcusedStop>,
+    /// What the verdict does not cover.
+    notes: BTreeSet<String>,
+    /// When the set-up ended and the warm-up began, or 0 until then.
+    setup_ns: u64,
+    /// Whether the recovery check has seen an operation succeed after the faults.
+    has_recovered: bool,
+    /// Whether a health command has run after the faults.
+    has_checked_health: bool,
+}
+
+impl<'a> Judge<'a> {
+    pub fn new(spec: &'a SystemSpec) -> Judge<'a> {
+        Judge {
+            spec,
+            history: History::new(spec.names.clone()),
+            assertions: Assertions::default(),
+            sanitizer: None,
+            crashes: vec![CrashDetector::default(); spec.servers().count()],
+            excused: Vec::new(),
+            notes: BTreeSet::from_iter(spec.notes.iter().cloned()),
+            setup_ns: 0,
+            has_recovered: false,
+            has_checked_health: false,
+        }
+    }
+
+    pub fn history(&self) -> &History {
+        &self.history
+    }
+
+    /// Adds the operations of one write to the history. Fails if they are malformed.
+    pub fn record_operations(&mut self, member: &Member, lines: Vec<OperationLine>) -> Checked {
+        let machine = &member.machine;
+        self.history
+            .record(&machine.name, machine.starts(), member.now_ns(), lines)
+    }
+
+    /// Counts an assertion. Fails if it is malformed or does not hold.
+    pub fn record_assertion(
+        &mut self,
+        member: &Member,
+        assertion: Result<Assertion, Verdict>,
+    ) -> Checked {
+        let origin = || member.cite(member.now_ns(), "the assertion does not hold");
+        let recorded = assertion.and_then(|it| self.assertions.record(it, origin));
+        if let Err(Verdict::Invalid { property, .. }) = &recorded {
+            member.machine.log(format_args!("fails: {property}"));
+        }
+        recorded
+    }
+
+    /// Keeps a line that belongs to the first report of a sanitizer.
+    pub fn record_text(&mut self, member: &Member, line: &Text) {
+        if let (None, Some(finding)) = (&self.sanitizer, &line.finding) {
+            self.sanitizer = Some(sanitizer::Report::new(
+                member.index,
+                finding.clone(),
+                member.now_ns(),
+            ));
+        }
+        if let Some(report) = &mut self.sanitizer {
+            report.push(member.index, &line.text);
+        }
+    }
+
+    /// Records the end of an operator action.
+    pub fn record_action(&mut self, action: &OperatorAction, has_completed: bool) {
+        self.assertions.count(completion(action), has_completed);
+    }
+
+    pub fn record_start(&mut self, server: &Member) {
+        self.crashes[server.index] = CrashDetector::default();
+    }
+
+    pub fn record_setup_end(&mut self, now_ns: u64) {
+        self.setup_ns = now_ns;
+    }
+
+    pub fn record_recovery(&mut self, has_recovered: bool) {
+        self.has_recovered = has_recovered;
+    }
+
+    pub fn record_health_check(&mut self, has_checked: bool) {
+        self.has_checked_health = has_checked;
+    }
+
+    /// Tells the user about something that the verdict does not cover.
+    pub fn note(&mut self, text: String) {
+        self.notes.insert(text);
+    }
+
+    /// Lists a stop that does not fail the run, unless an earlier one had the same reason.
+    pub fn excuse(&mut self, what: String, output: &Transcript, now_ns: u64) {
+        let output = output.reason(now_ns).cloned().unwrap_or_default();
+        let stop = ExcusedStop { what, output };
+        if !self
+            .excused
+            .iter()
+            .any(|known| known.signature() == stop.signature())
+        {
+            self.excused.push(stop);
+        }
+    }
+
+    fn excuse_stop(&mut self, member: &Member, what: String) {
+        self.excuse(what, &member.output, member.now_ns());
+    }
+
+    /// Lists a check that a fault has made pointless.
+    pub fn list_skipped(&mut self, what: &str) {
+        self.excused.push(ExcusedStop {
+            what: what.into(),
+            output: String::new(),
+        });
+    }
+
+    pub fn has_excuses(&self) -> bool {
+        !self.excused.is_empty()
+    }
+
+    /// Fails if the exit of one of a server's processes is a crash that no fault excuses.
+    pub fn examine_server_exit(
+        &mut self,
+        server: &Member,
+        exit: &Exit,
+        members: &[Member],
+    ) -> Checked {
+        if let Some(what) = self.crashes[server.index].examine_status(server, exit)? {
+            self.excuse_stop(server, what);
+        }
+        if server.ends_with(exit)
+            && let Some(what) =
+                self.crashes[server.index].examine_exception(server, exit, members)?
+        {
+            self.excuse_stop(server, what);
+        }
+        Ok(())
+    }
+
+    /// Examines the exit that has stopped a server before the first fault.
+    pub fn examine_early_stop(&self, server: &Member, exit: &Exit) -> Checked {
+        let uptime_ns = server.now_ns() - server.started_ns;
+        let may_be_waiting =
+            uptime_ns < STARTED_NS || server.spec.relies_on_restarts && self.setup_ns == 0;
+        if server.fails_with(exit) && !may_be_waiting {
+            let what = exit.describe().followed_by(" before the first fault");
+            return Err(command_failure(server, SERVER_CRASHED, what));
+        }
+        Ok(())
+    }
+
+    /// Fails if the supervisor has given up on a server, and otherwise lists an unexpected stop.
+    pub fn examine_reaction(
+        &mut self,
+        server: &Member,
+        exit: &Exit,
+        reaction: Reaction,
+    ) -> Checked {
+        let mut what = exit.describe();
+        match reaction {
+            Reaction::AwaitOperator => {}
+            Reaction::Restart if server.is_terminating() => {}
+            // After a panic, this is the same stop, or a shell that passes it on.
+            Reaction::Restart if self.crashes[server.index].has_panicked() => {}
+            Reaction::Restart => self.excuse_stop(server, format!("{what} and was restarted")),
+            Reaction::LeaveCorrupt => {
+                self.excuse_stop(server, format!("{what} and stays down after bit rot"))
+            }
+            Reaction::GiveUp { exits } => {
+                what.text +=
+                    &format!("; the server has exited {exits} times without a fault in effect");
+                if exit.is_success()
+                    && let Some(remedy) = self.spec.advice.on_clean_exits
+                {
+                    what.text += &format!("; {remedy}");
+                }
+                return Err(command_failure(server, CANNOT_START, what));
+            }
+        }
+        Ok(())
+    }
+
+    /// Fails if the command of a client or of the check has failed. A set-up machine is retried.
+    pub fn examine_command_exit(&mut self, member: &Member, exit: &Exit) -> Checked {
+        let what = exit.describe();
+        match member.spec.role {
+            _ if exit.is_success() => {}
+            Role::Setup if self.spec.advice.lists_setup_retries => {
+                self.excuse_stop(member, format!("{what} and was retried"))
+            }
+            Role::Setup => {}
+            role => return Err(command_failure(member, failed_property(role), what)),
+        }
+        Ok(())
+    }
+
+    /// Examines a process of an operator action. A tool may fail, but like a server it must not crash.
+    pub fn examine_step_exit(&mut self, member: &Member, exit: &Exit) -> Checked {
+        let what = exit.process.did(exit.status);
+        match (
+            member.output.ending(exit.status, false),
+            panic_excuse(member),
+        ) {
+            (Ending::Defect, _) | (Ending::Panic, None) => {
+                return Err(command_failure(member, ACTION_FAILED, what));
+            }
+            (Ending::Panic, Some(excuse)) => self.excuse_stop(member, format!("{what} {excuse}")),
+            (Ending::Exit, _) => {}
+        }
+        Ok(())
+    }
+
+    /// Examines the end of a `[test]`. Its exit code decides, even if a sanitizer has reported.
+    pub fn examine_test_exit(&mut self, member: &Member, exit: &Exit) -> Checked {
+        if !exit.is_success() {
+            return Err(command_failure(
+                member,
+                TEST_FAILED,
+                exit.process.did(exit.status),
+            ));
+        }
+        self.sanitizer = None;
+        Ok(())
+    }
+
+    /// Fails if it is a server whose process has ended in its handler for an invalid access.
+    pub fn examine_fatal_access(&self, member: &Member, process: &ProcessName) -> Checked {
+        if !member.is_server() {
+            return Ok(());
+        }
+        let what = process.did("ended in its handler for an invalid memory access");
+        Err(command_failure(member, SERVER_CRASHED, what))
+    }
+
+    /// The verdict on a `thread` that has exceeded `compute_limit_s`.
+    pub fn endless_computation(&self, member: &Member, thread: Evidence) -> Verdict {
+        let limit_s = self.spec.compute_limit_s;
+        let what = format!(" has computed for {limit_s} s without a system call");
+        failure(member, ENDLESS_COMPUTATION, thread.followed_by(&what))
+    }
+
+    /// The verdict on the processes or files that have exceeded `memory_limit_mb`.
+    pub fn out_of_memory(&self, member: &Member, what: &str) -> Verdict {
+        let limit_mb = self.spec.memory_limit_mb;
+        let what = format!("{what} need more than {limit_mb} MiB (`memory_limit_mb`)");
+        let what = Evidence::from(what).with_cause("`memory_limit_mb` is exceeded");
+        failure(member, OUT_OF_MEMORY, what)
+    }
+
+    /// When a sanitizer's report ends the run. A test runs until it exits.
+    pub fn sanitizer_due_ns(&self) -> Option<u64> {
+        let report = self.sanitizer.as_ref()?;
+        (!self.spec.is_test).then(|| report.due_ns())
+    }
+
+    pub fn sanitizer_verdict(&self, members: &[Member]) -> Option<Verdict> {
+        let report = self.sanitizer.as_ref()?;
+        let member = &members[report.machine];
+        let what = format!("a sanitizer reported {}", report.finding);
+        let first = member.cite(report.began_ns, what);
+        let records = [first]
+            .into_iter()
+            .chain(report.lines.iter().map(Evidence::from));
+        Some(Verdict::with_symptom(
+            if self.spec.is_test {
+                TEST_FAILED
+            } else {
+                failed_property(member.spec.role)
+            },
+            report.symptom(),
+            records.collect(),
+        ))
+    }
+
+    /// Completes an `outcome` that has its fault counts, for a run that has ended with `checked`.
+    /// Returns the history, for [`check_history`].
+    pub fn conclude(
+        mut self,
+        checked: Checked,
+        members: &[Member],
+        outcome: &mut Outcome,
+    ) -> History {
+        outcome.verdict = self
+            .sanitizer_verdict(members)
+            .or(checked.err())
+            .unwrap_or(Verdict::Valid);
+        outcome.setup_ns = self.setup_ns;
+        outcome.ops = self.history.ops();
+        for action in &self.spec.actions {
+            self.assertions
+                .declare(completion(action), AssertionKind::Sometimes);
+        }
+        self.assertions.add_to(outcome);
+        outcome.unchecked = self.unchecked_properties(members, outcome);
+        outcome.notes.extend(self.notes.iter().cloned());
+        outcome.notes.extend(self.describe_weak_checks(outcome));
+        outcome.excused = self.excused;
+        self.history
+    }
+
+    /// Returns a note for a valid run in which no workload has checked anything.
+    fn describe_weak_checks(&self, outcome: &Outcome) -> Option<String> {
+        let has_asserted = outcome.assertions.values().any(|it| {
+            it.reached > 0
+                && matches!(
+                    it.kind,
+                    AssertionKind::Always | AssertionKind::AlwaysOrUnreachable
+                )
+        });
+        let spec = self.spec;
+        if !spec.advice.notes_weak_checks
+            || outcome.verdict != Verdict::Valid
+            || has_asserted
+            || !self.history.is_empty()
+            || spec.has(Role::Check)
+        {
+            return None;
+        }
+        let checked = if spec.has_templates || spec.has(Role::Client) {
+            "crashes, health and exit codes"
+        } else {
+            "crashes and health"
+        };
+        Some(format!(
+            "only {checked} were checked; to check more, let a workload print a history or assertions"
+        ))
+    }
+
+    /// Returns the enabled properties that this run has had no occasion to check.
+    fn unchecked_properties(&self, members: &[Member], outcome: &Outcome) -> Vec<String> {
+        let is_unfinished =
+            |selects: fn(&Member) -> bool| members.iter().any(|it| selects(it) && !it.has_ended);
+        let lacks_check = is_unfinished(|it| it.spec.role == Role::Check);
+        let mut unchecked = selected([
+            (history_property(self.spec), self.history.is_empty()),
+            (RECOVERY, !self.has_recovered),
+            (SERVER_UNHEALTHY, !self.has_checked_health),
+            (TIMEOUT, lacks_check || is_unfinished(|it| it.spec.wait)),
+            (failed_property(Role::Check), lacks_check),
+            (
+                failed_property(Role::Operator),
+                !outcome.faults.contains_key("action"),
+            ),
+        ]);
+        let enabled = properties(self.spec);
+        unchecked.retain(|name| enabled.contains(name));
+        unchecked
+    }
+}
+
+/// The message of the `sometimes` assertion that every action has.
+fn completion(action: &OperatorAction) -> String {
+    format!("the action `{}` completes", action.name)
+}
+
+/// Updates the verdict of a run that has ended with the check of its history.
+pub fn check_history(verdict: &mut Verdict, history: &History, spec: &SystemSpec) {
+    if *verdict == Verdict::Valid {
+        *verdict = history.check(spec);
+    } else if yields_to_history(verdict)
+        && let violation @ Verdict::Invalid { .. } = history.check(spec)
+    {
+        *verdict = violation;
+    }
+}
+
+/// Returns whether a violation in the history replaces this verdict. A lost write matters more than
+/// the outage or the unsupported call that follows it.
+fn yields_to_history(verdict: &Verdict) -> bool {
+    match verdict {
+        Verdict::Invalid { property, .. } => property == RECOVERY || property == SERVER_UNHEALTHY,
+        Verdict::Unknown { why } => why.starts_with(NOT_SIMULATED),
+        Verdict::Valid | Verdict::Vacuous { .. } => false,
+    }
+}
+
+/// Makes the verdict of a test `unknown` if it is due to a limit. Unlike a server, a test may compute
+/// for long or need much memory.
+pub fn excuse_limits(verdict: &mut Verdict) {
+    if let Verdict::Invalid {
+        property, records, ..
+    } = verdict
+        && (property == ENDLESS_COMPUTATION || property == OUT_OF_MEMORY)
+    {
+        let why = format!("the run exceeded its budget: {}", records[0].text);
+        *verdict = Verdict::Unknown { why };
+    }
+}

@@ -1,0 +1,46 @@
+//! Waits until the servers are healthy, before the faults or after them.
+
+use crate::run::conductor::Conductor;
+use crate::run::health::Probe;
+use crate::run::judge::Checked;
+use crate::run::judge::evidence::with_stacks;
+use crate::run::supervisor::Member;
+
+/// Returns the servers that have yet to pass their health check. After bit rot one may stay down.
+pub(super) fn pending<'c>(conductor: &'c Conductor) -> impl Iterator<Item = &'c Member> {
+    conductor.supervisor.servers().filter(|server| {
+        server.spec.health_command().is_some()
+            && !conductor.probes[server.index].has_passed()
+            && !server.has_bit_rot()
+    })
+}
+
+/// Runs until each health command has succeeded once. Fails with `property` at `end_ns`, which
+/// `limit` describes.
+pub(super) async fn wait(
+    conductor: &mut Conductor<'_>,
+    end_ns: u64,
+    property: &str,
+    limit: &str,
+) -> Checked {
+    loop {
+        for index in Vec::from_iter(pending(conductor).map(|it| it.index)) {
+            conductor.probes[index].advance(&conductor.supervisor[index])?;
+        }
+        let Some(server) = pending(conductor).next() else {
+            break;
+        };
+        if conductor.now_ns() >= end_ns {
+            let verdict = conductor.probes[server.index].unhealthy(server, property, limit);
+            return Err(with_stacks(verdict, server, conductor.members()));
+        }
+        let next_ns = pending(conductor)
+            .filter_map(|it| conductor.probes[it.index].next_ns())
+            .fold(end_ns, u64::min);
+        let has_result =
+            |it: &Conductor| pending(it).any(|server| it.probes[server.index].has_result());
+        conductor.run_until(next_ns, has_result).await?;
+    }
+    conductor.probes.fill_with(Probe::default);
+    Ok(())
+}
