@@ -1,4 +1,4 @@
-//! Runs the `health` commands of the servers concurrently, and retries each until it succeeds.
+//! Runs the `health` command of a server, and retries it until it succeeds.
 
 use crate::run::job::Job;
 use crate::run::judge::{Checked, unknown};

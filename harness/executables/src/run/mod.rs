@@ -1,4 +1,18 @@
 //! Conducts one run of a system, and decides its verdict.
+//!
+//! | module | role |
+//! |---|---|
+//! | `scenario`, `plan` | what a seed chooses, including its faults |
+//! | `simulation`, `setup`, `attempts` | start a run, with cached set-ups, and repeat it if a loop must yield |
+//! | `phases` | what the run waits for, in which order and for how long |
+//! | `conductor` | the event loop, which connects the parts below |
+//! | `engine` | runs the kernels within a budget |
+//! | `supervisor` | starts, stops and restarts the commands of the machines |
+//! | `operator`, `health`, `test_commands` | run further jobs on those machines |
+//! | `faults`, `crash_points`, `sites` | inject faults at planned times, at random calls and at counted calls |
+//! | `output` | reads what processes print |
+//! | `judge`, `properties`, `history`, `assertions` | decide the verdict |
+//! | `observation`, `observers`, `recorder` | show a replay to a subcommand |
 
 pub mod assertions;
 pub mod attempts;

@@ -132,8 +132,7 @@ impl TestCommands {
     pub fn advance(&mut self, members: &[Member], now_ns: u64) -> Checked {
         let is_lost = |_: &u32, running: &mut Running| {
             let member = &members[running.command.member];
-            let machine = &member.machine;
-            member.has_ended || machine.kernel().is_none() || machine.starts() != running.start
+            member.has_ended || !member.is_up() || member.machine.starts() != running.start
         };
         for (_, Running { command, .. }) in self.running.extract_if(.., is_lost) {
             let machine = &members[command.member].machine;
@@ -201,9 +200,9 @@ impl TestCommands {
         let running = &mut self.running;
         let killed = Vec::from_iter(running.extract_if(.., |_, it| selects(it.command.kind)));
         for (job, Running { command, .. }) in &killed {
-            let machine = &members[command.member].machine;
-            machine.log(format_args!("kills `{}`", command.name));
-            members[command.member].kill(Job::TestCommand(*job));
+            let member = &members[command.member];
+            member.machine.log(format_args!("kills `{}`", command.name));
+            member.kill(Job::TestCommand(*job));
         }
         killed.into_iter().map(|(_, it)| it.command).collect()
     }

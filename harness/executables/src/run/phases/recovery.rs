@@ -95,8 +95,9 @@ impl<'c, 'a> Recovery<'c, 'a> {
 
     fn no_recovery(&self, waiting: &Member) -> Verdict {
         let healed_ns = self.healed_ns;
+        let history = self.conductor.judge.history();
         let limit_ms = self.conductor.spec.phases.recovery_limit_ms;
-        let success = match self.conductor.judge.history().last_success_ns() {
+        let success = match history.last_success_ns() {
             Some(at_ns) => format!("the last successful operation began at {}", seconds(at_ns)),
             None => "no operation has ever succeeded; check the workload with --intensity 0".into(),
         };
@@ -105,13 +106,8 @@ impl<'c, 'a> Recovery<'c, 'a> {
             format!("the faults ended at {}, and {success}", seconds(healed_ns)).into(),
         ];
         let name = waiting.machine.label();
-        if let Some(activity) = self
-            .conductor
-            .judge
-            .history()
-            .activity(&waiting.machine.name)
-        {
-            records.push(self.conductor.judge.history().cite(activity.last));
+        if let Some(activity) = history.activity(&waiting.machine.name) {
+            records.push(history.cite(activity.last));
             if activity.start != waiting.machine.starts() {
                 records.push(format!("{name} has printed no operation since its restart; if its workload has ended, let it read after every start").into());
             } else if activity.in_flight > 0 && activity.printed_ns < healed_ns {
@@ -123,12 +119,8 @@ impl<'c, 'a> Recovery<'c, 'a> {
                 );
             }
         }
-        for member in self
-            .conductor
-            .supervisor
-            .servers()
-            .chain((waiting.spec.role == Role::Client).then_some(waiting))
-        {
+        let servers = self.conductor.supervisor.servers();
+        for member in servers.chain((waiting.spec.role == Role::Client).then_some(waiting)) {
             let line = member.output.reason(self.conductor.now_ns());
             records.extend(
                 line.map(|line| format!("output of {}: {line}", member.machine.label()).into()),
@@ -191,12 +183,8 @@ impl<'c, 'a> Recovery<'c, 'a> {
 
 /// True if bit rot has hit more servers than a majority can do without.
 pub(super) fn may_be_unavailable(conductor: &Conductor) -> bool {
-    conductor
-        .supervisor
-        .servers()
-        .filter(|server| server.has_bit_rot())
-        .count()
-        > conductor.scenario.cluster.tolerated().into()
+    let corrupt = conductor.supervisor.servers().filter(|it| it.has_bit_rot());
+    corrupt.count() > conductor.scenario.cluster.tolerated().into()
 }
 
 /// Returns the time and the machine of the latest attempt, among the machines that still wait
