@@ -4,8 +4,8 @@
 
 #![cfg(all(target_os = "linux", target_arch = "x86_64"))]
 
+pub mod disk;
 pub mod dns;
-pub mod fs;
 pub mod hooks;
 pub mod inputs;
 pub mod kernel;

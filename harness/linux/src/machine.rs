@@ -3,7 +3,7 @@
 //! A machine has a [`Kernel`] from each boot until it is stopped, a file system until it loses
 //! power, and a disk until that is replaced.
 
-use crate::fs::{Disk, FileSystem, Inode, Snapshot, Time};
+use crate::disk::{Disk, FileSystem, Inode, Snapshot, Time};
 use crate::hooks::{Direction, FaultPoint, Hooks, Message};
 use crate::kernel::{
     Activity, Container, Diagnostics, DiskFaults, Event, Kernel, Segments, Shared, TimeWait,

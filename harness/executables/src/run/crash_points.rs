@@ -1,6 +1,6 @@
 //! Decides when a machine has reached the crash point that the nemesis has armed.
 
-use gamekeeper_linux::fs::{Inode, InodeId};
+use gamekeeper_linux::disk::{Inode, InodeId};
 use gamekeeper_linux::hooks::{Access, Decision, FaultPoint, FaultPolicy};
 use gamekeeper_linux::kernel::{DiskOperation, Event};
 use gamekeeper_linux::machine::Machine;

@@ -1,6 +1,6 @@
 //! What remains of a server's set-up that was simulated alone, and what other runs replay.
 
-use gamekeeper_linux::fs::Snapshot;
+use gamekeeper_linux::disk::Snapshot;
 use gamekeeper_linux::inputs::Observed;
 use gamekeeper_linux::kernel::{Event, JobId, Unimplemented};
 use serde::{Deserialize, Serialize};

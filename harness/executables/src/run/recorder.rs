@@ -3,7 +3,7 @@
 
 use crate::run::directory;
 use crate::spec::machine::MachineSpec;
-use gamekeeper_linux::fs::LoggedCall;
+use gamekeeper_linux::disk::LoggedCall;
 use gamekeeper_linux::hooks::Observer;
 use gamekeeper_linux::machine::Machine;
 use gamekeeper_world::lock;

@@ -2,7 +2,7 @@
 
 use crate::run::sites::SiteFault;
 use crate::spec::faults::Theme;
-use gamekeeper_linux::fs::DiskModel;
+use gamekeeper_linux::disk::DiskModel;
 use gamekeeper_linux::schedule::Schedule;
 use gamekeeper_runner::SystemParams;
 use gamekeeper_runner::plan::CrashPoint;

@@ -8,7 +8,7 @@ use crate::spec::machine::{DEFAULT_DATA, MachineSpec, Role};
 use crate::spec::system::{
     Advice, CLIENTS_MAX, KnownFinding, Phases, Ready, SERVERS_MAX, SystemSpec,
 };
-use gamekeeper_linux::fs::DiskModel;
+use gamekeeper_linux::disk::DiskModel;
 use gamekeeper_linux::inputs::Inputs;
 use gamekeeper_linux::source::Source;
 use gamekeeper_reports::rundir::MachineNames;

@@ -6,7 +6,7 @@ use crate::spec::faults::{DEFAULT_FAULTS, PAIR_FAULTS, PEER_FAULTS, Theme};
 use crate::spec::machine::{DEFAULT_DATA, MachineSpec, Role};
 use gamekeeper_linearizability::formats::ModelName;
 use gamekeeper_linearizability::transactions::Isolation;
-use gamekeeper_linux::fs::{DiskModel, Origin};
+use gamekeeper_linux::disk::{DiskModel, Origin};
 use gamekeeper_linux::inputs::Inputs;
 use gamekeeper_linux::source::Source;
 use gamekeeper_reports::rundir::{Cluster, MachineNames, Outcome, Verdict};

@@ -2,7 +2,7 @@
 //!
 //! The rules are those of <https://antithesis.com/docs/test_templates/test_composer_reference/>.
 
-use gamekeeper_linux::fs::{FileSystem, Inode};
+use gamekeeper_linux::disk::{FileSystem, Inode};
 use gamekeeper_world::random::RandomStream;
 use std::collections::BTreeMap;
 use std::rc::Rc;

@@ -5,7 +5,7 @@ use super::credentials::Credentials;
 use super::debuggee::Fate;
 use super::event::JobId;
 use super::process::{INIT, Process};
-use crate::fs::Owner;
+use crate::disk::Owner;
 
 /// The id that Docker's init usually gives to the command.
 const CHILD_OF_INIT: i32 = 7;

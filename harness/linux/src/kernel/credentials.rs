@@ -8,7 +8,7 @@ use super::paths::At;
 use super::process::Process;
 use super::task::Task;
 use super::{Container, Result, USER, fail, unsupported};
-use crate::fs::{Caller, Capability, Owner};
+use crate::disk::{Caller, Capability, Owner};
 use libc::*;
 use nix::errno::Errno;
 use std::rc::Rc;

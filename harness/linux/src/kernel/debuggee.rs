@@ -3,7 +3,7 @@
 use super::Kernel;
 use super::process::{Process, ProcessName, Status};
 use super::task::Task;
-use crate::fs::Kind;
+use crate::disk::Kind;
 use crate::machine::Machine;
 use gamekeeper_tracee::{self as tracee, Region, RegisterFile, Thread};
 use std::fmt;

@@ -4,7 +4,7 @@
 use super::strace::{SHOWN_BYTES, buffer_text, result_text};
 use super::task::Task;
 use super::{Failure, Result};
-use crate::fs::Inode;
+use crate::disk::Inode;
 use nix::errno::Errno;
 use nix::fcntl::OFlag;
 use syscalls::Sysno;

@@ -2,7 +2,7 @@
 //! sets it, and system calls get their errors from it.
 
 use super::ReadError;
-use crate::fs::SECTOR_BYTES;
+use crate::disk::SECTOR_BYTES;
 use crate::machine::Machine;
 use gamekeeper_reports::rundir::TraceKind;
 use gamekeeper_world::random::RandomStream;

@@ -8,7 +8,7 @@ use super::paths::At;
 use super::scheduling::priorities;
 use super::task::Task;
 use super::{Result, fail, unsupported};
-use crate::fs::SyncScope;
+use crate::disk::SyncScope;
 use gamekeeper_io::time::NS_PER_S;
 use libc::{
     AT_EMPTY_PATH, AT_REMOVEDIR, AT_SYMLINK_NOFOLLOW, CLOCK_MONOTONIC, CLONE_VFORK, CLONE_VM,

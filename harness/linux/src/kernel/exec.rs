@@ -10,7 +10,7 @@ use super::paths::At;
 use super::process::{INIT, Inherited, ThreadState};
 use super::task::Task;
 use super::{Event, Failure, Kernel, Result, fail, unsupported};
-use crate::fs::{Entry, Inode, InodeId, Kind};
+use crate::disk::{Entry, Inode, InodeId, Kind};
 use gamekeeper_tracee::{Executable, MappedFile, Program, Thread};
 use nix::errno::Errno;
 use std::collections::BTreeMap;

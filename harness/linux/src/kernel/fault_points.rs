@@ -4,7 +4,7 @@ use super::descriptors::{Buffers, OpenFile};
 use super::files::{NodeFile, allocated_len, check_size};
 use super::task::Task;
 use super::{ProcessName, Result};
-use crate::fs::{Entry, Inode, PAGE_BYTES};
+use crate::disk::{Entry, Inode, PAGE_BYTES};
 use crate::hooks::{Access, Decision, FaultPoint};
 use crate::machine::Machine;
 use gamekeeper_reports::rundir::TraceKind;

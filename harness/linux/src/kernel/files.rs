@@ -6,7 +6,7 @@ use super::inotify::OpenLink;
 use super::task::{Task, Wait};
 use super::time::Deadline;
 use super::{Event, JobId, Kernel, Result, fail};
-use crate::fs::{Backing, Device, Inode, InodeId, Kind, Name, SyncScope, Volume, WHOLE_FILE};
+use crate::disk::{Backing, Device, Inode, InodeId, Kind, Name, SyncScope, Volume, WHOLE_FILE};
 use crate::hooks::Access;
 use gamekeeper_runtime::Runtime;
 use libc::*;

@@ -5,7 +5,7 @@ use super::process::{Process, ThreadState};
 use super::task::{Task, Wait, without_restart};
 use super::time::Deadline;
 use super::{Failure, Kernel, Result, fail, unsupported};
-use crate::fs::InodeId;
+use crate::disk::InodeId;
 use libc::*;
 use nix::errno::Errno;
 use std::cell::Cell;

@@ -13,7 +13,7 @@ use super::paths::At;
 use super::poll::Readiness;
 use super::task::Task;
 use super::{Result, check_flags, fail};
-use crate::fs::{Entry, Inode, InodeId, Name, Volume};
+use crate::disk::{Entry, Inode, InodeId, Name, Volume};
 use libc::*;
 use nix::errno::Errno;
 use std::cell::{Cell, RefCell};

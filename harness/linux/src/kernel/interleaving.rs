@@ -3,7 +3,7 @@
 use super::Kernel;
 use super::process::Process;
 use super::task::Task;
-use crate::fs::{Backing, Volume};
+use crate::disk::{Backing, Volume};
 use crate::schedule::{Pass, Scheduler, Scope};
 use crate::stalls::Point;
 use gamekeeper_tracee::{self as tracee, Load, Stop};

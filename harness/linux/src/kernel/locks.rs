@@ -8,7 +8,7 @@ use super::descriptors::OpenFile;
 use super::task::{Task, Wait};
 use super::time::Deadline;
 use super::{Failure, Kernel, Result, fail};
-use crate::fs::{InodeId, Volume};
+use crate::disk::{InodeId, Volume};
 use gamekeeper_io::time::NS_PER_MS;
 use libc::*;
 use nix::errno::Errno;

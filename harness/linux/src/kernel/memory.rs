@@ -4,7 +4,7 @@
 use super::process::Process;
 use super::task::Task;
 use super::{Result, check_flags, fail};
-use crate::fs::{Device, Inode, Kind, PAGE_BYTES, SyncScope, Volume};
+use crate::disk::{Device, Inode, Kind, PAGE_BYTES, SyncScope, Volume};
 use gamekeeper_tracee::{MapRequest, MappedFile};
 use libc::*;
 use nix::errno::Errno;

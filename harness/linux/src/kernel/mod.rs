@@ -73,7 +73,7 @@ pub(crate) use time_wait::TimeWait;
 pub use unimplemented::{Rejection, Unimplemented};
 pub use waiting::ThreadStack;
 
-use crate::fs::{FileSystem, InodeId, Time};
+use crate::disk::{FileSystem, InodeId, Time};
 use crate::machine::Machine;
 use executor::{Executor, WaitQueue};
 use gamekeeper_io::time::NS_PER_MS;

@@ -7,7 +7,7 @@ use super::pipe::PipeEnd;
 use super::process::Process;
 use super::task::Task;
 use super::{Event, Result, USER, check_flags, fail, unimplemented, unsupported};
-use crate::fs::{Device, Entry, Inode, Kind, without_trailing_slash};
+use crate::disk::{Device, Entry, Inode, Kind, without_trailing_slash};
 use crate::hooks::Access;
 use libc::*;
 use nix::errno::Errno;

@@ -8,7 +8,7 @@ use super::poll::Readiness;
 use super::task::{Task, Wait};
 use super::time::Deadline;
 use super::{Kernel, Result, fail};
-use crate::fs::Inode;
+use crate::disk::Inode;
 use libc::*;
 use nix::errno::Errno;
 use std::cell::{Cell, OnceCell, RefCell};

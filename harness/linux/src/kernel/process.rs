@@ -15,7 +15,7 @@ use super::signal::{Action, SignalInfo};
 use super::task::{Task, Wait};
 use super::time::{Deadline, ProcessTimers};
 use super::{Event, Failure, Kernel, Result, check_flags, fail, unsupported};
-use crate::fs::{Inode, InodeId};
+use crate::disk::{Inode, InodeId};
 use crate::schedule::Visits;
 use crate::stalls::Points;
 use gamekeeper_tracee::{self as tracee, CloneRequest};

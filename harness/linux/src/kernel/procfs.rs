@@ -6,7 +6,7 @@ use super::credentials::LAST_CAPABILITY;
 use super::process::{INIT, Process};
 use super::task::Task;
 use super::{CPUS, Kernel};
-use crate::fs::{Device, Inode, Kind, Volume, without_trailing_slash};
+use crate::disk::{Device, Inode, Kind, Volume, without_trailing_slash};
 use crate::source::SYMLINKS_MAX;
 use gamekeeper_io::time::NS_PER_S;
 use gamekeeper_tracee::Region;

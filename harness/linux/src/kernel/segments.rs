@@ -3,7 +3,7 @@
 use super::abi::{IpcPerm, ShmidDs};
 use super::task::Task;
 use super::{Kernel, MEMORY_BYTES, Result, fail, unsupported};
-use crate::fs::{Inode, Kind, Owner, Volume};
+use crate::disk::{Inode, Kind, Owner, Volume};
 use gamekeeper_io::time::NS_PER_S;
 use libc::*;
 use nix::errno::Errno;

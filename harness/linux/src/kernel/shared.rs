@@ -2,7 +2,7 @@
 
 use super::inotify::Watchers;
 use super::{Event, Unimplemented};
-use crate::fs::{DiskModel, Inode, InodeId, SharedVolume};
+use crate::disk::{DiskModel, Inode, InodeId, SharedVolume};
 use crate::hooks::Hooks;
 use crate::inputs::Inputs;
 use crate::machine::Machine;

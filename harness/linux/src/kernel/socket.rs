@@ -12,7 +12,7 @@ use super::ports::choose_receiver;
 use super::task::{Task, Wait, without_restart};
 use super::time::Deadline;
 use super::{Failure, Kernel, Result, check_flags, fail, unimplemented};
-use crate::fs::{InodeId, Kind};
+use crate::disk::{InodeId, Kind};
 use crate::machine::Machine;
 use gamekeeper_world::SimListener;
 use libc::*;

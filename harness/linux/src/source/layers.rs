@@ -2,7 +2,7 @@
 
 use super::Store;
 use super::links::{self, Step, Unresolved};
-use crate::fs::Owner;
+use crate::disk::Owner;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Read};

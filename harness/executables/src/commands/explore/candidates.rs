@@ -4,10 +4,10 @@
 //! what a kill leaves, for example, and a power cut can lose the most just before a sync.
 
 use crate::run::sites::{Effect, Occurrence};
-use gamekeeper_linux::fs::PowerCutState::{
+use gamekeeper_linux::disk::PowerCutState::{
     AllKept, AllLost, DataLost, DataZeroed, NamesLost, PageLost, Random, SectorLost, ShortAppend,
 };
-use gamekeeper_linux::fs::{PAGE_BYTES, PowerCutState, SECTOR_BYTES};
+use gamekeeper_linux::disk::{PAGE_BYTES, PowerCutState, SECTOR_BYTES};
 use gamekeeper_linux::hooks::Access;
 use gamekeeper_world::random::RandomStream;
 use std::collections::BTreeSet;

@@ -3,7 +3,7 @@
 use crate::run::recorder::State;
 use crate::run::scenario::Settings;
 use crate::spec::system::SystemSpec;
-use gamekeeper_linux::fs::DiskModel;
+use gamekeeper_linux::disk::DiskModel;
 use gamekeeper_reports::lanes::Lanes;
 use gamekeeper_reports::read;
 use gamekeeper_reports::rundir::EntryKind;

@@ -6,7 +6,7 @@
 use crate::run::recorder::Launch;
 use crate::spec::image::{ASSERTIONS, SDK_OUTPUT, text_mode};
 use crate::spec::system::SystemSpec;
-use gamekeeper_linux::fs::below;
+use gamekeeper_linux::disk::below;
 use gamekeeper_runner::scenario::quoted;
 use std::path::Path;
 

@@ -9,7 +9,7 @@ use crate::run::scenario::Settings;
 use crate::spec::image::Image;
 use crate::spec::system::SystemSpec;
 use budget::{Budget, Overrun};
-use gamekeeper_linux::fs::SharedVolume;
+use gamekeeper_linux::disk::SharedVolume;
 use gamekeeper_linux::hooks::{FaultPolicy, Hooks};
 use gamekeeper_linux::kernel::{Event, Options, Shared};
 use gamekeeper_linux::machine::Machine;

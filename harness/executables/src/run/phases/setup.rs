@@ -4,7 +4,7 @@ use crate::run::conductor::Conductor;
 use crate::run::judge::unknown;
 use crate::run::recorded_setup::{Entry, RecordedOutput, RecordedSetup};
 use gamekeeper_io::time::NS_PER_MS;
-use gamekeeper_linux::fs::Snapshot;
+use gamekeeper_linux::disk::Snapshot;
 use gamekeeper_linux::inputs::Observed;
 use gamekeeper_linux::kernel::{Event, Status};
 use gamekeeper_reports::rundir::Verdict;

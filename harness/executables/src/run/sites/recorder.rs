@@ -1,7 +1,7 @@
 //! Lists the occurrences of sites in one phase of a run. A recording has no effect on the run.
 
 use super::Trigger;
-use gamekeeper_linux::fs::{Disk, Unsynced};
+use gamekeeper_linux::disk::{Disk, Unsynced};
 use gamekeeper_linux::hooks::Access;
 use gamekeeper_linux::kernel::DiskOperation;
 use gamekeeper_tracee::Location;

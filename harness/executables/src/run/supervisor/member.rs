@@ -5,7 +5,7 @@ use crate::run::output::Transcript;
 use crate::run::recorded_setup::Entry;
 use crate::spec::command::Command;
 use crate::spec::machine::{MachineSpec, Role};
-use gamekeeper_linux::fs::Disk;
+use gamekeeper_linux::disk::Disk;
 use gamekeeper_linux::machine::Machine;
 use gamekeeper_reports::rundir::{Citation, Evidence, Source};
 use regex_lite::Regex;

@@ -7,7 +7,7 @@ use crate::spec::image::SDK_LIBRARY;
 use crate::spec::machine::Role;
 use crate::spec::system::SystemSpec;
 use crate::spec::wiring::{Mount, MountSource};
-use gamekeeper_linux::fs::{Origin, Owner, below};
+use gamekeeper_linux::disk::{Origin, Owner, below};
 use gamekeeper_linux::source::{Metadata, Source};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::ErrorKind;

@@ -3,7 +3,7 @@
 use super::settings::Defaults;
 use super::{Result, Unpacked, corrupt};
 use flate2::bufread::MultiGzDecoder;
-use gamekeeper_linux::fs::below;
+use gamekeeper_linux::disk::below;
 use gamekeeper_linux::source::{Files, read_layer};
 use gamekeeper_linux::source::{Metadata, Source, Store, hex};
 use oci_spec::image::{Descriptor, ImageIndex, ImageManifest, Platform};

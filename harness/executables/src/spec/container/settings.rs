@@ -3,7 +3,7 @@
 use super::{ContainerImage, Result};
 use crate::spec::command::Command;
 use gamekeeper_io::time::NS_PER_S;
-use gamekeeper_linux::fs::Owner;
+use gamekeeper_linux::disk::Owner;
 use gamekeeper_linux::kernel::Container;
 use gamekeeper_linux::source::FileKind;
 use nix::sys::signal::Signal;
