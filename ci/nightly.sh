@@ -315,7 +315,10 @@ filesystems() {
 portable() { KEEP=$reports/portable-kept part portable ci/steps/portable.sh "$first"; }
 
 # Builds container images from packages, and runs systems from them. Fails without root.
-containers() { part containers ci/steps/containers.sh; }
+containers() {
+    part mounts ci/steps/mounts.sh
+    part containers ci/steps/containers.sh
+}
 
 # Runs Compose files: the cases in ci/steps/compose, examples/compose, and the server's own. Fails without root.
 compose() { SEED=$first KEEP=$reports/compose-kept part compose ci/steps/compose.sh; }

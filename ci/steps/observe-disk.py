@@ -3,7 +3,7 @@
 
 Each program runs in a loop device. A copy of the device's image holds exactly the writes that have
 reached the device, so mounting the copy recovers as after a power cut. Each line of the output has
-the calls before a cut and the files after it, for harness/linux/src/fs/differential.rs. This
+the calls before a cut and the files after it, for harness/linux/src/disk/differential.rs. This
 script knows nothing about the disk models.
 """
 

@@ -149,7 +149,7 @@ macro_rules! families {
 }
 
 families!(
-    files, inotify, interfaces, locks, machine, mappings, names, options, pipes, polling,
+    files, inotify, interfaces, locks, machine, mappings, names, options, paths, pipes, polling,
     processes, segments, signals, spinning, tcp, threads, timers, udp, unix
 );
 

@@ -20,6 +20,13 @@ const OUTPUT_EXTENSIONS: [&str; 8] = ["err", "html", "json", "log", "md", "out",
 /// Python's bytecode embeds paths and times. It is used only if it matches its source, an input.
 const BYTECODE_CACHE: &str = "__pycache__";
 
+/// A run has needed a path that its archive does not describe.
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "the archive has no record of {0}, because the packed run did not use it; use the original files, or pack again with --include"
+)]
+pub struct Unrecorded(PathBuf);
+
 /// The inputs of one run.
 ///
 /// The name of an input is its path, relative to the system file if both are in the same top-level
@@ -152,10 +159,10 @@ impl Inputs {
 
     /// Fails if the run has needed a path that its archive does not describe. The path has seemed to
     /// be missing, so the verdict cannot be trusted.
-    pub fn check_available(&self) -> Result<(), String> {
-        self.unrecorded.as_ref().map_or(Ok(()), |path| {
-Err(format!("the archive has no record of {}, because the packed run did not use it; use the original files, or pack again with --include", path.display()))
-})
+    pub fn check_available(&self) -> Result<(), Unrecorded> {
+        self.unrecorded
+            .clone()
+            .map_or(Ok(()), |path| Err(Unrecorded(path)))
     }
 
     fn record_name(&mut self, name: String) {

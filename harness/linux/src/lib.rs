@@ -13,3 +13,4 @@ pub mod machine;
 pub mod schedule;
 pub mod source;
 pub mod stalls;
+pub mod vfs;

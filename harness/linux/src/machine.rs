@@ -3,14 +3,16 @@
 //! A machine has a [`Kernel`] from each boot until it is stopped, a file system until it loses
 //! power, and a disk until that is replaced.
 
-use crate::disk::{Disk, FileSystem, Inode, Snapshot, Time};
+use crate::disk::{Disk, Inode, Snapshot, Time};
 use crate::hooks::{Direction, FaultPoint, Hooks, Message};
 use crate::kernel::{
     Activity, Container, Diagnostics, DiskFaults, Event, Kernel, Segments, Shared, TimeWait,
     Unimplemented,
 };
 use crate::schedule::Scheduler;
+use crate::source::Rootfs;
 use crate::stalls::CpuFaults;
+use crate::vfs::{FileSystem, Installer, Media};
 use gamekeeper_io::time::NS_PER_MS;
 use gamekeeper_reports::rundir::TraceKind;
 use gamekeeper_runtime::Runtime;
@@ -24,18 +26,19 @@ use std::fmt;
 use std::net::{Ipv4Addr, SocketAddrV4};
 use std::path::Path;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::task::Waker;
 
 /// What is installed on a machine.
 pub trait BootImage {
-    /// Completes a new file system. An empty disk receives its initial files.
-    fn mount(&self, fs: FileSystem) -> Result<FileSystem, Box<dyn Error>>;
+    /// Creates the file system at power-on. An empty disk receives its initial files.
+    fn mount(&self, media: Media, now: Time) -> Result<FileSystem, Box<dyn Error>>;
 
     /// Prepares the file system for a boot that follows no power cut.
-    fn remount(&self, fs: &FileSystem) -> Result<(), Box<dyn Error>>;
+    fn remount(&self, files: Installer<'_>) -> Result<(), Box<dyn Error>>;
 
-    /// Completes a file system that was restored from a snapshot.
-    fn restore(&self, fs: &mut FileSystem);
+    /// The initial root directory of a container.
+    fn rootfs(&self) -> Option<Arc<Rootfs>>;
 
     /// True for a configuration file, which read errors and bit rot spare.
     fn has_file(&self, path: &Path) -> bool;
@@ -162,19 +165,15 @@ impl Machine {
         self: &Rc<Self>,
         runtime: SimRuntime,
         conductor: Waker,
-    ) -> Result<(Rc<Kernel>, Rc<FileSystem>), BootError> {
+    ) -> Result<Rc<Kernel>, BootError> {
         let wall_ns = (runtime.now().wall_ms + self.wall_offset_ms()).max(0) as u64 * NS_PER_MS;
         let now = Time {
             true_ns: runtime.true_ns(),
             wall_ns,
         };
         let fs = match self.volatile.file_system.take() {
-            Some(fs) => self.image.remount(&fs).map(|()| fs),
-            None => {
-                let mut fs = FileSystem::new(self.disk(), now, self.shared.inputs.clone());
-                fs.volumes = self.shared.volumes.clone();
-                self.image.mount(fs).map(Rc::new)
-            }
+            Some(fs) => self.image.remount(Installer { fs: &fs, now }).map(|()| fs),
+            None => self.image.mount(self.media(), now).map(Rc::new),
         };
         let fs = fs.map_err(|cause| BootError {
             machine: self.label.clone(),
@@ -182,12 +181,21 @@ impl Machine {
         })?;
         self.volatile.file_system.replace(Some(fs.clone()));
         self.diagnostics.take();
-        let kernel = Kernel::new(self.clone(), fs.clone(), runtime, conductor);
+        let kernel = Kernel::new(self.clone(), fs, runtime, conductor);
         if let Some(container) = self.image.container() {
             kernel.set_container(container.clone());
         }
         self.kernel.replace(Some(kernel.clone()));
-        Ok((kernel, fs))
+        Ok(kernel)
+    }
+
+    fn media(&self) -> Media {
+        Media {
+            disk: self.disk(),
+            inputs: self.shared.inputs.clone(),
+            image: self.image.rootfs(),
+            volumes: self.shared.volumes.clone(),
+        }
     }
 
     /// `None` while the machine is stopped.
@@ -271,9 +279,8 @@ impl Machine {
     /// Gives a stopped machine the files that another run has left. The [digest](Shared::digest) and
     /// the rejected requests of that run become a part of this one.
     pub fn restore(&self, files: &Snapshot, digest: u64, unimplemented: &Unimplemented) {
-        let mut fs = files.restore(self.shared.inputs.clone());
-        self.image.restore(&mut fs);
-        self.disk.replace(fs.disk.clone());
+        let fs = FileSystem::restore(self.media(), files);
+        self.disk.replace(fs.media.disk.clone());
         self.volatile.file_system.replace(Some(Rc::new(fs)));
         self.shared.add_to_digest(digest);
         self.unimplemented().add_all(unimplemented);
@@ -462,9 +469,5 @@ impl Machine {
 
     pub(crate) fn unimplemented(&self) -> RefMut<'_, Unimplemented> {
         self.shared.unimplemented.borrow_mut()
-    }
-
-    pub(crate) fn record_input(&self, path: &Path) {
-        self.shared.inputs.borrow_mut().record(path);
     }
 }

@@ -83,7 +83,9 @@ impl Simulation<'_> {
                     run.history = finished.history.to_json_lines();
                 }
                 if let Err(why) = finished.inputs.check_available() {
-                    run.outcome.verdict = Verdict::Unknown { why };
+                    run.outcome.verdict = Verdict::Unknown {
+                        why: why.to_string(),
+                    };
                 }
                 run.inputs = finished.inputs.finish();
             }

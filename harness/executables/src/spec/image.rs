@@ -4,18 +4,19 @@ use crate::spec::container::{self, SYSTEM_DIRECTORY};
 use crate::spec::machine::{MachineSpec, setting_text};
 use crate::spec::system::SystemSpec;
 use crate::spec::wiring::{HostNames, Mount, MountSource};
-use gamekeeper_linux::disk::{Device, FileSystem, Inode, Kind, Volume};
+use gamekeeper_linux::disk::{Device, Inode, Kind, Time, Volume};
 use gamekeeper_linux::dns::NAME_SERVER;
 use gamekeeper_linux::inputs::observe;
-use gamekeeper_linux::kernel::{CPUS, Container, MEMORY_BYTES, USER};
+use gamekeeper_linux::kernel::{CPUS, Container, LAST_CAPABILITY, MEMORY_BYTES, USER};
 use gamekeeper_linux::machine::BootImage;
-use gamekeeper_linux::source::{Metadata, Source, is_unrecorded};
+use gamekeeper_linux::source::{Metadata, Rootfs, Source, is_unrecorded};
+use gamekeeper_linux::vfs::{FileSystem, InstallError, Installer, Media};
 use gamekeeper_tracee::{Cpu, libvoidstar};
-use nix::errno::Errno;
 use std::collections::{BTreeMap, BTreeSet};
 use std::error::Error;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
+use std::sync::Arc;
 
 /// The path to which an Antithesis SDK writes.
 pub const ASSERTIONS: &str = "/dev/assertions";
@@ -39,7 +40,7 @@ const LEFT_TO_CONTAINERS: [&str; 9] = [
     "/etc/timezone",
 ];
 
-type Result<T> = std::result::Result<T, String>;
+type Result<T, E = Box<dyn Error>> = std::result::Result<T, E>;
 
 /// Describes the initial files of one machine.
 pub struct Image {
@@ -53,20 +54,56 @@ pub struct Image {
 }
 
 impl BootImage for Image {
-    fn mount(&self, fs: FileSystem) -> std::result::Result<FileSystem, Box<dyn Error>> {
-        Ok(Image::mount(self, fs)?)
+    fn mount(&self, media: Media, now: Time) -> Result<FileSystem> {
+        match self.container() {
+            _ if self.is_test => self.mount_for_test(media, now),
+            Some(container) => self.mount_container(media, now, container),
+            None => self.mount_on_host(media, now),
+        }
     }
 
-    fn remount(&self, fs: &FileSystem) -> std::result::Result<(), Box<dyn Error>> {
-        Ok(Image::remount(self, fs)?)
+    /// Mounts the volumes of a container that starts. Each tmpfs is empty again.
+    fn remount(&self, fs: Installer<'_>) -> Result<()> {
+        fs.unbind_all();
+        // As in Docker, no process can change the kernel's settings.
+        let settings = Path::new("/proc/sys");
+        if let Some(directory) = find(fs, settings) {
+            fs.bind(settings, directory, true)?;
+        }
+        for Mount { target, source } in &self.node.wiring.mounts {
+            match source {
+                MountSource::Volume {
+                    index,
+                    path,
+                    is_read_only,
+                } => {
+                    let root = fs
+                        .open_volume(*index, path)
+                        .map_err(|errno| InstallError::Mount(target.into(), errno));
+                    let result =
+                        root.and_then(|root| fs.bind(target.as_ref(), root, *is_read_only));
+                    fs.media().inputs.borrow().check_available()?;
+                    result?;
+                }
+                MountSource::Tmpfs { mode } => {
+                    let root = fs.inode(Volume::Memory, Kind::directory(), *mode);
+                    root.links.set(1);
+                    fs.bind(target.as_ref(), root, false)?;
+                }
+            }
+        }
+        // A volume must not hide the library, or replace it with a stub.
+        if find(fs, SDK_LIBRARY.as_ref()).is_none_or(|it| it.volume() != Volume::Host) {
+            let library = fs.inode(Volume::Host, Kind::file(), 0o644);
+            library.links.set(1);
+            fs.fill(&library, libvoidstar());
+            fs.bind(SDK_LIBRARY.as_ref(), library, true)?;
+        }
+        Ok(())
     }
 
-    fn restore(&self, fs: &mut FileSystem) {
-        fs.image = self
-            .node
-            .container
-            .as_ref()
-            .map(|it| it.image.rootfs.clone());
+    fn rootfs(&self) -> Option<Arc<Rootfs>> {
+        self.container().map(|it| it.image.rootfs.clone())
     }
 
     fn has_file(&self, path: &Path) -> bool {
@@ -132,23 +169,20 @@ impl Image {
         self.node.container.as_ref()
     }
 
-    /// Completes a new file system. An empty disk receives its initial files.
-    pub fn mount(&self, fs: FileSystem) -> Result<FileSystem> {
-        if self.is_test {
-            return self.mount_for_test(fs);
-        }
-        if let Some(container) = self.container() {
-            return self.mount_container(fs, container);
-        }
-        let disk = &fs.disk;
+    /// Mounts the data directories among the host's read-only files.
+    fn mount_on_host(&self, media: Media, now: Time) -> Result<FileSystem> {
+        let root = media.host_root();
+        let mounted = FileSystem::new(media, root);
+        let fs = Installer { fs: &mounted, now };
+        let disk = &fs.media().disk;
         let is_new = disk.roots.borrow().is_empty();
-        self.install_system_files(&fs)?;
+        self.install_system_files(fs)?;
         let is_on_disk = |path: &Path| self.node.data.iter().any(|data| path.starts_with(data));
         let (copies, others): (Vec<_>, Vec<_>) =
             self.real.iter().partition(|(_, at)| is_on_disk(at));
         others
             .into_iter()
-            .try_for_each(|(real, at)| install_real(&fs, real, at))?;
+            .try_for_each(|(real, at)| install_real(fs, real, at))?;
         if is_new {
             let root = |path: &String| {
                 (
@@ -160,103 +194,68 @@ impl Image {
                 .replace(self.node.data.iter().map(root).collect());
         }
         for (path, root) in disk.roots.borrow().iter() {
-            install(&fs, path, |_| root.clone())?;
+            fs.install(path, |_| root.clone())?;
         }
         for (path, text) in &self.node.files {
             let path = Path::new(&self.node.data[0]).join(path);
             if is_new || !is_on_disk(&path) {
-                install_text(&fs, &path, text.as_bytes())?;
+                install_text(fs, &path, text.as_bytes())?;
             }
         }
         if is_new {
             copies
                 .into_iter()
-                .try_for_each(|(real, at)| install_real(&fs, real, at))?;
-            disk.sync_all(fs.now.get().true_ns);
+                .try_for_each(|(real, at)| install_real(fs, real, at))?;
+            disk.sync_all(now.true_ns);
         }
-        Ok(fs)
+        self.remount(fs)?;
+        Ok(mounted)
     }
 
     /// Mounts a disk that has the whole root directory, as the writable layer of a container does.
     fn mount_container(
         &self,
-        mut fs: FileSystem,
+        media: Media,
+        now: Time,
         container: &container::Settings,
     ) -> Result<FileSystem> {
-        fs.image = Some(container.image.rootfs.clone());
         // Another machine may have added a volume to the disk already.
         let is_root = |(path, _): &(PathBuf, _)| path.parent().is_none();
-        let is_new = !fs.disk.roots.borrow().iter().any(is_root);
+        let is_new = !media.disk.roots.borrow().iter().any(is_root);
         if is_new {
-            let root = fs
-                .image_root(container.image.files())
+            let root = media
+                .image_root(now, &container.image.rootfs)
                 .map_err(|errno| format!("cannot mount the image: {errno}"))?;
-            fs.disk.roots.borrow_mut().insert(0, ("/".into(), root));
+            media.disk.roots.borrow_mut().insert(0, ("/".into(), root));
         }
-        fs.root = fs.disk.roots.borrow()[0].1.clone();
-        self.install_system_files(&fs)?;
-        self.remount(&fs)?;
+        let root = media.disk.roots.borrow()[0].1.clone();
+        let mounted = FileSystem::new(media, root);
+        let fs = Installer { fs: &mounted, now };
+
+        self.install_system_files(fs)?;
+        self.remount(fs)?;
         for path in container.image.directories().chain(self.node.data.clone()) {
-            if fs
-                .resolve(&fs.root, path.as_bytes(), true)
-                .and_then(|it| it.existing())
-                .is_err()
-            {
-                let directory = install(&fs, path.as_ref(), |volume| {
-                    fs.inode(volume, Kind::directory(), 0o755)
-                })?;
+            if fs.find(path.as_ref()).is_none() {
+                let directory = fs.create(path.as_ref(), Kind::directory(), 0o755)?;
                 directory.owner.set(container.process.owner);
             }
         }
         if is_new {
             for (real, at) in &self.real {
-                install_real(&fs, real, at)?;
+                install_real(fs, real, at)?;
             }
         }
         for (path, text) in &self.node.files {
             let path = Path::new(&self.node.data[0]).join(path);
-            let nearest = path.ancestors().find_map(|it| find(&fs, it));
+            let nearest = path.ancestors().find_map(|it| find(fs, it));
             // Only the disk has survived the power cut.
             if is_new || nearest.is_some_and(|it| it.volume() != Volume::Disk) {
                 // Servers such as Redis and ZooKeeper rewrite their configuration.
-                install_for_user(&fs, &path, text.as_bytes(), container)?;
+                install_for_user(fs, &path, text.as_bytes(), container)?;
             }
         }
-        fs.disk.sync_all(fs.now.get().true_ns);
-        Ok(fs)
-    }
-
-    /// Mounts the volumes of a container that starts. Each tmpfs is empty again.
-    pub fn remount(&self, fs: &FileSystem) -> Result<()> {
-        if self.container().is_none() {
-            return Ok(());
-        }
-        let mount = |path: &str, root: nix::Result<Rc<Inode>>, is_read_only| {
-            let result = root.and_then(|root| fs.mount(path.as_ref(), root, is_read_only));
-            fs.inputs.borrow().check_available()?;
-            result.map_err(|errno| format!("cannot mount {path}: {errno}"))
-        };
-        fs.unmount_all();
-        fs.attach_mounts();
-        for Mount { target, source } in &self.node.wiring.mounts {
-            match source {
-                MountSource::Volume {
-                    index,
-                    path,
-                    is_read_only,
-                } => mount(target, fs.open_volume(*index, path), *is_read_only)?,
-                MountSource::Tmpfs { mode } => {
-                    let root = fs.inode(Volume::Memory, Kind::directory(), *mode);
-                    root.links.set(1);
-                    mount(target, Ok(root), false)?
-                }
-            }
-        }
-        // As the last mount, the library can be neither hidden by a stub nor removed.
-        let library = fs.inode(Volume::Host, Kind::file(), 0o644);
-        library.links.set(1);
-        fs.write(&library, 0, libvoidstar().to_vec());
-        mount(SDK_LIBRARY, Ok(library), true)
+        fs.media().disk.sync_all(now.true_ns);
+        Ok(mounted)
     }
 
     /// True if the machine's container image decides what is at the path of a system file.
@@ -264,42 +263,61 @@ impl Image {
         self.container().is_some() && LEFT_TO_CONTAINERS.contains(&path)
     }
 
-    fn mount_for_test(&self, mut fs: FileSystem) -> Result<FileSystem> {
+    fn mount_for_test(&self, media: Media, now: Time) -> Result<FileSystem> {
         let directory = Path::new(&self.node.data[0]);
-        fs.inputs.borrow_mut().record(directory);
-        let view = fs
-            .host_inode(directory, Volume::Memory)
+        let view = media
+            .import_real(now, Volume::Memory, directory)
+            .ok()
             .filter(|it| it.is_directory());
         let view = view.ok_or_else(|| format!("{} is not a directory", directory.display()))?;
         // The view hides a temporary directory, but not the system files below it.
         let is_temporary = TEMPORARY.iter().any(|it| directory.starts_with(it));
-        if directory.parent().is_none() {
-            view.links.set(1);
-            fs.root = view.clone();
-        } else if !is_temporary {
-            install(&fs, directory, |_| view.clone())?;
+        let is_root = directory.parent().is_none();
+        let root = if is_root {
+            view.clone()
+        } else {
+            media.host_root()
+        };
+        let mounted = FileSystem::new(media, root);
+        let fs = Installer { fs: &mounted, now };
+        if !is_root && !is_temporary {
+            fs.install(directory, |_| view.clone())?;
         }
-        self.install_system_files(&fs)?;
+        self.install_system_files(fs)?;
         for (real, at) in &self.real {
-            install_real(&fs, real, at)?;
+            install_real(fs, real, at)?;
         }
         if is_temporary {
-            install(&fs, directory, |_| view)?;
+            fs.install(directory, |_| view)?;
         }
-        Ok(fs)
+        self.remount(fs)?;
+        Ok(mounted)
     }
 
     /// Replaces everything that describes the real machine.
-    fn install_system_files(&self, fs: &FileSystem) -> Result<()> {
+    fn install_system_files(&self, fs: Installer<'_>) -> Result<()> {
         let add = |path: &str, volume, kind, mode| {
             if self.leaves_to_container(path) {
                 return Ok(());
             }
-            install(fs, Path::new(path), |_| fs.inode(volume, kind, mode)).map(drop)
+            fs.install(Path::new(path), |_| fs.inode(volume, kind, mode))
+                .map(drop)
         };
-        for path in ["/proc", "/sys", "/dev"] {
-            add(path, Volume::Host, Kind::directory(), 0o755)?;
-        }
+        add("/proc", Volume::Proc, Kind::directory(), 0o555)?;
+        add(
+            "/proc/sys/kernel/random",
+            Volume::Proc,
+            Kind::directory(),
+            0o555,
+        )?;
+        add("/sys", Volume::Sys, Kind::directory(), 0o555)?;
+        // Without an image, the owner's bits apply to the unprivileged user.
+        let mode = if self.container().is_some() {
+            0o755
+        } else {
+            0o555
+        };
+        add("/dev", Volume::Devices, Kind::directory(), mode)?;
         for path in TEMPORARY {
             add(path, Volume::Memory, Kind::directory(), 0o1777)?;
         }
@@ -309,19 +327,22 @@ impl Image {
             ("/dev/zero", Device::Zero),
             ("/dev/random", Device::Random),
             ("/dev/urandom", Device::Random),
-            ("/dev/stdin", Device::Descriptor(0)),
-            ("/dev/stdout", Device::Descriptor(1)),
-            ("/dev/stderr", Device::Descriptor(2)),
             (ASSERTIONS, Device::Assertions),
             (&format!("{SDK_OUTPUT}/sdk.jsonl"), Device::Assertions),
         ] {
-            add(path, Volume::Memory, Kind::Device(device), 0o666)?;
+            fs.create(path.as_ref(), Kind::Device(device), 0o666)?;
         }
         for (path, target) in [
             ("/dev/fd", "/proc/self/fd"),
+            ("/dev/stdin", "/proc/self/fd/0"),
+            ("/dev/stdout", "/proc/self/fd/1"),
+            ("/dev/stderr", "/proc/self/fd/2"),
+            ("/proc/mounts", "self/mounts"),
             ("/etc/localtime", "/usr/share/zoneinfo/UTC"),
         ] {
-            add(path, Volume::Host, Kind::Symlink(target.into()), 0o777)?;
+            if !self.leaves_to_container(path) {
+                fs.create(path.as_ref(), Kind::Symlink(target.into()), 0o777)?;
+            }
         }
         install_system_text(fs, SDK_LIBRARY, libvoidstar())?;
         let name = &self.names.hostname;
@@ -348,6 +369,12 @@ impl Image {
                 .entry(parts.next().unwrap_or_default())
                 .or_default();
             text.extend(parts.flat_map(|rest| [rest, "\n"]));
+        }
+        if self.container().is_some() {
+            constants.insert(
+                "/proc/sys/kernel/cap_last_cap",
+                format!("{LAST_CAPABILITY}\n"),
+            );
         }
         for (path, text) in constants {
             install_text(fs, Path::new(path), text.as_bytes())?;
@@ -406,15 +433,6 @@ impl Image {
     }
 }
 
-fn install(
-    fs: &FileSystem,
-    path: &Path,
-    make: impl FnOnce(Volume) -> Rc<Inode>,
-) -> Result<Rc<Inode>> {
-    fs.install(path, make)
-        .map_err(|errno| format!("cannot create {}: {errno}", path.display()))
-}
-
 /// The mode of a file with this text, which is executable if it is a script.
 pub fn text_mode(text: &[u8]) -> u32 {
     if text.starts_with(b"#!") {
@@ -425,26 +443,26 @@ pub fn text_mode(text: &[u8]) -> u32 {
 }
 
 /// Installs a file with the mode [`text_mode`].
-pub fn install_text(fs: &FileSystem, path: &Path, text: &[u8]) -> Result<()> {
-    let mode = text_mode(text);
-    let inode = install(fs, path, |volume| fs.inode(volume, Kind::file(), mode))?;
-    fs.write(&inode, 0, text.to_vec());
+pub fn install_text(fs: Installer<'_>, path: &Path, text: &[u8]) -> Result<(), String> {
+    let inode = fs
+        .create(path, Kind::file(), text_mode(text))
+        .map_err(|error| error.to_string())?;
+    fs.fill(&inode, text);
     Ok(())
 }
 
-fn find(fs: &FileSystem, path: &Path) -> Option<Rc<Inode>> {
-    let path = path.as_os_str().as_encoded_bytes();
-    fs.resolve(&fs.root, path, true).ok()?.inode
+fn find(fs: Installer<'_>, path: &Path) -> Option<Rc<Inode>> {
+    Some(fs.find(path)?.inode)
 }
 
 /// Installs a file, and gives it and its new directories to the user of a container. A file that
 /// has this text already is kept, because its replacement would not be durable.
 pub fn install_for_user(
-    fs: &FileSystem,
+    fs: Installer<'_>,
     path: &Path,
     text: &[u8],
     container: &container::Settings,
-) -> Result<()> {
+) -> Result<(), String> {
     let has_text = |inode: Rc<Inode>| {
         inode.owner.get() == container.process.owner
             && matches!(&inode.kind, Kind::File(it) if it.borrow().read(0, inode.size()) == text)
@@ -462,8 +480,8 @@ pub fn install_for_user(
 }
 
 /// Installs a file that faults of the disk do not affect, even if its directory is on the disk.
-fn install_system_text(fs: &FileSystem, path: &str, text: &[u8]) -> Result<()> {
-    let inode = install(fs, path.as_ref(), |parent| {
+fn install_system_text(fs: Installer<'_>, path: &str, text: &[u8]) -> Result<()> {
+    let inode = fs.install(path.as_ref(), |parent| {
         // A stub that overwrote the library would swallow assertions.
         let volume = if path == SDK_LIBRARY {
             Volume::Host
@@ -474,21 +492,16 @@ fn install_system_text(fs: &FileSystem, path: &str, text: &[u8]) -> Result<()> {
         };
         fs.inode(volume, Kind::file(), text_mode(text))
     })?;
-    fs.write(&inode, 0, text.to_vec());
+    fs.fill(&inode, text);
     Ok(())
 }
 
-fn install_real(fs: &FileSystem, real: &Path, at: &Path) -> Result<()> {
-    fs.inputs.borrow_mut().record(real);
-    fs.inputs.borrow().check_available()?;
-    let inode = fs
-        .source()
-        .canonicalize(real)
-        .ok()
-        .and_then(|real| fs.host_inode(&real, Volume::Host));
-    let inode =
-        inode.ok_or_else(|| format!("cannot read {}: {}", real.display(), Errno::ENOENT))?;
-    install(fs, at, |_| inode).map(drop)
+fn install_real(fs: Installer<'_>, real: &Path, at: &Path) -> Result<()> {
+    let inode = fs.media().import_real(fs.now, Volume::Host, real);
+    fs.media().inputs.borrow().check_available()?;
+    let inode = inode.map_err(|errno| format!("cannot read {}: {errno}", real.display()))?;
+    fs.install(at, |_| inode)?;
+    Ok(())
 }
 
 /// Returns the top-level entries of the real temporary directories that must stay visible, although

@@ -2,7 +2,8 @@
 //!
 //! The rules are those of <https://antithesis.com/docs/test_templates/test_composer_reference/>.
 
-use gamekeeper_linux::disk::{FileSystem, Inode};
+use gamekeeper_linux::disk::Inode;
+use gamekeeper_linux::vfs::Installer;
 use gamekeeper_world::random::RandomStream;
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -75,12 +76,11 @@ pub struct Templates {
 }
 
 /// Returns the entries of a directory except helpers, and follows their symbolic links.
-fn list(fs: &FileSystem, path: &str) -> Vec<(String, Option<Rc<Inode>>)> {
-    let find = |path: &str| fs.resolve(&fs.root, path.as_bytes(), true).ok()?.inode;
-    let entries = find(path).and_then(|directory| fs.list(&directory).ok());
-    let names = entries.into_iter().flatten();
+fn list(fs: Installer<'_>, path: &str) -> Vec<(String, Option<Rc<Inode>>)> {
+    let find = |path: &str| Some(fs.find(path.as_ref())?.inode);
+    let names = fs.list(path.as_ref()).into_iter().flatten();
     names
-        .map(|(name, _)| String::from_utf8_lossy(&name).into_owned())
+        .map(|name| String::from_utf8_lossy(&name).into_owned())
         .filter(|name| !name.starts_with('.') && !name.starts_with(HELPER))
         .map(|name| (name.clone(), find(&format!("{path}/{name}"))))
         .collect()
@@ -92,7 +92,7 @@ impl Templates {
     /// # Errors
     ///
     /// If a file is named like a command, but cannot be executed.
-    pub fn discover(&mut self, member: usize, fs: &FileSystem) -> Result<(), String> {
+    pub fn discover(&mut self, member: usize, fs: Installer<'_>) -> Result<(), String> {
         for (template, inode) in list(fs, DIRECTORY) {
             if inode.is_some_and(|it| !it.is_directory()) && Kind::of(&template).is_some() {
                 return Err(format!(

@@ -6,6 +6,7 @@ use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
+use std::process::Command;
 use tar::EntryType::Regular;
 
 const RUN: &str = "--system compose.yaml --seed 1 --intensity 0 --out run";
@@ -263,21 +264,38 @@ fn services_see_one_directory_through_nested_bind_mounts() {
 }
 
 #[test]
-fn read_only_mount_that_is_not_enforced_is_noted() {
-    const NOTE: &str = "db can write /conf despite `:ro`";
-    let Some(project) = Project::new("compose-read-only") else {
+fn paths_resolve_through_mounts_as_on_linux() {
+    let Some(project) = Project::new("compose-mounts") else {
         return;
     };
-    project.0.write("tree/conf/file", "");
-    let mut conf = project.bind("tree/conf", "/conf");
-    conf["read_only"] = json!(true);
-    let define = |volumes: Value| {
-        project.define(json!({"services": {"db": service(IDLE, json!({"volumes": volumes}))}}));
+    for path in ["one/sub/file", "two/file", "three/file", "file"] {
+        project.0.write(path, "");
+    }
+    let source = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/compose/mounts.c");
+    let program = project.0.0.join("mounts");
+    let compiled = Command::new("cc")
+        .args(["-w", source, "-o"])
+        .arg(&program)
+        .status();
+    assert!(compiled.unwrap().success());
+    let layers = [programs().with(Regular, "bin/mounts", fs::read(program).unwrap())];
+    project
+        .0
+        .save(&layers, &configuration(&layers, Value::Null));
+    let parse = |line: &str| match Vec::from_iter(line.split(' '))[..] {
+        ["tmpfs", target, _] => json!({"type": "tmpfs", "target": target}),
+        [source, target, access] => {
+            let mut mount = project.bind(source, target);
+            mount["read_only"] = json!(access == "ro");
+            mount
+        }
+        _ => panic!("`{line}` is not a mount"),
     };
-    define(json!([conf]));
-    assert!(!project.expect(RUN, 0, "valid").contains(NOTE));
-    define(json!([project.bind("tree", "/tree"), conf]));
-    project.expect(RUN, 0, NOTE);
+    let volumes = Vec::from_iter(include_str!("mounts.txt").lines().map(parse));
+    let server = service("/bin/mounts; sleep 1000", json!({"volumes": volumes}));
+    project.define(json!({"services": {"db": server}}));
+    project.expect(RUN, 0, "valid");
+    assert_eq!(project.output(), ["0 failures"]);
 }
 
 #[test]

@@ -2,7 +2,7 @@
 //!
 //! The log stays empty unless the kernel begins calls in it. Nothing in a run depends on it.
 
-use super::disk::Stamp;
+use super::Stamp;
 use super::durability::{LostPart, Rule};
 use super::{Inode, InodeId};
 use std::collections::{BTreeMap, BTreeSet};

@@ -2,9 +2,9 @@
 //!
 //! A change has a [`Stamp`] if the file is on the disk, and is then passed on to its [`Durability`].
 
-use super::disk::Stamp;
+use super::Stamp;
 use super::durability::{Durability, WHOLE_FILE};
-use super::overlay::Lower;
+use super::lower::LowerData;
 use super::sectors::{PAGE_BYTES, Sectors, split, within};
 use super::states::Part;
 use gamekeeper_tracee::Tracer;
@@ -23,7 +23,7 @@ const MIRROR: &str = "the simulator has memory for a mapped file";
 pub struct Contents {
     pub(super) live: Sectors,
     /// Replaces `live` until the file is copied up.
-    pub(super) lower: Option<Lower>,
+    pub(super) lower: Option<LowerData>,
     pub(super) durability: Durability,
     /// A real file in memory with the same bytes as `live`, which processes map or execute.
     mirror: Option<Rc<File>>,

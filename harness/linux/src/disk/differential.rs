@@ -5,7 +5,7 @@
 //! these tests check that no state of the model lacks synced data.
 
 use super::choices::{Choices, Position};
-use super::tests::Machine;
+use super::tests::{Machine, START};
 use super::{DiskModel, InodeId, Kind, SyncScope, WHOLE_FILE};
 use serde::Deserialize;
 use std::collections::BTreeMap;
@@ -90,37 +90,33 @@ impl Call {
     }
 
     fn execute(&self, machine: &Machine) {
-        let fs = &machine.0;
+        let Machine { disk, storage, .. } = machine;
         let Arguments { offset, len, .. } = self.arguments;
-        let entry = machine.entry(&self.arguments.path);
-        let to = machine.entry(&self.arguments.to);
-        let inode = entry
-            .existing()
-            .or_else(|_| fs.create(&entry, Kind::file(), 0o644))
-            .unwrap();
+        let Arguments { path, to, .. } = &self.arguments;
+        let inode = machine.open(path);
         match self.call {
-            Operation::Write => fs.write(&inode, offset, self.data()),
+            Operation::Write => storage.write(START, &inode, offset, &self.data()),
             Operation::Store => {
                 let mirror = inode.contents().unwrap().mirror(true).unwrap();
                 mirror.write_all_at(&self.data(), offset).unwrap();
                 // The program then calls `munmap`.
-                fs.notice_mapped_writes(&inode);
+                storage.notice_mapped_writes(START, &inode);
             }
             Operation::Replace => {
                 let had_data = inode.size() > 0;
-                fs.resize(&inode, 0);
-                fs.write(&inode, 0, self.data());
+                storage.resize(START, &inode, 0);
+                storage.write(START, &inode, 0, &self.data());
                 if had_data {
-                    fs.flush_replacement(&inode);
+                    storage.flush_replacement(START, &inode);
                 }
             }
-            Operation::Truncate => fs.resize(&inode, len),
-            Operation::Fallocate => fs.allocate(&inode, len, self.arguments.keeps_size),
-            Operation::Link => fs.link(&to, &inode).unwrap(),
-            Operation::Rename => fs.rename(&entry, &to).unwrap(),
-            Operation::Unlink => fs.remove(&entry, false).unwrap(),
-            Operation::Syncfs => return fs.disk.sync_all(0),
-            Operation::WriteBack => fs.notice_mapped_writes(&inode),
+            Operation::Truncate => storage.resize(START, &inode, len),
+            Operation::Fallocate => storage.allocate(START, &inode, len, self.arguments.keeps_size),
+            Operation::Link => machine.set_entry(to, Some(&inode)),
+            Operation::Rename => _ = machine.rename(path, to),
+            Operation::Unlink => machine.set_entry(path, None),
+            Operation::Syncfs => return disk.sync_all(0),
+            Operation::WriteBack => storage.notice_mapped_writes(START, &inode),
             Operation::Create
             | Operation::Fsync
             | Operation::Fdatasync
@@ -129,7 +125,7 @@ impl Call {
         }
         if let Some(bytes) = self.synced_bytes() {
             let is_data_only = self.call != Operation::Fsync && self.arguments.mode != "sync";
-            fs.disk.finish_sync(fs.disk.begin_sync(
+            disk.finish_sync(disk.begin_sync(
                 SyncScope::Inode {
                     inode,
                     bytes,
@@ -200,11 +196,8 @@ impl Choices for Enumeration {
 
 fn run(model: DiskModel, calls: &[Call]) -> Machine {
     let machine = Machine::new(model);
-    machine
-        .0
-        .create(&machine.entry("d"), Kind::directory(), 0o755)
-        .unwrap();
-    machine.0.disk.sync_all(0);
+    machine.create("d", Kind::directory());
+    machine.disk.sync_all(0);
     calls.iter().for_each(|call| call.execute(&machine));
     machine
 }
@@ -221,7 +214,7 @@ pub(super) fn power_cuts(model: DiskModel, calls: &[Call]) -> impl Iterator<Item
     let mut choices = Some(Enumeration::default());
     std::iter::from_fn(move || {
         let machine = run(model, calls);
-        machine.0.disk.lose_power_with(0, choices.as_mut()?);
+        machine.disk.lose_power_with(0, choices.as_mut()?);
         choices.take_if(|choices| !choices.advance());
         Some(machine)
     })
@@ -305,9 +298,7 @@ fn promised_bytes(calls: &[Call]) -> BTreeMap<InodeId, Promised> {
     for call in calls {
         call.execute(&machine);
         for (path, data) in state_of(&machine) {
-            let promised = files
-                .entry(machine.entry(&path).existing().unwrap().id)
-                .or_default();
+            let promised = files.entry(machine.find(&path).unwrap().id).or_default();
             let is_target = path == call.arguments.path;
             if is_target && call.call == Operation::Replace {
                 promised.clear();
@@ -343,7 +334,7 @@ fn no_power_cut_loses_synced_data_or_names() {
                 .filter(changes_name),
         );
         for model in [DiskModel::Ext4, DiskModel::Posix] {
-            let id_of = |machine: &Machine, path| machine.entry(path).inode.map(|inode| inode.id);
+            let id_of = |machine: &Machine, path| machine.find(path).map(|inode| inode.id);
             let before = run(model, &calls);
             for after in power_cuts(model, &calls) {
                 for path in FILES {

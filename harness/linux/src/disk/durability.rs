@@ -6,9 +6,9 @@
 //! disk rules gives its source. `differential.rs` compares the result with real file systems.
 
 use super::choices::{Choices, Position};
-use super::disk::{COMMIT_INTERVAL_NS, DiskModel, Stamp};
 use super::sectors::{PAGE_BYTES, SECTOR_BYTES, Sectors, split, split_pages, within};
 use super::states::{Part, Unsynced};
+use super::{COMMIT_INTERVAL_NS, DiskModel, Stamp};
 use gamekeeper_io::time::{NS_PER_MS, NS_PER_S};
 use gamekeeper_reports::rundir::counted;
 use gamekeeper_reports::timeline::seconds;

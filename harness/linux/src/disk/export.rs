@@ -90,7 +90,7 @@ fn create(path: &Path, inode: &Inode) -> io::Result<bool> {
         }
         Kind::Symlink(target) => symlink(OsStr::from_bytes(target), path)?,
         Kind::Fifo => mkfifo(path, Mode::S_IRUSR)?,
-        Kind::HostFile { .. } | Kind::Device(_) | Kind::Socket => return Ok(false),
+        Kind::Generated | Kind::MagicLink | Kind::Device(_) | Kind::Socket => return Ok(false),
     }
     Ok(true)
 }

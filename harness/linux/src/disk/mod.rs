@@ -1,891 +1,576 @@
-//! The file system of a simulated machine.
+//! Files and their durability: what a sync guarantees, and what a power cut can leave.
 //!
-//! It is one tree of inodes on three volumes. The files of a [`Source`] are visible read-only, and
-//! become inodes when they are first looked up. Directories such as `/tmp` are in memory. The data
-//! directories are on the simulated [`Disk`]. Paths and symbolic links are resolved here and never
-//! by the real kernel, so no path leads to a real file that could be changed. A container can also
-//! mount [`SharedVolume`]s.
+//! [`Inode`]s form trees, which may start from a read-only [`Lower`] layer. Every change goes through
+//! a [`Storage`], which records it on a [`Disk`]. The disk, in this file, knows which changes to
+//! directories are durable, and `durability` knows the same for the data of one file. Paths, mounts
+//! and permissions are the subject of the module `vfs`.
 
-mod access;
 mod call_log;
 mod choices;
 mod contents;
 #[cfg(test)]
 mod differential;
-mod disk;
 mod durability;
 mod export;
-mod overlay;
+mod inode;
+mod lower;
 mod sectors;
 #[cfg(test)]
 mod server_model;
 mod snapshot;
 mod states;
+mod storage;
 #[cfg(test)]
 mod tests;
-mod volumes;
 
-pub use access::{Caller, Capability, Owner};
 pub use call_log::LoggedCall;
 pub use contents::Contents;
-pub use disk::{Disk, DiskModel, SyncScope};
 pub use durability::WHOLE_FILE;
 pub use export::below;
-pub use overlay::Backing;
+pub(crate) use inode::Link;
+pub use inode::{Device, Directory, Inode, InodeId, Kind, Name, Owner, Volume};
+pub use lower::{Attributes, Lower, LowerKey};
 pub use sectors::{PAGE_BYTES, SECTOR_BYTES};
 pub use snapshot::Snapshot;
 pub use states::{PowerCutState, Unsynced};
-pub use volumes::{Origin, SharedVolume};
+pub(crate) use storage::Place;
+pub use storage::{Storage, Time};
 
-use crate::inputs::Inputs;
-use crate::source::{FileId, Rootfs};
-use crate::source::{Metadata, SYMLINKS_MAX, Source};
-use disk::{Edit, Stamp};
-use gamekeeper_io::time::NS_PER_S;
-use nix::errno::Errno;
+use call_log::CallLog;
+use choices::{Choices, Sampler};
+use gamekeeper_io::time::NS_PER_MS;
+use gamekeeper_world::random::RandomStream;
 use serde::{Deserialize, Serialize};
-use std::cell::{Cell, RefCell, RefMut};
-use std::collections::{BTreeMap, BTreeSet};
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeSet;
 use std::ffi::OsStr;
-use std::os::unix::ffi::{OsStrExt, OsStringExt};
+use std::ops::Range;
+use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
-use std::rc::{Rc, Weak};
-use std::sync::Arc;
-use volumes::{MountPoint, Place};
+use std::rc::Rc;
 
-type Result<T> = std::result::Result<T, Errno>;
+/// ext4 commits its journal at this interval.
+const COMMIT_INTERVAL_NS: u64 = 5_000_000_000;
 
-/// The name of a directory entry.
-pub type Name = Vec<u8>;
-
-const NAME_BYTES_MAX: usize = 255;
-/// The modification time of every file in a bind mount, because real times differ between checkouts.
-const BIND_MODIFIED_S: u64 = 1_000_000_000;
-
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
-pub enum Volume {
-    /// The read-only files of the real machine.
-    Host,
-    /// Lost in a power cut.
-    Memory,
-    Disk,
-    /// The [`SharedVolume`] with this index. Its inode numbers are the same on all machines.
-    Shared(u16),
+/// The guarantees that the file system gives for changes that were not synced.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize, strum::Display)]
+#[serde(rename_all = "kebab-case")]
+#[strum(serialize_all = "kebab-case")]
+pub enum DiskModel {
+    /// ext4 with its default options. Changes of metadata become durable in order, after a sync that
+    /// depends on them or after five seconds. A file never shows the former contents of a block.
+    #[default]
+    Ext4,
+    /// Only what POSIX requires. A name is durable after a sync of its directory, and nothing
+    /// becomes durable by waiting.
+    Posix,
 }
 
-impl Volume {
-    /// The value of `st_dev`.
-    pub fn device_number(self) -> u64 {
-        match self {
-            Volume::Host => 1,
-            Volume::Memory => 2,
-            Volume::Disk => 3,
-            Volume::Shared(index) => 16 + u64::from(index),
-        }
-    }
-
-    /// True if the volume is writable, and outlives a power cut.
-    pub fn is_persistent(self) -> bool {
-        matches!(self, Volume::Disk | Volume::Shared(_))
-    }
-}
-
-/// Identifies an inode within one machine.
-pub type InodeId = (Volume, u64);
-
-pub struct Inode {
-    pub id: InodeId,
-    pub permissions: Cell<u32>,
-    /// Meaningful only on a machine with an image.
-    pub owner: Cell<Owner>,
-    pub links: Cell<u32>,
-    /// Unix time in nanoseconds.
-    pub modified_ns: Cell<u64>,
-    /// Reading does not update this time, as with the mount option `noatime`.
-    pub accessed_ns: Cell<u64>,
-    /// The time of the last change to the data or the metadata.
-    pub changed_ns: Cell<u64>,
-    pub kind: Kind,
-}
-
-pub enum Kind {
-    Directory(RefCell<Directory>),
-    File(RefCell<Contents>),
-    HostFile { path: PathBuf, len: u64 },
-    Symlink(Vec<u8>),
-    Device(Device),
-    Socket,
-    Fifo,
-}
-
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub enum Device {
-    Null,
-    Zero,
-    Random,
-    /// Receives the JSON lines of the Antithesis SDKs.
-    Assertions,
-    /// A descriptor of the calling process, such as `/dev/stdout`.
-    Descriptor(i32),
-    /// A descriptor of another process, such as `/proc/1/fd/1`.
-    DescriptorOf {
-        process: i32,
-        fd: i32,
-    },
-    /// The file `comm` of a thread in `/proc`.
-    ThreadName(i32),
-}
-
-#[derive(Default)]
-pub struct Directory {
-    entries: BTreeMap<Name, Rc<Inode>>,
-    /// The entries that survive a power cut.
-    durable: BTreeMap<Name, Rc<Inode>>,
-    parent: Weak<Inode>,
-    name: Name,
-    /// Replaces `parent` and `name` while the running machine sees this as the root of a mount.
-    mounted_at: Option<Rc<Place>>,
-    /// The real directory that supplies further entries.
-    host: Option<PathBuf>,
-    /// The real entries that only a listing has returned, which are not inputs yet.
-    only_listed: BTreeSet<Name>,
-    /// The real entries that have become inodes. One that is then removed must not reappear.
-    imported: BTreeSet<Name>,
-    /// The directory of the image, until its entries have become inodes.
-    lower: Option<FileId>,
-}
-
-impl Directory {
-    fn parent(&self) -> Option<Rc<Inode>> {
-        let mounted_at = self.mounted_at.as_ref();
-        mounted_at.map_or(&self.parent, |it| &it.parent).upgrade()
-    }
-
-    fn name(&self) -> &Name {
-        self.mounted_at.as_ref().map_or(&self.name, |it| &it.name)
-    }
-}
-
-impl Kind {
-    pub fn directory() -> Kind {
-        Kind::Directory(RefCell::default())
-    }
-
-    pub fn file() -> Kind {
-        Kind::File(RefCell::default())
-    }
-}
-
-impl Inode {
-    pub fn volume(&self) -> Volume {
-        self.id.0
-    }
-
-    fn touch(&self, wall_ns: u64) {
-        self.modified_ns.set(wall_ns);
-        self.changed_ns.set(wall_ns);
-    }
-
-    /// Whether this is a regular file without durable data.
-    pub fn is_new_file(&self) -> bool {
-        matches!(&self.kind, Kind::File(contents) if contents.borrow().durable_size() == 0)
-    }
-
-    pub fn is_directory(&self) -> bool {
-        matches!(self.kind, Kind::Directory(_))
-    }
-
-    fn directory(&self) -> Result<&RefCell<Directory>> {
-        match &self.kind {
-            Kind::Directory(directory) => Ok(directory),
-            _ => Err(Errno::ENOTDIR),
-        }
-    }
-
-    fn contents(&self) -> Option<RefMut<'_, Contents>> {
-        match &self.kind {
-            Kind::File(contents) => Some(contents.borrow_mut()),
-            _ => None,
-        }
-    }
-
-    /// The number of syncs of this file that have failed since the last power cut.
-    pub fn failed_syncs(&self) -> u64 {
-        self.contents().map_or(0, |contents| contents.failed_syncs)
-    }
-
-    /// The `S_IFMT` bits of the mode.
-    pub fn file_type(&self) -> u32 {
-        match self.kind {
-            Kind::Directory(_) => libc::S_IFDIR,
-            Kind::File(_) | Kind::HostFile { .. } => libc::S_IFREG,
-            Kind::Symlink(_)
-            | Kind::Device(Device::Descriptor(_) | Device::DescriptorOf { .. }) => libc::S_IFLNK,
-            Kind::Device(Device::ThreadName(_)) => libc::S_IFREG,
-            Kind::Device(_) => libc::S_IFCHR,
-            Kind::Socket => libc::S_IFSOCK,
-            Kind::Fifo => libc::S_IFIFO,
-        }
-    }
-
-    pub fn size(&self) -> u64 {
-        match &self.kind {
-            Kind::Directory(_) => 4096,
-            Kind::File(contents) => contents.borrow().size(),
-            Kind::HostFile { len, .. } => *len,
-            Kind::Symlink(target) => target.len() as u64,
-            Kind::Device(_) | Kind::Socket | Kind::Fifo => 0,
-        }
-    }
-
-    /// The memory that the data of a file and its unsynced changes use.
-    pub fn stored_bytes(&self) -> u64 {
-        match &self.kind {
-            Kind::File(contents) => contents.borrow().stored_bytes(),
-            _ => 0,
-        }
-    }
-
-    /// The value of `st_nlink`. A directory is also linked by its `.` and by the `..` of each
-    /// subdirectory. A real directory reports 1, which means that the number is unknown.
-    pub fn link_count(&self) -> u32 {
-        match self.directory().map(RefCell::borrow) {
-            Ok(directory)
-                if directory.host.is_none()
-                    && directory.lower.is_none()
-                    && self.links.get() > 0 =>
-            {
-                let entries = directory.entries.values();
-                2 + entries.filter(|entry| entry.is_directory()).count() as u32
-            }
-            _ => self.links.get(),
-        }
-    }
-
-    /// The number of directories above this directory.
-    pub fn depth(self: &Rc<Self>) -> usize {
-        let parent = |inode: &Rc<Inode>| inode.directory().ok()?.borrow().parent();
-        std::iter::successors(parent(self), parent).count()
-    }
-
-    /// The number of levels of directories in this tree, which is 0 for a file.
-    pub fn height(&self) -> usize {
-        self.directory().map_or(0, |directory| {
-            let entries = &directory.borrow().entries;
-            1 + entries.values().map(|it| it.height()).max().unwrap_or(0)
-        })
-    }
-
-    /// The real file or directory that this inode shows.
-    pub fn host_path(&self) -> Option<PathBuf> {
-        match &self.kind {
-            Kind::HostFile { path, .. } => Some(path.clone()),
-            Kind::Directory(directory) => directory.borrow().host.clone(),
-            _ => None,
-        }
-    }
-
-    /// The directory that contains this directory. The root contains itself.
-    fn parent(self: &Rc<Self>) -> Rc<Inode> {
-        let directory = self.directory().ok();
-        let parent = directory.and_then(|directory| directory.borrow().parent());
-        parent.unwrap_or_else(|| self.clone())
-    }
-
-    /// The directory that contains this directory on its own volume, and the name there.
-    fn own_entry(&self) -> Option<(Rc<Inode>, Name)> {
-        let directory = self.directory().ok()?.borrow();
-        Some((directory.parent.upgrade()?, directory.name.clone()))
-    }
-
-    /// The absolute path of this directory, with a trailing slash.
-    pub fn directory_path(&self) -> Vec<u8> {
-        let Ok(directory) = self.directory().map(RefCell::borrow) else {
-            return Vec::new();
-        };
-        let parent = directory.parent();
-        let parent = parent.map(|parent| parent.directory_path());
-        [&parent.unwrap_or_default(), directory.name(), &b"/"[..]].concat()
-    }
-
-    /// Sets or removes an entry of this directory, without recording the change for the disk.
-    /// Returns the inode that had the name.
-    pub fn set_entry(self: &Rc<Self>, name: &[u8], inode: Option<Rc<Inode>>) -> Option<Rc<Inode>> {
-        let directory = self.directory().ok()?;
-        let replaced = match inode {
-            Some(inode) => {
-                inode.links.update(|links| links + 1);
-                if let Ok(child) = inode.directory() {
-                    let mut child = child.borrow_mut();
-                    child.parent = Rc::downgrade(self);
-                    child.name = name.to_vec();
-                }
-                directory.borrow_mut().entries.insert(name.to_vec(), inode)
-            }
-            None => directory.borrow_mut().entries.remove(name),
-        };
-        replaced.inspect(|inode| inode.links.update(|links| links.saturating_sub(1)))
-    }
-}
-
-/// The result of resolving a path: a place in a directory, which may be vacant.
-#[derive(Clone)]
-pub struct Entry {
-    pub parent: Rc<Inode>,
-    pub name: Name,
-    pub inode: Option<Rc<Inode>>,
-}
-
-impl Entry {
-    pub fn existing(&self) -> Result<Rc<Inode>> {
-        self.inode.clone().ok_or(Errno::ENOENT)
-    }
-
-    pub fn path(&self) -> Vec<u8> {
-        match &self.inode {
-            Some(inode) if inode.is_directory() => without_trailing_slash(inode.directory_path()),
-            _ => [self.parent.directory_path(), self.name.clone()].concat(),
-        }
-    }
-
-    /// Replaces `.` or `..` with the entry that the directory has in its parent.
-    pub fn without_dots(&self) -> Entry {
-        let mut entry = self.clone();
-        if matches!(&self.name[..], b"." | b"..")
-            && let Some(inode) = &self.inode
-            && let Ok(directory) = inode.directory()
-        {
-            entry.parent = inode.parent();
-            entry.name = directory.borrow().name().clone();
-        }
-        entry
-    }
-
-    fn describe(&self) -> String {
-        format!("`{}`", self.path().escape_ascii())
-    }
-
-    /// Checks that the entry can be created, replaced or removed.
-    fn check_changeable(&self, fs: &FileSystem) -> Result<()> {
-        let is_mount =
-            |inode: &Rc<Inode>| inode.is_directory() && inode.volume() != self.parent.volume();
-        if fs.is_read_only(&self.parent) {
-            Err(Errno::EROFS)
-        } else if matches!(&self.name[..], b"." | b"..") {
-            Err(Errno::EINVAL)
-        } else if self.parent.links.get() == 0 {
-            Err(Errno::ENOENT)
-        } else if self.inode.as_ref().is_some_and(is_mount)
-            || fs.peek_mount(&self.parent, &self.name).is_some()
-        {
-            Err(Errno::EBUSY)
-        } else {
-            fs.check_entry_permission(self)
-        }
-    }
-
-    fn edit(&self, inode: Option<Rc<Inode>>) -> Edit {
-        Edit {
-            directory: self.parent.clone(),
-            name: self.name.clone(),
-            inode,
-        }
-    }
-}
-
-pub fn without_trailing_slash(mut path: Vec<u8>) -> Vec<u8> {
-    path.truncate(path.len().saturating_sub(1).max(1));
-    path
-}
-
-/// The time of a change.
+/// The position of a change among all changes to a disk.
 #[derive(Clone, Copy, Default)]
-pub struct Time {
-    pub true_ns: u64,
-    /// Unix time on the machine's clock.
-    pub wall_ns: u64,
+struct Stamp {
+    sequence: u64,
+    true_ns: u64,
 }
 
-/// The file system of a machine between two power cuts.
-pub struct FileSystem {
-    pub root: Rc<Inode>,
-    pub disk: Rc<Disk>,
-    /// The caller sets this before it changes anything.
-    pub now: Cell<Time>,
-    /// The identity of the running thread, on a machine with an image.
-    pub caller: RefCell<Option<Caller>>,
-    pub inputs: Rc<RefCell<Inputs>>,
-    /// The initial contents of the disk, if the root directory is on it.
-    pub image: Option<Arc<Rootfs>>,
-    /// All volumes of the run.
-    pub volumes: Rc<[SharedVolume]>,
-    /// A later mount hides an earlier one.
-    mounts: RefCell<Vec<MountPoint>>,
-}
+impl Stamp {
+    /// True for a stamp from [`Stamp::after`].
+    fn is_between_changes(self) -> bool {
+        self.sequence % 2 == 1
+    }
 
-impl FileSystem {
-    /// Creates a file system that shows the root directory of the inputs' source.
-    pub fn new(disk: Rc<Disk>, now: Time, inputs: Rc<RefCell<Inputs>>) -> FileSystem {
-        let root = Directory {
-            host: Some("/".into()),
-            ..Directory::default()
-        };
-        FileSystem {
-            root: Rc::new(Inode {
-                id: (Volume::Host, 2),
-                permissions: Cell::new(0o755),
-                owner: Cell::new(Owner::ROOT),
-                links: Cell::new(1),
-                modified_ns: Cell::new(0),
-                accessed_ns: Cell::new(0),
-                changed_ns: Cell::new(0),
-                kind: Kind::Directory(RefCell::new(root)),
-            }),
-            disk,
-            now: Cell::new(now),
-            caller: RefCell::default(),
-            image: None,
-            volumes: Rc::default(),
-            mounts: RefCell::default(),
-            inputs,
+    /// Returns a stamp between the change `sequence` and the next one. Changes have even numbers to
+    /// leave room for it.
+    fn after(sequence: u64, true_ns: u64) -> Stamp {
+        Stamp {
+            sequence: sequence | 1,
+            true_ns,
         }
     }
+}
 
-    /// The origin of the read-only files.
-    pub fn source(&self) -> Source {
-        self.inputs.borrow().source.clone()
+/// What a sync covers.
+#[derive(Clone)]
+pub enum SyncScope {
+    /// `sync` and `syncfs`.
+    Disk,
+    /// A directory, or the pages of a file that overlap `bytes`.
+    Inode {
+        inode: Rc<Inode>,
+        bytes: Range<u64>,
+        /// Whether the sync omits the metadata that reading the data does not need, like `fdatasync`.
+        is_data_only: bool,
+    },
+}
+
+impl SyncScope {
+    pub fn inode(&self) -> Option<&Rc<Inode>> {
+        match self {
+            SyncScope::Disk => None,
+            SyncScope::Inode { inode, .. } => Some(inode),
+        }
+    }
+}
+
+/// A sync in progress. It covers only what had changed when it began.
+pub struct PendingSync {
+    inodes: Vec<Rc<Inode>>,
+    bytes: Range<u64>,
+    is_whole_disk: bool,
+    sequence: u64,
+    /// The change up to which the sync commits the journal, even if it writes no data.
+    commits: u64,
+}
+
+/// Sets or removes one directory entry.
+#[derive(Clone)]
+struct Edit {
+    directory: Rc<Inode>,
+    name: Name,
+    inode: Option<Rc<Inode>>,
+}
+
+/// A creation, removal or rename that is not durable yet.
+struct NameChange {
+    stamp: Stamp,
+    edits: Vec<Edit>,
+    description: String,
+}
+
+impl NameChange {
+    fn places(&self) -> impl Iterator<Item = (InodeId, Name)> {
+        self.edits
+            .iter()
+            .map(|edit| (edit.directory.id, edit.name.clone()))
     }
 
-    /// Creates an inode without a name.
-    pub fn inode(&self, volume: Volume, kind: Kind, permissions: u32) -> Rc<Inode> {
-        let counter = match volume {
-            Volume::Disk => &self.disk.inodes,
-            Volume::Host | Volume::Memory => &self.disk.other_inodes,
-            Volume::Shared(index) => &self.volumes[usize::from(index)].last_inode,
-        };
-        counter.update(|count| count + 1);
-        Rc::new(Inode {
-            id: (volume, counter.get()),
-            permissions: Cell::new(permissions & 0o7777),
-            owner: Cell::new(Owner::ROOT),
-            links: Cell::new(0),
-            modified_ns: Cell::new(self.now.get().wall_ns),
-            accessed_ns: Cell::new(self.now.get().wall_ns),
-            changed_ns: Cell::new(self.now.get().wall_ns),
-            kind,
-        })
-    }
-
-    /// Creates an inode for a real file, directory or symbolic link. Real devices, sockets and
-    /// named pipes are hidden. On a writable volume, the inode is copy-on-write.
-    pub fn host_inode(&self, path: &Path, volume: Volume) -> Option<Rc<Inode>> {
-        let create = |kind: Kind, mut mode: u32, mut modified_s: u64| {
-            // Real files belong to root, so the host's umask could lock out a container's user.
-            if self.image.is_some() {
-                mode = if mode & 0o100 == 0 { 0o644 } else { 0o755 };
-            }
-            let kind = if volume == Volume::Host {
-                kind
-            } else {
-                kind.into_writable()
+    fn persist(self) {
+        for edit in self.edits {
+            let directory = edit
+                .directory
+                .directory()
+                .expect("an edit is in a directory");
+            let durable = &mut directory.borrow_mut().durable;
+            match edit.inode {
+                Some(inode) => durable.insert(edit.name, inode),
+                None => durable.remove(&edit.name),
             };
-            let inode = self.inode(volume, kind, mode);
-            if let Some(Origin::Host { owner, .. }) =
-                self.shared_volume(volume).map(|it| &it.origin)
-            {
-                inode.owner.set(*owner);
-                modified_s = BIND_MODIFIED_S;
-            }
-            inode.touch(modified_s.saturating_mul(NS_PER_S));
-            inode
+        }
+    }
+}
+
+/// A disk, which outlives the processes and the power cuts of its machine.
+#[derive(Default)]
+pub struct Disk {
+    pub model: DiskModel,
+    /// The data directories, with the paths at which they are mounted.
+    pub roots: RefCell<Vec<(PathBuf, Rc<Inode>)>>,
+    pub(crate) inodes: Cell<u64>,
+    /// The last inode number allocated on the machine's other volumes. A power cut does not reset
+    /// this counter, because a data directory may still refer to inodes of the host volume.
+    pub(crate) other_inodes: Cell<u64>,
+    /// The number of the latest change.
+    sequence: Cell<u64>,
+    /// The latest change that the journal is known to hold.
+    committed: Cell<u64>,
+    /// The latest change by a process, and the start of the latest sync that has ended.
+    changed: Cell<u64>,
+    synced: Cell<u64>,
+    /// Whether the next power cut loses everything that it may.
+    pub loses_all: Cell<bool>,
+    /// The result of the next power cut, if the scenario prescribes it.
+    pub next_state: Cell<Option<PowerCutState>>,
+    /// Whether a bit has ever been flipped.
+    pub has_bit_rot: Cell<bool>,
+    /// The stamps of the changes since `committed`. Only the last stamp of each millisecond is
+    /// kept.
+    recent: RefCell<Vec<Stamp>>,
+    name_changes: RefCell<Vec<NameChange>>,
+    pub log: RefCell<CallLog>,
+}
+
+impl Disk {
+    pub fn new(model: DiskModel) -> Disk {
+        Disk {
+            model,
+            // Inode numbers 0 and 1 are reserved, and 2 is that of a root.
+            inodes: Cell::new(1),
+            other_inodes: Cell::new(2),
+            ..Disk::default()
+        }
+    }
+
+    /// Numbers a change that a process makes.
+    fn stamp(&self, true_ns: u64) -> Stamp {
+        let stamp = self.now(true_ns);
+        self.changed.set(stamp.sequence);
+        stamp
+    }
+
+    /// Returns a stamp that follows all changes so far.
+    fn now(&self, true_ns: u64) -> Stamp {
+        self.sequence.update(|sequence| sequence + 2);
+        let stamp = Stamp {
+            sequence: self.sequence.get(),
+            true_ns,
         };
-        let path = path.to_path_buf();
-        let inode = match self.source().symlink_metadata(&path).ok()? {
-            Metadata::Directory { mode } => {
-                let directory = Directory {
-                    host: Some(path),
-                    ..Directory::default()
-                };
-                create(Kind::Directory(RefCell::new(directory)), mode, 0)
-            }
-            Metadata::File {
-                mode,
-                len,
-                modified_s,
-            } => create(Kind::HostFile { path, len }, mode, modified_s),
-            Metadata::Symlink { target } => {
-                create(Kind::Symlink(target.into_os_string().into_vec()), 0o777, 0)
-            }
-            Metadata::Special => return None,
+        let mut recent = self.recent.borrow_mut();
+        recent.pop_if(|last| last.true_ns / NS_PER_MS == true_ns / NS_PER_MS);
+        recent.push(stamp);
+        stamp
+    }
+
+    fn record(&self, stamp: Stamp, edits: Vec<Edit>, description: String) {
+        self.log.borrow_mut().record_change(stamp, None);
+        (self.name_changes.borrow_mut()).push(NameChange {
+            stamp,
+            edits,
+            description,
+        });
+    }
+
+    /// True if a sync is in progress, or something has changed since the latest one began.
+    pub fn has_unsynced_changes(&self) -> bool {
+        self.changed.get() > self.synced.get()
+    }
+
+    /// A number that increases with every change and every sync.
+    pub fn version(&self) -> u64 {
+        self.changed.get()
+    }
+
+    /// Estimates what a power cut could lose now. This has no effect on the disk.
+    pub fn unsynced(&self) -> Unsynced {
+        /// Looking for stores would change what the model knows about their order.
+        const ASSUMED_MAPPED_PAGES: u32 = 4;
+        let mut total = Unsynced {
+            names: self.name_changes.borrow().len() as u32,
+            ..Unsynced::default()
         };
-        Some(inode)
+        self.for_each_file(&mut |_, file| {
+            file.durability.add_unsynced(&mut total);
+            if file.is_mapped_writable {
+                total.pages += ASSUMED_MAPPED_PAGES;
+                total.has_overwrites = true;
+            }
+        });
+        total
     }
 
-    fn lookup(&self, parent: &Rc<Inode>, name: &[u8]) -> Result<Option<Rc<Inode>>> {
-        let directory = parent.directory()?;
-        match name {
-            b"." => return Ok(Some(parent.clone())),
-            b".." => return Ok(Some(parent.parent())),
-            _ if name.len() > NAME_BYTES_MAX => return Err(Errno::ENAMETOOLONG),
-            _ => {}
+    /// Visits the regular files, without the cost of building their paths.
+    fn for_each_file(&self, visit: &mut dyn FnMut(InodeId, &mut Contents)) {
+        let mut left = Vec::from_iter(self.roots.borrow().iter().map(|(_, root)| root.clone()));
+        while let Some(inode) = left.pop() {
+            if let Ok(directory) = inode.directory() {
+                let entries = &directory.borrow().entries;
+                left.extend(
+                    entries
+                        .values()
+                        .filter(|it| it.is_stored_on_disk())
+                        .cloned(),
+                );
+            } else if let Some(mut contents) = inode.contents() {
+                visit(inode.id, &mut contents);
+            }
         }
-        if let Some(root) = self.cross_mount(parent, name) {
-            return Ok(Some(root));
-        }
-        self.populate(parent)?;
-        let known = directory.borrow().entries.get(name).cloned();
-        // This machine may also have mounted the directory elsewhere.
-        known.iter().for_each(|it| it.set_mounted_at(None));
-        if known.is_some() && !directory.borrow_mut().only_listed.remove(name) {
-            return Ok(known);
-        }
-        let Some(host) = parent.host_path() else {
-            return Ok(None);
-        };
-        self.inputs
-            .borrow_mut()
-            .record(&host.join(OsStr::from_bytes(name)));
-        Ok(known.or_else(|| self.add_host_entry(parent, &host, name)))
     }
 
-    /// Gives `parent`, which shows the real directory `host`, an inode for one of its entries.
-    fn add_host_entry(&self, parent: &Rc<Inode>, host: &Path, name: &[u8]) -> Option<Rc<Inode>> {
-        let directory = parent.directory().ok()?;
-        if directory.borrow().imported.contains(name) {
-            return None;
-        }
-        let inode = self.host_inode(&host.join(OsStr::from_bytes(name)), parent.volume())?;
-        directory.borrow_mut().imported.insert(name.to_vec());
-        if parent.volume().is_persistent() {
-            parent.set_durable_entry(name, inode.clone()).ok()?;
-        } else {
-            parent.set_entry(name, Some(inode.clone()));
-        }
-        Some(inode)
-    }
-
-    /// Resolves `path`, relative to `start` unless it is absolute. A symbolic link in the last
-    /// component is followed if `follows` is true.
-    pub fn resolve(&self, start: &Rc<Inode>, path: &[u8], follows: bool) -> Result<Entry> {
-        self.walk(start, path, follows, &mut 0)
-    }
-
-    fn walk(
+    /// Flips a durable bit in one of the eligible files, and returns its path and the offset of the
+    /// byte. Recently modified files are preferred, because they are the most likely to be read.
+    pub fn flip_bit(
         &self,
-        start: &Rc<Inode>,
-        path: &[u8],
-        follows: bool,
-        links: &mut u32,
-    ) -> Result<Entry> {
-        let start = match path.first() {
-            None => return Err(Errno::ENOENT),
-            Some(b'/') => &self.root,
-            Some(_) => start,
+        rng: &mut RandomStream,
+        is_eligible: impl Fn(&Path) -> bool,
+    ) -> Option<(PathBuf, u64)> {
+        let mut files = self.walk();
+        files.retain(|(path, inode)| matches!(inode.kind, Kind::File(_)) && is_eligible(path));
+        files.sort_by_key(|(_, inode)| std::cmp::Reverse(inode.modified_ns.get()));
+        let first = rng.log_range(1, files.len().max(1) as u64) - 1;
+        files.rotate_left(first as usize);
+        let flipped = files
+            .into_iter()
+            .find_map(|(path, inode)| match &inode.kind {
+                Kind::File(contents) => Some((path, contents.borrow_mut().flip_bit(rng)?)),
+                _ => None,
+            });
+        flipped.inspect(|_| self.has_bit_rot.set(true))
+    }
+
+    /// Returns one of the current paths of an inode.
+    pub fn path_of(&self, inode: &Inode) -> Option<PathBuf> {
+        let (path, _) = self.walk().into_iter().find(|(_, it)| it.id == inode.id)?;
+        Some(path)
+    }
+
+    /// Every inode that is stored on the disk with its path, parents first.
+    fn walk(&self) -> Vec<(PathBuf, Rc<Inode>)> {
+        let (mut all, mut next) = (self.roots.borrow().clone(), 0);
+        while let Some((path, inode)) = all.get(next).cloned() {
+            if let Ok(directory) = inode.directory() {
+                let entries = &directory.borrow().entries;
+                let own = entries
+                    .iter()
+                    .filter(|(_, inode)| inode.is_stored_on_disk());
+                all.extend(
+                    own.map(|(name, inode)| (path.join(OsStr::from_bytes(name)), inode.clone())),
+                );
+            }
+            next += 1;
+        }
+        all
+    }
+
+    pub fn begin_sync(&self, scope: SyncScope, true_ns: u64) -> PendingSync {
+        let stamp = self.stamp(true_ns);
+        let mut sync = PendingSync {
+            inodes: Vec::new(),
+            bytes: WHOLE_FILE,
+            is_whole_disk: scope.inode().is_none(),
+            sequence: stamp.sequence,
+            commits: stamp.sequence,
         };
-        let mut entry = Entry {
-            parent: start.clone(),
-            name: b".".to_vec(),
-            inode: Some(start.clone()),
-        };
-        let must_be_directory = path.ends_with(b"/");
-        let names = path.split(|byte| *byte == b'/');
-        let mut names = names.filter(|name| !name.is_empty()).peekable();
-        while let Some(name) = names.next() {
-            let parent = entry.existing()?;
-            (parent.directory()).and_then(|_| self.check_permission(&parent, libc::X_OK))?;
-            let inode = self.lookup(&parent, name)?;
-            let name = name.to_vec();
-            entry = Entry {
-                parent,
-                name,
+        match scope {
+            SyncScope::Disk => sync
+                .inodes
+                .extend(self.walk().into_iter().map(|(_, inode)| inode)),
+            SyncScope::Inode {
                 inode,
-            };
-            if let Some(inode) = entry.inode.clone()
-                && let Kind::Symlink(target) = &inode.kind
-                && (follows || must_be_directory || names.peek().is_some())
+                bytes,
+                is_data_only,
+            } => {
+                // Rule `inode-sync`: `ext4_fsync_journal` forces a commit only for a directory. For a
+                // file, it waits for the transaction that has last changed the inode.
+                if let Some(contents) = inode.contents() {
+                    sync.commits = if is_data_only {
+                        0
+                    } else {
+                        contents.durability.inode_changed
+                    };
+                }
+                sync.inodes.push(inode);
+                sync.bytes = bytes;
+            }
+        }
+        for mut contents in sync.inodes.iter().filter_map(|inode| inode.contents()) {
+            contents.absorb_mapped_writes(Some(stamp));
+        }
+        sync
+    }
+
+    pub fn finish_sync(&self, sync: PendingSync) {
+        let mut commits = sync.commits;
+        for mut contents in sync.inodes.iter().filter_map(|inode| inode.contents()) {
+            commits = commits.max(contents.durability.sync(sync.bytes.clone(), sync.sequence));
+        }
+        self.synced.update(|synced| synced.max(sync.sequence));
+        self.committed.update(|committed| committed.max(commits));
+        let mut recent = self.recent.borrow_mut();
+        let count = recent.partition_point(|stamp| stamp.sequence <= commits);
+        recent.drain(..count);
+        let is_journaled = self.model == DiskModel::Ext4 || sync.is_whole_disk;
+        self.persist_names(commits, sync.inodes.first().filter(|_| !is_journaled));
+    }
+
+    /// Makes everything durable immediately.
+    pub fn sync_all(&self, true_ns: u64) {
+        self.finish_sync(self.begin_sync(SyncScope::Disk, true_ns));
+    }
+
+    /// Makes the changes of names up to `sequence` durable, in all directories or `only` in one.
+    fn persist_names(&self, sequence: u64, only: Option<&Rc<Inode>>) {
+        let is_wanted = |change: &NameChange, place: &(InodeId, Name)| {
+            change.stamp.sequence <= sequence && only.is_none_or(|inode| inode.id == place.0)
+        };
+        self.persist_selected(is_wanted, BTreeSet::new());
+    }
+
+    /// Makes the latest change of a name durable, with the directories above it, and nothing else.
+    fn persist_last_name(&self) {
+        let mut needed = BTreeSet::new();
+        for edit in self
+            .name_changes
+            .borrow()
+            .last()
+            .iter()
+            .flat_map(|it| &it.edits)
+        {
+            needed.insert((edit.directory.id, edit.name.clone()));
+            let mut inode = edit.directory.clone();
+            while let Some((parent, name)) = inode.own_entry() {
+                needed.insert((parent.id, name));
+                inode = parent;
+            }
+        }
+        self.persist_selected(|_, _| false, needed);
+    }
+
+    /// Persists the changes that `is_wanted` selects by one of their places, and those at `needed`.
+    fn persist_selected(
+        &self,
+        is_wanted: impl Fn(&NameChange, &(InodeId, Name)) -> bool,
+        mut needed: BTreeSet<(InodeId, Name)>,
+    ) {
+        let mut changes = self.name_changes.take();
+        // A directory change can become durable only together with all earlier changes to the same
+        // names.
+        let mut synced = Vec::new();
+        for index in (0..changes.len()).rev() {
+            let change = &changes[index];
+            if change
+                .places()
+                .any(|place| is_wanted(change, &place) || needed.contains(&place))
             {
-                *links += 1;
-                if *links > SYMLINKS_MAX {
-                    return Err(Errno::ELOOP);
-                }
-                entry = self.walk(&entry.parent, target, true, links)?;
+                needed.extend(changes[index].places());
+                synced.push(changes.remove(index));
             }
         }
-        if must_be_directory && let Some(inode) = &entry.inode {
-            inode.directory()?;
+        synced.into_iter().rev().for_each(NameChange::persist);
+        self.name_changes.replace(changes);
+    }
+
+    /// Performs the periodic writeback of the ext4 model.
+    pub fn write_back(&self, true_ns: u64) {
+        if self.model != DiskModel::Ext4 {
+            return;
         }
-        Ok(entry)
-    }
-
-    /// Returns the entries of a directory, sorted by name and starting with `.` and `..`.
-    pub fn list(&self, inode: &Rc<Inode>) -> Result<Vec<(Name, Rc<Inode>)>> {
-        self.populate(inode)?;
-        if let Some(host) = inode.host_path() {
-            self.inputs.borrow_mut().record_listing(&host);
-            let directory = inode.directory()?;
-            for name in self.source().list(&host).map_err(|_| Errno::EACCES)? {
-                let name = name.into_vec();
-                if !directory.borrow().entries.contains_key(&name) {
-                    self.add_host_entry(inode, &host, &name);
-                    directory.borrow_mut().only_listed.insert(name);
-                }
-            }
+        let stamp = self.now(true_ns);
+        for mut contents in self.walk().iter().filter_map(|(_, inode)| inode.contents()) {
+            contents.absorb_mapped_writes(Some(stamp));
+            contents.durability.write_back(true_ns);
         }
-        let dots = [
-            (b".".to_vec(), inode.clone()),
-            (b"..".to_vec(), inode.parent()),
-        ];
-        let entries = inode.directory()?.borrow().entries.clone();
-        Ok(dots.into_iter().chain(entries).collect())
     }
 
-    /// Puts an inode at a path, even in a read-only directory, and creates missing parents. `make`
-    /// receives the volume of the parent. This is for setting up a machine.
-    pub fn install(
-        &self,
-        path: &Path,
-        make: impl FnOnce(Volume) -> Rc<Inode>,
-    ) -> Result<Rc<Inode>> {
-        let (above, name) = path.parent().zip(path.file_name()).ok_or(Errno::EINVAL)?;
-        let parent = self.resolve(&self.root, above.as_os_str().as_bytes(), true);
-        let parent = match parent.and_then(|entry| entry.existing()) {
-            Ok(parent) => parent,
-            Err(_) => self.install_directory(above)?,
-        };
-        self.populate(&parent)?;
-        let inode = make(parent.volume());
-        let name = name.as_bytes().to_vec();
-        let entry = Entry {
-            parent,
-            name,
-            inode: None,
-        };
-        self.change(vec![entry.edit(Some(inode.clone()))], String::new);
-        Ok(inode)
+    /// Ends a sync of a file with an error.
+    pub fn fail_sync(&self, sync: PendingSync) {
+        for mut contents in sync.inodes.iter().filter_map(|inode| inode.contents()) {
+            let dropped = contents
+                .durability
+                .fail_sync(sync.bytes.clone(), sync.sequence);
+            self.log.borrow_mut().lose_data(&dropped);
+            contents.failed_syncs += 1;
+        }
     }
 
-    /// Like [`Self::resolve`], but finds only what the machine has already looked up or created. A
-    /// first lookup assigns an inode number, and so would change the run.
-    pub fn peek(&self, start: &Rc<Inode>, path: &[u8]) -> Option<Rc<Inode>> {
-        self.peek_through_links(start, path, &mut 0)
+    /// Simulates a power cut, after which everything on the disk is durable. Returns a description
+    /// of each loss.
+    pub fn lose_power(&self, true_ns: u64, rng: &mut RandomStream) -> Vec<String> {
+        match self.next_state.take() {
+            Some(state) => self.lose_power_as(true_ns, state),
+            None => self.lose_power_with(true_ns, &mut Sampler::new(rng, self.loses_all.take())),
+        }
     }
 
-    fn peek_through_links(
-        &self,
-        start: &Rc<Inode>,
-        path: &[u8],
-        links: &mut u32,
-    ) -> Option<Rc<Inode>> {
-        let start = if path.starts_with(b"/") {
-            &self.root
-        } else {
-            start
-        };
-        let mut inode = start.clone();
-        for name in path.split(|byte| *byte == b'/') {
-            let next = match name {
-                b"" | b"." => continue,
-                b".." => inode.parent(),
-                _ if let Some(root) = self.peek_mount(&inode, name) => root,
-                _ => inode.directory().ok()?.borrow().entries.get(name)?.clone(),
+    fn lose_power_with(&self, true_ns: u64, choices: &mut dyn Choices) -> Vec<String> {
+        let stamp = self.now(true_ns);
+        self.mark_unsynced_calls();
+        let mut log = self.log.borrow_mut();
+        let is_old = |stamp: &&Stamp| stamp.true_ns + COMMIT_INTERVAL_NS <= true_ns;
+        let old = self
+            .recent
+            .take()
+            .iter()
+            .rfind(is_old)
+            .map(|stamp| stamp.sequence);
+        let least = old.unwrap_or(0).max(self.committed.get());
+        // Rule `uncommitted-name`: jbd2 replays whole transactions, in order.
+        let journal =
+            (self.model == DiskModel::Ext4).then(|| choices.commit(least, stamp.sequence - 1));
+        let mut losses = Vec::new();
+        let mut blocked = BTreeSet::new();
+        for change in self.name_changes.take() {
+            let survives = match journal {
+                Some(committed) => change.stamp.sequence <= committed,
+                None => !change.places().any(|at| blocked.contains(&at)) && choices.keeps_name(),
             };
-            inode = match &next.kind {
-                Kind::Symlink(_) if *links >= SYMLINKS_MAX => return None,
-                Kind::Symlink(target) => {
-                    *links += 1;
-                    self.peek_through_links(&inode, target, links)?
-                }
-                _ => next,
+            if survives {
+                change.persist();
+            } else {
+                blocked.extend(change.places());
+                log.lose_name(change.stamp);
+                losses.push(change.description);
+            }
+        }
+        let mut seen = BTreeSet::new();
+        for (_, root) in self.roots.borrow().iter() {
+            restore_entries(root, &mut seen);
+        }
+        for (path, inode) in self.walk() {
+            let Some(mut contents) = inode.contents() else {
+                continue;
             };
-        }
-        Some(inode)
-    }
-
-    /// Returns the contents of a file that the machine has written.
-    pub fn read_whole(&self, path: &str) -> Option<Vec<u8>> {
-        let inode = self
-            .resolve(&self.root, path.as_bytes(), true)
-            .ok()?
-            .inode?;
-        let Kind::File(contents) = &inode.kind else {
-            return None;
-        };
-        Some(contents.borrow().read(0, inode.size()))
-    }
-
-    fn install_directory(&self, path: &Path) -> Result<Rc<Inode>> {
-        self.install(path, |volume| self.inode(volume, Kind::directory(), 0o755))
-    }
-
-    /// Creates an inode at a vacant entry.
-    pub fn create(&self, entry: &Entry, kind: Kind, permissions: u32) -> Result<Rc<Inode>> {
-        let inode = self.inode(entry.parent.volume(), kind, permissions);
-        self.assign_owner(&inode, &entry.parent);
-        self.link(entry, &inode).map(|()| inode)
-    }
-
-    /// Gives an inode a name.
-    pub fn link(&self, entry: &Entry, inode: &Rc<Inode>) -> Result<()> {
-        if entry.inode.is_some() {
-            return Err(Errno::EEXIST);
-        }
-        entry.check_changeable(self)?;
-        if inode.volume() != entry.parent.volume() {
-            return Err(Errno::EXDEV);
-        }
-        let describe = || format!("the creation of {}", entry.describe());
-        self.change(vec![entry.edit(Some(inode.clone()))], describe);
-        Ok(())
-    }
-
-    /// Removes a file, or an empty directory if `is_directory` is true.
-    pub fn remove(&self, entry: &Entry, is_directory: bool) -> Result<()> {
-        let inode = entry.existing()?;
-        entry.check_changeable(self)?;
-        self.check_removable(&inode, is_directory)?;
-        self.change(vec![entry.edit(None)], || {
-            format!("the removal of {}", entry.describe())
-        });
-        Ok(())
-    }
-
-    pub fn rename(&self, from: &Entry, to: &Entry) -> Result<()> {
-        if from.parent.volume() != to.parent.volume() {
-            return Err(Errno::EXDEV);
-        }
-        let inode = from.existing()?;
-        from.check_changeable(self).and(to.check_changeable(self))?;
-        if inode.is_directory()
-            && to
-                .parent
-                .directory_path()
-                .starts_with(&inode.directory_path())
-        {
-            return Err(Errno::EINVAL);
-        }
-        // A move changes the directory's entry `..`.
-        if inode.is_directory() && !Rc::ptr_eq(&from.parent, &to.parent) {
-            self.check_permission(&inode, libc::W_OK)?;
-        }
-        if let Some(replaced) = &to.inode {
-            if Rc::ptr_eq(replaced, &inode) {
-                return Ok(());
+            contents.absorb_mapped_writes(Some(stamp));
+            if contents.has_remote_mapping {
+                contents.persist(stamp);
             }
-            self.check_removable(replaced, inode.is_directory())?;
-            self.flush_replacement(&inode);
-        }
-        let describe = || format!("the rename of {} to {}", from.describe(), to.describe());
-        self.change(vec![from.edit(None), to.edit(Some(inode))], describe);
-        Ok(())
-    }
-
-    fn check_removable(&self, inode: &Rc<Inode>, is_directory: bool) -> Result<()> {
-        match inode.directory() {
-            Ok(_) if !is_directory => Err(Errno::EISDIR),
-            // A listing includes `.`, `..` and the real entries that have no inode yet.
-            Ok(_) if self.list(inode)?.len() > 2 => Err(Errno::ENOTEMPTY),
-            Err(errno) if is_directory => Err(errno),
-            Ok(_) | Err(_) => Ok(()),
-        }
-    }
-
-    /// Applies edits that reach the disk atomically.
-    fn change(&self, edits: Vec<Edit>, describe: impl FnOnce() -> String) {
-        let directory = edits[0].directory.clone();
-        let stamp = self.stamp(&directory);
-        if let Some((disk, stamp)) = self.disk_of(&directory).zip(stamp) {
-            disk.record(stamp, edits.clone(), describe());
-        }
-        let wall_ns = self.now.get().wall_ns;
-        for edit in edits {
-            edit.directory.touch(wall_ns);
-            let replaced = edit.directory.set_entry(&edit.name, edit.inode.clone());
-            if let Some(inode) = &replaced {
-                self.disk.log.borrow_mut().record_unlink(inode);
-            }
-            for inode in edit.inode.iter().chain(&replaced) {
-                inode.changed_ns.set(wall_ns);
-                if let Some((mut contents, stamp)) = inode.contents().zip(stamp) {
-                    contents.durability.relink(stamp);
+            choices.announce_file(inode.id);
+            let file = &mut contents.durability;
+            let committed = match (journal, file.length_changes()) {
+                (Some(committed), _) => {
+                    file.write_back(true_ns);
+                    committed
                 }
+                // Without a journal, each inode is written at a time of its own.
+                (None, Some((first, last))) => choices.commit(first - 1, last),
+                (None, None) => 0,
+            };
+            let lost = file.lose_power(self.model, committed, choices);
+            log.lose_data(&lost.parts);
+            log.lose_stores(true_ns, &path, &lost.parts);
+            if let Some(loss) = lost.describe(file.durable.len) {
+                losses.push(format!("`{}`: {loss}", path.display()));
             }
+            contents.reload(matches!(inode.volume(), Volume::Shared(_)));
         }
-        if let Some(disk) = self.remote_disk(&directory) {
-            disk.persist_last_name();
-        }
+        log.end_power_cut(&seen);
+        self.committed.set(stamp.sequence);
+        self.synced.set(stamp.sequence);
+        losses
     }
 
-    /// Assigns a sequence number to a change of `inode`, if the inode is on a disk.
-    fn stamp(&self, inode: &Inode) -> Option<Stamp> {
-        Some(self.disk_of(inode)?.stamp(self.now.get().true_ns))
-    }
-
-    fn modify(&self, inode: &Inode, change: impl FnOnce(&mut Contents, Option<Stamp>)) {
-        if let Kind::File(contents) = &inode.kind {
-            inode.touch(self.now.get().wall_ns);
-            let stamp = self.stamp(inode);
-            if let Some(stamp) = stamp {
-                self.disk
-                    .log
-                    .borrow_mut()
-                    .record_change(stamp, Some(inode.id));
-            }
-            change(&mut contents.borrow_mut(), stamp);
-            self.persist_if_remote(inode);
+    /// Updates which calls in the log are marked as unsynced.
+    pub fn mark_unsynced_calls(&self) {
+        let mut log = self.log.borrow_mut();
+        if log.calls.is_empty() {
+            return;
         }
-    }
-
-    pub fn write(&self, inode: &Inode, offset: u64, data: Vec<u8>) {
-        self.modify(inode, |contents, stamp| {
-            if stamp.is_some() {
-                let bytes = offset..offset + data.len() as u64;
-                self.disk.log.borrow_mut().record_write(bytes);
+        let committed = match self.model {
+            DiskModel::Ext4 => self.committed.get(),
+            DiskModel::Posix => 0,
+        };
+        let names = self.name_changes.borrow();
+        let mut unsynced = BTreeSet::from_iter(names.iter().map(|it| it.stamp.sequence));
+        let named = self.walk().into_iter().map(|(_, inode)| inode);
+        for inode in named.chain(log.unlinked()) {
+            if let Some(contents) = inode.contents() {
+                unsynced.extend(contents.durability.unsynced(committed));
             }
-            contents.write(offset, &data, stamp)
+        }
+        log.mark_unsynced(&unsynced);
+    }
+}
+
+/// Replaces the entries below `inode` with the durable ones. If partly lost renames have left a
+/// directory with two names, the second is dropped, as `fsck` would do.
+fn restore_entries(inode: &Rc<Inode>, seen: &mut BTreeSet<InodeId>) {
+    let Ok(directory) = inode.directory() else {
+        return;
+    };
+    let durable = {
+        let mut directory = directory.borrow_mut();
+        directory.entries.clear();
+        directory.durable.retain(|_, child| {
+            let is_first = seen.insert(child.id);
+            if is_first {
+                child.links.set(0);
+            }
+            is_first || !child.is_directory()
         });
-    }
-
-    /// Updates the times of a file that processes have changed through a mapping.
-    pub fn notice_mapped_writes(&self, inode: &Inode) {
-        if let Kind::File(contents) = &inode.kind {
-            let mut contents = contents.borrow_mut();
-            let disk = self.disk_of(inode).filter(|_| contents.is_mapped_writable);
-            let stamp = disk.map(|disk| disk.now(self.now.get().true_ns));
-            contents.absorb_mapped_writes(stamp);
-            if std::mem::take(&mut contents.is_mtime_stale) {
-                inode.touch(self.now.get().wall_ns);
-            }
-        }
-    }
-
-    pub fn resize(&self, inode: &Inode, len: u64) {
-        self.modify(inode, |contents, stamp| contents.resize(len, stamp));
-    }
-
-    /// Reserves the blocks of a file up to `end`, as `fallocate` does.
-    pub fn allocate(&self, inode: &Inode, end: u64, keeps_size: bool) {
-        self.modify(inode, |contents, stamp| {
-            contents.reserved = contents.reserved.max(end);
-            if keeps_size {
-                return;
-            }
-            if end > contents.size() {
-                contents.resize(end, stamp);
-            } else if let Some(stamp) = stamp {
-                contents.durability.allow_length(stamp, end);
-            }
-        });
-    }
-
-    /// Starts to write the data of a file, as ext4 does when the file replaces another by a rename or
-    /// by truncation (`auto_da_alloc`).
-    pub fn flush_replacement(&self, inode: &Inode) {
-        if self.disk.model == DiskModel::Ext4
-            && self.is_on_own_disk(inode)
-            && let Some(mut contents) = inode.contents()
-            && let Some(stamp) = self.stamp(inode)
-        {
-            contents.flush(stamp);
+        directory.durable.clone()
+    };
+    for (name, child) in durable {
+        inode.set_entry(&name, Some(child.clone()));
+        if child.volume().is_persistent() {
+            restore_entries(&child, seen);
         }
     }
 }

@@ -1,20 +1,19 @@
 //! A copy of a synced file system that other runs, threads and processes can restore.
 
-use super::overlay::Lower;
+use super::lower::LowerData;
 use super::sectors::{SECTOR_BYTES, Sectors};
 use super::{
-    Contents, Device, Directory, Disk, DiskModel, FileSystem, Inode, InodeId, Kind, Name, Owner,
-    Time, Volume,
+    Contents, Device, Disk, DiskModel, Inode, InodeId, Kind, Lower, LowerKey, Name, Owner, Volume,
 };
-use crate::inputs::Inputs;
-use crate::source::FileId;
 use serde::{Deserialize, Serialize};
-use std::cell::{Cell, RefCell};
+use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::rc::Rc;
 
-/// All three volumes of a machine. Real files are only named.
+type FindLower<'a> = &'a dyn Fn(&LowerKey) -> Rc<dyn Lower>;
+
+/// The inodes of one machine. Lower files are only named.
 #[derive(Serialize, Deserialize)]
 pub struct Snapshot {
     model: DiskModel,
@@ -42,15 +41,11 @@ struct SavedInode {
 #[derive(Serialize, Deserialize)]
 enum SavedKind {
     Directory {
-        host: Option<PathBuf>,
-        lower: Option<FileId>,
+        lower: Option<LowerKey>,
         entries: Vec<(Name, InodeId)>,
     },
     File(SavedFile),
-    HostFile {
-        path: PathBuf,
-        len: u64,
-    },
+
     Symlink(Vec<u8>),
     Device(Device),
     Socket,
@@ -61,30 +56,30 @@ enum SavedKind {
 struct SavedFile {
     len: u64,
     reserved: u64,
-    lower: Option<Lower>,
+    lower: Option<LowerKey>,
     sector_offsets: Vec<u64>,
     written_pages: BTreeSet<u64>,
 }
 
 impl Snapshot {
     /// Syncs and copies a file system that no process uses.
-    pub fn take(fs: &FileSystem) -> Snapshot {
-        fs.disk.sync_all(fs.now.get().true_ns);
-        let roots = fs.disk.roots.borrow();
+    pub(crate) fn take(disk: &Disk, root: &Rc<Inode>, true_ns: u64) -> Snapshot {
+        disk.sync_all(true_ns);
+        let roots = disk.roots.borrow();
         let mut snapshot = Snapshot {
-            model: fs.disk.model,
-            root: fs.root.id,
+            model: disk.model,
+            root: root.id,
             data_directories: roots
                 .iter()
                 .map(|(path, root)| (path.clone(), root.id))
                 .collect(),
             inodes: Vec::new(),
-            last_disk_inode: fs.disk.inodes.get(),
-            last_other_inode: fs.disk.other_inodes.get(),
+            last_disk_inode: disk.inodes.get(),
+            last_other_inode: disk.other_inodes.get(),
             data: Vec::new(),
         };
         let mut seen = BTreeSet::new();
-        let mut left = vec![fs.root.clone()];
+        let mut left = vec![root.clone()];
         left.extend(roots.iter().map(|(_, root)| root.clone()));
         while let Some(inode) = left.pop() {
             if seen.insert(inode.id) {
@@ -108,18 +103,14 @@ impl Snapshot {
                     }
                 }
                 SavedKind::Directory {
-                    host: directory.host.clone(),
-                    lower: directory.lower,
+                    lower: directory.lower.as_ref().map(|it| it.key()),
                     entries,
                 }
             }
             Kind::File(contents) => {
                 SavedKind::File(SavedFile::new(&mut contents.borrow_mut(), &mut self.data))
             }
-            Kind::HostFile { path, len } => SavedKind::HostFile {
-                path: path.clone(),
-                len: *len,
-            },
+            Kind::Generated | Kind::MagicLink => unreachable!("no directory stores such an inode"),
             Kind::Symlink(target) => SavedKind::Symlink(target.clone()),
             Kind::Device(device) => SavedKind::Device(*device),
             Kind::Socket => SavedKind::Socket,
@@ -136,16 +127,19 @@ impl Snapshot {
         });
     }
 
-    /// Creates a file system with a new disk, on which everything is durable.
-    pub fn restore(&self, inputs: Rc<RefCell<Inputs>>) -> FileSystem {
+    /// Creates a new disk, on which everything is durable, and the root directory.
+    pub(crate) fn restore(&self, find: FindLower) -> (Disk, Rc<Inode>) {
         let disk = Disk::new(self.model);
         disk.inodes.set(self.last_disk_inode);
         disk.other_inodes.set(self.last_other_inode);
         let created = disk.stamp(0);
         disk.sync_all(0);
         let mut data = &self.data[..];
-        let inodes =
-            BTreeMap::from_iter(self.inodes.iter().map(|it| (it.id, it.restore(&mut data))));
+        let inodes = BTreeMap::from_iter(
+            self.inodes
+                .iter()
+                .map(|it| (it.id, it.restore(&mut data, find))),
+        );
         for saved in &self.inodes {
             let inode = &inodes[&saved.id];
             if let SavedKind::Directory { entries, .. } = &saved.kind {
@@ -169,44 +163,29 @@ impl Snapshot {
                 .map(|(path, id)| (path.clone(), inodes[id].clone()))
                 .collect(),
         );
-        let root = inodes[&self.root].clone();
-        root.links.set(1);
-        FileSystem {
-            root,
-            ..FileSystem::new(Rc::new(disk), Time::default(), inputs)
-        }
+        (disk, inodes[&self.root].clone())
     }
 }
 
 impl SavedInode {
     /// Creates the inode without its entries. A file consumes its sectors from `data`.
-    fn restore(&self, data: &mut &[u8]) -> Rc<Inode> {
+    fn restore(&self, data: &mut &[u8], find: FindLower) -> Rc<Inode> {
         let kind = match &self.kind {
-            SavedKind::Directory { host, lower, .. } => Kind::Directory(RefCell::new(Directory {
-                host: host.clone(),
-                lower: *lower,
-                ..Directory::default()
-            })),
-            SavedKind::File(file) => Kind::File(RefCell::new(file.restore(data))),
-            SavedKind::HostFile { path, len } => Kind::HostFile {
-                path: path.clone(),
-                len: *len,
-            },
+            SavedKind::Directory {
+                lower: Some(key), ..
+            } => Kind::lower_directory(find(key)),
+            SavedKind::Directory { lower: None, .. } => Kind::directory(),
+            SavedKind::File(file) => Kind::File(RefCell::new(file.restore(data, find))),
             SavedKind::Symlink(target) => Kind::Symlink(target.clone()),
             SavedKind::Device(device) => Kind::Device(*device),
             SavedKind::Socket => Kind::Socket,
             SavedKind::Fifo => Kind::Fifo,
         };
-        Rc::new(Inode {
-            id: self.id,
-            permissions: Cell::new(self.permissions),
-            owner: Cell::new(self.owner),
-            links: Cell::new(0),
-            modified_ns: Cell::new(self.modified_ns),
-            accessed_ns: Cell::new(self.accessed_ns),
-            changed_ns: Cell::new(self.changed_ns),
-            kind,
-        })
+        let inode = Inode::new(self.id, kind, self.permissions, self.modified_ns);
+        inode.owner.set(self.owner);
+        inode.accessed_ns.set(self.accessed_ns);
+        inode.changed_ns.set(self.changed_ns);
+        inode
     }
 }
 
@@ -220,15 +199,15 @@ impl SavedFile {
             data.extend_from_slice(bytes);
         }
         SavedFile {
-            len: contents.live.len,
-            lower: contents.lower.clone(),
+            len: contents.size(),
+            lower: contents.lower.as_ref().map(|it| it.file.key()),
             reserved: contents.reserved,
             sector_offsets,
             written_pages: contents.durability.written.clone(),
         }
     }
 
-    fn restore(&self, data: &mut &[u8]) -> Contents {
+    fn restore(&self, data: &mut &[u8], find: FindLower) -> Contents {
         let sectors = self.sector_offsets.iter().map(|offset| {
             let len = SECTOR_BYTES.min(self.len - offset) as usize;
             (
@@ -238,9 +217,16 @@ impl SavedFile {
             )
         });
         let mut contents = Contents::default();
-        contents.live = Sectors::from_stored(self.len, sectors);
+        match self.lower.as_ref().map(find) {
+            Some(file) => {
+                contents.lower = Some(LowerData {
+                    file,
+                    len: self.len,
+                })
+            }
+            None => contents.live = Sectors::from_stored(self.len, sectors),
+        }
         contents.reserved = self.reserved;
-        contents.lower = self.lower.clone();
         contents.durability.written = self.written_pages.clone();
         contents
     }

@@ -6,64 +6,92 @@ use std::collections::BTreeSet;
 
 use DiskModel::{Ext4, Posix};
 
-/// A disk with the data directory `/d`.
-pub(super) struct Machine(pub(super) FileSystem);
+pub(super) const START: Time = Time {
+    true_ns: 0,
+    wall_ns: 0,
+};
+
+/// A disk with one data directory, to which all paths are relative.
+pub(super) struct Machine {
+    pub(super) disk: Rc<Disk>,
+    pub(super) storage: Storage,
+    root: Rc<Inode>,
+}
 
 impl Machine {
     pub(super) fn new(model: DiskModel) -> Machine {
-        let fs = FileSystem::new(Rc::new(Disk::new(model)), Time::default(), Rc::default());
-        let root = fs.install(Path::new("/d"), |_| {
-            fs.inode(Volume::Disk, Kind::directory(), 0o755)
-        });
-        fs.disk.roots.replace(vec![("/d".into(), root.unwrap())]);
-        Machine(fs)
+        let disk = Rc::new(Disk::new(model));
+        let root = Inode::new((Volume::Disk, 1), Kind::directory(), 0o755, 0);
+        disk.roots.replace(vec![("/d".into(), root.clone())]);
+        Machine {
+            storage: Storage::OwnDisk(disk.clone()),
+            disk,
+            root,
+        }
     }
 
-    pub(super) fn entry(&self, name: &str) -> Entry {
-        let path = format!("/d/{name}");
-        self.0.resolve(&self.0.root, path.as_bytes(), true).unwrap()
+    pub(super) fn find(&self, path: &str) -> Option<Rc<Inode>> {
+        let mut names = path.split('/').filter(|it| !matches!(*it, "" | "."));
+        names.try_fold(self.root.clone(), |it, name| it.entry(name.as_bytes()))
+    }
+
+    fn at(&self, path: &str, act: impl FnOnce(Place)) {
+        let (above, name) = path.rsplit_once('/').unwrap_or(("", path));
+        act(Place {
+            directory: &self.find(above).unwrap(),
+            name: name.as_bytes(),
+        });
+    }
+
+    pub(super) fn set_entry(&self, path: &str, inode: Option<&Rc<Inode>>) {
+        self.at(path, |place| {
+            self.storage.set_entry(START, place, inode, String::new)
+        });
+    }
+
+    pub(super) fn create(&self, path: &str, kind: Kind) -> Rc<Inode> {
+        self.disk.inodes.update(|count| count + 1);
+        let inode = Inode::new((Volume::Disk, self.disk.inodes.get()), kind, 0o755, 0);
+        self.set_entry(path, Some(&inode));
+        inode
+    }
+
+    /// Creates a regular file if the path is missing.
+    pub(super) fn open(&self, path: &str) -> Rc<Inode> {
+        self.find(path)
+            .unwrap_or_else(|| self.create(path, Kind::file()))
     }
 
     fn write(&self, name: &str, offset: u64, data: &[u8]) -> &Machine {
-        let entry = self.entry(name);
-        let inode = entry
-            .existing()
-            .or_else(|_| self.0.create(&entry, Kind::file(), 0o644));
-        self.0.write(&inode.unwrap(), offset, data.to_vec());
+        self.storage.write(START, &self.open(name), offset, data);
         self
     }
 
-    fn begin_sync(&self, name: &str) -> disk::PendingSync {
+    fn begin_sync(&self, name: &str) -> PendingSync {
         let scope = SyncScope::Inode {
-            inode: self.entry(name).existing().unwrap(),
+            inode: self.open(name),
             bytes: WHOLE_FILE,
             is_data_only: false,
         };
-        self.0.disk.begin_sync(scope, 0)
+        self.disk.begin_sync(scope, 0)
     }
 
     fn sync(&self, name: &str) -> &Machine {
-        self.0.disk.finish_sync(self.begin_sync(name));
+        self.disk.finish_sync(self.begin_sync(name));
         self
     }
 
-    fn rename(&self, from: &str, to: &str) -> &Machine {
-        self.0.rename(&self.entry(from), &self.entry(to)).unwrap();
+    pub(super) fn rename(&self, from: &str, to: &str) -> &Machine {
+        if self.find(from).map(|it| it.id) != self.find(to).map(|it| it.id) {
+            self.at(from, |from| {
+                self.at(to, |to| self.storage.rename(START, from, to, String::new))
+            });
+        }
         self
     }
 
     pub(super) fn read(&self, name: &str) -> Option<Vec<u8>> {
-        let path = format!("/d/{name}");
-        match &self
-            .0
-            .resolve(&self.0.root, path.as_bytes(), true)
-            .ok()?
-            .inode?
-            .kind
-        {
-            Kind::File(contents) => Some(contents.borrow().read(0, u64::MAX)),
-            _ => None,
-        }
+        self.find(name)?.read_whole()
     }
 }
 
@@ -78,7 +106,6 @@ fn outcomes<T: Ord>(
         let machine = Machine::new(model);
         act(&machine);
         machine
-            .0
             .disk
             .lose_power(after_s * 1_000_000_000, &mut fork(seed, "test"));
         observe(&machine)
@@ -103,8 +130,7 @@ fn synced_file_needs_a_directory_sync_only_under_posix() {
 #[test]
 fn directory_sync_covers_only_that_directory_under_posix() {
     let act = |it: &Machine| {
-        it.0.create(&it.entry("sub"), Kind::directory(), 0o755)
-            .unwrap();
+        it.create("sub", Kind::directory());
         it.sync(".").write("sub/a", 0, b"x").sync("sub/a").sync(".");
     };
     assert_eq!(
@@ -221,7 +247,7 @@ fn waiting_makes_changes_durable_only_under_ext4() {
 fn write_after_a_truncation_never_lands_in_the_old_contents() {
     let act = |it: &Machine| {
         it.write("a", 0, b"old old").sync("a").sync(".");
-        it.0.resize(&it.entry("a").existing().unwrap(), 0);
+        it.storage.resize(START, &it.open("a"), 0);
         it.write("a", 0, b"new");
     };
     assert_eq!(
@@ -235,7 +261,7 @@ fn sync_does_not_cover_a_write_that_follows_its_start() {
     let act = |it: &Machine| {
         let sync = it.write("a", 0, b"x").begin_sync("a");
         it.write("a", 1, b"y");
-        it.0.disk.finish_sync(sync);
+        it.disk.finish_sync(sync);
     };
     assert_eq!(
         outcomes(Ext4, 0, act, |it| it.read("a")),
@@ -247,12 +273,7 @@ fn sync_does_not_cover_a_write_that_follows_its_start() {
 fn write_through_a_mapping_is_durable_only_after_a_sync() {
     use std::os::unix::fs::FileExt;
     let store = |it: &Machine| {
-        let inode = it
-            .write("a", 0, b"old")
-            .sync("a")
-            .entry("a")
-            .existing()
-            .unwrap();
+        let inode = it.write("a", 0, b"old").sync("a").open("a");
         let Kind::File(contents) = &inode.kind else {
             unreachable!()
         };
@@ -282,11 +303,11 @@ fn fsync_after_steady_overwrites_commits_an_earlier_rename() {
             .sync("log")
             .rename("a", "b");
         for ms in 0..30 {
-            it.0.now.set(Time {
+            let now = Time {
                 true_ns: ms * 1_000_000,
                 wall_ns: 0,
-            });
-            it.write("log", 0, b"y");
+            };
+            it.storage.write(now, &it.open("log"), 0, b"y");
         }
         it.sync("log");
     };
@@ -297,13 +318,8 @@ fn fsync_after_steady_overwrites_commits_an_earlier_rename() {
 fn sync_of_a_block_that_a_mapping_has_zeroed_commits_no_rename() {
     use std::os::unix::fs::FileExt;
     let act = |it: &Machine| {
-        let log = it
-            .write("a", 0, b"")
-            .write("log", 0, b"")
-            .entry("log")
-            .existing()
-            .unwrap();
-        it.0.resize(&log, 100);
+        let log = it.write("a", 0, b"").write("log", 0, b"").open("log");
+        it.storage.resize(START, &log, 100);
         let mirror = log.contents().unwrap().mirror(true).unwrap();
         mirror.write_all_at(&[0; 100], 0).unwrap();
         it.sync("log")
@@ -320,11 +336,7 @@ fn sync_of_a_block_that_a_mapping_has_zeroed_commits_no_rename() {
 #[test]
 fn possible_lengths_of_a_sparse_file_count_as_memory() {
     let machine = Machine::new(Ext4);
-    let inode = machine
-        .write("a", 500 * PAGE_BYTES, b"x")
-        .entry("a")
-        .existing()
-        .unwrap();
+    let inode = machine.write("a", 500 * PAGE_BYTES, b"x").open("a");
     assert!(inode.stored_bytes() > 500 * 8);
     machine.sync("a");
     assert_eq!(inode.stored_bytes(), SECTOR_BYTES);
@@ -351,7 +363,7 @@ fn named_state_loses_exactly_what_it_names() {
             .write("a", 0, &[b'n'; 8192])
             .write("a", 8192, &[b'a'; 8192])
             .rename("a", "b");
-        machine.0.disk.lose_power_as(0, state);
+        machine.disk.lose_power_as(0, state);
         let bytes = machine.read(if has_new_name { "b" } else { "a" }).unwrap();
         let sectors =
             |page: &[u8]| String::from_iter(page.chunks(512).map(|it| char::from(it[0].max(b'0'))));

@@ -84,7 +84,6 @@ impl Kernel {
                 self.release(&process);
             }
             self.processes.borrow_mut().remove(&process.id);
-            self.remove_proc_directory(process.id);
         }
         self.kill_jobs(|job| matches!(job, JobId::Attached(_)));
     }

@@ -8,12 +8,13 @@ use super::paths::At;
 use super::process::Process;
 use super::task::Task;
 use super::{Container, Result, USER, fail, unsupported};
-use crate::disk::{Caller, Capability, Owner};
+use crate::disk::Owner;
+use crate::vfs::{Caller, Capability};
 use libc::*;
 use nix::errno::Errno;
 use std::rc::Rc;
 
-pub(super) const LAST_CAPABILITY: u64 = 40;
+pub const LAST_CAPABILITY: u64 = 40;
 /// The capabilities that Docker grants by default.
 const CONTAINER_CAPABILITIES: u64 = 0xa804_25fb;
 /// The capabilities that follow the file system user id.
@@ -224,15 +225,6 @@ impl Task {
     pub(super) fn set_credentials(&self, credentials: Credentials) {
         self.process.state.borrow_mut().credentials = credentials.clone();
         self.thread.credentials.replace(credentials);
-        self.act_as(Credentials::caller);
-    }
-
-    /// Sets the identity that the file system checks until the thread next waits.
-    pub(super) fn act_as(&self, identity: fn(&Credentials) -> Caller) {
-        if self.kernel.is_container() {
-            let caller = identity(&self.thread.credentials.borrow());
-            self.kernel.fs.caller.replace(Some(caller));
-        }
     }
 
     pub(super) fn may_signal(&self, target: &Process) -> bool {
@@ -438,9 +430,9 @@ impl Task {
     /// Accepts only `/`, which entry points pass to `chroot --userspec` to change the user.
     pub(super) fn sys_chroot(&self, at: At) -> Result {
         require(self.credentials().has(Capability::SysChroot))?;
-        match self.inode_at(at, 0)? {
-            inode if !inode.is_directory() => fail(Errno::ENOTDIR),
-            inode if inode.id == self.kernel.fs.root.id => Ok(0),
+        match self.locate(at, 0)? {
+            it if !it.inode.is_directory() => fail(Errno::ENOTDIR),
+            it if it.inode.id == self.kernel.fs.root.inode.id => Ok(0),
             _ => unsupported("a root directory other than `/` is not simulated"),
         }
     }

@@ -3,12 +3,10 @@
 use super::Kernel;
 use super::process::{Process, ProcessName, Status};
 use super::task::Task;
-use crate::disk::Kind;
 use crate::machine::Machine;
 use gamekeeper_tracee::{self as tracee, Region, RegisterFile, Thread};
 use std::fmt;
 use std::ops::Range;
-use std::os::unix::fs::FileExt;
 use std::rc::Rc;
 
 /// A handle through which a debugger inspects a process.
@@ -98,7 +96,7 @@ impl Debuggee {
         ProcessView {
             name: self.process.describe(),
             parent: self.process.parent.get(),
-            executable: state.executable.clone(),
+            executable: state.program.path(),
             command: String::from_utf8_lossy(&state.args.join(&b' ')).into_owned(),
         }
     }
@@ -137,15 +135,6 @@ impl Debuggee {
             return Some(String::from_iter(regions.into_iter().map(describe)).into());
         }
         let directory = self.process.state.borrow().directory.clone();
-        let inode = self.kernel.fs.peek(&directory, path)?;
-        match &inode.kind {
-            _ if let Some(backing) = inode.backing() => {
-                let file = self.kernel.open_backing(&inode, &backing).ok()?;
-                let mut bytes = vec![0; inode.size() as usize];
-                file.read_exact_at(&mut bytes, 0).ok().map(|()| bytes)
-            }
-            Kind::File(contents) => Some(contents.borrow().read(0, inode.size())),
-            _ => None,
-        }
+        self.kernel.fs.peek(&directory, path)?.inode.read_whole()
     }
 }

@@ -12,6 +12,7 @@ use super::socket::Socket;
 use super::task::{TRANSFER_BYTES_MAX, Task, Wait};
 use super::time::{Alarm, Deadline};
 use super::{Event, Failure, Kernel, Result, check_flags, fail, unimplemented, unsupported};
+use crate::vfs::Location;
 use libc::*;
 use nix::errno::Errno;
 use std::cell::{Cell, RefCell};
@@ -108,6 +109,15 @@ impl OpenFile {
             Deadline::Now
         } else {
             Deadline::Never
+        }
+    }
+
+    /// `None` for an object outside the file system.
+    pub(super) fn location(&self) -> Option<&Location> {
+        match &self.object {
+            Object::Node(node) => Some(&node.location),
+            Object::Pipe(end) => end.pipe.fifo.get(),
+            _ => None,
         }
     }
 
@@ -404,7 +414,10 @@ impl Task {
             (FIONREAD, Object::Inotify(instance)) => self.write(argument, instance.unread_bytes()),
             (FIONREAD, Object::Node(node)) => self.write::<u32>(
                 argument,
-                node.inode.size().saturating_sub(node.position.get()) as u32,
+                node.location
+                    .inode
+                    .size()
+                    .saturating_sub(node.position.get()) as u32,
             ),
             (request, Object::Socket(socket)) => self.socket_ioctl(socket, request, argument),
             (request, _) => self.reject_ioctl(request),
@@ -428,7 +441,7 @@ impl Task {
         let attempt = || match &file.object {
             Object::Node(node) => {
                 let at = offset.unwrap_or(node.position.get());
-                if at < node.inode.size() {
+                if at < node.location.inode.size() {
                     check_alignment(&file, into, at)?;
                 }
                 let count = self.scatter(into, 0, &self.read_node(node, at, into.len())?)?;
@@ -589,9 +602,11 @@ impl Kernel {
         let is_last = Rc::strong_count(file) == 1;
         match &file.object {
             Object::Node(node) if !file.has_flag(O_PATH) => {
-                self.release_process_locks(process, node.inode.id);
+                self.release_process_locks(process, node.location.inode.id);
                 if is_last && node.has_replaced_contents.get() {
-                    self.fs().flush_replacement(&node.inode);
+                    node.location
+                        .storage()
+                        .flush_replacement(self.now(), &node.location.inode);
                 }
             }
             // A fault may have stopped the process in the middle of a line.

@@ -1,10 +1,12 @@
 //! Logs the calls that change or sync the disk, in a format like that of `strace -y`, if an
 //! observer needs that log.
 
+use super::procfs::shown_path;
 use super::strace::{SHOWN_BYTES, buffer_text, result_text};
 use super::task::Task;
 use super::{Failure, Result};
 use crate::disk::Inode;
+use crate::vfs::Location;
 use nix::errno::Errno;
 use nix::fcntl::OFlag;
 use syscalls::Sysno;
@@ -75,7 +77,7 @@ impl Task {
         }
         let call = Sysno::new(self.call.get() as usize)?;
         let DiskCall { args, index } = self.disk_call.get();
-        let mut log = self.kernel.fs.disk.log.borrow_mut();
+        let mut log = self.kernel.fs.media.disk.log.borrow_mut();
         let index = index.or_else(|| {
             let kinds = signature(call).iter().enumerate();
             let shown = kinds.map(|(at, kind)| self.argument_text(*kind, &args[at..], inode));
@@ -88,17 +90,17 @@ impl Task {
         index
     }
 
-    /// Logs the current call if `inode` is on the disk.
-    pub(super) fn log_call_on(&self, inode: &Inode) {
-        if self.kernel.fs.is_on_own_disk(inode) {
-            self.log_disk_call(Some(inode));
+    /// Logs the current call if `file` is on the disk.
+    pub(super) fn log_call_on(&self, file: &Location) {
+        if file.storage().has_faults() {
+            self.log_disk_call(Some(&file.inode));
         }
     }
 
     /// Logs whether the current call is stopped at a crash point.
     pub(super) fn log_crash_point(&self, awaits_kill: bool) {
         if let Some(index) = self.log_disk_call(None) {
-            self.kernel.fs.disk.log.borrow_mut().calls[index].awaits_kill = awaits_kill;
+            self.kernel.fs.media.disk.log.borrow_mut().calls[index].awaits_kill = awaits_kill;
         }
     }
 
@@ -116,7 +118,7 @@ impl Task {
         let Some(index) = self.disk_call.take().index else {
             return;
         };
-        let mut log = self.kernel.fs.disk.log.borrow_mut();
+        let mut log = self.kernel.fs.media.disk.log.borrow_mut();
         log.current = None;
         assert!(log.calls[index].result.is_none(), "a call returns once");
         log.calls[index].result = Some(result_text(result));
@@ -132,16 +134,16 @@ impl Task {
     /// Formats the first of `args`.
     fn argument_text(&self, kind: Argument, args: &[u64], inode: Option<&Inode>) -> Option<String> {
         let value = args[0];
-        let disk = &self.kernel.fs.disk;
+        let disk = &self.kernel.fs.media.disk;
         Some(match kind {
             Argument::Descriptor if value as i32 == libc::AT_FDCWD => "AT_FDCWD".into(),
             Argument::Descriptor => {
                 let fd = value as i32;
                 let file = self.file(fd).ok()?;
                 let node = file.node().ok()?;
-                match disk.path_of(&node.inode) {
+                match disk.path_of(&node.location.inode) {
                     Some(path) => format!("{fd}<{}>", path.display()),
-                    None => format!("{fd}<opened as {}>", node.path.escape_ascii()),
+                    None => format!("{fd}<{}>", shown_path(&node.location).escape_ascii()),
                 }
             }
             Argument::Path => format!("\"{}\"", self.read_path(value).ok()?.escape_ascii()),

@@ -4,6 +4,7 @@
 use super::ReadError;
 use crate::disk::SECTOR_BYTES;
 use crate::machine::Machine;
+use crate::vfs::Location;
 use gamekeeper_reports::rundir::TraceKind;
 use gamekeeper_world::random::RandomStream;
 use nix::errno::Errno;
@@ -117,14 +118,16 @@ impl Machine {
     }
 
     /// Counts a read of data on the disk, which fails if a read error is due.
-    pub(super) fn admit_read(&self, path: &[u8], offset: u64) -> Result<(), Errno> {
+    pub(super) fn admit_read(&self, file: &Location, offset: u64) -> Result<(), Errno> {
         let is_due = |error: &mut ReadError| {
+            let path = &file.path();
             !self.image.has_file(Path::new(OsStr::from_bytes(path))) && error.count_read(path)
         };
         if !self.disk_faults().read_error.as_mut().is_some_and(is_due) {
             return Ok(());
         }
         self.note_disk_fault();
+        let path = file.path();
         let path = path.escape_ascii();
         self.log_as(
             TraceKind::Fault,

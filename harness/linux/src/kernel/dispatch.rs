@@ -8,11 +8,10 @@ use super::paths::At;
 use super::scheduling::priorities;
 use super::task::Task;
 use super::{Result, fail, unsupported};
-use crate::disk::SyncScope;
 use gamekeeper_io::time::NS_PER_S;
 use libc::{
-    AT_EMPTY_PATH, AT_REMOVEDIR, AT_SYMLINK_NOFOLLOW, CLOCK_MONOTONIC, CLONE_VFORK, CLONE_VM,
-    O_CREAT, O_RDWR, O_TRUNC, O_WRONLY, SIGCHLD,
+    AT_REMOVEDIR, AT_SYMLINK_NOFOLLOW, CLOCK_MONOTONIC, CLONE_VFORK, CLONE_VM, O_CREAT, O_RDWR,
+    O_TRUNC, O_WRONLY, SIGCHLD,
 };
 use nix::errno::Errno;
 use syscalls::Sysno::{self, *};
@@ -68,16 +67,16 @@ impl Task {
             inotify_rm_watch => self.sys_inotify_rm_watch(ia, ib),
             eventfd => self.sys_eventfd(a as u32, 0),
             eventfd2 => self.sys_eventfd(a as u32, ib),
-            memfd_create => self.sys_memfd_create(b as u32),
+            memfd_create => self.sys_memfd_create(a, b as u32),
 
             // Open files.
             lseek => self.sys_lseek(ia, b as i64, ic),
             fstat => self.sys_fstat(ia, b),
             fsync | fdatasync => self.sys_fsync(ia, call == fdatasync).await,
-            sync => self.sync(SyncScope::Disk).await,
+            sync => self.sync_disk().await,
             syncfs => {
                 self.file_for_io(ia)?;
-                self.sync(SyncScope::Disk).await
+                self.sync_disk().await
             }
             ftruncate => self.sys_ftruncate(ia, b).await,
             fallocate => self.sys_fallocate(ia, ib, c, d).await,
@@ -92,8 +91,8 @@ impl Task {
             stat => self.sys_fstatat(At::cwd(a), b, 0),
             lstat => self.sys_fstatat(At::cwd(a), b, AT_SYMLINK_NOFOLLOW),
             newfstatat => self.sys_fstatat(At::new(a, b), c, id),
-            statfs => self.write_volume_status(b, &*self.inode_at(At::cwd(a), 0)?),
-            fstatfs => self.write_volume_status(b, &*self.inode_at(At::descriptor(a), AT_EMPTY_PATH)?),
+            statfs => self.write_volume_status(b, &self.locate(At::cwd(a), 0)?),
+            fstatfs => self.write_volume_status(b, &self.locate(At::descriptor(a), 0)?),
             access => self.sys_faccessat(At::cwd(a), ib, 0),
             faccessat => self.sys_faccessat(At::new(a, b), ic, 0),
             faccessat2 => self.sys_faccessat(At::new(a, b), ic, id),
@@ -114,17 +113,17 @@ impl Task {
             rename => self.sys_renameat(At::cwd(a), At::cwd(b), 0).await,
             renameat => self.sys_renameat(At::new(a, b), At::new(c, d), 0).await,
             renameat2 => self.sys_renameat(At::new(a, b), At::new(c, d), e as u32).await,
-            chmod => self.sys_fchmodat(At::cwd(a), b as u32, 0),
-            fchmod => self.sys_fchmodat(At::descriptor(a), b as u32, AT_EMPTY_PATH),
-            fchmodat => self.sys_fchmodat(At::new(a, b), c as u32, 0),
+            chmod => self.sys_fchmodat(At::cwd(a), b as u32),
+            fchmod => self.sys_fchmodat(At::descriptor(a), b as u32),
+            fchmodat => self.sys_fchmodat(At::new(a, b), c as u32),
             chown => self.sys_fchownat(At::cwd(a), b as u32, c as u32, 0),
             lchown => self.sys_fchownat(At::cwd(a), b as u32, c as u32, AT_SYMLINK_NOFOLLOW),
-            fchown => self.sys_fchownat(At::descriptor(a), b as u32, c as u32, AT_EMPTY_PATH),
+            fchown => self.sys_fchownat(At::descriptor(a), b as u32, c as u32, 0),
             fchownat => self.sys_fchownat(At::new(a, b), c as u32, d as u32, ie),
             utimes => self.sys_utimensat::<Timeval>(At::cwd(a), b, 0),
             utimensat => self.sys_utimensat::<Timespec>(At::new(a, b), c, id),
-            chdir => self.sys_chdir(At::cwd(a), 0),
-            fchdir => self.sys_chdir(At::descriptor(a), AT_EMPTY_PATH),
+            chdir => self.sys_chdir(At::cwd(a)),
+            fchdir => self.sys_chdir(At::descriptor(a)),
             getcwd => self.sys_getcwd(a, b),
             umask => Ok(std::mem::replace(&mut process.state.borrow_mut().umask, a as u32 & 0o777).into()),
 

@@ -6,11 +6,13 @@
 use super::debuggee::Fate;
 use super::descriptors::{Descriptor, Object, OpenFile, Output};
 use super::event::JobId;
+use super::files::open_backing;
 use super::paths::At;
 use super::process::{INIT, Inherited, ThreadState};
 use super::task::Task;
 use super::{Event, Failure, Kernel, Result, fail, unsupported};
-use crate::disk::{Entry, Inode, InodeId, Kind};
+use crate::disk::{Inode, Kind};
+use crate::vfs::{Context, FileSystem, Last, Location};
 use gamekeeper_tracee::{Executable, MappedFile, Program, Thread};
 use nix::errno::Errno;
 use std::collections::BTreeMap;
@@ -23,11 +25,27 @@ const ARGUMENT_BYTES_MAX: usize = 128 << 10;
 
 type Strings = Vec<Vec<u8>>;
 
+/// Who looks for a program and its interpreters, and from which working directory.
+struct Search<'a> {
+    fs: &'a FileSystem,
+    context: Context<'a>,
+    directory: Location,
+}
+
+impl Search<'_> {
+    fn find(&self, path: &[u8]) -> Result<Location> {
+        Ok(self
+            .fs
+            .resolve(&self.context, &self.directory, path, Last::Follow)?
+            .into_existing()?)
+    }
+}
+
 /// A program that has been started.
 struct Started {
     thread: Thread,
-    executable: Vec<u8>,
-    program: InodeId,
+    name: String,
+    program: Location,
     args: Strings,
 }
 
@@ -82,7 +100,7 @@ impl Kernel {
     }
 
     /// Returns the path of a program, as `execvp` finds it.
-    fn find_program(&self, directory: &Rc<Inode>, name: &str, env: &[String]) -> Result<Vec<u8>> {
+    fn find_program(&self, search: &Search, name: &str, env: &[String]) -> Result<Vec<u8>> {
         if name.contains('/') {
             return Ok(name.into());
         }
@@ -90,10 +108,7 @@ impl Kernel {
         for prefix in search_path.unwrap_or_default().split(':') {
             let prefix = if prefix.is_empty() { "." } else { prefix };
             let path = format!("{prefix}/{name}").into_bytes();
-            let found = self
-                .fs
-                .resolve(directory, &path, true)
-                .and_then(|it| it.existing());
+            let found = search.find(&path).map(|it| it.inode);
             if found.is_ok_and(|it| !it.is_directory() && it.permissions.get() & 0o111 != 0) {
                 return Ok(path);
             }
@@ -108,19 +123,21 @@ impl Kernel {
             env,
             directory,
         } = launch;
-        self.fs.attach_mounts();
-        let resolve = |path: &str| self.fs.resolve(&self.fs.root, path.as_bytes(), true);
-        let directory = resolve(directory)?.existing()?;
-        let path = self.find_program(&directory, program, env)?;
+        let now = self.now();
+        let directory = self.fs.find(now, directory.as_bytes())?;
+        directory.inode.directory()?;
+        let search = Search {
+            fs: &self.fs,
+            context: Context {
+                now,
+                ..Context::default()
+            },
+            directory: directory.clone(),
+        };
+        let path = self.find_program(&search, program, env)?;
         let args = args.iter().cloned().map(String::into_bytes).collect();
         let env: Strings = env.iter().map(|entry| entry.clone().into_bytes()).collect();
-        let started = self.load(
-            &directory,
-            self.fs.resolve(&directory, &path, true)?,
-            path,
-            args,
-            &env,
-        )?;
+        let started = self.load(&search, search.find(&path)?, path, args, &env)?;
         let id = self.assign_first_id(job);
         let leader = if self.is_container() { id } else { INIT };
         let state = Inherited {
@@ -130,7 +147,7 @@ impl Kernel {
             directory,
             umask: 0o022,
             credentials: self.initial_credentials(),
-            executable: started.executable,
+            name: started.name,
             program: started.program,
             args: started.args,
             is_dumpable: true,
@@ -142,11 +159,7 @@ impl Kernel {
             mappings: Vec::new(),
         };
         let process = self.add_process(id, None, &started.thread, state);
-        let input = self.open_inode(
-            resolve("/dev/null")?.existing()?,
-            b"/dev/null".to_vec(),
-            libc::O_RDONLY,
-        )?;
+        let input = self.open(search.find(b"/dev/null")?, libc::O_RDONLY)?;
         let event = move |lines| Event::Output { job, lines };
         let output = || OpenFile::new(Object::Output(Output::new(event)), libc::O_WRONLY);
         let descriptors = (0..).zip([input, output(), output()]);
@@ -165,24 +178,24 @@ impl Kernel {
         Ok(())
     }
 
-    fn open_executable(&self, entry: &Entry) -> Result<MappedFile> {
-        let inode = entry.existing()?;
+    fn open_executable(&self, search: &Search, location: &Location) -> Result<MappedFile> {
+        let inode = &location.inode;
         let file = match &inode.kind {
-            _ if self.fs.check_permission(&inode, libc::X_OK).is_err() => {
+            _ if search.context.check_permission(inode, libc::X_OK).is_err() => {
                 return fail(Errno::EACCES);
             }
-            Kind::File(_) if self.is_open_for_writing(&inode) => return fail(Errno::ETXTBSY),
-            _ if let Some(backing) = inode.backing() => self.open_backing(&inode, &backing)?,
+            Kind::File(_) if self.is_open_for_writing(inode) => return fail(Errno::ETXTBSY),
+            _ if let Some(backing) = inode.backing() => open_backing(&*backing)?,
             Kind::File(contents) => contents.borrow_mut().mirror(false)?,
             _ => return fail(Errno::EACCES),
         };
-        let path = String::from_utf8_lossy(&entry.path()).into_owned();
+        let path = String::from_utf8_lossy(&location.path()).into_owned();
         Ok(MappedFile { file, path })
     }
 
     /// Opens the dynamic loader that an executable names.
-    fn open_interpreter(&self, directory: &Rc<Inode>, path: &[u8]) -> Result<Executable> {
-        let source = self.open_executable(&self.fs.resolve(directory, path, true)?)?;
+    fn open_interpreter(&self, search: &Search, path: &[u8]) -> Result<Executable> {
+        let source = self.open_executable(search, &search.find(path)?)?;
         Executable::read(source).or(fail(Errno::ELIBBAD))
     }
 
@@ -190,31 +203,34 @@ impl Kernel {
     /// recognised by having no name.
     fn is_open_for_writing(&self, inode: &Inode) -> bool {
         let writes = |it: &Descriptor| {
-            it.file.is_writable() && it.file.node().is_ok_and(|node| node.inode.id == inode.id)
+            it.file.is_writable()
+                && it
+                    .file
+                    .node()
+                    .is_ok_and(|node| node.location.inode.id == inode.id)
         };
         let writers = self.processes_where(|it| it.descriptors.borrow().values().any(writes));
         inode.links.get() > 0 && !writers.is_empty()
     }
 
     /// Starts an executable, or the interpreter of a script. `path` is the name by which the caller
-    /// refers to `entry`.
+    /// refers to `file`.
     fn load(
         &self,
-        directory: &Rc<Inode>,
-        mut entry: Entry,
+        search: &Search,
+        mut file: Location,
         mut path: Vec<u8>,
         mut args: Strings,
         env: &Strings,
     ) -> Result<Started> {
         let requested = path.clone();
-        let ids = match &*self.fs.caller.borrow() {
+        let ids = match &search.context.caller {
             Some(caller) => caller.owner,
             None => self.initial_credentials().owner(),
         };
         for _ in 0..=SCRIPTS_MAX {
-            let inode = entry.existing()?;
-            let source = self.open_executable(&entry)?;
-            let mut head = vec![0; inode.size().min(256) as usize];
+            let source = self.open_executable(search, &file)?;
+            let mut head = vec![0; file.inode.size().min(256) as usize];
             source
                 .file
                 .read_exact_at(&mut head, 0)
@@ -225,13 +241,13 @@ impl Kernel {
                     .into_iter()
                     .flatten();
                 args = first.chain(args.into_iter().skip(1)).collect();
-                entry = self.fs.resolve(directory, &path, true)?;
+                file = search.find(&path)?;
                 continue;
             }
             let executable = Executable::read(source)?;
             let interpreter = executable
                 .interpreter()
-                .map(|path| self.open_interpreter(directory, path))
+                .map(|path| self.open_interpreter(search, path))
                 .transpose()?;
             let random = self.machine.random_bytes(16);
             let program = Program {
@@ -245,12 +261,13 @@ impl Kernel {
                 group: ids.group,
                 owner: self.machine.label(),
             };
-            let executable = entry.path();
+            let path = file.path();
+            let name = path.rsplit(|byte| *byte == b'/').next().unwrap_or_default();
             return match self.machine.tracer().spawn(&program) {
                 Ok(thread) => Ok(Started {
                     thread,
-                    executable,
-                    program: inode.id,
+                    name: String::from_utf8_lossy(name).into_owned(),
+                    program: file,
                     args,
                 }),
                 Err(errno @ (Errno::E2BIG | Errno::ENOEXEC)) => fail(errno),
@@ -285,8 +302,8 @@ impl Task {
     pub(super) fn sys_execveat(&self, at: At, args: u64, env: u64, flags: i32) -> Result {
         let kernel = &self.kernel;
         let process = &self.process;
-        let entry = self.resolve_with(at, flags)?;
-        let path = self.read_path(at.path)?;
+        let file = self.locate(at, flags)?;
+        let path = self.path_of(at)?;
         let strings = self.read_strings(args)?;
         let env = self.read_strings(env)?;
         self.decode(args, || {
@@ -295,9 +312,13 @@ impl Task {
                 Vec::from_iter(strings.iter().map(|it| String::from_utf8_lossy(it)))
             )
         });
-        let directory = process.state.borrow().directory.clone();
+        let search = Search {
+            fs: &kernel.fs,
+            context: self.context(),
+            directory: process.state.borrow().directory.clone(),
+        };
         let name = path.rsplit(|byte| *byte == b'/').next().map(Vec::from);
-        let started = kernel.load(&directory, entry, path, strings, &env)?;
+        let started = kernel.load(&search, file, path, strings, &env)?;
 
         kernel.announce_end(process, Fate::Replaced);
         let threads = process.threads.borrow().clone();
@@ -321,7 +342,7 @@ impl Task {
         process.visits.take();
         {
             let mut state = process.state.borrow_mut();
-            state.executable = started.executable;
+            state.name = started.name;
             state.args = started.args;
             state.program = started.program;
             state.is_dumpable = true;

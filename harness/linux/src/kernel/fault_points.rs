@@ -4,11 +4,12 @@ use super::descriptors::{Buffers, OpenFile};
 use super::files::{NodeFile, allocated_len, check_size};
 use super::task::Task;
 use super::{ProcessName, Result};
-use crate::disk::{Entry, Inode, PAGE_BYTES};
+use crate::disk::{Inode, PAGE_BYTES};
 use crate::hooks::{Access, Decision, FaultPoint};
 use crate::machine::Machine;
+use crate::vfs::{Entry, Location};
 use gamekeeper_reports::rundir::TraceKind;
-use gamekeeper_tracee::Location;
+use gamekeeper_tracee as tracee;
 use syscalls::Sysno;
 
 /// A system call that is about to access its machine's disk. Paths and stacks are computed on
@@ -43,7 +44,7 @@ impl DiskOperation<'_> {
     }
 
     /// The stack of the calling thread, innermost frame first.
-    pub fn stack(&self) -> Vec<Location> {
+    pub fn stack(&self) -> Vec<tracee::Location> {
         self.task.tracee.borrow().backtrace().collect()
     }
 }
@@ -52,8 +53,10 @@ impl Task {
     /// Precedes a read of the disk at the offset `at`. Fails with `EIO` if a read error is due.
     pub(super) fn before_read(&self, node: &NodeFile, at: u64) -> Result<()> {
         // A read changes nothing, so it need not wait for a crash.
-        self.decide(Some(&node.inode), Access::Read, &|| node.path.clone());
-        Ok(self.kernel.machine.admit_read(&node.path, at)?)
+        self.decide(Some(&node.location.inode), Access::Read, &|| {
+            node.location.path()
+        });
+        Ok(self.kernel.machine.admit_read(&node.location, at)?)
     }
 
     /// Like [`Task::before_change`], for a write, which a kill can end in the middle.
@@ -65,7 +68,7 @@ impl Task {
         at: u64,
     ) {
         assert!(from.len() > 0, "an empty write does not reach the disk");
-        let inode = &node.inode;
+        let inode = &node.location.inode;
         let boundaries = if file.has_flag(libc::O_DIRECT) {
             0
         } else {
@@ -76,7 +79,7 @@ impl Task {
             overwrites: at < inode.size(),
             needs_space: at.saturating_add(from.len()) > allocated_len(inode),
         };
-        let decision = self.decide_change(inode, access, &|| node.path.clone());
+        let decision = self.decide_change(&node.location, access, &|| node.location.path());
         if let Decision::Tear { pages } = decision
             && let pages @ 1.. = pages.min(boundaries)
         {
@@ -94,8 +97,9 @@ impl Task {
         if let Ok(data) =
             check_size(at.saturating_add(len)).and_then(|()| self.gather(from, 0, len))
         {
-            self.kernel.fs().write(&node.inode, at, data);
-            let path = node.path.escape_ascii();
+            node.location.write(self.kernel.now(), at, &data);
+            let path = node.location.path();
+            let path = path.escape_ascii();
             machine.log_as(
                 TraceKind::Loss,
                 format_args!(
@@ -107,8 +111,8 @@ impl Task {
     }
 
     /// Precedes every change to an inode and every sync of one. The machine may be killed here.
-    pub(super) async fn before_change(&self, inode: &Inode, access: Access) {
-        let decision = self.decide_change(inode, access, &|| self.path_on_disk(Some(inode)));
+    pub(super) async fn before_change(&self, file: &Location, access: Access) {
+        let decision = self.decide_change(file, access, &|| self.path_on_disk(Some(&file.inode)));
         self.await_crash(decision).await;
     }
 
@@ -141,20 +145,25 @@ impl Task {
         let Some(inode) = inode else {
             return "/".into();
         };
-        match self.kernel.fs.disk.path_of(inode) {
+        match self.kernel.fs.media.disk.path_of(inode) {
             Some(path) => path.into_os_string().into_encoded_bytes(),
             None => "(deleted)".into(),
         }
     }
 
-    fn decide_change(&self, inode: &Inode, access: Access, path: &dyn Fn() -> Vec<u8>) -> Decision {
+    fn decide_change(
+        &self,
+        file: &Location,
+        access: Access,
+        path: &dyn Fn() -> Vec<u8>,
+    ) -> Decision {
         // The disk must order earlier stores through a mapping before this change.
         self.notice_stores();
-        if !self.kernel.fs.is_on_own_disk(inode) {
+        if !file.storage().has_faults() {
             return Decision::Proceed;
         }
-        self.log_disk_call(Some(inode));
-        self.decide(Some(inode), access, path)
+        self.log_disk_call(Some(&file.inode));
+        self.decide(Some(&file.inode), access, path)
     }
 
     /// Asks the policies, and begins the disk error on which they decide.

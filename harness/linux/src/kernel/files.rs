@@ -3,11 +3,13 @@
 use super::abi::{self, Dirent, Stat, Statfs, TimeValue, Timespec};
 use super::descriptors::{Buffers, Object, OpenFile};
 use super::inotify::OpenLink;
+use super::procfs::FileSystemType;
 use super::task::{Task, Wait};
 use super::time::Deadline;
 use super::{Event, JobId, Kernel, Result, fail};
-use crate::disk::{Backing, Device, Inode, InodeId, Kind, Name, SyncScope, Volume, WHOLE_FILE};
+use crate::disk::{Device, Inode, InodeId, Kind, Lower, Name, SyncScope, Volume, WHOLE_FILE};
 use crate::hooks::Access;
+use crate::vfs::Location;
 use gamekeeper_runtime::Runtime;
 use libc::*;
 use nix::errno::Errno;
@@ -16,7 +18,6 @@ use std::fs::File;
 use std::mem::offset_of;
 use std::ops::Range;
 use std::os::unix::fs::FileExt;
-use std::path::Path;
 use std::rc::Rc;
 
 /// `O_DIRECT` needs buffers, lengths and offsets that are multiples of the sector size.
@@ -28,9 +29,7 @@ const DISK_BYTES: u64 = 100 << 30;
 
 /// An open file, directory or device.
 pub(super) struct NodeFile {
-    pub(super) inode: Rc<Inode>,
-    /// The absolute path at which it was opened.
-    pub(super) path: Vec<u8>,
+    pub(super) location: Location,
     /// Set if a process has opened the file for I/O by a path.
     pub(super) link: OnceCell<OpenLink>,
     /// For a directory, an index into `listing`.
@@ -43,42 +42,21 @@ pub(super) struct NodeFile {
     known_failures: Cell<u64>,
     /// The entries of a directory at the time when it was read from the start.
     listing: RefCell<Vec<(Name, Rc<Inode>)>>,
+    /// Likewise, the text of a generated file.
+    text: RefCell<Option<Vec<u8>>>,
 }
 
 impl Kernel {
     pub(super) async fn write_back(self: Rc<Self>) {
         loop {
-            self.fs.disk.write_back(self.runtime.true_ns());
+            self.fs.media.disk.write_back(self.runtime.true_ns());
             self.sleep_ns(WRITEBACK_INTERVAL_NS).await;
         }
     }
 
-    pub(super) fn open_backing(&self, inode: &Inode, backing: &Backing) -> Result<Rc<File>> {
-        match backing {
-            Backing::Host(path) => self.open_host_file(path),
-            Backing::Image(hash) => {
-                let image = self.fs.image_of(inode).expect("the file is from an image");
-                image
-                    .open(hash)
-                    .map(Rc::new)
-                    .or_else(|error| super::unsupported(error.to_string()))
-            }
-        }
-    }
-
-    fn open_host_file(&self, path: &Path) -> Result<Rc<File>> {
-        let file = self
-            .fs
-            .source()
-            .open(path)
-            .map_err(|error| error.raw_os_error().map_or(Errno::EIO, Errno::from_raw))?;
-        self.machine.record_input(path);
-        Ok(Rc::new(file))
-    }
-
     /// Ends the run if another machine communicates through the same inode of a shared volume.
     pub(super) fn claim_channel(&self, inode: InodeId, what: &str) -> Result<()> {
-        if self.fs.claim_channel(inode, self.machine.host) {
+        if self.fs.media.claim_channel(inode, self.machine.host) {
             Ok(())
         } else {
             super::unsupported(format!("{what} in a volume cannot connect two machines"))
@@ -91,35 +69,30 @@ impl Kernel {
             if inode.size() > self.machine.tracer().limits.memory_bytes {
                 return super::unsupported("a copy of the file would exceed `memory_limit_mb`");
             }
-            inode.copy_up(&*self.open_backing(inode, &backing)?)?;
+            inode.copy_up(&*open_backing(&*backing)?)?;
             self.machine.count_write(inode, inode.size());
         }
         Ok(())
     }
 
-    pub(super) fn open_inode(
-        &self,
-        inode: Rc<Inode>,
-        path: Vec<u8>,
-        flags: i32,
-    ) -> Result<Rc<OpenFile>> {
+    pub(super) fn open(&self, location: Location, flags: i32) -> Result<Rc<OpenFile>> {
+        let inode = &location.inode;
         if flags & (O_ACCMODE | O_TRUNC) != O_RDONLY {
-            self.copy_up(&inode)?;
+            self.copy_up(inode)?;
         }
         let host = match inode.backing() {
-            Some(backing) if flags & O_PATH == 0 => Some(self.open_backing(&inode, &backing)?),
+            Some(backing) if flags & O_PATH == 0 => Some(open_backing(&*backing)?),
             _ => None,
         };
-        let (position, has_replaced_contents, listing) = Default::default();
         let node = NodeFile {
             known_failures: Cell::new(inode.failed_syncs()),
-            inode,
-            path,
+            location,
             link: OnceCell::new(),
-            position,
+            position: Cell::new(0),
             host,
-            has_replaced_contents,
-            listing,
+            has_replaced_contents: Cell::new(false),
+            listing: RefCell::default(),
+            text: RefCell::default(),
         };
         Ok(OpenFile::new(Object::Node(node), flags))
     }
@@ -128,27 +101,32 @@ impl Kernel {
 impl Task {
     /// Reads up to `len` bytes at an offset.
     pub(super) fn read_node(&self, node: &NodeFile, at: u64, len: u64) -> Result<Vec<u8>> {
-        let data = match (&node.inode.kind, &node.host) {
+        let data = match (&node.location.inode.kind, &node.host) {
             _ if (at as i64) < 0 => return fail(Errno::EINVAL),
-            (_, Some(host)) if node.inode.backing().is_some() => {
-                let mut data = vec![0; len.min(node.inode.size().saturating_sub(at)) as usize];
+            (_, Some(host)) if node.location.inode.backing().is_some() => {
+                let mut data =
+                    vec![0; len.min(node.location.inode.size().saturating_sub(at)) as usize];
                 host.read_exact_at(&mut data, at).map_err(|_| Errno::EIO)?;
                 data
             }
             (Kind::File(contents), _) => {
                 let data = contents.borrow().read(at, len);
-                if self.kernel.fs.is_on_own_disk(&node.inode) && !data.is_empty() {
+                if node.location.storage().has_faults() && !data.is_empty() {
                     self.before_read(node, at)?;
                 }
                 data
             }
             (Kind::Directory(_), _) => return fail(Errno::EISDIR),
-            (Kind::Device(Device::ThreadName(id)), _) => {
-                let line = self
-                    .name_of(&*self.find_thread(*id)?)
-                    .into_iter()
-                    .chain([b'\n']);
-                line.skip(at as usize).take(len as usize).collect()
+            (Kind::Generated, _) => {
+                // A reader with a small buffer must still see one version (`seq_read_iter`).
+                let text = match node.text.take() {
+                    Some(text) if at > 0 => text,
+                    _ => self.read_generated(&node.location.inode)?,
+                };
+                let rest = text.get(at as usize..).unwrap_or_default();
+                let data = rest[..rest.len().min(len as usize)].to_vec();
+                node.text.replace(Some(text));
+                data
             }
             (Kind::Device(Device::Zero), _) => vec![0; len as usize],
             (Kind::Device(Device::Random), _) => self.kernel.machine.random_bytes(len as usize),
@@ -167,12 +145,10 @@ impl Task {
         from: &Buffers,
         offset: Option<u64>,
     ) -> Result {
-        let inode = &node.inode;
+        let inode = &node.location.inode;
         let machine = &self.kernel.machine;
-        if let Kind::Device(Device::ThreadName(id)) = inode.kind {
-            self.find_thread(id)?
-                .name
-                .replace(self.gather(from, 0, 15)?);
+        if matches!(inode.kind, Kind::Generated) {
+            return self.write_generated(inode, from);
         }
         if !matches!(inode.kind, Kind::File(_)) {
             return Ok(from.len());
@@ -189,7 +165,7 @@ impl Task {
         self.before_write(file, node, from, at).await;
         check_size(at.saturating_add(from.len()))?;
         check_alignment(file, from, at)?;
-        let len = if self.kernel.fs.is_on_own_disk(inode) {
+        let len = if node.location.storage().has_faults() {
             machine.admit_write(at, from.len(), allocated_len(inode).saturating_sub(at))?
         } else {
             from.len()
@@ -201,7 +177,7 @@ impl Task {
                 lines,
             });
         }
-        self.kernel.fs().write(inode, at, data);
+        node.location.write(self.kernel.now(), at, &data);
         machine.count_write(inode, len);
         node.notify(IN_MODIFY);
         if offset.is_none() {
@@ -215,18 +191,39 @@ impl Task {
         Ok(len)
     }
 
-    pub(super) async fn sync(&self, scope: SyncScope) -> Result {
+    pub(super) async fn sync_disk(&self) -> Result {
+        self.before_full_sync().await;
+        self.sync(SyncScope::Disk).await
+    }
+
+    /// Syncs a directory, or the pages of a file that overlap `bytes`.
+    pub(super) async fn sync_file(
+        &self,
+        file: &Location,
+        bytes: Range<u64>,
+        is_data_only: bool,
+    ) -> Result {
+        if !file.storage().has_faults() {
+            return Ok(0);
+        }
+        let inode = file.inode.clone();
+        let is_of_file = !inode.is_directory();
+        self.before_change(file, Access::Sync { is_of_file }).await;
+        self.sync(SyncScope::Inode {
+            inode,
+            bytes,
+            is_data_only,
+        })
+        .await
+    }
+
+    async fn sync(&self, scope: SyncScope) -> Result {
         let inode = scope.inode();
         let kernel = &self.kernel;
         let machine = &self.kernel.machine;
         let is_of_file = inode.is_some_and(|inode| !inode.is_directory());
         let access = Access::Sync { is_of_file };
-        match inode {
-            Some(inode) if !kernel.fs.is_on_own_disk(inode) => return Ok(0),
-            Some(inode) => self.before_change(inode, access).await,
-            None => self.before_full_sync().await,
-        }
-        let disk = &kernel.fs.disk;
+        let disk = &kernel.fs.media.disk;
         let sync = disk.begin_sync(scope.clone(), kernel.runtime.true_ns());
         self.announce_sync(inode.map(Rc::as_ref), access);
         let done_ns = kernel.runtime.now().mono.0 + machine.sample_sync_latency_ns();
@@ -255,8 +252,8 @@ impl Task {
 
     pub(super) async fn sys_fsync(&self, fd: i32, is_data_only: bool) -> Result {
         let file = self.file_for_io(fd)?;
-        let inode = &file.node()?.inode;
-        if matches!(inode.kind, Kind::Device(_)) {
+        let inode = &file.node()?.location.inode;
+        if matches!(inode.kind, Kind::Device(_) | Kind::Generated) {
             return fail(Errno::EINVAL);
         }
         self.sync_node(file.node()?, WHOLE_FILE, is_data_only).await
@@ -265,15 +262,8 @@ impl Task {
     /// Syncs an open file. A failure is reported once to every open file description, because it may
     /// have dropped the writes of any (`file_check_and_advance_wb_err`).
     async fn sync_node(&self, node: &NodeFile, bytes: Range<u64>, is_data_only: bool) -> Result {
-        let inode = node.inode.clone();
-        let synced = self
-            .sync(SyncScope::Inode {
-                inode,
-                bytes,
-                is_data_only,
-            })
-            .await;
-        let failures = node.inode.failed_syncs();
+        let synced = self.sync_file(&node.location, bytes, is_data_only).await;
+        let failures = node.location.inode.failed_syncs();
         if node.known_failures.replace(failures) < failures {
             return fail(Errno::EIO);
         }
@@ -284,8 +274,8 @@ impl Task {
     /// The current contents of mapped pages become a state that a power cut can leave.
     pub(super) fn sys_sync_file_range(&self, fd: i32) -> Result {
         if let Ok(node) = self.file(fd)?.node() {
-            self.log_call_on(&node.inode);
-            self.kernel.fs().notice_mapped_writes(&node.inode);
+            self.log_call_on(&node.location);
+            node.location.notice_mapped_writes(self.kernel.now());
         }
         Ok(0)
     }
@@ -293,9 +283,15 @@ impl Task {
     pub(super) fn sys_lseek(&self, fd: i32, offset: i64, whence: i32) -> Result {
         let file = self.file_for_io(fd)?;
         let node = file.node().or(fail(Errno::ESPIPE))?;
-        let size = node.inode.size();
+        let size = node.location.inode.size();
         let position = match whence {
-            _ if matches!(node.inode.kind, Kind::Device(Device::Null | Device::Zero)) => Some(0),
+            _ if matches!(
+                node.location.inode.kind,
+                Kind::Device(Device::Null | Device::Zero)
+            ) =>
+            {
+                Some(0)
+            }
             SEEK_SET => Some(offset),
             SEEK_CUR => offset.checked_add(node.position.get() as i64),
             SEEK_END => offset.checked_add(size as i64),
@@ -310,23 +306,23 @@ impl Task {
         Ok(node.position.get())
     }
 
-    pub(super) async fn resize(&self, inode: &Inode, len: u64) -> Result {
-        match inode.kind {
+    pub(super) async fn resize(&self, file: &Location, len: u64) -> Result {
+        match file.inode.kind {
             Kind::Directory(_) => return fail(Errno::EISDIR),
-            _ if self.kernel.fs.is_read_only(inode) => return fail(Errno::EROFS),
+            Kind::Generated => return Ok(0),
             Kind::File(_) => check_size(len)?,
             _ => return fail(Errno::EINVAL),
         }
-        self.before_change(inode, Access::Metadata).await;
-        self.kernel.fs().resize(inode, len);
+        self.before_change(file, Access::Metadata).await;
+        file.resize(self.kernel.now(), len);
         Ok(0)
     }
 
     pub(super) async fn truncate_open(&self, node: &NodeFile, len: u64) -> Result {
-        let is_replaced = len == 0 && node.inode.size() > 0;
+        let is_replaced = len == 0 && node.location.inode.size() > 0;
         node.has_replaced_contents
             .update(|before| before || is_replaced);
-        self.resize(&node.inode, len).await?;
+        self.resize(&node.location, len).await?;
         node.notify(IN_MODIFY);
         Ok(0)
     }
@@ -343,7 +339,8 @@ impl Task {
 
     pub(super) async fn sys_fallocate(&self, fd: i32, mode: i32, offset: u64, len: u64) -> Result {
         let file = self.file(fd)?;
-        let inode = &file.node()?.inode;
+        let node = file.node()?;
+        let inode = &node.location.inode;
         let end = offset.saturating_add(len);
         match mode {
             _ if !file.is_writable() => fail(Errno::EBADF),
@@ -351,14 +348,16 @@ impl Task {
             _ if !matches!(inode.kind, Kind::File(_)) => fail(Errno::ENODEV),
             0 | FALLOC_FL_KEEP_SIZE => {
                 check_size(end)?;
-                self.before_change(inode, Access::Allocation).await;
-                if self.kernel.fs.is_on_own_disk(inode) {
+                self.before_change(&node.location, Access::Allocation).await;
+                if node.location.storage().has_faults() {
                     self.kernel
                         .machine
                         .allocate(end.saturating_sub(allocated_len(inode)))?;
                 }
-                self.kernel.fs().allocate(inode, end, mode != 0);
-                file.node()?.notify(IN_MODIFY);
+                node.location
+                    .storage()
+                    .allocate(self.kernel.now(), inode, end, mode != 0);
+                node.notify(IN_MODIFY);
                 Ok(0)
             }
             // Behave like a file system that cannot punch holes.
@@ -368,10 +367,15 @@ impl Task {
 
     /// `getdents64`.
     pub(super) fn sys_getdents(&self, fd: i32, address: u64, capacity: u32) -> Result {
-        let file = self.file(fd)?;
+        let file = self.file_for_io(fd)?;
         let node = file.node().or(fail(Errno::ENOTDIR))?;
+        // A removed directory does not even have `.` and `..` (`iterate_dir`).
+        if node.location.inode.is_directory() && node.location.is_removed() {
+            return fail(Errno::ENOENT);
+        }
         if node.position.get() == 0 {
-            node.listing.replace(self.kernel.fs.list(&node.inode)?);
+            node.listing
+                .replace(self.kernel.fs.list(&self.context(), &node.location)?);
         }
         let mut records = Vec::new();
         for (name, inode) in node
@@ -412,9 +416,9 @@ impl Task {
     pub(super) fn write_file_status(&self, address: u64, file: &OpenFile, fd: i32) -> Result {
         let owner = self.credentials().owner();
         let (mode, number) = match &file.object {
-            Object::Node(node) => return self.write_status(address, &node.inode),
+            Object::Node(node) => return self.write_status(address, &node.location),
             Object::Pipe(end) => match end.pipe.fifo.get() {
-                Some(inode) => return self.write_status(address, inode),
+                Some(fifo) => return self.write_status(address, fifo),
                 None => (S_IFIFO | 0o600, end.pipe.number),
             },
             Object::Output(_) => (S_IFIFO | 0o600, fd as u64 + 1),
@@ -439,13 +443,16 @@ impl Task {
     }
 
     /// Writes a `struct stat`.
-    pub(super) fn write_status(&self, address: u64, inode: &Inode) -> Result {
+    pub(super) fn write_status(&self, address: u64, file: &Location) -> Result {
+        let inode = &file.inode;
         let (volume, number) = inode.id;
-        let owner = if self.kernel.is_container() || volume == Volume::Host {
-            inode.owner.get()
-        } else {
-            self.credentials().owner()
-        };
+        // Without an image, the only user owns whatever it can create.
+        let owner =
+            if self.kernel.is_container() || !matches!(volume, Volume::Memory | Volume::Disk) {
+                inode.owner.get()
+            } else {
+                self.credentials().owner()
+            };
         let mode = inode.file_type() | inode.permissions.get();
         let device = match inode.kind {
             Kind::Device(Device::Null) => makedev(1, 3),
@@ -453,7 +460,7 @@ impl Task {
             Kind::Device(Device::Random) => makedev(1, 9),
             _ => 0,
         };
-        self.kernel.fs().notice_mapped_writes(inode);
+        file.notice_mapped_writes(self.kernel.now());
         let size = inode.size();
         let status = Stat {
             volume: volume.device_number(),
@@ -475,23 +482,25 @@ impl Task {
     }
 
     /// Writes a `struct statfs`.
-    pub(super) fn write_volume_status(&self, address: u64, inode: &Inode) -> Result {
-        let volume = inode.volume();
-        let (kind, free_bytes) = match volume {
-            Volume::Memory => (TMPFS_MAGIC, None),
-            _ if self.kernel.fs.is_on_own_disk(inode) => (
-                EXT4_SUPER_MAGIC,
-                self.kernel.machine.disk_faults().spare_bytes,
-            ),
-            Volume::Host | Volume::Disk | Volume::Shared(_) => (EXT4_SUPER_MAGIC, None),
-        };
+    pub(super) fn write_volume_status(&self, address: u64, file: &Location) -> Result {
+        /// Without this flag, the C library ignores the others (`calculate_f_flags`).
+        const ST_VALID: u64 = 0x20;
+        let volume = file.inode.volume();
+        let spare_bytes = self.kernel.machine.disk_faults().spare_bytes;
+        let free_bytes = spare_bytes.filter(|_| file.storage().has_faults());
         if free_bytes.is_some() {
             self.kernel.machine.note_disk_fault();
         }
         let blocks = DISK_BYTES / 4096;
         let free = free_bytes.unwrap_or(DISK_BYTES / 10 * 9) / 4096;
         let status = Statfs {
-            kind,
+            kind: FileSystemType::of(volume).magic,
+            flags: ST_VALID
+                | if file.mount.is_read_only {
+                    ST_RDONLY
+                } else {
+                    0
+                },
             block_bytes: 4096,
             blocks,
             free_blocks: free,
@@ -506,12 +515,11 @@ impl Task {
         self.write(address, status)
     }
 
-    pub(super) fn sys_memfd_create(&self, flags: u32) -> Result {
-        let inode = self.kernel.fs().inode(Volume::Memory, Kind::file(), 0o777);
-        inode.owner.set(self.credentials().owner());
-        let file = self
-            .kernel
-            .open_inode(inode, b"/memfd: (deleted)".to_vec(), O_RDWR)?;
+    pub(super) fn sys_memfd_create(&self, name: u64, flags: u32) -> Result {
+        let name = [b"memfd:".to_vec(), self.read_path(name)?].concat();
+        let location = self.kernel.fs.create_unnamed(self.kernel.now(), &name);
+        location.inode.owner.set(self.credentials().owner());
+        let file = self.kernel.open(location, O_RDWR)?;
         self.add_file(
             file,
             0,
@@ -522,6 +530,17 @@ impl Task {
             },
         )
     }
+}
+
+/// Opens the lower file that has the data of a simulated one.
+pub(super) fn open_backing(backing: &dyn Lower) -> Result<Rc<File>> {
+    backing
+        .open()
+        .map(Rc::new)
+        .or_else(|error| match error.raw_os_error() {
+            Some(errno) => fail(Errno::from_raw(errno)),
+            None => super::unsupported(error.to_string()),
+        })
 }
 
 /// The offset up to which a write needs no new space.
@@ -539,7 +558,7 @@ pub(super) fn check_alignment(file: &OpenFile, buffers: &Buffers, offset: u64) -
     };
     let mut parts = parts.iter().filter(|part| part.len > 0);
     if file.has_flag(O_DIRECT)
-        && node.inode.volume().is_persistent()
+        && node.location.inode.volume().is_persistent()
         && parts.any(|part| !(part.address | part.len | offset).is_multiple_of(DIRECT_ALIGNMENT))
     {
         return fail(Errno::EINVAL);

@@ -42,8 +42,8 @@ pub(super) struct Waiter {
 
 fn key_of(process: &Process, address: u64) -> Key {
     match process.shared_location(address) {
-        Some((inode, offset)) => Key::Shared {
-            inode: inode.id,
+        Some((file, offset)) => Key::Shared {
+            inode: file.inode.id,
             offset,
         },
         None => Key::Private {

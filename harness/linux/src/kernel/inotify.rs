@@ -13,7 +13,8 @@ use super::paths::At;
 use super::poll::Readiness;
 use super::task::Task;
 use super::{Result, check_flags, fail};
-use crate::disk::{Entry, Inode, InodeId, Name, Volume};
+use crate::disk::{Inode, InodeId, Volume};
+use crate::vfs::{Entry, Location};
 use libc::*;
 use nix::errno::Errno;
 use std::cell::{Cell, RefCell};
@@ -133,25 +134,6 @@ impl Inotify {
     }
 }
 
-/// A name of a file, like Linux's `dentry`.
-#[derive(PartialEq)]
-struct Link {
-    directory: InodeId,
-    name: Name,
-    is_removed: bool,
-}
-
-impl Link {
-    fn new(entry: &Entry) -> Link {
-        let entry = entry.without_dots();
-        Link {
-            directory: entry.parent.id,
-            name: entry.name,
-            is_removed: false,
-        }
-    }
-}
-
 /// A set of inotify instances.
 #[derive(Default)]
 pub struct Watchers(RefCell<Vec<Weak<Inotify>>>);
@@ -170,10 +152,9 @@ pub(super) struct Notifier {
     own: Watchers,
     /// The instances of all machines, which receive the events of shared volumes.
     all: Rc<Watchers>,
-    /// The current names of the open files, by inode and [`OpenLink::number`]. They are tracked even
-    /// without an instance, because a watch also covers the files that are already open.
-    open: RefCell<BTreeMap<(InodeId, u64), Link>>,
-    opens: Cell<u64>,
+    /// How often each file is open. This is tracked even without an instance, because a watch also
+    /// covers the files that are already open.
+    opens: RefCell<BTreeMap<InodeId, u64>>,
     last_cookie: Cell<u32>,
 }
 
@@ -197,7 +178,7 @@ impl Notifier {
 
     fn send_to_directory(&self, entry: &Entry, notice: Notice) {
         self.send(
-            entry.parent.id,
+            entry.parent.inode.id,
             Notice {
                 name: &entry.name,
                 ..notice
@@ -205,37 +186,31 @@ impl Notifier {
         );
     }
 
-    fn send_to_both(&self, link: &Link, inode: &Inode, mask: u32) {
+    /// Reports an event to the watches on a file and on its directory (`fsnotify_parent`).
+    pub(super) fn report(&self, file: &Location, mask: u32) {
+        if self.all.0.borrow().is_empty() {
+            return;
+        }
         let notice = Notice {
-            is_unlinked: link.is_removed && mask != IN_ATTRIB,
-            ..Notice::about(inode, mask)
+            is_unlinked: file.is_removed() && mask != IN_ATTRIB,
+            ..Notice::about(&file.inode, mask)
         };
-        if link.directory != inode.id {
+        if let Some((directory, name)) = file.own_entry()
+            && directory.volume() == file.inode.volume()
+        {
             self.send(
-                link.directory,
+                directory.id,
                 Notice {
-                    name: &link.name,
+                    name: &name,
                     ..notice
                 },
             );
         }
-        self.send(inode.id, notice);
-    }
-
-    /// Changes the link of each open file that was reached through `entry`.
-    fn update_links(&self, entry: &Entry, inode: &Inode, update: impl Fn(&mut Link)) {
-        let old = Link::new(entry);
-        let mut open = self.open.borrow_mut();
-        for (_, link) in open.range_mut((inode.id, 0)..(inode.id, u64::MAX)) {
-            if *link == old {
-                update(link);
-            }
-        }
+        self.send(file.inode.id, notice);
     }
 
     fn report_if_deleted(&self, inode: &Inode) {
-        let opens = (inode.id, 0)..(inode.id, u64::MAX);
-        if inode.links.get() == 0 && self.open.borrow().range(opens).next().is_none() {
+        if inode.links.get() == 0 && !self.opens.borrow().contains_key(&inode.id) {
             self.send(inode.id, Notice::new(IN_DELETE_SELF));
         }
     }
@@ -248,8 +223,7 @@ impl Notifier {
 
     /// Reports a removal, given the entry as it was before.
     pub(super) fn report_removal(&self, entry: &Entry) {
-        let Some(inode) = &entry.inode else { return };
-        self.update_links(entry, inode, |link| link.is_removed = true);
+        let Some(inode) = entry.inode() else { return };
         if !inode.is_directory() {
             self.send(inode.id, Notice::new(IN_ATTRIB));
         }
@@ -259,11 +233,10 @@ impl Notifier {
 
     /// Reports a rename, given the entries as they were before.
     pub(super) fn report_rename(&self, from: &Entry, to: &Entry) {
-        let Some(inode) = &from.inode else { return };
-        if to.inode.as_ref().is_some_and(|it| it.id == inode.id) {
+        let Some(inode) = from.inode() else { return };
+        if to.inode().is_some_and(|it| it.id == inode.id) {
             return;
         }
-        self.update_links(from, inode, |link| *link = Link::new(to));
         self.last_cookie.update(|cookie| cookie.wrapping_add(1));
         let cookie = self.last_cookie.get();
         for (entry, mask) in [(from, IN_MOVED_FROM), (to, IN_MOVED_TO)] {
@@ -275,12 +248,11 @@ impl Notifier {
                 },
             );
         }
-        if let Some(replaced) = &to.inode {
-            self.update_links(to, replaced, |link| link.is_removed = true);
+        if let Some(replaced) = to.inode() {
             self.send(replaced.id, Notice::about(replaced, IN_ATTRIB));
         }
         self.send(inode.id, Notice::new(IN_MOVE_SELF));
-        if let Some(replaced) = &to.inode {
+        if let Some(replaced) = to.inode() {
             self.report_if_deleted(replaced);
         }
     }
@@ -292,20 +264,22 @@ impl Notifier {
             return;
         }
         node.link.get_or_init(|| {
-            self.opens.update(|count| count + 1);
-            let number = self.opens.get();
-            self.open
+            *self
+                .opens
                 .borrow_mut()
-                .insert((node.inode.id, number), Link::new(entry));
+                .entry(node.location.inode.id)
+                .or_default() += 1;
             OpenLink {
                 notifier: self.clone(),
-                inode: node.inode.clone(),
-                number,
+                file: node.location.clone(),
                 is_writable: file.is_writable(),
             }
         });
         node.notify(IN_OPEN);
-        if file.has_flag(O_TRUNC) && entry.inode.is_some() && node.inode.file_type() == S_IFREG {
+        if file.has_flag(O_TRUNC)
+            && entry.target.is_some()
+            && node.location.inode.file_type() == S_IFREG
+        {
             node.notify(IN_MODIFY);
         }
     }
@@ -314,30 +288,30 @@ impl Notifier {
 /// The registration of an open file with the [`Notifier`]. Dropping it reports the close.
 pub(super) struct OpenLink {
     notifier: Rc<Notifier>,
-    inode: Rc<Inode>,
-    number: u64,
+    file: Location,
     is_writable: bool,
-}
-
-impl OpenLink {
-    fn notify(&self, mask: u32) {
-        let link = &self.notifier.open.borrow()[&(self.inode.id, self.number)];
-        self.notifier.send_to_both(link, &self.inode, mask);
-    }
 }
 
 impl Drop for OpenLink {
     fn drop(&mut self) {
-        self.notify(if self.is_writable {
-            IN_CLOSE_WRITE
-        } else {
-            IN_CLOSE_NOWRITE
-        });
-        self.notifier
-            .open
+        let OpenLink { notifier, file, .. } = &*self;
+        notifier.report(
+            file,
+            if self.is_writable {
+                IN_CLOSE_WRITE
+            } else {
+                IN_CLOSE_NOWRITE
+            },
+        );
+        let count = notifier
+            .opens
             .borrow_mut()
-            .remove(&(self.inode.id, self.number));
-        self.notifier.report_if_deleted(&self.inode);
+            .remove(&file.inode.id)
+            .expect("the file is open");
+        if count > 1 {
+            notifier.opens.borrow_mut().insert(file.inode.id, count - 1);
+        }
+        notifier.report_if_deleted(&file.inode);
     }
 }
 
@@ -345,30 +319,12 @@ impl NodeFile {
     /// Reports an inotify event for this file.
     pub(super) fn notify(&self, mask: u32) {
         if let Some(link) = self.link.get() {
-            link.notify(mask);
+            link.notifier.report(&link.file, mask);
         }
     }
 }
 
 impl Task {
-    /// Reports an inotify event for the file that the current call has changed.
-    pub(super) fn notify_at(&self, at: At, flags: i32, mask: u32) {
-        let notifier = &self.kernel.notifier;
-        if notifier.own.0.borrow().is_empty() && self.kernel.fs.volumes.is_empty() {
-            return;
-        }
-        if self.is_descriptor(at, flags) == Ok(true)
-            && let Ok(file) = self.file_for_io(at.directory)
-            && let Ok(node) = file.node()
-        {
-            node.notify(mask);
-        } else if let Ok(entry) = self.resolve_with(at, flags)
-            && let Some(inode) = &entry.inode
-        {
-            notifier.send_to_both(&Link::new(&entry), inode, mask);
-        }
-    }
-
     pub(super) fn sys_inotify_init(&self, flags: i32) -> Result {
         check_flags(flags, IN_CLOEXEC | IN_NONBLOCK)?;
         let instance = Rc::new(Inotify {
@@ -402,11 +358,12 @@ impl Task {
         } else {
             0
         };
-        let inode = self.inode_at(at, flags)?;
+        let file = self.locate(at, flags)?;
+        let inode = &file.inode;
         if has(IN_ONLYDIR) && !inode.is_directory() {
             return fail(Errno::ENOTDIR);
         }
-        self.check_access(&inode, R_OK)?;
+        self.check_access(&file, R_OK)?;
         let mut watches = instance.watches.borrow_mut();
         if has(IN_MASK_CREATE) && watches.contains_key(&inode.id) {
             return fail(Errno::EEXIST);

@@ -3,7 +3,7 @@
 use super::Kernel;
 use super::process::Process;
 use super::task::Task;
-use crate::disk::{Backing, Volume};
+use crate::disk::Volume;
 use crate::schedule::{Pass, Scheduler, Scope};
 use crate::stalls::Point;
 use gamekeeper_tracee::{self as tracee, Load, Stop};
@@ -90,8 +90,9 @@ impl Task {
         let mappings = &self.process.state.borrow().mappings;
         self.process.threads.borrow().len() > 1
             || mappings.iter().any(|it| {
-                it.inode.volume() != Volume::Host
-                    && !matches!(it.inode.backing(), Some(Backing::Image(_)))
+                let inode = &it.file.inode;
+                inode.volume() != Volume::Host
+                    && !inode.backing().is_some_and(|it| it.is_one_input())
             })
     }
 

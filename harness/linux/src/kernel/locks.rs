@@ -203,7 +203,7 @@ impl Task {
             LOCK_UN => F_UNLCK,
             _ => return fail(Errno::EINVAL),
         };
-        let inode = file.node()?.inode.id;
+        let inode = file.node()?.location.inode.id;
         let owner = Owner::File(Rc::downgrade(&file));
         let request = Lock {
             inode,
@@ -234,7 +234,7 @@ impl Task {
         let base = match i32::from(given.whence) {
             SEEK_SET => 0,
             SEEK_CUR => node.position.get(),
-            SEEK_END => node.inode.size(),
+            SEEK_END => node.location.inode.size(),
             _ => return fail(Errno::EINVAL),
         };
         let start = base.wrapping_add(given.start);
@@ -258,7 +258,7 @@ impl Task {
             _ => Owner::File(Rc::downgrade(file)),
         };
         let request = Lock {
-            inode: node.inode.id,
+            inode: node.location.inode.id,
             owner,
             is_flock: false,
             range,

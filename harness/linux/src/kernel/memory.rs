@@ -2,23 +2,24 @@
 //! tracks shared mappings for `msync` and for futexes between processes.
 
 use super::process::Process;
+use super::procfs::shown_path;
 use super::task::Task;
 use super::{Result, check_flags, fail};
-use crate::disk::{Device, Inode, Kind, PAGE_BYTES, SyncScope, Volume};
+use crate::disk::{Device, Inode, Kind, PAGE_BYTES, Volume};
+use crate::vfs::Location;
 use gamekeeper_tracee::{MapRequest, MappedFile};
 use libc::*;
 use nix::errno::Errno;
 use std::ops::Range;
-use std::rc::Rc;
 
 /// Noticing stores reads whole files. Those beyond this total are left to syncs and write-back.
 const WATCHED_BYTES_MAX: u64 = 64 << 10;
 
-/// A shared mapping. Anonymous memory has an inode that only serves as its identity.
+/// A shared mapping. Anonymous memory has a file that only serves as its identity.
 #[derive(Clone)]
 pub(super) struct Mapping {
     addresses: Range<u64>,
-    pub(super) inode: Rc<Inode>,
+    pub(super) file: Location,
     offset: u64,
 }
 
@@ -27,26 +28,29 @@ fn pages(address: u64, len: u64) -> Range<u64> {
 }
 
 impl Process {
-    /// Returns the inode and the offset that an address in a shared mapping refers to.
-    pub(super) fn shared_location(&self, address: u64) -> Option<(Rc<Inode>, u64)> {
+    /// Returns the file and the offset that an address in a shared mapping refers to.
+    pub(super) fn shared_location(&self, address: u64) -> Option<(Location, u64)> {
         let state = self.state.borrow();
         let mapping = state
             .mappings
             .iter()
             .find(|it| it.addresses.contains(&address))?;
         Some((
-            mapping.inode.clone(),
+            mapping.file.clone(),
             mapping.offset + address - mapping.addresses.start,
         ))
     }
 
     pub(super) fn mappings_of(&self, inode: &Inode) -> usize {
         let mappings = &self.state.borrow().mappings;
-        mappings.iter().filter(|it| it.inode.id == inode.id).count()
+        mappings
+            .iter()
+            .filter(|it| it.file.inode.id == inode.id)
+            .count()
     }
 
     /// Records that `addresses` now refer to `shared`, or to no shared memory.
-    fn remap(&self, addresses: Range<u64>, shared: Option<(Rc<Inode>, u64)>) {
+    fn remap(&self, addresses: Range<u64>, shared: Option<(Location, u64)>) {
         assert!(
             addresses.start.is_multiple_of(PAGE_BYTES),
             "the real kernel has accepted the range"
@@ -59,26 +63,26 @@ impl Process {
                 start.max(addresses.end)..end,
             ] {
                 if !part.is_empty() {
-                    let inode = old.inode.clone();
+                    let file = old.file.clone();
                     let offset = old.offset + part.start - start;
                     mappings.push(Mapping {
                         addresses: part,
-                        inode,
+                        file,
                         offset,
                     });
                 }
             }
         }
-        mappings.extend(shared.map(|(inode, offset)| Mapping {
+        mappings.extend(shared.map(|(file, offset)| Mapping {
             addresses,
-            inode,
+            file,
             offset,
         }));
     }
 }
 
 impl Task {
-    fn remap(&self, addresses: Range<u64>, shared: Option<(Rc<Inode>, u64)>) {
+    fn remap(&self, addresses: Range<u64>, shared: Option<(Location, u64)>) {
         self.process.remap(addresses, shared);
         self.kernel.count_attachments(self.process.id);
     }
@@ -87,10 +91,11 @@ impl Task {
     /// leave, even if later stores overwrite them.
     pub(super) fn notice_stores(&self) {
         let mut left = WATCHED_BYTES_MAX;
-        for Mapping { inode, .. } in self.process.state.borrow().mappings.iter().rev() {
+        for Mapping { file, .. } in self.process.state.borrow().mappings.iter().rev() {
+            let inode = &file.inode;
             if inode.is_stored_on_disk() && inode.size() <= left {
                 left -= inode.size();
-                self.kernel.fs().notice_mapped_writes(inode);
+                file.notice_mapped_writes(self.kernel.now());
             }
         }
     }
@@ -107,11 +112,14 @@ impl Task {
         let protection = protection as i32;
         let flags = flags as i32;
         let is_shared = flags & MAP_TYPE != MAP_PRIVATE;
-        let (address, inode) = if flags & MAP_ANONYMOUS != 0 {
-            (
-                self.execute()?,
-                self.kernel.fs.inode(Volume::Memory, Kind::file(), 0),
-            )
+        // Linux gives anonymous shared memory this name (`shmem_zero_setup`).
+        let create_memory = || {
+            self.kernel
+                .fs
+                .create_unnamed(self.kernel.now(), b"dev/zero")
+        };
+        let (address, file) = if flags & MAP_ANONYMOUS != 0 {
+            (self.execute()?, create_memory())
         } else {
             let file = self.file(fd as i32)?;
             let node = file.node().or(fail(Errno::ENODEV))?;
@@ -120,23 +128,23 @@ impl Task {
                 return fail(Errno::EACCES);
             }
             // A volume is no overlay: a mapping must show the writes that follow it.
-            if is_shared && matches!(node.inode.volume(), Volume::Shared(_)) {
-                self.kernel.copy_up(&node.inode)?;
+            if is_shared && matches!(node.location.inode.volume(), Volume::Shared(_)) {
+                self.kernel.copy_up(&node.location.inode)?;
             }
             if is_writable {
-                self.kernel.fs.note_writable_mapping(&node.inode);
+                node.location
+                    .storage()
+                    .note_writable_mapping(&node.location.inode);
             }
-            let mut inode = node.inode.clone();
-            let real = match (&node.inode.kind, &node.host) {
-                (_, Some(host)) if node.inode.backing().is_some() => host.clone(),
+            let mut mapped = node.location.clone();
+            let real = match (&node.location.inode.kind, &node.host) {
+                (_, Some(host)) if node.location.inode.backing().is_some() => host.clone(),
                 (Kind::File(contents), _) => contents.borrow_mut().mirror(is_writable)?,
                 (Kind::Device(Device::Zero), _) => {
                     // Each mapping of `/dev/zero` gets its own memory.
-                    inode = self.kernel.fs.inode(Volume::Memory, Kind::file(), 0);
-                    self.kernel
-                        .fs
-                        .resize(&inode, pages(offset, len).end.min(1 << 47));
-                    let Kind::File(contents) = &inode.kind else {
+                    mapped = create_memory();
+                    mapped.resize(self.kernel.now(), pages(offset, len).end.min(1 << 47));
+                    let Kind::File(contents) = &mapped.inode.kind else {
                         unreachable!("the inode is a file")
                     };
                     contents.borrow_mut().mirror(is_writable)?
@@ -153,23 +161,26 @@ impl Task {
             };
             let source = MappedFile {
                 file: real,
-                path: String::from_utf8_lossy(&node.path).into_owned(),
+                path: String::from_utf8_lossy(&shown_path(&node.location)).into_owned(),
             };
-            (self.tracee.borrow_mut().map_file(&source, &request)?, inode)
+            (
+                self.tracee.borrow_mut().map_file(&source, &request)?,
+                mapped,
+            )
         };
-        self.remap(pages(address, len), is_shared.then_some((inode, offset)));
+        self.remap(pages(address, len), is_shared.then_some((file, offset)));
         Ok(address)
     }
 
     /// Creates a shared mapping of a whole file at `address`, which must be free. If `address` is
     /// 0, the real kernel chooses the address.
-    pub(super) fn map_whole(&self, inode: &Rc<Inode>, address: u64, is_writable: bool) -> Result {
-        let Kind::File(contents) = &inode.kind else {
+    pub(super) fn map_whole(&self, file: &Location, address: u64, is_writable: bool) -> Result {
+        let Kind::File(contents) = &file.inode.kind else {
             return fail(Errno::ENODEV);
         };
         let request = MapRequest {
             address,
-            len: inode.size(),
+            len: file.inode.size(),
             protection: PROT_READ | if is_writable { PROT_WRITE } else { 0 },
             flags: MAP_SHARED | if address == 0 { 0 } else { MAP_FIXED_NOREPLACE },
             offset: 0,
@@ -177,10 +188,10 @@ impl Task {
         };
         let source = MappedFile {
             file: contents.borrow_mut().mirror(is_writable)?,
-            path: "/SYSV00000000 (deleted)".into(),
+            path: String::from_utf8_lossy(&shown_path(file)).into_owned(),
         };
         let address = self.tracee.borrow_mut().map_file(&source, &request)?;
-        self.remap(pages(address, request.len), Some((inode.clone(), 0)));
+        self.remap(pages(address, request.len), Some((file.clone(), 0)));
         Ok(address)
     }
 
@@ -232,7 +243,7 @@ impl Task {
         );
         for Mapping {
             addresses,
-            inode,
+            file,
             offset,
         } in mappings
         {
@@ -240,12 +251,7 @@ impl Task {
             if flags & MS_SYNC != 0 && addresses.start < range.end && range.start < addresses.end {
                 let start = offset + range.start.saturating_sub(addresses.start);
                 let end = offset + range.end.min(addresses.end) - addresses.start;
-                self.sync(SyncScope::Inode {
-                    inode,
-                    bytes: start..end,
-                    is_data_only: true,
-                })
-                .await?;
+                self.sync_file(&file, start..end, true).await?;
             }
         }
         Ok(0)

@@ -58,6 +58,7 @@ mod unimplemented;
 mod waiting;
 
 pub use container::Container;
+pub use credentials::LAST_CAPABILITY;
 pub use debuggee::{Debuggee, Fate, ProcessView, ThreadView};
 pub use diagnostics::{Activity, Backtrace, ConnectionHistory, Diagnostics};
 pub use disk_faults::{DiskError, DiskFaults};
@@ -73,8 +74,9 @@ pub(crate) use time_wait::TimeWait;
 pub use unimplemented::{Rejection, Unimplemented};
 pub use waiting::ThreadStack;
 
-use crate::disk::{FileSystem, InodeId, Time};
+use crate::disk::{InodeId, Time};
 use crate::machine::Machine;
+use crate::vfs::{FileSystem, Installer};
 use executor::{Executor, WaitQueue};
 use gamekeeper_io::time::NS_PER_MS;
 use gamekeeper_runtime::Runtime;
@@ -271,12 +273,19 @@ impl Kernel {
         monotonic_ns.wrapping_add(offset_ns)
     }
 
-    /// Returns the file system, with its time set to now.
-    pub fn fs(&self) -> &FileSystem {
-        let true_ns = self.runtime.true_ns();
-        let wall_ns = self.wall_ns();
-        self.fs.now.set(Time { true_ns, wall_ns });
-        &self.fs
+    fn now(&self) -> Time {
+        Time {
+            true_ns: self.runtime.true_ns(),
+            wall_ns: self.wall_ns(),
+        }
+    }
+
+    /// Gives access to the machine's files from outside, at the current time.
+    pub fn fs(&self) -> Installer<'_> {
+        Installer {
+            fs: &self.fs,
+            now: self.now(),
+        }
     }
 
     fn next_id(&self) -> i32 {

@@ -6,9 +6,10 @@ use super::descriptors::{Object, OpenFile, Output};
 use super::pipe::PipeEnd;
 use super::process::Process;
 use super::task::Task;
-use super::{Event, Result, USER, check_flags, fail, unimplemented, unsupported};
-use crate::disk::{Device, Entry, Inode, Kind, without_trailing_slash};
+use super::{Event, Result, USER, check_flags, fail, unsupported};
+use crate::disk::{Device, Inode, Kind, Storage};
 use crate::hooks::Access;
+use crate::vfs::{Caller, Context, Entry, Last, Location};
 use libc::*;
 use nix::errno::Errno;
 use std::rc::Rc;
@@ -23,14 +24,15 @@ const DEPTH_MAX: usize = 1024;
 #[derive(Clone, Copy)]
 pub(super) struct At {
     pub(super) directory: i32,
-    pub(super) path: u64,
+    /// `None` for a call such as `fchmod`, which takes only a descriptor.
+    pub(super) path: Option<u64>,
 }
 
 impl At {
     pub(super) fn new(directory: u64, path: u64) -> At {
         At {
             directory: directory as i32,
-            path,
+            path: Some(path),
         }
     }
 
@@ -38,144 +40,114 @@ impl At {
     pub(super) fn cwd(path: u64) -> At {
         At {
             directory: AT_FDCWD,
-            path,
+            path: Some(path),
         }
     }
 
-    /// The open file itself. This needs the flag `AT_EMPTY_PATH`.
+    /// The open file itself.
     pub(super) fn descriptor(fd: u64) -> At {
-        At::new(fd, 0)
+        At {
+            directory: fd as i32,
+            path: None,
+        }
     }
 }
 
 impl Task {
-    fn start_of(&self, directory: i32) -> Result<Rc<Inode>> {
+    /// The context of a file system operation that this thread performs now.
+    pub(super) fn context(&self) -> Context<'_> {
+        self.context_as(Credentials::caller)
+    }
+
+    fn context_as(&self, identity: fn(&Credentials) -> Caller) -> Context<'_> {
+        Context {
+            caller: self
+                .kernel
+                .is_container()
+                .then(|| identity(&self.thread.credentials.borrow())),
+            now: self.kernel.now(),
+            generator: Some(self),
+        }
+    }
+
+    fn start_of(&self, directory: i32) -> Result<Location> {
         if directory == AT_FDCWD {
             return Ok(self.process.state.borrow().directory.clone());
         }
-        Ok(self
-            .file(directory)?
-            .node()
-            .or(fail(Errno::ENOTDIR))?
-            .inode
-            .clone())
+        self.location_of(directory)
     }
 
-    pub(super) fn resolve_path(&self, directory: i32, path: &[u8], follows: bool) -> Result<Entry> {
-        if let Some((fd, rest)) = below_descriptor(path) {
-            return self.resolve_path(fd, &[b".", rest].concat(), follows);
+    fn location_of(&self, fd: i32) -> Result<Location> {
+        Ok(self.file(fd)?.location().ok_or(Errno::ENOTDIR)?.clone())
+    }
+
+    pub(super) fn resolve_path(
+        &self,
+        context: &Context,
+        directory: i32,
+        path: &[u8],
+        last: Last,
+    ) -> Result<Entry> {
+        let fs = &self.kernel.fs;
+        // Only a relative path needs a valid descriptor (`path_init`).
+        let start = match path {
+            [] | [b'/', ..] => &fs.root,
+            _ => &self.start_of(directory)?,
+        };
+        Ok(fs.resolve(context, start, path, last)?)
+    }
+
+    /// Reads the path of a call that has one.
+    pub(super) fn path_of(&self, at: At) -> Result<Vec<u8>> {
+        self.read_path(at.path.expect("the call takes a path"))
+    }
+
+    fn resolve(&self, at: At, last: Last) -> Result<Entry> {
+        self.resolve_path(&self.context(), at.directory, &self.path_of(at)?, last)
+    }
+
+    /// Finds an existing file, according to `AT_SYMLINK_NOFOLLOW` and `AT_EMPTY_PATH`.
+    pub(super) fn locate(&self, at: At, flags: i32) -> Result<Location> {
+        self.locate_as(&self.context(), at, flags)
+    }
+
+    fn locate_as(&self, context: &Context, at: At, flags: i32) -> Result<Location> {
+        let Some(address) = at.path else {
+            return self.location_of(at.directory);
+        };
+        let path = self.read_path(address)?;
+        if path.is_empty() && flags & AT_EMPTY_PATH != 0 {
+            return self.start_of(at.directory);
         }
-        self.refresh_proc(path);
-        let start = self.start_of(if path.starts_with(b"/") {
-            AT_FDCWD
+        let last = if flags & AT_SYMLINK_NOFOLLOW == 0 {
+            Last::Follow
         } else {
-            directory
-        })?;
-        if let Some(absolute) = path_in_proc(&start, path) {
-            return self.resolve_path(AT_FDCWD, &absolute, follows);
-        }
-        if follows && self.kernel.is_container() {
-            self.refresh_link_target(&start, path);
-        }
-        let entry = self.kernel.fs.resolve(&start, path, follows);
-        if matches!(entry, Err(Errno::ENOENT) | Ok(Entry { inode: None, .. }))
-            && let Some(file) = unimplemented::system_file(path, |id| self.find_thread(id).is_ok())
-        {
-            self.note_unimplemented(file);
-        }
-        let mut entry = entry?;
-        if follows
-            && let Some(inode) = &entry.inode
-            && let Some((_, file)) = self.linked_descriptor(inode)?
-            && let Object::Node(node) = &file.object
-        {
-            entry.inode = Some(node.inode.clone());
-        }
-        Ok(entry)
+            Last::NoFollow
+        };
+        Ok(self
+            .resolve_path(context, at.directory, &path, last)?
+            .into_existing()?)
     }
 
-    /// Returns the descriptor and the open file to which an inode such as `/dev/stdout` refers.
-    fn linked_descriptor(&self, inode: &Inode) -> Result<Option<(i32, Rc<OpenFile>)>> {
-        match inode.kind {
-            Kind::Device(Device::Descriptor(fd)) => Ok(Some((fd, self.file(fd)?))),
-            Kind::Device(Device::DescriptorOf { process, fd }) => {
-                let process = self.kernel.process(process)?;
-                let descriptors = process.descriptors.borrow();
-                let descriptor = descriptors.get(&fd).ok_or(Errno::ENOENT)?;
-                Ok(Some((fd, descriptor.file.clone())))
-            }
-            _ => Ok(None),
-        }
-    }
-
-    fn resolve(&self, at: At, follows: bool) -> Result<Entry> {
-        self.resolve_path(at.directory, &self.read_path(at.path)?, follows)
-    }
-
-    /// True if the call refers to the descriptor itself.
-    pub(super) fn is_descriptor(&self, at: At, flags: i32) -> Result<bool> {
-        Ok(flags & AT_EMPTY_PATH != 0 && (at.path == 0 || self.read_path(at.path)?.is_empty()))
-    }
-
-    /// Resolves a path according to `AT_SYMLINK_NOFOLLOW` and `AT_EMPTY_PATH`.
-    pub(super) fn resolve_with(&self, at: At, flags: i32) -> Result<Entry> {
-        if !self.is_descriptor(at, flags)? {
-            return self.resolve(at, flags & AT_SYMLINK_NOFOLLOW == 0);
-        }
-        let inode = self.start_of(at.directory)?;
-        Ok(Entry {
-            parent: inode.clone(),
-            name: b".".to_vec(),
-            inode: Some(inode),
-        })
-    }
-
-    pub(super) fn inode_at(&self, at: At, flags: i32) -> Result<Rc<Inode>> {
-        Ok(self.resolve_with(at, flags)?.existing()?)
-    }
-
-    /// Resolves a path without following a symbolic link in its last component, even if the path
-    /// has a trailing slash. Also returns whether the path has a trailing slash.
-    fn resolve_last(&self, at: At) -> Result<(Entry, bool)> {
-        let path = self.read_path(at.path)?;
-        let len = path
-            .iter()
-            .rposition(|byte| *byte != b'/')
-            .map_or(path.len(), |last| last + 1);
-        Ok((
-            self.resolve_path(at.directory, &path[..len], false)?,
-            len < path.len(),
-        ))
-    }
-
-    /// Like `resolve_last`, for an entry that is about to be changed.
-    async fn entry_to_change(&self, at: At, access: Access) -> Result<(Entry, bool)> {
-        self.before_entry_change(&self.resolve_last(at)?.0, access)
+    /// Resolves an entry that is about to be changed.
+    async fn entry_to_change(&self, at: At, access: Access) -> Result<Entry> {
+        self.before_entry_change(&self.resolve(at, Last::Name)?, access)
             .await;
         // Resolve the path again, because other threads may have changed it during the wait.
-        self.resolve_last(at)
+        self.resolve(at, Last::Name)
     }
 
-    /// Resolves the path at which something other than a directory is about to be created.
-    async fn entry_for_file(&self, at: At) -> Result<Entry> {
-        match self.entry_to_change(at, Access::Allocation).await? {
-            (Entry { inode: None, .. }, true) => fail(Errno::ENOENT),
-            (entry, _) => Ok(entry),
-        }
-    }
-
-    pub(super) fn create(&self, entry: &Entry, kind: Kind, mode: u32) -> Result<Rc<Inode>> {
-        if entry.inode.is_none() && self.kernel.fs.is_on_own_disk(&entry.parent) {
-            self.log_call_on(&entry.parent);
+    pub(super) fn create(&self, entry: &Entry, kind: Kind, mode: u32) -> Result<Location> {
+        let parent = &entry.parent;
+        if entry.target.is_none() && parent.storage().has_faults() && !parent.mount.is_read_only {
+            self.log_call_on(parent);
             self.kernel.machine.allocate(1)?;
         }
-        let created =
-            self.kernel
-                .fs()
-                .create(entry, kind, mode & !self.process.state.borrow().umask);
-        let inode = created.inspect_err(|errno| self.explain_read_only(entry, *errno))?;
-        self.kernel.notifier.report_creation(entry, &inode);
-        Ok(inode)
+        let mode = mode & !self.process.state.borrow().umask;
+        let created = self.kernel.fs.create(&self.context(), entry, kind, mode);
+        let file = created.inspect_err(|errno| self.explain_read_only(entry, *errno))?;
+        self.kernel.notifier.report_creation(entry, &file.inode);
+        Ok(file)
     }
 
     /// Logs an attempt to change the real machine's files, because many programs do not say which
@@ -208,40 +180,33 @@ impl Task {
             return self.reject("open(O_TMPFILE)", Errno::EOPNOTSUPP);
         }
         let follows = !has(O_NOFOLLOW) && !has(O_CREAT | O_EXCL);
-        let mut entry = self.resolve(at, follows)?;
-        if entry.inode.is_none() && has(O_CREAT) {
+        let last = if has(O_CREAT) {
+            Last::Create { follows }
+        } else if follows {
+            Last::Follow
+        } else {
+            Last::NoFollow
+        };
+        let mut entry = self.resolve(at, last)?;
+        if entry.target.is_none() && has(O_CREAT) {
             self.before_entry_change(&entry, Access::Allocation).await;
-            entry = self.resolve(at, follows)?;
+            entry = self.resolve(at, last)?;
         }
-        let file = match &entry.inode {
-            None if has(O_CREAT) && self.read_path(at.path)?.ends_with(b"/") => {
-                return fail(Errno::EISDIR);
-            }
-            None if has(O_CREAT) => {
-                let inode = self.create(&entry, Kind::file(), mode)?;
-                self.kernel.open_inode(inode, entry.path(), flags)?
-            }
+        let file = match &entry.target {
+            None if has(O_CREAT) => self
+                .kernel
+                .open(self.create(&entry, Kind::file(), mode)?, flags)?,
             None => return fail(Errno::ENOENT),
             Some(_) if has(O_CREAT | O_EXCL) => return fail(Errno::EEXIST),
-            Some(inode) => self.open_existing(&entry, inode.clone(), flags).await?,
+            Some(_) => self.open_existing(&entry, flags).await?,
         };
         self.kernel.notifier.report_open(&entry, &file);
         self.add_file(file, 0, flags)
     }
 
-    async fn open_existing(
-        &self,
-        entry: &Entry,
-        inode: Rc<Inode>,
-        flags: i32,
-    ) -> Result<Rc<OpenFile>> {
-        if let Some((_, file)) = self.linked_descriptor(&inode)? {
-            return match &file.object {
-                Object::Node(_) => fail(Errno::ELOOP),
-                Object::Pipe(end) => Ok(PipeEnd::open(&end.pipe, flags)),
-                _ => Ok(file),
-            };
-        }
+    async fn open_existing(&self, entry: &Entry, flags: i32) -> Result<Rc<OpenFile>> {
+        let location = entry.existing()?;
+        let inode = &location.inode;
         let wanted = match flags & O_ACCMODE {
             O_RDONLY if flags & O_TRUNC == 0 => R_OK,
             O_WRONLY => W_OK,
@@ -249,15 +214,24 @@ impl Task {
         };
         match inode.kind {
             _ if flags & O_DIRECTORY != 0 && !inode.is_directory() => return fail(Errno::ENOTDIR),
-            _ if flags & O_PATH != 0 => return self.kernel.open_inode(inode, entry.path(), flags),
+            Kind::MagicLink
+                if flags & O_NOFOLLOW == 0
+                    && let Some((_, file)) = self.linked_descriptor(inode)? =>
+            {
+                return match &file.object {
+                    Object::Pipe(end) => Ok(PipeEnd::open(&end.pipe, flags)),
+                    _ => Ok(file),
+                };
+            }
+            _ if flags & O_PATH != 0 => return self.kernel.open(location.clone(), flags),
             Kind::Directory(_) if wanted != R_OK || flags & O_CREAT != 0 => {
                 return fail(Errno::EISDIR);
             }
-            Kind::Symlink(_) => return fail(Errno::ELOOP),
+            Kind::Symlink(_) | Kind::MagicLink => return fail(Errno::ELOOP),
             Kind::Socket => return fail(Errno::ENXIO),
             Kind::Fifo => {
-                self.kernel.fs.check_permission(&inode, wanted)?;
-                return self.open_fifo(&inode, flags).await;
+                self.check_access(location, wanted)?;
+                return self.open_fifo(location, flags).await;
             }
             Kind::Device(Device::Assertions) => {
                 return Ok(OpenFile::new(
@@ -265,11 +239,16 @@ impl Task {
                     flags,
                 ));
             }
+            // Only a truncation asks the mount before it checks the mode (`do_open`).
+            Kind::File(_) if flags & O_TRUNC != 0 && location.mount.is_read_only => {
+                self.explain_read_only(entry, Errno::EROFS);
+                return fail(Errno::EROFS);
+            }
             _ => self
-                .check_access(&inode, wanted)
+                .check_access(location, wanted)
                 .inspect_err(|errno| self.explain_read_only(entry, *errno))?,
         }
-        let file = self.kernel.open_inode(inode.clone(), entry.path(), flags)?;
+        let file = self.kernel.open(location.clone(), flags)?;
         if flags & O_TRUNC != 0 && matches!(inode.kind, Kind::File(_)) {
             self.truncate_open(file.node()?, 0).await?;
         }
@@ -279,12 +258,20 @@ impl Task {
     /// Checks that a file can be opened. A running executable cannot be written.
     pub(super) fn check_access(
         &self,
-        inode: &Inode,
+        file: &Location,
         wanted: i32,
     ) -> std::result::Result<(), Errno> {
-        self.kernel.fs.check_permission(inode, wanted)?;
-        let runs =
-            |it: &Process| it.status.get().is_none() && it.state.borrow().program == inode.id;
+        self.context().check_access(file, wanted)?;
+        let is_constant = matches!(
+            (file.storage(), &file.inode.kind),
+            (Storage::Generated, Kind::File(_))
+        );
+        if wanted & W_OK != 0 && is_constant {
+            return Err(Errno::EACCES);
+        }
+        let runs = |it: &Process| {
+            it.status.get().is_none() && it.state.borrow().program.inode.id == file.inode.id
+        };
         if wanted & W_OK != 0 && !self.kernel.processes_where(runs).is_empty() {
             return Err(Errno::ETXTBSY);
         }
@@ -292,13 +279,13 @@ impl Task {
     }
 
     pub(super) async fn sys_truncate(&self, at: At, len: u64) -> Result {
-        let inode = self.inode_at(at, 0)?;
-        if !inode.is_directory() {
-            self.check_access(&inode, W_OK)?;
-            self.kernel.copy_up(&inode)?;
+        let file = self.locate(at, 0)?;
+        if file.inode.file_type() == S_IFREG {
+            self.check_access(&file, W_OK)?;
+            self.kernel.copy_up(&file.inode)?;
         }
-        self.resize(&inode, len).await?;
-        self.notify_at(at, 0, IN_MODIFY);
+        self.resize(&file, len).await?;
+        self.kernel.notifier.report(&file, IN_MODIFY);
         Ok(0)
     }
 
@@ -307,50 +294,49 @@ impl Task {
             flags,
             AT_SYMLINK_NOFOLLOW | AT_EMPTY_PATH | AT_NO_AUTOMOUNT | AT_STATX_SYNC_TYPE,
         )?;
-        if at.directory != AT_FDCWD && self.is_descriptor(at, flags)? {
+        // Since Linux 6.11, the empty path may be null here (`stat(2)`).
+        if at.directory != AT_FDCWD
+            && flags & AT_EMPTY_PATH != 0
+            && (at.path == Some(0) || self.path_of(at)?.is_empty())
+        {
             return self.sys_fstat(at.directory, address);
         }
-        let inode = self.inode_at(at, flags)?;
+        let location = self.locate(at, flags)?;
         if flags & AT_SYMLINK_NOFOLLOW == 0
-            && let Some((fd, file)) = self.linked_descriptor(&inode)?
+            && let Some((fd, file)) = self.linked_descriptor(&location.inode)?
         {
             return self.write_file_status(address, &file, fd);
         }
-        self.write_status(address, &inode)
+        self.write_status(address, &location)
     }
 
     pub(super) fn sys_faccessat(&self, at: At, wanted: i32, flags: i32) -> Result {
         check_flags(wanted, R_OK | W_OK | X_OK)?;
-        if flags & AT_EACCESS == 0 {
-            self.act_as(Credentials::real_caller);
-        }
-        let check = |inode: Rc<Inode>| Ok(self.kernel.fs.check_permission(&inode, wanted)?);
-        let result = self.inode_at(at, flags).and_then(check);
-        self.act_as(Credentials::caller);
-        result.map(|()| 0)
+        let context = if flags & AT_EACCESS == 0 {
+            self.context_as(Credentials::real_caller)
+        } else {
+            self.context()
+        };
+        context.check_access(&self.locate_as(&context, at, flags)?, wanted)?;
+        Ok(0)
     }
 
     pub(super) fn sys_readlinkat(&self, at: At, address: u64, capacity: u64) -> Result {
         if capacity as i32 <= 0 {
             return fail(Errno::EINVAL);
         }
-        let inode = self.resolve(at, false)?.existing()?;
-        let mut target = match &inode.kind {
+        let path = self.path_of(at)?;
+        // An empty path refers to a link that was opened with `O_PATH` (`readlink(2)`).
+        let link = if path.is_empty() {
+            self.start_of(at.directory)?
+        } else {
+            self.resolve_path(&self.context(), at.directory, &path, Last::NoFollow)?
+                .into_existing()?
+        };
+        let mut target = match &link.inode.kind {
             Kind::Symlink(target) => target.clone(),
-            _ if let Some((fd, file)) =
-                self.linked_descriptor(&inode).or(fail(Errno::ENOENT))? =>
-            {
-                match &file.object {
-                    Object::Node(node) => node.path.clone(),
-                    Object::Pipe(end) => format!("pipe:[{}]", end.pipe.number).into_bytes(),
-                    Object::Output(_) => format!("pipe:[{}]", fd + 1).into_bytes(),
-                    Object::Socket(socket) => {
-                        format!("socket:[{}]", socket.incoming.number).into_bytes()
-                    }
-                    Object::Inotify(_) => b"anon_inode:inotify".to_vec(),
-                    _ => b"anon_inode:[unknown]".to_vec(),
-                }
-            }
+            Kind::MagicLink => self.read_magic_link(&link.inode)?,
+            _ if path.is_empty() => return fail(Errno::ENOENT),
             _ => return fail(Errno::EINVAL),
         };
         target.truncate(capacity as usize);
@@ -360,8 +346,8 @@ impl Task {
     }
 
     pub(super) async fn sys_mkdirat(&self, at: At, mode: u32) -> Result {
-        let (entry, _) = self.entry_to_change(at, Access::Allocation).await?;
-        check_depth(&entry.parent, 1)?;
+        let entry = self.entry_to_change(at, Access::Allocation).await?;
+        check_depth(&entry.parent.inode, 1)?;
         self.create(&entry, Kind::directory(), mode & 0o1777)
             .map(|_| 0)
     }
@@ -373,8 +359,8 @@ impl Task {
             S_IFSOCK => Kind::Socket,
             _ => return fail(Errno::EPERM),
         };
-        self.create(&self.entry_for_file(at).await?, kind, mode)
-            .map(|_| 0)
+        let entry = self.entry_to_change(at, Access::Allocation).await?;
+        self.create(&entry, kind, mode).map(|_| 0)
     }
 
     pub(super) async fn sys_symlinkat(&self, target: u64, at: At) -> Result {
@@ -382,96 +368,95 @@ impl Task {
         if target.is_empty() {
             return fail(Errno::ENOENT);
         }
-        self.create(&self.entry_for_file(at).await?, Kind::Symlink(target), 0)?
+        let entry = self.entry_to_change(at, Access::Allocation).await?;
+        self.create(&entry, Kind::Symlink(target), 0)?
+            .inode
             .permissions
             .set(0o777);
         Ok(0)
     }
 
     pub(super) async fn sys_linkat(&self, from: At, to: At, flags: i32) -> Result {
-        let inode = self
-            .resolve(from, flags & AT_SYMLINK_FOLLOW != 0)?
-            .existing()?;
-        if inode.is_directory() {
-            return fail(Errno::EPERM);
-        }
-        let entry = self.entry_for_file(to).await?;
-        if inode.links.get() == 0 {
-            return fail(Errno::ENOENT);
-        }
-        self.kernel.fs().link(&entry, &inode)?;
-        self.kernel.notifier.report_creation(&entry, &inode);
+        check_flags(flags, AT_SYMLINK_FOLLOW | AT_EMPTY_PATH)?;
+        let lookup = if flags & AT_SYMLINK_FOLLOW == 0 {
+            flags | AT_SYMLINK_NOFOLLOW
+        } else {
+            flags
+        };
+        let file = self.locate(from, lookup)?;
+        let entry = self.entry_to_change(to, Access::Allocation).await?;
+        self.kernel.fs.link(&self.context(), &file, &entry)?;
+        self.kernel.notifier.report_creation(&entry, &file.inode);
         Ok(0)
     }
 
     pub(super) async fn sys_unlinkat(&self, at: At, flags: i32) -> Result {
         check_flags(flags, AT_REMOVEDIR)?;
-        let (entry, has_slash) = self.entry_to_change(at, Access::Metadata).await?;
-        match &entry.name[..] {
-            b"." | b".." if flags == 0 => return fail(Errno::EISDIR),
-            b".." => return fail(Errno::ENOTEMPTY),
-            _ if has_slash && !entry.existing()?.is_directory() => return fail(Errno::ENOTDIR),
-            _ => {}
-        }
-        let removed = self.kernel.fs().remove(&entry, flags & AT_REMOVEDIR != 0);
+        let entry = self.entry_to_change(at, Access::Metadata).await?;
+        let removed = self
+            .kernel
+            .fs
+            .remove(&self.context(), &entry, flags & AT_REMOVEDIR != 0);
         removed.inspect_err(|errno| self.explain_read_only(&entry, *errno))?;
         self.kernel.notifier.report_removal(&entry);
         Ok(0)
     }
 
     pub(super) async fn sys_renameat(&self, from: At, to: At, flags: u32) -> Result {
-        let (to, to_has_slash) = self.entry_to_change(to, Access::Metadata).await?;
-        let (from, from_has_slash) = self.resolve_last(from)?;
-        if [&from, &to]
-            .iter()
-            .any(|entry| matches!(&entry.name[..], b"." | b".."))
-        {
-            return fail(Errno::EBUSY);
-        }
-        if !from.existing()?.is_directory() && (from_has_slash || to_has_slash) {
-            return fail(Errno::ENOTDIR);
-        }
-        check_depth(&to.parent, from.existing()?.height())?;
+        let to = self.entry_to_change(to, Access::Metadata).await;
+        // An error in the old path takes precedence.
+        let from = self.resolve(from, Last::Name)?;
+        let to = to?;
+        check_depth(&to.parent.inode, from.inode().map_or(0, |it| it.height()))?;
         match flags {
-            RENAME_NOREPLACE if to.inode.is_some() => return fail(Errno::EEXIST),
-            0 | RENAME_NOREPLACE => self.kernel.fs().rename(&from, &to)?,
+            0 | RENAME_NOREPLACE => {
+                self.kernel
+                    .fs
+                    .rename(&self.context(), &from, &to, flags == 0)?
+            }
             // Behave like a file system that cannot exchange two files.
-            RENAME_EXCHANGE => return self.reject("renameat2(RENAME_EXCHANGE)", Errno::EINVAL),
+            RENAME_EXCHANGE => {
+                from.check_renamable_to(&to, true)?;
+                from.existing().and(to.existing())?;
+                return self.reject("renameat2(RENAME_EXCHANGE)", Errno::EINVAL);
+            }
             _ => return fail(Errno::EINVAL),
         }
         self.kernel.notifier.report_rename(&from, &to);
         Ok(0)
     }
 
-    /// Returns an inode whose metadata is about to be changed.
-    fn own_inode(&self, at: At, flags: i32) -> Result<Rc<Inode>> {
-        let inode = self.inode_at(at, flags)?;
-        if self.kernel.fs.is_read_only(&inode) {
-            fail(Errno::EROFS)
-        } else {
-            self.kernel.fs().notice_mapped_writes(&inode);
-            inode.changed_ns.set(self.kernel.wall_ns());
-            Ok(inode)
+    /// Returns a file whose metadata is about to be changed.
+    fn file_to_change(&self, at: At, flags: i32) -> Result<Location> {
+        if at.path.is_none() {
+            self.file_for_io(at.directory)?;
         }
+        let file = self.locate(at, flags)?;
+        file.check_writable()?;
+        let now = self.kernel.now();
+        file.notice_mapped_writes(now);
+        file.inode.changed_ns.set(now.wall_ns);
+        Ok(file)
     }
 
-    pub(super) fn sys_fchmodat(&self, at: At, mode: u32, flags: i32) -> Result {
-        let inode = self.own_inode(at, flags)?;
-        self.kernel.fs.change_mode(&inode, mode)?;
-        self.notify_at(at, flags, IN_ATTRIB);
+    pub(super) fn sys_fchmodat(&self, at: At, mode: u32) -> Result {
+        let file = self.file_to_change(at, 0)?;
+        self.context().change_mode(&file.inode, mode)?;
+        self.kernel.notifier.report(&file, IN_ATTRIB);
         Ok(0)
     }
 
     /// Without an image, rejects any change, because the only user is unprivileged.
     pub(super) fn sys_fchownat(&self, at: At, user: u32, group: u32, flags: i32) -> Result {
-        let inode = self.own_inode(at, flags)?;
+        let file = self.file_to_change(at, flags)?;
+        let inode = &file.inode;
         let is_kept = |id| matches!(id, USER | u32::MAX);
-        match &*self.kernel.fs.caller.borrow() {
-            Some(caller) => inode.change_owner(caller, optional_id(user), optional_id(group))?,
+        match self.context().caller {
+            Some(caller) => caller.change_owner(inode, optional_id(user), optional_id(group))?,
             None if is_kept(user) && is_kept(group) => {}
             None => return fail(Errno::EPERM),
         }
-        self.notify_at(at, flags, IN_ATTRIB);
+        self.kernel.notifier.report(&file, IN_ATTRIB);
         Ok(0)
     }
 
@@ -482,15 +467,25 @@ impl Task {
         times: u64,
         flags: i32,
     ) -> Result {
-        let flags = if at.path == 0 { AT_EMPTY_PATH } else { flags };
-        let inode = self.own_inode(at, flags)?;
-        if let Err(errno) = self.kernel.fs.check_owner(&inode) {
+        // `futimens` passes a null path ("C library/kernel ABI differences" in `utimensat(2)`).
+        let path = at
+            .path
+            .filter(|address| *address != 0 || at.directory == AT_FDCWD);
+        let at = At { path, ..at };
+        let is_omitted = |time: T| time.into().nanoseconds == UTIME_OMIT as u64;
+        // Linux then does not even look at the path.
+        if times != 0 && self.read::<[T; 2]>(times)?.into_iter().all(is_omitted) {
+            return Ok(0);
+        }
+        let file = self.file_to_change(at, flags)?;
+        let inode = &file.inode;
+        if let Err(errno) = self.context().check_owner(inode) {
             // Write permission suffices to set both times to the present.
             let is_now = |time: T| time.into().nanoseconds == UTIME_NOW as u64;
             if times != 0 && !self.read::<[T; 2]>(times)?.into_iter().all(is_now) {
                 return fail(errno);
             }
-            self.kernel.fs.check_permission(&inode, W_OK)?;
+            self.context().check_permission(inode, W_OK)?;
         }
         let mut mask = 0;
         for (time, offset, event) in [
@@ -506,26 +501,26 @@ impl Task {
             // Linux reports a change of both times as `IN_ATTRIB`.
             mask = if mask == 0 { event } else { IN_ATTRIB };
         }
-        self.notify_at(at, flags, mask);
+        self.kernel.notifier.report(&file, mask);
         Ok(0)
     }
 
-    pub(super) fn sys_chdir(&self, at: At, flags: i32) -> Result {
-        let inode = self.inode_at(at, flags)?;
-        if !inode.is_directory() {
+    pub(super) fn sys_chdir(&self, at: At) -> Result {
+        let directory = self.locate(at, 0)?;
+        if !directory.inode.is_directory() {
             return fail(Errno::ENOTDIR);
         }
-        self.kernel.fs.check_permission(&inode, X_OK)?;
-        self.process.state.borrow_mut().directory = inode;
+        self.context().check_permission(&directory.inode, X_OK)?;
+        self.process.state.borrow_mut().directory = directory;
         Ok(0)
     }
 
     pub(super) fn sys_getcwd(&self, address: u64, capacity: u64) -> Result {
         let directory = self.start_of(AT_FDCWD)?;
-        if directory.links.get() == 0 {
+        if directory.is_removed() || !directory.is_connected() {
             return fail(Errno::ENOENT);
         }
-        let mut path = without_trailing_slash(directory.directory_path());
+        let mut path = directory.path();
         path.push(0);
         if path.len() as u64 > capacity {
             return fail(Errno::ERANGE);
@@ -533,26 +528,6 @@ impl Task {
         self.write_bytes(address, &path)?;
         Ok(path.len() as u64)
     }
-}
-
-/// Makes a relative path absolute if `start` is in `/proc` or `/sys`. Their files are generated or
-/// reported as unimplemented based on their absolute path.
-fn path_in_proc(start: &Inode, path: &[u8]) -> Option<Vec<u8>> {
-    if start.volume().is_persistent() || !path.first()?.is_ascii_alphanumeric() {
-        return None;
-    }
-    let directory = start.directory_path();
-    (directory.starts_with(b"/proc/") || directory.starts_with(b"/sys/"))
-        .then(|| [&directory, path].concat())
-}
-
-/// Splits a path such as `/proc/self/fd/3/name` into the descriptor and `/name`.
-fn below_descriptor(path: &[u8]) -> Option<(i32, &[u8])> {
-    let path = path
-        .strip_prefix(b"/proc/self/fd/")
-        .or(path.strip_prefix(b"/dev/fd/"))?;
-    let (fd, rest) = path.split_at(path.iter().position(|byte| *byte == b'/')?);
-    Some((std::str::from_utf8(fd).ok()?.parse().ok()?, rest))
 }
 
 /// Ends the run if `height` levels of directories below `parent` make the tree too deep.

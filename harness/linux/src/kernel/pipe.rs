@@ -8,7 +8,7 @@ use super::poll::Readiness;
 use super::task::{Task, Wait};
 use super::time::Deadline;
 use super::{Kernel, Result, fail};
-use crate::disk::Inode;
+use crate::vfs::Location;
 use libc::*;
 use nix::errno::Errno;
 use std::cell::{Cell, OnceCell, RefCell};
@@ -29,7 +29,7 @@ pub(super) struct Pipe {
     /// The inode number of the pipe or the socket.
     pub(super) number: u64,
     /// The inode of a named pipe.
-    pub(super) fifo: OnceCell<Rc<Inode>>,
+    pub(super) fifo: OnceCell<Location>,
     kernel_waiters: Rc<WaitQueue>,
     /// Wakes the task that connects a socket to the network, at every change.
     pub(super) waiters: WaitQueue,
@@ -306,12 +306,13 @@ impl Task {
         self.write(address, [first, second as u32])
     }
 
-    pub(super) async fn open_fifo(&self, inode: &Rc<Inode>, flags: i32) -> Result<Rc<OpenFile>> {
+    pub(super) async fn open_fifo(&self, fifo: &Location, flags: i32) -> Result<Rc<OpenFile>> {
+        let inode = &fifo.inode;
         self.kernel.claim_channel(inode.id, "a named pipe")?;
         let fifos = &self.kernel.fifos;
         let known = fifos.borrow().get(&inode.id).and_then(Weak::upgrade);
         let pipe = known.unwrap_or_else(|| Pipe::new(&self.kernel, PIPE_BYTES));
-        if pipe.fifo.set(inode.clone()).is_ok() {
+        if pipe.fifo.set(fifo.clone()).is_ok() {
             pipe.is_write_closed.set(true);
             fifos.borrow_mut().insert(inode.id, Rc::downgrade(&pipe));
         }

@@ -15,9 +15,9 @@ use super::signal::{Action, SignalInfo};
 use super::task::{Task, Wait};
 use super::time::{Deadline, ProcessTimers};
 use super::{Event, Failure, Kernel, Result, check_flags, fail, unsupported};
-use crate::disk::{Inode, InodeId};
 use crate::schedule::Visits;
 use crate::stalls::Points;
+use crate::vfs::Location;
 use gamekeeper_tracee::{self as tracee, CloneRequest};
 use libc::*;
 use nix::errno::Errno;
@@ -61,13 +61,13 @@ pub(super) struct Inherited {
     pub(super) job: JobId,
     pub(super) group: i32,
     pub(super) session: i32,
-    pub(super) directory: Rc<Inode>,
+    pub(super) directory: Location,
     pub(super) umask: u32,
     /// The credentials that a thread has set last, which are those that other processes see.
     pub(super) credentials: Credentials,
-    /// The path of the executable.
-    pub(super) executable: Vec<u8>,
-    pub(super) program: InodeId,
+    /// The file name that the executable had when it was started.
+    pub(super) name: String,
+    pub(super) program: Location,
     pub(super) args: Vec<Vec<u8>>,
     /// Settings of `prctl` that have no effect except that they can be read back.
     pub(super) is_dumpable: bool,
@@ -161,9 +161,7 @@ impl fmt::Display for ProcessName {
 impl Process {
     /// The file name of the executable.
     pub(super) fn name(&self) -> String {
-        let state = self.state.borrow();
-        let name = state.executable.rsplit(|byte| *byte == b'/').next();
-        String::from_utf8_lossy(name.unwrap_or_default()).into_owned()
+        self.state.borrow().name.clone()
     }
 
     pub(super) fn describe(&self) -> ProcessName {
@@ -309,9 +307,7 @@ impl Kernel {
         let mut all = self.processes.borrow_mut();
         let is_reaped =
             |it: &Process| it.status.get().is_some() && it.parent.get() == self.supervisor();
-        for (id, _) in all.extract_if(.., |_, other| is_reaped(other)) {
-            self.remove_proc_directory(id);
-        }
+        all.retain(|_, other| !is_reaped(other));
         self.waiters.notify_all();
         let job = process.state.borrow().job;
         self.machine.report(Event::Exited {
@@ -465,7 +461,6 @@ impl Task {
         );
         if options & WNOWAIT == 0 {
             self.kernel.processes.borrow_mut().remove(&child.id);
-            self.kernel.remove_proc_directory(child.id);
             self.process
                 .children_cpu_ns
                 .update(|ns| ns + child.cpu_ns.get() + child.children_cpu_ns.get());

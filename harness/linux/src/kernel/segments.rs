@@ -3,13 +3,13 @@
 use super::abi::{IpcPerm, ShmidDs};
 use super::task::Task;
 use super::{Kernel, MEMORY_BYTES, Result, fail, unsupported};
-use crate::disk::{Inode, Kind, Owner, Volume};
+use crate::disk::Owner;
+use crate::vfs::Location;
 use gamekeeper_io::time::NS_PER_S;
 use libc::*;
 use nix::errno::Errno;
 use std::cell::RefMut;
 use std::collections::BTreeMap;
-use std::rc::Rc;
 
 /// The mode bit that marks a segment for destruction once the last process has detached.
 const SHM_DEST: u32 = 0o1000;
@@ -36,7 +36,7 @@ struct Segment {
     attached_s: u64,
     detached_s: u64,
     last_user: i32,
-    inode: Rc<Inode>,
+    file: Location,
 }
 
 impl Segment {
@@ -62,7 +62,9 @@ impl Kernel {
     pub(super) fn count_attachments(&self, process: i32) {
         self.segments().by_id.retain(|_, segment| {
             let processes = self.processes.borrow();
-            let counts = processes.values().map(|it| it.mappings_of(&segment.inode));
+            let counts = processes
+                .values()
+                .map(|it| it.mappings_of(&segment.file.inode));
             let count = counts.sum();
             let before = std::mem::replace(&mut segment.attachments, count);
             if count != before {
@@ -95,7 +97,7 @@ impl Task {
             None if len > MEMORY_BYTES || has(SHM_HUGETLB) => return fail(Errno::ENOMEM),
             None => {}
         }
-        let fs = self.kernel.fs();
+        let now = self.kernel.now();
         let id = segments.next_id;
         let segment = Segment {
             key,
@@ -108,9 +110,9 @@ impl Task {
             attached_s: 0,
             detached_s: 0,
             last_user: 0,
-            inode: fs.inode(Volume::Memory, Kind::file(), 0),
+            file: self.kernel.fs.create_unnamed(now, b"SYSV00000000"),
         };
-        fs.resize(&segment.inode, len);
+        segment.file.resize(now, len);
         let previous = segments.by_id.insert(id, segment);
         assert!(previous.is_none(), "segment ids are not reused");
         segments.next_id += 1;
@@ -125,20 +127,23 @@ impl Task {
         let is_writable = flags & SHM_RDONLY == 0;
         let segment = segments.by_id.get(&id).ok_or(Errno::EINVAL)?;
         segment.check_permission(self, if is_writable { 0o600 } else { 0o400 })?;
-        let inode = segment.inode.clone();
+        let file = segment.file.clone();
         drop(segments);
-        match self.map_whole(&inode, address, is_writable) {
+        match self.map_whole(&file, address, is_writable) {
             Err(failure) if failure == Errno::EEXIST.into() => fail(Errno::EINVAL),
             result => result,
         }
     }
 
     pub(super) fn sys_shmdt(&self, address: u64) -> Result {
-        let Some((inode, 0)) = self.process.shared_location(address) else {
+        let Some((file, 0)) = self.process.shared_location(address) else {
             return fail(Errno::EINVAL);
         };
         let segments = self.kernel.segments();
-        let segment = segments.by_id.values().find(|it| it.inode.id == inode.id);
+        let segment = segments
+            .by_id
+            .values()
+            .find(|it| it.file.inode.id == file.inode.id);
         let len = segment.ok_or(Errno::EINVAL)?.len;
         drop(segments);
         self.unmap(address, len)

@@ -2,10 +2,11 @@
 
 use super::inotify::Watchers;
 use super::{Event, Unimplemented};
-use crate::disk::{DiskModel, Inode, InodeId, SharedVolume};
+use crate::disk::{DiskModel, Inode, InodeId};
 use crate::hooks::Hooks;
 use crate::inputs::Inputs;
 use crate::machine::Machine;
+use crate::vfs::SharedVolume;
 use gamekeeper_io::simulated::mix;
 use gamekeeper_tracee::Tracer;
 use gamekeeper_world::{HostId, LatencyModel, World};

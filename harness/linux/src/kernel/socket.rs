@@ -14,6 +14,7 @@ use super::time::Deadline;
 use super::{Failure, Kernel, Result, check_flags, fail, unimplemented};
 use crate::disk::{InodeId, Kind};
 use crate::machine::Machine;
+use crate::vfs::Last;
 use gamekeeper_world::SimListener;
 use libc::*;
 use nix::errno::Errno;
@@ -507,11 +508,11 @@ impl Task {
         let endpoint = if name[0] == 0 {
             Endpoint::Abstract(name.clone())
         } else {
-            let entry = self.resolve_path(AT_FDCWD, &name, false)?;
-            if entry.inode.is_some() {
+            let entry = self.resolve_path(&self.context(), AT_FDCWD, &name, Last::Name)?;
+            if entry.target.is_some() {
                 return fail(Errno::EADDRINUSE);
             }
-            let inode = self.create(&entry, Kind::Socket, 0o777)?;
+            let inode = self.create(&entry, Kind::Socket, 0o777)?.inode;
             self.kernel.claim_channel(inode.id, "a Unix socket")?;
             Endpoint::Path(inode.id)
         };
@@ -592,8 +593,12 @@ impl Task {
         let endpoint = match name {
             [0, ..] => Endpoint::Abstract(name.to_vec()),
             _ => {
-                let inode = self.resolve_path(AT_FDCWD, name, true)?.existing()?;
-                self.kernel.fs.check_permission(&inode, W_OK)?;
+                let context = self.context();
+                let inode = self
+                    .resolve_path(&context, AT_FDCWD, name, Last::Follow)?
+                    .into_existing()?
+                    .inode;
+                context.check_permission(&inode, W_OK)?;
                 self.kernel.claim_channel(inode.id, "a Unix socket")?;
                 Endpoint::Path(inode.id)
             }

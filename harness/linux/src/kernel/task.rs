@@ -1,7 +1,6 @@
 //! The task that serves one thread: its main loop, its waits, and access to its memory.
 
 use super::abi;
-use super::credentials::Credentials;
 use super::diagnostics::Backtrace;
 use super::disk_calls::DiskCall;
 use super::event::JobId;
@@ -105,21 +104,8 @@ impl Task {
         thread.served_by.replace(Rc::downgrade(&task));
         let id = kernel
             .executor
-            .spawn(TaskKind::Thread, Box::pin(task.serve_as_user()));
+            .spawn(TaskKind::Thread, Box::pin(task.serve()));
         thread.task.set(Some(id));
-    }
-
-    /// Serves the thread, with its identity in effect for the file system whenever the task runs.
-    async fn serve_as_user(self: Rc<Self>) {
-        let mut serving = std::pin::pin!(self.clone().serve());
-        poll_fn(|context| {
-            self.act_as(Credentials::caller);
-            self.kernel.fs.attach_mounts();
-            let progress = serving.as_mut().poll(context);
-            self.kernel.fs.caller.take();
-            progress
-        })
-        .await
     }
 
     async fn serve(self: Rc<Self>) {

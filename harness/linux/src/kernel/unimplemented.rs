@@ -158,11 +158,17 @@ pub(super) fn prctl(option: i32) -> String {
 }
 
 /// Returns a missing path without the ids of processes and threads, if Linux may have that file.
-pub(super) fn system_file(path: &[u8], is_alive: impl Fn(i32) -> bool) -> Option<String> {
+pub(super) fn system_file(
+    path: &[u8],
+    own_id: i32,
+    is_alive: impl Fn(i32) -> bool,
+) -> Option<String> {
     let names = str::from_utf8(path).ok()?.strip_prefix('/')?.split('/');
     let mut names: Vec<&str> = names.filter(|name| !name.is_empty()).collect();
     let ids: &[usize] = match names[..] {
-        ["proc", _, "fd" | "cwd" | "root" | "exe", ..] => return None,
+        ["proc", _, "fd" | "cwd" | "root" | "exe", ..] | ["proc", _, "task", _, "fd", ..] => {
+            return None;
+        }
         ["proc", _, "task", _, ..] => &[1, 3],
         ["proc", _, ..] => &[1],
         ["sys", ..] => &[],
@@ -170,7 +176,11 @@ pub(super) fn system_file(path: &[u8], is_alive: impl Fn(i32) -> bool) -> Option
     };
     for index in ids {
         if let Ok(id) = names[*index].parse() {
-            names[*index] = is_alive(id).then_some("PID")?;
+            names[*index] = if *index == 1 && id == own_id {
+                "self"
+            } else {
+                is_alive(id).then_some("PID")?
+            };
         }
     }
     Some(format!("/{}", names.join("/")))

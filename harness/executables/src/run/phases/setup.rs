@@ -4,7 +4,6 @@ use crate::run::conductor::Conductor;
 use crate::run::judge::unknown;
 use crate::run::recorded_setup::{Entry, RecordedOutput, RecordedSetup};
 use gamekeeper_io::time::NS_PER_MS;
-use gamekeeper_linux::disk::Snapshot;
 use gamekeeper_linux::inputs::Observed;
 use gamekeeper_linux::kernel::{Event, Status};
 use gamekeeper_reports::rundir::Verdict;
@@ -48,7 +47,7 @@ pub async fn record(
     let kernel = machine.kernel().filter(|_| ending == Ending::Succeeded);
     let entry = Entry {
         setup: kernel.map(|kernel| RecordedSetup {
-            files: Snapshot::take(kernel.fs()),
+            files: kernel.fs().take_snapshot(),
             output,
             ended_ns: conductor.now_ns(),
             last_id: kernel.last_id(),

@@ -165,12 +165,12 @@ impl Supervisor {
             // A fault can interrupt the set-up of a replaced disk, which then begins again.
             member.machine.replace_disk();
         }
-        let (kernel, fs) = member
+        let kernel = member
             .machine
             .boot(boot.runtime, boot.waker)
             .map_err(|error| error.to_string())?;
         if member.spec.role == Role::Check {
-            install_text(&fs, Path::new(HISTORY), &history.to_json_lines())?;
+            install_text(kernel.fs(), Path::new(HISTORY), &history.to_json_lines())?;
         }
         if let Some(recorder) = &self.recorder
             && member.is_server()

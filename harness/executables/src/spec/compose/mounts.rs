@@ -7,8 +7,9 @@ use crate::spec::image::SDK_LIBRARY;
 use crate::spec::machine::Role;
 use crate::spec::system::SystemSpec;
 use crate::spec::wiring::{Mount, MountSource};
-use gamekeeper_linux::disk::{Origin, Owner, below};
+use gamekeeper_linux::disk::{Owner, below};
 use gamekeeper_linux::source::{Metadata, Source};
+use gamekeeper_linux::vfs::Origin;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
@@ -447,14 +448,6 @@ fn add_volume(uses: &[Use], services: &mut [Service], config: &mut SystemSpec) -
                 is_read_only: it.is_read_only,
             },
         });
-        // The kernel knows the volume of a file, but not the mount through which it was reached.
-        if it.is_read_only && writers(uses, &it.key).any(|writer| writer == it.replica) {
-            config.notes.push(format!(
-                "{} can write {} despite `:ro`, because it also has a writable mount of that volume",
-                node.name.as_deref().unwrap_or_default(),
-                it.target.display()
-            ));
-        }
     }
     let is_server = |it: &Replica| services[it.service].role == Role::Server;
     let servers = BTreeSet::from_iter(writers(uses, &uses[0].key).filter(is_server));

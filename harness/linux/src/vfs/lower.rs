@@ -1,0 +1,322 @@
+//! Implements [`Lower`] for real files and for images, and turns lower files into inodes.
+
+use super::{Media, Result};
+use crate::disk::{Attributes, Inode, Kind, Lower, LowerKey, Name, Owner, Time, Volume};
+use crate::inputs::Inputs;
+use crate::source::{FileId, FileKind, Latin1, Metadata, ROOT, Rootfs};
+use gamekeeper_io::time::NS_PER_S;
+use nix::errno::Errno;
+use std::cell::RefCell;
+use std::ffi::{OsStr, OsString};
+use std::fs::File;
+use std::io;
+use std::os::unix::ffi::{OsStrExt, OsStringExt};
+use std::path::{Path, PathBuf};
+use std::rc::Rc;
+use std::sync::Arc;
+
+/// The modification time of every file in a bind mount, because real times differ between checkouts.
+const BIND_MODIFIED_S: u64 = 1_000_000_000;
+
+/// How much of its metadata a real file keeps.
+#[derive(Clone, Copy)]
+pub(super) enum View {
+    /// The mode and the time. The owner is root.
+    Plain,
+    /// The time. The mode is normalised, because the host's umask could lock out a container's user.
+    Container,
+    /// Only whether it is executable.
+    Bind(Owner),
+}
+
+/// A path on the host, or in a packed run.
+struct RealFile {
+    inputs: Rc<RefCell<Inputs>>,
+    path: PathBuf,
+    view: View,
+}
+
+impl Lower for RealFile {
+    fn describe(self: Rc<Self>) -> Option<Attributes> {
+        let view = self.view;
+        let metadata = self
+            .inputs
+            .borrow()
+            .source
+            .symlink_metadata(&self.path)
+            .ok()?;
+        let (kind, mode, modified_s) = match metadata {
+            Metadata::Directory { mode } => (Kind::lower_directory(self), mode, 0),
+            Metadata::File {
+                mode,
+                len,
+                modified_s,
+            } => (Kind::lower_file(self, len), mode, modified_s),
+            Metadata::Symlink { target } => {
+                (Kind::Symlink(target.into_os_string().into_vec()), 0o777, 0)
+            }
+            Metadata::Special => return None,
+        };
+        let mut attributes = Attributes {
+            kind,
+            mode,
+            owner: Owner::ROOT,
+            modified_s,
+        };
+        if !matches!(view, View::Plain) {
+            attributes.mode = if mode & 0o100 == 0 { 0o644 } else { 0o755 };
+        }
+        if let View::Bind(owner) = view {
+            attributes.owner = owner;
+            attributes.modified_s = BIND_MODIFIED_S;
+        }
+        Some(attributes)
+    }
+
+    fn names(&self) -> Result<Vec<Name>> {
+        let mut inputs = self.inputs.borrow_mut();
+        inputs.record_listing(&self.path);
+        let names = inputs.source.list(&self.path).or(Err(Errno::EACCES))?;
+        Ok(names.into_iter().map(OsString::into_vec).collect())
+    }
+
+    fn child(&self, name: &[u8]) -> Option<Rc<dyn Lower>> {
+        assert!(
+            name != b".." && !name.contains(&b'/'),
+            "a name stays in its directory"
+        );
+        Some(Rc::new(RealFile {
+            inputs: self.inputs.clone(),
+            path: self.path.join(OsStr::from_bytes(name)),
+            view: self.view,
+        }))
+    }
+
+    fn open(&self) -> io::Result<File> {
+        let file = self.inputs.borrow().source.open(&self.path)?;
+        self.record_use();
+        Ok(file)
+    }
+
+    fn record_use(&self) {
+        self.inputs.borrow_mut().record(&self.path);
+    }
+
+    fn is_one_input(&self) -> bool {
+        false
+    }
+
+    fn key(&self) -> LowerKey {
+        LowerKey::Path(self.path.clone())
+    }
+}
+
+struct ImageFile {
+    image: Arc<Rootfs>,
+    id: FileId,
+}
+
+pub(super) fn image_file(image: &Arc<Rootfs>, id: FileId) -> Rc<dyn Lower> {
+    Rc::new(ImageFile {
+        image: image.clone(),
+        id,
+    })
+}
+
+impl Lower for ImageFile {
+    fn describe(self: Rc<Self>) -> Option<Attributes> {
+        let file = self.image.files.get(self.id);
+        let kind = match &file.kind {
+            FileKind::Directory(_) => Kind::lower_directory(self.clone()),
+            FileKind::Regular { len, .. } => Kind::lower_file(self.clone(), *len),
+            FileKind::Symlink(target) => Kind::Symlink(target.to_bytes()),
+            FileKind::Fifo => Kind::Fifo,
+        };
+        Some(Attributes {
+            kind,
+            mode: file.mode,
+            owner: file.owner,
+            modified_s: file.modified_s,
+        })
+    }
+
+    fn names(&self) -> Result<Vec<Name>> {
+        let entries = self.image.files.entries(self.id).ok_or(Errno::ENOTDIR)?;
+        Ok(entries.keys().map(Latin1::to_bytes).collect())
+    }
+
+    fn child(&self, name: &[u8]) -> Option<Rc<dyn Lower>> {
+        let id = self.image.files.child(self.id, &Latin1::new(name))?;
+        Some(image_file(&self.image, id))
+    }
+
+    fn open(&self) -> io::Result<File> {
+        let FileKind::Regular { hash, .. } = &self.image.files.get(self.id).kind else {
+            unreachable!("only a regular file is opened");
+        };
+        self.image.open(hash).map_err(io::Error::other)
+    }
+
+    fn record_use(&self) {}
+
+    fn is_one_input(&self) -> bool {
+        true
+    }
+
+    fn key(&self) -> LowerKey {
+        LowerKey::Image(self.id)
+    }
+}
+
+impl Media {
+    fn view(&self) -> View {
+        if self.image.is_some() {
+            View::Container
+        } else {
+            View::Plain
+        }
+    }
+
+    fn real_file(&self, path: PathBuf, view: View) -> Rc<dyn Lower> {
+        Rc::new(RealFile {
+            inputs: self.inputs.clone(),
+            path,
+            view,
+        })
+    }
+
+    /// Records a real path as an input, and follows its symbolic links.
+    pub(super) fn find_real(&self, path: &Path, view: View) -> Result<Rc<dyn Lower>> {
+        let mut inputs = self.inputs.borrow_mut();
+        inputs.record(path);
+        let path = inputs.source.canonicalize(path).or(Err(Errno::ENOENT))?;
+        Ok(self.real_file(path, view))
+    }
+
+    pub(super) fn find_lower(&self, key: &LowerKey) -> Rc<dyn Lower> {
+        match key {
+            LowerKey::Path(path) => self.real_file(path.clone(), self.view()),
+            LowerKey::Image(id) => image_file(
+                self.image
+                    .as_ref()
+                    .expect("the snapshot is of this machine"),
+                *id,
+            ),
+        }
+    }
+
+    /// Creates an inode for a real file or directory, which is copy-on-write on a writable volume.
+    /// Fails with `ENOENT` also for a device, a socket and a named pipe.
+    pub fn import_real(&self, now: Time, volume: Volume, path: &Path) -> Result<Rc<Inode>> {
+        self.import(now, volume, self.find_real(path, self.view())?)
+    }
+
+    /// Creates an inode for the real root directory.
+    pub fn host_root(&self) -> Rc<Inode> {
+        let lower = self.real_file("/".into(), View::Plain);
+        Inode::new((Volume::Host, 2), Kind::lower_directory(lower), 0o755, 0)
+    }
+
+    /// Creates the root directory of a new disk from an image.
+    pub fn image_root(&self, now: Time, image: &Arc<Rootfs>) -> Result<Rc<Inode>> {
+        let root = self.import(now, Volume::Disk, image_file(image, ROOT))?;
+        root.directory()?;
+        // Hard links are joined now, because a process could later move or remove one of the names.
+        for paths in image.files.hard_links() {
+            let mut first = None;
+            for path in paths {
+                let mut names = path.split(|byte| *byte == b'/');
+                let last = names.next_back().unwrap_or_default();
+                let child = |parent: Rc<Inode>, name| {
+                    self.look_up(now, &parent, name)?.ok_or(Errno::ENOENT)
+                };
+                let parent = names.skip(1).try_fold(root.clone(), child)?;
+                let inode = first.get_or_insert(child(parent.clone(), last)?);
+                parent.set_initial_entry(last, inode.clone());
+            }
+        }
+        Ok(root)
+    }
+
+    pub(super) fn import(
+        &self,
+        now: Time,
+        volume: Volume,
+        lower: Rc<dyn Lower>,
+    ) -> Result<Rc<Inode>> {
+        let attributes = lower.describe().ok_or(Errno::ENOENT)?;
+        let inode = self.inode(now, volume, attributes.kind, attributes.mode);
+        inode.owner.set(attributes.owner);
+        inode.touch(attributes.modified_s.saturating_mul(NS_PER_S));
+        Ok(inode)
+    }
+
+    /// Returns an entry of a directory, from whichever layer has it.
+    pub(super) fn look_up(
+        &self,
+        now: Time,
+        parent: &Rc<Inode>,
+        name: &[u8],
+    ) -> Result<Option<Rc<Inode>>> {
+        self.prepare(now, parent)?;
+        let known = parent.entry(name);
+        if known.is_some() && !parent.directory()?.borrow_mut().only_listed.remove(name) {
+            return Ok(known);
+        }
+        let Some(lower) = parent.lower().and_then(|it| it.child(name)) else {
+            return Ok(known);
+        };
+        lower.record_use();
+        Ok(known.or_else(|| self.import_entry(now, parent, name, lower)))
+    }
+
+    /// Gives a directory its entries, if they come together. This precedes any other use of them.
+    pub(super) fn prepare(&self, now: Time, parent: &Rc<Inode>) -> Result<()> {
+        let lower = parent
+            .directory()?
+            .borrow_mut()
+            .lower
+            .take_if(|it| it.is_one_input());
+        if let Some(lower) = lower {
+            for name in lower.names()? {
+                let child = lower.child(&name).ok_or(Errno::ENOENT)?;
+                parent.set_initial_entry(&name, self.import(now, parent.volume(), child)?);
+            }
+        }
+        Ok(())
+    }
+
+    /// Gives every entry of a directory an inode.
+    pub(super) fn import_all(&self, now: Time, parent: &Rc<Inode>) -> Result<()> {
+        self.prepare(now, parent)?;
+        let Some(lower) = parent.lower() else {
+            return Ok(());
+        };
+        for name in lower.names()? {
+            if parent.entry(&name).is_none()
+                && let Some(child) = lower.child(&name)
+            {
+                self.import_entry(now, parent, &name, child);
+                parent.directory()?.borrow_mut().only_listed.insert(name);
+            }
+        }
+        Ok(())
+    }
+
+    fn import_entry(
+        &self,
+        now: Time,
+        parent: &Rc<Inode>,
+        name: &[u8],
+        lower: Rc<dyn Lower>,
+    ) -> Option<Rc<Inode>> {
+        let directory = parent.directory().ok()?;
+        if directory.borrow().imported.contains(name) {
+            return None;
+        }
+        let inode = self.import(now, parent.volume(), lower).ok()?;
+        directory.borrow_mut().imported.insert(name.to_vec());
+        parent.set_initial_entry(name, inode.clone());
+        Some(inode)
+    }
+}
