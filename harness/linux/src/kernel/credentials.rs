@@ -356,7 +356,8 @@ impl Task {
 
     pub(super) fn sys_capget(&self, header: u64, data: u64) -> Result {
         let count = self.negotiate_version(header);
-        if data == 0 {
+        // Without `data`, the caller only asks for the version (`capget(2)`).
+        if data == 0 && count != fail(Errno::EFAULT) {
             return Ok(0);
         }
         let count = count?;
@@ -429,11 +430,12 @@ impl Task {
 
     /// Accepts only `/`, which entry points pass to `chroot --userspec` to change the user.
     pub(super) fn sys_chroot(&self, at: At) -> Result {
+        let inode = self.locate(at, 0)?.inode;
+        inode.directory()?;
         require(self.credentials().has(Capability::SysChroot))?;
-        match self.locate(at, 0)? {
-            it if !it.inode.is_directory() => fail(Errno::ENOTDIR),
-            it if it.inode.id == self.kernel.fs.root.inode.id => Ok(0),
-            _ => unsupported("a root directory other than `/` is not simulated"),
+        if inode.id != self.kernel.fs.root.inode.id {
+            return unsupported("a root directory other than `/` is not simulated");
         }
+        Ok(0)
     }
 }

@@ -9,7 +9,7 @@ use super::pipe::PipeEnd;
 use super::poll::Epoll;
 use super::sigio::Owner;
 use super::socket::Socket;
-use super::task::{TRANSFER_BYTES_MAX, Task, Wait};
+use super::task::{TRANSFER_BYTES_MAX, Task, Wait, optional};
 use super::time::{Alarm, Deadline};
 use super::{Event, Failure, Kernel, Result, check_flags, fail, unimplemented, unsupported};
 use crate::vfs::Location;
@@ -573,7 +573,7 @@ impl Task {
         if offset_address == 0 {
             node.position.set(offset + written);
         }
-        self.write::<u64>(offset_address, offset + written)?;
+        self.write_optional::<u64>(optional(offset_address), offset + written)?;
         Ok(written)
     }
 

@@ -6,7 +6,7 @@ use super::credentials::IdKind::{Group, User};
 use super::descriptors::{Buffers, Object};
 use super::paths::At;
 use super::scheduling::priorities;
-use super::task::Task;
+use super::task::{Task, optional};
 use super::{Result, fail, unsupported};
 use gamekeeper_io::time::NS_PER_S;
 use libc::{
@@ -130,17 +130,17 @@ impl Task {
             // Waiting for descriptors.
             poll => self.sys_poll(a, b as u32 as u64, self.deadline_after_ms(ic)).await,
             ppoll => {
-                self.use_temporary_mask(d)?;
+                self.use_temporary_mask(optional(d))?;
                 let deadline = self.deadline_after(c)?;
                 let ready = self.sys_poll(a, b as u32 as u64, deadline).await;
                 // Ignore a failure to store the remaining time, because the timeout may be in
                 // read-only memory.
-                let _ = self.write(c, Timespec::from_ns(deadline.remaining_ns(kernel)));
+                let _ = self.write_optional(optional(c), Timespec::from_ns(deadline.remaining_ns(kernel)));
                 ready
             }
             select => self.sys_select(ia, [b, c, d], e, Timeval::to_ns_with_carry).await,
             pselect6 => {
-                self.use_temporary_mask(if f == 0 { 0 } else { self.read(f)? })?;
+                self.use_temporary_mask(if f == 0 { None } else { optional(self.read(f)?) })?;
                 self.sys_select(ia, [b, c, d], e, Timespec::to_ns).await
             }
             epoll_create if ia <= 0 => fail(Errno::EINVAL),
@@ -149,7 +149,7 @@ impl Task {
             epoll_create1 => self.add_object(Object::Epoll(Default::default()), O_RDWR | ia),
             epoll_ctl => self.sys_epoll_ctl(ia, ib, ic, d),
             epoll_wait | epoll_pwait | epoll_pwait2 => {
-                self.use_temporary_mask(if call == epoll_wait { 0 } else { e })?;
+                self.use_temporary_mask(if call == epoll_wait { None } else { optional(e) })?;
                 let deadline = if call == epoll_pwait2 { self.deadline_after(d)? } else { self.deadline_after_ms(id) };
                 self.sys_epoll_wait(ia, b, ic, deadline).await
             }
@@ -226,46 +226,51 @@ impl Task {
             rt_sigprocmask => self.sys_rt_sigprocmask(ia, b, c),
             rt_sigreturn => self.sys_rt_sigreturn(),
             rt_sigpending => self.write::<u64>(a, self.pending_signals() & thread.mask.get()),
-            rt_sigsuspend => self.sys_rt_sigsuspend(a).await,
-            pause => self.sys_rt_sigsuspend(0).await,
+            rt_sigsuspend => self.sys_rt_sigsuspend(Some(a)).await,
+            pause => self.sys_rt_sigsuspend(None).await,
             rt_sigtimedwait => self.sys_rt_sigtimedwait(a, b, c).await,
-            kill => self.sys_kill(ia, ib, 0),
-            rt_sigqueueinfo => self.sys_kill(ia, ib, c),
-            tkill => self.sys_tkill(None, ia, ib, 0),
-            tgkill => self.sys_tkill(Some(ia), ib, ic, 0),
-            rt_tgsigqueueinfo => self.sys_tkill(Some(ia), ib, ic, d),
+            kill => self.sys_kill(ia, ib, None),
+            rt_sigqueueinfo => self.sys_kill(ia, ib, Some(c)),
+            tkill => self.sys_tkill(None, ia, ib, None),
+            tgkill => self.sys_tkill(Some(ia), ib, ic, None),
+            rt_tgsigqueueinfo => self.sys_tkill(Some(ia), ib, ic, Some(d)),
             signalfd => self.sys_signalfd(ia, b, 0),
             signalfd4 => self.sys_signalfd(ia, b, id),
 
             // Time.
             clock_gettime => self.write(b, Timespec::from_ns(self.clock_ns(ia)?)),
-            clock_getres => self.clock_ns(ia).and_then(|_| self.write(b, Timespec::from_ns(1))),
-            gettimeofday => self.write(a, Timeval::from_ns(kernel.wall_ns())).and(self.write(b, Timezone::default())),
+            clock_getres => self.clock_ns(ia).and_then(|_| self.write_optional(optional(b), Timespec::from_ns(1))),
+            gettimeofday => {
+                self.write_optional(optional(a), Timeval::from_ns(kernel.wall_ns()))?;
+                self.write_optional(optional(b), Timezone::default())
+            }
             time => {
                 let seconds = kernel.wall_ns() / NS_PER_S;
-                self.write::<u64>(a, seconds).map(|_| seconds)
+                self.write_optional::<u64>(optional(a), seconds).map(|_| seconds)
             }
             nanosleep => self.sys_clock_nanosleep(CLOCK_MONOTONIC, 0, a, b).await,
             clock_nanosleep => self.sys_clock_nanosleep(ia, ib, c, d).await,
             alarm => self.sys_alarm(a as u32),
-            getitimer => self.sys_setitimer(ia, 0, b),
-            setitimer => self.sys_setitimer(ia, b, c),
+            getitimer => self.sys_setitimer(ia, None, Some(b)),
+            setitimer => self.sys_setitimer(ia, Some(b), optional(c)),
             timer_create => self.sys_timer_create(ia, b, c),
-            timer_settime => self.sys_timer_settime(ia, ib, c, d),
-            timer_gettime => self.sys_timer_settime(ia, 0, 0, b),
+            // This call tests for a null pointer itself (`kernel/time/posix-timers.c`).
+            timer_settime if c == 0 => fail(Errno::EINVAL),
+            timer_settime => self.sys_timer_settime(ia, ib, Some(c), optional(d)),
+            timer_gettime => self.sys_timer_settime(ia, 0, None, Some(b)),
             timer_getoverrun => self.sys_timer_getoverrun(ia),
             timer_delete => self.sys_timer_delete(ia),
             timerfd_create => self.sys_timerfd_create(ia, ib),
-            timerfd_settime => self.sys_timerfd_settime(ia, ib, c, d),
-            timerfd_gettime => self.sys_timerfd_settime(ia, 0, 0, b),
+            timerfd_settime => self.sys_timerfd_settime(ia, ib, Some(c), optional(d)),
+            timerfd_gettime => self.sys_timerfd_settime(ia, 0, None, Some(b)),
 
             // The machine and its user.
             uname => self.sys_uname(a),
             sysinfo => self.sys_sysinfo(a),
             getrandom => self.sys_getrandom(a, b),
-            getrlimit => self.sys_prlimit(0, a as u32, 0, b),
-            setrlimit => self.sys_prlimit(0, a as u32, b, 0),
-            prlimit64 => self.sys_prlimit(ia, b as u32, c, d),
+            getrlimit => self.sys_prlimit(0, a as u32, None, Some(b)),
+            setrlimit => self.sys_prlimit(0, a as u32, Some(b), None),
+            prlimit64 => self.sys_prlimit(ia, b as u32, optional(c), optional(d)),
             getrusage => self.sys_getrusage(ia, b),
             times => self.sys_times(a),
             getuid => Ok(self.ids(User).real.into()),
@@ -295,6 +300,9 @@ impl Task {
             ioprio_get => self.sys_ioprio_get(ia, ib),
             ioprio_set => self.sys_ioprio_set(ia, ib, ic),
             sched_getscheduler => self.sys_sched_getscheduler(ia),
+            // A null pointer is an invalid argument here (`sched_setparam(2)`).
+            sched_setscheduler if c == 0 => fail(Errno::EINVAL),
+            sched_getparam | sched_setparam if b == 0 => fail(Errno::EINVAL),
             sched_setscheduler => self.sys_sched_setscheduler(ia, Some(ib), c),
             sched_getparam => self.sys_sched_getscheduler(ia).and_then(|_| self.write::<u32>(b, 0)),
             sched_setparam => self.sys_sched_setscheduler(ia, None, b),

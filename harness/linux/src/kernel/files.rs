@@ -377,6 +377,7 @@ impl Task {
             node.listing
                 .replace(self.kernel.fs.list(&self.context(), &node.location)?);
         }
+        let start = node.position.get();
         let mut records = Vec::new();
         for (name, inode) in node
             .listing
@@ -403,7 +404,8 @@ impl Task {
             record.resize(len, 0);
             records.extend(record);
         }
-        self.write_bytes(address, &records)?;
+        self.write_bytes(address, &records)
+            .inspect_err(|_| node.position.set(start))?;
         node.notify(IN_ACCESS);
         Ok(records.len() as u64)
     }

@@ -6,7 +6,7 @@ use super::descriptors::{Buffers, OpenFile};
 use super::ipv6::AddressUse;
 use super::ports::choose_receiver;
 use super::socket::{Address, Endpoint, Socket, State};
-use super::task::{Task, Wait, without_restart};
+use super::task::{Task, Wait, optional, without_restart};
 use super::time::Deadline;
 use super::{Failure, Kernel, Result, fail, unsupported};
 use crate::dns::{self, NAME_SERVER};
@@ -395,7 +395,9 @@ impl Task {
     ) -> Result {
         let file = self.file(fd)?;
         let received = self.receive(&file, into, flags).await?;
-        self.write_sized(at, len_at, &received.envelope.source_for(file.socket()?))?;
+        if let Some(at) = optional(at) {
+            self.write_sized(at, len_at, &received.envelope.source_for(file.socket()?))?;
+        }
         Ok(received.count)
     }
 
@@ -429,7 +431,9 @@ impl Task {
             .await?;
         let source = received.envelope.source_for(file.socket()?);
         let field = |offset: usize| header + offset as u64;
-        self.write_sized(message.name, field(offset_of!(Msghdr, name_len)), &source)?;
+        if let Some(at) = optional(message.name) {
+            self.write_sized(at, field(offset_of!(Msghdr, name_len)), &source)?;
+        }
         let capacity = match message.control {
             0 => 0,
             _ => message.control_len as usize,

@@ -303,7 +303,10 @@ impl Task {
             .add_file(second, 0, flags)
             .inspect_err(|_| drop(self.sys_close(first as i32)))?;
         self.decode(address, || format!("[{first}, {second}]"));
-        self.write(address, [first, second as u32])
+        let pair = [first, second as u32];
+        // The process cannot close descriptors that it has not learned (`do_pipe2`).
+        self.write(address, pair)
+            .inspect_err(|_| self.close_where(|fd, _| pair.contains(&(fd as u32))))
     }
 
     pub(super) async fn open_fifo(&self, fifo: &Location, flags: i32) -> Result<Rc<OpenFile>> {

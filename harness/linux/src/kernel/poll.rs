@@ -3,7 +3,7 @@
 use super::abi::{EpollEvent, PollFd, TimeValue};
 use super::descriptors::{COUNTER_MAX, Object, OpenFile};
 use super::edges::{Edges, Place};
-use super::task::{Task, Wait, zero_at_deadline};
+use super::task::{Task, Wait, optional, zero_at_deadline};
 use super::time::Deadline;
 use super::{Failure, Result, fail};
 use libc::*;
@@ -234,7 +234,10 @@ impl Task {
             self.ready_count(ready)
         };
         let ready = zero_at_deadline(self.wait(Wait::Io, deadline, attempt).await);
-        self.write(timeout, T::from_ns(deadline.remaining_ns(&self.kernel)))?;
+        self.write_optional(
+            optional(timeout),
+            T::from_ns(deadline.remaining_ns(&self.kernel)),
+        )?;
         let ready = ready?;
         (sets.iter().zip(&results)).try_for_each(|(set, result)| self.write_bytes(*set, result))?;
         Ok(ready)

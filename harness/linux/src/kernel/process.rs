@@ -12,7 +12,7 @@ use super::executor::TaskId;
 use super::memory::Mapping;
 use super::scheduling::Scheduling;
 use super::signal::{Action, SignalInfo};
-use super::task::{Task, Wait};
+use super::task::{Task, Wait, optional};
 use super::time::{Deadline, ProcessTimers};
 use super::{Event, Failure, Kernel, Result, check_flags, fail, unsupported};
 use crate::schedule::Visits;
@@ -495,8 +495,10 @@ impl Task {
             Some(Status::Code(code)) => u32::from(code) << 8,
             None => unreachable!("the child has ended"),
         };
-        self.write::<u32>(status, word)?;
-        self.write_usage(usage, child.cpu_ns.get())?;
+        self.write_optional::<u32>(optional(status), word)?;
+        if let Some(usage) = optional(usage) {
+            self.write_usage(usage, child.cpu_ns.get())?;
+        }
         Ok(child.id as u64)
     }
 
@@ -512,7 +514,7 @@ impl Task {
         let child = self.wait_for_child(selector, options).await?;
         // If no child has ended, Linux clears `si_pid` and `si_signo` (`waitid(2)`).
         let signal = child.and_then(|child| child.child_signal());
-        self.write(info, Siginfo::from(signal.unwrap_or_default()))
+        self.write_optional(optional(info), Siginfo::from(signal.unwrap_or_default()))
     }
 
     /// Returns the process with this id, or the caller for 0.

@@ -3,7 +3,7 @@
 
 use super::abi;
 use super::process::ThreadState;
-use super::task::Task;
+use super::task::{Task, optional};
 use super::{CPUS, Result, fail, unsupported};
 use libc::*;
 use nix::errno::Errno;
@@ -123,7 +123,10 @@ impl Task {
     }
 
     pub(super) fn sys_getcpu(&self, cpu_at: u64, node_at: u64) -> Result {
-        self.write::<u32>(cpu_at, self.scheduling(0)?.excluded_cpus.trailing_ones())?;
-        self.write::<u32>(node_at, 0)
+        self.write_optional::<u32>(
+            optional(cpu_at),
+            self.scheduling(0)?.excluded_cpus.trailing_ones(),
+        )?;
+        self.write_optional::<u32>(optional(node_at), 0)
     }
 }

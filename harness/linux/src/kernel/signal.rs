@@ -4,7 +4,7 @@ use super::abi::{Sigaction, Siginfo, SignalfdSiginfo};
 use super::descriptors::{Buffers, Object};
 use super::event::JobId;
 use super::process::{INIT, Process, Status, ThreadState};
-use super::task::{Task, Wait, without_restart};
+use super::task::{Task, Wait, optional, without_restart};
 use super::time::Deadline;
 use super::{Failure, Kernel, Result, USER, check_flags, fail};
 use gamekeeper_tracee::Handler;
@@ -424,9 +424,9 @@ impl Task {
         self.kernel.wake_for_signals(&self.process);
     }
 
-    /// Replaces the mask until the current call returns, unless `address` is null.
-    pub(super) fn use_temporary_mask(&self, address: u64) -> Result<()> {
-        if address != 0 {
+    /// Replaces the mask until the current call returns, if the call has one.
+    pub(super) fn use_temporary_mask(&self, address: Option<u64>) -> Result<()> {
+        if let Some(address) = address {
             let mask: u64 = self.read(address)?;
             self.thread.saved_mask.set(Some(self.thread.mask.get()));
             self.set_mask(mask);
@@ -470,7 +470,7 @@ impl Task {
             restorer: before.handler.restorer,
             mask: before.mask,
         };
-        self.write(old, before)
+        self.write_optional(optional(old), before)
     }
 
     pub(super) fn sys_rt_sigprocmask(&self, how: i32, new: u64, old: u64) -> Result {
@@ -484,7 +484,7 @@ impl Task {
                 _ => return fail(Errno::EINVAL),
             });
         }
-        self.write::<u64>(old, before)
+        self.write_optional::<u64>(optional(old), before)
     }
 
     pub(super) fn sys_rt_sigreturn(&self) -> Result {
@@ -496,8 +496,8 @@ impl Task {
         Err(Failure::NoReturn)
     }
 
-    /// `rt_sigsuspend`, or `pause` if `mask` is null.
-    pub(super) async fn sys_rt_sigsuspend(&self, mask: u64) -> Result {
+    /// `rt_sigsuspend`, or `pause` without a mask.
+    pub(super) async fn sys_rt_sigsuspend(&self, mask: Option<u64>) -> Result {
         self.use_temporary_mask(mask)?;
         without_restart(
             self.wait(Wait::Sleep, Deadline::Never, || fail(Errno::EAGAIN))
@@ -521,25 +521,25 @@ impl Task {
             self.wait(Wait::Sleep, deadline, || self.take_signal(set))
                 .await,
         )?;
-        self.write(info, Siginfo::from(taken))?;
+        self.write_optional(optional(info), Siginfo::from(taken))?;
         Ok(taken.signal as u64)
     }
 
-    /// Builds the signal that this process sends. `info` is the address of a `siginfo_t`, or null.
-    fn outgoing(&self, signal: i32, code: i32, info: u64) -> Result<SignalInfo> {
+    /// Builds the signal that this process sends. `info` is the address of a `siginfo_t`.
+    fn outgoing(&self, signal: i32, code: i32, info: Option<u64>) -> Result<SignalInfo> {
         if !(0..=SIGNAL_MAX).contains(&signal) {
             return fail(Errno::EINVAL);
         }
-        if info == 0 {
+        let Some(info) = info else {
             return Ok(self.process.signal_info(signal, code, 0));
-        }
+        };
         Ok(SignalInfo {
             signal,
             ..self.read::<Siginfo>(info)?.into()
         })
     }
 
-    pub(super) fn sys_kill(&self, selector: i32, signal: i32, info: u64) -> Result {
+    pub(super) fn sys_kill(&self, selector: i32, signal: i32, info: Option<u64>) -> Result {
         let info = self.outgoing(signal, SI_USER, info)?;
         // An init forwards what it can catch to its child.
         let selector = match self.kernel.main_id() {
@@ -588,7 +588,7 @@ impl Task {
         process: Option<i32>,
         id: i32,
         signal: i32,
-        info: u64,
+        info: Option<u64>,
     ) -> Result {
         if id <= 0 || process.is_some_and(|process| process <= 0) {
             return fail(Errno::EINVAL);

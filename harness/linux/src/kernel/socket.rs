@@ -9,7 +9,7 @@ use super::ipv6::AddressUse;
 use super::pipe::Pipe;
 use super::poll::Readiness;
 use super::ports::choose_receiver;
-use super::task::{Task, Wait, without_restart};
+use super::task::{Task, Wait, optional, without_restart};
 use super::time::Deadline;
 use super::{Failure, Kernel, Result, check_flags, fail, unimplemented};
 use crate::disk::{InodeId, Kind};
@@ -421,9 +421,6 @@ impl Task {
     /// Writes a value to a buffer whose capacity is stored at `len_at`, and then stores the value's
     /// untruncated length at `len_at`.
     pub(super) fn write_sized(&self, at: u64, len_at: u64, value: &[u8]) -> Result {
-        if at == 0 {
-            return Ok(0);
-        }
         let fitting = value.len().min(self.read::<u32>(len_at)? as usize);
         self.write_bytes(at, &value[..fitting])?;
         self.write(len_at, value.len() as u32)
@@ -567,7 +564,9 @@ impl Task {
         let socket = self.wait_on_socket(&file, SO_RCVTIMEO, attempt).await?;
         listener.incoming.notify(&listener.incoming.drains);
         let peer = socket.peer.borrow().as_ref().map(|it| socket.encode(it));
-        self.write_sized(at, len_at, &peer.unwrap_or_default())?;
+        if let Some(at) = optional(at) {
+            self.write_sized(at, len_at, &peer.unwrap_or_default())?;
+        }
         self.add_object(Object::Socket(socket), O_RDWR | flags)
     }
 

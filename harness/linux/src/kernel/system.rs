@@ -2,7 +2,7 @@
 
 use super::abi::{self, Rlimit, Rusage, Sysinfo, TimeValue, Timeval, Tms, Utsname};
 use super::process::{THREADS_MAX, ThreadState};
-use super::task::Task;
+use super::task::{Task, optional};
 use super::{Result, fail, unimplemented, unsupported};
 use gamekeeper_io::time::NS_PER_S;
 use libc::*;
@@ -49,7 +49,13 @@ impl Task {
             .unwrap_or(Rlimit { soft, hard })
     }
 
-    pub(super) fn sys_prlimit(&self, process: i32, resource: u32, new: u64, old: u64) -> Result {
+    pub(super) fn sys_prlimit(
+        &self,
+        process: i32,
+        resource: u32,
+        new: Option<u64>,
+        old: Option<u64>,
+    ) -> Result {
         if process != 0 && process != self.process.id {
             return fail(Errno::EPERM);
         }
@@ -57,7 +63,7 @@ impl Task {
             return fail(Errno::EINVAL);
         }
         let before = self.limit(resource);
-        if new != 0 {
+        if let Some(new) = new {
             let Rlimit { soft, hard } = self.read(new)?;
             match resource {
                 _ if soft > hard => return fail(Errno::EINVAL),
@@ -77,7 +83,7 @@ impl Task {
                     .insert(resource, Rlimit { soft, hard }),
             };
         }
-        self.write(old, before)
+        self.write_optional(old, before)
     }
 
     /// Writes a `struct rusage`.
@@ -96,7 +102,7 @@ impl Task {
             children_user: self.process.children_cpu_ns.get() / NS_PER_TICK,
             ..Default::default()
         };
-        self.write(address, times)?;
+        self.write_optional(optional(address), times)?;
         Ok(self.kernel.monotonic_ns() / NS_PER_TICK)
     }
 

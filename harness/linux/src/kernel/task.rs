@@ -407,12 +407,16 @@ impl Task {
         Ok(abi::decode_array(&bytes).collect())
     }
 
-    /// Writes a value, unless the address is null. Returns 0, the result of most such calls.
+    /// Writes a value. Returns 0, the result of most such calls. A null address gives `EFAULT`, like
+    /// any other that is not mapped.
     pub(super) fn write<T: Pod>(&self, address: u64, value: T) -> Result {
-        if address != 0 {
-            self.write_bytes(address, bytemuck::bytes_of(&value))?;
-        }
+        self.write_bytes(address, bytemuck::bytes_of(&value))?;
         Ok(0)
+    }
+
+    /// Like [`Self::write`], for a result that the caller need not ask for.
+    pub(super) fn write_optional<T: Pod>(&self, address: Option<u64>, value: T) -> Result {
+        address.map_or(Ok(0), |address| self.write(address, value))
     }
 
     /// Reads a string of at most `len_max` bytes that ends with a zero byte.
@@ -435,6 +439,11 @@ impl Task {
     pub(super) fn read_path(&self, address: u64) -> Result<Vec<u8>> {
         self.read_string(address, PATH_BYTES_MAX)
     }
+}
+
+/// Decodes a pointer that Linux allows to be null.
+pub(super) fn optional(address: u64) -> Option<u64> {
+    (address != 0).then_some(address)
 }
 
 /// True if a call with this result has only looked at the time or found nothing to do.

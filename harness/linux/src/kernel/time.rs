@@ -4,7 +4,7 @@ use super::abi::{Itimer, Sigevent, TimeValue, Timespec, Timeval};
 use super::descriptors::{Counter, Object};
 use super::executor::TaskId;
 use super::signal::SignalInfo;
-use super::task::{Task, Wait, zero_at_deadline};
+use super::task::{Task, Wait, optional, zero_at_deadline};
 use super::{CPUS, Failure, Kernel, Result, check_flags, fail, unsupported};
 use gamekeeper_io::Mono;
 use gamekeeper_io::time::{NS_PER_MS, NS_PER_S};
@@ -332,8 +332,8 @@ impl Task {
             .wait(Wait::Sleep, deadline, || fail(Errno::EAGAIN))
             .await;
         if result == Err(Failure::Interrupted) && !is_absolute {
-            self.write(
-                remaining,
+            self.write_optional(
+                optional(remaining),
                 Timespec::from_ns(deadline.remaining_ns(&self.kernel)),
             )?;
         }
@@ -341,10 +341,16 @@ impl Task {
     }
 
     /// Sets a timer from the `itimerspec` or `itimerval` at `new`, and writes its previous setting
-    /// to `old`. Either address may be null.
-    fn exchange<T: TimeValue>(&self, alarm: &Rc<Alarm>, flags: i32, new: u64, old: u64) -> Result {
+    /// to `old`.
+    fn exchange<T: TimeValue>(
+        &self,
+        alarm: &Rc<Alarm>,
+        flags: i32,
+        new: Option<u64>,
+        old: Option<u64>,
+    ) -> Result {
         let before = alarm.get::<T>(&self.kernel);
-        if new != 0 {
+        if let Some(new) = new {
             let Itimer::<T> { interval, value } = self.read(new)?;
             let next = match value.to_ns()? {
                 0 => Deadline::Never,
@@ -356,7 +362,7 @@ impl Task {
             };
             alarm.set(&self.kernel, next, interval.to_ns()?);
         }
-        self.write(old, before)
+        self.write_optional(old, before)
     }
 
     /// Creates a timer that sends a signal to this process, or to one of its threads.
@@ -394,10 +400,16 @@ impl Task {
             .clone())
     }
 
-    pub(super) fn sys_setitimer(&self, which: i32, new: u64, old: u64) -> Result {
+    pub(super) fn sys_setitimer(&self, which: i32, new: Option<u64>, old: Option<u64>) -> Result {
+        // A null setting disarms the timer (`setitimer(2)`).
+        let disarms = new == Some(0);
+        let new = new.and_then(optional);
         if which == ITIMER_REAL {
             let alarm = self.real_timer()?;
             let result = self.exchange::<Timeval>(&alarm, 0, new, old);
+            if disarms {
+                alarm.set(&self.kernel, Deadline::Never, 0);
+            }
             // Disarming this timer also clears its interval (`do_setitimer`).
             if alarm.next.get() == Deadline::Never {
                 alarm.interval_ns.set(0);
@@ -407,10 +419,12 @@ impl Task {
         if !matches!(which, ITIMER_VIRTUAL | ITIMER_PROF) {
             return fail(Errno::EINVAL);
         }
-        if new != 0 && self.read::<Itimer<Timeval>>(new)?.value.to_ns() != Ok(0) {
+        if let Some(new) = new
+            && self.read::<Itimer<Timeval>>(new)?.value.to_ns() != Ok(0)
+        {
             return unsupported("ITIMER_VIRTUAL and ITIMER_PROF are not simulated");
         }
-        self.write(old, Itimer::<Timeval>::default())
+        self.write_optional(old, Itimer::<Timeval>::default())
     }
 
     pub(super) fn sys_alarm(&self, seconds: u32) -> Result {
@@ -451,11 +465,18 @@ impl Task {
         let thread = (event.notification == SIGEV_THREAD_ID).then_some(event.thread);
         let info = SignalInfo::new(signal, SI_TIMER, id, event.value);
         let alarm = self.signalling_alarm(clock, info, thread)?;
+        self.write(id_address, id as u32)?;
         self.process.timers.borrow_mut().created.insert(id, alarm);
-        self.write(id_address, id as u32)
+        Ok(0)
     }
 
-    pub(super) fn sys_timer_settime(&self, id: i32, flags: i32, new: u64, old: u64) -> Result {
+    pub(super) fn sys_timer_settime(
+        &self,
+        id: i32,
+        flags: i32,
+        new: Option<u64>,
+        old: Option<u64>,
+    ) -> Result {
         let alarm = self.process.timers.borrow().created.get(&id).cloned();
         self.exchange::<Timespec>(&alarm.ok_or(Errno::EINVAL)?, flags, new, old)
     }
@@ -480,7 +501,13 @@ impl Task {
         self.add_object(Object::Timer(counter, alarm), O_RDWR | flags)
     }
 
-    pub(super) fn sys_timerfd_settime(&self, fd: i32, flags: i32, new: u64, old: u64) -> Result {
+    pub(super) fn sys_timerfd_settime(
+        &self,
+        fd: i32,
+        flags: i32,
+        new: Option<u64>,
+        old: Option<u64>,
+    ) -> Result {
         let Object::Timer(counter, alarm) = &self.file(fd)?.object else {
             return fail(Errno::EINVAL);
         };
@@ -488,8 +515,9 @@ impl Task {
         if flags & TFD_TIMER_CANCEL_ON_SET != 0 {
             return unsupported("TFD_TIMER_CANCEL_ON_SET is not simulated");
         }
-        if new != 0 {
-            // Setting a timer discards its unread expirations (`timerfd_setup`).
+        if let Some(new) = new {
+            self.read::<Itimer<Timespec>>(new)?;
+            // A readable setting discards the unread expirations (`timerfd_setup`).
             counter.value.set(0);
         }
         self.exchange::<Timespec>(alarm, flags, new, old)
