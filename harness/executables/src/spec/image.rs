@@ -224,7 +224,7 @@ impl Image {
         let is_new = !media.disk.roots.borrow().iter().any(is_root);
         if is_new {
             let root = media
-                .image_root(now, &container.image.rootfs)
+                .image_root(&container.image.rootfs)
                 .map_err(|errno| format!("cannot mount the image: {errno}"))?;
             media.disk.roots.borrow_mut().insert(0, ("/".into(), root));
         }
@@ -266,7 +266,7 @@ impl Image {
     fn mount_for_test(&self, media: Media, now: Time) -> Result<FileSystem> {
         let directory = Path::new(&self.node.data[0]);
         let view = media
-            .import_real(now, Volume::Memory, directory)
+            .import_real(Volume::Memory, directory)
             .ok()
             .filter(|it| it.is_directory());
         let view = view.ok_or_else(|| format!("{} is not a directory", directory.display()))?;
@@ -497,7 +497,7 @@ fn install_system_text(fs: Installer<'_>, path: &str, text: &[u8]) -> Result<()>
 }
 
 fn install_real(fs: Installer<'_>, real: &Path, at: &Path) -> Result<()> {
-    let inode = fs.media().import_real(fs.now, Volume::Host, real);
+    let inode = fs.media().import_real(Volume::Host, real);
     fs.media().inputs.borrow().check_available()?;
     let inode = inode.map_err(|errno| format!("cannot read {}: {errno}", real.display()))?;
     fs.install(at, |_| inode)?;

@@ -124,7 +124,7 @@ impl Kernel {
             directory,
         } = launch;
         let now = self.now();
-        let directory = self.fs.find(now, directory.as_bytes())?;
+        let directory = self.fs.find(directory.as_bytes())?;
         directory.inode.directory()?;
         let search = Search {
             fs: &self.fs,

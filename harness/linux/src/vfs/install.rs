@@ -30,7 +30,7 @@ impl Installer<'_> {
 
     /// Returns the file at a path, following symbolic links.
     pub fn find(&self, path: &Path) -> Option<Location> {
-        self.fs.find(self.now, path.as_os_str().as_bytes()).ok()
+        self.fs.find(path.as_os_str().as_bytes()).ok()
     }
 
     /// Returns the contents of a regular file.
@@ -40,11 +40,7 @@ impl Installer<'_> {
 
     /// Returns the names in a directory, including `.` and `..`.
     pub fn list(&self, path: &Path) -> Option<Vec<Name>> {
-        let context = Context {
-            now: self.now,
-            ..Context::default()
-        };
-        let entries = self.fs.list(&context, &self.find(path)?).ok()?;
+        let entries = self.fs.list(&Context::default(), &self.find(path)?).ok()?;
         Some(entries.into_iter().map(|(name, _)| name).collect())
     }
 
@@ -55,7 +51,7 @@ impl Installer<'_> {
 
     /// Creates an inode without a name.
     pub fn inode(&self, volume: Volume, kind: Kind, mode: u32) -> Rc<Inode> {
-        self.fs.media.inode(self.now, volume, kind, mode)
+        self.fs.media.inode(self.now.wall_ns, volume, kind, mode)
     }
 
     /// Gives a new regular file its data.
@@ -86,7 +82,7 @@ impl Installer<'_> {
             .ok_or_else(|| failure(Errno::EINVAL))?;
         let parent = self.find_or_create(above, Kind::directory)?;
         let FileSystem { media, mounts, .. } = self.fs;
-        media.prepare(self.now, &parent.inode).map_err(failure)?;
+        media.prepare(&parent.inode).map_err(failure)?;
         let inode = make(parent.inode.volume());
         let place = Place {
             directory: &parent.inode,
@@ -104,7 +100,7 @@ impl Installer<'_> {
             return Ok(found);
         }
         self.create(path, kind(), 0o755)?;
-        let created = self.fs.find(self.now, path.as_os_str().as_bytes());
+        let created = self.fs.find(path.as_os_str().as_bytes());
         created.map_err(|errno| InstallError::Create(path.into(), errno))
     }
 

@@ -1,7 +1,7 @@
 //! Implements [`Lower`] for real files and for images, and turns lower files into inodes.
 
 use super::{Media, Result};
-use crate::disk::{Attributes, Inode, Kind, Lower, LowerKey, Name, Owner, Time, Volume};
+use crate::disk::{Attributes, Inode, Kind, Lower, LowerKey, Name, Owner, Volume};
 use crate::inputs::Inputs;
 use crate::source::{FileId, FileKind, Latin1, Metadata, ROOT, Rootfs};
 use gamekeeper_io::time::NS_PER_S;
@@ -207,8 +207,8 @@ impl Media {
 
     /// Creates an inode for a real file or directory, which is copy-on-write on a writable volume.
     /// Fails with `ENOENT` also for a device, a socket and a named pipe.
-    pub fn import_real(&self, now: Time, volume: Volume, path: &Path) -> Result<Rc<Inode>> {
-        self.import(now, volume, self.find_real(path, self.view())?)
+    pub fn import_real(&self, volume: Volume, path: &Path) -> Result<Rc<Inode>> {
+        self.import(volume, self.find_real(path, self.view())?)
     }
 
     /// Creates an inode for the real root directory.
@@ -218,8 +218,8 @@ impl Media {
     }
 
     /// Creates the root directory of a new disk from an image.
-    pub fn image_root(&self, now: Time, image: &Arc<Rootfs>) -> Result<Rc<Inode>> {
-        let root = self.import(now, Volume::Disk, image_file(image, ROOT))?;
+    pub fn image_root(&self, image: &Arc<Rootfs>) -> Result<Rc<Inode>> {
+        let root = self.import(Volume::Disk, image_file(image, ROOT))?;
         root.directory()?;
         // Hard links are joined now, because a process could later move or remove one of the names.
         for paths in image.files.hard_links() {
@@ -227,9 +227,8 @@ impl Media {
             for path in paths {
                 let mut names = path.split(|byte| *byte == b'/');
                 let last = names.next_back().unwrap_or_default();
-                let child = |parent: Rc<Inode>, name| {
-                    self.look_up(now, &parent, name)?.ok_or(Errno::ENOENT)
-                };
+                let child =
+                    |parent: Rc<Inode>, name| self.look_up(&parent, name)?.ok_or(Errno::ENOENT);
                 let parent = names.skip(1).try_fold(root.clone(), child)?;
                 let inode = first.get_or_insert(child(parent.clone(), last)?);
                 parent.set_initial_entry(last, inode.clone());
@@ -238,27 +237,18 @@ impl Media {
         Ok(root)
     }
 
-    pub(super) fn import(
-        &self,
-        now: Time,
-        volume: Volume,
-        lower: Rc<dyn Lower>,
-    ) -> Result<Rc<Inode>> {
+    pub(super) fn import(&self, volume: Volume, lower: Rc<dyn Lower>) -> Result<Rc<Inode>> {
         let attributes = lower.describe().ok_or(Errno::ENOENT)?;
-        let inode = self.inode(now, volume, attributes.kind, attributes.mode);
+        // The inode's times must not show when it was first looked up.
+        let wall_ns = attributes.modified_s.saturating_mul(NS_PER_S);
+        let inode = self.inode(wall_ns, volume, attributes.kind, attributes.mode);
         inode.owner.set(attributes.owner);
-        inode.touch(attributes.modified_s.saturating_mul(NS_PER_S));
         Ok(inode)
     }
 
     /// Returns an entry of a directory, from whichever layer has it.
-    pub(super) fn look_up(
-        &self,
-        now: Time,
-        parent: &Rc<Inode>,
-        name: &[u8],
-    ) -> Result<Option<Rc<Inode>>> {
-        self.prepare(now, parent)?;
+    pub(super) fn look_up(&self, parent: &Rc<Inode>, name: &[u8]) -> Result<Option<Rc<Inode>>> {
+        self.prepare(parent)?;
         let known = parent.entry(name);
         if known.is_some() && !parent.directory()?.borrow_mut().only_listed.remove(name) {
             return Ok(known);
@@ -267,11 +257,11 @@ impl Media {
             return Ok(known);
         };
         lower.record_use();
-        Ok(known.or_else(|| self.import_entry(now, parent, name, lower)))
+        Ok(known.or_else(|| self.import_entry(parent, name, lower)))
     }
 
     /// Gives a directory its entries, if they come together. This precedes any other use of them.
-    pub(super) fn prepare(&self, now: Time, parent: &Rc<Inode>) -> Result<()> {
+    pub(super) fn prepare(&self, parent: &Rc<Inode>) -> Result<()> {
         let lower = parent
             .directory()?
             .borrow_mut()
@@ -280,15 +270,15 @@ impl Media {
         if let Some(lower) = lower {
             for name in lower.names()? {
                 let child = lower.child(&name).ok_or(Errno::ENOENT)?;
-                parent.set_initial_entry(&name, self.import(now, parent.volume(), child)?);
+                parent.set_initial_entry(&name, self.import(parent.volume(), child)?);
             }
         }
         Ok(())
     }
 
     /// Gives every entry of a directory an inode.
-    pub(super) fn import_all(&self, now: Time, parent: &Rc<Inode>) -> Result<()> {
-        self.prepare(now, parent)?;
+    pub(super) fn import_all(&self, parent: &Rc<Inode>) -> Result<()> {
+        self.prepare(parent)?;
         let Some(lower) = parent.lower() else {
             return Ok(());
         };
@@ -296,7 +286,7 @@ impl Media {
             if parent.entry(&name).is_none()
                 && let Some(child) = lower.child(&name)
             {
-                self.import_entry(now, parent, &name, child);
+                self.import_entry(parent, &name, child);
                 parent.directory()?.borrow_mut().only_listed.insert(name);
             }
         }
@@ -305,7 +295,6 @@ impl Media {
 
     fn import_entry(
         &self,
-        now: Time,
         parent: &Rc<Inode>,
         name: &[u8],
         lower: Rc<dyn Lower>,
@@ -314,7 +303,7 @@ impl Media {
         if directory.borrow().imported.contains(name) {
             return None;
         }
-        let inode = self.import(now, parent.volume(), lower).ok()?;
+        let inode = self.import(parent.volume(), lower).ok()?;
         directory.borrow_mut().imported.insert(name.to_vec());
         parent.set_initial_entry(name, inode.clone());
         Some(inode)

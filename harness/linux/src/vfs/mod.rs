@@ -57,15 +57,15 @@ pub struct Media {
 }
 
 impl Media {
-    /// Creates an inode without a name.
-    pub fn inode(&self, now: Time, volume: Volume, kind: Kind, mode: u32) -> Rc<Inode> {
+    /// Creates an inode without a name, at a Unix time.
+    fn inode(&self, wall_ns: u64, volume: Volume, kind: Kind, mode: u32) -> Rc<Inode> {
         let counter = match volume {
             Volume::Disk => &self.disk.inodes,
             Volume::Shared(index) => &self.volumes[usize::from(index)].last_inode,
             _ => &self.disk.other_inodes,
         };
         counter.update(|count| count + 1);
-        Inode::new((volume, counter.get()), kind, mode, now.wall_ns)
+        Inode::new((volume, counter.get()), kind, mode, wall_ns)
     }
 
     fn storage(&self, volume: Volume) -> Storage {
@@ -121,17 +121,15 @@ impl FileSystem {
 
     /// Creates a file in memory that is in no directory. `/proc` shows it under `name`.
     pub fn create_unnamed(&self, now: Time, name: &[u8]) -> Location {
-        let inode = self.media.inode(now, Volume::Memory, Kind::file(), 0o777);
+        let inode = self
+            .media
+            .inode(now.wall_ns, Volume::Memory, Kind::file(), 0o777);
         self.unnamed.child(name, inode)
     }
 
     /// Finds a file for the simulator itself, following symbolic links.
-    pub fn find(&self, now: Time, path: &[u8]) -> Result<Location> {
-        let context = Context {
-            now,
-            ..Context::default()
-        };
-        self.resolve(&context, &self.root, path, Last::Follow)?
+    pub fn find(&self, path: &[u8]) -> Result<Location> {
+        self.resolve(&Context::default(), &self.root, path, Last::Follow)?
             .into_existing()
     }
 }

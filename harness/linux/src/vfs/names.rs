@@ -87,7 +87,7 @@ impl FileSystem {
         let parent = &entry.parent;
         let inode = self
             .media
-            .inode(context.now, parent.inode.volume(), kind, mode);
+            .inode(context.now.wall_ns, parent.inode.volume(), kind, mode);
         entry.check_vacant(inode.is_directory())?;
         entry.check_creatable(context)?;
         context.assign_owner(&inode, &parent.inode);
@@ -122,7 +122,7 @@ impl FileSystem {
             Errno::ENOTDIR,
         )?;
         entry.check_deletable(context, &file.inode, is_directory)?;
-        self.check_unused(context, file)?;
+        self.check_unused(file)?;
         let describe = || format!("the removal of {}", entry.describe());
         entry
             .parent
@@ -166,7 +166,7 @@ impl FileSystem {
         }
         reject_if(self.mounts.is_busy(file), Errno::EBUSY)?;
         if let Some(replaced) = replaced {
-            self.check_unused(context, replaced)?;
+            self.check_unused(replaced)?;
         }
         let describe = || format!("the rename of {} to {}", from.describe(), to.describe());
         from.parent
@@ -176,12 +176,12 @@ impl FileSystem {
     }
 
     /// Checks that a file is neither a mount point nor a directory with entries.
-    fn check_unused(&self, context: &Context, file: &Location) -> Result<()> {
+    fn check_unused(&self, file: &Location) -> Result<()> {
         reject_if(self.mounts.is_busy(file), Errno::EBUSY)?;
         let Ok(directory) = file.inode.directory() else {
             return Ok(());
         };
-        self.media.import_all(context.now, &file.inode)?;
+        self.media.import_all(&file.inode)?;
         reject_if(!directory.borrow().entries.is_empty(), Errno::ENOTEMPTY)
     }
 }

@@ -81,7 +81,7 @@ impl Installer<'_> {
                 directory: &inode,
                 name: name.as_bytes(),
             };
-            let existing = self.fs.media.look_up(self.now, &inode, place.name)?;
+            let existing = self.fs.media.look_up(&inode, place.name)?;
             inode = existing.unwrap_or_else(|| {
                 let created = self.inode(volume, Kind::directory(), 0o755);
                 created.owner.set(inode.owner.get());
@@ -108,9 +108,9 @@ impl Installer<'_> {
                 root
             }
             Origin::Host { path, owner } => {
-                media.import(self.now, volume, media.find_real(path, View::Bind(*owner))?)?
+                media.import(volume, media.find_real(path, View::Bind(*owner))?)?
             }
-            Origin::Image(image, id) => media.import(self.now, volume, image_file(image, *id))?,
+            Origin::Image(image, id) => media.import(volume, image_file(image, *id))?,
             Origin::Text { text, mode, owner } => {
                 let root = self.inode(volume, Kind::file(), *mode);
                 root.owner.set(*owner);

@@ -137,10 +137,7 @@ impl Walk<'_> {
         if self.is_peek {
             return Ok(parent.inode.entry(name));
         }
-        let stored = self
-            .fs
-            .media
-            .look_up(self.context.now, &parent.inode, name)?;
+        let stored = self.fs.media.look_up(&parent.inode, name)?;
         let (None, Some(generator)) = (&stored, self.context.generator_of(parent)) else {
             return Ok(stored);
         };
@@ -207,7 +204,7 @@ impl FileSystem {
     /// in Linux, a mount point has the inode that the mount hides.
     pub fn list(&self, context: &Context, directory: &Location) -> Result<Vec<(Name, Rc<Inode>)>> {
         let inode = &directory.inode;
-        self.media.import_all(context.now, inode)?;
+        self.media.import_all(inode)?;
         let mut entries = vec![
             (b".".to_vec(), inode.clone()),
             (b"..".to_vec(), directory.parent().inode),
