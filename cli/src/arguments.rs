@@ -1,3 +1,5 @@
+//! The command line of `zkcli`.
+
 use clap::{Args, Parser, Subcommand, ValueEnum};
 use gamekeeper_checker::history::{Header, Start, SyncGuarantee, World};
 use gamekeeper_workload::WorkloadKind;

@@ -1,3 +1,5 @@
+//! Ends a long-running command after a time or at a signal.
+
 use std::time::Duration;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 

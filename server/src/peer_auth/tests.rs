@@ -1,3 +1,5 @@
+//! Tests of the authentication between servers.
+
 use super::*;
 use crate::hello::{HelloError, Versions};
 use crate::records::RecordReader;

@@ -1,3 +1,5 @@
+//! Helpers for the tests that run processes under ptrace.
+
 use gamekeeper_executables::Executables;
 use std::path::Path;
 

@@ -1,3 +1,5 @@
+//! Tests of the `history` module.
+
 use super::super::{Until, read_apache};
 use super::*;
 use gamekeeper_core::base::SessionId;
