@@ -115,3 +115,12 @@ CASE(memory_without_a_file) {
     SHOW(*private_zero);
     DATA(get(fd, 2));
 }
+
+CASE(ranges_at_the_end_of_the_address_space) {
+    unsigned char resident;
+    SHOW(mincore((void *)-1, -1, &resident));
+    SHOW(mincore((void *)-4096, -1, &resident));
+    char *pages = (char *)MUST(mmap(0, 8192, PROT_READ, MAP_SHARED | MAP_ANONYMOUS, -1, -4096));
+    SHOW(munmap(pages, 4096));
+    SHOW(msync(pages + 4096, 4096, MS_SYNC));
+}

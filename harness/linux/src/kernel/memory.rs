@@ -111,6 +111,12 @@ impl Task {
     ) -> Result {
         let protection = protection as i32;
         let flags = flags as i32;
+        // Anonymous memory ignores the offset (`do_mmap`), which can therefore have any size.
+        let offset = if flags & MAP_ANONYMOUS == 0 {
+            offset
+        } else {
+            0
+        };
         let is_shared = flags & MAP_TYPE != MAP_PRIVATE;
         // Linux gives anonymous shared memory this name (`shmem_zero_setup`).
         let create_memory = || {
@@ -259,6 +265,9 @@ impl Task {
 
     /// Reports every mapped page as resident.
     pub(super) fn sys_mincore(&self, address: u64, len: u64, vector: u64) -> Result {
+        if !address.is_multiple_of(PAGE_BYTES) {
+            return fail(Errno::EINVAL);
+        }
         self.check_mapped(address, len)?;
         self.write_bytes(vector, &vec![1; len.div_ceil(PAGE_BYTES) as usize])?;
         Ok(0)
