@@ -221,7 +221,7 @@ fn modules_of_a_layer_form_no_cycle() {
 fn disk_and_vfs_do_not_import_the_kernel() {
     Crate::read("linux")
         .imports_in(&[])
-        .assert_layers(&["disk", "vfs", "kernel"]);
+        .assert_layers(&["disk", "source", "vfs", "kernel"]);
 }
 
 #[test]

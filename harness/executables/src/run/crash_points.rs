@@ -1,9 +1,8 @@
 //! Decides when a machine has reached the crash point that the nemesis has armed.
 
 use gamekeeper_linux::disk::{Inode, InodeId};
-use gamekeeper_linux::hooks::{Access, Decision, FaultPoint, FaultPolicy};
-use gamekeeper_linux::kernel::{DiskOperation, Event};
-use gamekeeper_linux::machine::Machine;
+use gamekeeper_linux::kernel::hooks::{Access, Decision, FaultPoint, FaultPolicy};
+use gamekeeper_linux::kernel::{DiskOperation, Event, Machine};
 use gamekeeper_reports::rundir::TraceKind;
 use gamekeeper_runner::plan::CrashPoint;
 use gamekeeper_world::HostId;

@@ -4,7 +4,7 @@ use crate::run::observers::{MessagePrinter, StallLog, SyscallFilter};
 use crate::run::recorder::Recorder;
 use crate::run::sites::Occurrence;
 use crate::spec::command::Command;
-use gamekeeper_linux::hooks::{Observer, ProcessControl};
+use gamekeeper_linux::kernel::hooks::{Observer, ProcessControl};
 use gamekeeper_runner::plan::StallPlace;
 use gamekeeper_tracee::CountingLoop;
 use std::rc::Rc;

@@ -1,7 +1,7 @@
 //! The observers that print the system calls and the messages of a replay, or list its stalls.
 
-use gamekeeper_linux::hooks::{Direction, Message, Observer};
-use gamekeeper_linux::machine::Machine;
+use gamekeeper_linux::kernel::Machine;
+use gamekeeper_linux::kernel::hooks::{Direction, Message, Observer};
 use gamekeeper_reports::cli::print;
 use gamekeeper_reports::timeline::seconds;
 use gamekeeper_world::StallPlace;

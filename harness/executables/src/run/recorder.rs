@@ -4,8 +4,8 @@
 use crate::run::directory;
 use crate::spec::machine::MachineSpec;
 use gamekeeper_linux::disk::LoggedCall;
-use gamekeeper_linux::hooks::Observer;
-use gamekeeper_linux::machine::Machine;
+use gamekeeper_linux::kernel::Machine;
+use gamekeeper_linux::kernel::hooks::Observer;
 use gamekeeper_world::lock;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;

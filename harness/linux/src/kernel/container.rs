@@ -24,7 +24,7 @@ pub struct Container {
 
 impl Kernel {
     /// Makes the machine a container. Call this once, before the first command starts.
-    pub(crate) fn set_container(&self, container: Container) {
+    pub(super) fn set_container(&self, container: Container) {
         assert!(
             self.processes.borrow().is_empty(),
             "no process has an id yet"

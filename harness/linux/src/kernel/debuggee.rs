@@ -1,9 +1,9 @@
 //! A debugger's view of a process. Nothing here changes the run.
 
 use super::Kernel;
+use super::machine::Machine;
 use super::process::{Process, ProcessName, Status};
 use super::task::Task;
-use crate::machine::Machine;
 use gamekeeper_tracee::{self as tracee, Region, RegisterFile, Thread};
 use std::fmt;
 use std::ops::Range;

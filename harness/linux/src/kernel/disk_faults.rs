@@ -2,8 +2,8 @@
 //! sets it, and system calls get their errors from it.
 
 use super::ReadError;
+use super::machine::Machine;
 use crate::disk::SECTOR_BYTES;
-use crate::machine::Machine;
 use crate::vfs::Location;
 use gamekeeper_reports::rundir::TraceKind;
 use gamekeeper_world::random::RandomStream;

@@ -2,11 +2,11 @@
 
 use super::descriptors::{Buffers, OpenFile};
 use super::files::{NodeFile, allocated_len, check_size};
+use super::hooks::{Access, Decision, FaultPoint};
+use super::machine::Machine;
 use super::task::Task;
 use super::{ProcessName, Result};
 use crate::disk::{Inode, PAGE_BYTES};
-use crate::hooks::{Access, Decision, FaultPoint};
-use crate::machine::Machine;
 use crate::vfs::{Entry, Location};
 use gamekeeper_reports::rundir::TraceKind;
 use gamekeeper_tracee as tracee;

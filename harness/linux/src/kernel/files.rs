@@ -2,13 +2,13 @@
 
 use super::abi::{self, Dirent, Stat, Statfs, TimeValue, Timespec};
 use super::descriptors::{Buffers, Object, OpenFile};
+use super::hooks::Access;
 use super::inotify::OpenLink;
 use super::procfs::FileSystemType;
 use super::task::{Task, Wait};
 use super::time::Deadline;
 use super::{Event, JobId, Kernel, Result, fail};
 use crate::disk::{Device, Inode, InodeId, Kind, Lower, Name, SyncScope, Volume, WHOLE_FILE};
-use crate::hooks::Access;
 use crate::vfs::Location;
 use gamekeeper_runtime::Runtime;
 use libc::*;

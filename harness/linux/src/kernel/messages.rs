@@ -3,6 +3,7 @@
 use super::abi::{Mmsghdr, Msghdr};
 use super::control::{Overrides, Packet};
 use super::descriptors::{Buffers, OpenFile};
+use super::hooks::Direction;
 use super::ipv6::AddressUse;
 use super::ports::choose_receiver;
 use super::socket::{Address, Endpoint, Socket, State};
@@ -10,7 +11,6 @@ use super::task::{Task, Wait, optional, without_restart};
 use super::time::Deadline;
 use super::{Failure, Kernel, Result, fail, unsupported};
 use crate::dns::{self, NAME_SERVER};
-use crate::hooks::Direction;
 use libc::*;
 use nix::errno::Errno;
 use std::mem::offset_of;

@@ -5,7 +5,8 @@
 //! thread runs at a time, and the seed decides the order. Process ids, descriptors, signals, files
 //! and sockets exist only here; the real kernel manages nothing but memory and registers.
 //!
-//! `dispatch` lists every system call. The other modules implement one family of calls each.
+//! `dispatch` lists every system call. Most other modules implement one family of calls each.
+//! `machine` and `shared` hold the state that outlives a kernel, and [`hooks`] connects it to tools.
 
 mod abi;
 mod container;
@@ -25,10 +26,12 @@ mod executor;
 mod fault_points;
 mod files;
 mod futex;
+pub mod hooks;
 mod inotify;
 mod interleaving;
 mod ipv6;
 mod locks;
+mod machine;
 mod memory;
 mod messages;
 mod netlink;
@@ -65,17 +68,15 @@ pub use disk_faults::{DiskError, DiskFaults};
 pub use event::{Event, JobId};
 pub use exec::{Launch, StartError};
 pub use fault_points::DiskOperation;
+pub use machine::{BootError, BootImage, Machine};
 pub use process::{ProcessName, Status};
 pub use read_error::ReadError;
-pub(crate) use segments::Segments;
 pub use shared::{Options, Shared};
 pub use system::{CPUS, MEMORY_BYTES, USER};
-pub(crate) use time_wait::TimeWait;
 pub use unimplemented::{Rejection, Unimplemented};
 pub use waiting::ThreadStack;
 
 use crate::disk::{InodeId, Time};
-use crate::machine::Machine;
 use crate::vfs::{FileSystem, Installer};
 use executor::{Executor, WaitQueue};
 use gamekeeper_io::time::NS_PER_MS;
@@ -162,7 +163,7 @@ pub struct Kernel {
 
 impl Kernel {
     /// Creates a kernel without processes. It wakes `conductor` whenever it has work to do.
-    pub(crate) fn new(
+    fn new(
         machine: Rc<Machine>,
         fs: Rc<FileSystem>,
         runtime: SimRuntime,
@@ -245,7 +246,7 @@ impl Kernel {
     }
 
     /// Kills all processes immediately.
-    pub(crate) fn shut_down(&self) {
+    fn shut_down(&self) {
         for process in self.processes.borrow().values() {
             self.announce_end(process, Fate::Stopped);
         }

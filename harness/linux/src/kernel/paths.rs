@@ -3,12 +3,12 @@
 use super::abi::{TimeValue, Timespec};
 use super::credentials::{Credentials, optional_id};
 use super::descriptors::{Object, OpenFile, Output};
+use super::hooks::Access;
 use super::pipe::PipeEnd;
 use super::process::Process;
 use super::task::Task;
 use super::{Event, Result, USER, check_flags, fail, unsupported};
 use crate::disk::{Device, Inode, Kind, Storage};
-use crate::hooks::Access;
 use crate::vfs::{Caller, Context, Entry, Last, Location};
 use libc::*;
 use nix::errno::Errno;

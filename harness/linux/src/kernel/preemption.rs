@@ -1,9 +1,9 @@
 //! Applies the faults `stall` and `slow-cpu` to a thread.
 
 use super::fail;
+use super::hooks::FaultPoint;
 use super::task::{Task, Wait};
 use super::time::Deadline;
-use crate::hooks::FaultPoint;
 use crate::stalls::Point;
 use gamekeeper_reports::rundir::{TraceKind, seconds};
 use gamekeeper_tracee::{self as tracee, Location, Stop};

@@ -1,11 +1,11 @@
 //! The state that all machines of a run have in common.
 
+use super::hooks::Hooks;
 use super::inotify::Watchers;
+use super::machine::Machine;
 use super::{Event, Unimplemented};
 use crate::disk::{DiskModel, Inode, InodeId};
-use crate::hooks::Hooks;
 use crate::inputs::Inputs;
-use crate::machine::Machine;
 use crate::vfs::SharedVolume;
 use gamekeeper_io::simulated::mix;
 use gamekeeper_tracee::Tracer;
@@ -27,11 +27,11 @@ pub struct Shared {
     pub options: Options,
     /// The real files and directories that were read.
     pub inputs: Rc<RefCell<Inputs>>,
-    pub(crate) hooks: Hooks,
-    pub(crate) volumes: Rc<[SharedVolume]>,
+    pub(super) hooks: Hooks,
+    pub(super) volumes: Rc<[SharedVolume]>,
     /// The inotify instances of all machines, because a change to a volume notifies them all.
-    pub(crate) watchers: Rc<Watchers>,
-    pub(crate) unimplemented: RefCell<Unimplemented>,
+    pub(super) watchers: Rc<Watchers>,
+    pub(super) unimplemented: RefCell<Unimplemented>,
     machines: RefCell<BTreeMap<Ipv4Addr, Weak<Machine>>>,
     events: RefCell<Vec<(HostId, Event)>>,
     digest: Cell<u64>,
@@ -128,7 +128,7 @@ impl Shared {
         self.unimplemented.take()
     }
 
-    pub(crate) fn add_machine(&self, machine: &Rc<Machine>) {
+    pub(super) fn add_machine(&self, machine: &Rc<Machine>) {
         let previous = self
             .machines
             .borrow_mut()
@@ -136,24 +136,24 @@ impl Shared {
         assert!(previous.is_none(), "two machines have the same address");
     }
 
-    pub(crate) fn machine(&self, ip: Ipv4Addr) -> Option<Rc<Machine>> {
+    pub(super) fn machine(&self, ip: Ipv4Addr) -> Option<Rc<Machine>> {
         self.machines.borrow().get(&ip)?.upgrade()
     }
 
-    pub(crate) fn report(&self, host: HostId, event: Event) {
+    pub(super) fn report(&self, host: HostId, event: Event) {
         self.events.borrow_mut().push((host, event));
     }
 
-    pub(crate) fn add_to_digest(&self, value: u64) {
+    pub(super) fn add_to_digest(&self, value: u64) {
         self.digest.update(|digest| mix(digest ^ value));
     }
 
-    pub(crate) fn count_call(&self) {
+    pub(super) fn count_call(&self) {
         self.calls.update(|calls| calls + 1);
     }
 
     /// Accounts for a write. Returns false if the files of all machines exceed the memory limit.
-    pub(crate) fn count_write(&self, writer: Ipv4Addr, inode: &Rc<Inode>, len: u64) -> bool {
+    pub(super) fn count_write(&self, writer: Ipv4Addr, inode: &Rc<Inode>, len: u64) -> bool {
         let mut written = self.written.borrow_mut();
         written
             .files

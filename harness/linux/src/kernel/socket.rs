@@ -6,6 +6,7 @@
 use super::abi::{self, Linger, Sockaddr, SockaddrIn, SockaddrNl, Ucred};
 use super::descriptors::{Object, OpenFile};
 use super::ipv6::AddressUse;
+use super::machine::Machine;
 use super::pipe::Pipe;
 use super::poll::Readiness;
 use super::ports::choose_receiver;
@@ -13,7 +14,6 @@ use super::task::{Task, Wait, optional, without_restart};
 use super::time::Deadline;
 use super::{Failure, Kernel, Result, check_flags, fail, unimplemented};
 use crate::disk::{InodeId, Kind};
-use crate::machine::Machine;
 use crate::vfs::Last;
 use gamekeeper_world::SimListener;
 use libc::*;

@@ -2,12 +2,12 @@
 //! its socket and the simulated network, even while the processes are paused.
 
 use super::diagnostics::ConnectionHistory;
+use super::hooks::Direction;
 use super::messages::Envelope;
 use super::pipe::Pipe;
 use super::ports::choose_receiver;
 use super::socket::{Address, Endpoint, Socket, State};
 use super::{Kernel, Result, fail};
-use crate::hooks::Direction;
 use gamekeeper_io::Mono;
 use gamekeeper_io::time::{NS_PER_MS, NS_PER_S};
 use gamekeeper_runtime::{Accepted, Listener, Runtime, Timer};

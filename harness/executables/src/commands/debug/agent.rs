@@ -4,7 +4,7 @@
 use super::choice::{Lifetime, Turn};
 use super::moment::{Mark, Moment};
 use crate::run::observation::DebugAgent;
-use gamekeeper_linux::hooks::ProcessControl;
+use gamekeeper_linux::kernel::hooks::ProcessControl;
 use gamekeeper_linux::kernel::{Debuggee, Fate, ThreadView};
 use gamekeeper_tracee::{self as tracee, Debugger, Process, Thread, Traps, Watchpoint};
 use gamekeeper_world::lock;

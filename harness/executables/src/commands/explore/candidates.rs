@@ -8,7 +8,7 @@ use gamekeeper_linux::disk::PowerCutState::{
     AllKept, AllLost, DataLost, DataZeroed, NamesLost, PageLost, Random, SectorLost, ShortAppend,
 };
 use gamekeeper_linux::disk::{PAGE_BYTES, PowerCutState, SECTOR_BYTES};
-use gamekeeper_linux::hooks::Access;
+use gamekeeper_linux::kernel::hooks::Access;
 use gamekeeper_world::random::RandomStream;
 use std::collections::BTreeSet;
 

@@ -15,7 +15,7 @@ use crate::commands::system::Executables;
 use crate::run::scenario::{Settings, allow_overtime};
 use crate::run::sites::{Effect, Occurrence, SiteFault, Trigger};
 use gamekeeper_linux::disk::PowerCutState;
-use gamekeeper_linux::hooks::Access;
+use gamekeeper_linux::kernel::hooks::Access;
 use gamekeeper_reports::rundir::Verdict;
 use gamekeeper_reports::search::{Attempt, TrialRecord};
 use gamekeeper_runner::System;

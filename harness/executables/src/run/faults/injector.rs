@@ -4,8 +4,7 @@
 use crate::run::crash_points::CrashPoints;
 use crate::run::recorder::{Occasion, Recorder};
 use gamekeeper_io::time::NS_PER_MS;
-use gamekeeper_linux::kernel::ReadError;
-use gamekeeper_linux::machine::Machine;
+use gamekeeper_linux::kernel::{Machine, ReadError};
 use gamekeeper_linux::stalls::{Slowdown, Stalls};
 use gamekeeper_reports::rundir::seconds;
 use gamekeeper_runner::nemesis::{

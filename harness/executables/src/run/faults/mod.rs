@@ -9,7 +9,7 @@ use crate::run::recorder::Recorder;
 use crate::run::scenario::{Settings, params};
 use crate::spec::machine::Role;
 use crate::spec::system::SystemSpec;
-use gamekeeper_linux::machine::Machine;
+use gamekeeper_linux::kernel::Machine;
 use gamekeeper_runner::nemesis::{FaultCounts, Nemesis};
 use gamekeeper_runner::plan::{FaultKind, PlannedFault};
 use gamekeeper_runner::scenario::Scenario;

@@ -5,7 +5,7 @@ use crate::run::judge::Checked;
 use crate::run::judge::evidence::{failure, with_stacks};
 use crate::run::properties::DEADLOCK;
 use gamekeeper_io::time::{NS_PER_MS, NS_PER_S};
-use gamekeeper_linux::machine::Machine;
+use gamekeeper_linux::kernel::Machine;
 use gamekeeper_linux::schedule::{Schedule, Scheduler};
 use gamekeeper_reports::rundir::{Evidence, Outcome, Verdict};
 

@@ -7,7 +7,7 @@ mod recorder;
 pub use recorder::{Occurrence, Recorder, Site};
 
 use gamekeeper_linux::disk::PowerCutState;
-use gamekeeper_linux::hooks::{Access, Decision, FaultPolicy};
+use gamekeeper_linux::kernel::hooks::{Access, Decision, FaultPolicy};
 use gamekeeper_linux::kernel::{DiskError, DiskOperation, Event};
 use gamekeeper_reports::rundir::TraceKind;
 use gamekeeper_runner::plan::FaultKind;

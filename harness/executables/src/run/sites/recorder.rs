@@ -2,8 +2,8 @@
 
 use super::Trigger;
 use gamekeeper_linux::disk::{Disk, Unsynced};
-use gamekeeper_linux::hooks::Access;
 use gamekeeper_linux::kernel::DiskOperation;
+use gamekeeper_linux::kernel::hooks::Access;
 use gamekeeper_tracee::Location;
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};

@@ -6,7 +6,7 @@ use crate::run::recorded_setup::Entry;
 use crate::spec::command::Command;
 use crate::spec::machine::{MachineSpec, Role};
 use gamekeeper_linux::disk::Disk;
-use gamekeeper_linux::machine::Machine;
+use gamekeeper_linux::kernel::Machine;
 use gamekeeper_reports::rundir::{Citation, Evidence, Source};
 use regex_lite::Regex;
 use std::rc::{Rc, Weak};

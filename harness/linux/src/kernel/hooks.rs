@@ -5,8 +5,8 @@
 //! machine. It can [report](Machine::report) an event instead, which the conductor receives before
 //! any other thread runs.
 
-use crate::kernel::{Debuggee, DiskError, DiskOperation, Fate};
-use crate::machine::Machine;
+use super::machine::Machine;
+use super::{Debuggee, DiskError, DiskOperation, Fate};
 use gamekeeper_tracee::{Debugger, Process};
 use gamekeeper_world::StallPlace;
 use std::net::SocketAddrV4;

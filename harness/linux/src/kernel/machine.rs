@@ -3,12 +3,11 @@
 //! A machine has a [`Kernel`] from each boot until it is stopped, a file system until it loses
 //! power, and a disk until that is replaced.
 
+use super::hooks::{Direction, FaultPoint, Hooks, Message};
+use super::segments::Segments;
+use super::time_wait::TimeWait;
+use super::{Activity, Container, Diagnostics, DiskFaults, Event, Kernel, Shared, Unimplemented};
 use crate::disk::{Disk, Inode, Snapshot, Time};
-use crate::hooks::{Direction, FaultPoint, Hooks, Message};
-use crate::kernel::{
-    Activity, Container, Diagnostics, DiskFaults, Event, Kernel, Segments, Shared, TimeWait,
-    Unimplemented,
-};
 use crate::schedule::Scheduler;
 use crate::source::Rootfs;
 use crate::stalls::CpuFaults;
@@ -71,28 +70,28 @@ pub struct Machine {
     pub ip: Ipv4Addr,
     pub host: HostId,
     label: String,
-    pub(crate) shared: Rc<Shared>,
-    pub(crate) image: Box<dyn BootImage>,
+    pub(super) shared: Rc<Shared>,
+    pub(super) image: Box<dyn BootImage>,
     disk: RefCell<Rc<Disk>>,
-    pub(crate) volatile: Volatile,
+    pub(super) volatile: Volatile,
     kernel: RefCell<Option<Rc<Kernel>>>,
     is_terminating: Cell<bool>,
     disk_faults: RefCell<DiskFaults>,
     cpu_faults: RefCell<CpuFaults>,
     /// If set, this preempts threads instead of the stalls in `cpu_faults`.
-    pub(crate) scheduler: RefCell<Option<Scheduler>>,
-    pub(crate) diagnostics: RefCell<Diagnostics>,
-    pub(crate) activity: RefCell<Activity>,
+    pub(super) scheduler: RefCell<Option<Scheduler>>,
+    pub(super) diagnostics: RefCell<Diagnostics>,
+    pub(super) activity: RefCell<Activity>,
     streams: Streams,
 }
 
 /// The state that survives the machine's processes, but not a power cut.
 #[derive(Default)]
-pub(crate) struct Volatile {
+pub(super) struct Volatile {
     /// `None` while the power is off.
     file_system: RefCell<Option<Rc<FileSystem>>>,
-    pub(crate) segments: RefCell<Segments>,
-    pub(crate) time_wait: RefCell<TimeWait>,
+    pub(super) segments: RefCell<Segments>,
+    pub(super) time_wait: RefCell<TimeWait>,
 }
 
 /// The random streams are separate, so that a further sample from one does not shift the others.
@@ -320,12 +319,12 @@ impl Machine {
         faults
     }
 
-    pub(crate) fn note_disk_fault(&self) {
+    pub(super) fn note_disk_fault(&self) {
         self.diagnostics.borrow_mut().has_seen_disk_fault = true;
     }
 
     /// Accounts for a write, and ends the run if the files of all machines need too much memory.
-    pub(crate) fn count_write(&self, inode: &Rc<Inode>, len: u64) {
+    pub(super) fn count_write(&self, inode: &Rc<Inode>, len: u64) {
         if !self.shared.count_write(self.ip, inode, len) {
             let what = "the files of all machines and their unsynced changes";
             self.report(Event::OutOfMemory(what.into()));
@@ -333,7 +332,7 @@ impl Machine {
     }
 
     /// Tells the fault policies that the machine has reached a point. Returns true if a crash follows.
-    pub(crate) fn pass(&self, point: &FaultPoint<'_>) -> bool {
+    pub(super) fn pass(&self, point: &FaultPoint<'_>) -> bool {
         self.hooks()
             .fault_policies
             .iter()
@@ -353,7 +352,7 @@ impl Machine {
     }
 
     /// The kernels of the other machines that are up.
-    pub(crate) fn other_kernels(&self) -> Vec<Rc<Kernel>> {
+    pub(super) fn other_kernels(&self) -> Vec<Rc<Kernel>> {
         let others = self
             .shared
             .machines()
@@ -368,7 +367,7 @@ impl Machine {
     }
 
     /// Returns the kernel that a datagram reaches and its latency, or `None` if it is lost.
-    pub(crate) fn datagram_route(&self, to: Ipv4Addr) -> Option<(Rc<Kernel>, u64)> {
+    pub(super) fn datagram_route(&self, to: Ipv4Addr) -> Option<(Rc<Kernel>, u64)> {
         let there = self.neighbour(to)?;
         self.activity.borrow_mut().has_addressed_neighbour = true;
         let latency_ns =
@@ -393,11 +392,11 @@ impl Machine {
         self.shared.world.now_ns()
     }
 
-    pub(crate) fn wall_offset_ms(&self) -> i64 {
+    pub(super) fn wall_offset_ms(&self) -> i64 {
         self.shared.options.wall_offset_ms
     }
 
-    pub(crate) fn tracer(&self) -> &Rc<Tracer> {
+    pub(super) fn tracer(&self) -> &Rc<Tracer> {
         &self.shared.tracer
     }
 
@@ -411,7 +410,7 @@ impl Machine {
         self.streams.faults.borrow_mut()
     }
 
-    pub(crate) fn random_bytes(&self, len: usize) -> Vec<u8> {
+    pub(super) fn random_bytes(&self, len: usize) -> Vec<u8> {
         let mut rng = self.streams.bytes.borrow_mut();
         std::iter::repeat_with(|| rng.word().to_le_bytes())
             .flatten()
@@ -419,11 +418,11 @@ impl Machine {
             .collect()
     }
 
-    pub(crate) fn hooks(&self) -> &Hooks {
+    pub(super) fn hooks(&self) -> &Hooks {
         &self.shared.hooks
     }
 
-    pub(crate) fn announce_message(
+    pub(super) fn announce_message(
         &self,
         direction: Direction,
         [from, to]: [SocketAddrV4; 2],
@@ -455,7 +454,7 @@ impl Machine {
         self.shared.world.log_line(self.host, kind, text);
     }
 
-    pub(crate) fn record_call(&self, thread: i32, number: u64, result: i64) {
+    pub(super) fn record_call(&self, thread: i32, number: u64, result: i64) {
         let place = (self.host.index() as u64) << 48 | (thread as u64) << 16 | number;
         self.shared.add_to_digest(place);
         self.shared.add_to_digest(result as u64);
@@ -463,11 +462,11 @@ impl Machine {
         self.activity.borrow_mut().calls += 1;
     }
 
-    pub(crate) fn record_data(&self, data: &[u8]) {
+    pub(super) fn record_data(&self, data: &[u8]) {
         self.shared.add_to_digest(crc32fast::hash(data).into());
     }
 
-    pub(crate) fn unimplemented(&self) -> RefMut<'_, Unimplemented> {
+    pub(super) fn unimplemented(&self) -> RefMut<'_, Unimplemented> {
         self.shared.unimplemented.borrow_mut()
     }
 }
