@@ -1,3 +1,5 @@
+//! Tests of a sweep's HTML page.
+
 use super::*;
 use crate::results::{Sweep, SweepRun};
 use crate::rundir::{AssertionCounts, AssertionKind, ExcusedStop, Verdict};
