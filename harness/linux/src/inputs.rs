@@ -13,7 +13,7 @@ use std::io;
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 
-/// The name of the listing of the system file's directory.
+/// The name of the listing of the base directory.
 const OWN_LISTING: &str = "./";
 /// That listing omits these files, so that saving the output of a sweep does not outdate the sweep.
 const OUTPUT_EXTENSIONS: [&str; 8] = ["err", "html", "json", "log", "md", "out", "txt", "xml"];
@@ -29,14 +29,14 @@ pub struct Unrecorded(PathBuf);
 
 /// The inputs of one run.
 ///
-/// The name of an input is its path, relative to the system file if both are in the same top-level
+/// The name of an input is its path, relative to the base directory if both are in the same top-level
 /// directory, as the files of one checkout are. A name that ends with a slash stands for a listing.
 #[derive(Clone, Default)]
 pub struct Inputs {
     pub source: Source,
     /// The first path that the run has needed, and that its archive does not describe.
     unrecorded: Option<PathBuf>,
-    /// The directory of the system file.
+    /// The base directory, which holds the user's own files.
     directory: PathBuf,
     hashes: BTreeMap<String, String>,
     /// The hashes of the inputs that were read once for all runs, such as container images.
@@ -90,7 +90,7 @@ pub fn hash_text(text: &str) -> String {
 }
 
 impl Inputs {
-    /// `directory` is the canonical directory of the system file.
+    /// `directory` is the canonical base directory.
     pub fn new(source: Source, directory: &Path) -> Inputs {
         Inputs {
             source,
@@ -126,7 +126,7 @@ impl Inputs {
                 .entry(path.into())
                 .or_insert_with(|| observe(&self.source, path));
         }
-        // The directories above the system file differ between checkouts.
+        // The directories above the base directory differ between checkouts.
         if !self.directory.starts_with(path) {
             self.record_name(self.name_of(path));
         }
@@ -158,7 +158,7 @@ impl Inputs {
     }
 
     /// Fails if the run has needed a path that its archive does not describe. The path has seemed to
-    /// be missing, so the verdict cannot be trusted.
+    /// be missing, so the run cannot be trusted.
     pub fn check_available(&self) -> Result<(), Unrecorded> {
         self.unrecorded
             .clone()

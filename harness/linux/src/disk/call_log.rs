@@ -1,4 +1,4 @@
-//! The system calls that have changed a disk, and the fate of each change, for `sim-exec export`.
+//! The system calls that have changed a disk, and the fate of each change, for an observer.
 //!
 //! The log stays empty unless the kernel begins calls in it. Nothing in a run depends on it.
 

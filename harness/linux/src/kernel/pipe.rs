@@ -135,7 +135,7 @@ impl Pipe {
         let was_filling = self.free() < (self.capacity() / 2).max(ATOMIC_BYTES);
         self.len.update(|len| len - bytes as u64);
         assert!(
-            !self.is_empty() || self.len() == 0,
+            !self.is_empty() || self.len.get() == 0,
             "the length is that of the messages"
         );
         if was_filling {
