@@ -1,6 +1,6 @@
 //! A model of the Linux kernel, which handles the system calls of the processes on one machine.
 //!
-//! Each thread of a process is served by one [`task::Task`]. The task runs its thread until the
+//! Each thread of a process is served by one `Task`. The task runs its thread until the
 //! next system call, handles the call, and lets a random amount of virtual time pass. Only one
 //! thread runs at a time, and the seed decides the order. Process ids, descriptors, signals, files
 //! and sockets exist only here; the real kernel manages nothing but memory and registers.
