@@ -36,10 +36,10 @@ ROOT = Path(__file__).resolve().parents[2]
 TESTS = ROOT / "harness/executables/tests"
 # The length of `Theme::ROTATION`: this many consecutive seeds have every theme.
 ROTATION = 13
-LIGHT_EXAMPLES = ["counter/no-sync", "counter/sync", "redis/rewrite", "sqlite/wal-posix"]
+LIGHT_EXAMPLES = ["counter/no-sync", "counter/sync", "redis/rewrite"]
 HEAVY_EXAMPLES = [
     "etcd/cluster", "gamekeeper/restore", "gamekeeper/standalone", "mariadb/register",
-    "openraft/wait-for-recovery", "postgres/register", "redb/redb-5", "zookeeper/ensemble",
+    "openraft/wait-for-recovery", "postgres/register", "redb/redb-5", "sqlite/wal-posix", "zookeeper/ensemble",
 ]
 QUICK_CASES = [
     "conformance/*", "counter/no-sync/*", "redis/rewrite/1",
