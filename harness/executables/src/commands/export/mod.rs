@@ -116,7 +116,7 @@ impl ExportArgs {
         )?;
         write(&self.to.join("timeline.txt"), report.timeline())?;
         write(&self.to.join("scenario.toml"), recorded.scenario.to_toml())?;
-        let readme = report.readme(&system.spec, &recorded.scenario.settings, &run, &states);
+        let readme = report.readme(system, &recorded.scenario.settings, &run, &states);
         write(&self.to.join("README.md"), readme)?;
         Ok(states)
     }

@@ -1,5 +1,6 @@
 //! The texts of an export, for a reader who does not know the simulator.
 
+use crate::commands::system::Executables;
 use crate::run::recorder::State;
 use crate::run::scenario::Settings;
 use crate::spec::system::SystemSpec;
@@ -16,9 +17,10 @@ const IMAGES: &str = "\
 ## Container images
 
 The state of a server that runs from an image has no `open.sh`. Its `files/` holds the files that the
-server has created or opened for writing, under their absolute paths. The other files are those of the
-image, unless `calls.txt` shows their removal or renaming. To open a state, copy its files into a
-container of the image, and give them to the server's user. These are the images:
+server has created or opened for writing, under their absolute paths, and some of the image's directories
+and symbolic links. The other files are those of the image, unless `calls.txt` shows their removal or renaming.
+To open a state, copy its files into a container of the image, and give them to the server's user.
+These are the images:
 
 ";
 
@@ -79,7 +81,7 @@ impl Report {
 
     pub(super) fn readme(
         &self,
-        spec: &SystemSpec,
+        system: &Executables,
         settings: &Settings,
         run: &Run,
         states: &[State],
@@ -97,12 +99,12 @@ impl Report {
             events = indented(&timeline::lines(&self.summary.timeline, &outcome.names)),
             states = indented(&list(states)),
             commands = String::from_iter(commands.iter().map(|it| indented(it))),
-            images = describe_images(spec),
+            images = describe_images(&system.spec),
             disk_model = guarantees(settings.disk_model),
             executables = indented(&checksums(run, true)),
             version = gamekeeper_runner::VERSION,
             fingerprint = outcome.fingerprint,
-            system = spec.path.file_name().unwrap_or_default().display(),
+            options = system_options(system),
         )
     }
 
@@ -157,6 +159,20 @@ pub(super) fn checksums(run: &Run, is_executables_only: bool) -> String {
         }
     }
     text
+}
+
+/// Returns the options that open the system, without the directories of the exporting machine.
+fn system_options(system: &Executables) -> String {
+    let project = system.compose.as_ref().map(|it| &it.project);
+    let mut options = Vec::new();
+    for file in project.map_or(vec![system.spec.path.as_path()], |it| it.paths()) {
+        let name = file.file_name().unwrap_or_default();
+        options.push(format!("--system {}", name.display()));
+    }
+    if project.is_some_and(|it| it.all_faults) {
+        options.push("--all-faults".into());
+    }
+    options.join(" ")
 }
 
 /// Returns the README's section on container images, which is empty if the system has none.
