@@ -130,26 +130,26 @@ impl BootImage for Image {
 }
 
 impl Image {
-    pub fn new(config: &SystemSpec, node: &MachineSpec, names: HostNames) -> Image {
+    pub fn new(system: &SystemSpec, node: &MachineSpec, names: HostNames) -> Image {
         let mut real: Vec<(PathBuf, PathBuf)> = match node.container {
             Some(_) if !node.mounts_system_directory => Vec::new(),
-            Some(_) => vec![(config.directory().into(), SYSTEM_DIRECTORY.into())],
-            None => hidden_inputs(config, node)
+            Some(_) => vec![(system.directory().into(), SYSTEM_DIRECTORY.into())],
+            None => hidden_inputs(system, node)
                 .into_iter()
                 .map(|path| (path.clone(), path))
                 .collect(),
         };
-        for path in &config.copy {
+        for path in &system.copy {
             let at = Path::new(&node.data[0]).join(path.file_name().unwrap_or_default());
-            real.push((config.directory().join(path), at));
+            real.push((system.directory().join(path), at));
         }
         let mut node = node.clone();
         node.files.remove(SDK_LIBRARY);
         Image {
             names,
             node,
-            is_test: config.is_test,
-            cpu: config.cpu,
+            is_test: system.is_test,
+            cpu: system.cpu,
             real,
         }
     }
@@ -510,14 +510,14 @@ fn install_real(fs: Installer<'_>, real: &Path, at: &Path) -> Result<()> {
 /// * the system file, or the directory of its test;
 /// * a file named in a command, a setting, the environment or the contents of `node.files`;
 /// * a directory on a search path such as `PATH`.
-fn hidden_inputs(config: &SystemSpec, node: &MachineSpec) -> BTreeSet<PathBuf> {
-    let settings = Vec::from_iter(config.settings.values().flatten().map(setting_text));
+fn hidden_inputs(system: &SystemSpec, node: &MachineSpec) -> BTreeSet<PathBuf> {
+    let settings = Vec::from_iter(system.settings.values().flatten().map(setting_text));
     let command = node.main_command();
     let texts = command
         .texts()
         .iter()
         .chain(&node.setup)
-        .chain(config.actions.iter().flat_map(|action| action.scripts()))
+        .chain(system.actions.iter().flat_map(|action| action.scripts()))
         .chain(&settings)
         .chain(node.env.values())
         .chain(node.files.values());
@@ -527,7 +527,7 @@ fn hidden_inputs(config: &SystemSpec, node: &MachineSpec) -> BTreeSet<PathBuf> {
     let may_be = |path: &Path, is_wanted: fn(Metadata) -> bool| {
         let is_temporary = TEMPORARY.iter().any(|it| path.starts_with(it));
         is_temporary
-            && config
+            && system
                 .source()
                 .metadata(path)
                 .map_or_else(|error| is_unrecorded(&error), is_wanted)
@@ -543,10 +543,10 @@ fn hidden_inputs(config: &SystemSpec, node: &MachineSpec) -> BTreeSet<PathBuf> {
         .chain(
             directories.filter(|path| may_be(path, |it| matches!(it, Metadata::Directory { .. }))),
         )
-        .chain([if config.is_test {
+        .chain([if system.is_test {
             node.data[0].as_ref()
         } else {
-            config.path.as_path()
+            system.path.as_path()
         }]);
     let is_hidden = |path: &&Path| {
         path.parent()

@@ -56,7 +56,7 @@ impl Class {
 }
 
 /// True if a service has test templates, a label of Antithesis, or its instrumentation.
-pub(super) fn is_for_antithesis(services: &[Service], config: &SystemSpec) -> bool {
+pub(super) fn is_for_antithesis(services: &[Service], system: &SystemSpec) -> bool {
     let is_marked = |service: &Service| {
         let is_mounted = |path: &str| {
             service
@@ -70,7 +70,7 @@ pub(super) fn is_for_antithesis(services: &[Service], config: &SystemSpec) -> bo
                 .iter()
                 .any(|it| service.image.has_file(it) || is_mounted(it))
     };
-    config.has_templates || services.iter().any(is_marked)
+    system.has_templates || services.iter().any(is_marked)
 }
 
 fn excluded_classes(service: &Service) -> Result<BTreeSet<Class>> {
@@ -99,17 +99,17 @@ fn join(classes: &BTreeSet<Class>) -> String {
 pub(super) fn restrict(
     services: &mut [Service],
     spares_servers: bool,
-    config: &mut SystemSpec,
+    system: &mut SystemSpec,
 ) -> Result<()> {
     let mut skipped = BTreeSet::new();
     if spares_servers {
-        if let Some(kind) = config.extra_faults.iter().find(|it| **it != CorruptBytes) {
+        if let Some(kind) = system.extra_faults.iter().find(|it| **it != CorruptBytes) {
             return Err(format!(
                 "`x-sim`: `{kind}` is off for an Antithesis set-up; add --all-faults"
             ));
         }
         skipped.extend(SPARED);
-        config.notes.push("generated kills and disk faults were off, because Antithesis set-ups do not expect them; --all-faults enables them".into());
+        system.notes.push("generated kills and disk faults were off, because Antithesis set-ups do not expect them; --all-faults enables them".into());
     }
     let mut targets = Vec::new();
     for service in services.iter_mut() {
@@ -134,7 +134,7 @@ pub(super) fn restrict(
     };
     let common = &fewest.clone() - &skipped;
     if !common.is_empty() {
-        config.notes.push(format!(
+        system.notes.push(format!(
             "because of `{LABEL}`, these faults were off for all servers: {}",
             join(&common)
         ));
@@ -145,7 +145,7 @@ pub(super) fn restrict(
             service.nodes.iter_mut().for_each(|it| it.is_exempt = true);
         }
     }
-    config
+    system
         .skip_faults
         .extend(skipped.iter().flat_map(|it| it.kinds()));
     Ok(())

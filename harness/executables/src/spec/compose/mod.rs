@@ -98,36 +98,36 @@ fn translate_project(
         .map_err(|it| format!("`x-sim`: {it}"))?
         .unwrap_or_default();
     let path = project.paths()[0].into();
-    let mut config = parse_system_keys(&extension)?.without_machines(source, path, images);
-    config.advice = ADVICE;
-    let hash = project.hash(&config.inputs);
-    config
+    let mut system = parse_system_keys(&extension)?.without_machines(source, path, images);
+    system.advice = ADVICE;
+    let hash = project.hash(&system.inputs);
+    system
         .inputs
         .record_constant("compose:project".into(), &hash);
 
     let mut unused = Unused::default();
     unused.check("", &file.others, &[])?;
-    let mut services = load_services(&file, &extension, &project, &mut config)?;
-    config.has_templates = services
+    let mut services = load_services(&file, &extension, &project, &mut system)?;
+    system.has_templates = services
         .iter()
-        .any(|it| roles::has_templates(it, config.source()));
-    roles::assign(&mut services, &extension, config.source())?;
+        .any(|it| roles::has_templates(it, system.source()));
+    roles::assign(&mut services, &extension, system.source())?;
     for index in 0..services.len() {
         let service = &services[index];
         let nodes = service::create_nodes(service, &services, &mut unused);
         services[index].nodes = nodes.map_err(|it| service.blame(it))?;
     }
     network::connect(&mut services, &file, &mut unused)?;
-    mounts::mount(&mut services, &file, &mut config, &mut unused)?;
+    mounts::mount(&mut services, &file, &mut system, &mut unused)?;
     let all_faults = project.all_faults || extension.all_faults;
-    let spares_servers = !all_faults && faults::is_for_antithesis(&services, &config);
-    faults::restrict(&mut services, spares_servers, &mut config)?;
+    let spares_servers = !all_faults && faults::is_for_antithesis(&services, &system);
+    faults::restrict(&mut services, spares_servers, &mut system)?;
     let summary = summarize(&services, &unused);
 
-    config.set_machines(services.into_iter().flat_map(|it| it.nodes).collect())?;
-    config.ready = config.ready.or(default_readiness(&config));
-    config.validate().map_err(|it| format!("`x-sim`: {it}"))?;
-    let digests = config
+    system.set_machines(services.into_iter().flat_map(|it| it.nodes).collect())?;
+    system.ready = system.ready.or(default_readiness(&system));
+    system.validate().map_err(|it| format!("`x-sim`: {it}"))?;
+    let digests = system
         .images
         .iter()
         .map(|(name, it)| (name.clone(), it.digest().into()));
@@ -137,7 +137,7 @@ fn translate_project(
         summary,
         spares_servers,
     };
-    Ok((config, translation))
+    Ok((system, translation))
 }
 
 /// Parses the keys of `x-sim` that are top-level keys of a system file.
@@ -163,7 +163,7 @@ fn load_services(
     file: &File,
     extension: &Extension,
     project: &Project,
-    config: &mut SystemSpec,
+    system: &mut SystemSpec,
 ) -> Result<Vec<Service>> {
     let mut services = Vec::new();
     for (name, value) in &file.services {
@@ -182,7 +182,7 @@ fn load_services(
             .image
             .clone()
             .unwrap_or(format!("{}-{name}", file.name));
-        let image = config.load_image(&image_name).map_err(|why| {
+        let image = system.load_image(&image_name).map_err(|why| {
             let mut problem = format!("image `{image_name}`: {why}");
             if spec.build.is_some() {
                 let paths = project.paths().into_iter();
@@ -206,11 +206,11 @@ fn load_services(
 }
 
 /// Few entry points survive a fault in their first start, so faults wait for it if they can.
-fn default_readiness(config: &SystemSpec) -> Option<Ready> {
-    if config.has_templates {
+fn default_readiness(system: &SystemSpec) -> Option<Ready> {
+    if system.has_templates {
         Some(Ready::SetupComplete)
     } else {
-        config.has_health_commands().then_some(Ready::Health)
+        system.has_health_commands().then_some(Ready::Health)
     }
 }
 

@@ -70,7 +70,7 @@ struct Collector<'a> {
 pub(super) fn mount(
     services: &mut [Service],
     file: &File,
-    config: &mut SystemSpec,
+    system: &mut SystemSpec,
     unused: &mut Unused,
 ) -> Result<()> {
     check_definitions(file, unused)?;
@@ -91,13 +91,13 @@ pub(super) fn mount(
                 collector.collect(service).map_err(|it| service.blame(it))?;
         }
     }
-    resolve_binds(&mut uses, services, config)?;
+    resolve_binds(&mut uses, services, system)?;
     merge_nested_binds(&mut uses, services);
     add_nested_mounts(&mut uses);
     // The order of the volumes must not depend on paths, which differ between checkouts.
     while let Some(key) = uses.first().map(|it| it.key.clone()) {
         let group = Vec::from_iter(uses.extract_if(.., |it| it.key == key));
-        add_volume(&group, services, config)?;
+        add_volume(&group, services, system)?;
     }
     for node in services.iter_mut().flat_map(|it| &mut it.nodes) {
         let mounts = &mut node.wiring.mounts;
@@ -311,11 +311,11 @@ fn writers<'a>(uses: &'a [Use], key: &'a Key) -> impl Iterator<Item = Replica> +
 }
 
 /// Gives each bind mount the canonical path of its source, and checks that it can be mounted.
-fn resolve_binds(uses: &mut [Use], services: &[Service], config: &mut SystemSpec) -> Result<()> {
+fn resolve_binds(uses: &mut [Use], services: &[Service], system: &mut SystemSpec) -> Result<()> {
     for it in uses.iter_mut() {
         if let Key::Bind(path) = &mut it.key {
-            config.inputs.record(path);
-            *path = canonicalize(config.source(), path);
+            system.inputs.record(path);
+            *path = canonicalize(system.source(), path);
         }
     }
     for it in uses.iter() {
@@ -332,7 +332,7 @@ fn resolve_binds(uses: &mut [Use], services: &[Service], config: &mut SystemSpec
         check_bind(
             path,
             *may_create && uses.iter().any(can_fill),
-            config.source(),
+            system.source(),
         )
         .map_err(|problem| services[it.replica.service].blame(problem))?;
     }
@@ -433,11 +433,11 @@ fn add_nested_mounts(uses: &mut Vec<Use>) {
 }
 
 /// Creates the volume that all of `uses` mount.
-fn add_volume(uses: &[Use], services: &mut [Service], config: &mut SystemSpec) -> Result<()> {
-    let index = u16::try_from(config.volumes.len()).or(Err("there are too many mounts"))?;
-    config
+fn add_volume(uses: &[Use], services: &mut [Service], system: &mut SystemSpec) -> Result<()> {
+    let index = u16::try_from(system.volumes.len()).or(Err("there are too many mounts"))?;
+    system
         .volumes
-        .push(choose_origin(uses, services, config.source()));
+        .push(choose_origin(uses, services, system.source()));
     for it in uses {
         let node = &mut services[it.replica.service].nodes[it.replica.node];
         node.wiring.mounts.push(Mount {
@@ -451,7 +451,7 @@ fn add_volume(uses: &[Use], services: &mut [Service], config: &mut SystemSpec) -
     }
     let is_server = |it: &Replica| services[it.service].role == Role::Server;
     let servers = BTreeSet::from_iter(writers(uses, &uses[0].key).filter(is_server));
-    config.has_shared_disk |=
+    system.has_shared_disk |=
         servers.len() == 1 && uses.iter().any(|it| !servers.contains(&it.replica));
     match Vec::from_iter(servers)[..] {
         [] => {}
@@ -463,7 +463,7 @@ fn add_volume(uses: &[Use], services: &mut [Service], config: &mut SystemSpec) -
             let names = several
                 .iter()
                 .filter_map(|it| services[it.service].nodes[it.node].name.as_deref());
-            config.notes.push(format!(
+            system.notes.push(format!(
                 "{} is writable by the servers {}, so it loses nothing and has no disk faults",
                 uses[0].target.display(),
                 Vec::from_iter(names).join(", ")
