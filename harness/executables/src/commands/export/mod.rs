@@ -1,0 +1,151 @@
+//! `sim-exec export`: replays a run, and writes a bug report that needs no simulator.
+//!
+//! The harmful crash of a run is often not its last, so the report has a numbered *state* for each.
+
+mod report;
+mod script;
+mod workload;
+
+use crate::commands::system::Executables;
+use crate::run::directory::{at, clear, create_empty, remove};
+use crate::run::history::{self, JsonHistory};
+use crate::run::observation::Observation;
+use crate::run::recorder::{Recorder, State};
+use crate::run::scenario::Settings;
+use gamekeeper_reports::cli::print;
+use gamekeeper_reports::timeline::seconds;
+use gamekeeper_runner::rundir::{self, REVISION, Recorded};
+use gamekeeper_runner::{Keep, Run};
+use report::Report;
+use std::fs::{self, Permissions};
+use std::os::unix::fs::PermissionsExt;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+#[derive(clap::Args)]
+pub struct ExportArgs {
+    /// The run directory, or its archive.
+    #[arg(value_name = "RUN")]
+    pub run: PathBuf,
+    /// Write to this directory, which must be empty or missing.
+    #[arg(long, value_name = "DIR")]
+    to: PathBuf,
+    /// Write only the states with these numbers, such as 2,3 (default: all).
+    #[arg(long, value_name = "N", value_delimiter = ',')]
+    only: Vec<usize>,
+    /// Write the state of each server at this time, in seconds, instead of those after crashes.
+    #[arg(long, value_name = "TIME", value_parser = gamekeeper_reports::cli::time)]
+    at: Option<u64>,
+}
+
+impl ExportArgs {
+    /// Exports the run, and prints its states.
+    ///
+    /// # Errors
+    ///
+    /// If the replay differs from the recording, the run lacks a requested state, or a file cannot
+    /// be written. No files are left then.
+    pub fn export(&self, system: &Executables) -> Result<(), String> {
+        let recorded = rundir::read(system, &self.run)?;
+        let end_ns = recorded.outcome.virtual_ns;
+        if self.at.is_some_and(|at_ns| at_ns > end_ns) {
+            return Err(format!(
+                "the run ends at {} s; choose an earlier --at, or omit it",
+                seconds(end_ns)
+            ));
+        }
+        create_empty(&self.to)?;
+        // The first error is the one to report.
+        let states = self
+            .write(system, &recorded)
+            .inspect_err(|_| _ = clear(&self.to))?;
+        let step = if states.iter().all(has_script) {
+            "run open.sh"
+        } else {
+            "examine files/"
+        };
+        print(&format!(
+            "verdict    {}\n{}exported   {}\nnext       {step} in each state, to find the first that shows the failure\n",
+            recorded.outcome.verdict,
+            report::list(&states),
+            self.to.join("README.md").display()
+        ))
+    }
+
+    fn write(
+        &self,
+        system: &Executables,
+        recorded: &Recorded<Settings>,
+    ) -> Result<Vec<State>, String> {
+        let recorder = Arc::new(Recorder::new(self.to.clone(), self.only.clone(), self.at));
+        let observation = Observation {
+            recorder: Some(recorder.clone()),
+            ..Observation::default()
+        };
+        let run =
+            system.simulate_on_new_thread(&recorded.scenario, Keep::Everything, observation)?;
+        check_replay(&self.run, recorded, &run)?;
+        let states = recorder.finish()?;
+        if self.at.is_some() && states.is_empty() {
+            return Err("no server has started by that time; choose a later --at".into());
+        }
+        let count = states.len();
+        if let Some(number) = self.only.iter().find(|it| !(1..=count).contains(*it)) {
+            return Err(format!(
+                "--only {number}: the run has no such state; choose from 1 to {count}"
+            ));
+        }
+        let report = Report::new(&gamekeeper_reports::read::read(&self.run, &JsonHistory)?);
+        for state in states.iter().filter(|it| it.is_selected) {
+            let dir = self.to.join(&state.name);
+            write(&dir.join("calls.txt"), report.calls(state))?;
+            write(
+                &dir.join("operations.txt"),
+                history::operations_at(&run.history, state.at_ns),
+            )?;
+            if has_script(state) {
+                let path = dir.join("open.sh");
+                write(&path, script::generate(&system.spec, &state.launch))?;
+                fs::set_permissions(&path, Permissions::from_mode(0o755)).map_err(at(&path))?;
+            }
+        }
+        workload::copy(&system.spec, &run.inputs, &self.to)?;
+        write(
+            &self.to.join("inputs.sha256"),
+            report::checksums(&run, false),
+        )?;
+        write(&self.to.join("timeline.txt"), report.timeline())?;
+        write(&self.to.join("scenario.toml"), recorded.scenario.to_toml())?;
+        let readme = report.readme(system, &recorded.scenario.settings, &run, &states);
+        write(&self.to.join("README.md"), readme)?;
+        Ok(states)
+    }
+}
+
+/// Whether a state has an `open.sh`. That script runs the host's programs, so it cannot start a
+/// server from an image.
+fn has_script(state: &State) -> bool {
+    state.launch.node.container.is_none()
+}
+
+/// Fails unless `run` repeats the run that is recorded in `dir`.
+pub fn check_replay(dir: &Path, recorded: &Recorded<Settings>, run: &Run) -> Result<(), String> {
+    if run.outcome.fingerprint == recorded.outcome.fingerprint
+        && run.outcome.verdict.signature() == recorded.outcome.verdict.signature()
+    {
+        return Ok(());
+    }
+    let cause = match rundir::changed_inputs(dir, run).first() {
+        Some(path) => format!(" ({path} has changed)"),
+        None if recorded.revision != *REVISION => " (sim-exec has changed)".into(),
+        None => String::new(),
+    };
+    Err(format!(
+        "{}: the replay differs from the recorded run{cause}; use `replay` to see where, or record its scenario.toml again with --scenario",
+        dir.display()
+    ))
+}
+
+fn write(path: &Path, text: String) -> Result<(), String> {
+    fs::write(path, text).map_err(at(path))
+}

@@ -1,0 +1,11 @@
+//! The subcommands of `sim-exec`.
+
+pub mod archive;
+pub mod cli;
+pub mod debug;
+pub mod exec;
+pub mod explore;
+pub mod export;
+pub mod pack;
+pub mod run;
+pub mod system;

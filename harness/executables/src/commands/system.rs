@@ -1,0 +1,480 @@
+//! The executables of a system file as a system under test for the runner.
+
+use crate::commands::archive;
+use crate::run::history::JsonHistory;
+use crate::run::observation::{Observation, Recording};
+use crate::run::plan::{self, schedule};
+use crate::run::platform;
+use crate::run::properties::properties;
+use crate::run::scenario::{Settings, allow_overtime, params};
+use crate::run::setup::Setups;
+use crate::run::simulation::Simulation;
+use crate::run::sites::Occurrence;
+use crate::spec::compose::{self, Project, Translation};
+use crate::spec::container::Images;
+use crate::spec::faults;
+use crate::spec::file;
+use crate::spec::system::SystemSpec;
+use gamekeeper_linux::source::Source;
+use gamekeeper_reports::rundir::archive::is_archive;
+use gamekeeper_reports::rundir::{Cluster, MachineNames, SystemFile, Verdict};
+use gamekeeper_reports::system::Interpreter;
+use gamekeeper_runner::plan::{Fault, FaultKind, PlannedFault, StallPlace, Target};
+use gamekeeper_runner::scenario::{Problems, Scenario, ScenarioFile, quoted};
+use gamekeeper_runner::shrink::Shrinker;
+use gamekeeper_runner::{CoverageGoals, Keep, Run, System, SystemParams};
+use gamekeeper_tracee::{Cpu, Limits, Tracer};
+use gamekeeper_world as world;
+use gamekeeper_world::random::fork;
+use std::path::{Path, PathBuf};
+use std::sync::mpsc;
+use syscalls::Sysno;
+
+pub(crate) const NAME: &str = "sim-exec";
+/// Most seeds have a large timer slack, because it makes runs cheaper.
+const TIMER_SLACKS_US: [u32; 8] = [0, 4_000, 10_000, 10_000, 20_000, 20_000, 20_000, 20_000];
+
+/// What a replay of executables shows in addition to the outcome.
+#[derive(Clone, PartialEq, Eq, Debug, Default, clap::Args)]
+pub struct Inspection {
+    /// Print the system calls on this machine, such as s1 or its name, or of one process: s1:1000.
+    /// `*` selects all machines. `crc` is a checksum of what a call has written to the process.
+    #[arg(long, value_name = "HOST[:PID]")]
+    pub strace: Option<String>,
+    /// Print the contents of the messages between this machine and others.
+    #[arg(long, value_name = "HOST")]
+    pub messages: Option<String>,
+}
+
+/// A system, and where it was read from.
+pub struct Executables {
+    pub(crate) spec: SystemSpec,
+    /// Set if the system is a Compose project.
+    pub(crate) compose: Option<Translation>,
+    setups: Setups,
+    /// The real path of the system file, or of the archive that contains it.
+    file: PathBuf,
+    /// Whether the system comes from the run that a command reads, and not from `--system`.
+    pub(crate) is_recorded: bool,
+}
+
+impl Executables {
+    /// Reads a system file, a Compose file, or the archive of a run.
+    ///
+    /// # Errors
+    ///
+    /// One line, if the file is invalid or this machine does not allow tracing processes.
+    pub fn open(path: &Path) -> Result<Executables, String> {
+        if compose::is_compose_file(path) {
+            let project = Project::resolve(&[path.into()], false)?;
+            return Executables::open_project(project, Images::new());
+        }
+        if !is_archive(path) {
+            return Executables::new(file::read(Source::Host, path, Images::new())?);
+        }
+        let packed = archive::read(path)?;
+        let at_path = |error: String| format!("{}: {error}", path.display());
+        let opened = match Project::read(path)? {
+            Some(project) => {
+                let project = project.moved_to(&packed.system, &packed.source);
+                Executables::translate(packed.source, project, packed.images)
+            }
+            None => {
+                file::read(packed.source, &packed.system, packed.images).and_then(Executables::new)
+            }
+        };
+        Ok(Executables {
+            file: path
+                .canonicalize()
+                .map_err(|error| at_path(error.to_string()))?,
+            ..opened.map_err(at_path)?
+        })
+    }
+
+    /// Opens a Compose project. An image is loaded unless `images` has it.
+    pub(crate) fn open_project(project: Project, images: Images) -> Result<Executables, String> {
+        Executables::translate(Source::Host, project, images)
+    }
+
+    fn translate(source: Source, project: Project, images: Images) -> Result<Executables, String> {
+        let (spec, translation) = compose::translate(source, project, images)?;
+        Ok(Executables {
+            compose: Some(translation),
+            ..Executables::new(spec)?
+        })
+    }
+
+    /// Opens the same system with the files of another source.
+    pub(crate) fn reopen_in(&self, source: Source) -> Result<Executables, String> {
+        let images = self.spec.images.clone();
+        match &self.compose {
+            Some(compose) => Executables::translate(source, compose.project.clone(), images),
+            None => Executables::new(file::read(source, &self.spec.path, images)?),
+        }
+    }
+
+    fn new(spec: SystemSpec) -> Result<Executables, String> {
+        platform::check_cpu(spec.cpu, Cpu::Host)?;
+        gamekeeper_tracee::raise_limits()?;
+        // Run the check on a new thread, because a tracer pins its thread to one CPU.
+        world::on_new_thread(0, check_tracing).unwrap_or(Ok(())).map_err(|reason| {
+            format!(
+                "the simulator needs ptrace, seccomp, /proc and personality(ADDR_NO_RANDOMIZE), which this machine does not \
+                 allow ({reason}); in Docker, use --security-opt seccomp=unconfined"
+            )
+        })?;
+        Ok(Executables {
+            file: spec.path.clone(),
+            spec,
+            compose: None,
+            setups: Setups::default(),
+            is_recorded: false,
+        })
+    }
+
+    /// Runs a scenario with [`Simulation::run`], and records where its system is.
+    pub(crate) fn simulate_on_new_thread(
+        &self,
+        scenario: &Scenario<Settings>,
+        keep: Keep,
+        observation: Observation,
+    ) -> Result<Run, String> {
+        let simulation = Simulation {
+            spec: &self.spec,
+            setups: &self.setups,
+        };
+        let mut run = simulation.run(scenario, keep, observation)?;
+        run.outcome.system = Some(SystemFile {
+            path: self.file.display().to_string(),
+            disk_model: scenario.settings.disk_model.to_string(),
+            settings: scenario.settings.assignments().collect(),
+            host: platform::HOST.clone(),
+        });
+        Ok(run)
+    }
+
+    /// Runs a scenario, and returns the places of its stalls in order.
+    fn stalled_places(&self, scenario: &Scenario<Settings>) -> Vec<StallPlace> {
+        let (sender, places) = mpsc::channel();
+        let observation = Observation {
+            stalled_places: Some(sender),
+            ..Observation::default()
+        };
+        let run = self.simulate_on_new_thread(scenario, Keep::Outcome, observation);
+        run.map_or(Vec::new(), |_| places.try_iter().collect())
+    }
+
+    /// Runs a scenario. An error of the simulator becomes the verdict `unknown`.
+    fn observe(&self, scenario: &Scenario<Settings>, keep: Keep, observation: Observation) -> Run {
+        self.simulate_on_new_thread(scenario, keep, observation)
+            .unwrap_or_else(|why| {
+                let mut run = Run::new(scenario.seed);
+                run.outcome.verdict = Verdict::Unknown { why };
+                run
+            })
+    }
+
+    /// Runs a scenario, and lists the sites that follow its first `phase` site faults.
+    pub(crate) fn record_sites(
+        &self,
+        scenario: &Scenario<Settings>,
+        phase: usize,
+    ) -> (Run, Vec<Occurrence>) {
+        let (occurrences, attempts) = mpsc::channel();
+        let observation = Observation {
+            recording: Some(Recording { phase, occurrences }),
+            ..Observation::default()
+        };
+        let run = self.observe(scenario, Keep::Everything, observation);
+        (run, attempts.try_iter().last().unwrap_or_default())
+    }
+
+    fn check_site_faults(&self, scenario: &Scenario<Settings>, problems: &mut Problems) {
+        let faults = &scenario.settings.site_faults;
+        if !faults.is_empty() && !scenario.plan.is_empty() {
+            problems.add(
+                "site_faults",
+                "a scenario cannot also have a `plan`; remove one of them",
+            );
+        }
+        let targets = self.spec.fault_targets();
+        for (index, fault) in faults.iter().enumerate() {
+            if let Err(what) = fault.check(&targets) {
+                problems.add(format!("site_faults[{index}]"), what);
+            }
+        }
+    }
+
+    /// Reports the faults that name an exempt server. An operator action may name one.
+    fn check_exemptions(&self, plan: &[PlannedFault], problems: &mut Problems) {
+        let targets = self.spec.fault_targets();
+        for id in (1..=self.smallest_cluster().voters).filter(|id| !targets.contains(id)) {
+            for (index, PlannedFault { fault, .. }) in plan.iter().enumerate() {
+                if fault.kind() != FaultKind::Action
+                    && fault.targets().contains(&Target::Server(id))
+                {
+                    let name = self.spec.names.describe_server(id);
+                    let what = format!(
+                        "{name} has `faults = false` in the system file; choose another server"
+                    );
+                    problems.add(format!("plan[{index}].fault"), what);
+                }
+            }
+        }
+    }
+}
+
+/// The name by which this binary was started, quoted for a shell.
+fn binary() -> String {
+    quoted(
+        &std::env::args_os()
+            .next()
+            .unwrap_or_default()
+            .to_string_lossy(),
+    )
+}
+
+fn check_tracing() -> Result<(), String> {
+    let probed = Tracer::new(Limits::default()).and_then(|tracer| tracer.probe());
+    probed.map_err(|errno| errno.to_string())
+}
+
+impl System for Executables {
+    type Settings = Settings;
+    type Inspection = Inspection;
+
+    fn sample(&self, seed: u64) -> Scenario<Settings> {
+        let values = self.spec.settings.iter().map(|(name, values)| {
+            let index = fork(seed, &format!("setting {name}")).below(values.len() as u64);
+            (name.clone(), values[index as usize].clone())
+        });
+        let settings = Settings {
+            values: values.collect(),
+            site_faults: Vec::new(),
+            overtime_ms: 0,
+            schedule: None,
+            disk_model: self.spec.disk_model,
+            timer_slack_us: fork(seed, "timer slack").pick(&TIMER_SLACKS_US),
+            theme: self.spec.theme_of(seed),
+        };
+        let mut scenario = Scenario::sample(seed, self.smallest_cluster(), settings);
+        if self.spec.is_test {
+            // Only the schedule depends on the seed.
+            scenario = Scenario::sample(0, scenario.cluster, scenario.settings);
+            scenario.seed = seed;
+            scenario.clock.wall_offset_ms_max = 0;
+            scenario.clock.drift_ppm_max = 0;
+            scenario.settings.timer_slack_us = 0;
+            scenario.settings.schedule = Some(schedule::sample(seed));
+        }
+        let phases = &mut scenario.phases;
+        let wanted = self.spec.phases;
+        phases.warmup_ms = wanted.warmup_ms;
+        phases.faults_ms = wanted.faults_ms;
+        phases.recovery_ms = wanted.recovery_ms;
+        scenario
+    }
+
+    fn adjust(&self, scenario: &mut Scenario<Settings>, is_set: &dyn Fn(&str) -> bool) {
+        let is_generated =
+            !is_set("phases.warmup_ms") && !is_set("phases.faults_ms") && !is_set("plan");
+        let has_site_faults = !scenario.settings.site_faults.is_empty();
+        if has_site_faults && !is_set("overtime_ms") {
+            allow_overtime(scenario);
+        }
+        if is_generated && !has_site_faults {
+            plan::adjust_phases(scenario, &self.spec);
+        }
+    }
+
+    fn smallest_cluster(&self) -> Cluster {
+        Cluster::without_roles(self.spec.servers().count() as u16)
+    }
+
+    fn check(&self, scenario: &Scenario<Settings>, cluster: Cluster, problems: &mut Problems) {
+        if cluster != self.smallest_cluster() {
+            problems.add(
+                "cluster",
+                format!("the system file has {}", self.smallest_cluster().describe()),
+            );
+        }
+        if !self.spec.suits(scenario.settings.theme) {
+            problems.add("theme", "the system file excludes the faults of this theme");
+        }
+        match (&scenario.settings.schedule, self.spec.is_test) {
+            (Some(_), true) if self.count_faults(scenario) > 0 => {
+                problems.add("plan", "a [test] has no faults; remove them")
+            }
+            (Some(schedule), true) => schedule::check(schedule, problems),
+            (None, false) => {}
+            _ => problems.add(
+                "schedule",
+                "set it if and only if the system file has a [test]",
+            ),
+        }
+        self.check_exemptions(&scenario.plan, problems);
+        self.check_site_faults(scenario, problems);
+        for (index, planned) in scenario.plan.iter().enumerate() {
+            if let Fault::Action {
+                name, interrupt, ..
+            } = &planned.fault
+            {
+                let key = format!("plan[{index}].fault");
+                match self
+                    .spec
+                    .action(name)
+                    .map(|it| it.step_count(cluster.voters))
+                {
+                    None => problems.add(key, format!("the system file has no action `{name}`")),
+                    Some(steps) if interrupt.is_some_and(|it| !(1..=steps).contains(&it.step)) => {
+                        problems.add(key, format!("`interrupt.step` must be 1 to {steps}"))
+                    }
+                    Some(_) => {}
+                }
+            }
+            if let Fault::Stall {
+                at: StallPlace::SystemCall(name),
+                ..
+            } = &planned.fault
+                && name.parse::<Sysno>().is_err()
+            {
+                let what =
+                    format!("`{name}` is not a system call; use a name that --strace prints");
+                problems.add(format!("plan[{index}].fault.at"), what);
+            }
+        }
+    }
+
+    fn supports(&self, kind: FaultKind) -> bool {
+        faults::is_supported(kind) && !(kind == FaultKind::ReplaceDisk && self.spec.has_shared_disk)
+    }
+
+    fn params(&self, scenario: &Scenario<Settings>) -> SystemParams {
+        params(scenario)
+    }
+
+    fn plan(&self, scenario: &Scenario<Settings>) -> Vec<PlannedFault> {
+        plan::generate(scenario, &self.spec)
+    }
+
+    fn shrink(&self, shrinker: &mut Shrinker<'_, Self>) {
+        for index in (0..shrinker.best().settings.site_faults.len()).rev() {
+            if !shrinker.try_with(|it| _ = it.settings.site_faults.remove(index)) {
+                shrinker.try_with(|it| it.settings.site_faults[index].all_servers = false);
+                shrinker.try_with(|it| it.settings.site_faults[index].hold_ms = 0);
+            }
+        }
+        for (name, values) in &self.spec.settings {
+            shrinker.try_with(|it| _ = it.settings.values.insert(name.clone(), values[0].clone()));
+        }
+        for index in 0..shrinker.best().plan.len() {
+            shrinker.try_with(|it| {
+                if let Fault::Action { interrupt, .. } = &mut it.plan[index].fault {
+                    *interrupt = None;
+                }
+            });
+        }
+        plan::shrink_stalls(shrinker, |scenario| self.stalled_places(scenario));
+        schedule::shrink(shrinker);
+    }
+
+    fn count_faults(&self, scenario: &Scenario<Settings>) -> usize {
+        scenario.plan.len() + scenario.settings.site_faults.len()
+    }
+
+    fn name(&self) -> String {
+        NAME.into()
+    }
+
+    fn command(&self) -> String {
+        let here = std::env::current_dir().unwrap_or_default();
+        let mut command = binary();
+        // An archive has the whole project.
+        let project = self
+            .compose
+            .as_ref()
+            .map(|it| &it.project)
+            .filter(|_| self.file == self.spec.path);
+        for file in project.map_or(vec![self.file.as_path()], Project::paths) {
+            let file = file.strip_prefix(&here).unwrap_or(file);
+            command += &format!(" --system {}", quoted(&file.to_string_lossy()));
+        }
+        if project.is_some_and(|it| it.all_faults) {
+            command += " --all-faults";
+        }
+        command
+    }
+
+    fn replay_command(&self) -> String {
+        if self.is_recorded {
+            binary()
+        } else {
+            self.command()
+        }
+    }
+
+    fn compose_project(&self) -> Option<Vec<u8>> {
+        self.compose.as_ref().map(|it| it.project.to_json())
+    }
+
+    fn hash_input(&self, name: &str) -> Option<String> {
+        Some(self.spec.inputs.current_hash(name))
+    }
+
+    fn is_hermetic(&self) -> bool {
+        false
+    }
+
+    fn machine_names(&self) -> MachineNames {
+        self.spec.names.clone()
+    }
+
+    fn check_file(&self, file: &ScenarioFile) -> Result<(), String> {
+        if file.has_key("server") || file.has_key("test") {
+            Err("this is a system file, not a scenario; pass it with --system".into())
+        } else if file.has_key("workloads") {
+            Err("this scenario has workloads for Gamekeeper; use `sim`".into())
+        } else {
+            Ok(())
+        }
+    }
+
+    fn file(&self) -> Option<&Path> {
+        Some(&self.file)
+    }
+
+    fn run(&self, scenario: &Scenario<Settings>, keep: Keep) -> Run {
+        self.observe(scenario, keep, Observation::default())
+    }
+
+    fn inspect(
+        &self,
+        scenario: &Scenario<Settings>,
+        inspection: &Inspection,
+    ) -> Result<Run, String> {
+        let mut observation = Observation {
+            printed_calls: inspection.strace.as_deref().map(str::parse).transpose()?,
+            ..Observation::default()
+        };
+        if let Some(host) = &inspection.messages {
+            observation.printed_messages = Some(self.spec.find_host(host)?);
+        }
+        if let Some(filter) = &mut observation.printed_calls
+            && let Some(host) = &mut filter.host
+        {
+            *host = self.spec.find_host(host)?;
+        }
+        self.simulate_on_new_thread(scenario, Keep::Everything, observation)
+    }
+
+    fn coverage_goals(&self) -> CoverageGoals {
+        CoverageGoals {
+            properties: properties(&self.spec),
+            ..CoverageGoals::default()
+        }
+    }
+
+    fn interpreter(&self) -> &dyn Interpreter {
+        &JsonHistory
+    }
+}

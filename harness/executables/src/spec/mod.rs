@@ -1,0 +1,13 @@
+//! Resolves system files, Compose projects and images to the description of a system.
+
+pub mod action;
+pub mod command;
+pub mod compose;
+pub mod container;
+pub mod faults;
+pub mod file;
+pub mod image;
+pub mod machine;
+pub mod system;
+pub mod templates;
+pub mod wiring;

@@ -1,0 +1,187 @@
+//! Records the requests that fail only because the simulator lacks a feature of Linux. Most programs
+//! fall back to something else, but one that does not must not simply be blamed.
+
+use super::task::Task;
+use super::{Result, fail};
+use nix::errno::Errno;
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, VecDeque};
+
+/// The number of different requests that are kept for each program.
+const REQUESTS_MAX: usize = 64;
+/// Within this many system calls, shells pass on the exit of a command. Starting another program
+/// takes more.
+const PASSING_CALLS_MAX: u64 = 16;
+
+/// The rejected requests of each program, the latest first.
+#[derive(Default, Serialize, Deserialize)]
+pub struct Unimplemented(BTreeMap<String, VecDeque<String>>);
+
+impl Unimplemented {
+    fn add(&mut self, program: String, request: String) {
+        let requests = self.0.entry(program).or_default();
+        requests.retain(|known| *known != request);
+        requests.push_front(request);
+        requests.truncate(REQUESTS_MAX);
+    }
+
+    pub fn add_all(&mut self, other: &Unimplemented) {
+        for (program, requests) in &other.0 {
+            for request in requests.iter().rev() {
+                self.add(program.clone(), request.clone());
+            }
+        }
+    }
+
+    /// Returns one line for each program.
+    pub fn describe(self) -> Vec<String> {
+        let line = |(program, requests)| {
+            format!("{program}: {}", Vec::<String>::from(requests).join(", "))
+        };
+        self.0.into_iter().map(line).collect()
+    }
+}
+
+/// A rejected request, which may be the reason why a command fails.
+pub struct Rejection {
+    pub program: String,
+    pub request: String,
+    errno: Errno,
+    /// The machine's number of system calls at the time.
+    calls: u64,
+    /// Whether the next system call on the machine was an exit with an error.
+    precedes_exit: bool,
+}
+
+impl Rejection {
+    /// Returns whether the program has given up because of the rejection. `message` is the error
+    /// that it has printed, and `calls` the machine's number of system calls now.
+    pub fn explains(&self, message: &str, calls: u64) -> bool {
+        // A script may probe for a feature, continue without it, and fail for another reason.
+        let ends_silently =
+            self.precedes_exit && message.is_empty() && calls - self.calls <= PASSING_CALLS_MAX;
+        let message = message.to_lowercase();
+        let mentions = |text: &str| message.contains(&text.to_lowercase());
+        let mentions_errno = mentions(self.errno.desc())
+            || mentions(&format!("errno {}", self.errno as i32))
+            || mentions(&format!("{:?}", self.errno));
+        let call = self.request.split(['(', ' ']).next().unwrap_or_default();
+        ends_silently
+            || match self.errno {
+                // Bugs cause these errors too.
+                Errno::EINVAL | Errno::EPERM => mentions_errno && mentions(call),
+                Errno::EOPNOTSUPP => mentions_errno || mentions("operation not supported"),
+                _ => mentions_errno,
+            }
+    }
+}
+
+impl Task {
+    pub(super) fn note_unimplemented(&self, request: impl ToString) {
+        (self.kernel.machine.unimplemented()).add(self.process.name(), request.to_string());
+    }
+
+    /// Fails as a kernel without the feature would.
+    pub(super) fn reject<T>(&self, request: impl ToString, errno: Errno) -> Result<T> {
+        let machine = &self.kernel.machine;
+        machine.diagnostics.borrow_mut().rejection = Some(Rejection {
+            program: self.process.name(),
+            request: request.to_string(),
+            errno,
+            calls: machine.activity().calls,
+            precedes_exit: false,
+        });
+        self.note_unimplemented(request);
+        fail(errno)
+    }
+
+    /// Records that the process exits with an error.
+    pub(super) fn note_error_exit(&self) {
+        let machine = &self.kernel.machine;
+        if let Some(rejection) = &mut machine.diagnostics.borrow_mut().rejection {
+            rejection.precedes_exit |= machine.activity().calls == rejection.calls + 1;
+        }
+    }
+}
+
+/// Returns the name of the first of the listed constants of libc that equals a value, or else the
+/// value as a number.
+macro_rules! name_of {
+    ($value:expr; $($name:ident)*) => {
+        [$((libc::$name, stringify!($name))),*]
+            .into_iter()
+            .find(|(value, _)| *value == $value)
+            .map_or_else(|| format!("{:#x}", $value), |(_, name)| name.into())
+    };
+}
+
+pub(super) fn socket_option(level: i32, name: i32) -> String {
+    let name = match level {
+        libc::SOL_SOCKET => name_of!(name; SO_DEBUG SO_DONTROUTE SO_PASSCRED SO_PASSSEC SO_PEERSEC
+            SO_RCVLOWAT SO_BINDTODEVICE SO_ATTACH_FILTER SO_TIMESTAMPING SO_RXQ_OVFL SO_PEEK_OFF
+            SO_ATTACH_REUSEPORT_CBPF SO_MEMINFO SO_COOKIE SO_PEERGROUPS SO_ZEROCOPY),
+        libc::IPPROTO_IP => name_of!(name; IP_OPTIONS IP_MULTICAST_IF IP_ADD_MEMBERSHIP
+            IP_DROP_MEMBERSHIP MCAST_JOIN_GROUP IP_MINTTL IP_UNICAST_IF SO_ORIGINAL_DST),
+        libc::IPPROTO_IPV6 => name_of!(name; IPV6_MULTICAST_IF IPV6_ADD_MEMBERSHIP
+            IPV6_DROP_MEMBERSHIP MCAST_JOIN_GROUP IPV6_PKTINFO IPV6_MTU IPV6_FREEBIND),
+        libc::IPPROTO_TCP => name_of!(name; TCP_SYNCNT TCP_LINGER2 TCP_WINDOW_CLAMP TCP_MD5SIG
+            TCP_REPAIR TCP_SAVE_SYN TCP_ULP TCP_INQ),
+        libc::IPPROTO_UDP => name_of!(name; UDP_CORK UDP_SEGMENT),
+        _ => format!("{name:#x}"),
+    };
+    let level =
+        name_of!(level; SOL_SOCKET IPPROTO_IP IPPROTO_IPV6 IPPROTO_TCP IPPROTO_UDP SOL_NETLINK);
+    format!("{level}, {name}")
+}
+
+pub(super) fn socket(family: i32, kind: i32, protocol: i32) -> String {
+    let family = name_of!(family; AF_INET AF_UNIX AF_NETLINK AF_PACKET AF_ALG AF_VSOCK);
+    let kind = name_of!(kind; SOCK_STREAM SOCK_DGRAM SOCK_SEQPACKET SOCK_RAW);
+    format!("socket({family}, {kind}, {protocol})")
+}
+
+pub(super) fn ioctl(request: u64) -> String {
+    let name = name_of!(request; FICLONE FICLONERANGE FS_IOC_GETFLAGS FS_IOC_SETFLAGS
+        FS_IOC_GETVERSION BLKSSZGET SIOCETHTOOL SIOCGIFMAP SIOCGIFDSTADDR SIOCGARP);
+    format!("ioctl({name})")
+}
+
+pub(super) fn fcntl(command: i32) -> String {
+    let name = name_of!(command; F_SETLEASE F_NOTIFY F_ADD_SEALS F_GET_SEALS);
+    format!("fcntl({name})")
+}
+
+pub(super) fn prctl(option: i32) -> String {
+    let name = name_of!(option; PR_SET_SECCOMP PR_GET_SECCOMP PR_SET_VMA PR_SET_MM PR_CAP_AMBIENT
+        PR_GET_SECUREBITS PR_GET_TID_ADDRESS PR_MCE_KILL);
+    format!("prctl({name})")
+}
+
+/// Returns a missing path without the ids of processes and threads, if Linux may have that file.
+pub(super) fn system_file(
+    path: &[u8],
+    own_id: i32,
+    is_alive: impl Fn(i32) -> bool,
+) -> Option<String> {
+    let names = str::from_utf8(path).ok()?.strip_prefix('/')?.split('/');
+    let mut names: Vec<&str> = names.filter(|name| !name.is_empty()).collect();
+    let ids: &[usize] = match names[..] {
+        ["proc", _, "fd" | "cwd" | "root" | "exe", ..] | ["proc", _, "task", _, "fd", ..] => {
+            return None;
+        }
+        ["proc", _, "task", _, ..] => &[1, 3],
+        ["proc", _, ..] => &[1],
+        ["sys", ..] => &[],
+        _ => return None,
+    };
+    for index in ids {
+        if let Ok(id) = names[*index].parse() {
+            names[*index] = if *index == 1 && id == own_id {
+                "self"
+            } else {
+                is_alive(id).then_some("PID")?
+            };
+        }
+    }
+    Some(format!("/{}", names.join("/")))
+}
