@@ -52,6 +52,11 @@ pub struct RemovalCheck {
     /// The last zxid that the server had applied before this step, if it did not serve then. A new
     /// leader may learn only at the end of a step that a removal is committed.
     applied_before: Option<Zxid>,
+    /// The removed servers that were asked to return when this server last sent them data.
+    asked: BTreeSet<ServerId>,
+    /// The applied configuration when such a request was seen to have ended. As at its removal, the
+    /// server may still be sent the entries up to that configuration.
+    entitled: BTreeMap<ServerId, Zxid>,
 }
 
 impl RemovalCheck {
@@ -61,6 +66,8 @@ impl RemovalCheck {
             state,
             links: BTreeMap::new(),
             applied_before: Some(Zxid::ZERO),
+            asked: BTreeSet::new(),
+            entitled: BTreeMap::new(),
         }
     }
 
@@ -92,10 +99,11 @@ impl RemovalCheck {
         self.applied_before = (!server.role().serves()).then(|| server.database().last_zxid());
     }
 
-    fn find_leak(&self, server: &Server, outputs: &[Output]) -> Option<String> {
+    fn find_leak(&mut self, server: &Server, outputs: &[Output]) -> Option<String> {
         let configuration = server.database().configuration()?;
         let ensemble = configuration.ensemble;
-        let mut state = self.state.lock();
+        let handle = self.state.clone();
+        let mut state = handle.lock();
         state
             .memberships
             .entry(ensemble)
@@ -114,10 +122,10 @@ impl RemovalCheck {
             let removed_at = *history.removed_at.get(&peer)?;
             let sent = last_zxid_in(message)?;
             let members = members_of(server.zab().and_then(Zab::configuration)?);
-            let is_leak = removed_at < sent
-                && removed_at <= applied
-                && members.contains(&self.server)
-                && !self.is_asked_to_return(peer, &members, &state);
+            if self.is_asked_to_return(peer, &members, &state) { self.asked.insert(peer); return None; }
+if self.asked.remove(&peer) { self.entitled.insert(peer, configuration.zxid); }
+let is_entitled = self.entitled.get(&peer).is_some_and(|last| sent <= *last);
+let is_leak = removed_at < sent && removed_at <= applied && members.contains(&self.server) && !is_entitled;
             is_leak.then(|| {
                 format!("sends data up to zxid {sent} to server {peer}, which was removed at zxid {removed_at}")
             })
