@@ -90,6 +90,7 @@ struct Commit {
     /// When the transaction was first delivered.
     at_ns: u64,
     bytes: u64,
+    is_configuration: bool,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -189,6 +190,7 @@ impl Ledger {
             zxid: header.zxid,
             at_ns: now_ns,
             bytes: (txn::HEADER_BYTES + txn.encoded_len()) as u64,
+            is_configuration: matches!(txn, Txn::Configuration(_)),
         });
         let session = header.session;
         match txn {
@@ -226,6 +228,13 @@ impl Ledger {
         self.commits[index(ns.start)..index(ns.end)]
             .iter()
             .map(|it| it.bytes)
+    }
+
+    /// True if a configuration was committed in this interval.
+    pub fn reconfigures_during(&self, ns: Range<u64>) -> bool {
+        self.commits
+            .iter()
+            .any(|it| it.is_configuration && ns.contains(&it.at_ns))
     }
 
     /// When the expiry of a session was committed, if it has expired.

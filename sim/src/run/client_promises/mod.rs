@@ -475,8 +475,9 @@ impl<'a> ClientPromises<'a> {
         }
         let is_only_cause = self
             .causes_at(due_ns, self.history.header.timeout_ms_max)
-            .len()
-            == 1;
+            .len() == 1
+// A server must not apply a configuration that its own log lacks.
+&& !self.ledger.reconfigures_during(behind_ns..due_ns);
         let mut earlier = self.causes.iter().take_while(|it| it.start_ns <= due_ns);
         let may_lack_space = earlier.any(|it| {
             matches!(
