@@ -215,6 +215,14 @@ impl LocalState {
         self.configuration().expect("a leader has a configuration")
     }
 
+    /// True if this replica is a quorum by itself in the delivered configuration and in all later ones.
+    pub(super) fn is_sole_voter(&self) -> bool {
+        self.delivered.configuration.is_some()
+            && self
+                .configurations()
+                .all(|it| it.is_sole_voter(self.replica))
+    }
+
     /// True if this replica counts in the last configuration.
     pub(super) fn is_voter(&self) -> bool {
         (self.configuration()).is_some_and(|last| last.is_voter(self.replica))
