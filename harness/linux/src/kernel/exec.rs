@@ -302,7 +302,6 @@ impl Task {
     pub(super) fn sys_execveat(&self, at: At, args: u64, env: u64, flags: i32) -> Result {
         let kernel = &self.kernel;
         let process = &self.process;
-        let file = self.locate(at, flags)?;
         let path = self.path_of(at)?;
         let strings = self.read_strings(args)?;
         let env = self.read_strings(env)?;
@@ -312,6 +311,7 @@ impl Task {
                 Vec::from_iter(strings.iter().map(|it| String::from_utf8_lossy(it)))
             )
         });
+        let file = self.locate(at, flags)?;
         let search = Search {
             fs: &kernel.fs,
             context: self.context(),
