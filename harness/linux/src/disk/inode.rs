@@ -73,6 +73,9 @@ pub struct Inode {
     /// The time of the last change to the data or the metadata.
     pub changed_ns: Cell<u64>,
     pub kind: Kind,
+    /// Whether any machine has ever mounted something here. Lookups search the mount table only
+    /// then, as with `DCACHE_MOUNTED`.
+    pub(crate) may_be_covered: Cell<bool>,
     /// The names through which the file is in use.
     used_links: RefCell<Vec<Weak<RefCell<Link>>>>,
 }
@@ -156,6 +159,7 @@ impl Inode {
             accessed_ns: Cell::new(wall_ns),
             changed_ns: Cell::new(wall_ns),
             kind,
+            may_be_covered: Cell::new(false),
             used_links: RefCell::default(),
         })
     }

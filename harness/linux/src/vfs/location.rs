@@ -95,7 +95,7 @@ impl Location {
     /// False for a directory that was moved out of its mount through another mount of the same
     /// volume (`path_connected`).
     pub fn is_connected(&self) -> bool {
-        self.inode.is_within(&self.mount.root)
+        !self.mount.is_bound || self.inode.is_within(&self.mount.root)
     }
 
     /// The current absolute path, or the last one of a removed file.

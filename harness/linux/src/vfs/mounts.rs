@@ -19,7 +19,7 @@ pub struct Mount {
     pub is_read_only: bool,
     pub storage: Storage,
     /// Whether the mount ends when its container stops.
-    is_bound: bool,
+    pub(super) is_bound: bool,
 }
 
 impl Mount {
@@ -71,6 +71,7 @@ impl MountTable {
     fn add(&self, mount: Mount) -> Location {
         let point = mount.point.as_ref().expect("only `/` has no mount point");
         assert_eq!(point.inode.is_directory(), mount.root.is_directory());
+        point.inode.may_be_covered.set(true);
         let mount = Rc::new(mount);
         self.0.borrow_mut().push(mount.clone());
         Location::root_of(mount)
@@ -109,13 +110,15 @@ impl MountTable {
 
     /// Returns the root of the topmost mount on a location, or else the location itself.
     pub(super) fn cross(&self, mut location: Location) -> Location {
-        // The order of the table lets one pass climb a stack of mounts.
-        for mount in self.0.borrow().iter() {
-            if let Some(point) = &mount.point
-                && point.has_same_entry(&location)
-                && point.has_same_mount(&location)
-            {
-                location = Location::root_of(mount.clone());
+        if location.inode.may_be_covered.get() {
+            // The order of the table lets one pass climb a stack of mounts.
+            for mount in self.0.borrow().iter() {
+                if let Some(point) = &mount.point
+                    && point.has_same_entry(&location)
+                    && point.has_same_mount(&location)
+                {
+                    location = Location::root_of(mount.clone());
+                }
             }
         }
         assert_eq!(

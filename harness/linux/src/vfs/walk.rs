@@ -56,13 +56,14 @@ impl Walk<'_> {
             Some(_) => start.clone(),
         };
         let (mut name, mut rest) = split_first(path);
-        while rest.iter().any(|byte| *byte != b'/') {
+        while let (following @ [_, ..], after) = split_first(rest) {
             let next = self.step(&parent, name, rest)?.ok_or(Errno::ENOENT)?;
             parent = match self.follow(&parent, &next, Last::Follow)? {
                 Some(entry) => entry.into_existing()?,
                 None => next,
             };
-            (name, rest) = split_first(rest);
+            name = following;
+            rest = after;
         }
         let has_slash = !rest.is_empty();
         let mut entry = Entry {
