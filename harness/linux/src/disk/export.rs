@@ -1,6 +1,6 @@
 //! Copies a simulated disk to a real directory.
 
-use super::{Disk, Inode, InodeId, Kind};
+use super::{Disk, Inode, InodeId, Kind, Volume};
 use nix::sys::stat::Mode;
 use nix::unistd::mkfifo;
 use std::collections::BTreeMap;
@@ -10,6 +10,7 @@ use std::io;
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::{PermissionsExt, symlink};
 use std::path::{Component, Path, PathBuf};
+use std::rc::Rc;
 use std::time::{Duration, UNIX_EPOCH};
 
 /// Returns the place of a machine's path below `root`. As on the machine, `..` stops at the root.
@@ -25,21 +26,50 @@ pub fn below(root: &Path, path: &Path) -> PathBuf {
     root.join(relative)
 }
 
+/// False if another volume is mounted over the inode at `path`.
+fn is_visible(roots: &[(PathBuf, Rc<Inode>)], path: &Path, inode: &Inode) -> bool {
+    let above = roots.iter().filter(|(root, _)| path.starts_with(root));
+    let nearest = above.max_by_key(|(root, _)| root.as_os_str().len());
+    nearest.is_some_and(|(_, root)| root.volume() == inode.volume())
+}
+
 impl Disk {
+    /// Places each tree where it was mounted, unless a file is in the way now. A shared volume that
+    /// is not completely visible there gets its fallback path too.
+    fn exported_roots(&self) -> Vec<(PathBuf, Rc<Inode>)> {
+        let roots = self.roots.borrow();
+        let files = self.walk().into_iter().filter(|(_, it)| !it.is_directory());
+        let (visible, mut hidden): (Vec<_>, Vec<_>) =
+            files.partition(|(path, inode)| is_visible(&roots, path, inode));
+        // An empty mount point is not data.
+        hidden.retain(|(path, inode)| inode.size() > 0 || roots.iter().all(|(it, _)| it != path));
+        let mut exported = Vec::new();
+        for (path, root) in roots.iter() {
+            if let Volume::Shared(index) = root.volume() {
+                let is_blocked = visible
+                    .iter()
+                    .any(|(file, _)| path != file && path.starts_with(file));
+                if is_blocked || hidden.iter().any(|(_, it)| it.volume() == root.volume()) {
+                    exported.push((Volume::fallback_path(index), root.clone()));
+                }
+                if is_blocked {
+                    continue;
+                }
+            }
+            exported.push((path.clone(), root.clone()));
+        }
+        exported
+    }
+
     /// Copies the disk to the empty real directory `to`, under its absolute paths. Keeps modes,
     /// links, holes, named pipes and the modification times of files, and omits sockets.
     pub fn export(&self, to: &Path) -> io::Result<()> {
-        let roots = self.roots.borrow();
-        for (path, _) in roots.iter() {
+        let roots = self.exported_roots();
+        for (path, _) in &roots {
             fs::create_dir_all(below(to, path).parent().unwrap_or(to))?;
         }
-        let mut entries = self.walk();
-        // A volume hides what the image has at its mount point.
-        entries.retain(|(path, inode)| {
-            let above = roots.iter().filter(|(root, _)| path.starts_with(root));
-            let nearest = above.max_by_key(|(root, _)| root.as_os_str().len());
-            nearest.is_some_and(|(_, root)| root.volume() == inode.volume())
-        });
+        let mut entries = Disk::walk_from(&roots);
+        entries.retain(|(path, inode)| is_visible(&roots, path, inode));
         entries.sort_by_key(|(path, _)| path.components().count());
         let mut copies: BTreeMap<InodeId, PathBuf> = BTreeMap::new();
         // No write follows a symbolic link, because every entry is created exclusively, in a
@@ -52,7 +82,7 @@ impl Disk {
             }
             if let Some(first) = copies.get(&inode.id) {
                 fs::hard_link(first, path)?;
-            } else if create(&path, inode)? {
+            } else if create(&path, inode)? && !inode.is_directory() {
                 copies.insert(inode.id, path);
             }
         }
@@ -98,6 +128,28 @@ fn create(path: &Path, inode: &Inode) -> io::Result<bool> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn hidden_and_blocked_volumes_get_their_fallback_paths() {
+        let inode =
+            |index, number, kind| Inode::new((Volume::Shared(index), number), kind, 0o755, 0);
+        let disk = Disk::default();
+        for (index, path) in (0..).zip(["/a", "/a/n", "/a/link/b"]) {
+            let root = inode(index, 1, Kind::directory());
+            let nested = inode(index, 2, Kind::directory());
+            nested.set_entry(b"f", Some(inode(index, 3, Kind::file())));
+            root.set_entry(b"n", Some(nested));
+            root.set_entry(b"link", Some(inode(index, 4, Kind::Symlink(b"n".into()))));
+            disk.roots.borrow_mut().push((path.into(), root));
+        }
+        let to = std::env::temp_dir().join(format!("export-volumes-{}", std::process::id()));
+        let result = disk.export(&to);
+        let exist =
+            ["volume-0/n/f", "a/n/n/f", "volume-2/n/f", "volume-1"].map(|it| to.join(it).exists());
+        fs::remove_dir_all(to).unwrap();
+        result.unwrap();
+        assert_eq!(exist, [true, true, true, false]);
+    }
 
     #[test]
     fn no_path_leaves_the_root() {

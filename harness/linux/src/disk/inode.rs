@@ -5,6 +5,7 @@ use nix::errno::Errno;
 use serde::{Deserialize, Serialize};
 use std::cell::{Cell, RefCell, RefMut};
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
 use std::rc::{Rc, Weak};
 
 /// A user id and a group id. The default is root.
@@ -49,6 +50,11 @@ impl Volume {
             Volume::Sys => 6,
             Volume::Shared(index) => 16 + u64::from(index),
         }
+    }
+
+    /// The path of a shared volume in reports and exports, if no mount point can serve.
+    pub(crate) fn fallback_path(index: u16) -> PathBuf {
+        format!("/volume-{index}").into()
     }
 
     /// True if the volume is writable, and outlives a power cut.
@@ -127,7 +133,7 @@ pub struct Directory {
     pub(super) durable: BTreeMap<Name, Rc<Inode>>,
     pub(super) parent: Weak<Inode>,
     pub(super) name: Name,
-    /// Keeps the parent of a generated directory alive, which may be in no other directory.
+    /// Keeps the parent of a generated or removed directory alive, so that `..` leads somewhere.
     pub(super) held_parent: Option<Rc<Inode>>,
     /// The directory that supplies further entries.
     pub(crate) lower: Option<Rc<dyn Lower>>,
@@ -315,6 +321,22 @@ impl Inode {
         }
     }
 
+    pub(super) fn is_removed_directory(&self) -> bool {
+        self.links.get() == 0 && self.own_entry().is_some()
+    }
+
+    /// Makes an inode that a power cut has left without a name look removed to the other machines,
+    /// which may still use it.
+    pub(super) fn mark_lost(&self) {
+        self.links.set(0);
+        if let Ok(mut directory) = self.directory().map(RefCell::borrow_mut) {
+            directory.entries.clear();
+            directory.durable.clear();
+            directory.lower = None;
+            directory.held_parent = directory.parent.upgrade();
+        }
+    }
+
     /// Adds an entry of the lower layer, which no power cut can lose.
     pub(crate) fn set_initial_entry(self: &Rc<Self>, name: &[u8], inode: Rc<Inode>) {
         self.set_entry(name, Some(inode.clone()));
@@ -339,6 +361,7 @@ impl Inode {
                 if let Ok(child) = inode.directory() {
                     let mut child = child.borrow_mut();
                     child.parent = Rc::downgrade(self);
+                    child.held_parent = None;
                     child.name = name.to_vec();
                 }
                 directory.borrow_mut().entries.insert(name.to_vec(), inode)
@@ -346,6 +369,11 @@ impl Inode {
             None => directory.borrow_mut().entries.remove(name),
         }?;
         replaced.links.update(|links| links.saturating_sub(1));
+        if replaced.links.get() == 0
+            && let Ok(child) = replaced.directory()
+        {
+            child.borrow_mut().held_parent = Some(self.clone());
+        }
         if let Some(link) = replaced.find_link(Place {
             directory: self,
             name,

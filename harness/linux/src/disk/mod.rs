@@ -189,15 +189,24 @@ pub struct Disk {
     pub log: RefCell<CallLog>,
 }
 
+impl Drop for Disk {
+    /// A removed directory and its parent refer to each other until the removal is durable.
+    fn drop(&mut self) {
+        self.name_changes
+            .take()
+            .into_iter()
+            .for_each(NameChange::persist);
+    }
+}
+
 impl Disk {
     pub fn new(model: DiskModel) -> Disk {
-        Disk {
-            model,
-            // Inode numbers 0 and 1 are reserved, and 2 is that of a root.
-            inodes: Cell::new(1),
-            other_inodes: Cell::new(2),
-            ..Disk::default()
-        }
+        let mut disk = Disk::default();
+        disk.model = model;
+        // Inode numbers 0 and 1 are reserved, and 2 is that of a root.
+        disk.inodes.set(1);
+        disk.other_inodes.set(2);
+        disk
     }
 
     /// Numbers a change that a process makes.
@@ -304,7 +313,12 @@ impl Disk {
 
     /// Every inode that is stored on the disk with its path, parents first.
     fn walk(&self) -> Vec<(PathBuf, Rc<Inode>)> {
-        let (mut all, mut next) = (self.roots.borrow().clone(), 0);
+        Self::walk_from(&self.roots.borrow())
+    }
+
+    fn walk_from(roots: &[(PathBuf, Rc<Inode>)]) -> Vec<(PathBuf, Rc<Inode>)> {
+        let mut all = roots.to_vec();
+        let mut next = 0;
         while let Some((path, inode)) = all.get(next).cloned() {
             if let Ok(directory) = inode.directory() {
                 let entries = &directory.borrow().entries;
@@ -384,18 +398,11 @@ impl Disk {
         self.persist_selected(is_wanted, BTreeSet::new());
     }
 
-    /// Makes the latest change of a name durable, with the directories above it, and nothing else.
-    fn persist_last_name(&self) {
+    /// Makes names durable, with the directories above them, and nothing else.
+    pub(crate) fn persist_paths(&self, names: impl IntoIterator<Item = (Rc<Inode>, Name)>) {
         let mut needed = BTreeSet::new();
-        for edit in self
-            .name_changes
-            .borrow()
-            .last()
-            .iter()
-            .flat_map(|it| &it.edits)
-        {
-            needed.insert((edit.directory.id, edit.name.clone()));
-            let mut inode = edit.directory.clone();
+        for (mut inode, name) in names {
+            needed.insert((inode.id, name));
             while let Some((parent, name)) = inode.own_entry() {
                 needed.insert((parent.id, name));
                 inode = parent;
@@ -477,7 +484,11 @@ impl Disk {
             (self.model == DiskModel::Ext4).then(|| choices.commit(least, stamp.sequence - 1));
         let mut losses = Vec::new();
         let mut blocked = BTreeSet::new();
+        let below_roots = self.walk().split_off(self.roots.borrow().len());
+        let mut at_risk = Vec::from_iter(below_roots.into_iter().map(|(_, inode)| inode));
         for change in self.name_changes.take() {
+            let directories = change.edits.iter().map(|it| &it.directory);
+            at_risk.extend(directories.filter(|it| it.is_removed_directory()).cloned());
             let survives = match journal {
                 Some(committed) => change.stamp.sequence <= committed,
                 None => !change.places().any(|at| blocked.contains(&at)) && choices.keeps_name(),
@@ -493,6 +504,9 @@ impl Disk {
         let mut seen = BTreeSet::new();
         for (_, root) in self.roots.borrow().iter() {
             restore_entries(root, &mut seen);
+        }
+        for inode in at_risk.iter().filter(|it| !seen.contains(&it.id)) {
+            inode.mark_lost();
         }
         for (path, inode) in self.walk() {
             let Some(mut contents) = inode.contents() else {

@@ -114,7 +114,7 @@ impl Storage {
             }
         }
         if let Storage::RemoteDisk(disk) = self {
-            disk.persist_last_name();
+            disk.persist_paths(edits.into_iter().map(|it| (it.directory, it.name)));
         }
     }
 

@@ -374,3 +374,27 @@ fn named_state_loses_exactly_what_it_names() {
         );
     }
 }
+
+#[test]
+fn a_lost_directory_looks_removed() {
+    let machine = Machine::new(Ext4);
+    let kept = machine.create("kept", Kind::directory());
+    machine.sync(".");
+    let lost = machine.create("lost", Kind::directory());
+    machine.rename("kept", "lost/kept");
+    machine.disk.loses_all.set(true);
+    machine.disk.lose_power(0, &mut fork(0, "test"));
+    assert!(lost.is_removed_directory());
+    assert!(lost.entry(b"kept").is_none());
+    assert_eq!(kept.links.get(), 1);
+}
+
+#[test]
+fn an_unsynced_removal_leaks_no_memory() {
+    let machine = Machine::new(Ext4);
+    machine.create("removed", Kind::directory());
+    machine.sync(".").set_entry("removed", None);
+    let root = Rc::downgrade(&machine.root);
+    drop(machine);
+    assert!(root.upgrade().is_none());
+}

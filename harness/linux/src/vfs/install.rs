@@ -1,7 +1,7 @@
 //! Puts files and mounts on a machine from outside, regardless of read-only mounts.
 
 use super::{Context, FileSystem, Location, Media, Result};
-use crate::disk::{Inode, Kind, Name, Place, Snapshot, Time, Volume};
+use crate::disk::{Inode, Kind, Name, Place, Snapshot, Storage, Time, Volume};
 use nix::errno::Errno;
 use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt;
@@ -120,6 +120,13 @@ impl Installer<'_> {
         if point.inode.is_directory() != root.is_directory() {
             return Err(InstallError::Mount(path.into(), Errno::ENOTDIR));
         }
+        // Another machine's power cut must not take the mount away.
+        if let Storage::RemoteDisk(disk) = point.storage() {
+            disk.persist_paths(point.own_entry());
+        }
+        if let Storage::RemoteDisk(disk) = self.fs.media.storage(root.volume()) {
+            disk.persist_paths(root.own_entry());
+        }
         // Reports and exports name a volume's files as the disk's own machine does.
         for (stored_at, stored) in self.fs.media.disk.roots.borrow_mut().iter_mut() {
             if Rc::ptr_eq(stored, &root) {
@@ -134,5 +141,45 @@ impl Installer<'_> {
 
     pub fn unbind_all(&self) {
         self.fs.mounts.unbind_all();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::disk::{Disk, Owner};
+    use crate::vfs::{Origin, SharedVolume};
+    use gamekeeper_world::random::fork;
+
+    #[test]
+    fn a_mount_outlives_the_power_cut_of_another_machine() {
+        for kind in [Kind::directory, Kind::file] {
+            let disk = Rc::new(Disk::default());
+            let volume = SharedVolume::new(Origin::Empty(Owner::ROOT));
+            volume.store_on(disk.clone());
+            let media = Media {
+                disk: Rc::default(),
+                inputs: Rc::default(),
+                image: None,
+                volumes: Rc::new([volume]),
+            };
+            let root = media.inode(0, Volume::Memory, Kind::directory(), 0o755);
+            let fs = FileSystem::new(media, root);
+            let now = Time::default();
+            let client = Installer { fs: &fs, now };
+            let shared = client.open_volume(0, "".as_ref()).unwrap();
+            let point = client.inode(shared.volume(), kind(), 0o755);
+            let place = Place {
+                directory: &shared,
+                name: b"n",
+            };
+            Storage::OwnDisk(disk.clone()).set_entry(now, place, Some(&point), String::new);
+            let nested = client.inode(Volume::Memory, kind(), 0o755);
+            client.bind("/a".as_ref(), shared, false).unwrap();
+            client.bind("/a/n".as_ref(), nested.clone(), false).unwrap();
+            disk.loses_all.set(true);
+            disk.lose_power(0, &mut fork(0, "test"));
+            assert_eq!(fs.find(b"/a/n").map(|it| it.inode.id), Ok(nested.id));
+        }
     }
 }

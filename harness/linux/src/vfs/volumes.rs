@@ -121,7 +121,7 @@ impl Installer<'_> {
         root.links.set(1);
         if let Some(disk) = &*shared.disk.borrow() {
             // The server replaces this path when it mounts the volume.
-            let path = format!("/volume-{index}").into();
+            let path = Volume::fallback_path(index);
             disk.roots.borrow_mut().push((path, root.clone()));
         }
         shared.root.replace(Some(root.clone()));
