@@ -132,6 +132,8 @@ static void read_only(void) {
     FAILS(EROFS, open("/ro/f", O_TRUNC));
     FAILS(EISDIR, open("/ro/d", O_WRONLY));
     FAILS(EROFS, truncate("/ro/f", 0));
+    WORKS(open("/ro/f", O_ACCMODE));
+    FAILS(EBADF, write(open("/ro/f", O_ACCMODE), "x", 1));
     FAILS(EISDIR, truncate("/ro/d", 0));
     FAILS(EROFS, access("/ro/f", W_OK));
     FAILS(EROFS, openat(open("/ro", O_PATH), "g", O_CREAT, 0));

@@ -425,3 +425,14 @@ CASE(times_of_indirect_changes) {
     *memory = 'n';
     SHOW(!is_ext4() || FSTAT(fd, st_mtime) > 5);
 }
+
+CASE(older_calls_that_set_times) {
+    struct stat status;
+    int fd = file_with("f", "");
+    SHOW(syscall(SYS_utime, "f", (long[]){1, 2}));
+    MUST(fstat(fd, &status));
+    say("%ld %ld", status.st_atime, status.st_mtime);
+    SHOW(syscall(SYS_futimesat, AT_FDCWD, "f", (struct timeval[]){{3, 0}, {4, 0}}));
+    MUST(fstat(fd, &status));
+    say("%ld %ld", status.st_atime, status.st_mtime);
+}

@@ -2,6 +2,7 @@
 
 #include "cases.h"
 #include <dirent.h>
+#include <sys/socket.h>
 
 // Prints the target of a link, without the directories above that of the case.
 static void show_link(const char *path) {
@@ -88,6 +89,23 @@ CASE(removed_working_directory) {
     SHOW(mkdir("new", 0755));
     SHOW(chdir(".."));
     show_link("/proc/self/cwd");
+}
+
+CASE(removed_parent) {
+    long top = number_of(".");
+    MUST(mkdir("d", 0755));
+    MUST(mkdir("d/e", 0755));
+    MUST(chdir("d/e"));
+    MUST(rmdir("../e"));
+    MUST(rmdir("../../d"));
+    MUST(fsync(open("../..", O_RDONLY)));
+    SHOW(number_of("../..") == top);
+}
+
+CASE(operations_that_proc_refuses) {
+    SHOW(fallocate(open("/proc/self/comm", O_WRONLY), FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE, 0, 9));
+    dup2(socket(AF_UNIX, SOCK_STREAM, 0), 40);
+    TRY(open("/proc/self/fd/40", O_RDWR));
 }
 
 CASE(spellings_of_proc) {

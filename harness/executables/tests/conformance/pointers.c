@@ -139,7 +139,9 @@ CASE(time) {
 CASE(signals) {
     CALL(rt_sigaction, SIGUSR1, 0, 0, 8);
     CALL(rt_sigprocmask, SIG_BLOCK, 0, 0, 8);
+    CALL(rt_sigpending, 0, 0);
     CALL(rt_sigpending, 0, 8);
+    CALL(rt_sigpending, 0, 9);
     CALL(rt_sigsuspend, 0, 8);
     CALL(rt_sigtimedwait, 0, 0, 0, 8);
     CALL(rt_sigqueueinfo, getpid(), SIGUSR1);

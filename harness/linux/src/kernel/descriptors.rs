@@ -97,11 +97,11 @@ impl OpenFile {
     }
 
     pub(super) fn is_readable(&self) -> bool {
-        self.flags.get() & O_ACCMODE != O_WRONLY && !self.has_flag(O_PATH)
+        matches!(self.flags.get() & O_ACCMODE, O_RDONLY | libc::O_RDWR) && !self.has_flag(O_PATH)
     }
 
     pub(super) fn is_writable(&self) -> bool {
-        self.flags.get() & O_ACCMODE != O_RDONLY && !self.has_flag(O_PATH)
+        matches!(self.flags.get() & O_ACCMODE, O_WRONLY | libc::O_RDWR) && !self.has_flag(O_PATH)
     }
 
     pub(super) fn deadline(&self) -> Deadline {

@@ -1,7 +1,7 @@
 //! The table of system calls. A call is simulated, fails as on a kernel without the feature, or ends
 //! the run. No call is silently ignored, except for hints that a kernel is free to ignore.
 
-use super::abi::{TimeValue, Timespec, Timeval, Timezone};
+use super::abi::{Seconds, TimeValue, Timespec, Timeval, Timezone};
 use super::credentials::IdKind::{Group, User};
 use super::descriptors::{Buffers, Object};
 use super::paths::At;
@@ -120,6 +120,8 @@ impl Task {
             lchown => self.sys_fchownat(At::cwd(a), b as u32, c as u32, AT_SYMLINK_NOFOLLOW),
             fchown => self.sys_fchownat(At::descriptor(a), b as u32, c as u32, 0),
             fchownat => self.sys_fchownat(At::new(a, b), c as u32, d as u32, ie),
+            utime => self.sys_utimensat::<Seconds>(At::cwd(a), b, 0),
+            futimesat => self.sys_utimensat::<Timeval>(At::new(a, b), c, 0),
             utimes => self.sys_utimensat::<Timeval>(At::cwd(a), b, 0),
             utimensat => self.sys_utimensat::<Timespec>(At::new(a, b), c, id),
             chdir => self.sys_chdir(At::cwd(a)),
@@ -225,7 +227,7 @@ impl Task {
             rt_sigaction => self.sys_rt_sigaction(ia, b, c),
             rt_sigprocmask => self.sys_rt_sigprocmask(ia, b, c),
             rt_sigreturn => self.sys_rt_sigreturn(),
-            rt_sigpending => self.write::<u64>(a, self.pending_signals() & thread.mask.get()),
+            rt_sigpending => self.sys_rt_sigpending(a, b),
             rt_sigsuspend => self.sys_rt_sigsuspend(Some(a)).await,
             pause => self.sys_rt_sigsuspend(None).await,
             rt_sigtimedwait => self.sys_rt_sigtimedwait(a, b, c).await,

@@ -77,7 +77,7 @@ impl Kernel {
 
     pub(super) fn open(&self, location: Location, flags: i32) -> Result<Rc<OpenFile>> {
         let inode = &location.inode;
-        if flags & (O_ACCMODE | O_TRUNC) != O_RDONLY {
+        if !matches!(flags & (O_ACCMODE | O_TRUNC), O_RDONLY | O_ACCMODE) {
             self.copy_up(inode)?;
         }
         let host = match inode.backing() {
@@ -345,6 +345,7 @@ impl Task {
         match mode {
             _ if !file.is_writable() => fail(Errno::EBADF),
             _ if len == 0 => fail(Errno::EINVAL),
+            _ if matches!(inode.kind, Kind::Generated) => fail(Errno::EOPNOTSUPP),
             _ if !matches!(inode.kind, Kind::File(_)) => fail(Errno::ENODEV),
             0 | FALLOC_FL_KEEP_SIZE => {
                 check_size(end)?;

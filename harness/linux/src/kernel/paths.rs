@@ -220,7 +220,10 @@ impl Task {
             {
                 return match &file.object {
                     Object::Pipe(end) => Ok(PipeEnd::open(&end.pipe, flags)),
-                    _ => Ok(file),
+                    Object::Output(_) => Ok(file),
+                    _ if flags & O_PATH != 0 => Ok(file),
+                    // Sockets and anonymous inodes cannot be opened (`no_open`).
+                    _ => fail(Errno::ENXIO),
                 };
             }
             _ if flags & O_PATH != 0 => return self.kernel.open(location.clone(), flags),
@@ -243,6 +246,10 @@ impl Task {
             Kind::File(_) if flags & O_TRUNC != 0 && location.mount.is_read_only => {
                 self.explain_read_only(entry, Errno::EROFS);
                 return fail(Errno::EROFS);
+            }
+            // Access mode 3 needs both permissions, but can neither read nor write (`open(2)`).
+            Kind::File(_) if flags & (O_ACCMODE | O_TRUNC) == O_ACCMODE => {
+                self.context().check_permission(inode, wanted)?;
             }
             _ => self
                 .check_access(location, wanted)
@@ -461,7 +468,7 @@ impl Task {
     }
 
     /// Sets the times of access and modification from an array of two `T`.
-    pub(super) fn sys_utimensat<T: TimeValue + Into<Timespec>>(
+    pub(super) fn sys_utimensat<T: bytemuck::Pod + Into<Timespec>>(
         &self,
         at: At,
         times: u64,

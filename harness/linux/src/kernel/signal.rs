@@ -473,6 +473,12 @@ impl Task {
         self.write_optional(optional(old), before)
     }
 
+    pub(super) fn sys_rt_sigpending(&self, address: u64, len: u64) -> Result {
+        let set = (self.pending_signals() & self.thread.mask.get()).to_ne_bytes();
+        self.write_bytes(address, set.get(..len as usize).ok_or(Errno::EINVAL)?)?;
+        Ok(0)
+    }
+
     pub(super) fn sys_rt_sigprocmask(&self, how: i32, new: u64, old: u64) -> Result {
         let before = self.thread.mask.get();
         if new != 0 {

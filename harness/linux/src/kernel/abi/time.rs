@@ -15,6 +15,11 @@ structures! {
         microseconds: u64 = tv_usec,
     }
 
+    /// A `time_t`.
+    struct Seconds = [u8; 8] {
+        seconds: u64,
+    }
+
     struct Timezone = [u8; 8] {
         minutes_west: i32,
         daylight_saving: i32,
@@ -80,6 +85,15 @@ impl TimeValue for Timeval {
 
     fn to_ns(self) -> Result<u64, Errno> {
         Timespec::from(self).to_ns()
+    }
+}
+
+impl From<Seconds> for Timespec {
+    fn from(time: Seconds) -> Timespec {
+        Timespec {
+            seconds: time.seconds,
+            nanoseconds: 0,
+        }
     }
 }
 
