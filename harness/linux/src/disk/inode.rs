@@ -5,6 +5,7 @@ use nix::errno::Errno;
 use serde::{Deserialize, Serialize};
 use std::cell::{Cell, RefCell, RefMut};
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
 use std::rc::{Rc, Weak};
 
 /// A user id and a group id. The default is root.
@@ -51,6 +52,11 @@ impl Volume {
         }
     }
 
+    /// The path of a shared volume in reports and exports, if no mount point can serve.
+    pub(crate) fn fallback_path(index: u16) -> PathBuf {
+        format!("/volume-{index}").into()
+    }
+
     /// True if the volume is writable, and outlives a power cut.
     pub fn is_persistent(self) -> bool {
         matches!(self, Volume::Disk | Volume::Shared(_))
@@ -73,6 +79,9 @@ pub struct Inode {
     /// The time of the last change to the data or the metadata.
     pub changed_ns: Cell<u64>,
     pub kind: Kind,
+    /// Whether any machine has ever mounted something here. Lookups search the mount table only
+    /// then, as with `DCACHE_MOUNTED`.
+    pub(crate) may_be_covered: Cell<bool>,
     /// The names through which the file is in use.
     used_links: RefCell<Vec<Weak<RefCell<Link>>>>,
 }
@@ -124,7 +133,7 @@ pub struct Directory {
     pub(super) durable: BTreeMap<Name, Rc<Inode>>,
     pub(super) parent: Weak<Inode>,
     pub(super) name: Name,
-    /// Keeps the parent of a generated directory alive, which may be in no other directory.
+    /// Keeps the parent of a generated or removed directory alive, so that `..` leads somewhere.
     pub(super) held_parent: Option<Rc<Inode>>,
     /// The directory that supplies further entries.
     pub(crate) lower: Option<Rc<dyn Lower>>,
@@ -156,6 +165,7 @@ impl Inode {
             accessed_ns: Cell::new(wall_ns),
             changed_ns: Cell::new(wall_ns),
             kind,
+            may_be_covered: Cell::new(false),
             used_links: RefCell::default(),
         })
     }
@@ -311,6 +321,22 @@ impl Inode {
         }
     }
 
+    pub(super) fn is_removed_directory(&self) -> bool {
+        self.links.get() == 0 && self.own_entry().is_some()
+    }
+
+    /// Makes an inode that a power cut has left without a name look removed to the other machines,
+    /// which may still use it.
+    pub(super) fn mark_lost(&self) {
+        self.links.set(0);
+        if let Ok(mut directory) = self.directory().map(RefCell::borrow_mut) {
+            directory.entries.clear();
+            directory.durable.clear();
+            directory.lower = None;
+            directory.held_parent = directory.parent.upgrade();
+        }
+    }
+
     /// Adds an entry of the lower layer, which no power cut can lose.
     pub(crate) fn set_initial_entry(self: &Rc<Self>, name: &[u8], inode: Rc<Inode>) {
         self.set_entry(name, Some(inode.clone()));
@@ -335,6 +361,7 @@ impl Inode {
                 if let Ok(child) = inode.directory() {
                     let mut child = child.borrow_mut();
                     child.parent = Rc::downgrade(self);
+                    child.held_parent = None;
                     child.name = name.to_vec();
                 }
                 directory.borrow_mut().entries.insert(name.to_vec(), inode)
@@ -342,6 +369,11 @@ impl Inode {
             None => directory.borrow_mut().entries.remove(name),
         }?;
         replaced.links.update(|links| links.saturating_sub(1));
+        if replaced.links.get() == 0
+            && let Ok(child) = replaced.directory()
+        {
+            child.borrow_mut().held_parent = Some(self.clone());
+        }
         if let Some(link) = replaced.find_link(Place {
             directory: self,
             name,
