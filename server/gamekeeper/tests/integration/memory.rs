@@ -73,7 +73,7 @@ fn a_client_that_does_not_read_while_it_writes_gets_all_responses() {
 }
 
 #[test]
-fn the_watches_of_one_client_get_a_quarter_of_the_budget() {
+fn the_watches_of_one_client_get_13_sixteenths_of_their_cap() {
     let site = site(32);
     let _server = site.start();
     let mut client = BlockingClient::connect(&site);
@@ -82,7 +82,7 @@ fn the_watches_of_one_client_get_a_quarter_of_the_budget() {
         client.send(OpCode::Exists, &path, &[1]).expect("sends");
         client.receives(ErrorCode::NoNode)
     });
-    assert_eq!(watches.count(), 8);
+    assert_eq!(watches.count(), 13);
 }
 
 #[cfg_attr(not(target_os = "linux"), ignore = "needs /proc")]
