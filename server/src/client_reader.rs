@@ -9,7 +9,7 @@ use crate::config::HostConfig;
 use crate::read_control::{ReadAction, ReadPermit};
 use crate::shared::ReadEnd;
 use crate::spill::Spill;
-use crate::wire::{ClientFraming, FrameError, Framing};
+use crate::wire::{ClientFraming, FrameError};
 use bytes::Bytes;
 use gamekeeper_core::base::memory::{Account, Charge, Use};
 use std::mem::replace;

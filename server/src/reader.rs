@@ -9,7 +9,7 @@ use crate::client_slots::ClientSlot;
 use crate::read_control::{ReadAction, ReadPermit};
 use crate::records::RecordReader;
 use crate::shared::{IoEvent, ReadEnd, Shared};
-use crate::wire::{FrameError, Framing, PeerFraming};
+use crate::wire::{FrameError, PeerFraming};
 use bytes::{Bytes, BytesMut};
 use gamekeeper_core::base::{ConnId, LinkId, ServerId};
 use gamekeeper_runtime::{Runtime, race};

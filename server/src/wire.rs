@@ -45,12 +45,6 @@ pub struct WholeFrames {
     pub next: Result<usize, FrameError>,
 }
 
-/// Finds the frame boundaries in one direction of a connection.
-pub trait Framing: Send {
-    /// Finds the complete frames at the start of `bytes`. The next call must start after them.
-    fn find_frames(&mut self, bytes: &[u8]) -> WholeFrames;
-}
-
 /// Client frames: length and payload.
 #[derive(Clone, Copy, Debug)]
 pub struct ClientFraming {
@@ -58,8 +52,9 @@ pub struct ClientFraming {
     pub bytes_max: usize,
 }
 
-impl Framing for ClientFraming {
-    fn find_frames(&mut self, bytes: &[u8]) -> WholeFrames {
+impl ClientFraming {
+    /// Finds the complete frames at the start of `bytes`. The next call must start after them.
+    pub fn find_frames(&mut self, bytes: &[u8]) -> WholeFrames {
         let mut whole = 0;
         loop {
             let rest = &bytes[whole..];
@@ -155,8 +150,9 @@ pub struct PeerFraming {
 /// Bytes before a peer's payload.
 pub const PEER_HEADER_BYTES: usize = 12;
 
-impl Framing for PeerFraming {
-    fn find_frames(&mut self, bytes: &[u8]) -> WholeFrames {
+impl PeerFraming {
+    /// Finds the complete frames at the start of `bytes`. The next call must start after them.
+    pub fn find_frames(&mut self, bytes: &[u8]) -> WholeFrames {
         let mut whole = 0;
         loop {
             let rest = &bytes[whole..];
