@@ -92,7 +92,8 @@ impl Socket {
         let Some(machine) = self.machine.upgrade().filter(|_| has_conflicts) else {
             return false;
         };
-        let (time_wait, any) = (machine.volatile.time_wait.borrow(), Ipv4Addr::UNSPECIFIED);
+        let time_wait = machine.volatile.time_wait.borrow();
+        let any = Ipv4Addr::UNSPECIFIED;
         let first = Endpoints {
             local_port: address.port(),
             local_ip: any,

@@ -85,7 +85,8 @@ impl Task {
         let leader = process.id;
         let parent = process.parent.get();
         let comm = process.name();
-        let (state, threads) = (process.state.borrow(), process.threads.borrow().len());
+        let state = process.state.borrow();
+        let threads = process.threads.borrow().len();
         let pages = RESIDENT_PAGES;
         let kilobytes = RESIDENT_PAGES * 4;
         let (letter, word) = match process.status.get() {
@@ -125,7 +126,8 @@ impl Task {
                 let group = state.group;
                 let session = state.session;
                 let ticks = process.cpu_ns.get() / 10_000_000;
-                let (bytes, stack) = (pages * 4096, process.tracee.borrow().stack_start());
+                let bytes = pages * 4096;
+                let stack = process.tracee.borrow().stack_start();
                 let first = format!(
                     "{id} ({comm}) {letter} {parent} {group} {session} 0 -1 0 0 0 0 0 {ticks} 0 0 0"
                 );
