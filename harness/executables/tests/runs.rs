@@ -7,6 +7,7 @@
 )]
 
 mod actions;
+mod clocks;
 mod common;
 mod compose;
 mod costs;

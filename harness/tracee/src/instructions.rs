@@ -197,8 +197,9 @@ impl Thread {
                 r.rdx = 0;
             }
             (Rdtsc | Rdtscp, _) => {
-                r.rax = tracer.clock_ns() & 0xffff_ffff;
-                r.rdx = tracer.clock_ns() >> 32;
+                let now_ns = tracer.read_clock();
+                r.rax = now_ns & 0xffff_ffff;
+                r.rdx = now_ns >> 32;
                 if next.mnemonic() == Rdtscp {
                     r.rcx = 0;
                 }
@@ -213,10 +214,12 @@ impl Thread {
         }
         self.registers.rip = next.next_ip();
         self.is_modified = true;
+        if matches!(next.mnemonic(), Rdtsc | Rdtscp) {
+            return Some(Stop::ReadTimestampCounter);
+        }
         self.emulations += 1;
-        let stops = matches!(next.mnemonic(), Rdtsc | Rdtscp)
-            || self.emulations.is_multiple_of(EMULATIONS_PER_STOP);
-        stops.then_some(Stop::ReadTimestampCounter)
+        let stops = self.emulations.is_multiple_of(EMULATIONS_PER_STOP);
+        stops.then_some(Stop::Emulating)
     }
 
     /// Returns the next value of `rdrand`, and sets the flags that report success.

@@ -67,7 +67,7 @@ pub use stack::Location;
 pub use stub::{SYS_SDK_EVENT, libvoidstar};
 pub use symbols::{Function, Symbols};
 pub use thread::{CloneRequest, Handler, MapRequest, Stop, Thread};
-pub use tracer::{Limits, Tracer};
+pub use tracer::{Limits, READING_NS, READINGS_PER_STOP, Tracer};
 
 use nix::errno::Errno;
 use std::hash::{DefaultHasher, Hash, Hasher};

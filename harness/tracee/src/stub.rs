@@ -6,7 +6,7 @@
 //! virtual time from a page shared with the tracer, without a stop.
 
 use crate::layout::{PAGE_BYTES, VDSO};
-use crate::{Result, Tracer, errno_of};
+use crate::{READING_NS, Result, Tracer, errno_of};
 use std::fs::File;
 use std::io::Write;
 use std::ops::Range;
@@ -33,9 +33,6 @@ pub(crate) const END: u64 = CLOCK + PAGE_BYTES;
 /// The system call with which [`libvoidstar`] passes the address and the length of a JSON event.
 /// Linux has no such call. Unlike a write to a device, it works without a free descriptor.
 pub const SYS_SDK_EVENT: u64 = 0x1000;
-
-/// Each read advances the clock by this much, so that consecutive reads differ.
-const NS_PER_READ: u64 = 25;
 
 std::arch::global_asm!(
     ".pushsection .rodata.gamekeeper_stub, \"a\"",
@@ -84,7 +81,7 @@ std::arch::global_asm!(
     mmap = const libc::SYS_mmap,
     close = const libc::SYS_close,
     clock = const CLOCK,
-    step = const NS_PER_READ,
+    step = const READING_NS,
     clock_gettime = const libc::SYS_clock_gettime,
     gettimeofday = const libc::SYS_gettimeofday,
     bytes = const CODE_BYTES,

@@ -34,9 +34,10 @@ const STEPS_PER_TICK: usize = 32;
 pub enum Stop {
     /// The thread requests a system call, whose result the caller must supply.
     Syscall { number: u64, args: [u64; 6] },
-    /// The thread has executed `rdtsc` or `rdtscp`, and has received the monotonic time. A long
-    /// series of other emulated instructions also stops in this way.
+    /// The thread has executed `rdtsc` or `rdtscp`, and has received the monotonic time.
     ReadTimestampCounter,
+    /// The thread has executed a long series of other emulated instructions, such as `cpuid`.
+    Emulating,
     /// The thread is in a loop that only another thread can end.
     Spinning,
     /// The thread has reached the breakpoint at this address, which is now removed. See
@@ -137,7 +138,7 @@ pub struct Thread {
     /// Whether `registers` differ from the real registers.
     pub(crate) is_modified: bool,
     pub(crate) polling: Polling,
-    /// The number of instructions that the tracer has emulated.
+    /// The number of instructions that the tracer has emulated, other than `rdtsc` and `rdtscp`.
     pub(crate) emulations: u64,
 }
 

@@ -29,9 +29,15 @@ use std::time::Duration;
 const PAGE_BYTES: NonZeroUsize = NonZeroUsize::new(4096).unwrap();
 /// The period of the real timer that interrupts the wait for a thread that does not stop.
 pub(crate) const TICK: Duration = Duration::from_millis(10);
-/// After this many reads of the clock, the next read is a system call. A loop that polls the clock
-/// thus lets other threads run.
-const READS_PER_STOP: u64 = 128;
+/// The virtual time that a reading of a clock takes, including the computation before it.
+///
+/// A program that times a short computation measures this value, and a smaller one suggests an
+/// impossibly fast processor. For example, .NET enlarges a batch of `pause` instructions until it
+/// takes 4 µs, and scales all of its spin-waits by the result.
+pub const READING_NS: u64 = 5_000;
+/// After this many readings through the vDSO, the next is a system call. A loop that waits for a
+/// time thus lets other threads run.
+pub const READINGS_PER_STOP: u64 = 128;
 /// The number of ticks between two measurements of the memory in use.
 const MEMORY_TICKS: u64 = 5;
 
@@ -169,14 +175,23 @@ impl Tracer {
     /// Sets the time that the next thread reads. The wall clock is the sum of the two arguments.
     pub fn set_clock(&self, monotonic_ns: u64, wall_offset_ns: u64) {
         let clock = self.clock();
-        clock.reads_left.store(READS_PER_STOP, Relaxed);
+        clock.reads_left.store(READINGS_PER_STOP, Relaxed);
         clock.monotonic_ns.store(monotonic_ns, Relaxed);
         clock.wall_offset_ns.store(wall_offset_ns, Relaxed);
     }
 
-    /// Returns the monotonic time that was last read. Each read advances it slightly.
-    pub fn clock_ns(&self) -> u64 {
-        self.clock().monotonic_ns.load(Relaxed)
+    /// Reads the monotonic time on behalf of a thread, as the vDSO does.
+    pub(crate) fn read_clock(&self) -> u64 {
+        let before_ns = self.clock().monotonic_ns.fetch_add(READING_NS, Relaxed);
+        before_ns.wrapping_add(READING_NS)
+    }
+
+    /// Returns the number of readings, by the vDSO and by `rdtsc`, since the clock was set to
+    /// `monotonic_ns` for a thread that has now stopped.
+    pub fn readings_since(&self, monotonic_ns: u64) -> u64 {
+        let last_ns = self.clock().monotonic_ns.load(Relaxed);
+        // The process can write any value to the page. One `rdtsc` may follow the vDSO's readings.
+        (last_ns.saturating_sub(monotonic_ns) / READING_NS).min(READINGS_PER_STOP + 1)
     }
 
     /// Measures the memory of all processes if that is due. Returns true if it exceeds the limit.

@@ -35,6 +35,7 @@ mod machine;
 mod memory;
 mod messages;
 mod netlink;
+mod pace;
 mod paths;
 mod pipe;
 mod poll;
@@ -141,7 +142,7 @@ pub struct Kernel {
     /// The last id of a process or thread.
     last_id: Cell<i32>,
     /// The latest monotonic time that a thread has read. It may be slightly ahead of the simulated
-    /// world's clock.
+    /// world's clock; see `pace`.
     last_observed_ns: Cell<u64>,
     /// Counts the signals, for edge-triggered epoll on a signalfd.
     signals_sent: Cell<u64>,

@@ -6,6 +6,7 @@ use super::disk_calls::DiskCall;
 use super::event::JobId;
 use super::executor::TaskKind;
 use super::interleaving::Preemption;
+use super::pace::{Pace, Progress, is_clock_reading, is_visible_outside};
 use super::process::{Process, Status, ThreadState};
 use super::slack::TimerSlack;
 use super::time::Deadline;
@@ -14,7 +15,7 @@ use crate::stalls::Point;
 use bytemuck::Pod;
 use gamekeeper_io::Mono;
 use gamekeeper_runtime::{Runtime, Timer};
-use gamekeeper_tracee::{Stop, Thread};
+use gamekeeper_tracee::{READING_NS, Stop, Thread};
 use nix::errno::Errno;
 use std::cell::{Cell, RefCell};
 use std::future::{pending, poll_fn};
@@ -52,10 +53,7 @@ pub(super) struct Task {
     pub(super) is_spawning: Cell<bool>,
     /// The deadline of the current wait, or `Now` outside one.
     pub(super) blocked_until: Cell<Deadline>,
-    /// The number of ptrace stops since the thread last waited.
-    busy_stops: Cell<u64>,
-    /// The number of consecutive stops at which the thread only polled.
-    polling_stops: Cell<u64>,
+    pace: Pace,
     slack: TimerSlack,
 }
 
@@ -97,8 +95,7 @@ impl Task {
             preemption: RefCell::default(),
             is_spawning: Cell::new(false),
             blocked_until: Cell::new(Deadline::Now),
-            busy_stops: Cell::new(0),
-            polling_stops: Cell::new(0),
+            pace: Pace::default(),
             slack: TimerSlack::new(kernel.machine.shared.options.timer_slack_ns),
         });
         thread.served_by.replace(Rc::downgrade(&task));
@@ -109,19 +106,19 @@ impl Task {
     }
 
     async fn serve(self: Rc<Self>) {
-        let mut is_polling = false;
+        let mut progress = Progress::Worked;
         while !self.thread.has_exited.get() {
-            self.pass_time(is_polling).await;
+            self.pass_time(progress).await;
             self.slow_down().await;
             self.deliver_signals(None);
             if !self.thread.has_exited.get() {
-                is_polling = self.run_to_next_stop().await;
+                progress = self.run_to_next_stop().await;
             }
         }
     }
 
-    /// Runs the thread and handles its stop. Returns true if the thread has only polled.
-    async fn run_to_next_stop(&self) -> bool {
+    /// Runs the thread and handles its stop.
+    async fn run_to_next_stop(&self) -> Progress {
         let kernel = &self.kernel;
         assert!(self.process.status.get().is_none(), "a zombie does not run");
         let tracer = self.kernel.machine.tracer();
@@ -129,24 +126,22 @@ impl Task {
         tracer.set_clock(monotonic_ns, wall_offset_ns);
         self.announce_turn();
         let stop = self.resume();
-        // Clamp the time that is read back from the shared clock page, because the process can
-        // write any value to that page.
-        kernel
-            .last_observed_ns
-            .set(tracer.clock_ns().clamp(monotonic_ns, monotonic_ns + 10_000));
+        let is_reading = matches!(stop, Ok(Stop::Syscall { number, .. })
+            if Sysno::new(number as usize).is_some_and(is_clock_reading));
+        self.charge_readings(tracer.readings_since(monotonic_ns) + u64::from(is_reading));
         match stop {
             Ok(Stop::Syscall { number, args }) => return self.handle_call(number, args).await,
             Ok(Stop::Breakpoint(address)) => {
                 if self.preemption.borrow().is_some() {
                     // The frequent preemptions of a test must not pass for a busy loop.
-                    self.busy_stops.update(|stops| stops.saturating_sub(1));
+                    self.pace.discount_stop();
                 }
                 self.stall(Point::Instruction(address)).await;
-                return false;
+                return Progress::Worked;
             }
-            Ok(Stop::ReadTimestampCounter) => {}
-            // The thread is known to poll, so make `pass_time` advance in larger steps.
-            Ok(Stop::Spinning) => self.polling_stops.update(|stops| stops.max(120)),
+            Ok(Stop::ReadTimestampCounter) => return Progress::ReadClock,
+            Ok(Stop::Emulating) => {}
+            Ok(Stop::Spinning) => self.pace.record_spinning(),
             Ok(Stop::Fault(info)) => self.raise_fault(info),
             Ok(Stop::Computing) => {
                 self.record_backtrace();
@@ -169,10 +164,29 @@ impl Task {
                 return self.end_run(self.unsupported_event(what)).await;
             }
         }
-        true
+        Progress::Polled
     }
 
-    async fn handle_call(&self, number: u64, args: [u64; 6]) -> bool {
+    /// Advances the machine's clock by the readings that the thread has made since it was resumed.
+    fn charge_readings(&self, count: u64) {
+        if count == 0 {
+            return;
+        }
+        let kernel = &self.kernel;
+        let cost_ns = count * READING_NS;
+        let last_ns = kernel.monotonic_ns() + cost_ns;
+        kernel.last_observed_ns.set(last_ns);
+        self.pace
+            .record_readings(count, kernel.runtime.now().mono.0, last_ns);
+        self.charge_cpu(cost_ns);
+    }
+
+    fn charge_cpu(&self, cost_ns: u64) {
+        self.process.cpu_ns.update(|ns| ns + cost_ns);
+        self.thread.cpu_ns.update(|ns| ns + cost_ns);
+    }
+
+    async fn handle_call(&self, number: u64, args: [u64; 6]) -> Progress {
         let machine = &self.kernel.machine;
         assert!(
             self.thread.pending_call.get().is_none(),
@@ -183,6 +197,9 @@ impl Task {
             "a temporary signal mask ends with its call"
         );
         let call = Sysno::new(number as usize);
+        if call.is_some_and(is_visible_outside) {
+            self.kernel.sleep_until_last_reading().await;
+        }
         let began_ns = self.kernel.runtime.true_ns();
         let previous = self.call.replace(number);
         self.checksum.set(None);
@@ -236,15 +253,15 @@ impl Task {
             self.restore_mask();
         }
         self.deliver_signals((result == Err(Failure::Interrupted)).then_some(number));
-        let has_polled = call.is_some_and(|call| is_poll(call, value));
-        if !has_polled {
+        let progress = call.map_or(Progress::Worked, |call| Progress::of_call(call, value));
+        if progress == Progress::Worked {
             self.slack.record_work();
         }
         if self.kernel.runtime.true_ns() - began_ns >= IDLE_THRESHOLD_NS {
-            self.busy_stops.set(0);
-            return false;
+            self.pace.record_wait();
+            return Progress::Worked;
         }
-        has_polled
+        progress
     }
 
     /// Records a failed connection, if it belongs to the main job.
@@ -267,20 +284,9 @@ impl Task {
         pending().await
     }
 
-    /// Advances virtual time after a ptrace stop. The longer the thread has been busy, the larger
-    /// the advance, because simulating a busy loop at full speed would cost several times its real
-    /// CPU time.
-    async fn pass_time(&self, is_polling: bool) {
-        self.busy_stops.update(|stops| stops + 1);
-        self.polling_stops
-            .update(|stops| if is_polling { stops + 1 } else { 0 });
-        let polling_factor = match self.polling_stops.get() {
-            stops @ 0..1_000 => 1 << (stops.saturating_sub(32) / 16).min(9),
-            _ => 4_096,
-        };
-        let factor = (1 + self.busy_stops.get() / 1_000)
-            .min(200)
-            .max(polling_factor);
+    /// Sleeps for the virtual time that the thread's last stop and its clock readings take.
+    async fn pass_time(&self, progress: Progress) {
+        let factor = self.pace.count_stop(progress);
         let (cost_ns, preempted_ns) = {
             let mut rng = self.kernel.machine.timing();
             let is_preempted = rng.chance(PREEMPTION_PERMILLE);
@@ -291,9 +297,12 @@ impl Task {
                 preempted_ns.unwrap_or(0),
             )
         };
-        self.process.cpu_ns.update(|ns| ns + cost_ns);
-        self.thread.cpu_ns.update(|ns| ns + cost_ns);
-        self.kernel.sleep_ns(cost_ns + preempted_ns).await;
+        self.charge_cpu(cost_ns);
+        let runtime = &self.kernel.runtime;
+        let ready_ns = self.pace.ready_ns().max(runtime.now().mono.0);
+        runtime
+            .sleep_until(Mono(ready_ns + cost_ns + preempted_ns))
+            .await;
     }
 
     /// Waits until `attempt` returns something other than `EAGAIN`. Fails with `EAGAIN` at the
@@ -444,17 +453,6 @@ impl Task {
 /// Decodes a pointer that Linux allows to be null.
 pub(super) fn optional(address: u64) -> Option<u64> {
     (address != 0).then_some(address)
-}
-
-/// True if a call with this result has only looked at the time or found nothing to do.
-fn is_poll(call: Sysno, result: i64) -> bool {
-    use Sysno::*;
-    match call {
-        clock_gettime | gettimeofday | time | times | getrusage | sched_yield => true,
-        nanosleep | clock_nanosleep | poll | ppoll | select | pselect6 | wait4 => result == 0,
-        epoll_wait | epoll_pwait | epoll_pwait2 => result == 0,
-        _ => result == -(Errno::EAGAIN as i64) || result == -(Errno::ETIMEDOUT as i64),
-    }
 }
 
 /// Converts an interrupted wait to `EINTR`. Used by calls that are never restarted after a signal

@@ -228,6 +228,14 @@ impl Kernel {
             .await;
     }
 
+    /// Waits until the world has reached every time that a thread has read so far.
+    pub(super) async fn sleep_until_last_reading(&self) {
+        let last = Mono(self.last_observed_ns.get());
+        if last > self.runtime.now().mono {
+            self.runtime.sleep_until(last).await;
+        }
+    }
+
     /// Waits for a deadline, and returns its monotonic time. Returns `None` immediately for a
     /// deadline that never comes.
     async fn sleep_until(&self, deadline: Deadline) -> Option<u64> {
