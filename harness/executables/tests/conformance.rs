@@ -154,6 +154,16 @@ families!(
 );
 
 #[test]
+fn ipv6() {
+    let addresses = fs::read_to_string("/proc/net/if_inet6").unwrap_or_default();
+    if addresses.contains(&format!("{:032x} ", 1)) {
+        check("ipv6", "ipv6", ONE_MACHINE);
+    } else {
+        eprintln!("skipped: the real kernel has no address ::1 to compare with");
+    }
+}
+
+#[test]
 fn tcp_between_machines() {
     check("tcp-between-machines", "tcp", TWO_MACHINES);
 }

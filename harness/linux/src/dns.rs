@@ -2,7 +2,7 @@
 
 use simple_dns::rdata::{PTR, RData};
 use simple_dns::{CLASS, Name, OPCODE, Packet, PacketFlag, RCODE, ResourceRecord};
-use std::net::{Ipv4Addr, SocketAddrV4};
+use std::net::{IpAddr, Ipv4Addr, SocketAddrV4};
 
 /// The address of Docker's name server, which configuration files often contain.
 pub const NAME_SERVER: SocketAddrV4 = SocketAddrV4::new(Ipv4Addr::new(127, 0, 0, 11), 53);
@@ -49,12 +49,17 @@ pub fn respond(hosts: &str, datagram: &[u8]) -> Option<Vec<u8>> {
 /// Returns the record that a line of `/etc/hosts` defines for `name`.
 fn find_record<'a>(line: &'a str, name: &str) -> Option<RData<'a>> {
     let mut words = line.split_whitespace();
-    let ip: Ipv4Addr = words.next()?.parse().ok()?;
-    let [a, b, c, d] = ip.octets();
-    if name.eq_ignore_ascii_case(&format!("{d}.{c}.{b}.{a}.in-addr.arpa")) {
+    let ip: IpAddr = words.next()?.parse().ok()?;
+    if let IpAddr::V4(ip) = ip
+        && let [a, b, c, d] = ip.octets()
+        && name.eq_ignore_ascii_case(&format!("{d}.{c}.{b}.{a}.in-addr.arpa"))
+    {
         return Some(RData::PTR(PTR(Name::new_unchecked(words.next()?))));
     }
     words
         .any(|word| word.eq_ignore_ascii_case(name))
-        .then(|| RData::A(ip.into()))
+        .then(|| match ip {
+            IpAddr::V4(ip) => RData::A(ip.into()),
+            IpAddr::V6(ip) => RData::AAAA(ip.into()),
+        })
 }

@@ -6,6 +6,7 @@ use gamekeeper_reports::cli::print;
 use gamekeeper_reports::timeline::seconds;
 use gamekeeper_world::StallPlace;
 use std::io::Write;
+use std::net::IpAddr;
 use std::str::FromStr;
 use std::sync::mpsc::Sender;
 
@@ -64,11 +65,14 @@ impl Observer for MessagePrinter {
         if machine.name != self.0 {
             return;
         }
-        let [from, to] =
-            [message.from, message.to].map(|address| match machine.neighbour(*address.ip()) {
-                Some(machine) => format!("{}:{}", machine.label(), address.port()),
-                None => address.to_string(),
-            });
+        let machine_at = |ip| match ip {
+            IpAddr::V4(ip) => machine.neighbour(ip),
+            IpAddr::V6(_) => None,
+        };
+        let [from, to] = [message.from, message.to].map(|address| match machine_at(address.ip()) {
+            Some(machine) => format!("{}:{}", machine.label(), address.port()),
+            None => address.to_string(),
+        });
         let verb = match message.direction {
             Direction::Sent => "sends",
             Direction::Received => "receives",

@@ -27,7 +27,9 @@ pub const SDK_LIBRARY: &str = "/usr/lib/libvoidstar.so";
 const TEMPORARY: [&str; 4] = ["/tmp", "/var/tmp", "/run", "/dev/shm"];
 
 /// The system files that Docker does not replace.
-const LEFT_TO_CONTAINERS: [&str; 9] = [
+const LEFT_TO_CONTAINERS: [&str; 11] = [
+    "/etc/gai.conf",
+    "/etc/host.conf",
     "/tmp",
     "/var/tmp",
     "/run",
@@ -390,6 +392,9 @@ impl Image {
         }
         for (path, text) in [
             ("/etc/hosts", self.names.hosts_file.clone()),
+            // `localhost` has two addresses, and some clients try only the first.
+            ("/etc/host.conf", "multi on\n".into()),
+            ("/etc/gai.conf", "precedence ::ffff:0:0/96 100\n".into()),
             ("/etc/hostname", format!("{name}\n")),
             (
                 "/etc/machine-id",

@@ -70,6 +70,20 @@ fn concurrent_shards_never_see_unmarked_output() {
 }
 
 #[test]
+fn localhost_resolves_to_ipv4_and_then_to_ipv6() {
+    let command = "getent --no-addrconfig ahosts localhost | grep STREAM | xargs";
+    let text = format!("{IDLE}[check]\ncommand = '{command}'");
+    let Some((system, _)) = system("localhost", &text) else {
+        return;
+    };
+    let trace = super::run(&system, "").trace;
+    assert!(
+        trace.contains("| 127.0.0.1 STREAM localhost ::1 STREAM"),
+        "{trace}"
+    );
+}
+
+#[test]
 fn reports_and_flags_use_names() {
     let text = format!(
         "{IDLE}name = 'proxy'\n{IDLE}name = 'db'\ncount = 2\nsetup = 'echo $SIM_NAME > me'\n[check]\ncommand = 'getent hosts db-2; false'"

@@ -1,6 +1,7 @@
 //! The control messages of `sendmsg` and `recvmsg`.
 
 use super::abi::{self, Cmsghdr, In6Pktinfo, InPktinfo, TimeValue, Timespec, Timeval};
+use super::ipv6::to_ipv6;
 use super::messages::Envelope;
 use super::socket::{Address, Socket};
 use super::task::Task;
@@ -8,23 +9,55 @@ use super::{Result, fail, unsupported};
 use libc::*;
 use nix::errno::Errno;
 use std::mem::offset_of;
-use std::net::{Ipv4Addr, Ipv6Addr, SocketAddrV4};
+use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 
 const HEADER_BYTES: usize = size_of::<Cmsghdr>();
 
 /// The fields of a datagram's IP header that the sender sets with control messages.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Overrides {
-    pub(super) source: Option<Ipv4Addr>,
-    pub(super) ttl: Option<u8>,
-    pub(super) tos: Option<u8>,
+    source: Option<IpAddr>,
+    ttl: Option<u8>,
+    tos: Option<u8>,
+    /// The counterparts of `ttl` and `tos` in IPv6. Each protocol ignores those of the other.
+    hop_limit: Option<u8>,
+    traffic_class: Option<u8>,
+}
+
+impl Overrides {
+    /// Returns the headers of a datagram. The socket's options supply the fields that are not set.
+    pub(super) fn build_packet(
+        self,
+        socket: &Socket,
+        mut from: SocketAddr,
+        to: SocketAddr,
+    ) -> Result<Packet> {
+        let option = |level, name| socket.option(level, name) as u8;
+        if to.is_ipv6() {
+            let ttl = self
+                .hop_limit
+                .unwrap_or(option(IPPROTO_IPV6, IPV6_UNICAST_HOPS));
+            let tos = self
+                .traffic_class
+                .unwrap_or(option(IPPROTO_IPV6, IPV6_TCLASS));
+            return Ok(Packet { from, to, ttl, tos });
+        }
+        match self.source {
+            Some(IpAddr::V6(_)) => return fail(Errno::EINVAL),
+            Some(ip) if !ip.is_unspecified() => from.set_ip(ip),
+            _ => {}
+        }
+        let ttl = self.ttl.unwrap_or(option(IPPROTO_IP, IP_TTL));
+        let tos = self.tos.unwrap_or(option(IPPROTO_IP, IP_TOS));
+        Ok(Packet { from, to, ttl, tos })
+    }
 }
 
 /// The IP and UDP headers of a datagram.
 #[derive(Clone, Copy)]
 pub(super) struct Packet {
-    pub(super) from: SocketAddrV4,
-    pub(super) to: SocketAddrV4,
+    pub(super) from: SocketAddr,
+    pub(super) to: SocketAddr,
     pub(super) ttl: u8,
     pub(super) tos: u8,
 }
@@ -64,20 +97,23 @@ impl Task {
                 }
                 (IPPROTO_IP, IP_PKTINFO, _) if data.len() == size_of::<InPktinfo>() => {
                     let info: InPktinfo = abi::decode_padded(data);
-                    overrides.source = self.check_source(info.local.into(), info.interface)?;
+                    overrides.source = Some(self.check_source(info.local.into(), info.interface)?);
                 }
                 (IPPROTO_IPV6, IPV6_PKTINFO, _) => {
                     if data.len() < offset_of!(In6Pktinfo, interface) {
                         return fail(Errno::EINVAL);
                     }
                     let In6Pktinfo { ip, interface } = abi::decode_padded(data);
-                    let ip = Ipv6Addr::from(ip).to_ipv4_mapped().ok_or(Errno::EINVAL)?;
-                    overrides.source = self.check_source(ip, interface)?;
+                    let ip = Ipv6Addr::from(ip).to_canonical();
+                    overrides.source = Some(self.check_source(ip, interface)?);
                 }
                 (IPPROTO_IP, IP_TTL, [1..=255, _, _, _]) => overrides.ttl = Some(byte?),
                 (IPPROTO_IP, IP_TOS, [_] | [_, _, _, _]) => overrides.tos = Some(byte?),
                 (IPPROTO_IP, IP_PKTINFO | IP_TTL | IP_TOS, _) => return fail(Errno::EINVAL),
-                // Linux ignores these for IPv4 traffic (`ip_cmsg_send`).
+                // -1 selects the default.
+                (IPPROTO_IPV6, IPV6_HOPLIMIT, _) => overrides.hop_limit = byte.ok(),
+                (IPPROTO_IPV6, IPV6_TCLASS, _) => overrides.traffic_class = byte.ok(),
+                // The others concern routers and fragments, which traffic to `::1` never meets.
                 (IPPROTO_IPV6, ..) => {}
                 _ => {
                     return unsupported(format!(
@@ -90,14 +126,18 @@ impl Task {
         Ok(envelope)
     }
 
-    fn check_source(&self, ip: Ipv4Addr, index: u32) -> Result<Option<Ipv4Addr>> {
+    fn check_source(&self, ip: IpAddr, index: u32) -> Result<IpAddr> {
         if !self.kernel.is_local(ip) {
-            return fail(Errno::ENETUNREACH);
+            return fail(if ip.is_ipv4() {
+                Errno::ENETUNREACH
+            } else {
+                Errno::EINVAL
+            });
         }
         if index != 0 && self.kernel.interfaces().iter().all(|it| it.index != index) {
             return fail(Errno::ENODEV);
         }
-        Ok(Some(ip).filter(|ip| !ip.is_unspecified()))
+        Ok(ip)
     }
 
     /// Builds the control messages of a received message, and installs the files that it passes.
@@ -134,26 +174,37 @@ impl Task {
         let interface = if ip.is_loopback() { loopback } else { ethernet };
         let timeval = abi::encode(Timeval::from_ns(wall_ns));
         let timespec = abi::encode(Timespec::from_ns(wall_ns));
-        let ipv4_info = abi::encode(InPktinfo {
-            interface: interface.index,
-            local: ip.octets(),
-            destination: ip.octets(),
-        });
         let ipv6_info = abi::encode(In6Pktinfo {
-            ip: ip.to_ipv6_mapped().octets(),
+            ip: to_ipv6(ip).octets(),
             interface: interface.index,
         });
         let ttl = abi::encode(u32::from(ttl));
         let to = Address::Inet(to).encode();
-        for (level, option, kind, data) in [
+        let mut messages = vec![
             (SOL_SOCKET, SO_TIMESTAMP, SCM_TIMESTAMP, timeval),
             (SOL_SOCKET, SO_TIMESTAMPNS, SCM_TIMESTAMPNS, timespec),
             (IPPROTO_IPV6, IPV6_RECVPKTINFO, IPV6_PKTINFO, ipv6_info),
-            (IPPROTO_IP, IP_PKTINFO, IP_PKTINFO, ipv4_info),
-            (IPPROTO_IP, IP_RECVTTL, IP_TTL, ttl),
-            (IPPROTO_IP, IP_RECVTOS, IP_TOS, vec![tos]),
-            (IPPROTO_IP, IP_RECVORIGDSTADDR, IP_ORIGDSTADDR, to),
-        ] {
+        ];
+        if let IpAddr::V4(ip) = ip {
+            let ipv4_info = abi::encode(InPktinfo {
+                interface: interface.index,
+                local: ip.octets(),
+                destination: ip.octets(),
+            });
+            messages.extend([
+                (IPPROTO_IP, IP_PKTINFO, IP_PKTINFO, ipv4_info),
+                (IPPROTO_IP, IP_RECVTTL, IP_TTL, ttl),
+                (IPPROTO_IP, IP_RECVTOS, IP_TOS, vec![tos]),
+                (IPPROTO_IP, IP_RECVORIGDSTADDR, IP_ORIGDSTADDR, to),
+            ]);
+        } else {
+            let class = abi::encode(u32::from(tos));
+            messages.extend([
+                (IPPROTO_IPV6, IPV6_RECVHOPLIMIT, IPV6_HOPLIMIT, ttl),
+                (IPPROTO_IPV6, IPV6_RECVTCLASS, IPV6_TCLASS, class),
+            ]);
+        }
+        for (level, option, kind, data) in messages {
             if socket.option(level, option) != 0 {
                 control.push(level, kind, &data);
             }

@@ -9,7 +9,7 @@ use super::machine::Machine;
 use super::{Debuggee, DiskError, DiskOperation, Fate};
 use gamekeeper_tracee::{Debugger, Process};
 use gamekeeper_world::StallPlace;
-use std::net::SocketAddrV4;
+use std::net::SocketAddr;
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -52,8 +52,8 @@ pub trait Observer {
 /// Data on the network.
 pub struct Message<'a> {
     pub direction: Direction,
-    pub from: SocketAddrV4,
-    pub to: SocketAddrV4,
+    pub from: SocketAddr,
+    pub to: SocketAddr,
     pub data: &'a [u8],
 }
 

@@ -1,15 +1,15 @@
-//! IPv6 sockets, as on a machine whose interfaces have no IPv6 address (`disable_ipv6`).
+//! IPv6 sockets, as in a container whose only IPv6 address is `::1`.
 //!
-//! Such a socket can bind to `::`, and exchanges IPv4 traffic through IPv4-mapped addresses. It is
-//! therefore modelled as an IPv4 socket whose addresses are translated at the system call.
+//! An IPv6 socket reaches other machines through IPv4-mapped addresses. Those are translated at the
+//! system call, so inside the kernel the type of an address is the protocol of its traffic.
 
 use super::abi::{self, SockaddrIn6};
 use super::socket::{Address, Endpoint, Socket};
-use super::{Result, fail, unsupported};
+use super::{Result, fail};
 use libc::*;
 use nix::errno::Errno;
 use std::mem::offset_of;
-use std::net::{Ipv4Addr, Ipv6Addr, SocketAddrV4};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
 /// The purpose for which a process passes an address to the kernel.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -18,18 +18,37 @@ pub(super) enum AddressUse {
     Destination,
 }
 
+/// Returns the address as an IPv6 socket reports it.
+pub(super) fn to_ipv6(ip: IpAddr) -> Ipv6Addr {
+    match ip {
+        IpAddr::V4(ip) => ip.to_ipv6_mapped(),
+        IpAddr::V6(ip) => ip,
+    }
+}
+
 impl Socket {
     pub(super) fn is_ipv6_only(&self) -> bool {
         self.option(IPPROTO_IPV6, IPV6_V6ONLY) != 0
     }
 
-    /// Returns the endpoints that binding to `address` occupies. `::` occupies the port in both
-    /// families.
-    pub(super) fn endpoints(&self, address: SocketAddrV4) -> Vec<Endpoint> {
-        let ipv4 = (!self.is_ipv6_only()).then_some(Endpoint::Inet(self.kind, address));
-        let ipv6 = (self.is_ipv6.get() && address.ip().is_unspecified())
-            .then_some(Endpoint::Inet6(self.kind, address.port()));
-        ipv4.into_iter().chain(ipv6).collect()
+    /// The address of an IP socket that is not bound.
+    pub(super) fn unbound_address(&self) -> SocketAddr {
+        if self.is_ipv6.get() {
+            (Ipv6Addr::UNSPECIFIED, 0).into()
+        } else {
+            (Ipv4Addr::UNSPECIFIED, 0).into()
+        }
+    }
+
+    /// Returns the endpoints that binding to `address` occupies, starting with its own. Without
+    /// `IPV6_V6ONLY`, `::` includes `0.0.0.0`.
+    pub(super) fn endpoints(&self, address: SocketAddr) -> Vec<Endpoint> {
+        let mut endpoints = vec![Endpoint::Inet(self.kind, address)];
+        if address.ip() == Ipv6Addr::UNSPECIFIED && !self.is_ipv6_only() {
+            let ipv4 = (Ipv4Addr::UNSPECIFIED, address.port());
+            endpoints.push(Endpoint::Inet(self.kind, ipv4.into()));
+        }
+        endpoints
     }
 
     /// Translates a `sockaddr_in6`, whose scope is optional.
@@ -38,39 +57,28 @@ impl Socket {
             return fail(Errno::EINVAL);
         }
         let given: SockaddrIn6 = abi::decode_padded(bytes);
-        let ip = Ipv6Addr::from(given.ip);
         let is_local = purpose == AddressUse::Local;
-        let ip = match ip.to_ipv4_mapped() {
-            Some(_) if self.is_ipv6_only() && is_local => return fail(Errno::EINVAL),
-            Some(_) if self.is_ipv6_only() => return fail(Errno::ENETUNREACH),
-            Some(Ipv4Addr::UNSPECIFIED) if is_local => {
-                return unsupported("binding to ::ffff:0.0.0.0 is not simulated");
-            }
-            Some(mapped) => mapped,
-            None if is_local && ip.is_unspecified() => Ipv4Addr::UNSPECIFIED,
-            None if is_local || ip.is_unspecified() || ip.is_loopback() => {
-                return fail(Errno::EADDRNOTAVAIL);
-            }
-            None => return fail(Errno::ENETUNREACH),
+        let has_ipv4_source = matches!(*self.local.borrow(), Address::Inet(SocketAddr::V4(_)));
+        let ip = match Ipv6Addr::from(given.ip).to_canonical() {
+            IpAddr::V4(_) if self.is_ipv6_only() && is_local => return fail(Errno::EINVAL),
+            IpAddr::V4(_) if self.is_ipv6_only() => return fail(Errno::ENETUNREACH),
+            ip if is_local || ip.is_ipv4() || ip.is_loopback() => ip,
+            // As a destination, `::` means the loopback address (`tcp_v6_connect`).
+            ip if ip.is_unspecified() && has_ipv4_source => Ipv4Addr::LOCALHOST.into(),
+            ip if ip.is_unspecified() => Ipv6Addr::LOCALHOST.into(),
+            _ => return fail(Errno::ENETUNREACH),
         };
         let port = u16::from_be_bytes(given.port);
-        Ok(Address::Inet(SocketAddrV4::new(ip, port)))
+        Ok(Address::Inet(SocketAddr::new(ip, port)))
     }
 
     /// Returns the `sockaddr` with which this socket reports an address.
     pub(super) fn encode(&self, address: &Address) -> Vec<u8> {
-        let (Address::Inet(inet), true) = (address, self.is_ipv6.get()) else {
-            return address.encode();
-        };
-        let ip = match *inet.ip() {
-            Ipv4Addr::UNSPECIFIED => Ipv6Addr::UNSPECIFIED,
-            ip => ip.to_ipv6_mapped(),
-        };
-        abi::encode(SockaddrIn6 {
-            family: AF_INET6 as u16,
-            port: inet.port().to_be_bytes(),
-            ip: ip.octets(),
-            ..Default::default()
-        })
+        match address {
+            Address::Inet(inet) if self.is_ipv6.get() => {
+                Address::Inet((to_ipv6(inet.ip()), inet.port()).into()).encode()
+            }
+            _ => address.encode(),
+        }
     }
 }

@@ -22,7 +22,7 @@ use std::cell::{Cell, Ref, RefCell, RefMut};
 use std::collections::BTreeMap;
 use std::error::Error;
 use std::fmt;
-use std::net::{Ipv4Addr, SocketAddrV4};
+use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -425,7 +425,7 @@ impl Machine {
     pub(super) fn announce_message(
         &self,
         direction: Direction,
-        [from, to]: [SocketAddrV4; 2],
+        [from, to]: [SocketAddr; 2],
         data: &[u8],
     ) {
         let message = Message {

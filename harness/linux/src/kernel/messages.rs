@@ -14,10 +14,12 @@ use crate::dns::{self, NAME_SERVER};
 use libc::*;
 use nix::errno::Errno;
 use std::mem::offset_of;
-use std::net::{Ipv4Addr, SocketAddrV4};
+use std::net::IpAddr;
 use std::rc::{Rc, Weak};
 
 const UDP_BYTES_MAX: u64 = 65_507;
+/// The length field of IPv6 does not count the IP header.
+const UDP_IPV6_BYTES_MAX: u64 = 65_527;
 
 /// The metadata of a message: its address and its ancillary data.
 #[derive(Clone, Default)]
@@ -82,7 +84,7 @@ impl Kernel {
     fn send_datagram(&self, sender: &Rc<Socket>, packet: Packet, data: Vec<u8>) {
         self.machine
             .announce_message(Direction::Sent, [packet.from, packet.to], &data);
-        if packet.to == NAME_SERVER {
+        if packet.to == NAME_SERVER.into() {
             if let Some(response) = dns::respond(self.machine.image.dns_records(), &data) {
                 let reverse = Packet {
                     from: packet.to,
@@ -106,11 +108,12 @@ impl Kernel {
                 sender.incoming.set_error(Errno::ECONNREFUSED);
             }
         };
-        if self.is_local(*packet.to.ip()) {
-            return deliver(self);
-        }
+        let remote = match packet.to.ip() {
+            IpAddr::V4(ip) if !self.is_local(ip.into()) => ip,
+            _ => return deliver(self),
+        };
         self.machine.note_message_sent();
-        if let Some((there, latency_ns)) = self.machine.datagram_route(*packet.to.ip()) {
+        if let Some((there, latency_ns)) = self.machine.datagram_route(remote) {
             let kernel = there.clone();
             there.executor.spawn_background(async move {
                 kernel.sleep_ns(latency_ns).await;
@@ -122,8 +125,9 @@ impl Kernel {
 
 impl Task {
     /// Fails for an address outside the simulated network.
-    pub(super) fn check_route(&self, to: Ipv4Addr) -> Result<()> {
-        let exists = self.kernel.is_local(to) || self.kernel.machine.neighbour(to).is_some();
+    pub(super) fn check_route(&self, to: IpAddr) -> Result<()> {
+        let exists = self.kernel.is_local(to)
+            || matches!(to, IpAddr::V4(ip) if self.kernel.machine.neighbour(ip).is_some());
         if exists {
             Ok(())
         } else {
@@ -215,18 +219,17 @@ impl Task {
                 if to.port() == 0 {
                     return fail(Errno::EINVAL);
                 }
-                if from.len() > UDP_BYTES_MAX {
+                let bytes_max = if to.is_ipv4() {
+                    UDP_BYTES_MAX
+                } else {
+                    UDP_IPV6_BYTES_MAX
+                };
+                if from.len() > bytes_max {
                     return fail(Errno::EMSGSIZE);
                 }
-                self.check_route(*to.ip())?;
-                let local = self.kernel.source_address(socket, *to.ip())?;
-                let set = envelope.overrides;
-                let packet = Packet {
-                    from: SocketAddrV4::new(set.source.unwrap_or(*local.ip()), local.port()),
-                    to: *to,
-                    ttl: set.ttl.unwrap_or(socket.option(IPPROTO_IP, IP_TTL) as u8),
-                    tos: set.tos.unwrap_or(socket.option(IPPROTO_IP, IP_TOS) as u8),
-                };
+                self.check_route(to.ip())?;
+                let local = self.kernel.source_address(socket, to.ip())?;
+                let packet = envelope.overrides.build_packet(socket, local, *to)?;
                 self.kernel
                     .send_datagram(socket, packet, self.gather(from, 0, u64::MAX)?);
                 return Ok(from.len());

@@ -9,7 +9,7 @@ use super::{Failure, Kernel, Result, fail, unsupported};
 use bytemuck::Pod;
 use libc::*;
 use nix::errno::Errno;
-use std::net::Ipv4Addr;
+use std::net::{Ipv4Addr, Ipv6Addr};
 use std::rc::Rc;
 
 pub(super) const MTU: u32 = 1_500;
@@ -103,6 +103,22 @@ impl Interface {
         )
     }
 
+    fn ipv6_address(&self) -> Option<Message> {
+        let header = Ifaddrmsg {
+            family: AF_INET6 as u8,
+            prefix_bits: Ipv6Addr::BITS as u8,
+            flags: IFA_F_PERMANENT as u8,
+            scope: RT_SCOPE_HOST,
+            index: self.index,
+        };
+        let ip = self.ip.is_loopback().then_some(Ipv6Addr::LOCALHOST)?;
+        Some(Message::new(
+            RTM_NEWADDR,
+            header,
+            &[(IFA_ADDRESS, &ip.octets())],
+        ))
+    }
+
     fn route(&self) -> Message {
         Message::new(
             RTM_NEWROUTE,
@@ -149,14 +165,18 @@ impl Kernel {
     /// Returns the response messages for a request.
     fn respond_to_netlink(&self, kind: u16, is_dump: bool, body: &[u8]) -> Result<Vec<Message>> {
         let interfaces = self.interfaces();
-        let wants_ipv4 = matches!(
-            body.first().map(|it| i32::from(*it)),
-            Some(AF_UNSPEC | AF_INET)
-        );
-        let with_address = interfaces.iter().filter(|_| wants_ipv4);
+        let family = body.first().map(|it| i32::from(*it));
+        let wants = |wanted| family == Some(AF_UNSPEC) || family == Some(wanted);
+        let with_address = interfaces.iter().filter(|_| wants(AF_INET));
         match (kind, is_dump) {
             (RTM_GETLINK, true) => Ok(interfaces.iter().map(Interface::link).collect()),
-            (RTM_GETADDR, true) => Ok(with_address.map(Interface::address).collect()),
+            (RTM_GETADDR, true) => {
+                let mut addresses = Vec::from_iter(with_address.map(Interface::address));
+                if wants(AF_INET6) {
+                    addresses.extend(interfaces.iter().filter_map(Interface::ipv6_address));
+                }
+                Ok(addresses)
+            }
             (RTM_GETROUTE, true) => {
                 let routed = with_address.filter(|it| !it.ip.is_loopback());
                 Ok(routed.map(Interface::route).collect())

@@ -3,7 +3,7 @@
 //! A connection within one machine is a pair of buffers that both sockets share. A connection to
 //! another machine is carried by the simulated network; see `tcp`.
 
-use super::abi::{self, Linger, Sockaddr, SockaddrIn, SockaddrNl, Ucred};
+use super::abi::{self, Linger, Sockaddr, SockaddrIn, SockaddrIn6, SockaddrNl, Ucred};
 use super::descriptors::{Object, OpenFile};
 use super::ipv6::AddressUse;
 use super::machine::Machine;
@@ -21,7 +21,7 @@ use nix::errno::Errno;
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, VecDeque};
 use std::mem::offset_of;
-use std::net::{Ipv4Addr, SocketAddrV4};
+use std::net::{Ipv4Addr, SocketAddr};
 use std::rc::{Rc, Weak};
 
 /// The default of `rmem_default` and `wmem_default`.
@@ -34,7 +34,8 @@ const ADDRESS_BYTES_MAX: u32 = 128;
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) enum Address {
-    Inet(SocketAddrV4),
+    /// An IP address. An IPv4-mapped one is stored as IPv4.
+    Inet(SocketAddr),
     /// A path, an abstract name that starts with a zero byte, or nothing.
     Unix(Vec<u8>),
     /// A netlink port id. The kernel's port id is 0.
@@ -44,10 +45,8 @@ pub(super) enum Address {
 /// What a socket is bound to.
 #[derive(Clone, PartialEq, Eq)]
 pub(super) enum Endpoint {
-    /// An IPv4 endpoint. It includes the socket type, because TCP and UDP have separate ports.
-    Inet(i32, SocketAddrV4),
-    /// The type and the port of a socket that is bound to `::`.
-    Inet6(i32, u16),
+    /// An IP endpoint. It includes the socket type, because TCP and UDP have separate ports.
+    Inet(i32, SocketAddr),
     Netlink(u32),
     Path(InodeId),
     Abstract(Vec<u8>),
@@ -100,7 +99,7 @@ pub(super) struct Socket {
 impl Socket {
     pub(super) fn new(kernel: &Kernel, family: i32, kind: i32) -> Rc<Socket> {
         let local = match family {
-            AF_INET => Address::Inet(SocketAddrV4::new(Ipv4Addr::UNSPECIFIED, 0)),
+            AF_INET => Address::Inet((Ipv4Addr::UNSPECIFIED, 0).into()),
             AF_NETLINK => Address::Netlink(0),
             _ => Address::Unix(Vec::new()),
         };
@@ -293,12 +292,7 @@ impl Drop for Socket {
 impl Kernel {
     /// Delivers a connection request within the machine. Returns false if the listener drops it,
     /// because its queue is full.
-    fn request_connection(
-        &self,
-        socket: &Rc<Socket>,
-        from: SocketAddrV4,
-        to: SocketAddrV4,
-    ) -> bool {
+    fn request_connection(&self, socket: &Rc<Socket>, from: SocketAddr, to: SocketAddr) -> bool {
         let mut listeners = self.bound_to(&Endpoint::Inet(SOCK_STREAM, to));
         listeners.retain(|other| other.is_listening());
         match choose_receiver(listeners, from) {
@@ -312,8 +306,8 @@ impl Kernel {
     async fn retry_connection(
         self: Rc<Self>,
         socket: Weak<Socket>,
-        from: SocketAddrV4,
-        to: SocketAddrV4,
+        from: SocketAddr,
+        to: SocketAddr,
     ) {
         for attempt in 1..=SYN_ATTEMPTS_MAX {
             let _pending = self.pending_timers.clone();
@@ -333,8 +327,14 @@ impl Kernel {
 impl Address {
     pub(super) fn encode(&self) -> Vec<u8> {
         match self {
-            Address::Inet(address) => abi::encode(SockaddrIn {
+            Address::Inet(SocketAddr::V4(address)) => abi::encode(SockaddrIn {
                 family: AF_INET as u16,
+                port: address.port().to_be_bytes(),
+                ip: address.ip().octets(),
+                ..Default::default()
+            }),
+            Address::Inet(SocketAddr::V6(address)) => abi::encode(SockaddrIn6 {
+                family: AF_INET6 as u16,
                 port: address.port().to_be_bytes(),
                 ip: address.ip().octets(),
                 ..Default::default()
@@ -397,7 +397,7 @@ impl Task {
             (family, _) if family != socket.family => return fail(Errno::EAFNOSUPPORT),
             (AF_INET, _) if bytes.len() >= offset_of!(SockaddrIn, _padding) => {
                 let SockaddrIn { ip, port, .. } = abi::decode_padded(&bytes);
-                Address::Inet(SocketAddrV4::new(ip.into(), u16::from_be_bytes(port)))
+                Address::Inet(SocketAddr::new(ip.into(), u16::from_be_bytes(port)))
             }
             (AF_NETLINK, _) => match abi::decode::<SockaddrNl>(&bytes).ok_or(Errno::EINVAL)?.port {
                 // Only a privileged process can send to other processes.
@@ -462,6 +462,11 @@ impl Task {
             group: owner.group,
         });
         socket.is_ipv6.set(is_ipv6);
+        if is_ipv6 {
+            socket
+                .local
+                .replace(Address::Inet(socket.unbound_address()));
+        }
         Ok(OpenFile::new(
             Object::Socket(socket),
             O_RDWR | flags & SOCK_NONBLOCK,
@@ -665,14 +670,17 @@ impl Task {
         Ok(0)
     }
 
-    fn connect_stream(&self, socket: &Rc<Socket>, mut to: SocketAddrV4) -> Result<()> {
+    fn connect_stream(&self, socket: &Rc<Socket>, mut to: SocketAddr) -> Result<()> {
         let kernel = &self.kernel;
         if to.ip().is_unspecified() {
-            to.set_ip(Ipv4Addr::LOCALHOST);
+            to.set_ip(Ipv4Addr::LOCALHOST.into());
         }
-        let from = kernel.source_address(socket, *to.ip())?;
+        kernel.reset_source_address(socket);
+        let from = kernel.source_address(socket, to.ip())?;
         socket.local.replace(Address::Inet(from));
-        if !kernel.is_local(*to.ip()) {
+        if !kernel.is_local(to.ip())
+            && let SocketAddr::V4(to) = to
+        {
             kernel.connect_over_network(socket, from.port(), to);
             return Ok(());
         }
@@ -691,10 +699,10 @@ impl Task {
     fn connect_datagram(&self, socket: &Rc<Socket>, peer: Option<Address>) -> Result {
         match &peer {
             Some(Address::Inet(to)) => {
-                self.check_route(*to.ip())?;
+                self.check_route(to.ip())?;
                 socket
                     .local
-                    .replace(Address::Inet(self.kernel.source_address(socket, *to.ip())?));
+                    .replace(Address::Inet(self.kernel.source_address(socket, to.ip())?));
             }
             Some(Address::Unix(name)) => drop(
                 socket
@@ -702,7 +710,7 @@ impl Task {
                     .replace(self.unix_peer(name, SOCK_DGRAM)?.incoming.clone()),
             ),
             Some(Address::Netlink(_)) => drop(self.bind_netlink(socket, 0)?),
-            None => {}
+            None => self.kernel.reset_source_address(socket),
         }
         socket.state.set(if peer.is_some() {
             State::Connected

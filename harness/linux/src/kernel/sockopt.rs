@@ -12,7 +12,7 @@ use gamekeeper_io::time::US_PER_S;
 use libc::*;
 use nix::errno::Errno;
 use std::mem::offset_of;
-use std::net::{Ipv4Addr, SocketAddrV4};
+use std::net::Ipv4Addr;
 
 const SIOCATMARK: u64 = 0x8905;
 /// The size of the name of a congestion control algorithm.
@@ -26,10 +26,11 @@ fn is_flag(level: i32, name: i32) -> bool {
         (IPPROTO_IP, IP_PKTINFO | IP_RECVTTL | IP_RECVTOS | IP_RECVORIGDSTADDR) => true,
         (IPPROTO_IP, IP_RECVERR | IP_FREEBIND) => true,
         (IPPROTO_IPV6, IPV6_V6ONLY | IPV6_RECVPKTINFO) => true,
+        (IPPROTO_IPV6, IPV6_RECVHOPLIMIT | IPV6_RECVTCLASS) => true,
         // The remaining options affect only timing, or features that the network does not have.
         (SOL_SOCKET, SO_BROADCAST | SO_OOBINLINE) | (IPPROTO_UDP, UDP_GRO) => true,
         (IPPROTO_TCP, TCP_NODELAY | TCP_CORK | TCP_FASTOPEN_CONNECT) => true,
-        (IPPROTO_IPV6, IPV6_RECVHOPLIMIT | IPV6_RECVTCLASS | IPV6_DONTFRAG) => true,
+        (IPPROTO_IPV6, IPV6_DONTFRAG) => true,
         _ => false,
     }
 }
@@ -267,7 +268,7 @@ impl Task {
     }
 
     pub(super) fn socket_ioctl(&self, socket: &Socket, request: u64, at: u64) -> Result {
-        let inet = |ip: Ipv4Addr| Address::Inet(SocketAddrV4::new(ip, 0)).encode();
+        let inet = |ip: Ipv4Addr| Address::Inet((ip, 0).into()).encode();
         let interfaces = self.kernel.interfaces();
         let value_at = at.wrapping_add(offset_of!(Ifreq, value) as u64);
         match request {

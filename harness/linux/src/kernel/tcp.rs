@@ -37,23 +37,21 @@ impl Kernel {
 
     /// Makes a socket that starts to listen receive connections from other machines.
     pub(super) fn listen_on_network(self: &Rc<Self>, socket: &Rc<Socket>) -> Result<()> {
-        let address = self.source_address(socket, Ipv4Addr::UNSPECIFIED)?;
-        let Address::Inet(bound) = socket.local.borrow().clone() else {
-            return fail(Errno::EAFNOSUPPORT);
-        };
-        let endpoint = Endpoint::Inet(SOCK_STREAM, bound);
-        let mut others = self.bound_to(&endpoint);
-        others
-            .retain(|other| other.is_listening() && other.is_ipv6_only() == socket.is_ipv6_only());
+        let bound = self.ensure_bound(socket)?;
+        let endpoints = socket.endpoints(bound);
+        let mut others = Vec::from_iter(endpoints.iter().flat_map(|it| self.bound_to(it)));
+        others.retain(|other| other.is_listening());
         let shares = |socket: &Rc<Socket>| socket.option(SOL_SOCKET, SO_REUSEPORT) != 0;
         if others.iter().any(|other| !shares(socket) || !shares(other)) {
             return fail(Errno::EADDRINUSE);
         }
-        if address.ip().is_loopback() || socket.is_ipv6_only() {
+        if bound.ip().is_loopback() || socket.is_ipv6_only() {
             return Ok(());
         }
+        let address = self.source_address(socket, self.machine.ip.into())?;
+        let endpoint = Endpoint::Inet(SOCK_STREAM, address);
         let listening =
-            pin!(self.runtime.listen(address.into())).poll(&mut Context::from_waker(Waker::noop()));
+            pin!(self.runtime.listen(address)).poll(&mut Context::from_waker(Waker::noop()));
         let listener = match listening {
             Poll::Ready(Ok(listener)) => Some(Rc::new(RefCell::new(listener))),
             _ => others
@@ -87,7 +85,7 @@ impl Kernel {
     fn accept_from_network(
         self: &Rc<Self>,
         socket: &Rc<Socket>,
-        local: SocketAddrV4,
+        local: SocketAddr,
         cx: &mut Context<'_>,
     ) -> Option<()> {
         let listener = socket.listener.borrow().clone()?;
@@ -103,7 +101,7 @@ impl Kernel {
                 && let Poll::Ready(Ok(Accepted {
                     read,
                     write,
-                    addr: SocketAddr::V4(peer),
+                    addr: peer,
                 })) = pin!(listener.accept()).poll(cx)
             {
                 let accepted =
@@ -133,11 +131,11 @@ impl Kernel {
             "a socket has one connection"
         );
         assert!(
-            !self.is_local(*to.ip()),
+            !self.is_local((*to.ip()).into()),
             "local traffic bypasses the network"
         );
         socket.state.set(State::Connecting);
-        socket.peer.replace(Some(Address::Inet(to)));
+        socket.peer.replace(Some(Address::Inet(to.into())));
         let kernel = self.clone();
         let socket = Rc::downgrade(socket);
         self.executor.spawn_background(async move {
@@ -164,12 +162,12 @@ impl Kernel {
         socket.set_connected();
         self.connections().has_used_network = true;
         let peer = match &*socket.peer.borrow() {
-            Some(Address::Inet(address)) => self.machine.neighbour(*address.ip()),
+            Some(Address::Inet(SocketAddr::V4(address))) => self.machine.neighbour(*address.ip()),
             _ => None,
         };
         let inet = |address: Option<&Address>| match address {
             Some(Address::Inet(address)) => *address,
-            _ => SocketAddrV4::new(Ipv4Addr::UNSPECIFIED, 0),
+            _ => socket.unbound_address(),
         };
         let mut connection = Connection {
             local: inet(Some(&socket.local.borrow())),
@@ -195,8 +193,8 @@ impl Kernel {
 
 /// One end of a connection between machines. It outlives its socket until all data is sent.
 struct Connection {
-    local: SocketAddrV4,
-    remote: SocketAddrV4,
+    local: SocketAddr,
+    remote: SocketAddr,
     /// The other machine, and its start count when the connection was opened.
     peer: Option<(Ipv4Addr, u64)>,
     kernel: Rc<Kernel>,

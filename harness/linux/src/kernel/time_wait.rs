@@ -1,9 +1,10 @@
 //! TCP's `TIME_WAIT`: the side that closes a connection first keeps its port occupied.
 
-use super::socket::{Address, Socket, State};
+use super::ports::overlaps;
+use super::socket::{Address, Endpoint, Socket, State};
 use libc::*;
 use std::collections::BTreeMap;
-use std::net::{Ipv4Addr, SocketAddrV4};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 const TIME_WAIT_NS: u64 = 60_000_000_000;
 /// Expired connections are removed whenever the table has grown by this many.
@@ -19,8 +20,8 @@ pub struct TimeWait {
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct Endpoints {
     local_port: u16,
-    local_ip: Ipv4Addr,
-    peer: SocketAddrV4,
+    local_ip: IpAddr,
+    peer: SocketAddr,
 }
 
 struct Closed {
@@ -35,7 +36,7 @@ impl Socket {
     }
 
     /// The local address and the peer of a TCP connection.
-    fn ends(&self) -> Option<(SocketAddrV4, SocketAddrV4)> {
+    fn ends(&self) -> Option<(SocketAddr, SocketAddr)> {
         match (&*self.local.borrow(), &*self.peer.borrow(), self.kind) {
             (Address::Inet(local), Some(Address::Inet(peer)), SOCK_STREAM) => Some((*local, *peer)),
             _ => None,
@@ -57,7 +58,7 @@ impl Socket {
         connections.insert(
             Endpoints {
                 local_port: local.port(),
-                local_ip: *local.ip(),
+                local_ip: local.ip(),
                 peer,
             },
             Closed { until_ns, reuse },
@@ -73,37 +74,43 @@ impl Socket {
     pub(super) fn end_time_wait_of_peer(&self) -> Option<()> {
         let (local, peer) = self.ends()?;
         let mut machine = self.machine.upgrade()?;
-        if !peer.ip().is_loopback() {
-            machine = machine.neighbour(*peer.ip())?;
+        if let IpAddr::V4(ip) = peer.ip()
+            && !ip.is_loopback()
+        {
+            machine = machine.neighbour(ip)?;
         }
         let connections = &mut machine.volatile.time_wait.borrow_mut().connections;
         connections
             .remove(&Endpoints {
                 local_port: peer.port(),
-                local_ip: *peer.ip(),
+                local_ip: peer.ip(),
                 peer: local,
             })
             .map(drop)
     }
 
     /// True if a closed connection keeps this socket from binding to `address`.
-    pub(super) fn conflicts_with_time_wait(&self, address: SocketAddrV4) -> bool {
-        let has_conflicts = self.kind == SOCK_STREAM && !self.is_ipv6_only();
+    pub(super) fn conflicts_with_time_wait(&self, address: SocketAddr) -> bool {
+        let has_conflicts = self.kind == SOCK_STREAM;
         let Some(machine) = self.machine.upgrade().filter(|_| has_conflicts) else {
             return false;
         };
         let time_wait = machine.volatile.time_wait.borrow();
-        let any = Ipv4Addr::UNSPECIFIED;
+        let wanted = self.endpoints(address);
+        let any = Ipv4Addr::UNSPECIFIED.into();
         let first = Endpoints {
             local_port: address.port(),
             local_ip: any,
-            peer: SocketAddrV4::new(any, 0),
+            peer: SocketAddr::new(any, 0),
         };
         let now_ns = machine.true_ns();
         let reuse = self.reuse();
         (time_wait.connections.range(first..))
             .take_while(|(ends, _)| ends.local_port == address.port())
-            .filter(|(ends, _)| [any, ends.local_ip].contains(address.ip()))
+            .filter(|(ends, _)| {
+                let occupied = Endpoint::Inet(SOCK_STREAM, (ends.local_ip, ends.local_port).into());
+                wanted.iter().any(|it| overlaps(it, &occupied))
+            })
             .any(|(_, closed)| {
                 let is_shared = (0..2).any(|index| reuse[index] && closed.reuse[index]);
                 now_ns < closed.until_ns && !is_shared

@@ -43,7 +43,7 @@ impl Place<'_> {
     }
 
     fn host_names(&self, all: &[Place]) -> HostNames {
-        const LOCALHOST: &str = "127.0.0.1 localhost\n";
+        const LOCALHOST: &str = "127.0.0.1 localhost\n::1 localhost ip6-localhost ip6-loopback\n";
         let records = String::from_iter(all.iter().map(|it| it.record(all)));
         let dns_records = format!("{LOCALHOST}{records}");
         let Some(hostname) = self.spec.wiring.hostname.clone() else {
