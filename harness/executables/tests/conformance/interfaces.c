@@ -1,10 +1,11 @@
-// Network interfaces, netlink, and IPv6 sockets. No case needs an IPv6 address.
+// Network interfaces, netlink, socket tables and IPv6 sockets. No case needs an IPv6 address.
 
 #include "cases.h"
 #include <arpa/inet.h>
 #include <ifaddrs.h>
 #include <linux/rtnetlink.h>
 #include <net/if.h>
+#include <sys/un.h>
 
 #define ADDRESS(address) (struct sockaddr *)&(address), sizeof(address)
 #define OUT(address) (struct sockaddr *)&(address), &(socklen_t){sizeof(address)}
@@ -92,4 +93,65 @@ CASE(datagrams) {
     SHOW(sendto(fd, "x", 1, 0, ADDRESS(ipv4)));
     DATA(recvfrom(fd, buffer, 9, 0, OUT(source)));
     show_address(source);
+}
+
+static long inode_of(int fd) {
+    struct stat status;
+    MUST(fstat(fd, &status));
+    return status.st_ino;
+}
+
+// Prints the line of a socket in a table of IP sockets.
+static void show_row(const char *path, int fd) {
+    struct sockaddr_in6 own;
+    MUST(getsockname(fd, OUT(own)));
+    for (FILE *table = fopen(path, "r"); fgets(buffer, sizeof buffer, table);) {
+        char local[33], peer[33];
+        unsigned port, state, queued, user;
+        long inode = 0;
+        sscanf(buffer, "%*d: %32[^:]:%X %32[^:]:%*X %X %*X:%X %*s %*s %u %*d %ld", local, &port,
+               peer, &state, &queued, &user, &inode);
+        if (inode != inode_of(fd)) continue;
+        say("%s %s %s state %d queued %d", path, local, peer, state, queued);
+        SHOW(port == ntohs(own.sin6_port) && user == geteuid());
+        return;
+    }
+    say("%s omits the socket", path);
+}
+
+CASE(ip_tables) {
+    int listener = MUST(socket(AF_INET6, SOCK_STREAM, 0));
+    int client = MUST(socket(AF_INET, SOCK_STREAM, 0));
+    struct sockaddr_in address = bind_any(listener, 0);
+    show_row("/proc/net/tcp6", listener);
+    MUST(listen(listener, 2));
+    MUST(connect(client, ADDRESS(address)));
+    await(listener, POLLIN);
+    show_row("/proc/net/tcp", listener);
+    show_row("/proc/net/tcp6", listener);
+    int accepted = MUST(accept(listener, NULL, NULL));
+    MUST(put(accepted, "abc"));
+    await(client, POLLIN);
+    show_row("/proc/self/net/tcp", client);
+    show_row("/proc/net/tcp6", accepted);
+
+    int receiver = MUST(socket(AF_INET6, SOCK_DGRAM, 0));
+    int sender = MUST(socket(AF_INET, SOCK_DGRAM, 0));
+    address = bind_any(receiver, 0);
+    show_row("/proc/net/udp", sender);
+    MUST(connect(sender, ADDRESS(address)));
+    show_row("/proc/net/udp", sender);
+    show_row("/proc/net/udp6", receiver);
+}
+
+// `ss -p` finds a socket's process by the inode.
+CASE(unix_table_and_owner) {
+    int fd = MUST(socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0));
+    struct sockaddr_un address = {AF_UNIX, "listed"};
+    MUST(bind(fd, ADDRESS(address)));
+    MUST(listen(fd, 1));
+    sprintf(buffer, "grep -m1 ' %ld listed$' /proc/net/unix | cut -d' ' -f3-6", inode_of(fd));
+    SHOW(system(buffer));
+    sprintf(buffer, "readlink /proc/%d/fd/* | grep -cF 'socket:[%ld]'", getpid(), inode_of(fd));
+    SHOW(system(buffer));
 }

@@ -257,7 +257,15 @@ impl Task {
             };
             let kind = header.kind;
             let is_dump = has(NLM_F_DUMP);
-            match self.kernel.respond_to_netlink(kind, is_dump, body) {
+            let response = if socket.option(SOL_SOCKET, SO_PROTOCOL) == NETLINK_SOCK_DIAG as u64 {
+                // A kernel without the modules of `sock_diag(7)` responds like this, and `ss` then
+                // silently reads `/proc/net`.
+                self.note_unimplemented("NETLINK_SOCK_DIAG");
+                fail(Errno::ENOENT)
+            } else {
+                self.kernel.respond_to_netlink(kind, is_dump, body)
+            };
+            match response {
                 Ok(messages) if is_dump => {
                     respond(NLM_F_MULTI, &messages);
                     respond(NLM_F_MULTI, &[Message(NLMSG_DONE as u16, vec![0; 4])]);

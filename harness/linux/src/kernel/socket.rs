@@ -92,7 +92,7 @@ pub(super) struct Socket {
     /// Whether `shutdown` has ended the outgoing stream before the peer ended its own.
     pub(super) has_ended_first: Cell<bool>,
     /// The processes that have created this socket and its peer, for `SO_PEERCRED`.
-    owner: Cell<Ucred>,
+    pub(super) owner: Cell<Ucred>,
     pub(super) peer_owner: Cell<Ucred>,
 }
 
@@ -132,6 +132,15 @@ impl Socket {
 
     pub(super) fn outgoing(&self) -> Rc<Pipe> {
         self.outgoing.borrow().clone()
+    }
+
+    /// The bytes that wait for the network. Within a machine, all are in the peer's buffer.
+    pub(super) fn unsent_bytes(&self) -> u64 {
+        if self.partner.borrow().strong_count() > 0 {
+            0
+        } else {
+            self.outgoing().len()
+        }
     }
 
     pub(super) fn is_listening(&self) -> bool {
@@ -438,7 +447,7 @@ impl Task {
         match (family, kind, protocol) {
             (AF_INET, SOCK_STREAM, 0 | IPPROTO_TCP) | (AF_INET, SOCK_DGRAM, 0 | IPPROTO_UDP) => {}
             (AF_UNIX, SOCK_STREAM | SOCK_DGRAM | SOCK_SEQPACKET, _) => {}
-            (AF_NETLINK, SOCK_DGRAM, NETLINK_ROUTE) => {}
+            (AF_NETLINK, SOCK_DGRAM, NETLINK_ROUTE | NETLINK_SOCK_DIAG) => {}
             (AF_INET, SOCK_RAW, _) => return fail(Errno::EPERM),
             (AF_INET | AF_UNIX | AF_NETLINK, ..) => {
                 return self.reject(
@@ -461,6 +470,10 @@ impl Task {
             user: owner.user,
             group: owner.group,
         });
+        if family == AF_NETLINK {
+            let mut options = socket.options.borrow_mut();
+            options.insert((SOL_SOCKET, SO_PROTOCOL), abi::encode(protocol));
+        }
         socket.is_ipv6.set(is_ipv6);
         if is_ipv6 {
             socket

@@ -18,6 +18,18 @@ const SIOCATMARK: u64 = 0x8905;
 /// The size of the name of a congestion control algorithm.
 const ALGORITHM_BYTES: usize = 16;
 
+/// The states of `netinet/tcp.h` that a process can observe. Linux uses them for UDP too.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum TcpState {
+    Established = 1,
+    SynSent = 2,
+    FinWait2 = 5,
+    TimeWait = 6,
+    Close = 7,
+    CloseWait = 8,
+    Listen = 10,
+}
+
 /// True for the options that are either on or off, and initially off.
 fn is_flag(level: i32, name: i32) -> bool {
     match (level, name) {
@@ -31,6 +43,7 @@ fn is_flag(level: i32, name: i32) -> bool {
         (SOL_SOCKET, SO_BROADCAST | SO_OOBINLINE) | (IPPROTO_UDP, UDP_GRO) => true,
         (IPPROTO_TCP, TCP_NODELAY | TCP_CORK | TCP_FASTOPEN_CONNECT) => true,
         (IPPROTO_IPV6, IPV6_DONTFRAG) => true,
+        (SOL_NETLINK, NETLINK_EXT_ACK) => true,
         _ => false,
     }
 }
@@ -75,30 +88,31 @@ impl Socket {
         set.or_else(|| Some(u128::from(default).to_le_bytes()[..size].to_vec()))
     }
 
+    pub(super) fn tcp_state(&self) -> TcpState {
+        let ends = [&self.incoming, &self.outgoing()].map(|pipe| pipe.is_write_closed.get());
+        match (self.state.get(), ends) {
+            (State::Listening { .. }, _) => TcpState::Listen,
+            (State::Connecting, _) => TcpState::SynSent,
+            (State::Connected, [false, false]) => TcpState::Established,
+            (State::Connected, [false, true]) => TcpState::FinWait2,
+            (State::Connected, [true, false]) => TcpState::CloseWait,
+            (State::Connected | State::Idle | State::Broken, _) => TcpState::Close,
+        }
+    }
+
     /// Returns a `tcp_info` with the state, the segment sizes and the queue of a listener. The
     /// statistics are zero.
     fn tcp_info(&self) -> Vec<u8> {
-        const ESTABLISHED: u8 = 1;
-        const SYN_SENT: u8 = 2;
-        const FIN_WAIT2: u8 = 5;
-        const CLOSE: u8 = 7;
-        const CLOSE_WAIT: u8 = 8;
-        const LISTEN: u8 = 10;
-        let ends = [&self.incoming, &self.outgoing()].map(|pipe| pipe.is_write_closed.get());
-        let (state, backlog) = match (self.state.get(), ends) {
-            (State::Listening { backlog }, _) => (LISTEN, backlog as u32 - 1),
-            (State::Connecting, _) => (SYN_SENT, 0),
-            (State::Connected, [false, false]) => (ESTABLISHED, 0),
-            (State::Connected, [false, true]) => (FIN_WAIT2, 0),
-            (State::Connected, [true, false]) => (CLOSE_WAIT, 0),
-            (State::Connected | State::Idle | State::Broken, _) => (CLOSE, 0),
+        let backlog = match self.state.get() {
+            State::Listening { backlog } => backlog as u32 - 1,
+            _ => 0,
         };
         let (mss, queued) = (
             self.option(IPPROTO_TCP, TCP_MAXSEG) as u32,
             self.pending.borrow().len() as u32,
         );
         abi::encode(TcpInfo {
-            state,
+            state: self.tcp_state() as u8,
             send_mss: mss,
             receive_mss: mss,
             queued,
@@ -241,7 +255,7 @@ impl Task {
             (SOL_SOCKET, SO_PROTOCOL) => number(match (socket.family, socket.kind) {
                 (AF_INET, SOCK_STREAM) => IPPROTO_TCP,
                 (AF_INET, _) => IPPROTO_UDP,
-                _ => 0,
+                _ => socket.option(SOL_SOCKET, SO_PROTOCOL) as i32,
             }),
 
             (SOL_SOCKET, SO_PEERCRED) => abi::encode(socket.peer_owner.get()),

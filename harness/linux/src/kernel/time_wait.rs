@@ -29,6 +29,17 @@ struct Closed {
     reuse: [bool; 2],
 }
 
+impl TimeWait {
+    /// The local address and the peer of each connection that is in `TIME_WAIT` at a true time.
+    pub(super) fn addresses(&self, now_ns: u64) -> impl Iterator<Item = [SocketAddr; 2]> {
+        let waiting = self
+            .connections
+            .iter()
+            .filter(move |(_, closed)| now_ns < closed.until_ns);
+        waiting.map(|(ends, _)| [(ends.local_ip, ends.local_port).into(), ends.peer])
+    }
+}
+
 impl Socket {
     /// Whether `SO_REUSEADDR` and `SO_REUSEPORT` are set.
     fn reuse(&self) -> [bool; 2] {

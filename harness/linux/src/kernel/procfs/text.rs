@@ -42,6 +42,11 @@ impl Kernel {
                 format!("{}.{:02} 0.00\n", ticks / 100, ticks % 100)
             }
             Item::Uuid => self.generate_uuid(),
+            Item::Tcp => self.format_ip_sockets(libc::AF_INET, libc::SOCK_STREAM),
+            Item::Tcp6 => self.format_ip_sockets(libc::AF_INET6, libc::SOCK_STREAM),
+            Item::Udp => self.format_ip_sockets(libc::AF_INET, libc::SOCK_DGRAM),
+            Item::Udp6 => self.format_ip_sockets(libc::AF_INET6, libc::SOCK_DGRAM),
+            Item::Unix => self.format_unix_sockets(),
             _ => unreachable!("{item:?} is not a text of the machine"),
         }
     }
