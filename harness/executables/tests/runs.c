@@ -84,7 +84,7 @@ static int compare(const void *a, const void *b) __asm__("_ZN5store7compareEv");
 static int compare(const void *a, const void *b) { return *(volatile int *)8; }
 
 static void use_missing_features(void) {
-    syscall(SYS_io_setup, 0, NULL);
+    syscall(SYS_io_uring_setup, 0, NULL);
     setsockopt(socket(AF_INET, SOCK_DGRAM, 0), IPPROTO_IP, IP_MINTTL, &(int){1}, 4);
     fcntl(0, F_NOTIFY, 0);
     open("/proc/self/smaps", O_RDONLY);
@@ -132,7 +132,7 @@ int main(int argc, char **argv) {
             if (stepped == STEPPED_MAX) return 1;
         }
     }
-    if (strcmp(argv[1], "probe") == 0) return syscall(SYS_io_setup, 0, NULL) < 0;
+    if (strcmp(argv[1], "probe") == 0) return syscall(SYS_io_uring_setup, 0, NULL) < 0;
     if (strcmp(argv[1], "cycle") == 0) poll_flag(31, 0);
     if (strcmp(argv[1], "count") == 0) poll_flag(-1, 0);
     if (strcmp(argv[1], "count-then-fault") == 0) {

@@ -7,6 +7,7 @@
 )]
 
 mod actions;
+mod aio;
 mod clocks;
 mod common;
 mod compose;

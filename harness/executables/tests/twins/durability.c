@@ -1,10 +1,13 @@
 // A register on disk, stored in one of several ways. Usage: durability [BUG | correct] METHOD.
 // Without the bug, every method makes a value durable before it acknowledges the value.
+#define _GNU_SOURCE
 #include <assert.h>
 #include <fcntl.h>
+#include <linux/aio_abi.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/mman.h>
+#include <sys/syscall.h>
 #include <unistd.h>
 
 // The value is far enough from the header to be in another folio.
@@ -59,6 +62,22 @@ static void commit_dsync(long value) {
     close(synced);
 }
 
+// The bug acknowledges a synced write when it is submitted, and awaits it only before the next.
+static void commit_aio(long value) {
+    static _Alignas(PAGE) long page[PAGE / sizeof(long)];
+    static aio_context_t context;
+    struct io_event event;
+    if (!context) syscall(SYS_io_setup, 1, &context);
+    else if (!is_correct) syscall(SYS_io_getevents, context, 1L, 1L, &event, NULL);
+    page[0] = value;
+    struct iocb request = {.aio_lio_opcode = IOCB_CMD_PWRITE, .aio_rw_flags = RWF_DSYNC,
+                           .aio_fildes = open("file", O_WRONLY | O_DIRECT),
+                           .aio_buf = (long)page, .aio_nbytes = PAGE, .aio_offset = VALUE_AT};
+    assert(syscall(SYS_io_submit, context, 1L, &(struct iocb *){&request}) == 1);
+    if (is_correct) syscall(SYS_io_getevents, context, 1L, 1L, &event, NULL);
+    close(request.aio_fildes);
+}
+
 static long recover_renamed(void) { return load(open("current", O_RDONLY), 0); }
 
 static void commit_rename(long value) {
@@ -106,7 +125,7 @@ static const struct method {
 } METHODS[] = {
     {"msync", recover_in_place, commit_msync},  {"dsync", recover_in_place, commit_dsync},
     {"rename", recover_renamed, commit_rename}, {"append", recover_log, commit_append},
-    {"pages", recover_pages, commit_pages},
+    {"pages", recover_pages, commit_pages},     {"aio", recover_in_place, commit_aio},
 };
 
 int main(int argc, char **argv) {

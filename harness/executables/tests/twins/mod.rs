@@ -189,6 +189,16 @@ fn power_cut_finds_a_sync_of_the_wrong_range() {
 }
 
 #[test]
+fn power_cut_finds_an_acknowledgement_before_an_asynchronous_write_completes() {
+    assert_found(
+        "durability",
+        "aio",
+        &durability("aio"),
+        "`io_submit` on `/data/file`",
+    );
+}
+
+#[test]
 fn power_cut_finds_a_rename_that_relies_on_the_sync_of_another_file() {
     assert_found(
         "durability",

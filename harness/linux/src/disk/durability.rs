@@ -282,10 +282,23 @@ impl Durability {
 
     /// Removes the writes up to `sequence` from the pages that overlap `bytes`.
     fn take_writes(&mut self, bytes: Range<u64>, sequence: u64) -> Vec<PageWrite> {
+        self.take_writes_except(bytes, sequence, &BTreeSet::new())
+    }
+
+    /// Like [`Self::take_writes`], but leaves an `omitted` write unless a later one to its page is taken.
+    fn take_writes_except(
+        &mut self,
+        bytes: Range<u64>,
+        sequence: u64,
+        omitted: &BTreeSet<u64>,
+    ) -> Vec<PageWrite> {
         let mut taken = Vec::new();
         let pages = bytes.start / PAGE_BYTES..bytes.end.div_ceil(PAGE_BYTES);
         let emptied = self.dirty.extract_if(pages, |_, writes| {
-            let count = writes.partition_point(|it| it.stamp.sequence <= sequence);
+            let mut count = writes.partition_point(|it| it.stamp.sequence <= sequence);
+            while count > 0 && omitted.contains(&writes[count - 1].stamp.sequence) {
+                count -= 1;
+            }
             taken.extend(writes.drain(..count));
             writes.is_empty()
         });
@@ -341,9 +354,20 @@ impl Durability {
     /// `vfs_fsync_range`). Returns the change up to which the journal must be committed for that
     /// (rule `inode-sync`: `i_datasync_tid` in `ext4_fsync_journal`).
     pub(super) fn sync(&mut self, bytes: Range<u64>, sequence: u64) -> u64 {
+        self.sync_except(bytes, sequence, &BTreeSet::new())
+    }
+
+    /// Like [`Self::sync`], without the writes whose numbers are `omitted`. Rule `write-in-flight`: a
+    /// flush of the disk's cache covers only the writes that have completed.
+    pub(super) fn sync_except(
+        &mut self,
+        bytes: Range<u64>,
+        sequence: u64,
+        omitted: &BTreeSet<u64>,
+    ) -> u64 {
         let mut needed = self.commit(sequence).max(self.created);
         let old_len = self.durable.len;
-        for write in self.take_writes(bytes, sequence) {
+        for write in self.take_writes_except(bytes, sequence, omitted) {
             if self.written.insert(write.offset / PAGE_BYTES) {
                 needed = needed.max(write.stamp.sequence);
             }

@@ -120,6 +120,21 @@ pub struct PendingSync {
     sequence: u64,
     /// The change up to which the sync commits the journal, even if it writes no data.
     commits: u64,
+    /// The writes that were in flight when the sync began.
+    omitted: BTreeSet<u64>,
+}
+
+/// An asynchronous write that has not completed. A sync that begins before this value is dropped
+/// does not cover the write.
+pub struct WriteInFlight {
+    disk: Rc<Disk>,
+    sequence: u64,
+}
+
+impl Drop for WriteInFlight {
+    fn drop(&mut self) {
+        self.disk.in_flight.borrow_mut().remove(&self.sequence);
+    }
 }
 
 /// Sets or removes one directory entry.
@@ -186,6 +201,8 @@ pub struct Disk {
     /// kept.
     recent: RefCell<Vec<Stamp>>,
     name_changes: RefCell<Vec<NameChange>>,
+    /// The number of each [`WriteInFlight`].
+    in_flight: RefCell<BTreeSet<u64>>,
     pub log: RefCell<CallLog>,
 }
 
@@ -334,6 +351,16 @@ impl Disk {
         all
     }
 
+    /// Marks the write that has given the disk this [version](Self::version) as incomplete.
+    pub fn mark_in_flight(self: &Rc<Self>, version: u64) -> WriteInFlight {
+        let is_new = self.in_flight.borrow_mut().insert(version);
+        assert!(is_new, "each write has its own version");
+        WriteInFlight {
+            disk: self.clone(),
+            sequence: version,
+        }
+    }
+
     pub fn begin_sync(&self, scope: SyncScope, true_ns: u64) -> PendingSync {
         let stamp = self.stamp(true_ns);
         let mut sync = PendingSync {
@@ -342,6 +369,7 @@ impl Disk {
             is_whole_disk: scope.inode().is_none(),
             sequence: stamp.sequence,
             commits: stamp.sequence,
+            omitted: self.in_flight.borrow().clone(),
         };
         match scope {
             SyncScope::Disk => sync
@@ -374,7 +402,9 @@ impl Disk {
     pub fn finish_sync(&self, sync: PendingSync) {
         let mut commits = sync.commits;
         for mut contents in sync.inodes.iter().filter_map(|inode| inode.contents()) {
-            commits = commits.max(contents.durability.sync(sync.bytes.clone(), sync.sequence));
+            let file = &mut contents.durability;
+            commits =
+                commits.max(file.sync_except(sync.bytes.clone(), sync.sequence, &sync.omitted));
         }
         self.synced.update(|synced| synced.max(sync.sequence));
         self.committed.update(|committed| committed.max(commits));
@@ -387,7 +417,9 @@ impl Disk {
 
     /// Makes everything durable immediately.
     pub fn sync_all(&self, true_ns: u64) {
-        self.finish_sync(self.begin_sync(SyncScope::Disk, true_ns));
+        let mut sync = self.begin_sync(SyncScope::Disk, true_ns);
+        sync.omitted.clear();
+        self.finish_sync(sync);
     }
 
     /// Makes the changes of names up to `sequence` durable, in all directories or `only` in one.

@@ -11,6 +11,7 @@ use super::sigio::Owner;
 use super::socket::Socket;
 use super::task::{TRANSFER_BYTES_MAX, Task, Wait, optional};
 use super::time::{Alarm, Deadline};
+use super::transfer::Transfer;
 use super::{Event, Failure, Kernel, Result, check_flags, fail, unimplemented, unsupported};
 use crate::vfs::Location;
 use libc::*;
@@ -434,7 +435,17 @@ impl Task {
 
     /// Reads at `offset`, or at the file's position for `None`.
     pub(super) async fn sys_read(&self, fd: i32, into: &Buffers, offset: Option<u64>) -> Result {
-        let file = self.file(fd)?;
+        self.read_file(&*self.file(fd)?, into, Transfer::at(offset))
+            .await
+    }
+
+    pub(super) async fn read_file(
+        &self,
+        file: &OpenFile,
+        into: &Buffers,
+        transfer: Transfer,
+    ) -> Result {
+        let offset = transfer.offset;
         if !file.is_readable() {
             return fail(Errno::EBADF);
         }
@@ -442,7 +453,7 @@ impl Task {
             Object::Node(node) => {
                 let at = offset.unwrap_or(node.position.get());
                 if at < node.location.inode.size() {
-                    check_alignment(&file, into, at)?;
+                    check_alignment(file, into, at)?;
                 }
                 let count = self.scatter(into, 0, &self.read_node(node, at, into.len())?)?;
                 if offset.is_none() {
@@ -463,8 +474,11 @@ impl Task {
             Object::Socket(_) | Object::Epoll(_) | Object::Output(_) => fail(Errno::EINVAL),
         };
         match file.object {
-            Object::Socket(_) if offset.is_none() => Ok(self.receive(&file, into, 0).await?.count),
-            _ => self.wait(Wait::Io, file.deadline(), attempt).await,
+            Object::Socket(_) if offset.is_none() => Ok(self
+                .receive(file, into, transfer.message_flags())
+                .await?
+                .count),
+            _ => self.wait(Wait::Io, transfer.deadline(file), attempt).await,
         }
     }
 
@@ -483,20 +497,35 @@ impl Task {
 
     /// Writes at `offset`, or at the file's position for `None`.
     pub(super) async fn sys_write(&self, fd: i32, from: &Buffers, offset: Option<u64>) -> Result {
-        let file = self.file(fd)?;
+        self.write_file(&*self.file(fd)?, from, Transfer::at(offset))
+            .await
+    }
+
+    pub(super) async fn write_file(
+        &self,
+        file: &OpenFile,
+        from: &Buffers,
+        transfer: Transfer,
+    ) -> Result {
+        let offset = transfer.offset;
         match &file.object {
             _ if offset.is_some_and(|at| (at as i64) < 0) => fail(Errno::EINVAL),
             _ if !file.is_writable() => fail(Errno::EBADF),
-            Object::Node(node) => self.write_node(&file, node, from, offset).await,
+            Object::Node(node) => self.write_node(file, node, from, transfer).await,
             Object::Output(output) => {
                 output.write(&self.kernel, &self.gather(from, 0, u64::MAX)?);
                 Ok(from.len())
             }
             _ if offset.is_some() => fail(Errno::ESPIPE),
-            Object::Socket(_) => self.send(&file, from, Envelope::default(), 0).await,
+            Object::Socket(_) => {
+                self.send(file, from, Envelope::default(), transfer.message_flags())
+                    .await
+            }
             Object::Pipe(end) => {
                 let put = |done| self.write_pipe(&end.pipe, from, done);
-                let written = self.write_stream(file.deadline(), from, true, put).await?;
+                let written = self
+                    .write_stream(transfer.deadline(file), from, true, put)
+                    .await?;
                 if written < from.len() && end.pipe.is_read_closed.get() {
                     self.raise(SIGPIPE);
                 }
@@ -512,7 +541,7 @@ impl Task {
                         Ok(8)
                     }
                 };
-                self.wait(Wait::Io, file.deadline(), attempt).await
+                self.wait(Wait::Io, transfer.deadline(file), attempt).await
             }
             Object::Counter(_)
             | Object::Timer(..)

@@ -44,11 +44,10 @@ impl Task {
             write => self.sys_write(ia, &Buffers::one(b, c), None).await,
             pwrite64 => self.sys_write(ia, &Buffers::one(b, c), Some(d)).await,
             writev => self.sys_write(ia, &self.buffers(b, c)?, None).await,
-            preadv2 | pwritev2 if f as u32 != 0 => self.reject(format!("{call} with flags"), Errno::EOPNOTSUPP),
             preadv => self.sys_read(ia, &self.buffers(b, c)?, Some(d)).await,
             pwritev => self.sys_write(ia, &self.buffers(b, c)?, Some(d)).await,
-            preadv2 => self.sys_read(ia, &self.buffers(b, c)?, (d != u64::MAX).then_some(d)).await,
-            pwritev2 => self.sys_write(ia, &self.buffers(b, c)?, (d != u64::MAX).then_some(d)).await,
+            preadv2 => self.read_file(&*self.file(ia)?, &self.buffers(b, c)?, self.transfer((d != u64::MAX).then_some(d), f as i32)?).await,
+            pwritev2 => self.write_file(&*self.file(ia)?, &self.buffers(b, c)?, self.transfer((d != u64::MAX).then_some(d), f as i32)?).await,
             sendfile => self.sys_sendfile(ia, ib, c, d).await,
             close => self.sys_close(ia),
             close_range => self.sys_close_range(a as u32, b as u32, c as u32),
@@ -83,6 +82,14 @@ impl Task {
             getdents64 => self.sys_getdents(ia, b, c as u32),
             sync_file_range => self.sys_sync_file_range(ia),
             fadvise64 | readahead => self.file(ia).map(|_| 0),
+
+            // Linux AIO.
+            io_setup => self.sys_io_setup(a as u32, b),
+            io_destroy => self.sys_io_destroy(a).await,
+            io_submit => self.sys_io_submit(a, b as i64, c).await,
+            io_cancel => self.sys_io_cancel(a, b),
+            io_getevents => self.sys_io_getevents([a, b, c, d, e, 0]).await,
+            io_pgetevents => self.sys_io_getevents(args).await,
 
             // Paths.
             open => self.sys_openat(At::cwd(a), ib, c as u32).await,
@@ -328,7 +335,7 @@ impl Task {
             clone3 | rseq => fail(Errno::ENOSYS),
             // Features that are optional, or that older kernels lack. Programs fall back to other
             // calls, or report that they need them.
-            io_uring_setup | io_uring_enter | io_uring_register | io_setup
+            io_uring_setup | io_uring_enter | io_uring_register
             | statx | openat2 | copy_file_range | pidfd_open | pidfd_send_signal
             | membarrier | get_mempolicy | set_mempolicy | mbind | userfaultfd | seccomp | pkey_alloc
             | landlock_create_ruleset | futex_waitv | sched_getattr | sched_setattr => self.reject(call, Errno::ENOSYS),

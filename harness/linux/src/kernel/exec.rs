@@ -338,6 +338,7 @@ impl Task {
             .kill();
         self.tracee.replace(started.thread);
         self.set_credentials(self.credentials().after_exec());
+        process.aio.take();
         process.points.take();
         process.visits.take();
         {

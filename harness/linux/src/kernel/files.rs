@@ -7,18 +7,24 @@ use super::inotify::OpenLink;
 use super::procfs::FileSystemType;
 use super::task::{Task, Wait};
 use super::time::Deadline;
+use super::transfer::{Integrity, Transfer};
 use super::{Event, JobId, Kernel, Result, fail};
-use crate::disk::{Device, Inode, InodeId, Kind, Lower, Name, SyncScope, Volume, WHOLE_FILE};
+use crate::disk::{
+    Device, Inode, InodeId, Kind, Lower, Name, PendingSync, SyncScope, Volume, WHOLE_FILE,
+};
 use crate::vfs::Location;
+use gamekeeper_io::Mono;
 use gamekeeper_runtime::Runtime;
 use libc::*;
 use nix::errno::Errno;
 use std::cell::{Cell, OnceCell, RefCell};
 use std::fs::File;
+use std::future::poll_fn;
 use std::mem::offset_of;
 use std::ops::Range;
 use std::os::unix::fs::FileExt;
 use std::rc::Rc;
+use std::task::Poll;
 
 /// `O_DIRECT` needs buffers, lengths and offsets that are multiples of the sector size.
 const DIRECT_ALIGNMENT: u64 = 512;
@@ -46,7 +52,68 @@ pub(super) struct NodeFile {
     text: RefCell<Option<Vec<u8>>>,
 }
 
+/// A sync that waits for the disk.
+pub(super) struct StartedSync {
+    pending: PendingSync,
+    /// The monotonic time at which the disk responds, unless it hangs.
+    done_ns: u64,
+    is_of_file: bool,
+}
+
+impl NodeFile {
+    /// Reports a failed sync once to every open file description, because it may have dropped the
+    /// writes of any (`file_check_and_advance_wb_err`).
+    fn report_failed_syncs(&self) -> Result<()> {
+        let failures = self.location.inode.failed_syncs();
+        if self.known_failures.replace(failures) < failures {
+            return fail(Errno::EIO);
+        }
+        Ok(())
+    }
+}
+
+impl OpenFile {
+    /// Like [`Self::node`], for the kinds of files that support `fsync`.
+    pub(super) fn syncable_node(&self) -> Result<&NodeFile> {
+        let node = self.node()?;
+        match node.location.inode.kind {
+            Kind::Device(_) | Kind::Generated => fail(Errno::EINVAL),
+            _ => Ok(node),
+        }
+    }
+}
+
 impl Kernel {
+    /// Applies the disk's response to a sync.
+    fn end_sync(&self, sync: StartedSync) -> Result {
+        let disk = &self.fs.media.disk;
+        if sync.is_of_file && std::mem::take(&mut self.machine.disk_faults().fails_next_sync) {
+            disk.fail_sync(sync.pending);
+            self.machine.note_disk_fault();
+            return fail(Errno::EIO);
+        }
+        disk.finish_sync(sync.pending);
+        Ok(0)
+    }
+
+    /// Waits for a sync of an open file in a background task.
+    pub(super) async fn await_sync(&self, node: &NodeFile, sync: StartedSync) -> Result {
+        let known_failures = node.known_failures.get();
+        self.runtime.sleep_until(Mono(sync.done_ns)).await;
+        poll_fn(|cx| {
+            if self.machine.holds_syncs() {
+                self.waiters.listen(cx.waker());
+                return Poll::Pending;
+            }
+            Poll::Ready(())
+        })
+        .await;
+        let synced = self.end_sync(sync);
+        // A concurrent request may have reported a failure that has dropped this one's data too.
+        node.known_failures.set(known_failures);
+        node.report_failed_syncs().and(synced)
+    }
+
     pub(super) async fn write_back(self: Rc<Self>) {
         loop {
             self.fs.media.disk.write_back(self.runtime.true_ns());
@@ -143,10 +210,9 @@ impl Task {
         file: &OpenFile,
         node: &NodeFile,
         from: &Buffers,
-        offset: Option<u64>,
+        transfer: Transfer,
     ) -> Result {
         let inode = &node.location.inode;
-        let machine = &self.kernel.machine;
         if matches!(inode.kind, Kind::Generated) {
             return self.write_generated(inode, from);
         }
@@ -156,8 +222,30 @@ impl Task {
         if from.len() == 0 {
             return Ok(0);
         }
+        // ext4 cannot promise that a buffered write does not block (`ext4_buffered_write_iter`).
+        if transfer.has_flag(RWF_NOWAIT) && !file.has_flag(O_DIRECT) {
+            return fail(Errno::EOPNOTSUPP);
+        }
+        let bytes = self.write_unsynced(file, node, from, transfer).await?;
+        if let Some(integrity) = transfer.integrity(file) {
+            self.sync_node(node, bytes.clone(), integrity == Integrity::Data)
+                .await?;
+        }
+        Ok(bytes.end - bytes.start)
+    }
 
-        let at = if file.has_flag(O_APPEND) {
+    /// Writes at least one byte to a regular file. Returns the range that was written.
+    pub(super) async fn write_unsynced(
+        &self,
+        file: &OpenFile,
+        node: &NodeFile,
+        from: &Buffers,
+        transfer: Transfer,
+    ) -> Result<Range<u64>> {
+        let inode = &node.location.inode;
+        let machine = &self.kernel.machine;
+        let offset = transfer.offset;
+        let at = if file.has_flag(O_APPEND) || transfer.has_flag(RWF_APPEND) {
             inode.size()
         } else {
             offset.unwrap_or(node.position.get())
@@ -183,17 +271,12 @@ impl Task {
         if offset.is_none() {
             node.position.set(at + len);
         }
-        // `O_SYNC` includes this bit.
-        if file.has_flag(O_DSYNC) {
-            let is_data_only = file.flags.get() & O_SYNC != O_SYNC;
-            self.sync_node(node, at..at + len, is_data_only).await?;
-        }
-        Ok(len)
+        Ok(at..at + len)
     }
 
     pub(super) async fn sync_disk(&self) -> Result {
         self.before_full_sync().await;
-        self.sync(SyncScope::Disk).await
+        self.wait_for_sync(self.start_sync(SyncScope::Disk)).await
     }
 
     /// Syncs a directory, or the pages of a file that overlap `bytes`.
@@ -203,30 +286,52 @@ impl Task {
         bytes: Range<u64>,
         is_data_only: bool,
     ) -> Result {
+        match self.start_file_sync(file, bytes, is_data_only).await {
+            Some(sync) => self.wait_for_sync(sync).await,
+            None => Ok(0),
+        }
+    }
+
+    /// Begins [`Self::sync_file`]. Returns `None` for a file that is not on the machine's own disk.
+    pub(super) async fn start_file_sync(
+        &self,
+        file: &Location,
+        bytes: Range<u64>,
+        is_data_only: bool,
+    ) -> Option<StartedSync> {
         if !file.storage().has_faults() {
-            return Ok(0);
+            return None;
         }
         let inode = file.inode.clone();
         let is_of_file = !inode.is_directory();
         self.before_change(file, Access::Sync { is_of_file }).await;
-        self.sync(SyncScope::Inode {
+        Some(self.start_sync(SyncScope::Inode {
             inode,
             bytes,
             is_data_only,
-        })
-        .await
+        }))
     }
 
-    async fn sync(&self, scope: SyncScope) -> Result {
+    fn start_sync(&self, scope: SyncScope) -> StartedSync {
         let inode = scope.inode();
         let kernel = &self.kernel;
         let machine = &self.kernel.machine;
         let is_of_file = inode.is_some_and(|inode| !inode.is_directory());
         let access = Access::Sync { is_of_file };
         let disk = &kernel.fs.media.disk;
-        let sync = disk.begin_sync(scope.clone(), kernel.runtime.true_ns());
+        let pending = disk.begin_sync(scope.clone(), kernel.runtime.true_ns());
         self.announce_sync(inode.map(Rc::as_ref), access);
         let done_ns = kernel.runtime.now().mono.0 + machine.sample_sync_latency_ns();
+        StartedSync {
+            pending,
+            done_ns,
+            is_of_file,
+        }
+    }
+
+    async fn wait_for_sync(&self, sync: StartedSync) -> Result {
+        let machine = &self.kernel.machine;
+        let done_ns = sync.done_ns;
         let _ = self
             .wait(Wait::Uninterruptible, Deadline::Monotonic(done_ns), || {
                 fail::<()>(Errno::EAGAIN)
@@ -241,33 +346,19 @@ impl Task {
         };
         self.wait(Wait::Uninterruptible, Deadline::Never, responds)
             .await?;
-        if is_of_file && std::mem::take(&mut machine.disk_faults().fails_next_sync) {
-            disk.fail_sync(sync);
-            machine.note_disk_fault();
-            return fail(Errno::EIO);
-        }
-        disk.finish_sync(sync);
-        Ok(0)
+        self.kernel.end_sync(sync)
     }
 
     pub(super) async fn sys_fsync(&self, fd: i32, is_data_only: bool) -> Result {
         let file = self.file_for_io(fd)?;
-        let inode = &file.node()?.location.inode;
-        if matches!(inode.kind, Kind::Device(_) | Kind::Generated) {
-            return fail(Errno::EINVAL);
-        }
-        self.sync_node(file.node()?, WHOLE_FILE, is_data_only).await
+        self.sync_node(file.syncable_node()?, WHOLE_FILE, is_data_only)
+            .await
     }
 
-    /// Syncs an open file. A failure is reported once to every open file description, because it may
-    /// have dropped the writes of any (`file_check_and_advance_wb_err`).
+    /// Syncs an open file.
     async fn sync_node(&self, node: &NodeFile, bytes: Range<u64>, is_data_only: bool) -> Result {
         let synced = self.sync_file(&node.location, bytes, is_data_only).await;
-        let failures = node.location.inode.failed_syncs();
-        if node.known_failures.replace(failures) < failures {
-            return fail(Errno::EIO);
-        }
-        synced
+        node.report_failed_syncs().and(synced)
     }
 
     /// Guarantees nothing, because the call neither commits the journal nor flushes the disk's cache.

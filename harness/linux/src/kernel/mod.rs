@@ -9,6 +9,7 @@
 //! `machine` and `shared` hold the state that outlives a kernel, and [`hooks`] connects it to tools.
 
 mod abi;
+mod aio;
 mod container;
 mod control;
 mod credentials;
@@ -58,6 +59,7 @@ mod task;
 mod tcp;
 mod time;
 mod time_wait;
+mod transfer;
 mod unimplemented;
 mod waiting;
 

@@ -29,7 +29,7 @@ impl Progress {
             _ if is_clock_reading(call) => return Progress::ReadClock,
             sched_yield => true,
             nanosleep | clock_nanosleep | poll | ppoll | select | pselect6 | wait4 => result == 0,
-            epoll_wait | epoll_pwait | epoll_pwait2 => result == 0,
+            epoll_wait | epoll_pwait | epoll_pwait2 | io_getevents | io_pgetevents => result == 0,
             _ => result == -(Errno::EAGAIN as i64) || result == -(Errno::ETIMEDOUT as i64),
         };
         if has_polled {

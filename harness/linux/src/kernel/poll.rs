@@ -150,12 +150,17 @@ impl Task {
         (now.events != 0 && (is_new || wanted & EPOLLET == 0)).then_some(now)
     }
 
+    /// The `wanted` events that a file has, and those that are always reported.
+    pub(super) fn ready_events(&self, file: &OpenFile, wanted: i32) -> i32 {
+        self.readiness(file).events & (wanted | ALWAYS)
+    }
+
     /// The requested events that a descriptor has, for `poll` and `select`.
     fn events_of(&self, fd: i32, wanted: i32) -> i32 {
         match self.file_for_io(fd) {
             // A negative descriptor disables its entry (`poll(2)`).
             _ if fd < 0 => 0,
-            Ok(file) => self.readiness(&file).events & (wanted | ALWAYS),
+            Ok(file) => self.ready_events(&file, wanted),
             Err(_) => POLLNVAL.into(),
         }
     }

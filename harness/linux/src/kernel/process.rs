@@ -4,6 +4,7 @@
 //! descriptors, until its parent reaps it.
 
 use super::abi::{Rlimit, Siginfo};
+use super::aio::AioContext;
 use super::credentials::Credentials;
 use super::debuggee::Fate;
 use super::descriptors::Descriptor;
@@ -91,6 +92,8 @@ pub(super) struct Process {
     pub(super) visits: RefCell<Visits>,
     pub(super) state: RefCell<Inherited>,
     pub(super) descriptors: RefCell<BTreeMap<i32, Descriptor>>,
+    /// The contexts of Linux AIO, by the addresses of their rings.
+    pub(super) aio: RefCell<BTreeMap<u64, Rc<AioContext>>>,
     /// The threads that have not exited, oldest first.
     pub(super) threads: RefCell<Vec<Rc<ThreadState>>>,
     /// Signals that any thread may handle.
@@ -198,6 +201,7 @@ impl Kernel {
             visits: RefCell::default(),
             state: RefCell::new(state),
             descriptors: RefCell::default(),
+            aio: RefCell::default(),
             threads: RefCell::default(),
             pending: RefCell::default(),
             timers: RefCell::default(),
@@ -250,6 +254,7 @@ impl Kernel {
     /// Kills the real process and closes its descriptors.
     pub(super) fn release(&self, process: &Process) {
         process.tracee.borrow().kill();
+        process.aio.take();
         for descriptor in process.descriptors.take().into_values() {
             self.closing(process.id, &descriptor.file);
         }

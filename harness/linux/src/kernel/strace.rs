@@ -1,7 +1,7 @@
 //! Describes system calls for observers, in a format like that of strace.
 
 use super::task::Task;
-use super::{Failure, Result};
+use super::{Failure, Result, transfer};
 use gamekeeper_reports::timeline::seconds;
 use syscalls::Sysno;
 
@@ -58,11 +58,22 @@ impl Task {
                 shown.push(text.map_or_else(|| number_text(*arg), |(_, text)| text.clone()));
                 decoded.retain(|(address, _)| address != arg);
             }
+            if matches!(call, Some(Sysno::preadv2 | Sysno::pwritev2)) {
+                shown.push(transfer_flags_text(args[5] as i32));
+            }
             // The remaining buffers are not direct arguments. They were reached through a pointer,
             // as in `writev`.
             if matches!(
                 call,
-                Some(Sysno::readv | Sysno::writev | Sysno::sendmsg | Sysno::recvmsg)
+                Some(
+                    Sysno::readv
+                        | Sysno::writev
+                        | Sysno::sendmsg
+                        | Sysno::recvmsg
+                        | Sysno::preadv2
+                        | Sysno::pwritev2
+                        | Sysno::io_submit
+                )
             ) {
                 shown.extend(decoded.into_iter().map(|(_, text)| text));
             }
@@ -95,6 +106,17 @@ pub(super) fn result_text(result: &Result) -> String {
     }
 }
 
+/// Formats flags such as `RWF_DSYNC`.
+pub(super) fn transfer_flags_text(flags: i32) -> String {
+    let set = transfer::FLAGS.iter().filter(|(flag, _)| flags & flag != 0);
+    let names = Vec::from_iter(set.map(|(_, name)| *name));
+    if flags != 0 && names.len() == flags.count_ones() as usize {
+        names.join("|")
+    } else {
+        flags.to_string()
+    }
+}
+
 fn number_text(value: u64) -> String {
     let is_int = value >> 32 == 0 || value as i64 >> 31 == -1;
     match value as i32 {
@@ -111,15 +133,16 @@ fn argument_count(call: Sysno) -> usize {
         getpid | getppid | gettid | getuid | geteuid | getgid | getegid | sched_yield
         | rt_sigreturn | vfork | sync => 0,
         close | fsync | fdatasync | exit | exit_group | unlink | rmdir | chdir | dup | pipe
-        | uname | umask | epoll_create1 | set_tid_address | sysinfo | time => 1,
+        | uname | umask | epoll_create1 | set_tid_address | sysinfo | time | io_destroy => 1,
         stat | lstat | fstat | access | rename | mkdir | ftruncate | flock | munmap | listen
         | shutdown | kill | dup2 | pipe2 | nanosleep | clock_gettime | getcwd | eventfd2
-        | set_robust_list | link | symlink => 2,
+        | set_robust_list | link | symlink | io_setup => 2,
         read | write | readv | writev | open | lseek | poll | ioctl | fcntl | socket | bind
         | connect | accept | sendmsg | recvmsg | execve | readlink | getdents64 | mkdirat
-        | unlinkat | madvise | msync | tgkill | getrandom | getsockname | getpeername => 3,
-        clone | setsockopt | getsockopt | select | renameat2 => 5,
-        mmap | sendto | recvfrom => 6,
+        | unlinkat | madvise | msync | tgkill | getrandom | getsockname | getpeername
+        | io_submit | io_cancel => 3,
+        clone | setsockopt | getsockopt | select | renameat2 | io_getevents => 5,
+        mmap | sendto | recvfrom | io_pgetevents => 6,
         _ => 4,
     }
 }

@@ -8,6 +8,43 @@ structures! {
         len: u64 = iov_len,
     }
 
+    struct Iocb = [u8; 64] {
+        data: u64,
+        key: u32,
+        /// `RWF_DSYNC` and so on.
+        transfer_flags: i32,
+        opcode: u16,
+        priority: i16,
+        fd: i32,
+        /// The address of the data or of an array of `iovec`, or the events of a poll.
+        buffer: u64,
+        len: u64,
+        offset: u64,
+        reserved: u64,
+        flags: u32,
+        eventfd: i32,
+    }
+
+    struct IoEvent = [u8; 32] {
+        data: u64,
+        /// The address of the `iocb`.
+        request: u64,
+        result: i64,
+        _second_result: i64,
+    }
+
+    /// The `aio_ring` of `fs/aio.c`, which an array of `io_event` follows.
+    struct AioRing = [u8; 32] {
+        id: u32,
+        slots: u32,
+        head: u32,
+        tail: u32,
+        magic: u32,
+        compatible_features: u32,
+        incompatible_features: u32,
+        header_bytes: u32,
+    }
+
     struct InotifyEvent = libc::inotify_event {
         watch: i32 = wd,
         mask: u32 = mask,

@@ -65,6 +65,7 @@ impl Layout {
                     Some(Item::Process),
                 ),
                 b"/proc/net" => (vec![Tcp, Tcp6, Udp, Udp6, Unix], None),
+                b"/proc/sys/fs" => (vec![AioMaxNr, AioNr], None),
                 b"/proc/sys/kernel/random" => (vec![BootId, Uuid], None),
                 _ => return None,
             },

@@ -23,6 +23,10 @@ pub(super) enum Item {
     Uptime,
     BootId,
     Uuid,
+    #[strum(serialize = "aio-max-nr")]
+    AioMaxNr,
+    #[strum(serialize = "aio-nr")]
+    AioNr,
     Tcp,
     Tcp6,
     Udp,

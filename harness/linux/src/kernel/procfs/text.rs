@@ -7,7 +7,7 @@ use crate::kernel::abi::Rlimit;
 use crate::kernel::descriptors::Buffers;
 use crate::kernel::process::Process;
 use crate::kernel::task::Task;
-use crate::kernel::{CPUS, Kernel, Result, fail};
+use crate::kernel::{CPUS, Kernel, Result, aio, fail};
 use crate::vfs::Mount;
 use gamekeeper_io::time::NS_PER_S;
 use gamekeeper_tracee::Region;
@@ -42,6 +42,8 @@ impl Kernel {
                 format!("{}.{:02} 0.00\n", ticks / 100, ticks % 100)
             }
             Item::Uuid => self.generate_uuid(),
+            Item::AioMaxNr => format!("{}\n", aio::REQUESTS_MAX),
+            Item::AioNr => format!("{}\n", self.reserved_aio_requests()),
             Item::Tcp => self.format_ip_sockets(libc::AF_INET, libc::SOCK_STREAM),
             Item::Tcp6 => self.format_ip_sockets(libc::AF_INET6, libc::SOCK_STREAM),
             Item::Udp => self.format_ip_sockets(libc::AF_INET, libc::SOCK_DGRAM),
