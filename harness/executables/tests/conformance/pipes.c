@@ -1,6 +1,8 @@
 // Pipes and FIFOs.
 
 #include "cases.h"
+#include <sys/socket.h>
+#include <sys/vfs.h>
 
 static int ends[2];
 
@@ -143,4 +145,18 @@ CASE(blocking_fifo) {
     close(fd);
     start_interrupts(count_signal, 0);
     TRY(open("p", O_RDONLY));
+}
+
+CASE(inode_without_a_path) {
+    int fds[3] = {MUST(socket(AF_UNIX, SOCK_STREAM, 0))};
+    MUST(pipe(fds + 1));
+    SHOW(fchmod(fds[0], 0660));
+    SHOW(fchmod(fds[1], 0644));
+    for (int i = 0; i < 3; i++) {
+        struct stat status = {0};
+        struct statfs volume = {0};
+        SHOW(fstat(fds[i], &status));
+        SHOW(fstatfs(fds[i], &volume));
+        say("%o %#lx %ld", status.st_mode, volume.f_type, volume.f_bsize);
+    }
 }

@@ -73,6 +73,8 @@ pub(super) struct Output {
     /// Creates the event that reports complete lines.
     event: Box<dyn Fn(Vec<String>) -> Event>,
     incomplete: RefCell<Vec<u8>>,
+    /// A process sees the stream as a pipe, whose permissions it can set.
+    pub(super) permissions: Cell<Option<u32>>,
 }
 
 /// The memory that a call reads into or writes from.
@@ -143,6 +145,7 @@ impl Output {
         Output {
             event: Box::new(event),
             incomplete: RefCell::default(),
+            permissions: Cell::new(None),
         }
     }
 

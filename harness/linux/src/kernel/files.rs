@@ -513,10 +513,19 @@ impl Task {
             Object::Node(node) => return self.write_status(address, &node.location),
             Object::Pipe(end) => match end.pipe.fifo.get() {
                 Some(fifo) => return self.write_status(address, fifo),
-                None => (S_IFIFO | 0o600, end.pipe.number),
+                None => (
+                    S_IFIFO | end.pipe.permissions.get().unwrap_or(0o600),
+                    end.pipe.number,
+                ),
             },
-            Object::Output(_) => (S_IFIFO | 0o600, fd as u64 + 1),
-            Object::Socket(socket) => (S_IFSOCK | 0o777, socket.incoming.number),
+            Object::Output(output) => (
+                S_IFIFO | output.permissions.get().unwrap_or(0o600),
+                fd as u64 + 1,
+            ),
+            Object::Socket(socket) => (
+                S_IFSOCK | socket.incoming.permissions.get().unwrap_or(0o777),
+                socket.incoming.number,
+            ),
             Object::Epoll(_)
             | Object::Counter(_)
             | Object::Timer(..)
@@ -570,6 +579,27 @@ impl Task {
             accessed: Timespec::from_ns(inode.accessed_ns.get()),
             modified: Timespec::from_ns(inode.modified_ns.get()),
             changed: Timespec::from_ns(inode.changed_ns.get()),
+            ..Default::default()
+        };
+        self.write(address, status)
+    }
+
+    pub(super) fn sys_fstatfs(&self, fd: i32, address: u64) -> Result {
+        const PIPEFS_MAGIC: i64 = 0x5049_5045;
+        const SOCKFS_MAGIC: i64 = 0x534f_434b;
+        const ANON_INODE_FS_MAGIC: i64 = 0x0904_1934;
+        let file = self.file(fd)?;
+        let kind = match (file.location(), &file.object) {
+            (Some(location), _) => return self.write_volume_status(address, location),
+            (None, Object::Pipe(_) | Object::Output(_)) => PIPEFS_MAGIC,
+            (None, Object::Socket(_)) => SOCKFS_MAGIC,
+            (None, _) => ANON_INODE_FS_MAGIC,
+        };
+        let status = Statfs {
+            kind,
+            block_bytes: 4096,
+            name_bytes_max: 255,
+            fragment_bytes: 4096,
             ..Default::default()
         };
         self.write(address, status)

@@ -446,6 +446,22 @@ impl Task {
         Ok(file)
     }
 
+    pub(super) fn sys_fchmod(&self, fd: i32, mode: u32) -> Result {
+        let file = self.file(fd)?;
+        let permissions = match &file.object {
+            _ if file.location().is_some() => {
+                return self.sys_fchmodat(At::descriptor(fd as u64), mode);
+            }
+            Object::Pipe(end) => &end.pipe.permissions,
+            Object::Socket(socket) => &socket.incoming.permissions,
+            Object::Output(output) => &output.permissions,
+            // The other objects share one inode, which belongs to root.
+            _ => return fail(Errno::EPERM),
+        };
+        permissions.set(Some(mode & 0o7777));
+        Ok(0)
+    }
+
     pub(super) fn sys_fchmodat(&self, at: At, mode: u32) -> Result {
         let file = self.file_to_change(at, 0)?;
         self.context().change_mode(&file.inode, mode)?;

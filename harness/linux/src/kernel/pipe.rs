@@ -28,6 +28,8 @@ const FIRST_NUMBER: u64 = 1 << 20;
 pub(super) struct Pipe {
     /// The inode number of the pipe or the socket.
     pub(super) number: u64,
+    /// The permissions of that inode, if `fchmod` has set them.
+    pub(super) permissions: Cell<Option<u32>>,
     /// The inode of a named pipe.
     pub(super) fifo: OnceCell<Location>,
     kernel_waiters: Rc<WaitQueue>,
@@ -56,6 +58,7 @@ impl Pipe {
         kernel.pipes.update(|count| count + 1);
         Rc::new(Pipe {
             number: FIRST_NUMBER + kernel.pipes.get(),
+            permissions: Cell::new(None),
             fifo: OnceCell::new(),
             kernel_waiters: kernel.waiters.clone(),
             waiters: WaitQueue::default(),

@@ -527,7 +527,8 @@ impl Task {
             if entry.target.is_some() {
                 return fail(Errno::EADDRINUSE);
             }
-            let inode = self.create(&entry, Kind::Socket, 0o777)?.inode;
+            let mode = socket.incoming.permissions.get().unwrap_or(0o777);
+            let inode = self.create(&entry, Kind::Socket, mode)?.inode;
             self.kernel.claim_channel(inode.id, "a Unix socket")?;
             Endpoint::Path(inode.id)
         };
