@@ -56,6 +56,8 @@ impl Found {
     /// Saves the image to a temporary archive.
     pub(super) fn save(&self) -> Result<File> {
         let Found { engine, id } = self;
+        // Docker's containerd store takes a bare hash for a malformed name.
+        let id = &format!("sha256:{id}");
         let file = tempfile::tempfile().map_err(temporary_error)?;
         let output = file.try_clone().map_err(temporary_error)?;
         run(Command::new(engine).args(["save", id]).stdout(output)).map_err(|why| {
