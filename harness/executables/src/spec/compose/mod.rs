@@ -4,6 +4,7 @@
 //! or rejected; none is ignored silently.
 
 mod faults;
+mod merge;
 mod model;
 mod mounts;
 mod network;

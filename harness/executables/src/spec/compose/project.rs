@@ -1,10 +1,12 @@
 //! Resolves Compose files with Compose itself, and stores the result for replays.
 
+use super::merge::{self, Sections};
 use crate::spec::container::{ContainerImage, Images};
 use gamekeeper_linux::inputs::{Inputs, hash_text};
 use gamekeeper_linux::source::Source;
 use gamekeeper_reports::cli::print_error;
 use gamekeeper_reports::rundir::{COMPOSE_PROJECT, RunDir};
+use gamekeeper_runner::scenario::quoted;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 use std::collections::BTreeMap;
@@ -12,12 +14,22 @@ use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 use std::sync::Arc;
+use tempfile::NamedTempFile;
 
 const COMMANDS: [&[&str]; 2] = [&["docker", "compose"], &["docker-compose"]];
 /// The key under which Compose is asked for the values of variables that hold secrets.
 const VARIABLES: &str = "x-sim-variables";
 /// The sections whose entries have a `name` that starts with that of the project.
 const NAMED_SECTIONS: [&str; 4] = ["volumes", "networks", "secrets", "configs"];
+/// The files that Compose reads if it is given none, without their extensions.
+const DEFAULT_STEMS: [&str; 2] = ["compose", "docker-compose"];
+/// Compose merges the first of these that exists into a default file.
+const OVERRIDES: [&str; 4] = [
+    "compose.override.yml",
+    "compose.override.yaml",
+    "docker-compose.override.yml",
+    "docker-compose.override.yaml",
+];
 
 pub fn is_compose_file(path: &Path) -> bool {
     path.extension()
@@ -45,6 +57,12 @@ impl Project {
     /// One line, if a file is invalid or Compose is not installed.
     pub fn resolve(paths: &[PathBuf], all_faults: bool) -> Result<Project, String> {
         let files = locate_files(paths)?;
+        if let Some(name) = omitted_override(&files) {
+            let path = quoted(&paths[0].with_file_name(name).to_string_lossy());
+            print_error(&format!(
+                "note       {name} is not read, as with `docker compose -f`; to merge it, add --system {path}"
+            ));
+        }
         let config = Compose::find().and_then(|compose| compose.resolve(&files));
         Ok(Project {
             config: config.map_err(|why| format!("{}: {why}", paths[0].display()))?,
@@ -176,6 +194,14 @@ fn locate_files(paths: &[PathBuf]) -> Result<Vec<PathBuf>, String> {
     paths.iter().map(read).collect()
 }
 
+/// Names the file that a plain `docker compose up` would read in addition to `files`.
+fn omitted_override(files: &[PathBuf]) -> Option<&'static str> {
+    let is_default = DEFAULT_STEMS.contains(&files[0].file_stem()?.to_str()?);
+    let beside = |name: &str| files[0].with_file_name(name);
+    let name = OVERRIDES.into_iter().find(|it| beside(it).exists())?;
+    (is_default && !files.contains(&beside(name))).then_some(name)
+}
+
 /// The words that start Compose 2 or later.
 struct Compose(&'static [&'static str]);
 
@@ -198,12 +224,13 @@ impl Compose {
         command
     }
 
-    /// Runs `config`. An error has Compose's own message.
-    fn print(&self, paths: &[&Path], format: &str) -> Result<Output, String> {
+    /// Runs `config` for the project in `directory`. An error has Compose's own message.
+    fn print(&self, directory: &Path, paths: &[&Path], format: &str) -> Result<Output, String> {
         let mut command = self.command();
         for path in paths {
             command.arg("--file").arg(path);
         }
+        command.arg("--project-directory").arg(directory);
         let name = self.0.join(" ");
         let output = command.args(["config", "--format", format]).output();
         let output = output.map_err(|error| format!("cannot run `{name}`: {error}"))?;
@@ -217,14 +244,15 @@ impl Compose {
 
     fn resolve(&self, files: &[PathBuf]) -> Result<Value, String> {
         let paths = Vec::from_iter(files.iter().map(PathBuf::as_path));
-        let output = self.print(&paths, "json")?;
+        let directory = paths[0].parent().expect("the path of a file is absolute");
+        let output = self.print(directory, &paths, "json")?;
         // Compose warns about variables that are not set.
         String::from_utf8_lossy(&output.stderr)
             .lines()
             .for_each(print_error);
         let mut config = parse(&output)?;
         // The JSON omits the extensions of services, so only the YAML can show a misplaced one.
-        let yaml = self.print(&paths, "yaml")?.stdout;
+        let yaml = self.print(directory, &paths, "yaml")?.stdout;
         if String::from_utf8_lossy(&yaml)
             .lines()
             .any(|it| it.starts_with("    x-sim:"))
@@ -235,15 +263,48 @@ impl Compose {
                     .into(),
             );
         }
+        if let Some(merged) = self.merge_sections(directory, &paths)? {
+            config[merge::KEY] = merged;
+        }
         let variables = secret_variables(&mut config);
         if !variables.is_empty() {
-            config[VARIABLES] = self.interpolate(&paths, &variables)?;
+            config[VARIABLES] = self.interpolate(directory, &paths, &variables)?;
         }
         Ok(config)
     }
 
+    /// Returns the project's `x-sim`, if the files have more than one.
+    fn merge_sections(&self, directory: &Path, paths: &[&Path]) -> Result<Option<Value>, String> {
+        let mut sections = Sections::default();
+        let mut texts = Vec::new();
+        for path in paths {
+            let unreadable = |why: String| format!("cannot read {}: {why}", path.display());
+            let mut text =
+                std::fs::read_to_string(path).map_err(|it| unreadable(it.to_string()))?;
+            if text.contains(merge::KEY) {
+                text = sections
+                    .separate(&text)
+                    .map_err(|it| unreadable(it.to_string()))?;
+            }
+            texts.push(text);
+        }
+        if !sections.are_several() {
+            return Ok(None);
+        }
+        let copies = texts.iter().map(|it| write_temporary(it));
+        let copies = copies.collect::<Result<Vec<_>, _>>()?;
+        let paths = Vec::from_iter(copies.iter().map(NamedTempFile::path));
+        let output = self.print(directory, &paths, "json")?;
+        Ok(Some(sections.merge(parse(&output)?)))
+    }
+
     /// Returns the values of variables. Compose has to supply them, because `.env` may define them.
-    fn interpolate(&self, paths: &[&Path], variables: &[String]) -> Result<Value, String> {
+    fn interpolate(
+        &self,
+        directory: &Path,
+        paths: &[&Path],
+        variables: &[String],
+    ) -> Result<Value, String> {
         let reference = |name: &String| {
             (
                 name.clone(),
@@ -251,12 +312,18 @@ impl Compose {
             )
         };
         let request = json!({VARIABLES: Map::from_iter(variables.iter().map(reference))});
-        let temporary_error = |error| format!("cannot write a temporary file: {error}; set TMPDIR");
-        let mut file = tempfile::NamedTempFile::with_suffix(".yaml").map_err(temporary_error)?;
-        write!(file, "{request}").map_err(temporary_error)?;
-        let output = self.print(&[paths, &[file.path()]].concat(), "json")?;
+        let file = write_temporary(&request.to_string())?;
+        let output = self.print(directory, &[paths, &[file.path()]].concat(), "json")?;
         Ok(parse(&output)?[VARIABLES].take())
     }
+}
+
+/// Writes a Compose file that only this user can read.
+fn write_temporary(text: &str) -> Result<NamedTempFile, String> {
+    let describe = |error| format!("cannot write a temporary file: {error}; set TMPDIR");
+    let mut file = NamedTempFile::with_suffix(".yaml").map_err(describe)?;
+    file.write_all(text.as_bytes()).map_err(describe)?;
+    Ok(file)
 }
 
 /// Returns the variables from which secrets and configs take their contents.
