@@ -67,9 +67,15 @@ impl BootImage for Image {
     fn remount(&self, fs: Installer<'_>) -> Result<()> {
         fs.unbind_all();
         // As in Docker, no process can change the kernel's settings.
-        let settings = Path::new("/proc/sys");
-        if let Some(directory) = find(fs, settings) {
-            fs.bind(settings, directory, true)?;
+        let mut protected = vec!["/proc/sys"];
+        if self.container().is_some_and(|it| it.is_read_only) {
+            // These are mounts of their own, which Docker protects together with the root.
+            protected.extend(["/etc/hostname", "/etc/hosts", "/etc/resolv.conf"]);
+        }
+        for path in protected.into_iter().map(Path::new) {
+            if let Some(inode) = find(fs, path) {
+                fs.bind(path, inode, true)?;
+            }
         }
         for Mount { target, source } in &self.node.wiring.mounts {
             match source {
@@ -86,9 +92,10 @@ impl BootImage for Image {
                     fs.media().inputs.borrow().check_available()?;
                     result?;
                 }
-                MountSource::Tmpfs { mode } => {
+                MountSource::Tmpfs { mode, owner } => {
                     let root = fs.inode(Volume::Memory, Kind::directory(), *mode);
                     root.links.set(1);
+                    root.owner.set(*owner);
                     fs.bind(target.as_ref(), root, false)?;
                 }
             }
@@ -230,7 +237,11 @@ impl Image {
             media.disk.roots.borrow_mut().insert(0, ("/".into(), root));
         }
         let root = media.disk.roots.borrow()[0].1.clone();
-        let mounted = FileSystem::new(media, root);
+        let mounted = if container.is_read_only {
+            FileSystem::with_read_only_root(media, root)
+        } else {
+            FileSystem::new(media, root)
+        };
         let fs = Installer { fs: &mounted, now };
 
         self.install_system_files(fs)?;

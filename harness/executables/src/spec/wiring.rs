@@ -1,6 +1,7 @@
 //! How a machine is connected to the others: its names, its mounts and its dependencies. Only a
 //! Compose file sets these.
 
+use gamekeeper_linux::disk::Owner;
 use std::net::Ipv4Addr;
 use std::path::PathBuf;
 
@@ -55,7 +56,7 @@ pub enum MountSource {
         is_read_only: bool,
     },
     /// A directory in memory that is empty at every start.
-    Tmpfs { mode: u32 },
+    Tmpfs { mode: u32, owner: Owner },
 }
 
 /// The names that one machine knows.

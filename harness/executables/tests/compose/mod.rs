@@ -375,6 +375,42 @@ fn keys_are_applied_or_listed_or_rejected() {
 }
 
 #[test]
+fn one_error_lists_all_rejected_keys_before_any_image_is_needed() {
+    let Some(project) = Project::new("compose-rejections") else {
+        return;
+    };
+    let socket = project.bind("/run/docker.sock", "/run/docker.sock");
+    project.define(json!({
+        "services": {
+            "a": {"privileged": true, "tty": true, "ipc": "host"},
+            "b": {"cap_add": ["CHOWN", "NET_ADMIN"], "ipc": "host", "volumes": [socket]},
+        },
+        "volumes": {"data": {"driver": "nfs", "external": true}},
+    }));
+    for text in [
+        "service `a`: `ipc: host`, `privileged` are not simulated",
+        "service `b`: `cap_add: NET_ADMIN`, `ipc: host`, the mount of /run/docker.sock",
+        "volume `data`: `volumes.driver` is not simulated",
+    ] {
+        project.expect(RUN, 2, text);
+    }
+}
+
+#[test]
+fn read_only_service_writes_only_to_its_mounts_also_after_a_power_cut() {
+    let Some(project) = Project::new("compose-read-only") else {
+        return;
+    };
+    let script = "echo $(for path in /new /etc/hosts /data/new /tmp/new /dev/shm/new; do
+        true 2>/dev/null >>$path && echo $path; done); sleep 1000";
+    let keys = json!({"read_only": true, "volumes": [volume("/data")], "tmpfs": ["/tmp"]});
+    project.define(json!({"services": {"db": service(script, keys)}}));
+    for line in project.last_lines_after_power_cuts("valid") {
+        assert_eq!(line, "/data/new /tmp/new /dev/shm/new");
+    }
+}
+
+#[test]
 fn replay_needs_no_compose_and_only_one_private_file_has_passwords() {
     const PASSWORD: &str = "hunter2";
     let Some(project) = Project::new("compose-replay") else {

@@ -94,12 +94,21 @@ pub struct FileSystem {
 impl FileSystem {
     /// Mounts a directory as `/`, with the trees of other volumes that were installed below it.
     pub fn new(media: Media, root: Rc<Inode>) -> FileSystem {
+        FileSystem::mount_root(media, root, false)
+    }
+
+    /// Like [`Self::new`], but processes can change only what is mounted below `/`.
+    pub fn with_read_only_root(media: Media, root: Rc<Inode>) -> FileSystem {
+        FileSystem::mount_root(media, root, true)
+    }
+
+    fn mount_root(media: Media, root: Rc<Inode>, is_read_only: bool) -> FileSystem {
         assert!(root.is_directory());
         root.links.set(1);
         let unnamed = Inode::new((Volume::Memory, 1), Kind::directory(), 0, 0);
         let fs = FileSystem {
-            root: Mount::detached(&media, root),
-            unnamed: Mount::detached(&media, unnamed),
+            root: Mount::detached(&media, root, is_read_only),
+            unnamed: Mount::detached(&media, unnamed, false),
             mounts: MountTable::default(),
             media,
         };

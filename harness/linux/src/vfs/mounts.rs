@@ -34,8 +34,10 @@ impl Mount {
     }
 
     /// Returns the root of a new mount without a mount point.
-    pub(super) fn detached(media: &Media, root: Rc<Inode>) -> Location {
-        Location::root_of(Rc::new(Mount::new(media, root, None)))
+    pub(super) fn detached(media: &Media, root: Rc<Inode>, is_read_only: bool) -> Location {
+        let mut mount = Mount::new(media, root, None);
+        mount.is_read_only |= is_read_only;
+        Location::root_of(Rc::new(mount))
     }
 
     /// The path of the mount point.

@@ -4,6 +4,7 @@
 //! or rejected; none is ignored silently.
 
 mod faults;
+mod keys;
 mod merge;
 mod model;
 mod mounts;
@@ -20,8 +21,10 @@ use crate::spec::machine::{MachineSpec, Role};
 use crate::spec::system::{Advice, CLIENTS_MAX, Ready, SERVERS_MAX, SystemSpec};
 use gamekeeper_linux::source::Source;
 use gamekeeper_runner::scenario::quoted;
-use model::{Extension, File, ServiceExtension, Unused};
+use keys::Unused;
+use model::{Extension, File, ServiceExtension};
 use serde::Deserialize;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 type Result<T> = std::result::Result<T, String>;
@@ -106,9 +109,9 @@ fn translate_project(
         .inputs
         .record_constant("compose:project".into(), &hash);
 
-    let mut unused = Unused::default();
-    unused.check("", &file.others, &[])?;
-    let mut services = load_services(&file, &extension, &project, &mut system)?;
+    let specs = parse_services(&file)?;
+    let mut unused = keys::review(&file, &specs, system.source())?;
+    let mut services = load_services(specs, &file, &extension, &project, &mut system)?;
     system.has_templates = services
         .iter()
         .any(|it| roles::has_templates(it, system.source()));
@@ -159,14 +162,9 @@ fn parse_system_keys(extension: &Extension) -> Result<SystemFile> {
     })
 }
 
-/// Parses the services that have replicas, and loads their images.
-fn load_services(
-    file: &File,
-    extension: &Extension,
-    project: &Project,
-    system: &mut SystemSpec,
-) -> Result<Vec<Service>> {
-    let mut services = Vec::new();
+/// Parses the services that have replicas.
+fn parse_services(file: &File) -> Result<BTreeMap<String, model::Service>> {
+    let mut specs = BTreeMap::new();
     for (name, value) in &file.services {
         let at_service = |problem: String| format!("service `{name}`: {problem}");
         let spec = model::Service::deserialize(value).map_err(|it| at_service(it.to_string()))?;
@@ -178,6 +176,21 @@ fn load_services(
                 "there must be at most {CLIENTS_MAX} replicas"
             )));
         }
+        specs.insert(name.clone(), spec);
+    }
+    Ok(specs)
+}
+
+/// Loads the images of the services.
+fn load_services(
+    specs: BTreeMap<String, model::Service>,
+    file: &File,
+    extension: &Extension,
+    project: &Project,
+    system: &mut SystemSpec,
+) -> Result<Vec<Service>> {
+    let mut services = Vec::new();
+    for (name, spec) in specs {
         // This is the name that Compose gives to an image that it builds.
         let image_name = spec
             .image
@@ -192,11 +205,11 @@ fn load_services(
                 );
                 problem += &format!("; `docker compose{files} build {name}` builds it");
             }
-            at_service(problem)
+            format!("service `{name}`: {problem}")
         })?;
         services.push(Service {
             name: name.clone(),
-            extension: extension.services.get(name).cloned().unwrap_or_default(),
+            extension: extension.services.get(&name).cloned().unwrap_or_default(),
             spec,
             image,
             role: Role::Server,

@@ -1,11 +1,11 @@
 //! The parts of Compose's normalised output that the simulator implements.
 //!
-//! Every struct collects its other keys, so that [`Unused`] can list or reject each of them.
+//! Every struct collects its other keys, so that [`super::keys`] can list or reject each of them.
 
 use crate::spec::wiring::Condition;
 use serde::Deserialize;
 use serde_json::{Map, Value};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 use std::path::PathBuf;
 
@@ -67,6 +67,9 @@ pub(super) struct Service {
     pub(super) user: Option<String>,
     pub(super) working_dir: Option<String>,
     pub(super) init: bool,
+    pub(super) read_only: bool,
+    pub(super) ipc: Option<String>,
+    pub(super) cap_add: Vec<String>,
     pub(super) security_opt: Vec<String>,
     pub(super) stop_signal: Option<String>,
     pub(super) stop_grace_period: Option<String>,
@@ -119,6 +122,7 @@ pub(super) struct DependsOn {
 #[serde(default)]
 pub(super) struct Deploy {
     pub(super) replicas: Option<usize>,
+    pub(super) mode: Option<String>,
     #[serde(flatten)]
     pub(super) others: Others,
 }
@@ -163,6 +167,7 @@ pub(super) struct Pool {
 #[serde(default)]
 pub(super) struct Volume {
     pub(super) name: Option<String>,
+    pub(super) external: Value,
     pub(super) driver: Option<String>,
     #[serde(flatten)]
     pub(super) others: Others,
@@ -250,57 +255,25 @@ impl Mode {
     }
 }
 
-/// The keys that a project sets, and that have no effect in the simulator.
-#[derive(Default)]
-pub(super) struct Unused(pub(super) BTreeSet<String>);
-
-impl Unused {
-    pub(super) fn add(&mut self, what: &str) {
-        self.0.insert(what.into());
-    }
-
-    /// Lists the keys that are `harmless`, and rejects any other. `prefix` is the path of the object.
-    /// A key whose value is empty or `false` asks for nothing.
-    pub(super) fn check(
-        &mut self,
-        prefix: &str,
-        others: &Others,
-        harmless: &[&str],
-    ) -> Result<(), String> {
-        let mut rejected = Vec::new();
-        for (key, value) in others {
-            // Compose gives every volume, network and secret a name, which only the engine uses.
-            if is_unset(value) || key == "name" || key.starts_with("x-") {
-                continue;
-            }
-            if harmless.contains(&key.as_str()) {
-                self.add(&format!("{prefix}{key}"));
-            } else {
-                rejected.push(format!("{prefix}{key}"));
-            }
-        }
-        match &rejected[..] {
-            [] => Ok(()),
-            [key] => Err(unsupported(key)),
-            keys => Err(format!(
-                "`{}` are not simulated; remove them, or set them to `!reset null` in a second Compose file",
-                keys.join("`, `")
-            )),
-        }
-    }
-}
-
-pub(super) fn unsupported(what: &str) -> String {
-    format!(
-        "`{what}` is not simulated; remove it, or set it to `!reset null` in a second Compose file"
+/// Splits an entry of `tmpfs` into its path, and the names and values of its options.
+pub(super) fn split_tmpfs(entry: &str) -> (&str, impl Iterator<Item = (&str, &str)>) {
+    let (target, options) = entry.split_once(':').unwrap_or((entry, ""));
+    let options = options.split(',').filter(|it| !it.is_empty());
+    (
+        target,
+        options.map(|it| it.split_once('=').unwrap_or((it, ""))),
     )
 }
 
-fn is_unset(value: &Value) -> bool {
-    match value {
-        Value::Null | Value::Bool(false) => true,
-        Value::Array(items) => items.is_empty(),
-        Value::Object(object) => object.values().all(is_unset),
-        Value::Bool(true) | Value::Number(_) | Value::String(_) => false,
+/// The value in `extra_hosts` that stands for the real machine.
+pub(super) const HOST_GATEWAY: &str = "host-gateway";
+
+/// Parses an entry of `extra_hosts`. Returns `None` unless it has an IPv4 address.
+pub(super) fn parse_extra_host(entry: &str) -> Option<(Ipv4Addr, String)> {
+    /// The host's address in Docker's default bridge.
+    const GATEWAY: Ipv4Addr = Ipv4Addr::new(172, 17, 0, 1);
+    match entry.split_once(['=', ':'])? {
+        (name, HOST_GATEWAY) => Some((GATEWAY, name.into())),
+        (name, address) => Some((address.parse().ok()?, name.into())),
     }
 }

@@ -1,14 +1,15 @@
 //! Translates volumes, bind mounts, secrets and configs. Each becomes a volume of the run, which is
 //! on the disk of a server if that server alone among the servers can write it.
 
-use super::model::{File, Mode, Secret, ServiceSecret, ServiceVolume, Unused, unsupported};
+use super::keys::{Unused, is_host_interface};
+use super::model::{File, Mode, Secret, ServiceSecret, ServiceVolume, split_tmpfs};
 use super::{Result, Service};
 use crate::spec::image::SDK_LIBRARY;
 use crate::spec::machine::Role;
 use crate::spec::system::SystemSpec;
 use crate::spec::wiring::{Mount, MountSource};
 use gamekeeper_linux::disk::{Owner, below};
-use gamekeeper_linux::source::{Metadata, Source};
+use gamekeeper_linux::source::Source;
 use gamekeeper_linux::vfs::Origin;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::ErrorKind;
@@ -16,8 +17,6 @@ use std::path::{Path, PathBuf};
 
 const TMPFS_MODE: u32 = 0o1777;
 const SECRET_MODE: u32 = 0o444;
-/// The host's directories that describe or control the real machine.
-const HOST_INTERFACES: [&str; 3] = ["/dev", "/proc", "/sys"];
 
 /// A replica, as the indices of its service and of its node.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -73,7 +72,6 @@ pub(super) fn mount(
     system: &mut SystemSpec,
     unused: &mut Unused,
 ) -> Result<()> {
-    check_definitions(file, unused)?;
     let mut uses = Vec::new();
     for (index, service) in services.iter_mut().enumerate() {
         for node in 0..service.nodes.len() {
@@ -106,40 +104,24 @@ pub(super) fn mount(
     Ok(())
 }
 
-fn check_definitions(file: &File, unused: &mut Unused) -> Result<()> {
-    for volume in file.volumes.values() {
-        if volume.driver.as_ref().is_some_and(|it| it != "local") {
-            return Err(unsupported("volumes.driver"));
-        }
-        unused.check("volumes.", &volume.others, &["labels"])?;
-    }
-    for (prefix, section) in [("secrets.", &file.secrets), ("configs.", &file.configs)] {
-        for secret in section.values() {
-            unused.check(prefix, &secret.others, &["labels"])?;
-        }
-    }
-    Ok(())
-}
-
 impl Collector<'_> {
     /// Adds the uses of volumes, and returns the other mounts.
     fn collect(mut self, service: &Service) -> Result<Vec<Mount>> {
         let spec = &service.spec;
         spec.volumes.iter().try_for_each(|it| self.add_volume(it))?;
         for entry in &spec.tmpfs {
-            let (target, options) = entry.split_once(':').unwrap_or((entry, ""));
+            let (target, options) = split_tmpfs(entry);
             let mut mode = TMPFS_MODE;
-            for option in options.split(',').filter(|it| !it.is_empty()) {
-                match option.split_once('=').unwrap_or((option, "")) {
-                    ("mode", octal) => mode = Mode::Octal(octal.into()).bits()?,
-                    ("rw" | "exec", _) => {}
-                    (name @ ("size" | "noexec" | "nosuid" | "nodev"), _) => {
-                        self.unused.add(&format!("tmpfs.{name}"))
-                    }
-                    (name, _) => return Err(unsupported(&format!("tmpfs.{name}"))),
+            let mut owner = Owner::ROOT;
+            for (name, value) in options {
+                match name {
+                    "mode" => mode = Mode::Octal(value.into()).bits()?,
+                    "uid" => owner.user = parse_id(target, value)?,
+                    "gid" => owner.group = parse_id(target, value)?,
+                    _ => {}
                 }
             }
-            self.add_tmpfs(target, mode)?;
+            self.add_tmpfs(target, mode, owner)?;
         }
         for secret in &spec.secrets {
             self.add_secret(secret, &self.file.secrets, "/run/secrets")?;
@@ -160,10 +142,10 @@ impl Collector<'_> {
         Ok(self.tmpfs)
     }
 
-    fn add_tmpfs(&mut self, target: &str, mode: u32) -> Result<()> {
+    fn add_tmpfs(&mut self, target: &str, mode: u32, owner: Owner) -> Result<()> {
         self.tmpfs.push(Mount {
             target: parse_target(target)?.display().to_string(),
-            source: MountSource::Tmpfs { mode },
+            source: MountSource::Tmpfs { mode, owner },
         });
         Ok(())
     }
@@ -183,16 +165,6 @@ impl Collector<'_> {
     }
 
     fn add_volume(&mut self, mount: &ServiceVolume) -> Result<()> {
-        self.unused
-            .check("volumes.", &mount.others, &["consistency"])?;
-        self.unused
-            .check("volumes.volume.", &mount.volume.others, &["labels"])?;
-        self.unused
-            .check("volumes.tmpfs.", &mount.tmpfs.others, &["size"])?;
-        if let Some(bind) = &mount.bind {
-            self.unused
-                .check("volumes.bind.", &bind.others, &["selinux", "propagation"])?;
-        }
         let target = parse_target(&mount.target)?;
         let initial = if mount.volume.nocopy {
             Contents::Nothing
@@ -200,13 +172,13 @@ impl Collector<'_> {
             Contents::Image
         };
         let (key, contents) = match (mount.kind.as_str(), &mount.source) {
-            ("tmpfs", _) if !mount.read_only => {
+            ("tmpfs", _) => {
                 let mode = mount
                     .tmpfs
                     .mode
                     .as_ref()
                     .map_or(Ok(TMPFS_MODE), Mode::bits)?;
-                return self.add_tmpfs(&mount.target, mode);
+                return self.add_tmpfs(&mount.target, mode, Owner::ROOT);
             }
             ("bind", Some(path)) => {
                 let may_create = mount
@@ -220,7 +192,7 @@ impl Collector<'_> {
                 (Key::Named(defined.unwrap_or(name).clone()), initial)
             }
             ("volume", None) => (Key::Private(self.replica, target.clone()), initial),
-            (kind, _) => return Err(unsupported(&format!("type: {kind}"))),
+            (kind, _) => unreachable!("the review of the keys rejects `type: {kind}`"),
         };
         self.add_use(key, target, mount.read_only, contents);
         Ok(())
@@ -232,7 +204,6 @@ impl Collector<'_> {
         defined: &BTreeMap<String, Secret>,
         directory: &str,
     ) -> Result<()> {
-        self.unused.check("secrets.", &mount.others, &[])?;
         let name = &mount.source;
         let secret = defined
             .get(name)
@@ -256,11 +227,7 @@ impl Collector<'_> {
             .environment
             .as_ref()
             .and_then(|it| self.file.variables.get(it));
-        let id = |text: &Option<String>| {
-            let text = text.as_deref().unwrap_or("0");
-            text.parse()
-                .map_err(|_| format!("`{name}`: the id `{text}` must be a number"))
-        };
+        let id = |text: &Option<String>| parse_id(name, text.as_deref().unwrap_or("0"));
         let origin = Origin::Text {
             text: variable
                 .or(secret.content.as_ref())
@@ -280,6 +247,12 @@ impl Collector<'_> {
         );
         Ok(())
     }
+}
+
+/// Parses the user or group that owns the mount `name`.
+fn parse_id(name: &str, text: &str) -> Result<u32> {
+    text.parse()
+        .map_err(|_| format!("`{name}`: the id `{text}` must be a number"))
 }
 
 fn parse_target(text: &str) -> Result<PathBuf> {
@@ -352,17 +325,10 @@ fn canonicalize(source: &Source, path: &Path) -> PathBuf {
 }
 
 fn check_bind(path: &Path, may_be_missing: bool, source: &Source) -> Result<()> {
-    // A project may keep ordinary files in /dev/shm.
-    let is_interface = HOST_INTERFACES.iter().any(|it| path.starts_with(it))
-        && !path.parent().is_some_and(|it| it.starts_with("/dev/shm"));
-    let metadata = source.metadata(path);
-    let is_special = match &metadata {
-        Ok(metadata) => *metadata == Metadata::Special,
-        Err(_) => path.extension().is_some_and(|it| it == "sock"),
-    };
     let shown = path.display();
-    match metadata {
-        _ if is_interface || is_special => Err(format!(
+    match source.metadata(path) {
+        // A symbolic link or a secret may lead there.
+        _ if is_host_interface(path, source) => Err(format!(
             "{shown} is a socket, a device or a kernel interface of the host, which no machine can reach; remove its mount"
         )),
         Ok(_) => Ok(()),

@@ -1,6 +1,7 @@
 //! Gives the machines their names and addresses. All of them are in one network.
 
-use super::model::{Endpoint, File, Pool, Unused, unsupported};
+use super::keys::Unused;
+use super::model::{Endpoint, File, Pool, parse_extra_host};
 use super::service::HOSTNAME_BYTES_MAX;
 use super::{Result, Service};
 use std::collections::BTreeSet;
@@ -11,14 +12,13 @@ use std::net::Ipv4Addr;
 const DEFAULT_POOL: &str = "172.18.0.0/16";
 
 pub(super) fn connect(services: &mut [Service], file: &File, unused: &mut Unused) -> Result<()> {
-    check_networks(file, unused)?;
     let networks = BTreeSet::from_iter(services.iter().flat_map(|it| it.spec.networks.keys()));
     if networks.len() > 1 {
         unused.add("several networks");
     }
     let mut taken = BTreeSet::new();
     for service in services.iter_mut() {
-        let address = static_address(service, unused).map_err(|it| service.blame(it))?;
+        let address = static_address(service).map_err(|it| service.blame(it))?;
         if let Some(address) = address.filter(|it| !taken.insert(*it)) {
             return Err(service.blame(format!(
                 "another service has the address {address}; change one"
@@ -29,7 +29,8 @@ pub(super) fn connect(services: &mut [Service], file: &File, unused: &mut Unused
     for index in 0..services.len() {
         let aliases = aliases(&services[index], services);
         let service = &mut services[index];
-        let extra_hosts = extra_hosts(service).map_err(|it| service.blame(it))?;
+        let entries = service.spec.extra_hosts.iter();
+        let extra_hosts = Vec::from_iter(entries.filter_map(|it| parse_extra_host(it)));
         let mut pool = free_addresses(service, file)?;
         for (number, node) in (1..).zip(&mut service.nodes) {
             let name = node.name.clone().unwrap_or_default();
@@ -53,38 +54,11 @@ pub(super) fn connect(services: &mut [Service], file: &File, unused: &mut Unused
     Ok(())
 }
 
-fn check_networks(file: &File, unused: &mut Unused) -> Result<()> {
-    for network in file.networks.values() {
-        if network.driver.as_ref().is_some_and(|it| it != "bridge") {
-            return Err(unsupported("networks.driver"));
-        }
-        unused.check(
-            "networks.",
-            &network.others,
-            &[
-                "attachable",
-                "driver_opts",
-                "external",
-                "internal",
-                "labels",
-            ],
-        )?;
-        unused.check("networks.ipam.", &network.ipam.others, &["driver"])?;
-        for pool in &network.ipam.config {
-            unused.check("networks.ipam.config.", &pool.others, &["gateway"])?;
-        }
-    }
-    Ok(())
-}
-
 fn endpoints(service: &Service) -> impl Iterator<Item = &Endpoint> {
     service.spec.networks.values().flatten()
 }
 
-fn static_address(service: &Service, unused: &mut Unused) -> Result<Option<Ipv4Addr>> {
-    for endpoint in endpoints(service) {
-        unused.check("networks.", &endpoint.others, &["priority", "gw_priority"])?;
-    }
+fn static_address(service: &Service) -> Result<Option<Ipv4Addr>> {
     match Vec::from_iter(endpoints(service).filter_map(|it| it.ipv4_address))[..] {
         [] => Ok(None),
         [_] if service.nodes.len() > 1 => {
@@ -143,16 +117,4 @@ fn aliases(service: &Service, all: &[Service]) -> Vec<String> {
     aliases.extend(endpoints(service).flat_map(|it| it.aliases.clone()));
     aliases.extend(linked.map(|(_, alias)| alias.into()));
     aliases
-}
-
-fn extra_hosts(service: &Service) -> Result<Vec<(Ipv4Addr, String)>> {
-    let parse = |entry: &String| {
-        let parsed = entry
-            .split_once(['=', ':'])
-            .and_then(|(name, ip)| Some((ip.parse().ok()?, name.into())));
-        parsed.ok_or(format!(
-            "`extra_hosts`: `{entry}` needs an IPv4 address, because the host is unreachable"
-        ))
-    };
-    service.spec.extra_hosts.iter().map(parse).collect()
 }

@@ -1,6 +1,6 @@
 //! Translates the keys of a service that concern its processes.
 
-use super::model::Unused;
+use super::keys::Unused;
 use super::{Result, Service};
 use crate::spec::command::Command;
 use crate::spec::container::{self, parse_signal};
@@ -9,54 +9,8 @@ use crate::spec::wiring::{Condition, Dependency};
 use jiff::SignedDuration;
 use std::collections::BTreeMap;
 
-/// The keys that concern only the host, or resources that are not simulated.
-const HARMLESS: [&str; 31] = [
-    "annotations",
-    "attach",
-    "blkio_config",
-    "cpu_count",
-    "cpu_percent",
-    "cpu_period",
-    "cpu_quota",
-    "cpu_rt_period",
-    "cpu_rt_runtime",
-    "cpu_shares",
-    "cpus",
-    "cpuset",
-    "develop",
-    "expose",
-    "label_file",
-    "logging",
-    "mem_limit",
-    "mem_reservation",
-    "mem_swappiness",
-    "memswap_limit",
-    "oom_kill_disable",
-    "oom_score_adj",
-    "pids_limit",
-    "ports",
-    "profiles",
-    "pull_policy",
-    "pull_refresh_after",
-    "shm_size",
-    "storage_opt",
-    "ulimits",
-    "env_file",
-];
-const HEALTH_TIMING: [&str; 5] = [
-    "interval",
-    "timeout",
-    "retries",
-    "start_period",
-    "start_interval",
-];
 /// A service's own values would send its assertions to a file that is never checked.
 const SDK_VARIABLES: [&str; 2] = ["ANTITHESIS_OUTPUT_DIR", "ANTITHESIS_SDK_LOCAL_OUTPUT"];
-const NO_NEW_PRIVILEGES: [&str; 3] = [
-    "no-new-privileges",
-    "no-new-privileges:true",
-    "no-new-privileges=true",
-];
 pub(super) const HOSTNAME_BYTES_MAX: usize = 64;
 const STOP_GRACE_MAX: SignedDuration = SignedDuration::from_hours(1);
 
@@ -69,7 +23,6 @@ pub(super) fn create_nodes(
     let Service {
         spec, extension, ..
     } = service;
-    check_keys(service, unused)?;
     let mut node = MachineSpec {
         role: service.role,
         is_exempt: extension.faults == Some(false),
@@ -110,66 +63,11 @@ pub(super) fn create_nodes(
     Ok(replicas.collect())
 }
 
-fn check_keys(service: &Service, unused: &mut Unused) -> Result<()> {
-    let spec = &service.spec;
-    unused.check("", &spec.others, &HARMLESS)?;
-    unused.check(
-        "deploy.",
-        &spec.deploy.others,
-        &["resources", "restart_policy", "labels"],
-    )?;
-    if spec
-        .deploy
-        .others
-        .get("resources")
-        .is_some_and(|it| it["reservations"]["devices"].is_array())
-    {
-        return Err(super::model::unsupported(
-            "deploy.resources.reservations.devices",
-        ));
-    }
-    unused.check("healthcheck.", &spec.healthcheck.others, &HEALTH_TIMING)?;
-    for dependency in spec.depends_on.values() {
-        unused.check("depends_on.", &dependency.others, &["restart"])?;
-        if dependency.required == Some(false) {
-            unused.add("depends_on.required");
-        }
-    }
-    // No process can gain privileges in any case.
-    if let Some(option) = spec
-        .security_opt
-        .iter()
-        .find(|it| !NO_NEW_PRIVILEGES.contains(&it.as_str()))
-    {
-        return Err(super::model::unsupported(&format!(
-            "security_opt: {option}"
-        )));
-    }
-    if spec
-        .hostname
-        .as_ref()
-        .is_some_and(|it| it.len() > HOSTNAME_BYTES_MAX)
-    {
-        return Err(format!(
-            "`hostname` must have at most {HOSTNAME_BYTES_MAX} characters"
-        ));
-    }
-    if spec.restart.is_some() {
-        unused.add("restart");
-    }
-    if spec.labels.keys().any(|it| it != super::faults::LABEL) {
-        unused.add("labels");
-    }
-    match spec.platform.as_deref() {
-        None | Some("linux" | "linux/amd64" | "linux/x86_64" | "amd64") => Ok(()),
-        Some(other) => Err(format!("`platform` is {other}; use linux/amd64")),
-    }
-}
-
 fn check_node(node: &MachineSpec, service: &Service) -> Result<()> {
     let role = service.role;
     let has_server_keys =
         service.extension.faults.is_some() || node.leader.is_some() || node.allow_panics;
+    let hostname = service.spec.hostname.as_deref().unwrap_or_default();
     let is_script = matches!(node.health, Some(Command::Shell(_)));
     let has_shell = node
         .container
@@ -177,6 +75,10 @@ fn check_node(node: &MachineSpec, service: &Service) -> Result<()> {
         .is_some_and(|it| it.image.has_file("/bin/sh"));
     if node.main_command().is_empty() {
         Err("the image has no command; add `command`".into())
+    } else if hostname.len() > HOSTNAME_BYTES_MAX {
+        Err(format!(
+            "`hostname` must have at most {HOSTNAME_BYTES_MAX} characters"
+        ))
     } else if is_script && !has_shell {
         Err("the image has no /bin/sh; write the health check as [CMD, PROGRAM, ARGUMENT…]".into())
     } else if has_server_keys && role != Role::Server {
@@ -196,6 +98,7 @@ fn container_settings(service: &Service) -> Result<container::Settings> {
     let spec = &service.spec;
     let mut settings = container::Settings::new(service.image.clone(), spec.user.as_deref())?;
     settings.process.has_init = spec.init;
+    settings.is_read_only = spec.read_only;
     let unset = spec.environment.iter().filter(|(_, value)| value.is_none());
     settings.unset_variables = unset.map(|(name, _)| name.clone()).collect();
     if let Some(name) = &spec.stop_signal {

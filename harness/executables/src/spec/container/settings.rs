@@ -44,6 +44,8 @@ pub struct Settings {
     pub image: Arc<ContainerImage>,
     pub process: Container,
     pub home: String,
+    /// Whether processes can write only to mounts.
+    pub is_read_only: bool,
     /// The variables of the image that the machine does not have.
     pub unset_variables: Vec<String>,
     /// How long after its stop signal the machine is killed.
@@ -89,6 +91,7 @@ impl Settings {
                 has_init: false,
             },
             home,
+            is_read_only: false,
             unset_variables: Vec::new(),
             stop_grace_ns: STOP_GRACE_NS,
         })
