@@ -411,6 +411,28 @@ fn read_only_service_writes_only_to_its_mounts_also_after_a_power_cut() {
 }
 
 #[test]
+fn private_file_belongs_to_each_of_its_services_and_its_mode_is_an_input() {
+    let Some(project) = Project::new("compose-private") else {
+        return;
+    };
+    project.0.write("key", "secret\n");
+    let set_mode =
+        |mode| fs::set_permissions(project.0.0.join("key"), fs::Permissions::from_mode(mode));
+    let mut key = project.bind("key", "/key");
+    key["read_only"] = json!(true);
+    let script = "test -O /key && cat /key; sleep 1000";
+    let reader = |user| service(script, json!({"user": user, "volumes": [key]}));
+    project.define(json!({"services": {"a": reader("7"), "b": reader("8")}}));
+    set_mode(0o600).unwrap();
+    project.expect(RUN, 0, "valid");
+    assert_eq!(project.output(), ["secret", "secret"]);
+    project.expect("pack run", 0, "verified");
+    set_mode(0o640).unwrap();
+    project.expect("replay run.simpack", 0, "the fingerprint matches");
+    project.expect("pack run", 2, "mode:key has changed");
+}
+
+#[test]
 fn replay_needs_no_compose_and_only_one_private_file_has_passwords() {
     const PASSWORD: &str = "hunter2";
     let Some(project) = Project::new("compose-replay") else {

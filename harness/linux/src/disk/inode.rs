@@ -79,6 +79,8 @@ pub struct Inode {
     /// The time of the last change to the data or the metadata.
     pub changed_ns: Cell<u64>,
     pub kind: Kind,
+    /// Whether every user may read the file, whatever its mode says.
+    pub(crate) is_readable_by_all: Cell<bool>,
     /// Whether any machine has ever mounted something here. Lookups search the mount table only
     /// then, as with `DCACHE_MOUNTED`.
     pub(crate) may_be_covered: Cell<bool>,
@@ -165,6 +167,7 @@ impl Inode {
             accessed_ns: Cell::new(wall_ns),
             changed_ns: Cell::new(wall_ns),
             kind,
+            is_readable_by_all: Cell::new(false),
             may_be_covered: Cell::new(false),
             used_links: RefCell::default(),
         })

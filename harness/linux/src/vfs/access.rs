@@ -5,7 +5,7 @@
 
 use super::{Context, Location, Result};
 use crate::disk::{Inode, Owner};
-use libc::{S_ISGID, S_ISUID, S_IXGRP, W_OK, X_OK};
+use libc::{R_OK, S_ISGID, S_ISUID, S_IXGRP, W_OK, X_OK};
 use nix::errno::Errno;
 use std::rc::Rc;
 
@@ -67,7 +67,7 @@ impl Context<'_> {
     /// Checks that the caller has the access `wanted`, a combination of `R_OK`, `W_OK` and `X_OK`.
     pub fn check_permission(&self, inode: &Inode, wanted: i32) -> Result<()> {
         let mode = inode.permissions.get();
-        let granted = match &self.caller {
+        let mut granted = match &self.caller {
             None => mode >> 6,
             Some(caller) if !caller.has(Capability::DacOverride) => {
                 caller.select_bits(inode.owner.get(), mode)
@@ -76,6 +76,9 @@ impl Context<'_> {
             Some(_) if inode.is_directory() || mode & 0o111 != 0 => 0o7,
             Some(_) => !X_OK as u32,
         };
+        if inode.is_readable_by_all.get() {
+            granted |= R_OK as u32;
+        }
         if wanted as u32 & 0o7 & !granted != 0 {
             Err(Errno::EACCES)
         } else {

@@ -22,8 +22,13 @@ use std::sync::Arc;
 pub enum Origin {
     /// An empty directory.
     Empty(Owner),
-    /// A real file or directory, all of which appears to belong to `owner`.
-    Host { path: PathBuf, owner: Owner },
+    /// A real file or directory, which appears to belong to `owner`.
+    Host {
+        path: PathBuf,
+        owner: Owner,
+        /// The files that have the mode 600, relative to `path`, with their owners.
+        private_files: BTreeMap<PathBuf, Owner>,
+    },
     /// A directory of an image.
     Image(Arc<Rootfs>, FileId),
     /// A single file.
@@ -107,7 +112,7 @@ impl Installer<'_> {
                 root.owner.set(*owner);
                 root
             }
-            Origin::Host { path, owner } => {
+            Origin::Host { path, owner, .. } => {
                 media.import(volume, media.find_real(path, View::Bind(*owner))?)?
             }
             Origin::Image(image, id) => media.import(volume, image_file(image, *id))?,
@@ -125,6 +130,15 @@ impl Installer<'_> {
             disk.roots.borrow_mut().push((path, root.clone()));
         }
         shared.root.replace(Some(root.clone()));
+        if let Origin::Host { private_files, .. } = &shared.origin {
+            for (path, owner) in private_files {
+                let file = self.open_volume(index, path)?;
+                file.permissions.set(0o600);
+                file.owner.set(*owner);
+                // An entry point may switch to the file's real owner, whom a run does not know.
+                file.is_readable_by_all.set(true);
+            }
+        }
         Ok(root)
     }
 }

@@ -9,7 +9,7 @@ use crate::spec::machine::Role;
 use crate::spec::system::SystemSpec;
 use crate::spec::wiring::{Mount, MountSource};
 use gamekeeper_linux::disk::{Owner, below};
-use gamekeeper_linux::source::Source;
+use gamekeeper_linux::source::{Metadata, Source};
 use gamekeeper_linux::vfs::Origin;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::ErrorKind;
@@ -54,6 +54,8 @@ struct Use {
     replica: Replica,
     target: PathBuf,
     is_read_only: bool,
+    /// Whether this mounts a single real file that only its owner may access.
+    is_private_file: bool,
     contents: Contents,
 }
 
@@ -95,7 +97,14 @@ pub(super) fn mount(
     // The order of the volumes must not depend on paths, which differ between checkouts.
     while let Some(key) = uses.first().map(|it| it.key.clone()) {
         let group = Vec::from_iter(uses.extract_if(.., |it| it.key == key));
-        add_volume(&group, services, system)?;
+        if group.iter().all(|it| it.is_private_file && it.is_read_only) {
+            // The file never changes, so each service can have a copy that its own user owns.
+            for single in group.chunks(1) {
+                add_volume(single, services, system)?;
+            }
+        } else {
+            add_volume(&group, services, system)?;
+        }
     }
     for node in services.iter_mut().flat_map(|it| &mut it.nodes) {
         let mounts = &mut node.wiring.mounts;
@@ -160,6 +169,7 @@ impl Collector<'_> {
             replica: self.replica,
             target,
             is_read_only,
+            is_private_file: false,
             contents,
         });
     }
@@ -288,6 +298,16 @@ fn resolve_binds(uses: &mut [Use], services: &[Service], system: &mut SystemSpec
     for it in uses.iter_mut() {
         if let Key::Bind(path) = &mut it.key {
             system.inputs.record(path);
+            if let Ok(Metadata::File { mode, .. }) = system.source().metadata(path) {
+                it.is_private_file = matches!(mode, 0o600 | 0o400);
+                let name = format!("mode:{}", system.inputs.name_of(path));
+                let state = if it.is_private_file {
+                    "private"
+                } else {
+                    "public"
+                };
+                system.inputs.record_constant(name, state);
+            }
             *path = canonicalize(system.source(), path);
         }
     }
@@ -471,10 +491,19 @@ fn bind_origin(path: &Path, uses: &[Use], services: &[Service], source: &Source)
     let containers = writers(uses, &uses[0].key).filter_map(container);
     let mut owners = containers.map(|it| it.process.owner);
     let owner = owners.find(|it| it.user != 0).unwrap_or_default();
+    let mut private_files = BTreeMap::new();
+    for it in uses.iter().filter(|it| it.is_private_file) {
+        let user = container(it.replica).map_or(Owner::ROOT, |it| it.process.owner);
+        let chosen = private_files.entry(it.path.clone()).or_insert(user);
+        if user.user != 0 && (chosen.user == 0 || !it.is_read_only) {
+            *chosen = user;
+        }
+    }
     match source.metadata(path) {
         Ok(_) => Origin::Host {
             path: path.into(),
             owner,
+            private_files,
         },
         Err(_) => Origin::Empty(owner),
     }
