@@ -34,6 +34,9 @@ pub struct Sweep {
     /// The hash of each scenario file, by base name.
     pub scenarios: BTreeMap<String, String>,
     pub intensity_permille: Option<u32>,
+    /// The Unix time at which the runs start, in seconds, if the system's files do not determine it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub start_time: Option<u32>,
     /// The seed of a systematic search, whose range of seeds is empty.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub search: Option<u64>,
@@ -95,21 +98,13 @@ impl Sweep {
             system: None,
             scenarios: BTreeMap::new(),
             intensity_permille: None,
+            start_time: None,
             search: None,
             shard,
             properties: Vec::new(),
             probes: Vec::new(),
             messages: Vec::new(),
         }
-    }
-
-    /// Returns the path of the results file. Each shard has its own, so shards can share a
-    /// directory.
-    fn path(&self, dir: &Path) -> PathBuf {
-        dir.join(match self.shard {
-            (_, 1) => "results.jsonl".into(),
-            (shard, shards) => format!("results-{shard}-of-{shards}.jsonl"),
-        })
     }
 
     /// Returns whether `name` is the name of a results file.
@@ -141,12 +136,22 @@ impl Sweep {
             && self.scenarios.keys().eq(other.scenarios.keys())
     }
 
-    /// Names the binary or the scenario file of which the two sweeps have different versions.
+    /// Names the binary, date or scenario file of which the two sweeps have different versions.
     pub(crate) fn changed_file(&self, other: &Sweep) -> Option<String> {
         if self.revision != other.revision {
             return Some(format!(
                 "the simulator ({} and {})",
                 self.revision, other.revision
+            ));
+        }
+        if self.start_time != other.start_time && self.has_options_of(other) {
+            let describe = |it: Option<u32>| {
+                it.map_or("the system's own".into(), |it| format!("--start-time {it}"))
+            };
+            return Some(format!(
+                "the date ({} and {})",
+                describe(self.start_time),
+                describe(other.start_time)
             ));
         }
         let mut pairs = self.scenarios.iter().zip(&other.scenarios);
@@ -178,6 +183,25 @@ impl Sweep {
         } else {
             Ok(())
         }
+    }
+}
+
+/// Returns the path of a results file. Each shard has its own, so shards can share a directory.
+fn results_path(dir: &Path, shard: (u64, u64)) -> PathBuf {
+    dir.join(match shard {
+        (_, 1) => "results.jsonl".into(),
+        (shard, shards) => format!("results-{shard}-of-{shards}.jsonl"),
+    })
+}
+
+/// Returns the [`Sweep::start_time`] of the sweep in `dir` that a shard resumes or joins. A shard
+/// that overwrites its results begins a new sweep, or else a directory would keep its date forever.
+pub fn recorded_start_time(dir: &Path, shard: (u64, u64), resume: bool) -> Option<u32> {
+    let (own, shards) = shard;
+    let read = |index| Results::open(&results_path(dir, (index, shards))).ok()?;
+    match read(own) {
+        Some(results) => results.sweep.start_time.filter(|_| resume),
+        None => (0..shards).find_map(read)?.sweep.start_time,
     }
 }
 
@@ -282,7 +306,7 @@ impl ResultsWriter {
         known: impl FnMut(SweepRun) -> Result<(), String>,
     ) -> Result<ResultsWriter, Error> {
         output::create_dir(dir).map_err(|error| Error::file(dir, error))?;
-        let path = sweep.path(dir);
+        let path = results_path(dir, sweep.shard);
         let file_error = |error: std::io::Error| Error::file(&path, error);
         let mut options = OpenOptions::new();
         let options = options.read(true).write(true).create(true).truncate(false);

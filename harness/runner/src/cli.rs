@@ -17,7 +17,7 @@ use gamekeeper_reports::cli::{
 };
 use gamekeeper_reports::lanes::Lanes;
 use gamekeeper_reports::output;
-use gamekeeper_reports::results::SHARDS_MAX;
+use gamekeeper_reports::results::{SHARDS_MAX, recorded_start_time};
 use gamekeeper_reports::rundir::{Outcome, RunDir, Verdict, archive, counted, seconds};
 use gamekeeper_reports::summary::Summary;
 use gamekeeper_reports::sweep::SweepSummary;
@@ -323,7 +323,7 @@ impl Simulator<'_> {
             open,
         };
         match command {
-            Command::Sweep { options, args } => run_sweep(&context.open(options, None)?, args),
+            Command::Sweep { options, args } => run_sweep(&mut context.open(options, None)?, args),
             Command::Replay {
                 dir,
                 options,
@@ -506,7 +506,8 @@ fn print_timeline(system: &impl System, dir: &Path) -> Result<(), String> {
     Ok(())
 }
 
-fn run_sweep(system: &impl System, args: &SweepArgs) -> Result<u8, String> {
+fn run_sweep(system: &mut impl System, args: &SweepArgs) -> Result<u8, String> {
+    args.batch.share_start_time(system);
     let mut scenarios = Vec::new();
     let paths = args.scenario.as_deref().map(files_of).transpose()?;
     for path in paths.unwrap_or_default() {
@@ -534,6 +535,15 @@ fn run_sweep(system: &impl System, args: &SweepArgs) -> Result<u8, String> {
 }
 
 impl BatchArgs {
+    /// Gives the system the date of the sweep that this command continues, if there is one.
+    pub fn share_start_time(&self, system: &mut impl System) {
+        if system.start_time().is_some()
+            && let Some(recorded) = recorded_start_time(&self.out, self.shard, self.resume)
+        {
+            system.adopt_start_time(recorded);
+        }
+    }
+
     /// Prepares the output directories, and returns the options of a sweep of generated scenarios.
     /// `command` is the command line that repeats the sweep.
     pub fn prepare(&self, command: String, seeds: (u64, u64)) -> Result<SweepOptions, String> {

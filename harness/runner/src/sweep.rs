@@ -110,6 +110,7 @@ pub(crate) fn run_jobs<'a, S: System>(
     let mut sweep = Sweep::new(options.command.clone(), &REVISION, options.seeds, shard);
     sweep.search = search.map(|it| it.seed);
     sweep.system = system.file().map(base_name);
+    sweep.start_time = system.start_time();
     sweep.intensity_permille = options.intensity_permille;
     for (name, file) in &options.scenarios {
         let hash = crc32fast::hash(format!("{file:?}").as_bytes());

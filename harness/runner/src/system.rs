@@ -81,6 +81,14 @@ pub trait System: Sync + Sized {
         true
     }
 
+    /// The Unix time at which runs start, in seconds, if the system's files do not determine it.
+    fn start_time(&self) -> Option<u32> {
+        None
+    }
+
+    /// Replaces a [`Self::start_time`] that comes from the calendar with that of earlier runs.
+    fn adopt_start_time(&mut self, _recorded: u32) {}
+
     /// Returns the hash that an entry of [`Run::inputs`] would have now.
     fn hash_input(&self, _name: &str) -> Option<String> {
         None

@@ -9,6 +9,7 @@ use crate::commands::system::{Executables, NAME};
 use crate::run::history::JsonHistory;
 use crate::spec::compose::{self, Project};
 use crate::spec::container::Images;
+use crate::spec::start_time::StartTime;
 use gamekeeper_reports::cli::print_error;
 use gamekeeper_reports::rundir::COMPOSE_PROJECT;
 use gamekeeper_reports::rundir::archive::is_archive;
@@ -38,6 +39,9 @@ struct Options {
     /// Also inject kills and disk faults into an Antithesis set-up, which does not expect them.
     #[arg(long)]
     all_faults: bool,
+    /// Start the clocks at this Unix time, instead of the system's `start_time`.
+    #[arg(long, value_name = "SECONDS")]
+    start_time: Option<u32>,
 }
 
 impl SystemOptions for Options {
@@ -46,6 +50,7 @@ impl SystemOptions for Options {
         Options {
             system: chosen.system.clone(),
             all_faults: self.all_faults || outer.all_faults,
+            start_time: self.start_time.or(outer.start_time),
         }
     }
 }
@@ -165,7 +170,7 @@ impl Extension<Executables, Options> for Command {
     fn execute(&self, context: &Context<'_, Executables, Options>) -> Result<u8, String> {
         match self {
             Command::Run(args) => args.run(),
-            Command::Explore { options, args } => args.explore(&context.open(options, None)?),
+            Command::Explore { options, args } => args.explore(&mut context.open(options, None)?),
             Command::Exec { options, args } => {
                 args.exec(&context.open(options, Some(&args.run))?, &args.run)
             }
@@ -194,7 +199,13 @@ pub fn main() -> ExitCode {
         reports_states: false,
     };
     cli::main::<_, Options, Command>(&simulator, &|options, run| {
+        if options.start_time.is_some() && run.is_some() {
+            return Err("a recorded run keeps its date; remove --start-time".into());
+        }
         let mut system = options.open(run)?;
+        if let Some(seconds) = options.start_time {
+            system.spec.start_time = Some(StartTime::CommandLine(seconds));
+        }
         if system.compose.is_some() && options.system.is_empty() {
             system.is_recorded = true;
             print_error(

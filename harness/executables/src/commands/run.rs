@@ -2,6 +2,7 @@
 
 use crate::commands::system::Executables;
 use crate::spec::file::Test;
+use crate::spec::start_time::coming_midnight;
 use gamekeeper_reports::output;
 use gamekeeper_runner::System;
 use gamekeeper_runner::cli::{BatchArgs, parse_seeds, report_batch};
@@ -103,18 +104,6 @@ impl Arguments {
             env: variables,
         })
     }
-}
-
-/// A time after the last change of every real file, because tools such as make compare such times.
-#[allow(
-    clippy::disallowed_methods,
-    clippy::disallowed_types,
-    reason = "the system file records the result"
-)]
-fn coming_midnight() -> u32 {
-    const DAY_S: u32 = 86_400;
-    let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH);
-    (now.unwrap_or_default().as_secs() as u32 + 1).next_multiple_of(DAY_S)
 }
 
 fn parse_variable(text: &str) -> Result<(&str, String), String> {

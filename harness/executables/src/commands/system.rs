@@ -14,6 +14,7 @@ use crate::spec::compose::{self, Project, Translation};
 use crate::spec::container::Images;
 use crate::spec::faults;
 use crate::spec::file;
+use crate::spec::start_time::StartTime;
 use crate::spec::system::SystemSpec;
 use gamekeeper_linux::source::Source;
 use gamekeeper_reports::rundir::archive::is_archive;
@@ -189,6 +190,26 @@ impl Executables {
         (run, attempts.try_iter().last().unwrap_or_default())
     }
 
+    /// The command that opens this system.
+    fn command_with_files(&self) -> String {
+        let here = std::env::current_dir().unwrap_or_default();
+        let mut command = binary();
+        // An archive has the whole project.
+        let project = self
+            .compose
+            .as_ref()
+            .map(|it| &it.project)
+            .filter(|_| self.file == self.spec.path);
+        for file in project.map_or(vec![self.file.as_path()], Project::paths) {
+            let file = file.strip_prefix(&here).unwrap_or(file);
+            command += &format!(" --system {}", quoted(&file.to_string_lossy()));
+        }
+        if project.is_some_and(|it| it.all_faults) {
+            command += " --all-faults";
+        }
+        command
+    }
+
     fn check_site_faults(&self, scenario: &Scenario<Settings>, problems: &mut Problems) {
         let faults = &scenario.settings.site_faults;
         if !faults.is_empty() && !scenario.plan.is_empty() {
@@ -252,6 +273,7 @@ impl System for Executables {
             values: values.collect(),
             site_faults: Vec::new(),
             overtime_ms: 0,
+            start_time: self.start_time(),
             schedule: None,
             disk_model: self.spec.disk_model,
             timer_slack_us: fork(seed, "timer slack").pick(&TIMER_SLACKS_US),
@@ -387,29 +409,26 @@ impl System for Executables {
     }
 
     fn command(&self) -> String {
-        let here = std::env::current_dir().unwrap_or_default();
-        let mut command = binary();
-        // An archive has the whole project.
-        let project = self
-            .compose
-            .as_ref()
-            .map(|it| &it.project)
-            .filter(|_| self.file == self.spec.path);
-        for file in project.map_or(vec![self.file.as_path()], Project::paths) {
-            let file = file.strip_prefix(&here).unwrap_or(file);
-            command += &format!(" --system {}", quoted(&file.to_string_lossy()));
-        }
-        if project.is_some_and(|it| it.all_faults) {
-            command += " --all-faults";
-        }
+        let mut command = self.command_with_files();
+        command.extend(self.start_time().map(|it| format!(" --start-time {it}")));
         command
+    }
+
+    fn start_time(&self) -> Option<u32> {
+        self.spec.start_time?.to_record()
+    }
+
+    fn adopt_start_time(&mut self, recorded: u32) {
+        if let Some(StartTime::Today(seconds)) = &mut self.spec.start_time {
+            *seconds = recorded;
+        }
     }
 
     fn replay_command(&self) -> String {
         if self.is_recorded {
             binary()
         } else {
-            self.command()
+            self.command_with_files()
         }
     }
 

@@ -296,6 +296,7 @@ impl<'a> Conductor<'a> {
         let now_ns = self.now_ns();
         let member = &self.supervisor[index];
         let text = &line.text;
+        self.judge.advise_on_date(text);
         if job == Job::Health {
             member
                 .machine

@@ -2,6 +2,8 @@
 
 use crate::run::sites::SiteFault;
 use crate::spec::faults::Theme;
+use crate::spec::start_time::StartTime;
+use crate::spec::system::SystemSpec;
 use gamekeeper_linux::disk::DiskModel;
 use gamekeeper_linux::schedule::Schedule;
 use gamekeeper_runner::SystemParams;
@@ -23,6 +25,9 @@ pub struct Settings {
     /// The maximum time by which a sleep or a timeout of a system call is late.
     #[serde(default)]
     pub timer_slack_us: u32,
+    /// The Unix time at the start, in seconds, if it comes from the calendar or the command line.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub start_time: Option<u32>,
     /// Has no effect if the scenario has a plan.
     #[serde(default)]
     pub theme: Theme,
@@ -45,6 +50,11 @@ pub struct Settings {
 }
 
 impl Settings {
+    /// The Unix time at the start, in seconds. `None` stands for the default date.
+    pub fn start_time_in(&self, spec: &SystemSpec) -> Option<u32> {
+        self.start_time.or(spec.start_time.map(StartTime::seconds))
+    }
+
     /// The chosen settings, each as `name = value`.
     pub fn assignments(&self) -> impl Iterator<Item = String> {
         self.values

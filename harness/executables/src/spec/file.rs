@@ -5,6 +5,7 @@ use crate::spec::command::Command;
 use crate::spec::container::{self, Images};
 use crate::spec::faults::{DEFAULT_FAULTS, OPTIONAL_FAULTS, Theme};
 use crate::spec::machine::{DEFAULT_DATA, MachineSpec, Role};
+use crate::spec::start_time::StartTime;
 use crate::spec::system::{
     Advice, CLIENTS_MAX, KnownFinding, Phases, Ready, SERVERS_MAX, SystemSpec,
 };
@@ -143,7 +144,7 @@ pub(super) struct SystemFile {
     phases: Phases,
     #[serde(default, deserialize_with = "cpu_profile")]
     cpu: Cpu,
-    start_time: Option<u32>,
+    start_time: Option<StartTime>,
     #[serde(default = "default_compute_limit_s")]
     compute_limit_s: u16,
     #[serde(default, deserialize_with = "declared_loops")]

@@ -4,6 +4,7 @@ use crate::spec::action::OperatorAction;
 use crate::spec::container::{ContainerImage, Images};
 use crate::spec::faults::{DEFAULT_FAULTS, PAIR_FAULTS, PEER_FAULTS, Theme};
 use crate::spec::machine::{DEFAULT_DATA, MachineSpec, Role};
+use crate::spec::start_time::StartTime;
 use gamekeeper_linearizability::formats::ModelName;
 use gamekeeper_linearizability::transactions::Isolation;
 use gamekeeper_linux::disk::DiskModel;
@@ -77,8 +78,8 @@ pub struct SystemSpec {
     pub phases: Phases,
     /// The processor that programs see.
     pub cpu: Cpu,
-    /// Unix time at the start of a run, in seconds.
-    pub start_time: Option<u32>,
+    /// When a run starts, unless its scenario has a time.
+    pub start_time: Option<StartTime>,
     /// The real CPU time that a thread may use between two system calls.
     pub compute_limit_s: u16,
     /// The loops in which threads yield without first exceeding `compute_limit_s`.

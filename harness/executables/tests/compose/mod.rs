@@ -433,6 +433,39 @@ fn private_file_belongs_to_each_of_its_services_and_its_mode_is_an_input() {
 }
 
 #[test]
+fn certificate_error_suggests_today_whose_date_all_later_commands_share() {
+    const EARLIER: &str = "--start-time 1750000000";
+    let Some(project) = Project::new("compose-today") else {
+        return;
+    };
+    let check = "echo x509: certificate has expired or is not yet valid; exit 1";
+    let mut file = json!({
+        "x-sim": {"check": "check"},
+        "services": {"db": service(IDLE, json!({})), "check": service(check, json!({}))},
+    });
+    project.define(file.clone());
+    project.expect(RUN, 1, "set `start_time: today`");
+    file["x-sim"]["start_time"] = json!("today");
+    project.define(file);
+    assert!(
+        !project
+            .expect(RUN, 1, "--start-time")
+            .contains("start_time")
+    );
+
+    let sweep = "--system compose.yaml sweep --seeds 0..2 --intensity 0 --shard";
+    project.expect(&format!("{sweep} 0/2 {EARLIER}"), 1, EARLIER);
+    project.expect(&format!("{sweep} 0/2 --resume"), 1, EARLIER);
+    project.expect(&format!("{sweep} 1/2"), 1, EARLIER);
+    project.expect("merge runs", 1, EARLIER);
+    project.expect("shrink runs/seed-1 --out small.toml", 0, "small.toml");
+    let shrunk = fs::read_to_string(project.0.0.join("small.toml")).unwrap();
+    assert!(shrunk.contains("start_time = 1750000000"), "{shrunk}");
+    project.expect(&format!("{sweep} 1/2"), 1, "check failed");
+    project.expect("merge runs", 2, "different versions of the date");
+}
+
+#[test]
 fn replay_needs_no_compose_and_only_one_private_file_has_passwords() {
     const PASSWORD: &str = "hunter2";
     let Some(project) = Project::new("compose-replay") else {

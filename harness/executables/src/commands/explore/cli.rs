@@ -27,11 +27,12 @@ pub struct Arguments {
 
 impl Arguments {
     /// Searches, and returns the exit code.
-    pub fn explore(&self, system: &Executables) -> Result<u8, String> {
+    pub fn explore(&self, system: &mut Executables) -> Result<u8, String> {
         if system.compose.as_ref().is_some_and(|it| it.spares_servers) {
             let why = "`explore` injects only kills and disk faults, which are off for an Antithesis set-up";
             return Err(format!("{why}; add --all-faults"));
         }
+        self.batch.share_start_time(system);
         let seed = self.seed;
         let budget = self
             .budget

@@ -71,8 +71,9 @@ impl<'a> Engine<'a> {
             disk_model: scenario.settings.disk_model,
             sync_latency: scenario.disk.sync.into(),
             timer_slack_ns: u64::from(scenario.settings.timer_slack_us) * 1000,
-            wall_offset_ms: spec
-                .start_time
+            wall_offset_ms: scenario
+                .settings
+                .start_time_in(spec)
                 .map_or(0, |seconds| i64::from(seconds) * 1000 - EPOCH_WALL_MS),
             output_in_write: sanitizer::lines_in_write,
         };

@@ -6,7 +6,7 @@ pub mod evidence;
 use crate::run::assertions::{Assertion, Assertions};
 use crate::run::history::{History, OperationLine};
 use crate::run::job::{Exit, ProcessEvidence};
-use crate::run::output::{Ending, Text, Transcript, sanitizer};
+use crate::run::output::{Ending, Text, Transcript, certificate, sanitizer};
 use crate::run::properties::{
     ACTION_FAILED, CANNOT_START, ENDLESS_COMPUTATION, NOT_SIMULATED, OUT_OF_MEMORY, RECOVERY,
     SERVER_CRASHED, SERVER_UNHEALTHY, TEST_FAILED, TIMEOUT, failed_property, history_property,
@@ -94,6 +94,13 @@ impl<'a> Judge<'a> {
             member.machine.log(format_args!("fails: {property}"));
         }
         recorded
+    }
+
+    /// Suggests another date if the default one may have caused the error in a line of output.
+    pub fn advise_on_date(&mut self, line: &str) {
+        if self.spec.start_time.is_none() && certificate::is_error(line) {
+            self.note(certificate::ADVICE.into());
+        }
     }
 
     /// Keeps a line that belongs to the first report of a sanitizer.

@@ -2,6 +2,7 @@
 //! only the result. Plain text then goes to the [`Transcript`] of its job, which recognises the
 //! crash reports that span several lines.
 
+pub mod certificate;
 pub mod sanitizer;
 mod symptom;
 mod transcript;

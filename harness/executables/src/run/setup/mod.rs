@@ -146,8 +146,9 @@ impl<'a> Request<'a> {
         scenario.clock.wall_offset_ms_max = 0;
         scenario.clock.drift_ppm_max = 0;
         let skew_ms = run.clock.wall_offset_ms_max.max(WALL_OFFSET_MS_MAX);
-        let start_ms = spec
-            .start_time
+        let start_ms = run
+            .settings
+            .start_time_in(spec)
             .map_or(u64::MAX, |seconds| u64::from(seconds) * 1000);
         Request {
             spec,
@@ -182,6 +183,7 @@ impl<'a> Request<'a> {
             "mounts": Image::new(spec, &node, HostNames::default()).describe_mounts(spec.source()),
             "tree": spec.source().tree().map(|tree| &tree.digest),
             "disk model": settings.disk_model,
+            "start time": settings.start_time,
             "lag": self.lag_ms,
         });
         hash_text(&key.to_string())
