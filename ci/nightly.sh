@@ -19,7 +19,7 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 
 known="sweeps logless scenarios zab coverage determinism speed criterion crashes changes leaders faults fuzz hostile waits load"
-known+=" imports takeover upgrade disks memory deployments image chart job harness alerts kerberos page published crate porcupine compare rustdoc advisories filesystems portable containers compose examples explore panel mutants score"
+known+=" imports takeover upgrade disks memory deployments image chart job harness alerts kerberos page published crate porcupine compare rustdoc advisories filesystems portable containers compose engine examples explore panel mutants score"
 if [ "$*" = --list ]; then
     tr ' ' '\n' <<<"$known"
     exit
@@ -322,6 +322,9 @@ containers() {
 
 # Runs Compose files: the cases in ci/steps/compose, examples/compose, and the server's own. Fails without root.
 compose() { SEED=$first KEEP=$reports/compose-kept part compose ci/steps/compose.sh; }
+
+# Compares the simulator with a real Docker engine, with both of its image stores. Fails without root.
+engine() { part engine ci/steps/docker.sh; }
 
 # Sweeps the system files in examples/, each of which states its expected result.
 examples() {

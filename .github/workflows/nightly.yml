@@ -45,7 +45,8 @@ jobs:
           - parts: criterion
           - parts: speed waits load
           - parts: hostile filesystems portable containers
-          - parts: compose
+          - parts: compose engine
+            micromamba: true
           - parts: crashes faults disks memory
           - parts: changes leaders upgrade
           - parts: imports takeover image compare
