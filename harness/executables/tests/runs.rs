@@ -11,6 +11,7 @@ mod aio;
 mod clocks;
 mod common;
 mod compose;
+mod connections;
 mod costs;
 mod explore;
 mod exports;

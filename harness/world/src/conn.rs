@@ -21,6 +21,9 @@ use std::io;
 use std::task::{Context, Poll};
 use tokio::io::ReadBuf;
 
+/// How long a closed socket waits for the end of its peer's stream (`tcp_fin_timeout`).
+const FIN_TIMEOUT_NS: u64 = 60_000_000_000;
+
 /// What happens to data that is written to a connection.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum WriteEffect {
@@ -29,14 +32,6 @@ pub(super) enum WriteEffect {
     /// The data is lost, and the sender receives a reset after a round trip.
     Reset,
     Lost,
-}
-
-/// How the other end of a connection would react to a keepalive probe.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum PeerState {
-    Responds,
-    Resets,
-    Unreachable,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -84,8 +79,8 @@ pub(super) struct Conn {
     pub(super) pipes: [Pipe; 2],
     /// The port that was dialled.
     port: u16,
-    /// One side has lost the connection and does not respond (half-open).
-    pub(super) forgotten: bool,
+    /// The connection is half-open, and a firewall drops its packets.
+    pub(super) is_silent: bool,
 }
 
 /// A process's reference to its side of a connection.
@@ -297,21 +292,40 @@ impl Net {
         Poll::Ready(Ok(count))
     }
 
-    pub(super) fn peer_state(&mut self, now_ns: u64, me: ConnRef) -> PeerState {
+    /// See [`SimWrite::probe`](super::SimWrite::probe).
+    pub(super) fn probe(&mut self, env: &mut Env<'_>, me: ConnRef) -> bool {
         let Some(Usable {
             conn,
             routes,
             machines,
         }) = self.usable(me)
         else {
-            return PeerState::Unreachable;
+            return false;
         };
-        let [a, b] = [0, 1].map(|side| conn.sides[side].host);
-        match conn.effect(me.side, now_ns, machines) {
-            _ if routes.is_blocked(a, b) || routes.is_blocked(b, a) => PeerState::Unreachable,
-            WriteEffect::Delivered => PeerState::Responds,
-            WriteEffect::Reset => PeerState::Resets,
-            WriteEffect::Lost => PeerState::Unreachable,
+        let here = conn.sides[me.side].host;
+        let there = conn.sides[1 - me.side].host;
+        let responds = !routes.is_blocked(here, there)
+            && !routes.is_blocked(there, here)
+            && machines[there.index()].powered
+            && !conn.is_silent;
+        if responds && !conn.is_accepted_by_peer(me.side, env.now_ns) {
+            conn.schedule_reset(env, routes, me.side, 0);
+        }
+        responds
+    }
+
+    /// See [`SimWrite::awaits_ack`](super::SimWrite::awaits_ack).
+    pub(super) fn awaits_ack(&mut self, me: ConnRef) -> bool {
+        self.usable(me).is_some_and(|Usable { conn, .. }| {
+            let pipe = &conn.pipes[me.side];
+            // A closed socket acknowledges the end of the stream without reading it.
+            pipe.awaits_ack() || pipe.is_end_unread() && !conn.has_closed_in_order(1 - me.side)
+        })
+    }
+
+    pub(super) fn lift_window(&mut self, me: ConnRef) {
+        if let Some(Usable { conn, .. }) = self.usable(me) {
+            conn.pipes[me.side].lift_window();
         }
     }
 
@@ -332,14 +346,37 @@ impl Net {
         Poll::Pending
     }
 
-    /// Sends a reset instead of the end of the stream, if the peer can still be reached.
+    /// Sends a reset instead of the end of the stream.
     pub(super) fn reset(&mut self, env: &mut Env<'_>, me: ConnRef) {
-        if let Some(Usable { conn, routes, .. }) = self.usable(me)
-            && !conn.pipes[me.side].is_severed()
-        {
-            let unread = conn.pipes[me.side].unread();
-            conn.pipes[me.side].sever(unread);
-            conn.schedule_reset(env, routes, 1 - me.side, 0);
+        let Some(Usable { conn, routes, .. }) = self.usable(me) else {
+            return;
+        };
+        let here = conn.sides[me.side].host;
+        let there = conn.sides[1 - me.side].host;
+        let pipe = &mut conn.pipes[me.side];
+        if pipe.is_severed() {
+            return;
+        }
+        if routes.get(here, there).partitions > 0 {
+            // No socket remains that could retransmit the data or the reset.
+            return self.abandon(env, me);
+        }
+        pipe.seal();
+        match routes.latency(here, there, pipe.key.and(purpose::RESET)) {
+            Some(latency_ns) => {
+                let at_ns = pipe.last_due_ns().max(env.now_ns + latency_ns);
+                conn.breaks_at(env, 1 - me.side, at_ns);
+            }
+            // The route is clogged.
+            None => conn.sides[1 - me.side].reset_pending = true,
+        }
+    }
+
+    /// See [`SimWrite::abandon`](super::SimWrite::abandon).
+    pub(super) fn abandon(&mut self, env: &mut Env<'_>, me: ConnRef) {
+        if let Some(Usable { conn, .. }) = self.usable(me) {
+            let pipe = &mut conn.pipes[me.side];
+            pipe.sever(pipe.arrived(env.now_ns));
         }
     }
 
@@ -428,7 +465,7 @@ impl Conn {
             ],
             pipes: [3, 4].map(|way| Pipe::new(dial.key.and(way), window)),
             port: dial.port,
-            forgotten: false,
+            is_silent: false,
         }
     }
 
@@ -442,12 +479,29 @@ impl Conn {
         self.sides.iter().position(|side| side.host == host)
     }
 
+    /// True if `side` has closed its socket with the end of the stream, and not with a reset.
+    fn has_closed_in_order(&self, side: usize) -> bool {
+        matches!(self.sides[side].state, SideState::Closed | SideState::Dead)
+            && self.pipes[side].is_shut()
+            && !self.pipes[side].is_severed()
+    }
+
+    /// True if the peer of `side` acknowledges a probe, and false if it responds with a reset.
+    fn is_accepted_by_peer(&self, side: usize, now_ns: u64) -> bool {
+        let back = &self.pipes[1 - side];
+        if self.has_closed_in_order(1 - side) {
+            let lingers = back.holds_bytes() || now_ns < back.last_due_ns() + FIN_TIMEOUT_NS;
+            return lingers && !self.pipes[side].awaits_ack();
+        }
+        self.sides[1 - side].state == SideState::Open && !back.is_severed()
+    }
+
     /// Determines what happens to data written by `side`.
     fn effect(&self, side: usize, now_ns: u64, machines: &[Machine]) -> WriteEffect {
         let far = &self.sides[1 - side];
         if self.pipes[side].is_severed() {
             let knows = far.broken_ns <= now_ns || far.state != SideState::Open;
-            return if knows && !self.forgotten {
+            return if knows && !self.is_silent {
                 WriteEffect::Reset
             } else {
                 WriteEffect::Lost

@@ -96,7 +96,8 @@ impl World {
     }
 
     /// Creates half-open connections: `closing_end` loses its connections to `other`, which is not
-    /// notified and receives no responses. Returns the number of connections.
+    /// notified. It receives a reset when it sends data, unless the network has
+    /// [`silent_half_open`](super::NetConfig::silent_half_open). Returns the number of connections.
     pub fn make_half_open(&self, closing_end: HostId, other: HostId) -> usize {
         self.net(|net, env| net.make_half_open(env, closing_end, other))
     }

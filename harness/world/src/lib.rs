@@ -60,7 +60,6 @@ compile_error!(
 );
 
 pub use clock::EPOCH_WALL_MS;
-pub use conn::PeerState;
 pub use disk::control::{CorruptionPattern, DiskControl, DiskImage};
 pub use disk::handle::SimDisk;
 pub use disk::{DiskConfig, DiskFault};

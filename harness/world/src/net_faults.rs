@@ -177,7 +177,7 @@ impl Net {
     }
 
     /// Creates half-open connections: `closing_end` drops its connections to `other`, which is not
-    /// notified and receives no responses. Returns the number of connections.
+    /// notified. Returns the number of connections.
     pub(super) fn make_half_open(
         &mut self,
         env: &mut Env<'_>,
@@ -195,7 +195,7 @@ impl Net {
                 continue;
             };
             forgotten += 1;
-            conn.forgotten = true;
+            conn.is_silent = self.config.silent_half_open;
             conn.pipes[1 - side].sever(0);
             let unread = conn.pipes[side].unread();
             conn.pipes[side].sever(unread);

@@ -84,6 +84,16 @@ impl Pipe {
         self.taken > 0
     }
 
+    /// True if the writer has closed the pipe, and the reader has not seen that yet.
+    pub(super) fn is_end_unread(&self) -> bool {
+        self.shut && !self.ended
+    }
+
+    /// Accepts any amount of data from now on.
+    pub(super) fn lift_window(&mut self) {
+        self.window = usize::MAX;
+    }
+
     pub(super) fn is_shut(&self) -> bool {
         self.shut
     }
@@ -231,6 +241,11 @@ impl Pipe {
         }
         self.last_due_ns = last_ns;
         self.reader.wake_at(timers, now_ns, self.next_due_ns());
+    }
+
+    /// Severs the pipe behind everything that has been written, including the end of the stream.
+    pub(super) fn seal(&mut self) {
+        self.severed = true;
     }
 
     /// Keeps the first `keep` unread bytes and drops the rest.

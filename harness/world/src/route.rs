@@ -35,6 +35,8 @@ pub struct NetConfig {
     /// Maximum time from the end of a partition until held data is retransmitted. The delay never
     /// exceeds the duration of the partition.
     pub retransmit_ns_max: u64,
+    /// Whether a half-open connection never responds, as behind a stateful firewall.
+    pub silent_half_open: bool,
     /// First and last port whose connections may be corrupted: ports whose protocol has checksums.
     pub corruptible_ports: (u16, u16),
 }
@@ -48,6 +50,7 @@ impl Default for NetConfig {
             short_write_permille: 0,
             notice_ns_max: 2_000_000_000,
             retransmit_ns_max: 500_000_000,
+            silent_half_open: false,
             corruptible_ports: (0, 0),
         }
     }

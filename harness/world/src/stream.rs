@@ -4,7 +4,7 @@
 //! listener on the port, and lost if the route is partitioned or the machine is off. A lost request
 //! is retried with exponential backoff, as in TCP.
 
-use super::conn::{ConnRef, Half, PeerState};
+use super::conn::{ConnRef, Half};
 use super::dial::{Dial, DialResult};
 use super::host_id::HostId;
 use super::state::Process;
@@ -68,9 +68,27 @@ impl Drop for SimRead {
 
 /// Kernel-level operations on a connection, such as sending and detecting resets.
 impl SimWrite {
-    pub fn peer_state(&self) -> PeerState {
-        let state = (self.process).act(|state, env| state.net.peer_state(env.now_ns, self.conn));
-        state.unwrap_or(PeerState::Unreachable)
+    /// Sends a retransmission, a window update or a keepalive probe. Returns true if the peer's machine
+    /// responds. If it has lost the connection, its response is a reset, which takes a round trip.
+    pub fn probe(&self) -> bool {
+        let responds = (self.process).act(|state, env| state.net.probe(env, self.conn));
+        responds.unwrap_or(false)
+    }
+
+    /// True if the peer has yet to acknowledge data or the end of the stream.
+    pub fn awaits_ack(&self) -> bool {
+        let awaits = (self.process).act(|state, _| state.net.awaits_ack(self.conn));
+        awaits.unwrap_or(false)
+    }
+
+    /// Lets writes exceed the window, so that the network can take over the buffer of a closed socket.
+    pub fn lift_window(&self) {
+        (self.process).act(|state, _| state.net.lift_window(self.conn));
+    }
+
+    /// Ends the connection without notifying the peer. Data that has not arrived yet is lost.
+    pub fn abandon(&self) {
+        (self.process).act(|state, env| state.net.abandon(env, self.conn));
     }
 
     /// Waits until a reset arrives.
@@ -79,7 +97,8 @@ impl SimWrite {
         reset.unwrap_or(Poll::Pending)
     }
 
-    /// Aborts the connection: the peer receives the data in flight and then a reset.
+    /// Aborts the connection: the peer receives the data in flight and then a reset. In a partition,
+    /// both are lost.
     pub fn reset(&self) {
         self.process
             .act(|state, env| state.net.reset(env, self.conn));

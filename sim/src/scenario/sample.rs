@@ -43,7 +43,11 @@ pub(crate) fn sample(seed: u64) -> Scenario {
         operator: operator::generate_files(seed),
         aimed: Vec::new(),
     };
-    Scenario::sample(seed, cluster, settings)
+    let mut scenario = Scenario::sample(seed, cluster, settings);
+    // The server and the client must detect a dead connection by their own timeouts. Resets are
+    // covered by `break-connections` and by kills.
+    scenario.network.silent_half_open = true;
+    scenario
 }
 
 /// Generates the operator's plan. If the scenario file sets faults or the cluster, a plan is

@@ -219,6 +219,37 @@ CASE(write_to_a_closed_peer) {
     SHOW(caught[SIGPIPE]);
 }
 
+CASE(long_write_to_a_closed_peer) {
+    int fd = connection(), len = 64 << 20;
+    if (is_server) return;
+    await(fd, POLLRDHUP);
+    SHOW(MUST(write(fd, calloc(len, 1), len)) < len);
+    SHOW(put(fd, "x"));
+}
+
+CASE(write_to_a_peer_that_is_shut_down) {
+    int fd = connection();
+    if (is_server) {
+        shutdown(fd, SHUT_RDWR);
+        while (!(events(fd) & POLLERR)) nap();
+    } else {
+        await(fd, POLLRDHUP);
+        SHOW(put(fd, "x"));
+    }
+    show_reset(fd);
+    SHOW(option(fd, SOL_SOCKET, SO_ERROR));
+    meet(0);
+}
+
+CASE(bad_address_consumes_nothing) {
+    int fd = connection();
+    put(fd, "abc");
+    await_bytes(fd, 3);
+    SHOW(recv(fd, (void *)8, 3, 0));
+    DATA(recv(fd, buffer, 9, MSG_DONTWAIT));
+    meet(0);
+}
+
 CASE(close_with_unread_data) {
     int fd = connection();
     if (is_server) return await(fd, POLLIN);

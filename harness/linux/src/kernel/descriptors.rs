@@ -466,7 +466,7 @@ impl Task {
             }
             _ if offset.is_some() => fail(Errno::ESPIPE),
             Object::Pipe(end) => {
-                let count = self.scatter(into, 0, &end.pipe.take_bytes(into.len(), true)?.0)?;
+                let count = self.scatter(into, 0, &end.pipe.peek_bytes(into.len())?.0)?;
                 end.pipe.discard(count as usize);
                 Ok(count)
             }
@@ -555,7 +555,7 @@ impl Task {
     }
 
     /// Calls `put` repeatedly until all bytes are written. `put` receives the number of bytes
-    /// written so far, and returns the number of additional bytes that it wrote.
+    /// written so far, and returns the number of additional bytes that it wrote, or `EAGAIN`.
     pub(super) async fn write_stream(
         &self,
         deadline: Deadline,
@@ -564,12 +564,10 @@ impl Task {
         mut put: impl FnMut(u64) -> Result,
     ) -> Result {
         let mut done = 0;
-        let attempt = || {
+        let attempt = || loop {
             done += put(done)?;
-            if done < from.len() {
-                fail(Errno::EAGAIN)
-            } else {
-                Ok(done)
+            if done >= from.len() {
+                return Ok(done);
             }
         };
         match self.wait(Wait::Io, deadline, attempt).await {

@@ -99,6 +99,13 @@ impl Executor {
         drop(slot);
     }
 
+    /// Drops the tasks that serve threads.
+    pub(super) fn cancel_threads(&self) {
+        let is_thread = |_: &TaskId, slot: &mut Slot| slot.kind != TaskKind::Background;
+        let threads: Vec<_> = self.tasks.borrow_mut().extract_if(.., is_thread).collect();
+        drop(threads);
+    }
+
     pub(super) fn clear(&self) {
         drop(self.tasks.take());
     }

@@ -188,14 +188,19 @@ impl Task {
         if socket.incoming.is_write_closed.get() {
             socket.end_time_wait_of_peer();
         }
-        if pipe.is_read_closed.get() {
+        let rejecting = (socket.partner.borrow().upgrade()).filter(|it| it.resets_on_data());
+        if pipe.is_read_closed.get() || rejecting.is_some() {
             if socket.family == AF_UNIX {
                 return fail(Errno::EPIPE);
             }
-            // The write succeeds, because a TCP sender learns only from the subsequent reset that
-            // the peer has closed.
-            socket.set_broken(Errno::EPIPE);
-            return Ok(from.len() - done);
+            // The write takes what fits into the buffer, because a TCP sender learns only from the
+            // subsequent reset that the peer has closed.
+            let count = self.gather(from, done, pipe.capacity())?.len();
+            socket.receive_reset();
+            if let Some(partner) = rejecting {
+                partner.receive_reset();
+            }
+            return Ok(count as u64);
         }
         if pipe.free() == 0 {
             return fail(Errno::EAGAIN);
@@ -330,14 +335,16 @@ impl Task {
                 {
                     return Ok(());
                 }
-                let (data, envelope) = socket
-                    .incoming
-                    .take_bytes(into.len() - received.count, has(MSG_PEEK))?;
+                let (data, envelope) = socket.incoming.peek_bytes(into.len() - received.count)?;
                 received.count += if is_inet && has(MSG_TRUNC) {
                     data.len() as u64
                 } else {
                     self.scatter(into, received.count, &data)?
                 };
+                // The data stays in the buffer if it cannot be copied.
+                if !has(MSG_PEEK) {
+                    incoming.discard(data.len());
+                }
                 received.envelope.files.extend(envelope.files);
                 let is_complete = received.count == into.len()
                     || data.is_empty()

@@ -253,10 +253,12 @@ impl Kernel {
         for process in self.processes.borrow().values() {
             self.announce_end(process, Fate::Stopped);
         }
-        self.executor.clear();
+        self.executor.cancel_threads();
         for process in self.processes.take().values() {
             self.release(process);
         }
+        // The connections end last, because closing a socket decides between a FIN and a reset.
+        self.executor.clear();
     }
 
     /// Returns the monotonic time in nanoseconds, and the offset of the wall clock from it.

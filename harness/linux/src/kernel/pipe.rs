@@ -44,6 +44,8 @@ pub(super) struct Pipe {
     pub(super) is_read_closed: Cell<bool>,
     /// The pending error of the socket that reads from this buffer.
     pub(super) error: Cell<Option<Errno>>,
+    /// The stream had ended before its connection failed, so reads do not report the error.
+    is_complete: Cell<bool>,
     /// The readiness events for the reader (`arrivals`) and for the writer (`drains`).
     pub(super) arrivals: Edges,
     pub(super) drains: Edges,
@@ -68,6 +70,7 @@ impl Pipe {
             is_write_closed: Cell::new(false),
             is_read_closed: Cell::new(false),
             error: Cell::new(None),
+            is_complete: Cell::new(false),
             arrivals: Edges::default(),
             drains: Edges::default(),
             ends: Default::default(),
@@ -123,6 +126,13 @@ impl Pipe {
         self.notify(&self.arrivals);
     }
 
+    /// Ends the stream of a connection that has failed.
+    pub(super) fn close_with_error(&self, errno: Errno) {
+        self.is_complete.set(self.is_write_closed.get());
+        self.set_error(errno);
+        self.close_write();
+    }
+
     /// Appends a message, regardless of the capacity.
     pub(super) fn push(&self, data: Vec<u8>, envelope: Envelope) {
         self.len.update(|len| len + data.len() as u64);
@@ -148,8 +158,7 @@ impl Pipe {
 
     /// The result of reading from an empty buffer.
     fn nothing(&self) -> Result<(Vec<u8>, Envelope)> {
-        // Leave `EPIPE` pending for the next write. A read sees only the end of the stream.
-        if self.error.get() == Some(Errno::EPIPE) {
+        if self.is_complete.get() {
             return Ok(Default::default());
         }
         match self.error.take() {
@@ -161,7 +170,7 @@ impl Pipe {
 
     /// Returns up to `len` bytes of a stream, or none at its end. The read stops after a message
     /// that carries descriptors (`unix_stream_read_generic`).
-    pub(super) fn take_bytes(&self, len: u64, keeps: bool) -> Result<(Vec<u8>, Envelope)> {
+    pub(super) fn peek_bytes(&self, len: u64) -> Result<(Vec<u8>, Envelope)> {
         if self.is_empty() && len > 0 {
             return self.nothing();
         }
@@ -176,9 +185,6 @@ impl Pipe {
             data.extend_from_slice(&head[..wanted.min(head.len())]);
             data.extend_from_slice(&tail[..wanted.saturating_sub(head.len()).min(tail.len())]);
             envelope = attached.clone();
-        }
-        if !keeps {
-            self.discard(data.len());
         }
         Ok((data, envelope))
     }

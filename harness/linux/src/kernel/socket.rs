@@ -83,7 +83,7 @@ pub(super) struct Socket {
     /// Receives the connections from other machines. Sockets with `SO_REUSEPORT` share it.
     pub(super) listener: RefCell<Option<Rc<RefCell<SimListener>>>>,
     /// The other end of a connection within the machine.
-    partner: RefCell<Weak<Socket>>,
+    pub(super) partner: RefCell<Weak<Socket>>,
     /// Whether `connect` has started a connection and has not returned its outcome yet.
     is_outcome_due: Cell<bool>,
     /// The effects of `shutdown` that the peer does not notice.
@@ -179,9 +179,24 @@ impl Socket {
     pub(super) fn set_broken(&self, errno: Errno) {
         self.end_time_wait_of_peer();
         self.state.set(State::Broken);
-        self.incoming.set_error(errno);
-        self.incoming.close_write();
+        self.incoming.close_with_error(errno);
         self.outgoing().close_read();
+    }
+
+    /// Ends a TCP connection that the peer has reset. If only the peer had ended its stream, the error
+    /// is a broken pipe (`tcp_reset`).
+    pub(super) fn receive_reset(&self) {
+        if self.incoming.is_write_closed.get() && !self.has_finished() {
+            self.set_broken(Errno::EPIPE);
+        } else {
+            self.set_broken(Errno::ECONNRESET);
+        }
+    }
+
+    /// True if a TCP socket is shut down in both directions, so that new data resets its connection
+    /// (`tcp_rcv_state_process`).
+    pub(super) fn resets_on_data(&self) -> bool {
+        self.is_read_shut.get() && self.outgoing().is_write_closed.get()
     }
 
     /// True if both sides of a TCP connection have ended their streams.
@@ -207,9 +222,7 @@ impl Socket {
             .filter(|_| self.family == AF_INET)
         {
             Some(_) if self.has_finished() => {}
-            // Linux reports a reset after the end of the stream as a broken pipe (`tcp_reset`).
-            Some(partner) if outgoing.is_write_closed.get() => partner.set_broken(Errno::EPIPE),
-            Some(partner) => partner.set_broken(Errno::ECONNRESET),
+            Some(partner) => partner.receive_reset(),
             None => outgoing.set_error(Errno::ECONNRESET),
         }
     }

@@ -1,5 +1,9 @@
 //! TCP between machines. A background task moves the data of each connection between the buffers of
 //! its socket and the simulated network, even while the processes are paused.
+//!
+//! The network holds data during a partition, so nothing is really sent twice. A *probe* stands for
+//! a retransmission, a window update or a keepalive probe, and finds out whether the peer still has
+//! the connection. `ci/steps/tcp-model.sh` compares the results with Linux.
 
 use super::diagnostics::ConnectionHistory;
 use super::hooks::Direction;
@@ -11,7 +15,7 @@ use super::{Kernel, Result, fail};
 use gamekeeper_io::Mono;
 use gamekeeper_io::time::{NS_PER_MS, NS_PER_S};
 use gamekeeper_runtime::{Accepted, Listener, Runtime, Timer};
-use gamekeeper_world::{PeerState, SimRead, SimTimer, SimWrite};
+use gamekeeper_world::{SimRead, SimTimer, SimWrite};
 use libc::*;
 use nix::errno::Errno;
 use std::cell::{RefCell, RefMut};
@@ -27,6 +31,9 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 const CHUNK_BYTES: usize = 16 << 10;
 /// How long unacknowledged data is resent with the default value of `tcp_retries2`.
 const RETRANSMISSION_MS: u64 = 924_600;
+/// The time between probes for unacknowledged data. Linux backs off from 0.2 s to 120 s, but that
+/// would extend a fault far into the recovery phase.
+const PROBE_INTERVAL_NS: u64 = 500 * NS_PER_MS;
 
 impl Kernel {
     pub(super) fn connections(&self) -> RefMut<'_, ConnectionHistory> {
@@ -107,6 +114,8 @@ impl Kernel {
                 let accepted =
                     choose_receiver(open.clone(), peer)?.admit(self, Address::Inet(local));
                 accepted.peer.replace(Some(Address::Inet(peer)));
+                accepted.incoming.set_capacity(socket.incoming.capacity());
+                (accepted.outgoing()).set_capacity(socket.outgoing().capacity());
                 self.carry(&accepted, read, write);
             } else {
                 break;
@@ -140,7 +149,16 @@ impl Kernel {
         let socket = Rc::downgrade(socket);
         self.executor.spawn_background(async move {
             let _pending = kernel.pending_timers.clone();
-            let connected = kernel.runtime.connect_from(port, to.into()).await;
+            let mut connecting = pin!(kernel.runtime.connect_from(port, to.into()));
+            // A closed socket does not repeat its request.
+            let while_open = poll_fn(|cx| match socket.upgrade() {
+                Some(_) => connecting.as_mut().poll(cx).map(Some),
+                None => Poll::Ready(None),
+            });
+            let Some(connected) = while_open.await else {
+                kernel.connections().has_failed = true;
+                return;
+            };
             kernel.connections().has_failed |= connected.is_err();
             let Some(socket) = socket.upgrade() else {
                 return;
@@ -181,9 +199,12 @@ impl Kernel {
             write,
             buffer: vec![0; CHUNK_BYTES],
             has_peer_closed: false,
+            was_full: false,
             alive_ns: self.monotonic_ns(),
             failed_probes: 0,
-            unacknowledged_ns: None,
+            probed_ns: 0,
+            has_sent_end: false,
+            retransmission: None,
             timer: self.runtime.timer(),
         };
         self.executor
@@ -191,7 +212,7 @@ impl Kernel {
     }
 }
 
-/// One end of a connection between machines. It outlives its socket until all data is sent.
+/// One end of a connection between machines. Dropping it closes the connection.
 struct Connection {
     local: SocketAddr,
     remote: SocketAddr,
@@ -205,12 +226,26 @@ struct Connection {
     write: SimWrite,
     buffer: Vec<u8>,
     has_peer_closed: bool,
-    /// When the peer last sent data or acknowledged a keepalive probe.
+    /// Whether `incoming` had no free space at the last attempt to receive.
+    was_full: bool,
+    /// When the peer last sent data or responded to a probe.
     alive_ns: u64,
+    /// The number of keepalive probes since then, and the time of the last one.
     failed_probes: u64,
-    /// The time since which sent data has remained unacknowledged.
-    unacknowledged_ns: Option<u64>,
+    probed_ns: u64,
+    has_sent_end: bool,
+    retransmission: Option<Retransmission>,
     timer: SimTimer,
+}
+
+/// The timer that runs while data or the end of the stream may be unacknowledged.
+#[derive(Clone, Copy)]
+struct Retransmission {
+    due_ns: u64,
+    /// The time of the first probe since the peer's last response.
+    unanswered_since_ns: Option<u64>,
+    /// When the window last admitted something.
+    sent_ns: u64,
 }
 
 type Step = std::result::Result<(), Errno>;
@@ -219,22 +254,16 @@ impl Connection {
     fn poll(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         let sent = self.send(cx);
         let Some(socket) = self.socket.upgrade() else {
-            if self.outgoing.error.get().is_some() {
-                self.write.reset();
-            } else if sent.is_ok() && !self.outgoing.is_empty() {
-                return Poll::Pending;
-            }
             return Poll::Ready(());
         };
-        let received = self.receive(cx);
+        let received = self.receive(&socket, cx);
         if let Err(errno) = sent.and(received).and_then(|()| self.watch(&socket, cx)) {
             self.kernel.connections().has_failed = true;
-            // Linux reports a reset after the end of the stream as a broken pipe (`tcp_reset`).
-            socket.set_broken(if self.has_peer_closed {
-                Errno::EPIPE
-            } else {
-                errno
-            });
+            match errno {
+                Errno::ECONNRESET => socket.receive_reset(),
+                _ => socket.set_broken(errno),
+            }
+            self.outgoing.clear();
             self.write.reset();
             return Poll::Ready(());
         }
@@ -243,42 +272,62 @@ impl Connection {
         Poll::Pending
     }
 
+    /// True if the socket was closed abortively, so that it sends a reset instead of a FIN.
+    fn is_aborted(&self) -> bool {
+        self.outgoing.error.get().is_some()
+    }
+
+    /// True if both streams have ended.
+    fn has_finished(&self) -> bool {
+        self.has_sent_end && self.has_peer_closed
+    }
+
     fn send(&mut self, cx: &mut Context<'_>) -> Step {
-        while !self.outgoing.is_empty() {
-            let (data, _) = self
-                .outgoing
-                .take_bytes(CHUNK_BYTES as u64, true)
-                .unwrap_or_default();
-            let Poll::Ready(written) = Pin::new(&mut self.write).poll_write(cx, &data) else {
-                return Ok(());
-            };
-            let written = written.map_err(|_| Errno::ECONNRESET)?;
-            self.outgoing.discard(written);
-            self.kernel.machine.announce_message(
-                Direction::Sent,
-                [self.local, self.remote],
-                &data[..written],
-            );
+        while self.send_chunk(cx)? {
             self.kernel.machine.note_message_sent();
-            let since_ns = self.unacknowledged_ns.unwrap_or(self.kernel.monotonic_ns());
-            self.unacknowledged_ns =
-                (self.write.peer_state() != PeerState::Responds).then_some(since_ns);
+            self.note_sent();
         }
-        // A socket that was closed abortively sends a reset instead of a FIN.
-        if self.outgoing.is_write_closed.get() && self.outgoing.error.get().is_none() {
+        let is_at_end = self.outgoing.is_empty() && self.outgoing.is_write_closed.get();
+        if is_at_end && !self.has_sent_end && !self.is_aborted() {
+            self.has_sent_end = true;
             let _ = Pin::new(&mut self.write).poll_shutdown(cx);
+            self.note_sent();
         }
         Ok(())
     }
 
-    fn receive(&mut self, cx: &mut Context<'_>) -> Step {
+    /// Moves data to the network. Returns false if there is none, or if the window is full.
+    fn send_chunk(&mut self, cx: &mut Context<'_>) -> std::result::Result<bool, Errno> {
+        if self.outgoing.is_empty() {
+            return Ok(false);
+        }
+        let (data, _) = (self.outgoing.peek_bytes(CHUNK_BYTES as u64)).unwrap_or_default();
+        let Poll::Ready(written) = Pin::new(&mut self.write).poll_write(cx, &data) else {
+            return Ok(false);
+        };
+        let written = written.map_err(|_| Errno::ECONNRESET)?;
+        self.outgoing.discard(written);
+        self.kernel.machine.announce_message(
+            Direction::Sent,
+            [self.local, self.remote],
+            &data[..written],
+        );
+        Ok(true)
+    }
+
+    fn receive(&mut self, socket: &Socket, cx: &mut Context<'_>) -> Step {
         while !self.has_peer_closed {
             let free = CHUNK_BYTES.min(self.incoming.free() as usize);
+            if self.was_full && free > 0 && !socket.is_read_shut.get() {
+                // The window update is not repeated if it is lost (`tcp_cleanup_rbuf`).
+                self.write.probe();
+            }
+            self.was_full = free == 0;
             let mut into = ReadBuf::new(&mut self.buffer[..free]);
             match Pin::new(&mut self.read).poll_read(cx, &mut into) {
                 Poll::Ready(Err(_)) => return Err(Errno::ECONNRESET),
                 Poll::Pending => return Ok(()),
-                Poll::Ready(Ok(())) if free == 0 => return Ok(()),
+                Poll::Ready(Ok(())) if free == 0 => break,
                 Poll::Ready(Ok(())) if into.filled().is_empty() => {
                     self.has_peer_closed = true;
                     if let Some((ip, start)) = self.peer {
@@ -290,6 +339,7 @@ impl Connection {
                     }
                     self.incoming.close_write();
                 }
+                Poll::Ready(Ok(())) if socket.resets_on_data() => return Err(Errno::ECONNRESET),
                 Poll::Ready(Ok(())) => {
                     self.kernel.machine.announce_message(
                         Direction::Received,
@@ -300,10 +350,9 @@ impl Connection {
                         .push(into.filled().to_vec(), Envelope::default());
                 }
             }
-            self.alive_ns = self.kernel.monotonic_ns();
-            self.failed_probes = 0;
+            self.note_response();
         }
-        // After the end of the stream, reads no longer report a reset, so poll for one separately.
+        // A reset also arrives while the buffer is full, and after the end of the stream.
         if self.write.poll_reset(cx).is_ready() {
             Err(Errno::ECONNRESET)
         } else {
@@ -311,44 +360,120 @@ impl Connection {
         }
     }
 
-    /// Implements `SO_KEEPALIVE` and the timeout for unacknowledged data.
+    /// Runs the retransmission timer or, while everything is acknowledged, the keepalive timer.
     fn watch(&mut self, socket: &Socket, cx: &mut Context<'_>) -> Step {
-        let tcp = |name| socket.option(IPPROTO_TCP, name);
         loop {
-            let probe_ns = (socket.option(SOL_SOCKET, SO_KEEPALIVE) != 0).then(|| {
-                let seconds = tcp(TCP_KEEPIDLE).max(1) + self.failed_probes * tcp(TCP_KEEPINTVL);
-                self.alive_ns
-                    .saturating_add(seconds.saturating_mul(NS_PER_S))
-            });
-            let expiry_ns = self.unacknowledged_ns.map(|since_ns| {
-                let timeout_ms = Some(tcp(TCP_USER_TIMEOUT)).filter(|ms| *ms > 0);
-                since_ns + timeout_ms.unwrap_or(RETRANSMISSION_MS) * NS_PER_MS
-            });
-            let Some(due_ns) = probe_ns.into_iter().chain(expiry_ns).min() else {
+            let due_ns = self.retransmission.map(|it| it.due_ns);
+            let Some(due_ns) = due_ns.or_else(|| self.keepalive_due_ns(socket)) else {
                 return Ok(());
             };
-            let now_ns = self.kernel.monotonic_ns();
-            if now_ns < due_ns {
+            if self.kernel.monotonic_ns() < due_ns {
                 self.timer.arm(Mono(due_ns));
                 if self.timer.poll_due(cx).is_pending() {
                     return Ok(());
                 }
-                continue;
-            }
-            match self.write.peer_state() {
-                PeerState::Responds => {
-                    self.alive_ns = now_ns;
-                    self.failed_probes = 0;
-                    self.unacknowledged_ns = None;
-                }
-                PeerState::Resets => return Err(Errno::ECONNRESET),
-                PeerState::Unreachable
-                    if Some(due_ns) == expiry_ns || self.failed_probes >= tcp(TCP_KEEPCNT) =>
-                {
-                    return Err(Errno::ETIMEDOUT);
-                }
-                PeerState::Unreachable => self.failed_probes += 1,
+            } else if let Some(retransmission) = self.retransmission {
+                self.retransmit(socket, retransmission)?;
+            } else {
+                self.keep_alive(socket)?;
             }
         }
     }
+
+    /// Starts the retransmission timer unless it is running, and probes the peer.
+    fn note_sent(&mut self) {
+        let now_ns = self.kernel.monotonic_ns();
+        let running = self.retransmission;
+        let mut timer = Retransmission {
+            due_ns: running.map_or(now_ns + PROBE_INTERVAL_NS, |it| it.due_ns),
+            unanswered_since_ns: running.and_then(|it| it.unanswered_since_ns),
+            sent_ns: now_ns,
+        };
+        self.probe_for_ack(&mut timer);
+        self.retransmission = Some(timer);
+    }
+
+    fn probe_for_ack(&mut self, timer: &mut Retransmission) {
+        if self.write.probe() {
+            timer.unanswered_since_ns = None;
+            self.note_response();
+        } else if timer.unanswered_since_ns.is_none() {
+            timer.unanswered_since_ns = Some(self.kernel.monotonic_ns());
+        }
+    }
+
+    fn note_response(&mut self) {
+        self.alive_ns = self.kernel.monotonic_ns();
+        self.failed_probes = 0;
+    }
+
+    /// Handles the expiry of the retransmission timer (`tcp_write_timeout`, `tcp_probe_timer`).
+    fn retransmit(&mut self, socket: &Socket, mut timer: Retransmission) -> Step {
+        if timer.unanswered_since_ns.is_none() && !self.write.awaits_ack() {
+            self.retransmission = None;
+            return Ok(());
+        }
+        self.probe_for_ack(&mut timer);
+        let now_ns = self.kernel.monotonic_ns();
+        let user_ns = user_timeout_ns(socket);
+        let timeout_ns = user_ns.unwrap_or(RETRANSMISSION_MS * NS_PER_MS);
+        let has_expired = |since_ns: u64| now_ns >= since_ns + timeout_ns;
+        // Only `TCP_USER_TIMEOUT` limits the wait for a peer that responds with a closed window.
+        let is_stalled =
+            user_ns.is_some() && !self.outgoing.is_empty() && has_expired(timer.sent_ns);
+        if is_stalled || timer.unanswered_since_ns.is_some_and(has_expired) {
+            self.write.abandon();
+            return Err(Errno::ETIMEDOUT);
+        }
+        timer.due_ns = now_ns + PROBE_INTERVAL_NS;
+        self.retransmission = Some(timer);
+        Ok(())
+    }
+
+    fn keepalive_due_ns(&self, socket: &Socket) -> Option<u64> {
+        if socket.option(SOL_SOCKET, SO_KEEPALIVE) == 0 || self.has_finished() {
+            return None;
+        }
+        let tcp = |name| socket.option(IPPROTO_TCP, name).max(1);
+        Some(match self.failed_probes {
+            0 => self.alive_ns + tcp(TCP_KEEPIDLE) * NS_PER_S,
+            _ => self.probed_ns + tcp(TCP_KEEPINTVL) * NS_PER_S,
+        })
+    }
+
+    /// Handles the expiry of the keepalive timer (`tcp_keepalive_timer`).
+    fn keep_alive(&mut self, socket: &Socket) -> Step {
+        let now_ns = self.kernel.monotonic_ns();
+        let is_over = match user_timeout_ns(socket) {
+            Some(timeout_ns) => now_ns >= self.alive_ns + timeout_ns,
+            None => self.failed_probes >= socket.option(IPPROTO_TCP, TCP_KEEPCNT),
+        };
+        if is_over && self.failed_probes > 0 {
+            return Err(Errno::ETIMEDOUT);
+        }
+        self.probed_ns = now_ns;
+        if self.write.probe() {
+            self.note_response();
+        } else {
+            self.failed_probes += 1;
+        }
+        Ok(())
+    }
+}
+
+impl Drop for Connection {
+    /// Leaves unsent data to the network, because Linux sends it even if the process has died. After
+    /// a power cut, the network ignores these calls.
+    fn drop(&mut self) {
+        if self.is_aborted() && !self.has_finished() {
+            return self.write.reset();
+        }
+        self.write.lift_window();
+        while self.send_chunk(&mut Context::from_waker(Waker::noop())) == Ok(true) {}
+    }
+}
+
+/// The value of `TCP_USER_TIMEOUT`, if it is set.
+fn user_timeout_ns(socket: &Socket) -> Option<u64> {
+    Some(socket.option(IPPROTO_TCP, TCP_USER_TIMEOUT) * NS_PER_MS).filter(|ns| *ns > 0)
 }

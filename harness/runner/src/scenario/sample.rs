@@ -42,6 +42,7 @@ fn network(rng: &mut RandomStream) -> Network {
         links: Vec::new(),
         window_bytes: rng.log_range(512, 1 << 18),
         notice_ms_max: rng.log_range(1, 200),
+        silent_half_open: false,
     }
 }
 

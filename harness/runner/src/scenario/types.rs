@@ -43,6 +43,10 @@ pub struct Network {
     pub window_bytes: u64,
     /// Maximum time until one end detects that its connection is broken.
     pub notice_ms_max: u64,
+    /// Whether the connections that `half-open` and `depose` leave behind never respond, as behind a
+    /// stateful firewall. Otherwise, the end that has lost a connection responds with a reset.
+    #[serde(default)]
+    pub silent_half_open: bool,
 }
 
 /// Extra latency between two groups of servers for the whole run. It also applies to the clients

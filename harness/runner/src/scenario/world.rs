@@ -25,6 +25,7 @@ impl<S> Scenario<S> {
                 short_write_permille: SHORT_WRITE_PERMILLE,
                 notice_ns_max: self.network.notice_ms_max * NS_PER_MS,
                 retransmit_ns_max: RETRANSMIT_NS_MAX,
+                silent_half_open: self.network.silent_half_open,
                 corruptible_ports,
                 ..NetConfig::default()
             },

@@ -129,7 +129,14 @@ fn with_call<T: Send>(
     writes: bool,
     act: impl AsyncFnOnce(&World, HostId, HostId, &Notes) -> T + Send,
 ) -> T {
-    let mut config = WorldConfig::new(3);
+    with_call_in(WorldConfig::new(3), writes, act)
+}
+
+fn with_call_in<T: Send>(
+    mut config: WorldConfig,
+    writes: bool,
+    act: impl AsyncFnOnce(&World, HostId, HostId, &Notes) -> T + Send,
+) -> T {
     config.network.latency = LatencyModel::us(900, 200);
     let ran = world::run(config, async |world: World| {
         let notes = Notes::default();
@@ -374,7 +381,20 @@ fn broken_connection_is_reset_on_write() {
 }
 
 #[test]
-fn half_open_connection_gets_no_response() {
+fn half_open_connection_is_reset_on_write_unless_it_is_silent() {
+    for is_silent in [false, true] {
+        let mut config = WorldConfig::new(3);
+        config.network.silent_half_open = is_silent;
+        with_call_in(config, true, async |world, echo, caller, notes| {
+            assert_eq!(world.make_half_open(echo, caller), 1);
+            world.sleep_ms(60_000).await;
+            assert_eq!(notes.when("write: ConnectionReset").is_none(), is_silent);
+        });
+    }
+}
+
+#[test]
+fn idle_half_open_connection_is_not_reported() {
     with_call(false, async |world, echo, caller, notes| {
         assert_eq!(world.make_half_open(echo, caller), 1);
         world.sleep_ms(60_000).await;

@@ -177,18 +177,23 @@ impl FaultInjector for Injector {
     }
 
     fn kill(&mut self, server: u16, mode: KillMode, random: u64) {
-        // Kill the host in the world first, so that dropping the sockets does not close their
-        // connections.
-        self.world.kill(server, mode, random);
         let machine = self.servers.get(server);
         let occasion = match machine.kernel() {
             _ if mode == KillMode::PowerLoss => Occasion::PowerCut,
             Some(kernel) if !kernel.has_live_process() => Occasion::Exit,
             _ => Occasion::Kill,
         };
-        machine.stop();
-        if mode == KillMode::PowerLoss {
-            machine.lose_power();
+        // Stopping a machine closes its sockets, which peers notice unless the host is already off.
+        match mode {
+            KillMode::Crash => {
+                machine.stop();
+                self.world.kill(server, mode, random);
+            }
+            KillMode::PowerLoss => {
+                self.world.kill(server, mode, random);
+                machine.stop();
+                machine.lose_power();
+            }
         }
         self.export_state(machine, occasion);
     }

@@ -134,8 +134,8 @@ impl Supervisor {
     /// Kills the processes of a machine. Its disk loses nothing.
     pub fn stop_machine(&self, index: usize) {
         let machine = &self[index].machine;
-        self.world.exit(machine.host);
         machine.stop();
+        self.world.exit(machine.host);
     }
 
     /// Gives a machine its kernel, and starts its set-up or its command. The final check receives

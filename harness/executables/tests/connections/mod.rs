@@ -1,0 +1,67 @@
+//! TCP under faults. `ci/steps/tcp-model.sh` compares such sequences with Linux.
+
+use super::{planned, system};
+use gamekeeper_runner::{Keep, System};
+use std::process::Command;
+
+const RESET: &str = "Connection reset";
+const KILL: &str = "{ at_ms = 500, for_ms = 9, fault = { kind = 'kill', target = 'server 2' } }";
+const POWER_CUT: &str = "{ at_ms = 500, for_ms = 9, fault = { kind = 'kill', target = 'server 2', mode = 'power-cut' } }";
+const HALF_OPEN: &str =
+    "{ at_ms = 500, fault = { kind = 'half-open', target = 'server 2', other = 'server 1' } }";
+const ISOLATE: &str =
+    "{ at_ms = 0, for_ms = 3000, fault = { kind = 'isolate', target = 'server 2' } }";
+
+/// Runs the `scripts` of `peer.c` on two servers, and checks how the result of reading begins. The
+/// faults come during the first pause of a script.
+fn check(name: &str, scripts: [&str; 2], plan: &[&str], expected: &str) {
+    let servers = scripts.map(|it| format!("[[server]]\ncommand = 'exec {{dir}}/peer {it}'\n"));
+    let phases = "phases = { warmup_ms = 1000, faults_ms = 4000, recovery_ms = 2000 }";
+    let text = format!("{phases}\n{}", servers.concat());
+    let Some((system, dir)) = system(&format!("connection-{name}"), &text) else {
+        return;
+    };
+    let source = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/connections/peer.c");
+    let mut compiler = Command::new("cc");
+    compiler.args([source, "-o"]).arg(dir.join("peer"));
+    assert!(compiler.status().unwrap().success());
+    let mut scenario = planned(&system, &plan.join(","));
+    scenario.network.window_bytes = 64 << 10;
+    for seed in 0..4 {
+        scenario.seed = seed;
+        let trace = system.run(&scenario, Keep::Everything).trace;
+        let result = trace.split_once("result: ").map_or("hangs", |it| it.1);
+        assert!(result.starts_with(expected), "{name}, seed {seed}: {trace}");
+    }
+}
+
+#[test]
+fn any_segment_for_a_lost_connection_provokes_a_reset() {
+    check("data", [".wr", "."], &[HALF_OPEN], RESET);
+    check("fin", [".sr", "."], &[POWER_CUT], RESET);
+    check("window-probe", ["Wr", "."], &[HALF_OPEN], RESET);
+    check("window-update", [".r", "W"], &[POWER_CUT], RESET);
+    check("partition", ["Wr", "."], &[ISOLATE, KILL], RESET);
+}
+
+#[test]
+fn idle_end_does_not_notice_a_lost_connection() {
+    check("idle", ["wr", "."], &[POWER_CUT], "hangs");
+    check("lost-reset", ["wr", "."], &[ISOLATE, KILL], "hangs");
+}
+
+#[test]
+fn kill_closes_sockets() {
+    check("unsent", [".r", "W"], &[KILL], "end after 400000 bytes");
+    check("unread", ["wr", "."], &[KILL], RESET);
+}
+
+#[test]
+fn closed_socket_with_unsent_data_rejects_new_data() {
+    check("orphan", [".w.r", "Wc"], &[], RESET);
+}
+
+#[test]
+fn user_timeout_limits_the_wait_for_a_closed_window() {
+    check("timeout", ["tWr", "."], &[], "Connection timed out");
+}

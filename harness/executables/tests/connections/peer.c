@@ -1,0 +1,48 @@
+// One end of a connection from server 1 to server 2. The argument is a script with one letter per step.
+#define _GNU_SOURCE
+#include <arpa/inet.h>
+#include <errno.h>
+#include <fcntl.h>
+#include <netinet/tcp.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+// More than the receiver's buffer and the window can hold, but less than those and the sender's buffer.
+static char buffer[400000];
+
+static int open_connection(void) {
+    struct sockaddr_in address = {AF_INET, htons(7000), {inet_addr("10.0.0.2")}};
+    int fd = socket(AF_INET, SOCK_STREAM, 0);
+    if (atoi(getenv("SIM_ID")) == 1) {
+        while (connect(fd, (void *)&address, sizeof address)) usleep(1000);
+        return fd;
+    }
+    if (bind(fd, (void *)&address, sizeof address) || listen(fd, 1)) abort();
+    return accept(fd, NULL, NULL);
+}
+
+static void read_to_end(int fd) {
+    long total = 0;
+    long count;
+    while ((count = read(fd, buffer, sizeof buffer)) > 0) total += count;
+    dprintf(1, "result: %s after %ld bytes\n", count ? strerror(errno) : "end", total);
+}
+
+int main(int argc, char **argv) {
+    // A restarted server does nothing.
+    if (open("started", O_CREAT | O_EXCL, 0600) < 0) pause();
+    sync();
+    int fd = open_connection();
+    for (char *step = argv[1]; *step; step++) {
+        if (*step == '.') sleep(2);
+        if (*step == 'w') send(fd, buffer, 1, 0);
+        if (*step == 'W') send(fd, buffer, sizeof buffer, 0);
+        if (*step == 's') shutdown(fd, SHUT_WR);
+        if (*step == 't') setsockopt(fd, IPPROTO_TCP, TCP_USER_TIMEOUT, &(int){1000}, sizeof(int));
+        if (*step == 'r') read_to_end(fd);
+        if (*step == 'c') close(fd);
+    }
+    pause();
+}
