@@ -149,8 +149,9 @@ macro_rules! families {
 }
 
 families!(
-    aio, files, inotify, interfaces, locks, machine, mappings, names, options, paths, pipes,
-    pointers, polling, processes, segments, signals, spinning, tcp, threads, timers, udp, unix
+    aio, files, inotify, interfaces, limits, locks, machine, mappings, names, options, paths,
+    pipes, pointers, polling, processes, segments, signals, spinning, tcp, threads, timers, udp,
+    unix
 );
 
 #[test]

@@ -152,7 +152,7 @@ int main(int argc, char **argv) {
     if (strcmp(argv[1], "fault") == 0) *(volatile int *)8 = 1;
     if (strcmp(argv[1], "abort-in-handler") == 0) handle_fault(abort_on_signal);
     if (strcmp(argv[1], "abort-after-handler") == 0) handle_fault(jump_on_signal);
-    if (strcmp(argv[1], "unsupported") == 0) syscall(SYS_swapoff, "/");
+    if (strcmp(argv[1], "unsupported") == 0) syscall(SYS_msgget, 0, 0600);
     if (strcmp(argv[1], "listen") == 0) listen_without_reuse();
     if (strcmp(argv[1], "clone") == 0) syscall(SYS_clone, 0, 0, 0, 0, 0);
     if (strcmp(argv[1], "nest") == 0)

@@ -21,6 +21,7 @@ mod liveness;
 mod loading;
 mod machines;
 mod packs;
+mod requests;
 mod schedules;
 mod setups;
 mod twins;
@@ -191,9 +192,9 @@ fn each_kind_of_failure_has_its_verdict() {
             "SIGCHLD",
         ),
         (
-            server("ulimit -v 999999"),
+            server("ulimit -v 99; /bin/true"),
             "unknown: not simulated",
-            "limit 9",
+            "address space",
         ),
         (
             format!(
@@ -219,7 +220,9 @@ fn each_kind_of_failure_has_its_verdict() {
             "ok read 7",
         ),
         (
-            client(&format!("echo '{invoke}'; echo '{ok}'; ulimit -v 999999")),
+            client(&format!(
+                "echo '{invoke}'; echo '{ok}'; ulimit -v 99; /bin/true"
+            )),
             "invalid: linearizability",
             "ok read 7",
         ),
@@ -318,7 +321,7 @@ fn failing_verdict_lists_what_is_not_simulated() {
     };
     let expected = "not simulated, and rejected for misbehave: /proc/self/smaps, fcntl(F_NOTIFY), \
                     setsockopt(IPPROTO_IP, IP_MINTTL), io_setup";
-    assert_eq!(run(&system, "").outcome.caveats(), [expected]);
+    assert_eq!(run(&system, "").outcome.caveats()[0], expected);
 }
 
 #[test]

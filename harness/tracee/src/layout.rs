@@ -19,7 +19,8 @@ pub(crate) const EXECUTABLE: u64 = 0x5555_5555_4000;
 pub(crate) const VDSO: u64 = 0x5600_0000_0000;
 /// Covers the real vDSO, whose size varies. It ends where the kernel starts to search for gaps.
 pub(crate) const RESERVED: Range<u64> = 0x7fff_f7f0_0000..0x7fff_f7ff_f000;
-pub(crate) const STACK: Range<u64> = 0x7fff_ff7f_f000..0x7fff_ffff_f000;
+/// The stack of the main thread, which cannot grow.
+pub const STACK: Range<u64> = 0x7fff_ff7f_f000..0x7fff_ffff_f000;
 /// The longest mapping that no kernel aligns to a huge page.
 pub(crate) const SMALL_BYTES_MAX: u64 = (2 << 20) - PAGE_BYTES;
 /// The addresses for `MAP_32BIT`.

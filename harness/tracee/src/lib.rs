@@ -56,7 +56,7 @@ pub use cpu::Cpu;
 pub use debug::{Debugger, RegisterFile, Traps, WATCHPOINTS_MAX, Watchpoint};
 pub use declared::DeclaredLoop;
 pub use launch::raise_limits;
-pub use layout::MappedFile;
+pub use layout::{MappedFile, STACK};
 pub use load::Load;
 pub use loader::Executable;
 pub use process::{Process, Region};

@@ -417,7 +417,7 @@ impl Image {
             ),
             (
                 "/etc/nsswitch.conf",
-                "passwd: files\ngroup: files\nhosts: files\n".into(),
+                "passwd: files\ngroup: files\nhosts: files dns\n".into(),
             ),
             (
                 "/etc/passwd",

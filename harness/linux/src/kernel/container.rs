@@ -61,7 +61,7 @@ impl Kernel {
         }
     }
 
-    /// The id of the commands' parent, which is not simulated and reaps its children immediately.
+    /// The id of the commands' parent, which never runs and reaps its children immediately.
     pub(super) fn supervisor(&self) -> i32 {
         if self.main_id() == Some(INIT) {
             0

@@ -115,6 +115,8 @@ impl Task {
                 (IPPROTO_IPV6, IPV6_TCLASS, _) => overrides.traffic_class = byte.ok(),
                 // The others concern routers and fragments, which traffic to `::1` never meets.
                 (IPPROTO_IPV6, ..) => {}
+                // No receiver sees them, because `SO_PASSCRED` is rejected.
+                (SOL_SOCKET, SCM_CREDENTIALS, _) => {}
                 _ => {
                     return unsupported(format!(
                         "control message {kind} of level {level} is not simulated"

@@ -236,6 +236,14 @@ impl Task {
                 .any(|id| [real, saved].contains(id))
     }
 
+    /// True if the target has only the caller's real user and group (`check_prlimit_permission`).
+    pub(super) fn has_ids_of(&self, target: &Process) -> bool {
+        let own = self.credentials();
+        let other = &target.state.borrow().credentials;
+        let are_all = |ids: Ids, id| [ids.real, ids.effective, ids.saved] == [id; 3];
+        are_all(other.user, own.user.real) && are_all(other.group, own.group.real)
+    }
+
     pub(super) fn ids(&self, kind: IdKind) -> Ids {
         match kind {
             IdKind::User => self.credentials().user,
@@ -363,6 +371,7 @@ impl Task {
         let count = count?;
         let sets = match self.read::<i32>(header + 4)? {
             0 => self.credentials(),
+            ..0 => return fail(Errno::EINVAL),
             id => self.find_thread(id)?.credentials.borrow().clone(),
         };
         let parts = Vec::from_iter((0..count).map(|index| Capabilities {
@@ -428,13 +437,14 @@ impl Task {
         Ok(0)
     }
 
-    /// Accepts only `/`, which entry points pass to `chroot --userspec` to change the user.
+    /// Entry points pass `/` to change the user, and servers such as HAProxy lock themselves into
+    /// an empty directory once their files are open. Neither needs paths below another root.
     pub(super) fn sys_chroot(&self, at: At) -> Result {
         let inode = self.locate(at, 0)?.inode;
         inode.directory()?;
         require(self.credentials().has(Capability::SysChroot))?;
         if inode.id != self.kernel.fs.root.inode.id {
-            return unsupported("a root directory other than `/` is not simulated");
+            self.process.state.borrow_mut().has_changed_root = true;
         }
         Ok(0)
     }

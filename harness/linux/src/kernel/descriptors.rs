@@ -12,7 +12,7 @@ use super::socket::Socket;
 use super::task::{TRANSFER_BYTES_MAX, Task, Wait, optional};
 use super::time::{Alarm, Deadline};
 use super::transfer::Transfer;
-use super::{Event, Failure, Kernel, Result, check_flags, fail, unimplemented, unsupported};
+use super::{Event, Failure, Kernel, Result, check_flags, fail, unimplemented};
 use crate::vfs::Location;
 use libc::*;
 use nix::errno::Errno;
@@ -310,7 +310,7 @@ impl Task {
             return fail(Errno::EINVAL);
         }
         if flags & CLOSE_RANGE_UNSHARE != 0 && self.process.threads.borrow().len() > 1 {
-            return unsupported("CLOSE_RANGE_UNSHARE is not simulated in a process with threads");
+            return self.reject("close_range(CLOSE_RANGE_UNSHARE)", Errno::ENOSYS);
         }
         let is_in_range = |fd: i32| (first..=last).contains(&(fd as u32));
         if flags & CLOSE_RANGE_CLOEXEC == 0 {
@@ -471,6 +471,10 @@ impl Task {
                 Ok(count)
             }
             Object::Counter(counter) => self.read_counter(counter, into),
+            Object::Timer(counter, alarm) if alarm.is_cancelled.take() => {
+                counter.value.set(0);
+                fail(Errno::ECANCELED)
+            }
             Object::Timer(counter, _) => self.read_counter(counter, into),
             Object::Inotify(instance) => self.read_inotify(instance, into),
             Object::Signals(set) => self.read_signalfd(set.get(), into),

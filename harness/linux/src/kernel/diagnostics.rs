@@ -1,6 +1,6 @@
 //! What a machine records so that the conductor can explain a failure. No process can observe it.
 
-use super::Rejection;
+use super::{Omissions, Rejection};
 use gamekeeper_tracee::Location;
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
@@ -14,6 +14,7 @@ pub struct Diagnostics {
     pub backtrace: Option<Backtrace>,
     /// The latest request that was rejected because it is not simulated.
     pub rejection: Option<Rejection>,
+    pub omissions: Omissions,
     pub connections: ConnectionHistory,
 }
 

@@ -22,7 +22,7 @@ impl Task {
         match (number, Sysno::new(number as usize)) {
             // The simulated kernel is Linux 6.1, whose last call has the number 450.
             (451..1024, Some(call)) => self.reject(call, Errno::ENOSYS),
-            (451..1024, None) => self.reject(format!("system call {number}"), Errno::ENOSYS),
+            (_, None) => self.reject(format!("system call {number}"), Errno::ENOSYS),
             _ => unsupported("it is not simulated"),
         }
     }
@@ -181,8 +181,7 @@ impl Task {
             sendmsg => self.sys_sendmsg(ia, b, ic).await,
             recvmsg => self.sys_recvmsg(ia, b, ic).await,
             sendmmsg => self.for_each_message(b, c as u32, id, async |at, flags| self.sys_sendmsg(ia, at, flags).await).await,
-            recvmmsg if e != 0 => unsupported("its timeout is not simulated"),
-            recvmmsg => self.for_each_message(b, c as u32, id, async |at, flags| self.sys_recvmsg(ia, at, flags).await).await,
+            recvmmsg => self.sys_recvmmsg(ia, b, c as u32, id, e).await,
 
             // Memory. Private anonymous mappings, `mprotect` and `brk` are not intercepted.
             mmap => self.sys_mmap(args),
@@ -227,7 +226,8 @@ impl Task {
                 Ok(0)
             }
             // Sanitizers check that address space randomisation is disabled.
-            personality if matches!(ia, -1 | libc::ADDR_NO_RANDOMIZE) => Ok(libc::ADDR_NO_RANDOMIZE as u64),
+            personality if matches!(ia, -1 | 0 | libc::ADDR_NO_RANDOMIZE) => Ok(libc::ADDR_NO_RANDOMIZE as u64),
+            personality => self.reject(call, Errno::EPERM),
             prctl => self.sys_prctl(ia, b, c),
 
             // Signals.
@@ -259,6 +259,9 @@ impl Task {
             }
             nanosleep => self.sys_clock_nanosleep(CLOCK_MONOTONIC, 0, a, b).await,
             clock_nanosleep => self.sys_clock_nanosleep(ia, ib, c, d).await,
+            adjtimex => self.sys_adjtimex(a),
+            clock_adjtime if ia == libc::CLOCK_REALTIME => self.sys_adjtimex(b),
+            clock_adjtime => fail(Errno::EOPNOTSUPP),
             alarm => self.sys_alarm(a as u32),
             getitimer => self.sys_setitimer(ia, None, Some(b)),
             setitimer => self.sys_setitimer(ia, Some(b), optional(c)),
@@ -311,10 +314,13 @@ impl Task {
             sched_getscheduler => self.sys_sched_getscheduler(ia),
             // A null pointer is an invalid argument here (`sched_setparam(2)`).
             sched_setscheduler if c == 0 => fail(Errno::EINVAL),
-            sched_getparam | sched_setparam if b == 0 => fail(Errno::EINVAL),
+            sched_getparam | sched_setparam | sched_getattr | sched_setattr if b == 0 => fail(Errno::EINVAL),
             sched_setscheduler => self.sys_sched_setscheduler(ia, Some(ib), c),
             sched_getparam => self.sys_sched_getscheduler(ia).and_then(|_| self.write::<u32>(b, 0)),
             sched_setparam => self.sys_sched_setscheduler(ia, None, b),
+            sched_getattr => self.sys_sched_getattr(ia, b, c as u32),
+            sched_setattr => self.sys_sched_setattr(ia, b),
+            sched_rr_get_interval => self.sys_sched_rr_get_interval(ia, b),
             sched_get_priority_min => Ok(*priorities(ia)?.start()),
             sched_get_priority_max => Ok(*priorities(ia)?.end()),
             sched_getaffinity => self.sys_sched_getaffinity(ia, b as u32, c),
@@ -322,9 +328,11 @@ impl Task {
             getcpu => self.sys_getcpu(a, b),
 
             // Even root in a container lacks the capabilities for these.
-            mount | umount2 | setns | sethostname | settimeofday
-            | clock_settime | reboot | bpf => fail(Errno::EPERM),
-            ptrace | perf_event_open | unshare => self.reject(call, Errno::EPERM),
+            mount | umount2 | pivot_root | fsopen | fsmount | fspick | move_mount | mount_setattr | sethostname
+            | setdomainname | settimeofday | clock_settime | reboot | bpf | swapon | swapoff | acct | syslog | iopl | ioperm
+            | init_module | finit_module | delete_module | quotactl | open_by_handle_at | fanotify_init | vhangup => fail(Errno::EPERM),
+            // Containers commonly deny these, so programs expect the error.
+            ptrace | perf_event_open | unshare | setns | kcmp | add_key | request_key | keyctl => self.reject(call, Errno::EPERM),
             // The file system has no extended attributes.
             getxattr | lgetxattr | fgetxattr | setxattr | lsetxattr | fsetxattr | listxattr | llistxattr
             | flistxattr | removexattr | lremovexattr | fremovexattr => self.reject(call, Errno::EOPNOTSUPP),
@@ -338,7 +346,9 @@ impl Task {
             io_uring_setup | io_uring_enter | io_uring_register
             | statx | openat2 | copy_file_range | pidfd_open | pidfd_send_signal
             | membarrier | get_mempolicy | set_mempolicy | mbind | userfaultfd | seccomp | pkey_alloc
-            | landlock_create_ruleset | futex_waitv | sched_getattr | sched_setattr => self.reject(call, Errno::ENOSYS),
+            | landlock_create_ruleset | futex_waitv | move_pages | migrate_pages | set_mempolicy_home_node | pkey_mprotect
+            | pkey_free | memfd_secret | pidfd_getfd | process_madvise | process_mrelease | process_vm_readv | process_vm_writev
+            | name_to_handle_at | open_tree | get_robust_list | modify_ldt => self.reject(call, Errno::ENOSYS),
             _ => self.dispatch_unknown(call.id() as u64),
         }
     }

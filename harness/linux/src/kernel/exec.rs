@@ -7,6 +7,7 @@ use super::debuggee::Fate;
 use super::descriptors::{Descriptor, Object, OpenFile, Output};
 use super::event::JobId;
 use super::files::open_backing;
+use super::limits::Limits;
 use super::paths::At;
 use super::process::{INIT, Inherited, ThreadState};
 use super::task::Task;
@@ -154,10 +155,12 @@ impl Kernel {
             is_thp_disabled: false,
             keeps_capabilities: false,
             timer_slack_ns: None,
-            limits: BTreeMap::new(),
+            limits: Limits::initial(self.is_container()),
+            has_changed_root: false,
             actions: BTreeMap::new(),
             mappings: Vec::new(),
         };
+        self.create_idle_init(&started.thread, &state);
         let process = self.add_process(id, None, &started.thread, state);
         let input = self.open(search.find(b"/dev/null")?, libc::O_RDONLY)?;
         let event = move |lines| Event::Output { job, lines };
@@ -339,6 +342,7 @@ impl Task {
         self.tracee.replace(started.thread);
         self.set_credentials(self.credentials().after_exec());
         process.aio.take();
+        process.usage.take();
         process.points.take();
         process.visits.take();
         {

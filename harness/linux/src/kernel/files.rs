@@ -253,11 +253,10 @@ impl Task {
         self.before_write(file, node, from, at).await;
         check_size(at.saturating_add(from.len()))?;
         check_alignment(file, from, at)?;
-        let len = if node.location.storage().has_faults() {
-            machine.admit_write(at, from.len(), allocated_len(inode).saturating_sub(at))?
-        } else {
-            from.len()
-        };
+        let mut len = self.limit_write(at, from.len())?;
+        if node.location.storage().has_faults() {
+            len = machine.admit_write(at, len, allocated_len(inode).saturating_sub(at))?;
+        }
         let data = self.gather(from, 0, len)?;
         if let Some(lines) = (machine.shared.options.output_in_write)(&data) {
             machine.report(Event::Output {
@@ -404,6 +403,9 @@ impl Task {
             Kind::File(_) => check_size(len)?,
             _ => return fail(Errno::EINVAL),
         }
+        if len > file.inode.size() {
+            self.check_file_limit(len)?;
+        }
         self.before_change(file, Access::Metadata).await;
         file.resize(self.kernel.now(), len);
         Ok(0)
@@ -440,6 +442,9 @@ impl Task {
             _ if !matches!(inode.kind, Kind::File(_)) => fail(Errno::ENODEV),
             0 | FALLOC_FL_KEEP_SIZE => {
                 check_size(end)?;
+                if mode == 0 && end > inode.size() {
+                    self.check_file_limit(end)?;
+                }
                 self.before_change(&node.location, Access::Allocation).await;
                 if node.location.storage().has_faults() {
                     self.kernel

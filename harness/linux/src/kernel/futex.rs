@@ -4,7 +4,7 @@ use super::abi::{self, RobustListHead};
 use super::process::{Process, ThreadState};
 use super::task::{Task, Wait, without_restart};
 use super::time::Deadline;
-use super::{Failure, Kernel, Result, fail, unsupported};
+use super::{Failure, Kernel, Result, fail};
 use crate::disk::InodeId;
 use libc::*;
 use nix::errno::Errno;
@@ -177,7 +177,7 @@ impl Task {
             FUTEX_LOCK_PI | FUTEX_UNLOCK_PI | FUTEX_TRYLOCK_PI => {
                 self.reject("futex with priority inheritance", Errno::ENOSYS)
             }
-            other => unsupported(format!("operation {other} is not simulated")),
+            other => self.reject(format!("futex({other})"), Errno::ENOSYS),
         }
     }
 

@@ -231,7 +231,7 @@ impl Task {
             // nondeterministic time.
             MADV_NORMAL | MADV_RANDOM | MADV_SEQUENTIAL | MADV_WILLNEED | MADV_FREE
             | MADV_HUGEPAGE | MADV_NOHUGEPAGE | MADV_DONTDUMP | MADV_DODUMP | MADV_COLD
-            | MADV_PAGEOUT => Ok(0),
+            | MADV_PAGEOUT | MADV_MERGEABLE | MADV_UNMERGEABLE => Ok(0),
             _ => self.reject(format!("madvise({advice})"), Errno::EINVAL),
         }
     }

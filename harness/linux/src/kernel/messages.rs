@@ -1,6 +1,6 @@
 //! Sending and receiving on sockets, and UDP between machines.
 
-use super::abi::{Mmsghdr, Msghdr};
+use super::abi::{Mmsghdr, Msghdr, TimeValue, Timespec};
 use super::control::{Overrides, Packet};
 use super::descriptors::{Buffers, OpenFile};
 use super::hooks::Direction;
@@ -105,6 +105,7 @@ impl Kernel {
             if !kernel.deliver_datagram(packet, data)
                 && let Some(sender) = connected.upgrade()
             {
+                sender.was_refused.set(true);
                 sender.incoming.set_error(Errno::ECONNREFUSED);
             }
         };
@@ -142,8 +143,12 @@ impl Task {
         mut envelope: Envelope,
         flags: i32,
     ) -> Result {
-        if flags & (MSG_OOB | MSG_FASTOPEN) != 0 {
-            return unsupported("MSG_OOB and MSG_FASTOPEN are not simulated");
+        if flags & MSG_OOB != 0 {
+            return unsupported("MSG_OOB is not simulated");
+        }
+        // Behave as if `net.ipv4.tcp_fastopen` were 0.
+        if flags & MSG_FASTOPEN != 0 {
+            return self.reject("send(MSG_FASTOPEN)", Errno::EOPNOTSUPP);
         }
         let socket = file.socket()?;
         let deadline = self.socket_deadline(file, SO_SNDTIMEO, flags)?;
@@ -286,7 +291,8 @@ impl Task {
         let is_unconnected = matches!(socket.state.get(), State::Idle | State::Listening { .. });
         match socket.kind {
             _ if has(MSG_OOB) => return fail(Errno::EINVAL),
-            _ if has(MSG_ERRQUEUE) && socket.queues_errors() => {
+            // The queue is certainly empty until a datagram has been refused.
+            _ if has(MSG_ERRQUEUE) && socket.queues_errors() && socket.was_refused.get() => {
                 return unsupported("the error queue of IP_RECVERR is not simulated");
             }
             _ if has(MSG_ERRQUEUE) => return fail(Errno::EAGAIN),
@@ -480,5 +486,34 @@ impl Task {
             };
         }
         Ok(count.into())
+    }
+
+    /// Linux checks the timeout only after each message (`recvmmsg(2)`, BUGS).
+    pub(super) async fn sys_recvmmsg(
+        &self,
+        fd: i32,
+        headers: u64,
+        count: u32,
+        flags: i32,
+        timeout: u64,
+    ) -> Result {
+        let deadline = self.deadline_after(timeout)?;
+        let receive = async |header, flags| {
+            let due_ns = deadline.monotonic_ns(&self.kernel);
+            if header != headers && due_ns.is_some_and(|ns| ns <= self.kernel.monotonic_ns()) {
+                return fail(Errno::EAGAIN);
+            }
+            self.sys_recvmsg(fd, header, flags).await
+        };
+        let received = self
+            .for_each_message(headers, count, flags, receive)
+            .await?;
+        if timeout != 0 {
+            self.write(
+                timeout,
+                Timespec::from_ns(deadline.remaining_ns(&self.kernel)),
+            )?;
+        }
+        Ok(received)
     }
 }

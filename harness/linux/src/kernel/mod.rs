@@ -31,11 +31,13 @@ pub mod hooks;
 mod inotify;
 mod interleaving;
 mod ipv6;
+mod limits;
 mod locks;
 mod machine;
 mod memory;
 mod messages;
 mod netlink;
+mod omissions;
 mod pace;
 mod paths;
 mod pipe;
@@ -72,6 +74,7 @@ pub use event::{Event, JobId};
 pub use exec::{Launch, StartError};
 pub use fault_points::DiskOperation;
 pub use machine::{BootError, BootImage, Machine};
+pub use omissions::Omissions;
 pub use process::{ProcessName, Status};
 pub use read_error::ReadError;
 pub use shared::{Options, Shared};
@@ -141,6 +144,8 @@ pub struct Kernel {
     /// ready.
     waiters: Rc<WaitQueue>,
     processes: RefCell<BTreeMap<i32, Rc<Process>>>,
+    /// Process 1, unless that is the command. It can be looked up, but never runs.
+    idle_init: OnceCell<Rc<Process>>,
     /// The last id of a process or thread.
     last_id: Cell<i32>,
     /// The latest monotonic time that a thread has read. It may be slightly ahead of the simulated
@@ -183,6 +188,7 @@ impl Kernel {
             executor: Executor::new(conductor),
             waiters: Rc::default(),
             processes: RefCell::default(),
+            idle_init: OnceCell::new(),
             last_id: Cell::new((starts % 1000 * 1000) as i32 - 1),
             last_observed_ns: Cell::new(0),
             signals_sent: Cell::new(0),

@@ -192,6 +192,9 @@ impl Kernel {
             // Each kind of object has four request types, and only the GET request is unprivileged
             // (`rtnetlink_rcv_msg`).
             _ if kind % 4 != RTM_GETLINK % 4 => fail(Errno::EPERM),
+            (RTM_GETNEIGH | RTM_GETRULE | RTM_GETQDISC | RTM_GETTCLASS | RTM_GETTFILTER, true) => {
+                Ok(Vec::new())
+            }
             _ => unsupported(format!("the netlink request {kind} is not simulated")),
         }
     }

@@ -94,7 +94,19 @@ impl Task {
             [] | [b'/', ..] => &fs.root,
             _ => &self.start_of(directory)?,
         };
-        Ok(fs.resolve(context, start, path, last)?)
+        let enters_root = self.call.get() == SYS_chdir as u64 && path == b"/";
+        if self.process.state.borrow().has_changed_root && !enters_root {
+            return unsupported("paths after `chroot` are not simulated");
+        }
+        // Every Linux has pseudo-terminals, so a program that opens one relies on it.
+        if matches!(path, b"/dev/ptmx" | b"/dev/pts/ptmx")
+            && [SYS_open, SYS_openat].contains(&(self.call.get() as i64))
+        {
+            return unsupported("pseudo-terminals are not simulated");
+        }
+        let entry = fs.resolve(context, start, path, last);
+        self.note_lookup(path, entry.as_ref().is_ok_and(|it| it.target.is_some()));
+        Ok(entry?)
     }
 
     /// Reads the path of a call that has one.
@@ -319,6 +331,7 @@ impl Task {
 
     pub(super) fn sys_faccessat(&self, at: At, wanted: i32, flags: i32) -> Result {
         check_flags(wanted, R_OK | W_OK | X_OK)?;
+        check_flags(flags, AT_EACCESS | AT_SYMLINK_NOFOLLOW | AT_EMPTY_PATH)?;
         let context = if flags & AT_EACCESS == 0 {
             self.context_as(Credentials::real_caller)
         } else {

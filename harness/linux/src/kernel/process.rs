@@ -3,13 +3,14 @@
 //! A process is live while it has a thread. It is then a zombie, which has a status and no
 //! descriptors, until its parent reaps it.
 
-use super::abi::{Rlimit, Siginfo};
+use super::abi::Siginfo;
 use super::aio::AioContext;
 use super::credentials::Credentials;
 use super::debuggee::Fate;
 use super::descriptors::Descriptor;
 use super::event::JobId;
 use super::executor::TaskId;
+use super::limits::{Limits, Usage};
 use super::memory::Mapping;
 use super::scheduling::Scheduling;
 use super::signal::{Action, SignalInfo};
@@ -35,7 +36,7 @@ pub(super) const INIT: i32 = 1;
 /// The options that `wait4` and `waitid` have in common.
 const WAIT_OPTIONS: i32 = WNOHANG | WUNTRACED | WCONTINUED | __WNOTHREAD | __WCLONE | __WALL;
 /// Limits the real processes and threads that one machine can create.
-pub(super) const THREADS_MAX: usize = 2_000;
+const THREADS_MAX: usize = 2_000;
 
 /// How a process has ended.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -75,8 +76,9 @@ pub(super) struct Inherited {
     pub(super) is_thp_disabled: bool,
     pub(super) keeps_capabilities: bool,
     pub(super) timer_slack_ns: Option<u64>,
-    /// The resource limits that the process has set.
-    pub(super) limits: BTreeMap<u32, Rlimit>,
+    pub(super) limits: Limits,
+    /// Whether the process has called `chroot`, after which its paths are not simulated.
+    pub(super) has_changed_root: bool,
     /// The signal actions that the process has set.
     pub(super) actions: BTreeMap<i32, Action>,
     /// The shared memory mappings.
@@ -99,6 +101,7 @@ pub(super) struct Process {
     /// Signals that any thread may handle.
     pub(super) pending: RefCell<Vec<SignalInfo>>,
     pub(super) timers: RefCell<ProcessTimers>,
+    pub(super) usage: RefCell<Usage>,
     pub(super) parent_death_signal: Cell<i32>,
     /// Whether the process adopts its orphaned descendants.
     pub(super) is_subreaper: Cell<bool>,
@@ -185,14 +188,14 @@ impl Process {
 }
 
 impl Kernel {
-    pub(super) fn add_process(
+    fn new_process(
         &self,
         id: i32,
         parent: Option<i32>,
         tracee: &tracee::Thread,
         state: Inherited,
     ) -> Rc<Process> {
-        let process = Rc::new(Process {
+        Rc::new(Process {
             id,
             parent: Cell::new(parent.unwrap_or(self.supervisor())),
             is_main: parent.is_none(),
@@ -205,13 +208,55 @@ impl Kernel {
             threads: RefCell::default(),
             pending: RefCell::default(),
             timers: RefCell::default(),
+            usage: RefCell::default(),
             parent_death_signal: Cell::new(0),
             is_subreaper: Cell::new(false),
             cpu_ns: Cell::new(0),
             children_cpu_ns: Cell::new(0),
             holds_parent: Cell::new(false),
             status: Cell::new(None),
+        })
+    }
+
+    /// Creates process 1 as the parent of the first command, unless the command takes that place.
+    /// Having no real process of its own, it refers to that of the command.
+    pub(super) fn create_idle_init(&self, tracee: &tracee::Thread, command: &Inherited) {
+        if self.supervisor() != INIT {
+            return;
+        }
+        self.idle_init.get_or_init(|| {
+            let state = Inherited {
+                group: INIT,
+                session: INIT,
+                directory: self.fs.root.clone(),
+                name: "init".into(),
+                program: self.fs.root.clone(),
+                args: vec![b"init".into()],
+                ..command.clone()
+            };
+            let init = self.new_process(INIT, Some(0), tracee, state);
+            init.threads
+                .replace(vec![ThreadState::new(INIT, command.credentials.clone())]);
+            init
         });
+    }
+
+    /// Like [`Self::process`], but also finds the idle init.
+    pub(super) fn visible_process(&self, id: i32) -> Result<Rc<Process>> {
+        match self.idle_init.get() {
+            Some(init) if id == INIT => Ok(init.clone()),
+            _ => self.process(id),
+        }
+    }
+
+    pub(super) fn add_process(
+        &self,
+        id: i32,
+        parent: Option<i32>,
+        tracee: &tracee::Thread,
+        state: Inherited,
+    ) -> Rc<Process> {
+        let process = self.new_process(id, parent, tracee, state);
         let previous = self.processes.borrow_mut().insert(id, process.clone());
         assert!(previous.is_none(), "the process id {id} is in use");
         process
@@ -341,8 +386,22 @@ impl Task {
             | CLONE_CHILD_CLEARTID
             | CLONE_SYSVSEM
             | CLONE_DETACHED
+            | CLONE_IO
+            | CLONE_PTRACE
+            | CLONE_UNTRACED
             | CSIGNAL;
+        const NAMESPACES: i32 = CLONE_NEWCGROUP
+            | CLONE_NEWIPC
+            | CLONE_NEWNET
+            | CLONE_NEWNS
+            | CLONE_NEWPID
+            | CLONE_NEWUSER
+            | CLONE_NEWUTS;
         const VFORK: i32 = CLONE_VM | CLONE_VFORK;
+        // Docker denies this too, so sandboxes probe for it.
+        if flags & NAMESPACES != 0 {
+            return self.reject("clone with namespaces", Errno::EPERM);
+        }
         if !matches!(flags & !OPTIONS, 0 | THREAD | VFORK | CLONE_VFORK) {
             return unsupported(format!("the flags {flags:#x} are not simulated"));
         }
@@ -362,6 +421,7 @@ impl Task {
         {
             return fail(Errno::EAGAIN);
         }
+        self.check_process_limit()?;
         let request = CloneRequest {
             is_thread: has(CLONE_THREAD),
             shares_memory: has(CLONE_VM),
@@ -374,7 +434,9 @@ impl Task {
         let id = kernel.next_id();
         let thread = ThreadState::new(id, self.credentials());
         thread.mask.set(self.thread.mask.get());
-        thread.scheduling.set(self.thread.scheduling.get());
+        thread
+            .scheduling
+            .set(self.thread.scheduling.get().for_child());
         thread.name.replace(self.thread.name.borrow().clone());
         // Linux ignores invalid addresses here (`kernel_clone`, `schedule_tail`).
         if has(CLONE_PARENT_SETTID) {
@@ -525,7 +587,7 @@ impl Task {
     /// Returns the process with this id, or the caller for 0.
     pub(super) fn process_or_self(&self, id: i32) -> Result<Rc<Process>> {
         self.kernel
-            .process(if id == 0 { self.process.id } else { id })
+            .visible_process(if id == 0 { self.process.id } else { id })
     }
 
     pub(super) fn sys_setpgid(&self, id: i32, group: i32) -> Result {

@@ -1,10 +1,11 @@
 //! Priorities, policies and affinities. A thread can read back what it has set, but the seed alone
 //! decides the schedule.
 
-use super::abi;
+use super::abi::{self, SchedAttr, TimeValue, Timespec};
 use super::process::ThreadState;
 use super::task::{Task, optional};
-use super::{CPUS, Result, fail, unsupported};
+use super::time::TICK_NS;
+use super::{CPUS, Result, fail};
 use libc::*;
 use nix::errno::Errno;
 use std::ops::RangeInclusive;
@@ -20,6 +21,43 @@ pub(super) struct Scheduling {
     policy: i32,
     io_priority: i32,
     excluded_cpus: u64,
+    resets_on_fork: bool,
+}
+
+impl Scheduling {
+    /// `SCHED_RESET_ON_FORK` has only itself to reset, because no thread can raise its priority.
+    pub(super) fn for_child(self) -> Scheduling {
+        Scheduling {
+            resets_on_fork: false,
+            ..self
+        }
+    }
+
+    /// An unprivileged user can only lower a priority. `denied` is the error otherwise.
+    fn with_nice(self, nice: i32, denied: Errno) -> Result<Scheduling> {
+        if nice < self.nice {
+            return fail(denied);
+        }
+        Ok(Scheduling {
+            nice: nice.min(19),
+            ..self
+        })
+    }
+
+    fn with_policy(self, policy: i32, priority: u32, resets_on_fork: bool) -> Result<Scheduling> {
+        if policy == SCHED_DEADLINE || !priorities(policy)?.contains(&priority.into()) {
+            return fail(Errno::EINVAL);
+        }
+        let leaves_idle = self.policy == SCHED_IDLE && policy != SCHED_IDLE;
+        if priority > 0 || leaves_idle || self.resets_on_fork && !resets_on_fork {
+            return fail(Errno::EPERM);
+        }
+        Ok(Scheduling {
+            policy,
+            resets_on_fork,
+            ..self
+        })
+    }
 }
 
 /// Returns the static priorities of a policy.
@@ -50,61 +88,144 @@ impl Task {
         Ok(0)
     }
 
-    /// Like `scheduling`, for the calls that can also select a process group or a user.
-    fn scheduling_of_one(&self, is_one: bool, id: i32) -> Result<Scheduling> {
-        if !is_one {
-            return unsupported("the priorities of process groups and users are not simulated");
+    /// Returns one thread, or all those of a process group or a user. The result is not empty.
+    fn select_threads(&self, which: u32, id: i32) -> Result<Vec<Rc<ThreadState>>> {
+        let processes = match which {
+            PRIO_PROCESS => return Ok(vec![self.thread_or_self(id)?]),
+            PRIO_PGRP => {
+                let group = if id == 0 {
+                    self.process.state.borrow().group
+                } else {
+                    id
+                };
+                self.kernel
+                    .processes_where(|it| it.state.borrow().group == group)
+            }
+            PRIO_USER => {
+                let user = if id == 0 {
+                    self.credentials().user.real
+                } else {
+                    id as u32
+                };
+                self.kernel
+                    .processes_where(|it| it.state.borrow().credentials.user.real == user)
+            }
+            _ => return fail(Errno::EINVAL),
+        };
+        let threads = Vec::from_iter(processes.iter().flat_map(|it| it.threads.borrow().clone()));
+        if threads.is_empty() {
+            return fail(Errno::ESRCH);
         }
-        self.scheduling(id)
+        Ok(threads)
+    }
+
+    /// Like `select_threads`, whose selectors the calls for I/O number from 1.
+    fn select_io_threads(&self, which: i32, id: i32) -> Result<Vec<Rc<ThreadState>>> {
+        self.select_threads(which.wrapping_sub(IOPRIO_WHO_PROCESS) as u32, id)
     }
 
     pub(super) fn sys_getpriority(&self, which: u32, id: i32) -> Result {
-        Ok((20 - self.scheduling_of_one(which == PRIO_PROCESS, id)?.nice) as u64)
+        let threads = self.select_threads(which, id)?;
+        let nice = threads.iter().map(|it| it.scheduling.get().nice).min();
+        Ok((20 - nice.expect("a thread is selected")) as u64)
     }
 
-    /// Implements `setpriority`. An unprivileged user can only lower a priority.
     pub(super) fn sys_setpriority(&self, which: u32, id: i32, nice: i32) -> Result {
-        if nice < self.scheduling_of_one(which == PRIO_PROCESS, id)?.nice {
-            return fail(Errno::EACCES);
+        let mut result = Ok(0);
+        for thread in self.select_threads(which, id)? {
+            match thread.scheduling.get().with_nice(nice, Errno::EACCES) {
+                Ok(new) => thread.scheduling.set(new),
+                Err(failure) => result = Err(failure),
+            }
         }
-        self.reschedule(id, |it| it.nice = nice.min(19))
+        result
     }
 
     pub(super) fn sys_ioprio_get(&self, which: i32, id: i32) -> Result {
-        Ok(self
-            .scheduling_of_one(which == IOPRIO_WHO_PROCESS, id)?
-            .io_priority as u64)
+        let threads = self.select_io_threads(which, id)?;
+        let best = threads
+            .iter()
+            .map(|it| it.scheduling.get().io_priority)
+            .min();
+        Ok(best.expect("a thread is selected") as u64)
     }
 
-    pub(super) fn sys_ioprio_set(&self, which: i32, id: i32, priority: i32) -> Result {
-        self.scheduling_of_one(which == IOPRIO_WHO_PROCESS, id)?;
+    pub(super) fn sys_ioprio_set(&self, which: i32, id: i32, io_priority: i32) -> Result {
         // The classes are none, real time, best effort and idle (`ioprio_set(2)`).
-        match priority >> IOPRIO_CLASS_SHIFT {
-            0 | 2 | 3 => self.reschedule(id, |it| it.io_priority = priority),
-            1 => fail(Errno::EPERM),
-            _ => fail(Errno::EINVAL),
+        match io_priority >> IOPRIO_CLASS_SHIFT {
+            0 | 2 | 3 => {}
+            1 => return fail(Errno::EPERM),
+            _ => return fail(Errno::EINVAL),
         }
+        for thread in self.select_io_threads(which, id)? {
+            thread
+                .scheduling
+                .update(|old| Scheduling { io_priority, ..old });
+        }
+        Ok(0)
     }
 
     pub(super) fn sys_sched_getscheduler(&self, id: i32) -> Result {
-        Ok(self.scheduling(id)?.policy as u64)
+        let scheduling = self.scheduling(id)?;
+        let flag = if scheduling.resets_on_fork {
+            SCHED_RESET_ON_FORK
+        } else {
+            0
+        };
+        Ok((scheduling.policy | flag) as u64)
     }
 
     /// `sched_setscheduler`, or `sched_setparam` without a policy.
     pub(super) fn sys_sched_setscheduler(&self, id: i32, policy: Option<i32>, at: u64) -> Result {
-        let old = self.scheduling(id)?.policy;
-        let policy = policy.unwrap_or(old);
-        let priority = self.read::<u32>(at)?;
-        if policy & SCHED_RESET_ON_FORK != 0 {
-            return unsupported("SCHED_RESET_ON_FORK is not simulated");
-        }
-        if policy == SCHED_DEADLINE || !priorities(policy)?.contains(&priority.into()) {
+        let policy = policy.unwrap_or(self.sys_sched_getscheduler(id)? as i32);
+        let resets_on_fork = policy & SCHED_RESET_ON_FORK != 0;
+        let new = self.scheduling(id)?.with_policy(
+            policy & !SCHED_RESET_ON_FORK,
+            self.read(at)?,
+            resets_on_fork,
+        )?;
+        self.reschedule(id, |it| *it = new)
+    }
+
+    pub(super) fn sys_sched_getattr(&self, id: i32, at: u64, capacity: u32) -> Result {
+        let len = size_of::<SchedAttr>() as u32;
+        if capacity < len {
             return fail(Errno::EINVAL);
         }
-        if priority > 0 || old == SCHED_IDLE && policy != SCHED_IDLE {
-            return fail(Errno::EPERM);
+        let scheduling = self.scheduling(id)?;
+        let attributes = SchedAttr {
+            len,
+            policy: scheduling.policy,
+            flags: scheduling.resets_on_fork.into(),
+            nice: scheduling.nice,
+            ..Default::default()
+        };
+        self.write(at, attributes)
+    }
+
+    pub(super) fn sys_sched_setattr(&self, id: i32, at: u64) -> Result {
+        let SchedAttr {
+            policy,
+            flags,
+            nice,
+            priority,
+            ..
+        } = self.read(at)?;
+        if flags & !(SCHED_FLAG_RESET_ON_FORK as u64) != 0 {
+            return self.reject(format!("sched_setattr({flags:#x})"), Errno::EOPNOTSUPP);
         }
-        self.reschedule(id, |it| it.policy = policy)
+        let mut new = self
+            .scheduling(id)?
+            .with_policy(policy, priority, flags != 0)?;
+        if policy != SCHED_IDLE {
+            new = new.with_nice(nice, Errno::EPERM)?;
+        }
+        self.reschedule(id, |it| *it = new)
+    }
+
+    pub(super) fn sys_sched_rr_get_interval(&self, id: i32, at: u64) -> Result {
+        self.scheduling(id)?;
+        self.write(at, Timespec::from_ns(TICK_NS))
     }
 
     pub(super) fn sys_sched_getaffinity(&self, id: i32, len: u32, at: u64) -> Result {

@@ -120,9 +120,14 @@ impl Task {
     }
 
     pub(super) fn sys_shmat(&self, id: i32, address: u64, flags: i32) -> Result {
-        if flags & !SHM_RDONLY != 0 {
-            return unsupported("the only flag that is simulated is SHM_RDONLY");
+        if flags & !(SHM_RDONLY | SHM_RND) != 0 {
+            return unsupported("SHM_REMAP and SHM_EXEC are not simulated");
         }
+        let address = if flags & SHM_RND == 0 {
+            address
+        } else {
+            address - address % crate::disk::PAGE_BYTES
+        };
         let segments = self.kernel.segments();
         let is_writable = flags & SHM_RDONLY == 0;
         let segment = segments.by_id.get(&id).ok_or(Errno::EINVAL)?;

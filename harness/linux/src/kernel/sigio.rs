@@ -45,7 +45,13 @@ impl Task {
             return Ok(0);
         }
         let Some(mut seen) = count_events(file) else {
-            return unsupported("O_ASYNC is simulated only for sockets and the read ends of pipes");
+            return match file.object {
+                Object::Pipe(_) | Object::Inotify(_) => {
+                    unsupported("O_ASYNC is not simulated for inotify and the write ends of pipes")
+                }
+                // The other files never send the signal on Linux either.
+                _ => Ok(0),
+            };
         };
         file.flags.update(|flags| flags | O_ASYNC);
         if file.owner.is_watching.replace(true) {

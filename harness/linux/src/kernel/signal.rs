@@ -555,6 +555,8 @@ impl Task {
                 return Ok(0);
             }
             Some(main) if selector == INIT => main,
+            // Process 1 ignores the signals for which it has no handler.
+            None if selector == INIT => return Ok(0),
             _ => selector,
         };
         let mut targets = self
@@ -582,6 +584,7 @@ impl Task {
         let processes = self.kernel.processes.borrow();
         let mut threads = processes
             .values()
+            .chain(self.kernel.idle_init.get())
             .flat_map(|process| process.threads.borrow().clone());
         Ok(threads
             .find(|thread| thread.id.get() == id)

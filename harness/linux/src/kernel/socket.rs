@@ -86,6 +86,8 @@ pub(super) struct Socket {
     pub(super) partner: RefCell<Weak<Socket>>,
     /// Whether `connect` has started a connection and has not returned its outcome yet.
     is_outcome_due: Cell<bool>,
+    /// Whether a datagram of this socket has ever met a closed port.
+    pub(super) was_refused: Cell<bool>,
     /// The effects of `shutdown` that the peer does not notice.
     pub(super) is_read_shut: Cell<bool>,
     pub(super) is_write_shut: Cell<bool>,
@@ -118,6 +120,7 @@ impl Socket {
             listener: RefCell::default(),
             partner: RefCell::default(),
             is_outcome_due: Cell::new(false),
+            was_refused: Cell::new(false),
             is_read_shut: Cell::new(false),
             is_write_shut: Cell::new(false),
             has_ended_first: Cell::new(false),

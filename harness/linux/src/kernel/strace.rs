@@ -133,15 +133,17 @@ fn argument_count(call: Sysno) -> usize {
         getpid | getppid | gettid | getuid | geteuid | getgid | getegid | sched_yield
         | rt_sigreturn | vfork | sync => 0,
         close | fsync | fdatasync | exit | exit_group | unlink | rmdir | chdir | dup | pipe
-        | uname | umask | epoll_create1 | set_tid_address | sysinfo | time | io_destroy => 1,
+        | uname | umask | epoll_create1 | set_tid_address | sysinfo | time | io_destroy
+        | adjtimex => 1,
         stat | lstat | fstat | access | rename | mkdir | ftruncate | flock | munmap | listen
         | shutdown | kill | dup2 | pipe2 | nanosleep | clock_gettime | getcwd | eventfd2
         | set_robust_list | link | symlink | io_setup => 2,
+        clock_adjtime | sched_rr_get_interval => 2,
         read | write | readv | writev | open | lseek | poll | ioctl | fcntl | socket | bind
         | connect | accept | sendmsg | recvmsg | execve | readlink | getdents64 | mkdirat
         | unlinkat | madvise | msync | tgkill | getrandom | getsockname | getpeername
-        | io_submit | io_cancel => 3,
-        clone | setsockopt | getsockopt | select | renameat2 | io_getevents => 5,
+        | io_submit | io_cancel | sched_setattr => 3,
+        clone | setsockopt | getsockopt | select | renameat2 | io_getevents | recvmmsg => 5,
         mmap | sendto | recvfrom | io_pgetevents => 6,
         _ => 4,
     }

@@ -1,9 +1,9 @@
 //! What a process can learn about its machine and its resources.
 
-use super::abi::{self, Rlimit, Rusage, Sysinfo, TimeValue, Timeval, Tms, Utsname};
-use super::process::{THREADS_MAX, ThreadState};
+use super::abi::{self, Rusage, Sysinfo, TimeValue, Timeval, Tms, Utsname};
+use super::process::ThreadState;
 use super::task::{Task, optional};
-use super::{Result, fail, unimplemented, unsupported};
+use super::{Result, fail, unimplemented};
 use gamekeeper_io::time::NS_PER_S;
 use libc::*;
 use nix::errno::Errno;
@@ -17,75 +17,7 @@ pub const MEMORY_BYTES: u64 = 4 << 30;
 const TIMER_SLACK_NS: u64 = 50_000;
 const NAME_BYTES: usize = 16;
 
-/// True if a process may lower a resource limit to this value: either the simulator enforces the
-/// limit, or no process could reach it.
-fn can_lower(resource: u32, limit: u64) -> bool {
-    match resource {
-        RLIMIT_NOFILE | RLIMIT_CORE | RLIMIT_RSS | RLIMIT_LOCKS => true,
-        RLIMIT_MSGQUEUE | RLIMIT_RTTIME => true,
-        RLIMIT_NPROC => limit >= THREADS_MAX as u64,
-        RLIMIT_MEMLOCK => limit >= MEMORY_BYTES,
-        _ => limit >= i64::MAX as u64,
-    }
-}
-
 impl Task {
-    /// The soft and the hard limit of a resource.
-    pub(super) fn limit(&self, resource: u32) -> Rlimit {
-        let (soft, hard) = match resource {
-            RLIMIT_STACK => (8 << 20, 8 << 20),
-            RLIMIT_NOFILE if self.kernel.is_container() => (65_536, 1 << 20),
-            RLIMIT_NOFILE => (65_536, 65_536),
-            RLIMIT_CORE => (0, RLIM_INFINITY),
-            RLIMIT_NICE | RLIMIT_RTPRIO => (0, 0),
-            _ => (RLIM_INFINITY, RLIM_INFINITY),
-        };
-        self.process
-            .state
-            .borrow()
-            .limits
-            .get(&resource)
-            .copied()
-            .unwrap_or(Rlimit { soft, hard })
-    }
-
-    pub(super) fn sys_prlimit(
-        &self,
-        process: i32,
-        resource: u32,
-        new: Option<u64>,
-        old: Option<u64>,
-    ) -> Result {
-        if process != 0 && process != self.process.id {
-            return fail(Errno::EPERM);
-        }
-        if resource > RLIMIT_RTTIME {
-            return fail(Errno::EINVAL);
-        }
-        let before = self.limit(resource);
-        if let Some(new) = new {
-            let Rlimit { soft, hard } = self.read(new)?;
-            match resource {
-                _ if soft > hard => return fail(Errno::EINVAL),
-                // Linux usually has no hard limit here.
-                RLIMIT_STACK if hard > before.hard => {
-                    return self.reject("setrlimit(RLIMIT_STACK)", Errno::EPERM);
-                }
-                _ if hard > before.hard => return fail(Errno::EPERM),
-                _ if soft < before.soft && !can_lower(resource, soft) => {
-                    return unsupported(format!("resource limit {resource} is not simulated"));
-                }
-                _ => self
-                    .process
-                    .state
-                    .borrow_mut()
-                    .limits
-                    .insert(resource, Rlimit { soft, hard }),
-            };
-        }
-        self.write_optional(old, before)
-    }
-
     /// Writes a `struct rusage`.
     pub(super) fn write_usage(&self, address: u64, cpu_ns: u64) -> Result {
         let usage = Rusage {
@@ -192,9 +124,14 @@ impl Task {
             PR_SET_PDEATHSIG | PR_SET_DUMPABLE | PR_SET_KEEPCAPS => {
                 return fail(Errno::EINVAL);
             }
+            PR_GET_SECCOMP => return Ok(SECCOMP_MODE_DISABLED.into()),
             PR_GET_NO_NEW_PRIVS => return Ok(1),
             // These settings have no effect that a simulated process could observe.
-            PR_SET_NO_NEW_PRIVS | PR_SET_PTRACER => {}
+            PR_SET_NO_NEW_PRIVS
+            | PR_SET_PTRACER
+            | PR_MCE_KILL
+            | PR_TASK_PERF_EVENTS_DISABLE
+            | PR_TASK_PERF_EVENTS_ENABLE => {}
             // Linux returns this for options that it does not know.
             _ => return self.reject(unimplemented::prctl(option), Errno::EINVAL),
         }

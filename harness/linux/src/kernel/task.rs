@@ -129,6 +129,9 @@ impl Task {
         let is_reading = matches!(stop, Ok(Stop::Syscall { number, .. })
             if Sysno::new(number as usize).is_some_and(is_clock_reading));
         self.charge_readings(tracer.readings_since(monotonic_ns) + u64::from(is_reading));
+        if let Some(what) = self.find_unenforced_limit(&stop) {
+            return self.end_run(self.unsupported_event(&what)).await;
+        }
         match stop {
             Ok(Stop::Syscall { number, args }) => return self.handle_call(number, args).await,
             Ok(Stop::Breakpoint(address)) => {
@@ -217,6 +220,9 @@ impl Task {
                 self.begin_call(args);
                 let result = self.dispatch(call, args).await;
                 self.end_call(&result);
+                if let Err(Failure::Errno(errno)) = result {
+                    self.note_error(call, args, errno);
+                }
                 if result.is_ok() && !self.thread.has_exited.get() {
                     self.stall_if_due(Point::AfterCall { call, previous }).await;
                 }

@@ -1,6 +1,6 @@
 //! Clocks, sleeps and timers.
 
-use super::abi::{Itimer, Sigevent, TimeValue, Timespec, Timeval};
+use super::abi::{Itimer, Sigevent, TimeValue, Timespec, Timeval, Timex};
 use super::descriptors::{Counter, Object};
 use super::executor::TaskId;
 use super::signal::SignalInfo;
@@ -15,6 +15,7 @@ use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::future::poll_fn;
 use std::rc::{Rc, Weak};
+use std::task::Poll;
 
 /// The minimum period between wake-ups of a timer. The expirations of a faster timer are counted in
 /// batches.
@@ -22,7 +23,7 @@ const EXPIRY_SPACING_NS: u64 = 100_000;
 /// The greatest monotonic time that a deadline can have. A later time is never reached.
 const FOREVER_NS: u64 = 1 << 60;
 /// The length of a kernel tick. Linux checks CPU-time timers once per tick.
-const TICK_NS: u64 = 4_000_000;
+pub(super) const TICK_NS: u64 = 4_000_000;
 
 /// Reads the CPU time of a thread or a process.
 type CpuClock = Box<dyn Fn() -> u64>;
@@ -101,6 +102,10 @@ pub(super) struct Alarm {
     task: Cell<Option<TaskId>>,
     /// The expirations that were merged into the last signal that the process has received.
     pub(super) overruns: Cell<u64>,
+    /// The task that implements `TFD_TIMER_CANCEL_ON_SET`.
+    clock_watcher: Cell<Option<TaskId>>,
+    /// Whether that task has seen a jump of the wall clock that no read has reported yet.
+    pub(super) is_cancelled: Cell<bool>,
     expire: Box<Expire>,
 }
 
@@ -109,10 +114,18 @@ type Expire = dyn Fn(&Kernel, u64);
 
 #[derive(Default)]
 pub(super) struct ProcessTimers {
-    /// The timer of `alarm` and `setitimer`.
-    real: Option<Rc<Alarm>>,
+    /// The timers of `setitimer`, by kind. `alarm` uses `ITIMER_REAL`.
+    interval: BTreeMap<i32, Rc<Alarm>>,
     /// The timers of `timer_create`, by id.
     pub(super) created: BTreeMap<i32, Rc<Alarm>>,
+}
+
+impl ProcessTimers {
+    /// True if a timer is armed on a CPU-time clock.
+    pub(super) fn awaits_cpu_time(&self) -> bool {
+        let mut all = self.interval.values().chain(self.created.values());
+        all.any(|it| matches!(it.next.get(), Deadline::CpuTime(_)))
+    }
 }
 
 impl Alarm {
@@ -133,6 +146,8 @@ impl Alarm {
             interval_ns,
             task,
             overruns,
+            clock_watcher: Cell::new(None),
+            is_cancelled: Cell::new(false),
             expire: Box::new(expire),
         }))
     }
@@ -165,6 +180,36 @@ impl Alarm {
             let run = Alarm::run(Rc::downgrade(self), kernel.clone(), next, interval_ns);
             self.task.set(Some(kernel.executor.spawn_background(run)));
         }
+    }
+
+    /// Chooses whether a jump of the wall clock cancels the timer (`timerfd_create(2)`).
+    fn set_cancellable(self: &Rc<Self>, kernel: &Rc<Kernel>, is_cancellable: bool) {
+        self.is_cancelled.set(false);
+        if let Some(task) = self.clock_watcher.take() {
+            kernel.executor.cancel(task);
+        }
+        if !is_cancellable {
+            return;
+        }
+        let alarm = Rc::downgrade(self);
+        let watched = kernel.clone();
+        let mut known_offset_ns = kernel.clocks().1;
+        // A change of the clocks wakes every task.
+        let watch = poll_fn(move |_| {
+            let Some(alarm) = alarm.upgrade() else {
+                return Poll::Ready(());
+            };
+            let offset_ns = watched.clocks().1;
+            // The offset is rounded to milliseconds.
+            if offset_ns.abs_diff(known_offset_ns) > NS_PER_MS {
+                known_offset_ns = offset_ns;
+                alarm.is_cancelled.set(true);
+                (alarm.expire)(&watched, 1);
+            }
+            Poll::Pending
+        });
+        self.clock_watcher
+            .set(Some(kernel.executor.spawn_background(watch)));
     }
 
     async fn run(alarm: Weak<Alarm>, kernel: Rc<Kernel>, mut next: Deadline, interval_ns: u64) {
@@ -393,50 +438,56 @@ impl Task {
         })
     }
 
-    fn real_timer(&self) -> Result<Rc<Alarm>> {
-        let new = self.signalling_alarm(
-            CLOCK_MONOTONIC,
-            SignalInfo::new(SIGALRM, SI_KERNEL, 0, 0),
-            None,
-        )?;
-        Ok(self
-            .process
-            .timers
-            .borrow_mut()
-            .real
-            .get_or_insert(new)
-            .clone())
+    fn interval_timer(&self, which: i32) -> Result<Rc<Alarm>> {
+        let (clock, signal) = match which {
+            ITIMER_REAL => (CLOCK_MONOTONIC, SIGALRM),
+            // All virtual CPU time counts as user time.
+            ITIMER_VIRTUAL => (CLOCK_PROCESS_CPUTIME_ID, SIGVTALRM),
+            ITIMER_PROF => (CLOCK_PROCESS_CPUTIME_ID, SIGPROF),
+            _ => return fail(Errno::EINVAL),
+        };
+        let new = self.signalling_alarm(clock, SignalInfo::new(signal, SI_KERNEL, 0, 0), None)?;
+        let mut timers = self.process.timers.borrow_mut();
+        Ok(timers.interval.entry(which).or_insert(new).clone())
     }
 
     pub(super) fn sys_setitimer(&self, which: i32, new: Option<u64>, old: Option<u64>) -> Result {
+        let alarm = self.interval_timer(which)?;
+        let result = self.exchange::<Timeval>(&alarm, 0, new.and_then(optional), old);
         // A null setting disarms the timer (`setitimer(2)`).
-        let disarms = new == Some(0);
-        let new = new.and_then(optional);
-        if which == ITIMER_REAL {
-            let alarm = self.real_timer()?;
-            let result = self.exchange::<Timeval>(&alarm, 0, new, old);
-            if disarms {
-                alarm.set(&self.kernel, Deadline::Never, 0);
-            }
-            // Disarming this timer also clears its interval (`do_setitimer`).
-            if alarm.next.get() == Deadline::Never {
-                alarm.interval_ns.set(0);
-            }
-            return result;
+        if new == Some(0) {
+            alarm.set(&self.kernel, Deadline::Never, 0);
         }
-        if !matches!(which, ITIMER_VIRTUAL | ITIMER_PROF) {
-            return fail(Errno::EINVAL);
+        // Disarming this timer also clears its interval (`do_setitimer`).
+        if which == ITIMER_REAL && alarm.next.get() == Deadline::Never {
+            alarm.interval_ns.set(0);
         }
-        if let Some(new) = new
-            && self.read::<Itimer<Timeval>>(new)?.value.to_ns() != Ok(0)
-        {
-            return unsupported("ITIMER_VIRTUAL and ITIMER_PROF are not simulated");
+        result
+    }
+
+    /// Reports a clock that no NTP daemon has synchronised, because faults break any bound on its error.
+    pub(super) fn sys_adjtimex(&self, address: u64) -> Result {
+        /// `NTP_PHASE_LIMIT`.
+        const ERROR_US: u64 = 16_000_000;
+        let modes = self.read::<Timex>(address)?.modes;
+        if !matches!(modes, 0 | ADJ_OFFSET_SS_READ) {
+            return fail(Errno::EPERM);
         }
-        self.write_optional(old, Itimer::<Timeval>::default())
+        let state = Timex {
+            modes,
+            error_us_max: ERROR_US,
+            estimated_error_us: ERROR_US,
+            status: STA_UNSYNC,
+            time: Timeval::from_ns(self.kernel.wall_ns()),
+            tick_us: 10_000,
+            ..Default::default()
+        };
+        self.write(address, state)?;
+        Ok(TIME_ERROR as u64)
     }
 
     pub(super) fn sys_alarm(&self, seconds: u32) -> Result {
-        let alarm = self.real_timer()?;
+        let alarm = self.interval_timer(ITIMER_REAL)?;
         let kernel = &self.kernel;
         let remaining_ns = alarm.next.get().remaining_ns(kernel);
         let next = (seconds > 0).then(|| kernel.deadline_in(u64::from(seconds) * NS_PER_S));
@@ -520,13 +571,13 @@ impl Task {
             return fail(Errno::EINVAL);
         };
         check_flags(flags, TFD_TIMER_ABSTIME | TFD_TIMER_CANCEL_ON_SET)?;
-        if flags & TFD_TIMER_CANCEL_ON_SET != 0 {
-            return unsupported("TFD_TIMER_CANCEL_ON_SET is not simulated");
-        }
         if let Some(new) = new {
             self.read::<Itimer<Timespec>>(new)?;
             // A readable setting discards the unread expirations (`timerfd_setup`).
             counter.value.set(0);
+            let is_cancellable =
+                is_wall(alarm.clock) && flags == TFD_TIMER_ABSTIME | TFD_TIMER_CANCEL_ON_SET;
+            alarm.set_cancellable(&self.kernel, is_cancellable);
         }
         self.exchange::<Timespec>(alarm, flags, new, old)
     }

@@ -21,6 +21,7 @@ use evidence::{command_failure, failure};
 use gamekeeper_io::time::NS_PER_MS;
 use gamekeeper_linux::kernel::ProcessName;
 use gamekeeper_reports::rundir::{AssertionKind, Evidence, ExcusedStop, Outcome, Verdict};
+use gamekeeper_tracee::Cpu;
 use std::collections::BTreeSet;
 
 /// Before the first fault, an exit counts as a crash only if the server has been up for this long.
@@ -348,8 +349,33 @@ impl<'a> Judge<'a> {
         outcome.unchecked = self.unchecked_properties(members, outcome);
         outcome.notes.extend(self.notes.iter().cloned());
         outcome.notes.extend(self.describe_weak_checks(outcome));
+        outcome.notes.extend(self.suggest_processor(outcome));
         outcome.excused = self.excused;
         self.history
+    }
+
+    /// Returns a note for a program that has failed by itself. One that was built for a newer
+    /// processor rarely says so: it may crash, hang or exhaust the memory.
+    fn suggest_processor(&self, outcome: &Outcome) -> Option<String> {
+        let Verdict::Invalid { property, .. } = &outcome.verdict else {
+            return None;
+        };
+        let is_of_program = [
+            CANNOT_START,
+            ENDLESS_COMPUTATION,
+            OUT_OF_MEMORY,
+            SERVER_CRASHED,
+            SERVER_UNHEALTHY,
+            TEST_FAILED,
+            TIMEOUT,
+        ]
+        .into_iter()
+        .chain([Role::Setup, Role::Client, Role::Check].map(failed_property))
+        .any(|it| it == property);
+        let note = "no fault preceded the failure; if the program works natively, it may need AVX: \
+                    set `cpu` to \"x86-64-v3\" in the system file or in `x-sim`";
+        let is_fault_free = outcome.faults.values().all(|count| *count == 0);
+        (is_of_program && is_fault_free && self.spec.cpu == Cpu::V2).then(|| note.into())
     }
 
     /// Returns a note for a valid run in which no workload has checked anything.

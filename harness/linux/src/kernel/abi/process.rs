@@ -61,6 +61,16 @@ structures! {
         hard: u64 = rlim_max,
     }
 
+    /// The first version of `sched_attr`.
+    struct SchedAttr = [u8; 48] {
+        len: u32,
+        policy: i32,
+        flags: u64,
+        nice: i32,
+        priority: u32,
+        _deadline: [u8; 24],
+    }
+
     struct Rusage = libc::rusage {
         user: Timeval = ru_utime,
         system: Timeval = ru_stime,

@@ -25,6 +25,18 @@ structures! {
         daylight_saving: i32,
     }
 
+    struct Timex = libc::timex {
+        modes: u32 = modes,
+        _adjustments: [u8; 20],
+        error_us_max: u64 = maxerror,
+        estimated_error_us: u64 = esterror,
+        status: i32 = status,
+        _parameters: [u8; 28],
+        time: Timeval = time,
+        tick_us: u64 = tick,
+        _rest: [u8; 112],
+    }
+
     /// CPU times in clock ticks.
     struct Tms = libc::tms {
         user: u64 = tms_utime,

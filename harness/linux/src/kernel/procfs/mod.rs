@@ -162,15 +162,15 @@ impl Generator for Task {
 impl Task {
     /// The process that has this id, or a thread with it.
     fn process_of(&self, id: i32) -> Option<Rc<Process>> {
-        // An init is not simulated, but has the same descriptors as its child.
+        // A container's init has the same descriptors as its child.
         let id = if id == INIT {
-            self.kernel.main_id()?
+            self.kernel.main_id().unwrap_or(INIT)
         } else {
             id
         };
         let has_thread = |it: &Process| it.threads.borrow().iter().any(|it| it.id.get() == id);
         self.kernel
-            .process(id)
+            .visible_process(id)
             .ok()
             .or_else(|| self.kernel.processes_where(has_thread).pop())
     }
@@ -178,7 +178,12 @@ impl Task {
     /// All processes, or the threads or descriptors of the process `id`.
     fn numbers(&self, item: Item, id: i32) -> Vec<i32> {
         match (item, self.process_of(id)) {
-            (Item::Process, _) => self.kernel.processes.borrow().keys().copied().collect(),
+            (Item::Process, _) => {
+                let init = (!self.kernel.is_container()).then_some(INIT);
+                init.into_iter()
+                    .chain(self.kernel.processes.borrow().keys().copied())
+                    .collect()
+            }
             (Thread, Some(it)) => it.threads.borrow().iter().map(|it| it.id.get()).collect(),
             (Descriptor, Some(it)) => it.descriptors.borrow().keys().copied().collect(),
             _ => Vec::new(),
@@ -199,6 +204,10 @@ impl Task {
         let symlink = |target: String| (Kind::Symlink(target.into()), 0o777);
         let (kind, mode) = match node.item {
             Item::Process | Thread | Item::Task => (Kind::directory(), 0o555),
+            // The idle init has neither memory nor an executable, like a kernel thread.
+            Auxv | Environ | Exe | Maps if node.id == INIT && !self.kernel.is_container() => {
+                return None;
+            }
             Fd if is_own || is_dumpable || self.kernel.is_container() => (Kind::directory(), 0o500),
             // The directory of a process that is not dumpable belongs to root.
             Fd => (Kind::directory(), 0),

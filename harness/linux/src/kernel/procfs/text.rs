@@ -3,7 +3,6 @@
 use super::FileSystemType;
 use super::node::{Item, Node};
 use crate::disk::Inode;
-use crate::kernel::abi::Rlimit;
 use crate::kernel::descriptors::Buffers;
 use crate::kernel::process::Process;
 use crate::kernel::task::Task;
@@ -155,13 +154,7 @@ impl Task {
                     String::new()
                 }
             ),
-            Item::Limits => {
-                let Rlimit { soft, hard } = self.limit(libc::RLIMIT_NOFILE);
-                format!(
-                    "{:<26}{:<21}{:<21}Units\n{:<26}{soft:<21}{hard:<21}files\n",
-                    "Limit", "Soft Limit", "Hard Limit", "Max open files"
-                )
-            }
+            Item::Limits => state.limits.format(),
             item => unreachable!("{item:?} is not a text of a process"),
         };
         text.into_bytes()

@@ -1,0 +1,118 @@
+//! The verdicts on programs that ask for what the simulator lacks or does not enforce.
+
+use super::{IDLE, run, system};
+use gamekeeper_runner::Run;
+use std::path::PathBuf;
+use std::process::Command;
+use std::sync::LazyLock;
+
+static PROGRAM: LazyLock<PathBuf> = LazyLock::new(|| {
+    let program = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join("request");
+    let source = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/requests/request.c");
+    let built = Command::new("cc")
+        .args(["-w", source, "-o"])
+        .arg(&program)
+        .status();
+    assert!(built.unwrap().success());
+    program
+});
+
+/// Runs a system whose machines have `./request`.
+fn run_system(name: &str, text: &str, plan: &str) -> Option<Run> {
+    let text = format!("compute_limit_s = 1\ncopy = [{:?}]\n{text}", *PROGRAM);
+    Some(run(&system(name, &text)?.0, plan))
+}
+
+/// Runs a script as the final check, and requires a verdict that contains the `detail`.
+fn expect(name: &str, script: &str, expected: &str, detail: &str) {
+    let text = format!("{IDLE}[check]\ncommand = '''{script} '''");
+    if let Some(run) = run_system(name, &text, "") {
+        let verdict = run.outcome.verdict;
+        let is_right = verdict.name() == expected && format!("{verdict:?}").contains(detail);
+        assert!(is_right, "{script}: {verdict:?}");
+    }
+}
+
+#[test]
+fn unenforced_limit_is_unknown_once_it_is_reached() {
+    for (limit, steps, detail) in [
+        ("-v 100000", "allocate", "address space"),
+        ("-d 100000", "allocate", "data size"),
+        ("-l 64", "lock", "locked memory"),
+        ("-s 512", "recurse 1000", "stack size"),
+        ("-s unlimited", "recurse 10000", "more than 8 MiB"),
+        ("-t 1", "yield", "cpu time"),
+        ("-c 0", "timer compute", "timer on CPU time"),
+    ] {
+        let script = format!("ulimit {limit} && ./request timer recurse 100 && ./request");
+        expect("limits", &script, "valid", "");
+        expect("limits", &format!("{script} {steps}"), "unknown", detail);
+    }
+    expect(
+        "limits",
+        "exec ./request recurse 10000",
+        "invalid",
+        "SIGSEGV",
+    );
+}
+
+#[test]
+fn program_that_needs_an_omitted_facility_is_unknown() {
+    for (steps, detail) in [
+        ("ring 'io_uring is required'", "io_uring"),
+        ("route perror", "IPv6"),
+        ("engine perror", "Docker"),
+        ("group 'cannot create the cgroup'", "cgroups"),
+        ("sandbox perror", "namespaces"),
+        ("console 'the input is not a TTY'", "terminal"),
+        ("pty", "pseudo-terminals"),
+    ] {
+        expect("needs", &format!("./request {steps}"), "unknown", detail);
+    }
+}
+
+#[test]
+fn probes_neither_end_a_run_nor_excuse_its_failure() {
+    let probes = "./request ring route engine group sandbox console";
+    expect("probes", probes, "valid", "");
+    for ending in [
+        "'a write is lost'",
+        "open perror",
+        "'no io_uring, using epoll instead'",
+    ] {
+        expect("probes", &format!("{probes} {ending}"), "invalid", "");
+    }
+}
+
+#[test]
+fn command_has_a_parent_and_a_resolver() {
+    let script =
+        "kill -0 $PPID && grep -q init /proc/$PPID/stat && grep -q ^hosts.*dns /etc/nsswitch.conf";
+    expect("parent", script, "valid", "");
+}
+
+#[test]
+fn clock_jump_cancels_a_timer_that_asks_for_it() {
+    let text = "[[server]]\ncommand = './request watch perror; sleep 1000'";
+    let jump = "{ at_ms = 100, fault = { kind = 'wall-jump', target = 'server 1', by_ms = 5000 } }";
+    for (plan, is_cancelled) in [("", false), (jump, true)] {
+        if let Some(run) = run_system("cancel", text, plan) {
+            assert_eq!(run.trace.contains("Operation canceled"), is_cancelled);
+        }
+    }
+}
+
+#[test]
+fn failure_without_faults_suggests_a_newer_processor() {
+    let kill = "{ at_ms = 0, for_ms = 10, fault = { kind = 'kill', target = 'server 1' } }";
+    for (setting, plan, suggests) in [
+        ("", "", true),
+        ("", kill, false),
+        ("cpu = 'host'", "", false),
+    ] {
+        let text = format!("{setting}\n{IDLE}[check]\ncommand = 'kill -ILL $$'");
+        if let Some(run) = run_system("processor", &text, plan) {
+            assert_eq!(run.outcome.notes.concat().contains("x86-64-v3"), suggests);
+        }
+    }
+}
