@@ -4,6 +4,7 @@ use super::{IDLE, system};
 use std::fs;
 use std::path::Path;
 use std::process::Command;
+use std::time::{Duration, UNIX_EPOCH};
 use tempfile::TempDir;
 
 const C: [&str; 4] = ["cc", "-O2", "-pthread", "bugs.c"];
@@ -166,4 +167,19 @@ fn new_files_are_newer_than_real_ones() {
         0,
         "valid 1",
     );
+}
+
+#[test]
+fn real_files_keep_their_order_within_a_second_and_directories_have_a_time() {
+    if system("schedules-order", IDLE).is_none() {
+        return;
+    }
+    let dir = TempDir::new().unwrap();
+    for (name, ms) in [("object", 5_100), ("source", 5_200)] {
+        let file = fs::File::create(dir.path().join(name)).unwrap();
+        file.set_modified(UNIX_EPOCH + Duration::from_millis(ms))
+            .unwrap();
+    }
+    let arguments = "run --seeds 0..1 -- sh -c 'echo $(stat -c %.1Y object source .); false'";
+    expect(&dir, arguments, 1, "5.1 5.2 1000000000.0");
 }

@@ -58,7 +58,7 @@ pub struct Attributes {
     pub mode: u32,
     pub owner: Owner,
     /// A Unix time.
-    pub modified_s: u64,
+    pub modified_ns: u64,
 }
 
 /// The data of a file that has not been copied up.

@@ -1,6 +1,7 @@
 //! Reads the files of the real machine.
 
 use super::Metadata;
+use gamekeeper_io::time::NS_PER_S;
 use gamekeeper_reports::output::is_output;
 use gamekeeper_world::lock;
 use sha2::{Digest, Sha256};
@@ -33,7 +34,9 @@ pub fn convert(path: &Path, real: &fs::Metadata) -> io::Result<Metadata> {
         Metadata::File {
             mode,
             len: real.len(),
-            modified_s: real.mtime().max(0) as u64,
+            modified_ns: (real.mtime().max(0) as u64)
+                .saturating_mul(NS_PER_S)
+                .saturating_add(real.mtime_nsec() as u64),
         }
     } else if real.is_symlink() {
         Metadata::Symlink {

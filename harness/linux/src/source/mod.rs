@@ -35,11 +35,12 @@ pub enum Metadata {
     Directory {
         mode: u32,
     },
-    /// Python validates its bytecode against the modification time, a Unix time.
+    /// Python validates its bytecode against the modification time, a Unix time. Build tools
+    /// compare the times of files that were written within one second.
     File {
         mode: u32,
         len: u64,
-        modified_s: u64,
+        modified_ns: u64,
     },
     Symlink {
         target: PathBuf,

@@ -15,8 +15,9 @@ use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::sync::Arc;
 
-/// The modification time of every file in a bind mount, because real times differ between checkouts.
-const BIND_MODIFIED_S: u64 = 1_000_000_000;
+/// The modification time of real directories, of symbolic links and of every file in a bind mount,
+/// because real times differ between checkouts. Some programs take the time 0 for a missing file.
+const FIXED_MODIFIED_NS: u64 = 1_000_000_000 * NS_PER_S;
 
 /// How much of its metadata a real file keeps.
 #[derive(Clone, Copy)]
@@ -45,30 +46,32 @@ impl Lower for RealFile {
             .source
             .symlink_metadata(&self.path)
             .ok()?;
-        let (kind, mode, modified_s) = match metadata {
-            Metadata::Directory { mode } => (Kind::lower_directory(self), mode, 0),
+        let (kind, mode, modified_ns) = match metadata {
+            Metadata::Directory { mode } => (Kind::lower_directory(self), mode, FIXED_MODIFIED_NS),
             Metadata::File {
                 mode,
                 len,
-                modified_s,
-            } => (Kind::lower_file(self, len), mode, modified_s),
-            Metadata::Symlink { target } => {
-                (Kind::Symlink(target.into_os_string().into_vec()), 0o777, 0)
-            }
+                modified_ns,
+            } => (Kind::lower_file(self, len), mode, modified_ns),
+            Metadata::Symlink { target } => (
+                Kind::Symlink(target.into_os_string().into_vec()),
+                0o777,
+                FIXED_MODIFIED_NS,
+            ),
             Metadata::Special => return None,
         };
         let mut attributes = Attributes {
             kind,
             mode,
             owner: Owner::ROOT,
-            modified_s,
+            modified_ns,
         };
         if !matches!(view, View::Plain) {
             attributes.mode = if mode & 0o100 == 0 { 0o644 } else { 0o755 };
         }
         if let View::Bind(owner) = view {
             attributes.owner = owner;
-            attributes.modified_s = BIND_MODIFIED_S;
+            attributes.modified_ns = FIXED_MODIFIED_NS;
         }
         Some(attributes)
     }
@@ -136,7 +139,7 @@ impl Lower for ImageFile {
             kind,
             mode: file.mode,
             owner: file.owner,
-            modified_s: file.modified_s,
+            modified_ns: file.modified_s.saturating_mul(NS_PER_S),
         })
     }
 
@@ -214,7 +217,12 @@ impl Media {
     /// Creates an inode for the real root directory.
     pub fn host_root(&self) -> Rc<Inode> {
         let lower = self.real_file("/".into(), View::Plain);
-        Inode::new((Volume::Host, 2), Kind::lower_directory(lower), 0o755, 0)
+        Inode::new(
+            (Volume::Host, 2),
+            Kind::lower_directory(lower),
+            0o755,
+            FIXED_MODIFIED_NS,
+        )
     }
 
     /// Creates the root directory of a new disk from an image.
@@ -240,8 +248,12 @@ impl Media {
     pub(super) fn import(&self, volume: Volume, lower: Rc<dyn Lower>) -> Result<Rc<Inode>> {
         let attributes = lower.describe().ok_or(Errno::ENOENT)?;
         // The inode's times must not show when it was first looked up.
-        let wall_ns = attributes.modified_s.saturating_mul(NS_PER_S);
-        let inode = self.inode(wall_ns, volume, attributes.kind, attributes.mode);
+        let inode = self.inode(
+            attributes.modified_ns,
+            volume,
+            attributes.kind,
+            attributes.mode,
+        );
         inode.owner.set(attributes.owner);
         Ok(inode)
     }

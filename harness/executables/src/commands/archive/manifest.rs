@@ -1,5 +1,6 @@
 //! The JSON form of an [`Index`], and of the container images.
 
+use gamekeeper_io::time::NS_PER_S;
 use gamekeeper_linux::source::{Index, Metadata, Store};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -27,6 +28,8 @@ enum Entry {
         mode: u32,
         len: u64,
         modified_s: u64,
+        #[serde(default)]
+        modified_subsec_ns: u64,
     },
     Symlink {
         target: Text,
@@ -87,11 +90,12 @@ impl From<Metadata> for Entry {
             Metadata::File {
                 mode,
                 len,
-                modified_s,
+                modified_ns,
             } => Entry::File {
                 mode,
                 len,
-                modified_s,
+                modified_s: modified_ns / NS_PER_S,
+                modified_subsec_ns: modified_ns % NS_PER_S,
             },
             Metadata::Symlink { target } => Entry::Symlink {
                 target: Text::new(target),
@@ -109,10 +113,13 @@ impl From<Entry> for Metadata {
                 mode,
                 len,
                 modified_s,
+                modified_subsec_ns,
             } => Metadata::File {
                 mode,
                 len,
-                modified_s,
+                modified_ns: modified_s
+                    .saturating_mul(NS_PER_S)
+                    .saturating_add(modified_subsec_ns),
             },
             Entry::Symlink { target } => Metadata::Symlink {
                 target: target.into_os_string().into(),
