@@ -19,6 +19,17 @@ const OWN_LISTING: &str = "./";
 const OUTPUT_EXTENSIONS: [&str; 8] = ["err", "html", "json", "log", "md", "out", "txt", "xml"];
 /// Python's bytecode embeds paths and times. It is used only if it matches its source, an input.
 const BYTECODE_CACHE: &str = "__pycache__";
+/// Ends the name of an input that stands for a file without its contents.
+const METADATA_SUFFIX: &str = " (metadata)";
+
+/// The files whose contents become an input when a run looks them up. Others have to be opened.
+#[derive(Clone, Default)]
+pub enum HashedOnLookup {
+    #[default]
+    All,
+    Below(PathBuf),
+    Nothing,
+}
 
 /// A run has needed a path that its archive does not describe.
 #[derive(Debug, thiserror::Error)]
@@ -34,6 +45,7 @@ pub struct Unrecorded(PathBuf);
 #[derive(Clone, Default)]
 pub struct Inputs {
     pub source: Source,
+    pub hashed_on_lookup: HashedOnLookup,
     /// The first path that the run has needed, and that its archive does not describe.
     unrecorded: Option<PathBuf>,
     /// The base directory, which holds the user's own files.
@@ -115,6 +127,32 @@ impl Inputs {
     }
 
     /// Records a path that the run has looked up.
+    pub fn record_lookup(&mut self, path: &Path) {
+        let is_hashed = match &self.hashed_on_lookup {
+            HashedOnLookup::All => true,
+            HashedOnLookup::Below(directory) => path.starts_with(directory),
+            HashedOnLookup::Nothing => false,
+        };
+        if !is_hashed && matches!(self.source.metadata(path), Ok(Metadata::File { .. })) {
+            self.record_name(self.name_of(path) + METADATA_SUFFIX);
+        } else {
+            self.record(path);
+        }
+    }
+
+    /// Records a file that the run opens. Bytecode stands for the source that Python has looked up.
+    pub fn record_opening(&mut self, path: &Path) {
+        self.record(path);
+        if let Some(source) = source_of_bytecode(path)
+            && self
+                .hashes
+                .contains_key(&(self.name_of(&source) + METADATA_SUFFIX))
+        {
+            self.record(&source);
+        }
+    }
+
+    /// Records a path, with the contents of a regular file.
     pub fn record(&mut self, path: &Path) {
         self.require(path, |source| match source.symlink_metadata(path)? {
             Metadata::File { .. } => source.hash(path).map(drop),
@@ -190,18 +228,27 @@ impl Inputs {
         if let Some(hash) = self.constants.get(name) {
             return hash.clone();
         }
-        let path = self.directory.join(name);
+        let unopened = name.strip_suffix(METADATA_SUFFIX);
+        let path = self.directory.join(unopened.unwrap_or(name));
         let source = &self.source;
+        let describe_link = || {
+            Ok(format!(
+                "link:{}",
+                self.name_of(&source.canonicalize(&path)?)
+            ))
+        };
         let hash = match source.metadata(&path) {
             Err(_) | Ok(Metadata::Special) => Ok("missing".into()),
-            Ok(Metadata::File { mode, .. }) => {
+            Ok(Metadata::File { mode, len, .. }) => {
                 let suffix = if mode & 0o100 == 0 { "" } else { "+x" };
-                source.hash(&path).map(|hash| hash + suffix)
+                match unopened {
+                    None => source.hash(&path).map(|hash| hash + suffix),
+                    Some(_) if source.is_symlink(&path) => describe_link(),
+                    Some(_) => Ok(format!("size:{len}{suffix}")),
+                }
             }
             Ok(_) if name.ends_with('/') => hash_listing(source, &path, name == OWN_LISTING),
-            Ok(_) if source.is_symlink(&path) => source
-                .canonicalize(&path)
-                .map(|target| format!("link:{}", self.name_of(&target))),
+            Ok(_) if source.is_symlink(&path) => describe_link(),
             Ok(_) => Ok("directory".into()),
         };
         hash.unwrap_or_else(|_| "unreadable".into())
@@ -218,6 +265,13 @@ impl Inputs {
         }
         hashes
     }
+}
+
+/// Returns `a/b.py` for `a/__pycache__/b.cpython-311.pyc`.
+fn source_of_bytecode(path: &Path) -> Option<PathBuf> {
+    let cache = path.parent().filter(|it| it.ends_with(BYTECODE_CACHE))?;
+    let (module, _) = path.file_name()?.to_str()?.split_once('.')?;
+    Some(cache.with_file_name(format!("{module}.py")))
 }
 
 fn hash_listing(source: &Source, path: &Path, omits_output: bool) -> io::Result<String> {

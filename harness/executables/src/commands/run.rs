@@ -17,12 +17,29 @@ use std::num::NonZeroU32;
 use std::path::{Path, PathBuf};
 use std::{env, fs};
 
+/// The variables that a command gets without `--env`. They say where tools and their caches are.
+const KEPT_VARIABLES: [&str; 12] = [
+    "PATH",
+    "HOME",
+    "XDG_CACHE_HOME",
+    "CARGO_HOME",
+    "CARGO_TARGET_DIR",
+    "RUSTUP_HOME",
+    "RUSTUP_TOOLCHAIN",
+    "GOCACHE",
+    "GOMODCACHE",
+    "GOPATH",
+    "GOROOT",
+    "JAVA_HOME",
+];
+
 #[derive(clap::Args)]
 pub struct Arguments {
     /// Run this half-open range of seeds, each of which is one schedule.
     #[arg(long, value_name = "A..B", value_parser = parse_seeds, default_value = "0..50")]
     seeds: (u64, u64),
-    /// Pass this environment variable to the command. Its value is saved with the runs.
+    /// Pass this environment variable, in addition to PATH, HOME and the directories of build tools.
+    /// Its value is saved with the runs.
     #[arg(long, value_name = "NAME[=VALUE]")]
     env: Vec<String>,
     /// End a run as unknown after this many system calls.
@@ -77,7 +94,10 @@ impl Arguments {
     }
 
     fn test(&self) -> Result<Test, String> {
-        let mut variables = BTreeMap::from_iter(env::var("PATH").map(|it| ("PATH".into(), it)));
+        let kept = KEPT_VARIABLES
+            .iter()
+            .filter_map(|name| Some((name.to_string(), env::var(name).ok()?)));
+        let mut variables = BTreeMap::from_iter(kept);
         for text in &self.env {
             let (name, value) = parse_variable(text)?;
             let is_identifier = name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_')
@@ -89,6 +109,13 @@ impl Arguments {
             }
             variables.insert(name.to_string(), value);
         }
+        // `go test` would print the cached result of a native run. This variable is part of the
+        // cache's key, and Go ignores a setting that it does not know.
+        variables
+            .entry("GODEBUG".into())
+            .and_modify(|it| it.push(','))
+            .or_default()
+            .push_str("simexec=1");
         if let Some(search_path) = variables.get("PATH") {
             check_program(&self.command[0], search_path)?;
         }

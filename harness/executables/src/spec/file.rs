@@ -10,7 +10,7 @@ use crate::spec::system::{
     Advice, CLIENTS_MAX, KnownFinding, Phases, Ready, SERVERS_MAX, SystemSpec,
 };
 use gamekeeper_linux::disk::DiskModel;
-use gamekeeper_linux::inputs::Inputs;
+use gamekeeper_linux::inputs::{HashedOnLookup, Inputs};
 use gamekeeper_linux::source::Source;
 use gamekeeper_reports::rundir::MachineNames;
 use gamekeeper_runner::plan::FaultKind;
@@ -231,7 +231,7 @@ impl SystemFile {
 #[serde(deny_unknown_fields)]
 pub struct Test {
     pub command: String,
-    /// The working directory: a real one, whose changes stay in the simulator.
+    /// The working directory, which is a real one.
     pub directory: String,
     #[serde(default)]
     pub env: BTreeMap<String, String>,
@@ -243,6 +243,15 @@ impl Test {
         if !self.directory.starts_with('/') {
             return Err("[test]: `directory` must be an absolute path".into());
         }
+        // A build tool only looks up the sources of a current binary, and an edit must still count as
+        // a change. It also looks up whole caches and private files, which no archive should contain.
+        let contains_home =
+            (self.env.get("HOME")).is_some_and(|it| Path::new(it).starts_with(&self.directory));
+        system.inputs.hashed_on_lookup = if contains_home {
+            HashedOnLookup::Nothing
+        } else {
+            HashedOnLookup::Below(self.directory.clone().into())
+        };
         system.set_machines(vec![MachineSpec {
             command: Some(Command::Shell(self.command)),
             env: self.env,

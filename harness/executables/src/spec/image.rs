@@ -47,7 +47,7 @@ type Result<T, E = Box<dyn Error>> = std::result::Result<T, E>;
 pub struct Image {
     pub names: HostNames,
     node: MachineSpec,
-    /// Whether the working directory is a writable view of the real one, instead of a disk.
+    /// Whether the machine has a writable view of the real files, instead of a disk.
     is_test: bool,
     cpu: Cpu,
     /// Real files, with the paths at which they appear.
@@ -190,7 +190,7 @@ impl Image {
             self.real.iter().partition(|(_, at)| is_on_disk(at));
         others
             .into_iter()
-            .try_for_each(|(real, at)| install_real(fs, real, at))?;
+            .try_for_each(|(real, at)| self.install_real(fs, real, at))?;
         if is_new {
             let root = |path: &String| {
                 (
@@ -213,7 +213,7 @@ impl Image {
         if is_new {
             copies
                 .into_iter()
-                .try_for_each(|(real, at)| install_real(fs, real, at))?;
+                .try_for_each(|(real, at)| self.install_real(fs, real, at))?;
             disk.sync_all(now.true_ns);
         }
         self.remount(fs)?;
@@ -254,7 +254,7 @@ impl Image {
         }
         if is_new {
             for (real, at) in &self.real {
-                install_real(fs, real, at)?;
+                self.install_real(fs, real, at)?;
             }
         }
         for (path, text) in &self.node.files {
@@ -275,35 +275,40 @@ impl Image {
         self.container().is_some() && LEFT_TO_CONTAINERS.contains(&path)
     }
 
+    /// Mounts the real root directory copy-on-write. The temporary directories are in the same mount,
+    /// because build tools rename their results from there.
     fn mount_for_test(&self, media: Media, now: Time) -> Result<FileSystem> {
-        let directory = Path::new(&self.node.data[0]);
-        let view = media
-            .import_real(Volume::Memory, directory)
-            .ok()
-            .filter(|it| it.is_directory());
-        let view = view.ok_or_else(|| format!("{} is not a directory", directory.display()))?;
-        // The view hides a temporary directory, but not the system files below it.
-        let is_temporary = TEMPORARY.iter().any(|it| directory.starts_with(it));
-        let is_root = directory.parent().is_none();
-        let root = if is_root {
-            view.clone()
-        } else {
-            media.host_root()
-        };
+        let root = media.import_real(Volume::Memory, "/".as_ref())?;
         let mounted = FileSystem::new(media, root);
         let fs = Installer { fs: &mounted, now };
-        if !is_root && !is_temporary {
-            fs.install(directory, |_| view.clone())?;
-        }
         self.install_system_files(fs)?;
         for (real, at) in &self.real {
-            install_real(fs, real, at)?;
+            self.install_real(fs, real, at)?;
         }
-        if is_temporary {
-            fs.install(directory, |_| view)?;
+        let directory = Path::new(&self.node.data[0]);
+        let is_hidden =
+            TEMPORARY.map(Path::new).contains(&directory) || fs.find(directory).is_none();
+        if is_hidden {
+            self.install_real(fs, directory, directory)?;
+        }
+        if !find(fs, directory).is_some_and(|it| it.is_directory()) {
+            return Err(format!("{} is not a directory", directory.display()).into());
         }
         self.remount(fs)?;
         Ok(mounted)
+    }
+
+    fn install_real(&self, fs: Installer<'_>, real: &Path, at: &Path) -> Result<()> {
+        let volume = if self.is_test {
+            Volume::Memory
+        } else {
+            Volume::Host
+        };
+        let inode = fs.media().import_real(volume, real);
+        fs.media().inputs.borrow().check_available()?;
+        let inode = inode.map_err(|errno| format!("cannot read {}: {errno}", real.display()))?;
+        fs.install(at, |_| inode)?;
+        Ok(())
     }
 
     /// Replaces everything that describes the real machine.
@@ -358,6 +363,9 @@ impl Image {
         }
         install_system_text(fs, SDK_LIBRARY, libvoidstar())?;
         let name = &self.names.hostname;
+        // The JVM takes the home directory from `/etc/passwd`.
+        let home = self.node.env.get("HOME").filter(|_| self.is_test);
+        let home = home.map_or("/tmp", String::as_str);
         let kilobytes = MEMORY_BYTES / 1024;
         let last_cpu = CPUS - 1;
         let free = kilobytes / 4 * 3;
@@ -421,7 +429,7 @@ impl Image {
             ),
             (
                 "/etc/passwd",
-                format!("root:x:0:0::/root:/bin/sh\nsim:x:{USER}:{USER}::/tmp:/bin/sh\n"),
+                format!("root:x:0:0::/root:/bin/sh\nsim:x:{USER}:{USER}::{home}:/bin/sh\n"),
             ),
             ("/etc/group", format!("root:x:0:\nsim:x:{USER}:\n")),
             ("/etc/timezone", "Etc/UTC\n".into()),
@@ -511,21 +519,13 @@ fn install_system_text(fs: Installer<'_>, path: &str, text: &[u8]) -> Result<()>
     Ok(())
 }
 
-fn install_real(fs: Installer<'_>, real: &Path, at: &Path) -> Result<()> {
-    let inode = fs.media().import_real(Volume::Host, real);
-    fs.media().inputs.borrow().check_available()?;
-    let inode = inode.map_err(|errno| format!("cannot read {}: {errno}", real.display()))?;
-    fs.install(at, |_| inode)?;
-    Ok(())
-}
-
 /// Returns the top-level entries of the real temporary directories that must stay visible, although
 /// the simulated machine's temporary directories hide the real ones. Such an entry is, or contains,
 /// one of the following:
 ///
 /// * the system file, or the directory of its test;
 /// * a file named in a command, a setting, the environment or the contents of `node.files`;
-/// * a directory on a search path such as `PATH`.
+/// * a directory on a search path such as `PATH`, or in any variable of a test, such as `HOME`.
 fn hidden_inputs(system: &SystemSpec, node: &MachineSpec) -> BTreeSet<PathBuf> {
     let settings = Vec::from_iter(system.settings.values().flatten().map(setting_text));
     let command = node.main_command();
@@ -551,7 +551,10 @@ fn hidden_inputs(system: &SystemSpec, node: &MachineSpec) -> BTreeSet<PathBuf> {
     let files = words
         .map(Path::new)
         .filter(|path| may_be(path, |it| matches!(it, Metadata::File { .. })));
-    let search_paths = node.env.iter().filter(|(name, _)| name.ends_with("PATH"));
+    let search_paths = node
+        .env
+        .iter()
+        .filter(|(name, _)| system.is_test || name.ends_with("PATH"));
     let directories = search_paths
         .flat_map(|(_, value)| value.split(':'))
         .map(Path::new);

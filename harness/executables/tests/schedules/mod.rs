@@ -32,6 +32,11 @@ fn expect(dir: impl AsRef<Path>, arguments: &str, code: i32, text: &str) -> Stri
             env!("CARGO_BIN_EXE_sim-exec"),
         ])
         .envs([("PASSED", "1"), ("HIDDEN", "1")])
+        .env("HOME", "/home/tester")
+        .env(
+            "SIM_EXEC_CACHE",
+            concat!(env!("CARGO_TARGET_TMPDIR"), "/schedules-cache"),
+        )
         .current_dir(dir)
         .output()
         .unwrap();
@@ -95,6 +100,11 @@ fn exit_code_is_the_verdict_and_limits_are_reported() {
     for (arguments, code, text) in [
         ("-- ./test waits", 0, ": valid 1"),
         ("-- ./test jit", 0, "JIT code"),
+        (
+            "-- sh -c '[ $HOME = /home/tester -a ~sim = $HOME ]'",
+            0,
+            ": valid 1",
+        ),
         ("-- false", 1, "test failed"),
         (
             r#"-- echo '{"type":"ok","f":"read","value":7}'"#,
@@ -182,4 +192,38 @@ fn real_files_keep_their_order_within_a_second_and_directories_have_a_time() {
     }
     let arguments = "run --seeds 0..1 -- sh -c 'echo $(stat -c %.1Y object source .); false'";
     expect(&dir, arguments, 1, "5.1 5.2 1000000000.0");
+}
+
+#[test]
+fn home_is_copy_on_write_and_only_its_opened_files_are_packed() {
+    // Unlike `mv`, `ln` does not hide `EXDEV`.
+    const SCRIPT: &str =
+        "ls -lL ~; echo new >> ~/cache; : > /tmp/built; ln /tmp/built ~; ln /tmp/built .
+        [ -w /usr ]; [ $(stat -c %d /usr) = $(stat -c %d .) ]; echo $(cat ~/cache); false";
+    if system("schedules-home", IDLE).is_none() {
+        return;
+    }
+    let dir = TempDir::new().unwrap();
+    let home = TempDir::new().unwrap();
+    let home = home.path();
+    fs::write(home.join("cache"), "old\n").unwrap();
+    fs::write(home.join("secret"), "password").unwrap();
+    std::os::unix::fs::symlink("secret", home.join("link")).unwrap();
+    let arguments = format!(
+        "run --seeds 0..1 --env HOME={} -- sh -ec '{SCRIPT}'",
+        home.display()
+    );
+    expect(&dir, &arguments, 1, "old new");
+    assert_eq!(fs::read_to_string(home.join("cache")).unwrap(), "old\n");
+    assert!(!home.join("built").exists());
+    let packed = expect(&dir, "pack runs/seed-0", 0, "/cache\n");
+    assert!(!packed.contains("/secret"), "{packed}");
+    fs::write(home.join("secret"), "longer password").unwrap();
+    expect(&dir, "pack runs/seed-0", 2, "secret (metadata) has changed");
+    expect(
+        &dir,
+        "replay runs/seed-0.simpack",
+        1,
+        "the fingerprint matches",
+    );
 }

@@ -3,7 +3,6 @@
 use super::Kernel;
 use super::process::Process;
 use super::task::Task;
-use crate::disk::Volume;
 use crate::schedule::{Pass, Scheduler, Scope};
 use crate::stalls::Point;
 use gamekeeper_tracee::{self as tracee, Load, Stop};
@@ -89,11 +88,7 @@ impl Task {
     fn shares_memory(&self) -> bool {
         let mappings = &self.process.state.borrow().mappings;
         self.process.threads.borrow().len() > 1
-            || mappings.iter().any(|it| {
-                let inode = &it.file.inode;
-                inode.volume() != Volume::Host
-                    && !inode.backing().is_some_and(|it| it.is_one_input())
-            })
+            || mappings.iter().any(|it| it.file.inode.backing().is_none())
     }
 
     /// The time until another thread of the machine can run, or `u64::MAX`.

@@ -83,6 +83,14 @@ impl Installer<'_> {
         let parent = self.find_or_create(above, Kind::directory)?;
         let FileSystem { media, mounts, .. } = self.fs;
         media.prepare(&parent.inode).map_err(failure)?;
+        if parent.inode.lower().is_some() {
+            // The real file of this name must not appear if a process removes the installed one.
+            let directory = parent.inode.directory().map_err(failure)?;
+            directory
+                .borrow_mut()
+                .imported
+                .insert(name.as_bytes().into());
+        }
         let inode = make(parent.inode.volume());
         let place = Place {
             directory: &parent.inode,

@@ -96,13 +96,13 @@ impl Lower for RealFile {
     }
 
     fn open(&self) -> io::Result<File> {
-        let file = self.inputs.borrow().source.open(&self.path)?;
-        self.record_use();
-        Ok(file)
+        let mut inputs = self.inputs.borrow_mut();
+        inputs.record_opening(&self.path);
+        inputs.source.open(&self.path)
     }
 
     fn record_use(&self) {
-        self.inputs.borrow_mut().record(&self.path);
+        self.inputs.borrow_mut().record_lookup(&self.path);
     }
 
     fn is_one_input(&self) -> bool {
