@@ -92,6 +92,7 @@ mod tests {
             replay: "100%".into(),
             kept: Vec::new(),
             seen: None,
+            advice: None,
             known,
         }
     }

@@ -64,6 +64,9 @@ pub struct SweepRun {
     pub scenario: Option<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub trial: Option<TrialRecord>,
+    /// Whether the sweep's control run, which has the intensity 0, has the same failure.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub fails_like_control: bool,
     /// The coverage goals of the sweep that this run reached.
     pub coverage: Vec<String>,
     /// The command that replays the run.

@@ -22,6 +22,9 @@ const SEEDS_LISTED: usize = 8;
 const SHARDS_LISTED: usize = 8;
 const EMPTY_FILE: &str =
     "has no complete line, as after a full disk; run its sweep again, or delete the file";
+const ALWAYS_FAILS: &str = "every seed and a run without breakpoints fail in this way, so no schedule \
+    is to blame; run the command natively: if it passes, it needs a variable (--env) or something \
+    that the simulator lacks";
 
 /// All runs with the same signature.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -50,6 +53,9 @@ pub struct Failure {
     pub seen: Option<Streak>,
     /// Whether this is a listed known failure, which does not fail the sweep.
     pub known: bool,
+    /// Why `verdict` is `unknown` although each run is `invalid`, and what to do.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub advice: Option<String>,
 }
 
 impl Failure {
@@ -237,6 +243,8 @@ struct Part {
     places: BTreeMap<u64, PathBuf>,
     done: BTreeSet<(u64, Option<String>)>,
     search: SearchTally,
+    /// The failure of the control run, with the number of runs that have it too.
+    like_control: Option<(Identity, usize)>,
 }
 
 /// Aggregates runs, in any order.
@@ -264,6 +272,7 @@ impl Tally {
                 places: BTreeMap::new(),
                 done: BTreeSet::new(),
                 search: SearchTally::default(),
+                like_control: None,
             });
             self.parts.len() - 1
         });
@@ -288,6 +297,16 @@ impl Tally {
     /// Summarises a part if it is a search.
     pub fn search(&self, part: usize) -> Option<SearchSummary> {
         self.parts[part].search()
+    }
+
+    /// True if some runs of a part fail like its control run, and others do not.
+    pub fn has_runs_like_and_unlike_control(&self, part: usize) -> bool {
+        let Part {
+            like_control, done, ..
+        } = &self.parts[part];
+        like_control
+            .as_ref()
+            .is_some_and(|(_, runs)| *runs < done.len())
     }
 
     pub fn failed(&self) -> usize {
@@ -359,6 +378,12 @@ impl Tally {
             }
         }
         if let Some(identity) = outcome.identity() {
+            if run.fails_like_control {
+                let (_, runs) = self.parts[part]
+                    .like_control
+                    .get_or_insert((identity.clone(), 0));
+                *runs += 1;
+            }
             let runs = self.failures.entry(identity);
             runs.or_default().push(run);
         }
@@ -409,6 +434,11 @@ impl SweepRun {
 }
 
 impl Part {
+    /// True if the control run and all other runs, at least two, have this failure.
+    fn always_fails_with(&self, identity: &Identity) -> bool {
+        self.done.len() >= 2 && self.like_control == Some((identity.clone(), self.done.len()))
+    }
+
     fn search(&self) -> Option<SearchSummary> {
         self.sweep.search?;
         let missing = self
@@ -459,9 +489,17 @@ fn failure((identity, mut runs): (Identity, Vec<SweepRun>), parts: &[Part]) -> F
     let first = runs.first().expect("a failure has a run");
     let id = (first.number(), first.scenario.clone());
     let earlier: usize = parts.iter().map(|it| it.done.range(..&id).count()).sum();
+    let always_failing = parts.iter().filter(|it| it.always_fails_with(&identity));
+    let is_unknown = always_failing.map(|it| it.done.len()).sum::<usize>() == runs.len();
+    let verdict = if is_unknown {
+        "unknown"
+    } else {
+        first.outcome.verdict.name()
+    };
     Failure {
         signature: identity.to_string(),
-        verdict: first.outcome.verdict.name().into(),
+        verdict: verdict.into(),
+        advice: is_unknown.then(|| ALWAYS_FAILS.into()),
         count: runs.len() as u64,
         seeds,
         is_trial: first.trial.is_some(),
@@ -684,6 +722,9 @@ impl fmt::Display for Failure {
         }
         if let Some(dir) = self.kept.first().filter(|_| self.kept_by_fault.is_empty()) {
             write!(f, "\n           run directory {dir}")?;
+        }
+        if let Some(advice) = &self.advice {
+            write!(f, "\n           the sweep is unknown: {advice}")?;
         }
         if let Some(seen) = &self.seen {
             write!(f, "\n           {seen}")?;

@@ -80,6 +80,7 @@ const TRACE: &str = "# 2 older lines were dropped
 pub fn sweep_run(seed: u64, verdict: Verdict) -> SweepRun {
     SweepRun {
         trial: None,
+        fails_like_control: false,
         outcome: Outcome {
             verdict,
             ..Outcome::new(seed)

@@ -21,7 +21,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{self, RecvTimeoutError};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -54,7 +54,8 @@ pub struct SweepOptions {
     pub jobs: usize,
     /// No run is started after this time.
     pub minutes_max: Option<u64>,
-    /// No run is started after the first violation.
+    /// No run is started after the first violation. One that the control run has too counts only
+    /// once another seed has a different result.
     pub stop_at_first: bool,
     /// Directory for the results file and the run directories of failures.
     pub out: PathBuf,
@@ -159,6 +160,7 @@ pub(crate) fn run_jobs<'a, S: System>(
     };
     let running = Mutex::new(BTreeSet::new());
     let running = || running.lock().expect("a worker does not panic");
+    let control = Control::default();
     let work = || {
         while should_continue() {
             let next = todo.lock().expect("a worker does not panic").next();
@@ -167,7 +169,7 @@ pub(crate) fn run_jobs<'a, S: System>(
             };
             let label = job.label();
             running().insert(label.clone());
-            let done = run_one(system, options, job, &results, &bar);
+            let done = run_one(system, options, job, &results, &control, &bar);
             running().remove(&label);
             done?;
         }
@@ -315,6 +317,33 @@ impl SweepResults {
     }
 }
 
+/// The failure, if any, of the sweep's first seed at the intensity 0. It is the same in all shards.
+#[derive(Default)]
+struct Control(OnceLock<Option<Identity>>);
+
+impl Control {
+    /// Compares an outcome with the control run. The first outcome to need that run pays its CPU time.
+    fn fails_like(
+        &self,
+        system: &impl System,
+        options: &SweepOptions,
+        outcome: &mut Outcome,
+    ) -> bool {
+        let (first, end) = options.seeds;
+        if end - first < 2 || !system.needs_control(&outcome.verdict) {
+            return false;
+        }
+        let failure = self.0.get_or_init(|| {
+            let control = system
+                .run(&system.generate(first, 0), Keep::Outcome)
+                .outcome;
+            outcome.add_cpu_time(&control);
+            control.identity()
+        });
+        *failure == outcome.identity()
+    }
+}
+
 /// Names an input that no longer has its recorded hash.
 fn outdated_input(system: &impl System, inputs: &BTreeMap<String, String>) -> Option<String> {
     let mut inputs = inputs.iter();
@@ -333,6 +362,7 @@ fn run_one<S: System>(
     options: &SweepOptions,
     job: Job<'_, S::Settings>,
     results: &Mutex<SweepResults>,
+    control: &Control,
     bar: &ProgressBar,
 ) -> Result<(), String> {
     let number = job.number();
@@ -360,6 +390,7 @@ fn run_one<S: System>(
         scenario: file,
         coverage: coverage(&scenario, &run.outcome),
         trial,
+        fails_like_control: false,
         replay,
         dir: None,
         save_error: None,
@@ -391,7 +422,9 @@ fn run_one<S: System>(
     }
     let is_violation =
         matches!(run.outcome.verdict, Verdict::Invalid { .. }) && run.outcome.known.is_none();
-    lock(results).is_stopped |= is_violation && options.stop_at_first;
+    result.fails_like_control =
+        is_violation && control.fails_like(system, options, &mut run.outcome);
+    lock(results).is_stopped |= is_violation && !result.fails_like_control && options.stop_at_first;
     result.outcome = run.outcome.clone();
     result.inputs = run.inputs.clone();
     if lock(results).tally.wants_directory(&result) {
@@ -407,6 +440,8 @@ fn run_one<S: System>(
         result.replay = format!("{} replay {}", system.command(), quoted(dir));
     }
     lock(results).add(result);
+    let is_confirmed = lock(results).tally.has_runs_like_and_unlike_control(part);
+    lock(results).is_stopped |= is_confirmed && options.stop_at_first;
     bar.set_message(lock(results).progress());
     bar.inc(1);
     if let Some(dir) = dir

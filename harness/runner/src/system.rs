@@ -116,6 +116,12 @@ pub trait System: Sync + Sized {
         Ok(self.run(scenario, Keep::Everything))
     }
 
+    /// True if this failure may be due to the simulator. A sweep then makes a control run with the
+    /// intensity 0, and is `unknown` if that and all seeds fail alike.
+    fn needs_control(&self, _verdict: &Verdict) -> bool {
+        false
+    }
+
     /// Explains why the history of a run is invalid.
     fn explain(&self, _run: &Run) -> Option<Explanation> {
         None

@@ -65,6 +65,7 @@ fn results(dir: &Path, valid: &[bool]) {
         };
         let run = SweepRun {
             trial: None,
+            fails_like_control: false,
             outcome,
             scenario: None,
             coverage: Vec::new(),

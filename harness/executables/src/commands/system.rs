@@ -2,6 +2,7 @@
 
 use crate::commands::archive;
 use crate::run::history::JsonHistory;
+use crate::run::judge::is_plain_test_failure;
 use crate::run::observation::{Observation, Recording};
 use crate::run::plan::{self, schedule};
 use crate::run::platform;
@@ -464,6 +465,10 @@ impl System for Executables {
 
     fn run(&self, scenario: &Scenario<Settings>, keep: Keep) -> Run {
         self.observe(scenario, keep, Observation::default())
+    }
+
+    fn needs_control(&self, verdict: &Verdict) -> bool {
+        is_plain_test_failure(verdict)
     }
 
     fn inspect(

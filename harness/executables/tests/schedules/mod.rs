@@ -227,3 +227,37 @@ fn home_is_copy_on_write_and_only_its_opened_files_are_packed() {
         "the fingerprint matches",
     );
 }
+
+#[test]
+fn sweep_is_unknown_if_the_test_always_fails_alike() {
+    const ADVICE: &str = "run the command natively";
+    if system("schedules-control", IDLE).is_none() {
+        return;
+    }
+    let dir = TempDir::new().unwrap();
+    for (arguments, code) in [
+        ("-- false", 3),
+        ("--stop-at-first -- false", 3),
+        ("-- sh -c 'mkfifo pipe; cat pipe'", 1),
+        ("-- sh -c 'echo WARNING: DATA RACE; false'", 1),
+        (
+            "-- sh -c 'echo fatal error: all goroutines are asleep - deadlock!; exit 2'",
+            1,
+        ),
+    ] {
+        let printed = expect(
+            &dir,
+            &format!("run --seeds 0..3 {arguments}"),
+            code,
+            ": invalid 3",
+        );
+        assert_eq!(printed.contains(ADVICE), code == 3, "{printed}");
+    }
+    for shard in 0..2 {
+        let arguments = format!(
+            "run --seeds 0..2 --shard {shard}/2 --start-time 1800000000 --out shards -- false"
+        );
+        expect(&dir, &arguments, 1, ": invalid 1");
+    }
+    expect(&dir, "merge shards", 3, ADVICE);
+}

@@ -1,7 +1,7 @@
 //! Builds the verdict of a failure from the output and the stacks of its machine.
 
 use crate::run::output::Transcript;
-use crate::run::properties::NOT_SIMULATED;
+use crate::run::properties::{NOT_SIMULATED, TEST_FAILED};
 use crate::run::supervisor::Member;
 use crate::spec::machine::Role;
 use gamekeeper_linux::kernel::{Backtrace, ThreadStack};
@@ -40,11 +40,11 @@ pub fn failure_with_symptom(
     } else {
         member.now_ns()
     };
-    if let Some(rejection) = &member.machine.diagnostics().rejection
-        && rejection.explains(
-            &output.last_error(ended_ns),
-            member.machine.activity().calls,
-        )
+    let message = output.last_error(ended_ns);
+    // The words of a test decide nothing, because its sweep has a control run.
+    if (property != TEST_FAILED || message.is_empty())
+        && let Some(rejection) = &member.machine.diagnostics().rejection
+        && rejection.explains(&message, member.machine.activity().calls)
     {
         let what = format!(
             "{} has failed without `{}`",

@@ -28,6 +28,10 @@ use std::collections::BTreeSet;
 /// A server that fails sooner may merely have started before a server that it depends on.
 const STARTED_NS: u64 = 1_000 * NS_PER_MS;
 
+const SANITIZER_REPORTED: &str = "a sanitizer reported";
+/// Go's runtime detects a deadlock before the simulator can, and exits with this message.
+const GO_DEADLOCK: &str = "all goroutines are asleep";
+
 /// An error ends the run with its verdict.
 pub type Checked = Result<(), Verdict>;
 
@@ -311,7 +315,7 @@ impl<'a> Judge<'a> {
     pub fn sanitizer_verdict(&self, members: &[Member]) -> Option<Verdict> {
         let report = self.sanitizer.as_ref()?;
         let member = &members[report.machine];
-        let what = format!("a sanitizer reported {}", report.finding);
+        let what = format!("{SANITIZER_REPORTED} {}", report.finding);
         let first = member.cite(report.began_ns, what);
         let records = [first]
             .into_iter()
@@ -452,6 +456,19 @@ fn yields_to_history(verdict: &Verdict) -> bool {
         Verdict::Unknown { why } => why.starts_with(NOT_SIMULATED),
         Verdict::Valid | Verdict::Vacuous { .. } => false,
     }
+}
+
+/// True if a test has failed without a deadlock or a sanitizer's report, which would prove a bug.
+pub fn is_plain_test_failure(verdict: &Verdict) -> bool {
+    let Verdict::Invalid {
+        property, records, ..
+    } = verdict
+    else {
+        return false;
+    };
+    property == TEST_FAILED
+        && !records[0].text.contains(SANITIZER_REPORTED)
+        && !verdict.signature().contains(GO_DEADLOCK)
 }
 
 /// Makes the verdict of a test `unknown` if it is due to a limit. Unlike a server, a test may compute

@@ -11,12 +11,11 @@ use gamekeeper_reports::rundir::{Evidence, Outcome, Verdict};
 
 const VIRTUAL_NS_MAX: u64 = 7 * 86_400 * NS_PER_S;
 
-pub(super) async fn run(conductor: &mut Conductor<'_>, mut schedule: Schedule) -> Checked {
-    if conductor.scenario.intensity_permille == 0 {
-        schedule.to_hit = 0;
-    }
+pub(super) async fn run(conductor: &mut Conductor<'_>, schedule: Schedule) -> Checked {
     let machine = conductor.supervisor[0].machine.clone();
-    machine.vary_only(Scheduler::new(schedule, conductor.scenario.seed));
+    if conductor.scenario.intensity_permille > 0 {
+        machine.vary_only(Scheduler::new(schedule, conductor.scenario.seed));
+    }
     conductor.supervisor.start_machine(0);
     while conductor.now_ns() < VIRTUAL_NS_MAX {
         // A deadlock lasts, so the checks can become rarer.
