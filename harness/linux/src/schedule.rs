@@ -4,6 +4,10 @@
 //! of points from the start, as PCT counts steps (Burckhardt et al., ASPLOS 2010). Only the first
 //! few passes of each point are hits. A rare path is thus as likely to be preempted as a hot loop,
 //! and the loop then runs at full speed. To reach later iterations, some points are revisited.
+//!
+//! Passes are counted for a process or for each thread. In the first case the leading thread waits
+//! and the next one overtakes it. In the second all threads gather at one point, which a bug needs
+//! if any thread that gets through hides it.
 
 use crate::stalls::Point;
 use gamekeeper_io::simulated::mix;
@@ -13,6 +17,7 @@ use gamekeeper_world::random::{RandomStream, fork};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
+use syscalls::Sysno;
 
 /// The beginnings of the names of files that belong to a language's runtime.
 const RUNTIME_LIBRARIES: [&str; 9] = [
@@ -26,6 +31,14 @@ const RUNTIME_LIBRARIES: [&str; 9] = [
     "libtsan",
     "libubsan",
 ];
+/// The programs with threads that build a test. Go's other tools are in [`GO_TOOLS`].
+const BUILD_TOOLS: [&str; 9] = [
+    "cargo", "go", "ld.lld", "lld", "mold", "rust-lld", "rustc", "rustdoc", "rustup",
+];
+const GO_TOOLS: &str = "/pkg/tool/linux_amd64";
+/// The approximate number of breakpoints in the JVM. Java code can be preempted only where it calls
+/// the JVM, but most hits there are in the compilers and the class loader.
+const JVM_SITES_MAX: u64 = 10_000;
 /// The approximate number of breakpoints in one file. Other seeds sample other pages of a large file.
 const SITES_MAX: u64 = 500_000;
 /// An access is recent for this many hits of its thread.
@@ -36,12 +49,40 @@ const OVERTAKING_HITS: u32 = 32;
 const LOOP_PASSES: (u64, u64) = (16, 127);
 const LOOP_PERMILLE: u64 = 600;
 const REVISIT_PASSES_MAX: u64 = 63;
+/// A point stops waiting for new threads after this many passes in a row that were not hits.
+const MISSES_MAX: u32 = 8;
+/// The range of a preemption at the exit of a process, in which its other threads continue.
+const EXIT_NS: (u64, u64) = (256_000, 16 * NS_PER_MS);
 /// Long preemptions draw on a credit, so that they do not add up to the timeouts of a correct test.
 /// The credit grows back by a fraction of the virtual time.
 const CREDIT_NS: u64 = 250 * NS_PER_MS;
 const CREDIT_DIVISOR: u64 = 8;
 /// A preemption of this length needs no credit. Another thread makes tens of system calls in it.
 const SHORT_NS: u64 = 128_000;
+
+/// What a process runs, which decides where it is preempted.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum ProgramKind {
+    Ordinary,
+    /// Its test is generated code, so system calls are points in every [`Scope`].
+    VirtualMachine,
+    /// It is not under test, and is never preempted.
+    BuildTool,
+}
+
+impl ProgramKind {
+    /// Classifies an executable by its canonical path.
+    pub(crate) fn of(path: &str) -> ProgramKind {
+        let (directory, name) = path.rsplit_once('/').unwrap_or_default();
+        if BUILD_TOOLS.contains(&name) || directory.ends_with(GO_TOOLS) {
+            ProgramKind::BuildTool
+        } else if matches!(name, "java" | "node") {
+            ProgramKind::VirtualMachine
+        } else {
+            ProgramKind::Ordinary
+        }
+    }
+}
 
 /// The points at which threads are preempted. With fewer, threads are more likely to meet at each.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -64,6 +105,10 @@ pub struct Schedule {
     pub one_in: u32,
     /// How many passes of each point are hits.
     pub passes: u32,
+    /// Whether each thread has its own `passes`. The seed then chooses one in `one_in` points and a
+    /// duration for each, every hit of these preempts, and there are no revisits.
+    #[serde(default)]
+    pub per_thread: bool,
     /// The number of revisits after which their rate has halved.
     pub revisits: u32,
     pub longest_us: u32,
@@ -81,26 +126,43 @@ pub struct Schedule {
 }
 
 impl Schedule {
-    /// Selects the sites of a file that get a breakpoint.
-    pub(crate) fn select(&self, seed: u64, name: &str, sites: &[Site]) -> Vec<Site> {
+    /// True if a file can get breakpoints. Node gets none, because its threads only serve the event
+    /// loop, whose order the preemptions at system calls vary.
+    pub(crate) fn covers(&self, name: &str) -> bool {
+        let is_node = name == "node" || name.starts_with("libnode.so");
         let is_runtime = RUNTIME_LIBRARIES.iter().any(|it| name.starts_with(it));
+        !is_node && (!is_runtime || matches!(self.scope, Scope::Atomics | Scope::All))
+    }
+
+    /// Selects the sites of a covered file that get a breakpoint.
+    pub(crate) fn select(&self, seed: u64, name: &str, sites: &[Site]) -> Vec<Site> {
+        let sites_max = if name == "libjvm.so" {
+            JVM_SITES_MAX
+        } else {
+            SITES_MAX
+        };
         let selected = sites
             .iter()
             .filter(|site| match self.scope {
-                Scope::Program | Scope::Shared => !is_runtime && !site.is_in_go_runtime,
+                Scope::Program | Scope::Shared => !site.is_in_go_runtime,
                 Scope::Atomics => site.is_atomic && !site.is_in_go_runtime,
                 Scope::All => true,
             })
-            .filter(|site| mix(mix(seed) ^ site.page()) % (sites.len() as u64) < SITES_MAX);
+            .filter(|site| mix(mix(seed) ^ site.page()) % (sites.len() as u64) < sites_max);
         selected.copied().collect()
     }
 }
 
 impl fmt::Display for Schedule {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let unit = if self.per_thread {
+            "places, for every thread"
+        } else {
+            "hits"
+        };
         write!(
             f,
-            "preemptions of up to {} µs at one in {} hits",
+            "preemptions of up to {} µs at one in {} {unit}",
             self.longest_us, self.one_in
         )?;
         if self.to_hit != u32::MAX {
@@ -127,11 +189,27 @@ struct Visit {
     is_revisit: bool,
 }
 
+/// The passes of a point at which every thread is preempted.
+#[derive(Default)]
+struct ThreadPasses {
+    left: BTreeMap<i32, u32>,
+    /// The passes since the last hit.
+    misses: u32,
+}
+
 /// The points that one process has passed.
 #[derive(Default)]
 pub(crate) struct Visits {
     pub has_breakpoints: bool,
+    /// `None` until the program first runs.
+    pub kind: Option<ProgramKind>,
     points: BTreeMap<Point, Visit>,
+    /// Replaces `points` for those that a schedule with [`Schedule::per_thread`] has chosen.
+    per_thread: BTreeMap<Point, ThreadPasses>,
+    /// The breakpoints that are removed only until another thread runs, with the thread that has no
+    /// passes left there.
+    lifted: Vec<(u64, i32)>,
+    revisits: u64,
     /// The points without passes left, in the order of their last hits.
     spent: Vec<Point>,
     /// The operands of each thread's latest hits. The first has not been accessed yet.
@@ -173,8 +251,29 @@ impl Visits {
         thread == id
     }
 
-    pub(crate) fn is_armed(&self, point: Point) -> bool {
+    fn is_armed(&self, point: Point) -> bool {
         self.points.get(&point).is_none_or(|it| it.passes_left > 0)
+    }
+
+    /// Decides whether a breakpoint stays after `thread` has stopped at it.
+    pub(crate) fn keep_breakpoint(&mut self, address: u64, thread: i32) -> bool {
+        let point = Point::Instruction(address);
+        let Some(passes) = self.per_thread.get(&point) else {
+            return self.is_armed(point);
+        };
+        let has_passes = passes.left.get(&thread) != Some(&0);
+        if !has_passes && passes.misses < MISSES_MAX {
+            self.lifted.push((address, thread));
+        }
+        has_passes
+    }
+
+    /// Returns the addresses of the breakpoints to restore before `thread` runs.
+    pub(crate) fn switch_to(&mut self, thread: i32) -> impl Iterator<Item = u64> {
+        let lifted = self
+            .lifted
+            .extract_if(.., move |(_, other)| *other != thread);
+        lifted.map(|(address, _)| address)
     }
 }
 
@@ -186,9 +285,10 @@ pub struct Scheduler {
     pub preemptions: u64,
     rng: RandomStream,
     hits: u32,
-    revisits: u64,
     /// The time at which the credit is complete again.
     repaid_ns: u64,
+    /// The end of the long preemptions so far. Those that overlap delay a test only once.
+    charged_until_ns: u64,
 }
 
 impl Scheduler {
@@ -199,14 +299,14 @@ impl Scheduler {
             preemptions: 0,
             rng: fork(seed, "revisits"),
             hits: 0,
-            revisits: 0,
             repaid_ns: 0,
+            charged_until_ns: 0,
         }
     }
 
     /// May arm a spent point again. Prefers recent ones, which a thread is likely to pass again.
     pub(crate) fn revisit(&mut self, visits: &mut Visits) -> Option<Point> {
-        if visits.spent.is_empty() || !self.admit_revisit() {
+        if visits.spent.is_empty() || !self.admit_revisit(&mut visits.revisits) {
             return None;
         }
         let count = visits.spent.len();
@@ -220,11 +320,12 @@ impl Scheduler {
         Some(point)
     }
 
-    /// Decides on one more revisit. Their number grows with the square root of the opportunities.
-    fn admit_revisit(&mut self) -> bool {
+    /// Decides on one more revisit in a process. Their number grows with the square root of the
+    /// opportunities.
+    fn admit_revisit(&mut self, revisits: &mut u64) -> bool {
         let wanted = u64::from(self.schedule.revisits);
-        let is_admitted = self.rng.range(0, wanted + self.revisits) < wanted;
-        self.revisits += u64::from(is_admitted);
+        let is_admitted = self.rng.range(0, wanted + *revisits) < wanted;
+        *revisits += u64::from(is_admitted);
         is_admitted
     }
 
@@ -250,7 +351,7 @@ impl Scheduler {
             let stays_armed = if visit.is_revisit {
                 self.rng.chance(LOOP_PERMILLE)
             } else {
-                self.admit_revisit()
+                self.admit_revisit(&mut visits.revisits)
             };
             if stays_armed {
                 visit.passes_left = self.rng.log_range(LOOP_PASSES.0, LOOP_PASSES.1);
@@ -260,6 +361,32 @@ impl Scheduler {
             }
         }
         chosen
+    }
+
+    /// Like [`Self::count_hit`], for [`Schedule::per_thread`]. The number depends only on the point.
+    fn count_hit_of_thread(&mut self, visits: &mut Visits, pass: &Pass) -> Option<u64> {
+        let random = mix(mix(self.seed) ^ key_of(pass.point));
+        if !random.is_multiple_of(self.schedule.one_in.into()) {
+            let spent = Visit {
+                passes_left: 0,
+                is_revisit: false,
+            };
+            visits.points.insert(pass.point, spent);
+            return None;
+        }
+        let passes = visits.per_thread.entry(pass.point).or_default();
+        let left = passes
+            .left
+            .entry(pass.thread)
+            .or_insert(self.schedule.passes);
+        if *left == 0 {
+            passes.misses = passes.misses.saturating_add(1);
+            return None;
+        }
+        *left -= 1;
+        passes.misses = 0;
+        self.hits = self.hits.saturating_add(1);
+        Some(random)
     }
 
     /// Records that a thread passes a point, and returns for how many nanoseconds it is preempted.
@@ -272,15 +399,37 @@ impl Scheduler {
     ) -> Option<u64> {
         let schedule = self.schedule;
         let now_ns = pass.now_ns;
+        let is_in_range = (schedule.from_hit..schedule.to_hit).contains(&self.hits);
+        let is_call = !matches!(pass.point, Point::Instruction(_));
+        // System calls are the only points of a process without breakpoints.
+        if is_call && visits.has_breakpoints {
+            if let Point::BeforeCall {
+                call: Sysno::exit_group,
+                ..
+            } = pass.point
+            {
+                self.hits = self.hits.saturating_add(1);
+                let random = mix(mix(self.seed) ^ pass.thread as u64);
+                // Other bugs need the process to end before its threads have finished.
+                if !is_in_range || random.is_multiple_of(2) {
+                    return None;
+                }
+                return self.preempt(random, EXIT_NS, now_ns, others_idle_ns());
+            }
+            if schedule.scope != Scope::All && visits.kind != Some(ProgramKind::VirtualMachine) {
+                return None;
+            }
+        }
         if !visits.is_armed(pass.point) {
             return None;
         }
-        let is_in_range = (schedule.from_hit..schedule.to_hit).contains(&self.hits);
-        let chosen = self.count_hit(visits, pass.point);
+        let chosen = if schedule.per_thread {
+            self.count_hit_of_thread(visits, pass)
+        } else {
+            self.count_hit(visits, pass.point)
+        };
         let is_shared = visits.record_access(pass);
-        let is_in_scope = is_shared
-            || schedule.scope != Scope::Shared
-            || !matches!(pass.point, Point::Instruction(_));
+        let is_in_scope = is_shared || schedule.scope != Scope::Shared || is_call;
         let is_overtaking = schedule.overtakes && visits.continue_overtaking(pass.thread);
         let factor = if pass.is_spawning {
             schedule.parent_factor.into()
@@ -291,16 +440,32 @@ impl Scheduler {
         if !is_in_range || !is_in_scope || is_overtaking || factor == 0 {
             return None;
         }
+        let range_ns =
+            [schedule.shortest_us, schedule.longest_us].map(|us| u64::from(us) * 1000 * factor);
+        self.preempt(random, range_ns.into(), now_ns, others_idle_ns())
+    }
+
+    /// Samples a duration within the credit. Returns `None` if no other thread would run in it.
+    fn preempt(
+        &mut self,
+        random: u64,
+        (shortest_ns, longest_ns): (u64, u64),
+        now_ns: u64,
+        others_idle_ns: u64,
+    ) -> Option<u64> {
         let debt_ns = self.repaid_ns.saturating_sub(now_ns) / CREDIT_DIVISOR;
         let allowed_ns = (CREDIT_NS.saturating_sub(debt_ns) / 4).max(SHORT_NS);
-        let longest_ns = allowed_ns.min(u64::from(schedule.longest_us) * 1000 * factor);
-        let shortest_ns = (longest_ns / 2).min(u64::from(schedule.shortest_us) * 1000 * factor);
+        let longest_ns = allowed_ns.min(longest_ns);
+        let shortest_ns = (longest_ns / 2).min(shortest_ns);
         let for_ns = fork(random, "duration").log_range(shortest_ns, longest_ns);
-        if others_idle_ns() > for_ns {
+        if others_idle_ns > for_ns {
             return None;
         }
         if for_ns > SHORT_NS {
-            self.repaid_ns = self.repaid_ns.max(now_ns) + for_ns * CREDIT_DIVISOR;
+            let charged_ns = self.charged_until_ns.max(now_ns);
+            self.charged_until_ns = charged_ns.max(now_ns + for_ns);
+            let added_ns = self.charged_until_ns - charged_ns;
+            self.repaid_ns = self.repaid_ns.max(now_ns) + added_ns * CREDIT_DIVISOR;
         }
         self.preemptions += 1;
         Some(for_ns)

@@ -65,12 +65,18 @@ impl Tracer {
 }
 
 impl Process {
-    /// Replaces all breakpoints. `select` receives the name and the sites of each mapped file, and
-    /// returns some of these sites in the same order.
-    pub fn set_breakpoints(&self, select: impl Fn(&str, &[Site]) -> Vec<Site>) -> Result<()> {
+    /// Replaces all breakpoints. `select` receives the name and the sites of each mapped file whose
+    /// name `is_wanted`, and returns some of these sites in the same order.
+    pub fn set_breakpoints(
+        &self,
+        is_wanted: impl Fn(&str) -> bool,
+        select: impl Fn(&str, &[Site]) -> Vec<Site>,
+    ) -> Result<()> {
         self.remove_breakpoints()?;
         let load = |region: &Region| {
-            let (file, name) = self.open_mapped(region)?;
+            let (file, name) = self
+                .open_mapped(region)
+                .filter(|(_, name)| is_wanted(name))?;
             let sites = self.tracer.sites_of(&file)?;
             let start = region.addresses.start + sites.offsets.start.checked_sub(region.offset)?;
             let end = start + (sites.offsets.end - sites.offsets.start);

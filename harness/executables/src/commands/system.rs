@@ -282,7 +282,7 @@ impl System for Executables {
         };
         let mut scenario = Scenario::sample(seed, self.smallest_cluster(), settings);
         if self.spec.is_test {
-            // Only the schedule depends on the seed.
+            // Only the schedule and the random bytes depend on the seed.
             scenario = Scenario::sample(0, scenario.cluster, scenario.settings);
             scenario.seed = seed;
             scenario.clock.wall_offset_ms_max = 0;

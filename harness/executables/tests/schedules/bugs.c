@@ -52,6 +52,27 @@ static void *increment(void *unused) {
     return unused;
 }
 
+static volatile int length, capacity, has_shut_down;
+
+// One thread that completes both stores hides the bug.
+static void *grow(void *unused) {
+    if (is_fixed) capacity = 8;
+    length = 8;
+    capacity = 8;
+    return unused;
+}
+
+static void *check_bounds(void *unused) {
+    int used = length;
+    assert(used <= capacity);
+    return unused;
+}
+
+static void *flush_later(void *unused) {
+    assert(!has_shut_down);
+    return unused;
+}
+
 static void run_both(void *(*one)(void *), void *(*other)(void *)) {
     pthread_t threads[2];
     pthread_create(&threads[0], NULL, one, NULL);
@@ -73,6 +94,16 @@ int main(int argc, char **argv) {
     } else if (!strcmp(argv[1], "increment")) {
         run_both(increment, increment);
         assert(counter == 2);
+    } else if (!strcmp(argv[1], "crowd")) {
+        pthread_t threads[30];
+        for (int i = 0; i < 29; i++) pthread_create(&threads[i], NULL, grow, NULL);
+        pthread_create(&threads[29], NULL, check_bounds, NULL);
+        for (int i = 0; i < 30; i++) pthread_join(threads[i], NULL);
+    } else if (!strcmp(argv[1], "exit")) {
+        pthread_t flusher;
+        pthread_create(&flusher, NULL, flush_later, NULL);
+        if (is_fixed) pthread_join(flusher, NULL);
+        has_shut_down = 1;
     } else if (!strcmp(argv[1], "waits")) {
         sleep(3600);
         pthread_mutex_lock(&first);

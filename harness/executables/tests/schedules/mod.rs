@@ -55,6 +55,8 @@ fn c_bugs_are_found_and_stay_replayable_and_their_twins_pass() {
         ("lock-order", "-   in backwards"),
         ("use-after-free", "item->value == 42"),
         ("increment", "counter == 2"),
+        ("crowd", "used <= capacity"),
+        ("exit", "!has_shut_down"),
     ] {
         let found = expect(
             &dir,
@@ -260,4 +262,22 @@ fn sweep_is_unknown_if_the_test_always_fails_alike() {
         expect(&dir, &arguments, 1, ": invalid 1");
     }
     expect(&dir, "merge shards", 3, ADVICE);
+}
+
+#[test]
+fn failure_that_depends_on_random_bytes_is_invalid() {
+    if system("schedules-random", IDLE).is_none() {
+        return;
+    }
+    let dir = TempDir::new().unwrap();
+    // One of the two fails in the control run too.
+    for comparison in ["-lt", "-ge"] {
+        let script = format!("[ $(od -An -N1 -tu1 /dev/urandom) {comparison} 128 ]");
+        expect(
+            &dir,
+            &format!("run --jobs 1 --stop-at-first -- sh -c '{script}'"),
+            1,
+            "not run",
+        );
+    }
 }

@@ -3,7 +3,7 @@
 use super::Kernel;
 use super::process::Process;
 use super::task::Task;
-use crate::schedule::{Pass, Scheduler, Scope};
+use crate::schedule::{Pass, ProgramKind, Scheduler};
 use crate::stalls::Point;
 use gamekeeper_tracee::{self as tracee, Load, Stop};
 use std::collections::BTreeSet;
@@ -48,7 +48,8 @@ impl Task {
             // The breakpoint has stayed for other threads, so this one hits it a second time.
             let is_same_pass = resumed.take().is_some_and(|it| it.point == point);
             let is_preempted = !is_same_pass && self.pass_scheduled(scheduler, point);
-            let is_armed = self.process.visits.borrow().is_armed(point);
+            let is_armed =
+                (self.process.visits.borrow_mut()).keep_breakpoint(address, self.thread.id.get());
             let mut thread = self.tracee.borrow_mut();
             if is_preempted {
                 if is_armed {
@@ -65,15 +66,31 @@ impl Task {
         Ok(stop)
     }
 
+    fn is_build_tool(&self) -> bool {
+        let classify = || {
+            let path = self.process.state.borrow().program.path();
+            ProgramKind::of(&String::from_utf8_lossy(&path))
+        };
+        let mut visits = self.process.visits.borrow_mut();
+        *visits.kind.get_or_insert_with(classify) == ProgramKind::BuildTool
+    }
+
     fn arm_points(&self, scheduler: &mut Scheduler) -> tracee::Result<()> {
+        if self.is_build_tool() {
+            return Ok(());
+        }
         let thread = self.tracee.borrow();
         let process = thread.process();
         let mut visits = self.process.visits.borrow_mut();
         if (!visits.has_breakpoints || process.has_new_code()) && self.shares_memory() {
             visits.has_breakpoints = true;
-            process.set_breakpoints(|name, sites| {
-                scheduler.schedule.select(scheduler.seed, name, sites)
-            })?;
+            process.set_breakpoints(
+                |name| scheduler.schedule.covers(name),
+                |name, sites| scheduler.schedule.select(scheduler.seed, name, sites),
+            )?;
+        }
+        for address in visits.switch_to(self.thread.id.get()) {
+            thread.restore_breakpoint(address)?;
         }
         if self.others_idle_ns() == u64::MAX {
             return Ok(());
@@ -99,13 +116,11 @@ impl Task {
 
     /// Counts a pass of a point. Returns true if the thread is to be preempted.
     pub(super) fn pass_scheduled(&self, scheduler: &mut Scheduler, point: Point) -> bool {
-        let mut visits = self.process.visits.borrow_mut();
-        let schedule = scheduler.schedule;
-        let is_instruction = matches!(point, Point::Instruction(_));
-        // System calls are the only points of a process without breakpoints.
-        if !is_instruction && visits.has_breakpoints && schedule.scope != Scope::All {
+        if self.is_build_tool() {
             return false;
         }
+        let mut visits = self.process.visits.borrow_mut();
+        let is_instruction = matches!(point, Point::Instruction(_));
         let pass = Pass {
             point,
             thread: self.thread.id.get(),

@@ -153,10 +153,9 @@ impl Machine {
         }
     }
 
-    /// Preempts threads with `scheduler`, and gives processes the same random bytes with every seed.
-    pub fn vary_only(&self, scheduler: Scheduler) {
+    /// Preempts threads with `scheduler`.
+    pub fn set_scheduler(&self, scheduler: Scheduler) {
         self.scheduler.replace(Some(scheduler));
-        self.streams.bytes.replace(fork(0, "randomness of a test"));
     }
 
     /// Creates a kernel, and mounts the file system if the power was off.
@@ -295,7 +294,7 @@ impl Machine {
         *self.activity.borrow()
     }
 
-    /// The scheduler that [`Self::vary_only`] has installed.
+    /// The scheduler that [`Self::set_scheduler`] has installed.
     pub fn scheduler(&self) -> Ref<'_, Option<Scheduler>> {
         self.scheduler.borrow()
     }

@@ -43,7 +43,7 @@ impl Task {
         };
         if stalls.needs_breakpoints() && (!points.has_breakpoints || process.has_new_code()) {
             points.has_breakpoints = true;
-            process.set_breakpoints(|name, sites| stalls.select(name, sites))?;
+            process.set_breakpoints(|_| true, |name, sites| stalls.select(name, sites))?;
         }
         for point in armed {
             if let Point::Instruction(address) = point {

@@ -14,7 +14,7 @@ const VIRTUAL_NS_MAX: u64 = 7 * 86_400 * NS_PER_S;
 pub(super) async fn run(conductor: &mut Conductor<'_>, schedule: Schedule) -> Checked {
     let machine = conductor.supervisor[0].machine.clone();
     if conductor.scenario.intensity_permille > 0 {
-        machine.vary_only(Scheduler::new(schedule, conductor.scenario.seed));
+        machine.set_scheduler(Scheduler::new(schedule, conductor.scenario.seed));
     }
     conductor.supervisor.start_machine(0);
     while conductor.now_ns() < VIRTUAL_NS_MAX {

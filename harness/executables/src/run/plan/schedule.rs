@@ -13,6 +13,7 @@ pub fn sample(seed: u64) -> Schedule {
     let lockstep = Schedule {
         one_in: 1,
         passes: 1,
+        per_thread: false,
         revisits: 0,
         shortest_us: 32,
         longest_us: rng.pick(&[127, 1_023, 1_023]),
@@ -46,10 +47,21 @@ pub fn sample(seed: u64) -> Schedule {
         parent_factor: 1,
         ..lockstep
     };
+    // All threads wait at some places, and meanwhile a thread with other code runs.
+    let gathering = Schedule {
+        per_thread: true,
+        passes: 4,
+        one_in: rng.pick(&[2, 3, 4]),
+        shortest_us: 128,
+        longest_us: 8_191,
+        scope: rng.pick(&[Scope::Program, Scope::Shared]),
+        ..lockstep
+    };
     // Consecutive seeds take turns, so that a short sweep has every kind.
     match seed % 16 {
-        0 | 5 | 10 => lockstep,
-        1 | 6 | 9 | 13 => overtaking,
+        0 | 5 => lockstep,
+        1 | 6 | 9 => overtaking,
+        2 | 10 | 13 | 15 => gathering,
         3 | 11 => time_slices,
         4 => Schedule {
             scope: Scope::Atomics,
