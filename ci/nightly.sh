@@ -331,6 +331,7 @@ examples() {
     ALL_SEEDS=1 part twins cargo test --quiet --locked -p gamekeeper-executables --test runs twins
     part setup-cache ci/steps/setup-cache.sh "$(scaled 20 2)" "$first"
     part exceptions ci/steps/exceptions.sh
+    part build-tools ci/steps/build-tools.sh
     part services ci/steps/services.sh
     part debugger ci/steps/debugger.sh
     KEEP=$reports/examples-kept \
