@@ -38,7 +38,7 @@ const BUILD_TOOLS: [&str; 9] = [
 const GO_TOOLS: &str = "/pkg/tool/linux_amd64";
 /// The approximate number of breakpoints in the JVM. Java code can be preempted only where it calls
 /// the JVM, but most hits there are in the compilers and the class loader.
-const JVM_SITES_MAX: u64 = 10_000;
+const JVM_SITES_MAX: u64 = 5_000;
 /// The approximate number of breakpoints in one file. Other seeds sample other pages of a large file.
 const SITES_MAX: u64 = 500_000;
 /// An access is recent for this many hits of its thread.
@@ -51,6 +51,9 @@ const LOOP_PERMILLE: u64 = 600;
 const REVISIT_PASSES_MAX: u64 = 63;
 /// A point stops waiting for new threads after this many passes in a row that were not hits.
 const MISSES_MAX: u32 = 8;
+/// After this many hits, a schedule stops counting per thread, so that the cost of a suite does not
+/// grow with its points times its threads. Each further point has one hit.
+const PER_THREAD_HITS_MAX: u32 = 10_000;
 /// The range of a preemption at the exit of a process, in which its other threads continue.
 const EXIT_NS: (u64, u64) = (256_000, 16 * NS_PER_MS);
 /// Long preemptions draw on a credit, so that they do not add up to the timeouts of a correct test.
@@ -105,10 +108,13 @@ pub struct Schedule {
     pub one_in: u32,
     /// How many passes of each point are hits.
     pub passes: u32,
-    /// Whether each thread has its own `passes`. The seed then chooses one in `one_in` points and a
-    /// duration for each, every hit of these preempts, and there are no revisits.
+    /// Whether each thread has its own `passes`. Of the points in the order in which they are first
+    /// passed, every `one_in`-th then preempts at all its hits, and there are no revisits.
     #[serde(default)]
     pub per_thread: bool,
+    /// With `per_thread`, the index of the first point that preempts.
+    #[serde(default)]
+    pub first_point: u32,
     /// The number of revisits after which their rate has halved.
     pub revisits: u32,
     pub longest_us: u32,
@@ -365,14 +371,25 @@ impl Scheduler {
 
     /// Like [`Self::count_hit`], for [`Schedule::per_thread`]. The number depends only on the point.
     fn count_hit_of_thread(&mut self, visits: &mut Visits, pass: &Pass) -> Option<u64> {
+        let Schedule {
+            one_in,
+            first_point,
+            ..
+        } = self.schedule;
+        // Unlike a random choice, this spares the neighbours of a point, so the threads reach it early.
+        let index = (visits.points.len() + visits.per_thread.len()) as u32;
+        let is_chosen =
+            visits.per_thread.contains_key(&pass.point) || index % one_in == first_point;
         let random = mix(mix(self.seed) ^ key_of(pass.point));
-        if !random.is_multiple_of(self.schedule.one_in.into()) {
+        if !is_chosen || self.hits >= PER_THREAD_HITS_MAX {
             let spent = Visit {
                 passes_left: 0,
                 is_revisit: false,
             };
+            visits.per_thread.remove(&pass.point);
             visits.points.insert(pass.point, spent);
-            return None;
+            self.hits = self.hits.saturating_add(is_chosen.into());
+            return is_chosen.then_some(random);
         }
         let passes = visits.per_thread.entry(pass.point).or_default();
         let left = passes

@@ -14,6 +14,7 @@ pub fn sample(seed: u64) -> Schedule {
         one_in: 1,
         passes: 1,
         per_thread: false,
+        first_point: 0,
         revisits: 0,
         shortest_us: 32,
         longest_us: rng.pick(&[127, 1_023, 1_023]),
@@ -48,20 +49,32 @@ pub fn sample(seed: u64) -> Schedule {
         ..lockstep
     };
     // All threads wait at some places, and meanwhile a thread with other code runs.
-    let gathering = Schedule {
-        per_thread: true,
-        passes: 4,
-        one_in: rng.pick(&[2, 3, 4]),
-        shortest_us: 128,
-        longest_us: 8_191,
-        scope: rng.pick(&[Scope::Program, Scope::Shared]),
-        ..lockstep
+    let gathering = |slot: u64| {
+        // Successive schedules of this kind try every offset of each distance.
+        let turn = ((seed / 16 * 3 + slot) % 16) as u32;
+        let one_in = match turn {
+            0..3 => 3,
+            3..7 => 4,
+            7..9 => 2,
+            _ => 7,
+        };
+        Schedule {
+            per_thread: true,
+            passes: 4,
+            one_in,
+            first_point: turn % one_in,
+            shortest_us: 512,
+            longest_us: 8_191,
+            ..lockstep
+        }
     };
     // Consecutive seeds take turns, so that a short sweep has every kind.
     match seed % 16 {
         0 | 5 => lockstep,
-        1 | 6 | 9 => overtaking,
-        2 | 10 | 13 | 15 => gathering,
+        1 | 6 | 9 | 13 => overtaking,
+        2 => gathering(0),
+        10 => gathering(1),
+        15 => gathering(2),
         3 | 11 => time_slices,
         4 => Schedule {
             scope: Scope::Atomics,
@@ -84,6 +97,9 @@ pub fn sample(seed: u64) -> Schedule {
 }
 
 pub fn check(schedule: &Schedule, problems: &mut Problems) {
+    if schedule.first_point >= schedule.one_in {
+        problems.add("schedule.first_point", "must be less than `one_in`");
+    }
     for (key, value) in [
         ("schedule.one_in", schedule.one_in),
         ("schedule.passes", schedule.passes),
