@@ -183,7 +183,11 @@ fn card(summary: &SweepSummary, number: usize, failure: &Failure, report: &Repor
         Report::Missing { reason } => format!("no report: {}", escape(reason)),
     });
     out += &format!("<p>{}</p>\n<ul class=\"records\">\n", facts.join(" · "));
-    for record in failure.records.iter().take(RECORDS_SHOWN) {
+    for record in failure
+        .advice
+        .iter()
+        .chain(failure.records.iter().take(RECORDS_SHOWN))
+    {
         out += &format!("<li>{}</li>\n", prose(record));
     }
     if failure.records.len() > RECORDS_SHOWN {
