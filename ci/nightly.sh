@@ -19,7 +19,7 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 
 known="sweeps logless scenarios zab coverage determinism speed criterion crashes changes leaders faults fuzz hostile waits load"
-known+=" imports takeover upgrade disks memory deployments image chart job harness alerts kerberos page published crate porcupine compare rustdoc advisories filesystems portable containers compose engine examples explore panel mutants score"
+known+=" imports takeover upgrade disks memory deployments image chart job harness alerts kerberos page published crate porcupine compare rustdoc advisories filesystems portable containers compose engine examples explore panel mutants score servers suites"
 if [ "$*" = --list ]; then
     tr ' ' '\n' <<<"$known"
     exit
@@ -337,6 +337,12 @@ examples() {
     KEEP=$reports/examples-kept \
         part examples ci/steps/examples.sh $((500 * scale / 100 + 1)) "$first"
 }
+
+# Starts, kills and restarts common servers in sim-exec.
+servers() { SEED=$first SCALE=$scale KEEP=$reports/servers-kept part servers ci/steps/servers.sh; }
+
+# Compares the tests of CPython and Go in sim-exec with a native run. Fails without root.
+suites() { SCALE=$scale part suites ci/steps/suites.sh; }
 
 # Tries the crash points of the server and of the stores in examples/.
 explore() { SEED=$first SCALE=$scale KEEP=$reports/explore-kept part explore ci/steps/explore.sh; }

@@ -40,6 +40,8 @@ jobs:
             micromamba: true
           - parts: panel
             micromamba: true
+          - parts: servers suites
+            micromamba: true
           - parts: fuzz
             setup: rustup toolchain install nightly --profile minimal && cargo install --locked cargo-fuzz@0.13.2
           - parts: criterion

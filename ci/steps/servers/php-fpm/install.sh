@@ -1,0 +1,2 @@
+# shellcheck shell=bash
+debs php-fpm libfcgi-bin
