@@ -53,12 +53,8 @@ pub fn failure_with_symptom(
         return not_simulated(member, &what);
     }
     let omissions = &member.machine.diagnostics().omissions;
-    // For a test, the sweep decides by comparing its runs.
-    if property != crate::run::properties::TEST_FAILED
-        && let Some(what) = omissions.explain(
-            &output.last_error(ended_ns),
-            member.machine.activity().calls,
-        )
+    if property != TEST_FAILED
+        && let Some(what) = omissions.explain(&message, member.machine.activity().calls)
     {
         return not_simulated(member, &what);
     }
