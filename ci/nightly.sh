@@ -19,7 +19,7 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 
 known="sweeps logless scenarios zab coverage determinism speed criterion crashes changes leaders faults fuzz hostile waits load"
-known+=" imports takeover upgrade disks memory deployments image chart job harness alerts kerberos page published crate porcupine compare rustdoc advisories filesystems portable containers compose engine examples explore panel mutants score servers suites"
+known+=" imports takeover upgrade disks memory deployments image chart job harness alerts kerberos page published crate porcupine compare rustdoc advisories filesystems tcp portable containers compose engine examples explore panel mutants score servers suites"
 if [ "$*" = --list ]; then
     tr ' ' '\n' <<<"$known"
     exit
@@ -310,6 +310,9 @@ advisories() { part advisories check_advisories; }
 filesystems() {
     KEEP=$reports/filesystems-kept part filesystems ci/steps/disk-model.sh "$(scaled 1000 10)" "$first"
 }
+
+# Compares TCP in sim-exec with two network namespaces. Fails without root.
+tcp() { KEEP=$reports/tcp-kept part tcp ci/steps/tcp-model.sh "$(scaled 32 16)" "$first"; }
 
 # Replays packed runs as another user, and under another kernel and CPU model. Fails without root.
 portable() { KEEP=$reports/portable-kept part portable ci/steps/portable.sh "$first"; }

@@ -46,7 +46,7 @@ jobs:
             setup: rustup toolchain install nightly --profile minimal && cargo install --locked cargo-fuzz@0.13.2
           - parts: criterion
           - parts: speed waits load
-          - parts: hostile filesystems portable containers
+          - parts: hostile filesystems tcp portable containers
           - parts: compose engine
             micromamba: true
           - parts: crashes faults disks memory
