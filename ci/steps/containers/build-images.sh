@@ -86,7 +86,7 @@ list_closure postgresql-17 | comm -23 - base.list | unpack
 install -d -o 999 -g 999 "$root"/{run,var/lib}/postgresql
 install "$here/start-postgres.sh" "$root/usr/bin/start-postgres"
 save case-postgres --env PATH=/usr/lib/postgresql/17/bin:$path --env PGDATA=/var/lib/postgresql/data \
-    --entrypoint '["start-postgres"]' --cmd postgres --stop-signal SIGINT
+    --entrypoint '["start-postgres"]' --cmd postgres --stop-signal SIGINT --port 5432/tcp
 
 # No shell and no /etc/passwd.
 begin scratch
