@@ -12,7 +12,7 @@
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 root=$PWD
-cases=(container counter postgres etcd stub moved variables debugger example packaging)
+cases=(container counter postgres first_start etcd stub moved variables debugger example packaging)
 first=${SEED:-0}
 
 usage() { echo "usage: ci/steps/compose.sh [CASE...], as root; the cases are ${cases[*]}" >&2; exit 2; }
@@ -52,6 +52,12 @@ check_counter() {
 check_postgres() {
     simulate 0 '^faults  *kill 1' postgres --scenario "$work/compose/power-cut.toml"
     COMMIT=off simulate 1 'invalid.*rows are stored' postgres --scenario "$work/compose/power-cut.toml"
+}
+
+check_first_start() {
+    local sweep=(--system "$work/compose/first-start.yaml" sweep --seeds "$first..$((first + 30))")
+    expect 0 '^faults .*kill' "${sweep[@]}" --out healthy
+    NO_HEALTH_CHECK=true expect 0 'db counted as up once it listened on 5432/tcp' "${sweep[@]}" --out listening
 }
 
 check_etcd() {

@@ -359,7 +359,7 @@ impl<'a> Conductor<'a> {
 
     /// Lists an event of the whole run as a site of every server that faults may hit.
     pub fn record_site(&self, recorder: &mut Recorder, trigger: Trigger, event: &str) {
-        for id in self.spec.fault_targets() {
+        for &id in self.faults.targets() {
             recorder.add_event(
                 id,
                 trigger,
@@ -371,6 +371,9 @@ impl<'a> Conductor<'a> {
     }
 
     fn handle_exit(&mut self, index: usize, job: Job, exit: &Exit) -> Checked {
+        if self.faults.have_begun() {
+            self.supervisor.end_restart_policies();
+        }
         let member = &self.supervisor[index];
         match job {
             Job::Main if self.spec.is_test => self.handle_test_exit(index, exit)?,
@@ -438,12 +441,18 @@ impl<'a> Conductor<'a> {
         server
             .machine
             .log_as(TraceKind::Stop, format_args!("exit: {}", exit.describe()));
+        if server.completes_job(exit) {
+            self.judge.examine_job(server, self.faults.targets())?;
+            self.faults.retire(server.server_id());
+            self.supervisor.finish_job(index, exit);
+            return Ok(());
+        }
         if !self.faults.have_begun() {
             self.judge.examine_early_stop(server, exit)?;
         }
         let reaction = self
             .supervisor
-            .handle_stop(index, self.faults.are_in_effect());
+            .handle_stop(index, exit, self.faults.are_in_effect());
         let server = &self.supervisor[index];
         if reaction == Reaction::AwaitOperator {
             self.roles.reset(server, &mut self.faults);

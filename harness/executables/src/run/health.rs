@@ -95,6 +95,13 @@ impl Probe {
         Ok(())
     }
 
+    /// Disregards a success, and schedules another attempt.
+    pub fn repeat(&mut self, now_ns: u64) {
+        assert!(self.has_passed(), "no attempt is running");
+        self.state = State::Idle;
+        self.due_ns = now_ns + RETRY_NS;
+    }
+
     /// Kills any attempt, and forgets the earlier ones.
     pub fn abandon(&mut self, server: &Member) {
         self.end_attempt(server, State::Idle);

@@ -106,7 +106,10 @@ impl<'a> Operator<'a> {
             .spec
             .action(&request.name)
             .expect("the name was checked");
-        let steps = action.sequence(request.target, supervisor.servers().count() as u16);
+        // A job keeps the id that it had as a server.
+        let steps = action
+            .sequence(request.target, self.spec.servers().count() as u16)
+            .filter(|(_, target)| supervisor.server(*target).is_server());
         let mut procedure = Procedure {
             action,
             steps: steps.chain([(&LAST_STEP, request.target)]).collect(),

@@ -1,6 +1,7 @@
 //! The properties that a system enables, under their names in verdicts.
 
 use crate::spec::machine::Role;
+use crate::spec::start::FirstStart;
 use crate::spec::system::SystemSpec;
 
 pub const SERVER_CRASHED: &str = "server crashed";
@@ -57,6 +58,7 @@ pub fn properties(spec: &SystemSpec) -> Vec<String> {
             SETUP_FAILED,
             spec.has(Role::Setup)
                 || spec.ready.is_some()
+                || spec.first_start != FirstStart::Declared && spec.has_health_commands()
                 || spec.machines.iter().any(|it| it.setup.is_some()),
         ),
         (

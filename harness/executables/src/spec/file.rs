@@ -5,6 +5,7 @@ use crate::spec::command::Command;
 use crate::spec::container::{self, Images};
 use crate::spec::faults::{DEFAULT_FAULTS, OPTIONAL_FAULTS, Theme};
 use crate::spec::machine::{DEFAULT_DATA, MachineSpec, Role};
+use crate::spec::start::FirstStart;
 use crate::spec::start_time::StartTime;
 use crate::spec::system::{
     Advice, CLIENTS_MAX, KnownFinding, Phases, Ready, SERVERS_MAX, SystemSpec,
@@ -177,6 +178,7 @@ impl SystemFile {
             has_templates: false,
             notes: Vec::new(),
             advice: Advice::default(),
+            first_start: FirstStart::Declared,
             ready: self.ready,
             actions: self.actions,
             settings: self.settings,

@@ -2,6 +2,7 @@
 
 use crate::spec::command::Command;
 use crate::spec::container;
+use crate::spec::start::StartRules;
 use crate::spec::wiring::Wiring;
 use regex_lite::Regex;
 use serde_json::Value;
@@ -56,8 +57,7 @@ pub struct MachineSpec {
     pub allow_panics: bool,
     /// For a client: whether it must exit before the check starts.
     pub wait: bool,
-    /// For a server: whether it may wait for its dependencies by exiting and being restarted.
-    pub relies_on_restarts: bool,
+    pub start: StartRules,
     pub wiring: Wiring,
 }
 

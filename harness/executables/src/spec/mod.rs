@@ -8,6 +8,7 @@ pub mod faults;
 pub mod file;
 pub mod image;
 pub mod machine;
+pub mod start;
 pub mod start_time;
 pub mod system;
 pub mod templates;

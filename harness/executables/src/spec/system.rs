@@ -4,6 +4,7 @@ use crate::spec::action::OperatorAction;
 use crate::spec::container::{ContainerImage, Images};
 use crate::spec::faults::{DEFAULT_FAULTS, PAIR_FAULTS, PEER_FAULTS, Theme};
 use crate::spec::machine::{DEFAULT_DATA, MachineSpec, Role};
+use crate::spec::start::FirstStart;
 use crate::spec::start_time::StartTime;
 use gamekeeper_linearizability::formats::ModelName;
 use gamekeeper_linearizability::transactions::Isolation;
@@ -28,7 +29,7 @@ use strum::VariantNames;
 pub const SERVERS_MAX: usize = Cluster::WITHOUT_ROLES_MAX as usize;
 pub const CLIENTS_MAX: usize = 100;
 /// The maximum duration of a phase: one day.
-const PHASE_MS_MAX: u64 = 86_400_000;
+pub(super) const PHASE_MS_MAX: u64 = 86_400_000;
 const PLACEHOLDERS: [&str; 5] = ["id", "host", "ip", "dir", "target"];
 const TIMEOUT_MS_MAX: u64 = 1_200_000;
 
@@ -55,6 +56,7 @@ pub struct SystemSpec {
     /// What the verdict of no run covers.
     pub notes: Vec<String>,
     pub advice: Advice,
+    pub first_start: FirstStart,
     pub ready: Option<Ready>,
     pub actions: Vec<OperatorAction>,
     /// Placeholders, each with the values among which a seed chooses.

@@ -1,5 +1,9 @@
 //! Compose projects. A script stands in for Compose, and prints a file that is normalised already.
 //! `ci/steps/compose.sh` uses the real one.
+//!
+//! Most servers here have no port and no health check, so the clients start 5 s after them.
+
+mod first_start;
 
 use super::images::{Case, configuration, programs};
 use serde_json::{Value, json};
@@ -46,6 +50,19 @@ impl Project {
         file["x-sim"]["phases"] =
             json!({"warmup_ms": 1000, "faults_ms": 2000, "recovery_ms": 500, "finish_ms": 5000});
         self.0.write("compose.yaml", file.to_string());
+    }
+
+    /// Rebuilds the image with `config`, and with the program that `NAME.c` contains.
+    fn add_program(&self, name: &str, config: Value) {
+        let source = format!("{}/tests/compose/{name}.c", env!("CARGO_MANIFEST_DIR"));
+        let program = self.0.0.join(name);
+        let compiled = Command::new("cc")
+            .args(["-w", &source, "-o"])
+            .arg(&program)
+            .status();
+        assert!(compiled.unwrap().success());
+        let layers = [programs().with(Regular, &format!("bin/{name}"), fs::read(program).unwrap())];
+        self.0.save(&layers, &configuration(&layers, config));
     }
 
     fn bind(&self, source: &str, target: &str) -> Value {
@@ -132,7 +149,7 @@ fn volume_of_one_server_loses_only_its_unsynced_writes() {
         return;
     };
     let writer = "cd /data; test -e synced && exec sleep 1000
-        echo synced >synced; sync; sleep 0.5; echo unsynced >>synced; sleep 1000";
+        echo synced >synced; sync; sleep 5.5; echo unsynced >>synced; sleep 1000";
     // The client reads while the server is down, and mounts the volume elsewhere.
     let reader = "cd /mnt/v; sleep 0.2; echo client >own; sleep 1.3; cd -P ..; echo $PWD $(cat v/initial v/own v/synced)";
     let mut file = json!({
@@ -194,7 +211,7 @@ fn writes_of_a_client_do_not_sync_the_names_of_the_server() {
         return;
     };
     let writer = "cd /data; test -e /started && exec sleep 1000
-        : >/started; sync; mv initial renamed; sleep 1000";
+        : >/started; sync; sleep 5.2; mv initial renamed; sleep 1000";
     let reader = "cd /data; sleep 0.5; echo x >log; sleep 1; echo *";
     project.define(json!({
         "x-sim": {"clients": ["reader"]},
@@ -230,7 +247,7 @@ fn part_of_a_bind_mount_is_no_mount_point_for_its_writer() {
         return;
     };
     project.0.write("tree/out/file", "");
-    let writer = "cd /tree/out; cd -P ..; echo $PWD >new; mv new out/file; sleep 0.2; mv out moved; sleep 1000";
+    let writer = "cd /tree/out; cd -P ..; echo $PWD >new; mv new out/file; sleep 5.2; mv out moved; sleep 1000";
     let reader = "sleep 0.5; cd /part; cat file; cd -P ..; echo $PWD";
     project.define(json!({
         "x-sim": {"clients": ["reader"]},
@@ -271,17 +288,7 @@ fn paths_resolve_through_mounts_as_on_linux() {
     for path in ["one/sub/file", "two/file", "three/file", "file"] {
         project.0.write(path, "");
     }
-    let source = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/compose/mounts.c");
-    let program = project.0.0.join("mounts");
-    let compiled = Command::new("cc")
-        .args(["-w", source, "-o"])
-        .arg(&program)
-        .status();
-    assert!(compiled.unwrap().success());
-    let layers = [programs().with(Regular, "bin/mounts", fs::read(program).unwrap())];
-    project
-        .0
-        .save(&layers, &configuration(&layers, Value::Null));
+    project.add_program("mounts", Value::Null);
     let parse = |line: &str| match Vec::from_iter(line.split(' '))[..] {
         ["tmpfs", target, _] => json!({"type": "tmpfs", "target": target}),
         [source, target, access] => {
@@ -342,7 +349,7 @@ fn keys_are_applied_or_listed_or_rejected() {
         (
             json!({"ports": [{"target": 80}], "restart": "always"}),
             0,
-            "not applied in the simulator: ports, restart",
+            "not applied in the simulator: ports\n",
         ),
         (
             json!({"privileged": true}),

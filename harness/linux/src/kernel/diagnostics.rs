@@ -27,6 +27,8 @@ pub struct Activity {
     pub connected_ns: Option<u64>,
     /// Whether a process has tried to reach another machine.
     pub has_addressed_neighbour: bool,
+    /// Whether a process has listened on any socket, or has bound a UDP port of its own choice.
+    pub has_listened: bool,
 }
 
 /// What has happened to the connections of a machine since its command was started.

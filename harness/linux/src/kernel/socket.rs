@@ -526,6 +526,9 @@ impl Task {
         let local = socket.local.borrow().clone();
         let name = match (local, address) {
             (Address::Inet(old), Address::Inet(new)) if old.port() == 0 => {
+                if socket.kind == SOCK_DGRAM && new.port() != 0 {
+                    self.kernel.machine.activity.borrow_mut().has_listened = true;
+                }
                 return self.kernel.bind_inet(&socket, new, true);
             }
             (_, Address::Netlink(port)) => return self.bind_netlink(&socket, port).map(|_| 0),
@@ -570,6 +573,7 @@ impl Task {
             State::Idle | State::Listening { .. } => {}
             State::Connecting | State::Connected | State::Broken => return fail(Errno::EINVAL),
         }
+        self.kernel.machine.activity.borrow_mut().has_listened = true;
         // The limit is `somaxconn`, and the queue holds one more (`sk_acceptq_is_full`).
         socket.state.set(State::Listening {
             backlog: backlog.min(4096) as usize + 1,

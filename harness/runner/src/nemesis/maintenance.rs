@@ -31,6 +31,25 @@ impl Nemesis {
         }
     }
 
+    /// Records that a server is not running. It stays down until [`Nemesis::start_server`].
+    pub fn keep_down(&mut self, server: u16) {
+        let tracked = self.server_mut(server);
+        tracked.down = true;
+        tracked.stopped = true;
+    }
+
+    /// Records that a server has ended for good. Its faults hit the other targets instead.
+    pub fn retire(&mut self, server: u16) {
+        self.keep_down(server);
+        self.targets.retain(|id| *id != server);
+        assert!(!self.targets.is_empty(), "faults need a target");
+    }
+
+    /// The servers that faults may hit, sorted.
+    pub fn targets(&self) -> &[u16] {
+        &self.targets
+    }
+
     pub fn start_server(&mut self, server: u16, injector: &mut dyn FaultInjector) {
         self.server_mut(server).stopped = false;
         self.start(server, injector);

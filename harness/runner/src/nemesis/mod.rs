@@ -230,9 +230,7 @@ impl Nemesis {
             injected: Vec::new(),
         };
         for spare in scenario.cluster.members() + 1..=servers {
-            let tracked = nemesis.server_mut(spare);
-            tracked.down = true;
-            tracked.stopped = true;
+            nemesis.keep_down(spare);
         }
         nemesis
     }
@@ -661,7 +659,8 @@ impl Nemesis {
     pub fn resolve(&self, target: Target) -> u16 {
         match target {
             Target::Server(id) if self.tracked[&id].stopped => {
-                self.voters[usize::from(id) % self.voters.len()]
+                let voters = self.target_voters();
+                voters[usize::from(id) % voters.len()]
             }
             Target::Server(id) => id,
             Target::Leader => self.leader(),

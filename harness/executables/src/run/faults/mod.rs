@@ -134,6 +134,26 @@ impl Faults {
         self.injector.disarm(machine);
     }
 
+    /// The ids of the servers that faults may hit. There is at least one.
+    pub fn targets(&self) -> &[u16] {
+        self.nemesis.targets()
+    }
+
+    /// Keeps faults from starting a server before [`Self::start_server`].
+    pub fn keep_down(&mut self, server: u16) {
+        self.nemesis.keep_down(server);
+    }
+
+    /// Powers on a server that has been kept down.
+    pub fn start_server(&mut self, server: u16) {
+        self.nemesis.start_server(server, &mut self.injector);
+    }
+
+    /// Redirects the faults of a server that has turned out to be a job. Another target must remain.
+    pub fn retire(&mut self, server: u16) {
+        self.nemesis.retire(server);
+    }
+
     pub fn observe_start(&mut self, server: u16) {
         self.nemesis.observe_recovery(server);
     }

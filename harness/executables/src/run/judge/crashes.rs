@@ -100,6 +100,9 @@ pub(super) fn panic_excuse(server: &Member) -> Option<&'static str> {
         Some("after a disk fault")
     } else if server.has_bit_rot() {
         Some("after bit rot")
+    } else if server.policy_restarts(true) == Some(true) {
+        // Many programs wait for a dependency by panicking until it is up.
+        Some("in its first start, with `restart`")
     } else {
         server.spec.allow_panics.then_some("with `allow_panics`")
     }

@@ -9,8 +9,8 @@ use crate::run::job::{Exit, ProcessEvidence};
 use crate::run::output::{Ending, Text, Transcript, certificate, sanitizer};
 use crate::run::properties::{
     ACTION_FAILED, CANNOT_START, ENDLESS_COMPUTATION, NOT_SIMULATED, OUT_OF_MEMORY, RECOVERY,
-    SERVER_CRASHED, SERVER_UNHEALTHY, TEST_FAILED, TIMEOUT, failed_property, history_property,
-    properties, selected,
+    SERVER_CRASHED, SERVER_UNHEALTHY, SETUP_FAILED, TEST_FAILED, TIMEOUT, failed_property,
+    history_property, properties, selected,
 };
 use crate::run::supervisor::{Member, Reaction};
 use crate::spec::action::OperatorAction;
@@ -31,6 +31,7 @@ const STARTED_NS: u64 = 1_000 * NS_PER_MS;
 const SANITIZER_REPORTED: &str = "a sanitizer reported";
 /// Go's runtime detects a deadlock before the simulator can, and exits with this message.
 const GO_DEADLOCK: &str = "all goroutines are asleep";
+const NOT_RESTARTED: &str = ", and Docker would not restart it; if it needs another service, set `restart`, or `depends_on` with `service_healthy`";
 
 /// An error ends the run with its verdict.
 pub type Checked = Result<(), Verdict>;
@@ -199,8 +200,7 @@ impl<'a> Judge<'a> {
     /// Examines the exit that has stopped a server before the first fault.
     pub fn examine_early_stop(&self, server: &Member, exit: &Exit) -> Checked {
         let uptime_ns = server.now_ns() - server.started_ns;
-        let may_be_waiting =
-            uptime_ns < STARTED_NS || server.spec.relies_on_restarts && self.setup_ns == 0;
+        let may_be_waiting = uptime_ns < STARTED_NS || server.policy_restarts(true) == Some(true);
         if server.fails_with(exit) && !may_be_waiting {
             let what = exit.describe().followed_by(" before the first fault");
             return Err(command_failure(server, SERVER_CRASHED, what));
@@ -225,25 +225,58 @@ impl<'a> Judge<'a> {
             Reaction::LeaveCorrupt => {
                 self.excuse_stop(server, format!("{what} and stays down after bit rot"))
             }
+            Reaction::LeaveByPolicy => {
+                what.text += " in its first start";
+                if server.fails_with(exit) {
+                    what.text += NOT_RESTARTED;
+                }
+                return Err(self.cannot_start(server, what));
+            }
             Reaction::GiveUp { exits } => {
                 what.text +=
                     &format!("; the server has exited {exits} times without a fault in effect");
-                if exit.is_success()
-                    && let Some(remedy) = self.spec.advice.on_clean_exits
-                {
-                    what.text += &format!("; {remedy}");
-                }
-                return Err(command_failure(server, CANNOT_START, what));
+                return Err(self.cannot_start(server, what));
             }
         }
         Ok(())
     }
 
-    /// Fails if the command of a client or of the check has failed. A set-up machine is retried.
+    /// The verdict on a server that has just stopped, and gets no further attempt.
+    pub fn cannot_start(&self, server: &Member, mut what: Evidence) -> Verdict {
+        if server.has_exited_cleanly
+            && let Some(remedy) = self.spec.advice.on_clean_exits
+        {
+            what.text += &format!("; {remedy}");
+        }
+        command_failure(server, CANNOT_START, what)
+    }
+
+    /// Lists the inference that a server is a job. Fails if it was the last target of the faults.
+    pub fn examine_job(&mut self, job: &Member, targets: &[u16]) -> Checked {
+        let name = job.machine.label();
+        self.note(format!("{name} counted as a job, because it exited with 0 in the first start and never listened"));
+        if targets == [job.server_id()] {
+            let why = format!(
+                "{name} has exited with 0, and no server is left for the faults; keep one running in the foreground"
+            );
+            return Err(Verdict::Vacuous { why });
+        }
+        Ok(())
+    }
+
+    /// Fails if the command of a client or of the check has failed. A set-up machine is retried,
+    /// unless its restart policy forbids that.
     pub fn examine_command_exit(&mut self, member: &Member, exit: &Exit) -> Checked {
         let what = exit.describe();
         match member.spec.role {
             _ if exit.is_success() => {}
+            Role::Setup if member.policy_restarts(true) == Some(false) => {
+                return Err(command_failure(
+                    member,
+                    SETUP_FAILED,
+                    what.followed_by(NOT_RESTARTED),
+                ));
+            }
             Role::Setup if self.spec.advice.lists_setup_retries => {
                 self.excuse_stop(member, format!("{what} and was retried"))
             }

@@ -1,6 +1,7 @@
 //! Runs the phases with faults, and interrupts them for a scenario's `site_faults`.
 
 use super::recovery::Recovery;
+use super::startup::Startup;
 use crate::run::conductor::Conductor;
 use crate::run::judge::Checked;
 use crate::run::observation::Recording;
@@ -22,16 +23,23 @@ const GRACE_WAIT_NS: u64 = 7_200_000 * NS_PER_MS;
 /// The time from the warm-up to the end of the last fault.
 pub(super) struct FaultPhase<'c, 'a> {
     conductor: &'c mut Conductor<'a>,
+    /// Has ended already, unless the first start has faults.
+    startup: &'c mut Startup,
     /// When the set-up ended and the warm-up began.
     setup_ns: u64,
     recording: Option<&'c Recording>,
 }
 
 impl<'c, 'a> FaultPhase<'c, 'a> {
-    pub(super) fn new(conductor: &'c mut Conductor<'a>, recording: Option<&'c Recording>) -> Self {
+    pub(super) fn new(
+        conductor: &'c mut Conductor<'a>,
+        startup: &'c mut Startup,
+        recording: Option<&'c Recording>,
+    ) -> Self {
         FaultPhase {
             setup_ns: conductor.now_ns(),
             conductor,
+            startup,
             recording,
         }
     }
@@ -91,12 +99,11 @@ impl<'c, 'a> FaultPhase<'c, 'a> {
         self.conductor
             .faults
             .schedule(&self.conductor.scenario.plan, faults_ns);
-        self.conductor.run_until(faults_ns, |_| false).await?;
+        self.run_until(faults_ns).await?;
         self.conductor
             .faults
             .set_in_effect(!self.conductor.scenario.plan.is_empty());
-        self.conductor
-            .run_until(faults_ns + phases.faults_ms * NS_PER_MS, |_| false)
+        self.run_until(faults_ns + phases.faults_ms * NS_PER_MS)
             .await?;
         // The end of the faults kills a server that is still stopping, but a container has a grace
         // period. `KillAfterGracePeriod` ends this wait in any case.
@@ -108,6 +115,11 @@ impl<'c, 'a> FaultPhase<'c, 'a> {
             .await
     }
 
+    async fn run_until(&mut self, end_ns: u64) -> Checked {
+        self.startup.run_until(self.conductor, end_ns).await?;
+        self.conductor.run_until(end_ns, |_| false).await
+    }
+
     fn count_sites(&self, phase: usize, fault: Option<SiteFault>) {
         let recording = self.recording.filter(|it| it.phase == phase);
         let beginning = if phase == 0 { "the start" } else { "a fault" };
@@ -116,12 +128,7 @@ impl<'c, 'a> FaultPhase<'c, 'a> {
         // A workload may rely on `SIM_FAULTS_END_MS`. The margin covers a fault and a hanging sync.
         let last_ms = faults_end_ms(self.conductor.scenario).saturating_sub(2 * FAULT_MS);
         let window_ns = self.conductor.now_ns()..self.setup_ns + last_ms * NS_PER_MS;
-        let counter = Counter::new(
-            window_ns,
-            &self.conductor.spec.fault_targets(),
-            fault,
-            recorder,
-        );
+        let counter = Counter::new(window_ns, self.conductor.faults.targets(), fault, recorder);
         self.conductor.sites.counter.replace(counter);
     }
 
@@ -156,7 +163,7 @@ impl<'c, 'a> FaultPhase<'c, 'a> {
 
     async fn crash(&mut self, fault: SiteFault) -> Checked {
         let victims = if fault.all_servers {
-            self.conductor.spec.fault_targets()
+            self.conductor.faults.targets().to_vec()
         } else {
             vec![fault.server]
         };
@@ -187,12 +194,13 @@ impl<'c, 'a> FaultPhase<'c, 'a> {
     async fn recover_from_site_fault(&mut self) -> Checked {
         self.conductor.run_for(FAULT_MS, |_| false).await?;
         self.heal();
+        self.startup.finish(self.conductor).await?;
         Recovery::begin(self.conductor).run().await
     }
 
     fn heal(&mut self) {
         self.conductor.faults.heal();
-        let first = self.conductor.spec.fault_targets()[0];
+        let first = self.conductor.faults.targets()[0];
         self.conductor.supervisor.server(first).machine.log_as(
             TraceKind::Fault,
             format_args!("all faults end on all servers"),

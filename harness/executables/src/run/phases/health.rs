@@ -1,9 +1,10 @@
-//! Waits until the servers are healthy, before the faults or after them.
+//! Waits until the servers are healthy after the faults.
 
 use crate::run::conductor::Conductor;
 use crate::run::health::Probe;
 use crate::run::judge::Checked;
 use crate::run::judge::evidence::with_stacks;
+use crate::run::properties::SERVER_UNHEALTHY;
 use crate::run::supervisor::Member;
 
 /// Returns the servers that have yet to pass their health check. After bit rot one may stay down.
@@ -15,14 +16,9 @@ pub(super) fn pending<'c>(conductor: &'c Conductor) -> impl Iterator<Item = &'c 
     })
 }
 
-/// Runs until each health command has succeeded once. Fails with `property` at `end_ns`, which
+/// Runs until each health command has succeeded once. Fails at `end_ns`, which
 /// `limit` describes.
-pub(super) async fn wait(
-    conductor: &mut Conductor<'_>,
-    end_ns: u64,
-    property: &str,
-    limit: &str,
-) -> Checked {
+pub(super) async fn wait(conductor: &mut Conductor<'_>, end_ns: u64, limit: &str) -> Checked {
     loop {
         for index in Vec::from_iter(pending(conductor).map(|it| it.index)) {
             conductor.probes[index].advance(&conductor.supervisor[index])?;
@@ -31,7 +27,7 @@ pub(super) async fn wait(
             break;
         };
         if conductor.now_ns() >= end_ns {
-            let verdict = conductor.probes[server.index].unhealthy(server, property, limit);
+            let verdict = conductor.probes[server.index].unhealthy(server, SERVER_UNHEALTHY, limit);
             return Err(with_stacks(verdict, server, conductor.members()));
         }
         let next_ns = pending(conductor)

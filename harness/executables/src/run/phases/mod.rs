@@ -3,6 +3,7 @@
 
 mod faults;
 mod health;
+mod readiness;
 mod recovery;
 pub mod setup;
 mod startup;
@@ -27,6 +28,7 @@ use gamekeeper_linux::inputs::Inputs;
 use gamekeeper_reports::rundir::{Evidence, Verdict};
 use gamekeeper_runner::Run;
 use recovery::{Recovery, may_be_unavailable};
+use startup::Startup;
 
 pub struct Finished {
     /// The result of the run. Its verdict does not include the check of the history yet.
@@ -54,11 +56,15 @@ pub async fn run(mut conductor: Conductor<'_>, observation: &Observation) -> Fin
 }
 
 async fn run_system(conductor: &mut Conductor<'_>, recording: Option<&Recording>) -> Checked {
-    let ready = startup::become_ready(conductor).await;
+    let mut startup = Startup::new(conductor);
+    let ready = startup.become_ready(conductor).await;
     let setup_ns = conductor.now_ns();
     conductor.judge.record_setup_end(setup_ns);
     ready?;
-    FaultPhase::new(conductor, recording).run().await?;
+    FaultPhase::new(conductor, &mut startup, recording)
+        .run()
+        .await?;
+    startup.finish(conductor).await?;
     finish_action(conductor).await?;
     // Bit rot can keep an action from ending or a majority from starting. No check could pass then.
     if conductor.operator.is_busy() {

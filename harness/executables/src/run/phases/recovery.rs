@@ -5,7 +5,7 @@ use super::health;
 use crate::run::conductor::Conductor;
 use crate::run::judge::Checked;
 use crate::run::judge::evidence::with_stacks;
-use crate::run::properties::{RECOVERY, SERVER_UNHEALTHY};
+use crate::run::properties::RECOVERY;
 use crate::run::supervisor::Member;
 use crate::spec::machine::Role;
 use gamekeeper_io::time::NS_PER_MS;
@@ -177,7 +177,7 @@ impl<'c, 'a> Recovery<'c, 'a> {
         self.conductor.judge.record_health_check(has_checked);
         let end_ns = self.conductor.now_ns() + limit_ms * NS_PER_MS;
         let limit = format!("{limit_ms} ms (`recovery_limit_ms`)");
-        health::wait(self.conductor, end_ns, SERVER_UNHEALTHY, &limit).await
+        health::wait(self.conductor, end_ns, &limit).await
     }
 }
 

@@ -5,6 +5,7 @@ use crate::run::output::Transcript;
 use crate::run::recorded_setup::Entry;
 use crate::spec::command::Command;
 use crate::spec::machine::{MachineSpec, Role};
+use crate::spec::start::RestartPolicy;
 use gamekeeper_linux::disk::Disk;
 use gamekeeper_linux::kernel::Machine;
 use gamekeeper_reports::rundir::{Citation, Evidence, Source};
@@ -35,10 +36,16 @@ pub struct Member {
     pub started_ns: u64,
     /// Whether the command has ended since it was last started.
     pub has_ended: bool,
+    /// For a server: whether its latest stop was an exit with 0.
+    pub has_exited_cleanly: bool,
     /// How long the command had been running at its latest unexpected exit.
     pub failed_after_ns: u64,
     /// What the command and the steps of actions have printed since the start.
     pub output: Transcript,
+    /// Decides about restarts until the first start has ended or a fault has been injected.
+    pub(super) restart_policy: Option<RestartPolicy>,
+    /// Whether the server can still turn out to be a job.
+    pub(super) may_be_job: bool,
     pub(super) env: Vec<String>,
     /// The number of consecutive unexpected exits, which is used to detect a crash loop.
     pub(super) exits: u32,
@@ -101,6 +108,24 @@ impl Member {
     /// have left a daemon running.
     pub fn ends_with(&self, exit: &Exit) -> bool {
         !self.has_ended && (exit.is_last || self.fails_with(exit))
+    }
+
+    /// Whether the restart policy restarts the command after an exit, or `None` if none applies.
+    pub fn policy_restarts(&self, has_failed: bool) -> Option<bool> {
+        Some(
+            self.restart_policy?
+                .restarts(has_failed, self.machine.starts()),
+        )
+    }
+
+    /// True if this exit shows that a supposed server is a job, which runs only once.
+    pub fn completes_job(&self, exit: &Exit) -> bool {
+        self.may_be_job
+            && exit.is_main
+            && exit.is_success()
+            && !self.is_terminating()
+            && self.spec.start.restart != RestartPolicy::Always
+            && !self.machine.activity().has_listened
     }
 
     /// Starts a command with the environment and the working directory of the machine's own. The

@@ -18,6 +18,7 @@ use crate::run::scenario::Settings;
 use crate::spec::command::Command;
 use crate::spec::image::install_text;
 use crate::spec::machine::Role;
+use crate::spec::start::RestartPolicy;
 use crate::spec::system::SystemSpec;
 use gamekeeper_io::time::NS_PER_MS;
 use gamekeeper_runner::scenario::Scenario;
@@ -46,6 +47,8 @@ pub enum Reaction {
     AwaitOperator,
     /// The server keeps exiting, and its disk has bit rot.
     LeaveCorrupt,
+    /// The server has exited in its first start, and its restart policy leaves it down.
+    LeaveByPolicy,
     /// The server has exited this many times in a row without a fault in effect.
     GiveUp {
         exits: u32,
@@ -228,7 +231,7 @@ impl Supervisor {
     }
 
     /// Records that a server has stopped, and schedules its restart if it gets one.
-    pub fn handle_stop(&mut self, index: usize, has_faults: bool) -> Reaction {
+    pub fn handle_stop(&mut self, index: usize, exit: &Exit, has_faults: bool) -> Reaction {
         let member = &mut self.members[index];
         let is_expected = member.is_terminating();
         let uptime_ns = member.now_ns() - member.started_ns;
@@ -238,13 +241,14 @@ impl Supervisor {
         let is_isolated = is_expected || has_faults && uptime_ns >= STABLE_NS;
         member.exits = if is_isolated { 0 } else { member.exits + 1 };
         member.has_ended = true;
+        member.has_exited_cleanly = exit.is_success();
         // After a `SIGTERM` of the nemesis, the machine restarts first.
         if member.service == Service::Stopping && !member.machine.is_terminating() {
             member.service = Service::Stopped;
             return Reaction::AwaitOperator;
         }
         let exits = member.exits;
-        let exits_max = if member.spec.relies_on_restarts {
+        let exits_max = if member.spec.start.restart != RestartPolicy::No {
             PATIENT_EXITS_MAX
         } else {
             EXITS_MAX
@@ -252,12 +256,40 @@ impl Supervisor {
         if exits >= EXITS_MAX && !has_faults && member.has_bit_rot() {
             return Reaction::LeaveCorrupt;
         }
-        if exits >= exits_max && !has_faults {
-            return Reaction::GiveUp { exits };
+        match member.policy_restarts(member.fails_with(exit)) {
+            Some(false) => return Reaction::LeaveByPolicy,
+            None if exits >= exits_max && !has_faults => return Reaction::GiveUp { exits },
+            // The time limit of the first start ends a crash loop that the policy allows.
+            Some(true) | None => {}
         }
         let delay_ns = RESTART_NS << exits.min(RESTART_DOUBLINGS_MAX);
         self.schedule(index, delay_ns, Timer::Restart);
         Reaction::Restart
+    }
+
+    /// Turns a server whose command has completed into a set-up machine, and powers it off.
+    pub fn finish_job(&mut self, index: usize, exit: &Exit) {
+        self.members[index].spec.role = Role::Setup;
+        self.finish_command(index, exit);
+        self.timers.retain(|it| it.index != index);
+        self.stop_machine(index);
+    }
+
+    /// Restarts every server from now on, whatever its restart policy says.
+    pub fn end_restart_policies(&mut self) {
+        for member in &mut self.members {
+            if member.restart_policy.take().is_some() {
+                member.exits = 0;
+            }
+        }
+    }
+
+    /// Makes the roles final, and ends the restart policies.
+    pub fn end_first_start(&mut self) {
+        self.end_restart_policies();
+        for member in &mut self.members {
+            member.may_be_job = false;
+        }
     }
 
     /// Forgets the exits and the uptimes so far, because the faults have ended.

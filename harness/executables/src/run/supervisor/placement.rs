@@ -7,6 +7,7 @@ use crate::run::scenario::{Settings, faults_end_ms};
 use crate::spec::container::SYSTEM_DIRECTORY;
 use crate::spec::image::{ASSERTIONS, Image, SDK_OUTPUT};
 use crate::spec::machine::{MachineSpec, Role, setting_text};
+use crate::spec::start::FirstStart;
 use crate::spec::system::SystemSpec;
 use crate::spec::wiring::HostNames;
 use gamekeeper_runner::scenario::Scenario;
@@ -119,10 +120,14 @@ pub(super) fn create_members(
             } else {
                 Service::Enabled
             },
+            restart_policy: (system.first_start != FirstStart::Declared)
+                .then_some(spec.start.restart),
+            may_be_job: spec.start.may_be_job,
             spec,
             placeholders,
             started_ns: 0,
             has_ended: false,
+            has_exited_cleanly: false,
             exits: 0,
             failed_after_ns: 0,
             output: Transcript::default(),

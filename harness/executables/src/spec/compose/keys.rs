@@ -32,7 +32,6 @@ const HARMLESS: &[&str] = &[
     "dns_opt",
     "dns_search",
     "env_file",
-    "expose",
     "label_file",
     "logging",
     "mac_address",
@@ -58,17 +57,10 @@ const HARMLESS_DEPLOY: &[&str] = &[
     "labels",
     "placement",
     "resources",
-    "restart_policy",
     "rollback_config",
     "update_config",
 ];
-const HEALTH_TIMING: [&str; 5] = [
-    "interval",
-    "timeout",
-    "retries",
-    "start_period",
-    "start_interval",
-];
+const HEALTH_TIMING: [&str; 2] = ["timeout", "start_interval"];
 /// Docker's default capabilities, and those that only lift a limit on resources.
 const HARMLESS_CAPABILITIES: &[&str] = &[
     "AUDIT_WRITE",
@@ -196,8 +188,12 @@ impl Review {
                 self.unused.add("depends_on.required");
             }
         }
-        if service.restart.is_some() {
-            self.unused.add("restart");
+        if let Some(policy) = &deploy.restart_policy {
+            self.sort(
+                "deploy.restart_policy.",
+                &policy.others,
+                &["delay", "window"],
+            );
         }
         if service.labels.keys().any(|it| it != super::faults::LABEL) {
             self.unused.add("labels");

@@ -12,13 +12,14 @@ mod network;
 mod project;
 mod roles;
 mod service;
+mod start;
 
 pub use project::{Project, is_compose_file};
 
 use crate::spec::container::{ContainerImage, Images};
 use crate::spec::file::SystemFile;
 use crate::spec::machine::{MachineSpec, Role};
-use crate::spec::system::{Advice, CLIENTS_MAX, Ready, SERVERS_MAX, SystemSpec};
+use crate::spec::system::{Advice, CLIENTS_MAX, SERVERS_MAX, SystemSpec};
 use gamekeeper_linux::source::Source;
 use gamekeeper_runner::scenario::quoted;
 use keys::Unused;
@@ -126,10 +127,10 @@ fn translate_project(
     let all_faults = project.all_faults || extension.all_faults;
     let spares_servers = !all_faults && faults::is_for_antithesis(&services, &system);
     faults::restrict(&mut services, spares_servers, &mut system)?;
+    start::configure(&mut services, &extension, &mut system, &mut unused)?;
     let summary = summarize(&services, &unused);
 
     system.set_machines(services.into_iter().flat_map(|it| it.nodes).collect())?;
-    system.ready = system.ready.or(default_readiness(&system));
     system.validate().map_err(|it| format!("`x-sim`: {it}"))?;
     let digests = system
         .images
@@ -156,7 +157,7 @@ fn parse_system_keys(extension: &Extension) -> Result<SystemFile> {
     }
     SystemFile::deserialize(&extension.system).map_err(|error| match error.to_string().split_once(", expected one of `server`") {
         Some((unknown, _)) => format!(
-            "`x-sim`: {unknown}; use `servers`, `clients`, `setup`, `check`, `services`, `all_faults`, or a top-level key of a system file"
+            "`x-sim`: {unknown}; use `servers`, `clients`, `setup`, `check`, `services`, `all_faults`, `first_start_faults`, or a top-level key of a system file"
         ),
         None => format!("`x-sim`: {error}"),
     })
@@ -217,15 +218,6 @@ fn load_services(
         });
     }
     Ok(services)
-}
-
-/// Few entry points survive a fault in their first start, so faults wait for it if they can.
-fn default_readiness(system: &SystemSpec) -> Option<Ready> {
-    if system.has_templates {
-        Some(Ready::SetupComplete)
-    } else {
-        system.has_health_commands().then_some(Ready::Health)
-    }
 }
 
 fn summarize(services: &[Service], unused: &Unused) -> Vec<String> {

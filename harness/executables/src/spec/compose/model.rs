@@ -38,6 +38,7 @@ pub(super) struct Extension {
     pub(super) setup: Vec<String>,
     pub(super) check: Option<String>,
     pub(super) all_faults: bool,
+    pub(super) first_start_faults: bool,
     pub(super) services: BTreeMap<String, ServiceExtension>,
     /// Top-level keys of a system file.
     #[serde(flatten)]
@@ -74,6 +75,8 @@ pub(super) struct Service {
     pub(super) stop_signal: Option<String>,
     pub(super) stop_grace_period: Option<String>,
     pub(super) restart: Option<String>,
+    /// Each is a number, or a text such as `53/udp`.
+    pub(super) expose: Vec<Value>,
     pub(super) healthcheck: Healthcheck,
     pub(super) depends_on: BTreeMap<String, DependsOn>,
     pub(super) hostname: Option<String>,
@@ -106,6 +109,9 @@ impl Service {
 pub(super) struct Healthcheck {
     pub(super) test: Option<Vec<String>>,
     pub(super) disable: bool,
+    pub(super) start_period: Option<String>,
+    pub(super) interval: Option<String>,
+    pub(super) retries: Option<u32>,
     #[serde(flatten)]
     pub(super) others: Others,
 }
@@ -123,6 +129,16 @@ pub(super) struct DependsOn {
 pub(super) struct Deploy {
     pub(super) replicas: Option<usize>,
     pub(super) mode: Option<String>,
+    pub(super) restart_policy: Option<DeployRestart>,
+    #[serde(flatten)]
+    pub(super) others: Others,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub(super) struct DeployRestart {
+    pub(super) condition: Option<String>,
+    pub(super) max_attempts: u64,
     #[serde(flatten)]
     pub(super) others: Others,
 }

@@ -51,8 +51,6 @@ pub(super) fn create_nodes(
             && dependency.is_some_and(|it| it.condition == Condition::Completed)
     };
     node.wait = extension.wait || service.role == Role::Client && all.iter().any(is_awaited);
-    node.relies_on_restarts = spec.restart.as_ref().is_some_and(|it| it != "no")
-        || spec.deploy.others.contains_key("restart_policy");
     node.wiring.dependencies = dependencies(service, all)?;
     check_node(&node, service)?;
     let replicas = service.machine_names().into_iter().map(|name| {

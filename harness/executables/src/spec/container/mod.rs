@@ -23,7 +23,7 @@ use std::sync::Arc;
 /// files of the image.
 pub const SYSTEM_DIRECTORY: &str = "/sim";
 /// Starts the name of a cached [`Unpacked`], and contains the version of its format.
-const CACHE_PREFIX: &str = "image-1-";
+const CACHE_PREFIX: &str = "image-2-";
 const ARCHIVE_SUFFIXES: [&str; 4] = [".tar", ".tar.gz", ".tgz", ".tar.zst"];
 
 /// Names a directory with `docker save` archives, which take the place of an engine.

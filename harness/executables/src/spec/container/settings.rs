@@ -29,6 +29,7 @@ pub(super) struct Defaults {
     stop_signal: Option<String>,
     healthcheck: Option<Healthcheck>,
     shell: Option<Vec<String>>,
+    exposed_ports: Option<serde_json::Map<String, serde_json::Value>>,
     volumes: Option<serde_json::Map<String, serde_json::Value>>,
 }
 
@@ -36,6 +37,19 @@ pub(super) struct Defaults {
 #[serde(rename_all = "PascalCase")]
 struct Healthcheck {
     test: Option<Vec<String>>,
+    #[serde(flatten)]
+    timing: HealthTiming,
+}
+
+/// The options of an image's `HEALTHCHECK` that say how long a start may take.
+#[derive(Clone, Copy, Default, Serialize, Deserialize)]
+pub struct HealthTiming {
+    #[serde(rename = "StartPeriod")]
+    pub start_period_ns: Option<u64>,
+    #[serde(rename = "Interval")]
+    pub interval_ns: Option<u64>,
+    #[serde(rename = "Retries")]
+    pub retries: Option<u32>,
 }
 
 /// An image, and how one machine runs it.
@@ -193,6 +207,17 @@ impl ContainerImage {
     pub fn health_command(&self) -> Option<Command> {
         let healthcheck = self.unpacked.defaults.healthcheck.as_ref()?;
         self.parse_health_test(healthcheck.test.as_ref()?)
+    }
+
+    pub fn health_timing(&self) -> HealthTiming {
+        let healthcheck = self.unpacked.defaults.healthcheck.as_ref();
+        healthcheck.map(|it| it.timing).unwrap_or_default()
+    }
+
+    /// The arguments of `EXPOSE`, such as `5432/tcp`.
+    pub fn exposed_ports(&self) -> impl Iterator<Item = &String> {
+        let ports = self.unpacked.defaults.exposed_ports.iter();
+        ports.flat_map(|it| it.keys())
     }
 
     /// Converts Docker's form of a health check, such as `["CMD", "true"]`.

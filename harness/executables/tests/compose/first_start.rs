@@ -1,0 +1,182 @@
+//! The first start of a Compose project: restart policies, readiness, jobs and the sync.
+
+use super::{IDLE, Project, RUN, after, service};
+use serde_json::{Value, json};
+use std::fs;
+
+/// Returns the whole seconds that the first start of the last run has taken.
+fn start_s(project: &Project) -> u64 {
+    let json = fs::read(project.0.0.join("run/outcome.json")).unwrap();
+    let outcome: Value = serde_json::from_slice(&json).unwrap();
+    outcome["setup_ns"].as_u64().unwrap() / 1_000_000_000
+}
+
+fn health(script: &str) -> Value {
+    json!({"healthcheck": {"test": ["CMD-SHELL", script]}})
+}
+
+#[test]
+fn server_is_up_when_other_machines_can_reach_its_exposed_ports() {
+    let Some(project) = Project::new("start-ports") else {
+        return;
+    };
+    project.add_program("listen", json!({"ExposedPorts": {"80/tcp": {}}}));
+    let serve = "listen tcp 0.0.0.0 80 1000";
+    let udp = json!({"ports": [{"target": 53, "protocol": "udp"}]});
+    for (script, keys, seconds, note) in [
+        (
+            format!("listen tcp 127.0.0.1 80 8; {serve}"),
+            json!({}),
+            8,
+            "listened on 80/tcp",
+        ),
+        (
+            format!("listen tcp 0.0.0.0 81 8; {serve}"),
+            json!({}),
+            8,
+            "listened on 80/tcp",
+        ),
+        (
+            format!("{serve} & sleep 2; listen udp 0.0.0.0 53 1000"),
+            udp,
+            2,
+            "on 53/udp, 80/tcp",
+        ),
+        (
+            format!("sleep 2; {serve}"),
+            json!({"expose": ["90-92"]}),
+            7,
+            "listened on 80/tcp",
+        ),
+        (
+            format!("listen tcp 127.0.0.1 80 8; {serve}"),
+            health("true"),
+            8,
+            "valid",
+        ),
+        (
+            "listen tcp 127.0.0.1 80 1000".into(),
+            health("true"),
+            30,
+            "valid",
+        ),
+        (IDLE.into(), health("true"), 0, "valid"),
+        (IDLE.into(), json!({}), 60, "listened neither on 80/tcp"),
+    ] {
+        project.define(json!({"services": {"db": service(&script, keys)}}));
+        project.expect(RUN, 0, note);
+        assert_eq!(start_s(&project), seconds, "{script}");
+    }
+}
+
+#[test]
+fn only_a_clean_exit_without_any_sign_of_a_server_is_a_job() {
+    let Some(project) = Project::new("start-jobs") else {
+        return;
+    };
+    project.add_program("listen", Value::Null);
+    let file = |script, keys| json!({"services": {"a": service(script, keys), "db": service(IDLE, json!({}))}});
+    for (script, keys, code, text) in [
+        ("sleep 1000 & sleep 4", json!({}), 0, "a counted as a job"),
+        ("sleep 30", json!({"expose": [80]}), 0, "a counted as a job"),
+        (
+            "true",
+            json!({"restart": "on-failure"}),
+            0,
+            "a counted as a job",
+        ),
+        ("true", json!({"restart": "always"}), 1, "still exits after"),
+        ("false", json!({}), 1, "Docker would not restart it"),
+        ("true", health("true"), 1, "server cannot start"),
+        (
+            "listen tcp 127.0.0.1 80 0",
+            json!({}),
+            1,
+            "server cannot start",
+        ),
+        (
+            "listen udp 0.0.0.0 53 0",
+            json!({}),
+            1,
+            "server cannot start",
+        ),
+    ] {
+        project.define(file(script, keys));
+        project.expect(RUN, code, text);
+    }
+    let mut file = file("echo once", json!({}));
+    project.define(file.clone());
+    // The power cut names the job, and hits the server instead.
+    project.last_lines_after_power_cuts("kill 1");
+    assert_eq!(project.output(), ["once"]);
+    project.expect("--system compose.yaml sweep --seeds 0..13", 0, "valid 13");
+    file["x-sim"] = json!({"servers": ["a"]});
+    project.define(file);
+    project.expect(RUN, 1, "server cannot start");
+    project.define(json!({"services": {"a": service("true", json!({}))}}));
+    project.expect(RUN, 3, "no server is left");
+}
+
+#[test]
+fn restart_policy_limits_the_attempts_of_servers_and_jobs() {
+    let Some(project) = Project::new("start-restarts") else {
+        return;
+    };
+    let fail = "read n </count; echo $((n + 1)) >/count; test 0$n -ge 12 || exit 1";
+    for (keys, code) in [
+        (json!({"restart": "unless-stopped"}), 0),
+        (json!({"restart": "on-failure:12"}), 0),
+        (json!({"restart": "on-failure:11"}), 1),
+        (
+            json!({"restart": "always", "deploy": {"restart_policy": {"condition": "none"}}}),
+            1,
+        ),
+        (json!({"restart": "sometimes"}), 2),
+    ] {
+        let text = ["valid", "would not restart", "not a restart policy"][code as usize];
+        project
+            .define(json!({"services": {"db": service(&format!("{fail}; {IDLE}"), keys.clone())}}));
+        project.expect(RUN, code, text);
+        project.define(json!({"services": {
+            "db": service(IDLE, json!({"depends_on": after("job", "completed_successfully")})),
+            "job": service(fail, keys),
+        }}));
+        project.expect(RUN, code, text);
+    }
+}
+
+#[test]
+fn start_period_extends_the_limit_from_the_start_of_its_service() {
+    let Some(project) = Project::new("start-period") else {
+        return;
+    };
+    for (period, code, text) in [("10s", 0, "valid"), ("2s", 1, "plus 2000 ms")] {
+        let mut db = service("sleep 65; : >/up; sleep 1000", health("test -e /up"));
+        db["healthcheck"]["start_period"] = json!(period);
+        db["depends_on"] = after("job", "completed_successfully");
+        project.define(json!({"services": {"db": db, "job": service("sleep 40", json!({}))}}));
+        project.expect(RUN, code, text);
+    }
+}
+
+#[test]
+fn faults_interrupt_or_undo_the_first_start_only_on_request() {
+    let Some(project) = Project::new("start-faults") else {
+        return;
+    };
+    let script = "test -e /begun || { : >/begun; sync; sleep 3; echo complete >/state; }
+        echo state $(cat /state); : >/up; sleep 1000";
+    project.define(json!({"services": {"db": service(script, json!({}))}}));
+    let lines = project.last_lines_after_power_cuts("db counted as up after 5 s");
+    assert_eq!(lines, ["state complete"; 12]);
+
+    project.define(json!({
+        "x-sim": {"first_start_faults": true},
+        "services": {
+            "db": service(script, health("test -e /up")),
+            "job": service("true", json!({"depends_on": after("db", "healthy")})),
+        },
+    }));
+    let lines = project.last_lines_after_power_cuts("job counted as a job");
+    assert_eq!(lines, ["state"; 12]);
+}
