@@ -324,7 +324,7 @@ containers() {
 }
 
 # Runs Compose files: the cases in ci/steps/compose, examples/compose, and the server's own. Fails without root.
-compose() { SEED=$first KEEP=$reports/compose-kept part compose ci/steps/compose.sh; }
+compose() { SEED=$first SCALE=$scale KEEP=$reports/compose-kept part compose ci/steps/compose.sh; }
 
 # Compares the simulator with a real Docker engine, with both of its image stores. Fails without root.
 engine() { part engine ci/steps/docker.sh; }

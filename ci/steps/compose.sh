@@ -6,6 +6,7 @@
 #   SIM=PATH       use this binary instead of a release build of `sim-exec`
 #   IMAGES=DIR     keep the images in this directory, and build only those that are missing
 #   SEED=N         start the sweeps at this seed (default: 0)
+#   SCALE=N        run this percentage of the seeds of `first_start` (default: 100)
 #   KEEP=DIR       copy the output of a failing case to this directory
 #
 # Exit code: 0 if all cases pass, 1 otherwise, and 2 for a usage error.
@@ -55,8 +56,11 @@ check_postgres() {
 }
 
 check_first_start() {
-    local sweep=(--system "$work/compose/first-start.yaml" sweep --seeds "$first..$((first + 30))")
-    expect 0 '^faults .*kill' "${sweep[@]}" --out healthy
+    local seeds=$(((30 * ${SCALE:-100} + 99) / 100))
+    local sweep=(--system "$work/compose/first-start.yaml" sweep --seeds "$first..$((first + seeds))")
+    "$work/containers/empty-lock-file.sh" "$images/case-postgres.tar" >"$work/native" 2>&1 ||
+        { cp "$work/native" output; fail "the known finding does not occur natively"; }
+    expect 0 "^runs  *$seeds:" "${sweep[@]}" --out healthy
     NO_HEALTH_CHECK=true expect 0 'db counted as up once it listened on 5432/tcp' "${sweep[@]}" --out listening
 }
 
@@ -122,7 +126,7 @@ check_packaging() {
 for name; do
     declare -F "check_$name" >/dev/null || usage
 done
-ci/steps/install-packages.sh buildah gdb mmdebstrap musl-tools
+ci/steps/install-packages.sh buildah gdb mmdebstrap musl-tools strace
 python3 -m pip --version >/dev/null 2>&1 || ci/steps/install-packages.sh python3-pip
 [ -n "${SIM:-}" ] || PROFILE=release ci/steps/build.sh >/dev/null
 [ -z "${KEEP:-}" ] || KEEP=$(realpath -m "$KEEP")

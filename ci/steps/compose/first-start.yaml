@@ -1,6 +1,9 @@
-# Expected: valid, also with NO_HEALTH_CHECK=true. PostgreSQL is initialised at its first start.
+# Expected: valid or the known finding, also with NO_HEALTH_CHECK=true.
+# PostgreSQL is initialised at its first start.
 x-sim:
   check: check
+  # ../containers/empty-lock-file.sh reproduces this without the simulator.
+  known: [{name: empty lock file, pattern: 'server cannot start.*lock file "[^"]*" is empty'}]
 services:
   db:
     image: case-postgres
