@@ -1,10 +1,12 @@
 // Uses a clock in the way that the first argument names. The second names the means of reading it.
 #define _GNU_SOURCE
 #include <assert.h>
+#include <fcntl.h>
 #include <netdb.h>
 #include <pthread.h>
 #include <stdatomic.h>
 #include <string.h>
+#include <sys/mman.h>
 #include <sys/syscall.h>
 #include <time.h>
 #include <unistd.h>
@@ -12,6 +14,7 @@
 
 static const long US = 1000, MS = 1000000, SECOND = 1000000000;
 static const char *means;
+static atomic_long *published_ns = &(atomic_long){0};
 
 static long now_ns(void) {
     // The simulated counter counts nanoseconds of the monotonic clock.
@@ -49,27 +52,37 @@ static void wait_for_a_second(void) {
 
 // Checks forever that the clock is past the reading that any thread has published.
 static void *read_forever(void *makes_calls) {
-    static atomic_long published_ns;
     for (long readings = 0;; readings++) {
-        long earlier_ns = published_ns;
+        long earlier_ns = *published_ns;
         long later_ns = now_ns();
         assert(later_ns > earlier_ns);
-        published_ns = later_ns;
+        *published_ns = later_ns;
         if (makes_calls && readings % 50 == 0) getppid();
     }
 }
 
-static void start_readers(long make_calls) {
-    for (int i = 0; i < 3; i++) pthread_create(&(pthread_t){0}, NULL, read_forever, (void *)make_calls);
+static void start_readers(int count, long make_calls) {
+    for (int i = 0; i < count; i++) pthread_create(&(pthread_t){0}, NULL, read_forever, (void *)make_calls);
 }
 
 static void work_beside_busy_waits(void) {
-    start_readers(0);
+    start_readers(3, 0);
     long began_ns = now_ns();
     for (int item = 0; item < 1000; item++) {
         getppid();
         assert(now_ns() - began_ns < 100 * MS);
     }
+}
+
+// With many readers, the machine's clock leads the world's by more than a restart takes.
+static void publish_in_a_file(void) {
+    int fd = open("published", O_RDWR | O_CREAT, 0600);
+    ftruncate(fd, sizeof *published_ns);
+    published_ns = mmap(NULL, sizeof *published_ns, PROT_READ | PROT_WRITE, MAP_SHARED, fd, 0);
+    long earlier_ns = *published_ns;
+    assert(now_ns() > earlier_ns);
+    if (earlier_ns == 0) start_readers(100, 0);
+    pause();
 }
 
 static int open_socket(const char *host, typeof(bind) attach) {
@@ -90,7 +103,7 @@ static void serve_times(void) {
 
 static void compare_with_server(void) {
     int fd = open_socket("s1", connect);
-    start_readers(1);
+    start_readers(3, 1);
     for (int round = 0; round < 50; round++) {
         long sent_ns = now_ns();
         long received_ns;
@@ -110,5 +123,6 @@ int main(int argc, char **argv) {
     else if (strcmp(argv[1], "work") == 0) work_beside_busy_waits();
     else if (strcmp(argv[1], "serve") == 0) serve_times();
     else if (strcmp(argv[1], "compare") == 0) compare_with_server();
+    else if (strcmp(argv[1], "publish") == 0) publish_in_a_file();
     else return 2;
 }

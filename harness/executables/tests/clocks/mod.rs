@@ -14,7 +14,11 @@ fn check(case: &str, means: &str) {
         "[[server]]\ncommand = '{{dir}}/clocks serve vdso'\n\
          [check]\ncommand = 'for it in {means}; do {{dir}}/clocks {case} $it || exit; done'"
     );
-    let Some((system, dir)) = system(&format!("clocks-{case}"), &text) else {
+    expect_valid(case, &text, "");
+}
+
+fn expect_valid(case: &str, text: &str, scenario: &str) {
+    let Some((system, dir)) = system(&format!("clocks-{case}"), text) else {
         return;
     };
     let source = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/clocks/clocks.c");
@@ -23,7 +27,7 @@ fn check(case: &str, means: &str) {
         .arg(dir.join("clocks"))
         .status();
     assert!(built.unwrap().success());
-    let file = ScenarioFile::parse("").unwrap();
+    let file = ScenarioFile::parse(scenario).unwrap();
     let scenario = file.resolve(&system, Some(1), Some(0)).unwrap();
     let run = system.run(&scenario, Keep::Everything);
     assert_eq!(run.outcome.verdict, Verdict::Valid, "{}", run.trace);
@@ -52,4 +56,12 @@ fn busy_waits_share_one_clock_and_do_not_starve_a_working_thread() {
 #[test]
 fn message_arrives_after_the_time_at_which_it_was_sent() {
     check("compare", "vdso");
+}
+
+#[test]
+fn clock_does_not_go_back_in_a_quick_restart() {
+    let text = "server = [{ command = '{dir}/clocks publish vdso' }]\ncheck = { command = ':' }";
+    let kill = "{ kind = 'kill', target = 'server 1', mode = 'crash' }";
+    let scenario = format!("plan = [{{ at_ms = 0, for_ms = 1, fault = {kill} }}]");
+    expect_valid("publish", text, &scenario);
 }

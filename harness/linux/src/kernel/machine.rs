@@ -82,6 +82,9 @@ pub struct Machine {
     pub(super) scheduler: RefCell<Option<Scheduler>>,
     pub(super) diagnostics: RefCell<Diagnostics>,
     pub(super) activity: RefCell<Activity>,
+    /// The latest monotonic time that a thread has read. It may be ahead of the simulated world's
+    /// clock; see `pace`.
+    pub(super) last_reading_ns: Cell<u64>,
     streams: Streams,
 }
 
@@ -135,6 +138,7 @@ impl Machine {
             scheduler: RefCell::default(),
             diagnostics: RefCell::default(),
             activity: RefCell::default(),
+            last_reading_ns: Cell::new(0),
             streams: Streams {
                 bytes: stream("randomness"),
                 timing: stream("timing"),

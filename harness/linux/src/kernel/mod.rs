@@ -150,9 +150,6 @@ pub struct Kernel {
     idle_init: OnceCell<Rc<Process>>,
     /// The last id of a process or thread.
     last_id: Cell<i32>,
-    /// The latest monotonic time that a thread has read. It may be slightly ahead of the simulated
-    /// world's clock; see `pace`.
-    last_observed_ns: Cell<u64>,
     /// Counts the signals, for edge-triggered epoll on a signalfd.
     signals_sent: Cell<u64>,
     notifier: Rc<inotify::Notifier>,
@@ -192,7 +189,6 @@ impl Kernel {
             processes: RefCell::default(),
             idle_init: OnceCell::new(),
             last_id: Cell::new((starts % 1000 * 1000) as i32 - 1),
-            last_observed_ns: Cell::new(0),
             signals_sent: Cell::new(0),
             futexes: RefCell::default(),
             locks: RefCell::default(),
@@ -275,7 +271,10 @@ impl Kernel {
         let offset_ms =
             now.wall_ms + self.machine.wall_offset_ms() - (now.mono.0 / NS_PER_MS) as i64;
         let offset_ns = offset_ms.saturating_mul(NS_PER_MS as i64) as u64;
-        (now.mono.0.max(self.last_observed_ns.get()), offset_ns)
+        (
+            now.mono.0.max(self.machine.last_reading_ns.get()),
+            offset_ns,
+        )
     }
 
     fn monotonic_ns(&self) -> u64 {

@@ -178,7 +178,7 @@ impl Task {
         let kernel = &self.kernel;
         let cost_ns = count * READING_NS;
         let last_ns = kernel.monotonic_ns() + cost_ns;
-        kernel.last_observed_ns.set(last_ns);
+        kernel.machine.last_reading_ns.set(last_ns);
         self.pace
             .record_readings(count, kernel.runtime.now().mono.0, last_ns);
         self.charge_cpu(cost_ns);

@@ -275,7 +275,7 @@ impl Kernel {
 
     /// Waits until the world has reached every time that a thread has read so far.
     pub(super) async fn sleep_until_last_reading(&self) {
-        let last = Mono(self.last_observed_ns.get());
+        let last = Mono(self.machine.last_reading_ns.get());
         if last > self.runtime.now().mono {
             self.runtime.sleep_until(last).await;
         }
