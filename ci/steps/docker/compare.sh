@@ -53,7 +53,7 @@ compare() {
     difference=$(sed -n "s/^$1: //p" differences.txt)
     expect 0 'check exited with 0' run_in_docker "cases/$1.yaml"
     if [ -n "$difference" ]; then
-        expect 1 "$difference" simulate "cases/$1.yaml"
+        expect "${difference%% *}" "${difference#* }" simulate "cases/$1.yaml"
     else
         expect 0 '^verdict  *valid' simulate "cases/$1.yaml"
     fi

@@ -68,6 +68,8 @@ case $EUID:${1:-}:${2:+command} in
 0:containerd:command) uses_containerd=true ;;
 *) echo "usage: with-engine.sh classic|containerd COMMAND..., as root" >&2; exit 2 ;;
 esac
+# With a trap, the shell waits for its children to end before it removes their cgroup.
+trap 'exit 1' INT TERM
 if [ -n "${ENGINE_IS_ISOLATED:-}" ] && [ $$ = 1 ]; then
     start_engine
     "${@:2}"
