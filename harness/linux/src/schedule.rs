@@ -198,6 +198,8 @@ struct Visit {
 /// The passes of a point at which every thread is preempted.
 #[derive(Default)]
 struct ThreadPasses {
+    /// `None` while only spawning threads have passed, whose points would fall between their children's.
+    index: Option<u32>,
     left: BTreeMap<i32, u32>,
     /// The passes since the last hit.
     misses: u32,
@@ -212,6 +214,7 @@ pub(crate) struct Visits {
     points: BTreeMap<Point, Visit>,
     /// Replaces `points` for those that a schedule with [`Schedule::per_thread`] has chosen.
     per_thread: BTreeMap<Point, ThreadPasses>,
+    indexed_points: u32,
     /// The breakpoints that are removed only until another thread runs, with the thread that has no
     /// passes left there.
     lifted: Vec<(u64, i32)>,
@@ -376,10 +379,15 @@ impl Scheduler {
             first_point,
             ..
         } = self.schedule;
+        let passes = visits.per_thread.entry(pass.point).or_default();
+        if passes.index.is_none() && !pass.is_spawning {
+            passes.index = Some(visits.indexed_points);
+            visits.indexed_points += 1;
+        }
         // Unlike a random choice, this spares the neighbours of a point, so the threads reach it early.
-        let index = (visits.points.len() + visits.per_thread.len()) as u32;
-        let is_chosen =
-            visits.per_thread.contains_key(&pass.point) || index % one_in == first_point;
+        let is_chosen = passes
+            .index
+            .is_none_or(|index| index % one_in == first_point);
         let random = mix(mix(self.seed) ^ key_of(pass.point));
         if !is_chosen || self.hits >= PER_THREAD_HITS_MAX {
             let spent = Visit {
@@ -391,7 +399,6 @@ impl Scheduler {
             self.hits = self.hits.saturating_add(is_chosen.into());
             return is_chosen.then_some(random);
         }
-        let passes = visits.per_thread.entry(pass.point).or_default();
         let left = passes
             .left
             .entry(pass.thread)

@@ -63,7 +63,7 @@ pub fn sample(seed: u64) -> Schedule {
             passes: 4,
             one_in,
             first_point: turn % one_in,
-            shortest_us: 512,
+            shortest_us: 1_024,
             longest_us: 8_191,
             ..lockstep
         }
