@@ -38,7 +38,7 @@ const BUILD_TOOLS: [&str; 9] = [
 const GO_TOOLS: &str = "/pkg/tool/linux_amd64";
 /// The approximate number of breakpoints in the JVM. Java code can be preempted only where it calls
 /// the JVM, but most hits there are in the compilers and the class loader.
-const JVM_SITES_MAX: u64 = 5_000;
+const JVM_SITES_MAX: u64 = 2_000;
 /// The approximate number of breakpoints in one file. Other seeds sample other pages of a large file.
 const SITES_MAX: u64 = 500_000;
 /// An access is recent for this many hits of its thread.
