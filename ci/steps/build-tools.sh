@@ -80,7 +80,7 @@ check_go() {
 
 check_go-cold() {
     enter_go_module container/list/list{,_test}.go
-    expect 0 'valid 1' --seeds 0..1 --env "GOCACHE=$work/empty" -- go test
+    expect 0 'valid 1' --seeds 0..1 --cpu-limit-s 300 --env "GOCACHE=$work/empty" -- go test
 }
 
 [ $# -gt 0 ] || set -- cargo go go-cold

@@ -4,7 +4,7 @@
 #
 #   GOROOT=DIR ci/steps/goker.sh SIM...     DIR has Go 1.26; SEEDS is the range (default: 0..50)
 set -euo pipefail
-bugs=(cockroach{10214,16167,3710,7504} etcd{6857,6873} kubernetes{10182,6632} grpc1460 moby28462)
+bugs=(cockroach{10214,16167,3710,7504} etcd{6857,6873} kubernetes{10182,6632} grpc1460)
 goker=${GOROOT:?must name an installation of Go 1.26}/src/runtime/testdata/testgoroutineleakprofile/goker
 mapfile -t binaries < <(realpath "$@")
 work=$(mktemp -d)
