@@ -91,6 +91,11 @@ RULES = [
         adds_reset,
     ),
     Rule(
+        "In a one-way partition, the peer's retransmissions and probes do not restart the keepalive timer.",
+        [r"we:mute(?!.* heal)", r"we:keepalive", r"they:(send|flood|shut_|close|kill|keepalive)"],
+        lambda linux, model: bool((model - linux) & {"ERR", "ETIMEDOUT"}),
+    ),
+    Rule(
         "`shutdown` fails once both streams have ended, even if the last FIN is unacknowledged.",
         [r"we:shut_(write|both).* we:shut_\w+$", r"we:flood| cut|mute"],
         lambda linux, model: (linux, model) == ({"ok"}, {"ENOTCONN"}),
