@@ -1,6 +1,6 @@
 //! The first start of a Compose project: restart policies, readiness, jobs and the sync.
 
-use super::{IDLE, Project, RUN, after, service};
+use super::{IDLE, Project, RUN, after, service, volume};
 use serde_json::{Value, json};
 use std::fs;
 
@@ -179,4 +179,22 @@ fn faults_interrupt_or_undo_the_first_start_only_on_request() {
     }));
     let lines = project.last_lines_after_power_cuts("job counted as a job");
     assert_eq!(lines, ["state"; 12]);
+}
+
+#[test]
+fn dependency_has_a_head_start_but_is_not_awaited() {
+    let Some(project) = Project::new("start-order") else {
+        return;
+    };
+    for (delay_s, code, text) in [(0.1, 0, "valid"), (2.0, 1, "would not restart it")] {
+        let mut keys = json!({"volumes": [volume("/data")]});
+        let db = service(
+            &format!("sleep {delay_s}; : >/data/up; {IDLE}"),
+            keys.clone(),
+        );
+        keys["depends_on"] = after("db", "started");
+        let app = service(&format!("test -e /data/up && {IDLE}"), keys);
+        project.define(json!({"services": {"app": app, "db": db}}));
+        project.expect(RUN, code, text);
+    }
 }

@@ -19,6 +19,9 @@ use std::collections::{BTreeMap, VecDeque};
 const SETUP_RETRY_NS: u64 = 1_000 * NS_PER_MS;
 /// How often the servers of a Compose file are examined. A restart takes longer, so none is missed.
 const POLL_NS: u64 = 50 * NS_PER_MS;
+/// How long a service runs before those that depend on its start. Docker needs about this long to
+/// start a container, and many files rely on a fast server being up by then.
+const HEAD_START_NS: u64 = 500 * NS_PER_MS;
 
 /// A part of the first start. Each begins when the previous one has ended.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -371,7 +374,11 @@ impl Requirement {
     fn holds(&self, conductor: &Conductor) -> bool {
         let member = &conductor.supervisor[self.index];
         match self.condition {
-            Condition::Started => member.has_ended || member.is_up(),
+            Condition::Started => {
+                let is_ahead =
+                    member.is_up() && member.now_ns() >= member.started_ns + HEAD_START_NS;
+                is_ahead || member.has_ended || member.machine.starts() > 1
+            }
             Condition::Healthy => conductor.probes[self.index].has_passed(),
             Condition::Completed if has_setup(member) => member.is_set_up(),
             Condition::Completed => member.has_ended,
