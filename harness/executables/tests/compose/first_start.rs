@@ -198,3 +198,18 @@ fn dependency_has_a_head_start_but_is_not_awaited() {
         project.expect(RUN, code, text);
     }
 }
+
+#[test]
+fn reopening_a_port_does_not_prolong_the_first_start() {
+    let Some(project) = Project::new("start-reopen") else {
+        return;
+    };
+    project.add_program("listen", Value::Null);
+    let reopen = "for n in 1 2 3 4 5; do listen tcp 0.0.0.0 80 3; sleep 1; done; sleep 1000";
+    project.define(json!({"services": {
+        "db": service(reopen, json!({"expose": [80]})),
+        "worker": service(IDLE, json!({})),
+    }}));
+    project.expect(RUN, 0, "valid");
+    assert_eq!(start_s(&project), 5);
+}

@@ -4,6 +4,7 @@ use crate::run::conductor::Conductor;
 use crate::run::supervisor::Member;
 use gamekeeper_io::time::{NS_PER_MS, NS_PER_S};
 use gamekeeper_linux::kernel::Port;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// For how long no server must have made progress before one that gives no clear sign is up. The
 /// other servers count, because a worker or a job often begins by waiting for them.
@@ -14,22 +15,32 @@ const SETTLE_S: u64 = 5;
 struct Progress {
     started_ns: u64,
     is_healthy: bool,
-    ports: Vec<Port>,
+    /// The exposed ports that have been open at any time. Reopening one is no progress, or else a
+    /// server that does so for each request would keep the stack from settling.
+    ports: BTreeSet<Port>,
 }
 
 /// Follows the progress of all servers.
 #[derive(Default)]
 pub(super) struct Readiness {
-    servers: Vec<Progress>,
+    /// By the index of the machine.
+    servers: BTreeMap<usize, Progress>,
     changed_ns: u64,
 }
 
 impl Readiness {
     pub(super) fn observe(&mut self, conductor: &Conductor) {
-        let servers = Vec::from_iter(conductor.supervisor.servers().map(|server| Progress {
-            started_ns: server.started_ns,
-            is_healthy: conductor.probes[server.index].has_passed(),
-            ports: open_exposed_ports(server),
+        let servers = BTreeMap::from_iter(conductor.supervisor.servers().map(|server| {
+            let mut ports = open_exposed_ports(server);
+            if let Some(earlier) = self.servers.get(&server.index) {
+                ports.extend(&earlier.ports);
+            }
+            let progress = Progress {
+                started_ns: server.started_ns,
+                is_healthy: conductor.probes[server.index].has_passed(),
+                ports,
+            };
+            (server.index, progress)
         }));
         if servers != self.servers {
             self.servers = servers;
@@ -82,7 +93,7 @@ pub(super) fn may_be_temporary(server: &Member, setup_ms: u64) -> bool {
         && server.now_ns() < server.started_ns + limit_ns / 2
 }
 
-fn open_exposed_ports(server: &Member) -> Vec<Port> {
+fn open_exposed_ports(server: &Member) -> BTreeSet<Port> {
     let kernel = server.machine.kernel();
     let open = kernel.iter().flat_map(|it| it.open_ports());
     open.filter(|it| server.spec.start.ports.contains(it))
