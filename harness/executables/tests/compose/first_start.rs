@@ -213,3 +213,17 @@ fn reopening_a_port_does_not_prolong_the_first_start() {
     project.expect(RUN, 0, "valid");
     assert_eq!(start_s(&project), 5);
 }
+
+#[test]
+fn open_input_keeps_a_service_running() {
+    let Some(project) = Project::new("start-input") else {
+        return;
+    };
+    for key in ["tty", "stdin_open"] {
+        for (is_set, code, text) in [(true, 0, "valid"), (false, 3, "no server is left")] {
+            project
+                .define(json!({"services": {"shell": service("exec sh", json!({key: is_set}))}}));
+            project.expect(RUN, code, text);
+        }
+    }
+}

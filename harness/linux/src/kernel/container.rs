@@ -20,6 +20,8 @@ pub struct Container {
     pub stop_signal: i32,
     /// Whether process 1 is an init that only reaps orphans and forwards the stop signal.
     pub has_init: bool,
+    /// Whether a read from the standard input of the main command blocks, instead of finding its end.
+    pub has_open_input: bool,
 }
 
 impl Kernel {

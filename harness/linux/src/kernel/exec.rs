@@ -81,7 +81,7 @@ pub enum StartError {
 }
 
 impl Kernel {
-    /// Starts a job, which reads from `/dev/null` and whose output becomes [`Event::Output`].
+    /// Starts a job, which gets no input and whose output becomes [`Event::Output`].
     pub fn start(
         self: &Rc<Self>,
         job: JobId,
@@ -162,7 +162,12 @@ impl Kernel {
         };
         self.create_idle_init(&started.thread, &state);
         let process = self.add_process(id, None, &started.thread, state);
-        let input = self.open(search.find(b"/dev/null")?, libc::O_RDONLY)?;
+        let has_open_input = self.container.get().is_some_and(|it| it.has_open_input);
+        let input = if job == JobId::Main && has_open_input {
+            self.open_idle_pipe()
+        } else {
+            self.open(search.find(b"/dev/null")?, libc::O_RDONLY)?
+        };
         let event = move |lines| Event::Output { job, lines };
         let output = || OpenFile::new(Object::Output(Output::new(event)), libc::O_WRONLY);
         let descriptors = (0..).zip([input, output(), output()]);

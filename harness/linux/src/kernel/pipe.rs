@@ -287,6 +287,13 @@ impl Drop for PipeEnd {
     }
 }
 
+impl Kernel {
+    /// Opens an empty pipe whose stream never ends, because the file is its own writer.
+    pub(super) fn open_idle_pipe(&self) -> Rc<OpenFile> {
+        PipeEnd::open(&Pipe::new(self, PIPE_BYTES), O_RDWR)
+    }
+}
+
 impl Task {
     pub(super) fn sys_pipe(&self, address: u64, flags: i32) -> Result {
         if flags & !(O_CLOEXEC | O_NONBLOCK) != 0 {

@@ -96,6 +96,11 @@ fn container_settings(service: &Service) -> Result<container::Settings> {
     let spec = &service.spec;
     let mut settings = container::Settings::new(service.image.clone(), spec.user.as_deref())?;
     settings.process.has_init = spec.init;
+    // These keys keep a shell or a development server running. A command that must end would only
+    // hang if it took the pipe, unlike a terminal, for a source of data.
+    let is_set = |key: &str| spec.others.get(key).is_some_and(|it| *it == true);
+    settings.process.has_open_input = matches!(service.role, Role::Server | Role::Client)
+        && (is_set("tty") || is_set("stdin_open"));
     settings.is_read_only = spec.read_only;
     let unset = spec.environment.iter().filter(|(_, value)| value.is_none());
     settings.unset_variables = unset.map(|(name, _)| name.clone()).collect();

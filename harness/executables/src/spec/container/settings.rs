@@ -103,6 +103,7 @@ impl Settings {
                 groups,
                 stop_signal,
                 has_init: false,
+                has_open_input: false,
             },
             home,
             is_read_only: false,
