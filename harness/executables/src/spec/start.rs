@@ -20,10 +20,18 @@ pub struct StartRules {
     pub restart: RestartPolicy,
     /// The ports that the service or its image exposes.
     pub ports: BTreeSet<Port>,
-    /// The time that the health check allows for the start, in addition to `setup_ms`.
-    pub allowance_ms: u64,
+    pub allowance: Allowance,
     /// Whether the machine is a server only because nothing says otherwise.
     pub may_be_job: bool,
+}
+
+/// The time that a health check allows for a start, in addition to the limit of the phase.
+#[derive(Clone, Copy, Default)]
+pub struct Allowance {
+    /// `start_period`, which also applies after the faults.
+    pub period_ms: u64,
+    /// `start_period` plus `retries` times `interval`, after which `docker compose up` fails.
+    pub total_ms: u64,
 }
 
 /// Docker's restart policies. `unless-stopped` equals `always`, because no user stops a service.

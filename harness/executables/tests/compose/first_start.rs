@@ -12,7 +12,7 @@ fn start_s(project: &Project) -> u64 {
 }
 
 fn health(script: &str) -> Value {
-    json!({"healthcheck": {"test": ["CMD-SHELL", script]}})
+    json!({"healthcheck": {"test": ["CMD-SHELL", script], "interval": "1ms"}})
 }
 
 #[test]
@@ -150,7 +150,7 @@ fn start_period_extends_the_limit_from_the_start_of_its_service() {
     let Some(project) = Project::new("start-period") else {
         return;
     };
-    for (period, code, text) in [("10s", 0, "valid"), ("2s", 1, "plus 2000 ms")] {
+    for (period, code, text) in [("10s", 0, "valid"), ("2s", 1, "plus 2003 ms")] {
         let mut db = service("sleep 65; : >/up; sleep 1000", health("test -e /up"));
         db["healthcheck"]["start_period"] = json!(period);
         db["depends_on"] = after("job", "completed_successfully");
@@ -225,5 +225,21 @@ fn open_input_keeps_a_service_running() {
                 .define(json!({"services": {"shell": service("exec sh", json!({key: is_set}))}}));
             project.expect(RUN, code, text);
         }
+    }
+}
+
+#[test]
+fn slow_server_has_the_default_retries_and_a_start_period_after_a_kill() {
+    let Some(project) = Project::new("start-slow") else {
+        return;
+    };
+    let keys = json!({"healthcheck": {"test": ["CMD-SHELL", "test -s /up"]}});
+    let mut db = service(": >/up; sleep 70; echo >/up; sleep 1000", keys);
+    project.0.write("kill.toml", "plan = [{ at_ms = 1, for_ms = 1, fault = { kind = 'kill', target = 'server 1', mode = 'power-cut' } }]");
+    let run = "--system compose.yaml --scenario kill.toml --seed 1 --out run";
+    for (period, code, text) in [("1s", 1, "server unhealthy"), ("20s", 0, "valid")] {
+        db["healthcheck"]["start_period"] = json!(period);
+        project.define(json!({"services": {"db": db}}));
+        project.expect(run, code, text);
     }
 }

@@ -83,7 +83,7 @@ impl Readiness {
 /// which Docker runs too rarely to notice. After half of its time limit, it counts as the real one.
 pub(super) fn may_be_temporary(server: &Member, setup_ms: u64) -> bool {
     let rules = &server.spec.start;
-    let limit_ns = (setup_ms + rules.allowance_ms) * NS_PER_MS;
+    let limit_ns = (setup_ms + rules.allowance.total_ms) * NS_PER_MS;
     !rules.ports.is_empty()
         && server.machine.activity().has_listened
         && server

@@ -175,8 +175,14 @@ impl<'c, 'a> Recovery<'c, 'a> {
         }
         let has_checked = health::pending(self.conductor).next().is_some();
         self.conductor.judge.record_health_check(has_checked);
-        let end_ns = self.conductor.now_ns() + limit_ms * NS_PER_MS;
-        let limit = format!("{limit_ms} ms (`recovery_limit_ms`)");
+        // The longest period applies to all, because a server may be waiting for any other.
+        let periods = health::pending(self.conductor).map(|it| it.spec.start.allowance.period_ms);
+        let period_ms = periods.max().unwrap_or(0);
+        let end_ns = self.conductor.now_ns() + (limit_ms + period_ms) * NS_PER_MS;
+        let mut limit = format!("{limit_ms} ms (`recovery_limit_ms`)");
+        if period_ms > 0 {
+            limit += &format!(" plus {period_ms} ms (`start_period`)");
+        }
         health::wait(self.conductor, end_ns, &limit).await
     }
 }

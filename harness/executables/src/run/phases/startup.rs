@@ -138,7 +138,7 @@ impl Startup {
             return setup_ns;
         }
         let allowed = self.started_ns.iter().map(|(&index, &started_ns)| {
-            started_ns.max(since_ns) + spec.machines[index].start.allowance_ms * NS_PER_MS
+            started_ns.max(since_ns) + spec.machines[index].start.allowance.total_ms * NS_PER_MS
         });
         allowed.fold(since_ns, u64::max) + setup_ns
     }
@@ -324,7 +324,7 @@ impl Startup {
         let members = conductor.members();
         let limit = |member: &Member| {
             let setup = format!("{} ms (`setup_ms`)", conductor.spec.phases.setup_ms);
-            match member.spec.start.allowance_ms {
+            match member.spec.start.allowance.total_ms {
                 0 => setup,
                 ms => format!("{setup} plus {ms} ms (`start_period` and `retries`)"),
             }

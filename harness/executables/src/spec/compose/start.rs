@@ -4,7 +4,7 @@ use super::keys::Unused;
 use super::model::{self, Extension};
 use super::{Result, Service, roles};
 use crate::spec::machine::Role;
-use crate::spec::start::{FirstStart, RestartPolicy, StartRules};
+use crate::spec::start::{Allowance, FirstStart, RestartPolicy, StartRules};
 use crate::spec::system::{PHASE_MS_MAX, Ready, SystemSpec};
 use gamekeeper_linux::kernel::{Port, Protocol};
 use gamekeeper_runner::plan::FaultKind;
@@ -15,6 +15,8 @@ use std::time::Duration;
 
 /// Docker's default for `healthcheck.interval`.
 const HEALTH_INTERVAL: Duration = Duration::from_secs(30);
+/// Docker's default for `healthcheck.retries`.
+const HEALTH_RETRIES: u128 = 3;
 
 /// Sets the rules of the system and of every node.
 pub(super) fn configure(
@@ -57,10 +59,10 @@ fn rules(service: &Service, extension: &Extension, system: &SystemSpec) -> Resul
             restart_policy(&service.spec)?
         },
         ports: exposed_ports(service)?,
-        allowance_ms: if has_health_check {
-            allowance_ms(service)?
+        allowance: if has_health_check {
+            allowance(service)?
         } else {
-            0
+            Allowance::default()
         },
         may_be_job: service.role == Role::Server
             && !has_health_check
@@ -130,8 +132,7 @@ fn parse_ports(text: &str) -> Option<Vec<Port>> {
     Some(numbers.map(|number| Port { number, protocol }).collect())
 }
 
-/// Returns `start_period` plus `retries` times `interval`, after which Docker would give up.
-fn allowance_ms(service: &Service) -> Result<u64> {
+fn allowance(service: &Service) -> Result<Allowance> {
     let own = &service.spec.healthcheck;
     let image = service.image.health_timing();
     let resolve = |key: &str, text: &Option<String>, image_ns: Option<u64>| {
@@ -147,8 +148,15 @@ fn allowance_ms(service: &Service) -> Result<u64> {
     };
     let period = resolve("start_period", &own.start_period, image.start_period_ns)?;
     let interval = resolve("interval", &own.interval, image.interval_ns)?;
-    let retries = own.retries.or(image.retries).unwrap_or(0);
-    let retries_ms = interval.unwrap_or(HEALTH_INTERVAL).as_millis() * u128::from(retries);
-    let total_ms = period.unwrap_or_default().as_millis() + retries_ms;
-    Ok(total_ms.min(PHASE_MS_MAX.into()) as u64)
+    let retries = own
+        .retries
+        .or(image.retries)
+        .map_or(HEALTH_RETRIES, u128::from);
+    let retries_ms = interval.unwrap_or(HEALTH_INTERVAL).as_millis() * retries;
+    let period_ms = period.unwrap_or_default().as_millis();
+    let limit = |ms: u128| ms.min(PHASE_MS_MAX.into()) as u64;
+    Ok(Allowance {
+        period_ms: limit(period_ms),
+        total_ms: limit(period_ms + retries_ms),
+    })
 }
