@@ -447,6 +447,9 @@ impl<'a> Conductor<'a> {
             self.supervisor.finish_job(index, exit);
             return Ok(());
         }
+        if server.exits_like_job(exit) {
+            self.judge.note_late_job(server);
+        }
         if !self.faults.have_begun() {
             self.judge.examine_early_stop(server, exit)?;
         }

@@ -78,6 +78,12 @@ fn only_a_clean_exit_without_any_sign_of_a_server_is_a_job() {
     let file = |script, keys| json!({"services": {"a": service(script, keys), "db": service(IDLE, json!({}))}});
     for (script, keys, code, text) in [
         ("sleep 1000 & sleep 4", json!({}), 0, "a counted as a job"),
+        (
+            "test ! -e /done && sleep 6 && : >/done",
+            json!({}),
+            1,
+            "if it must run only once",
+        ),
         ("sleep 30", json!({"expose": [80]}), 0, "a counted as a job"),
         (
             "true",

@@ -251,6 +251,12 @@ impl<'a> Judge<'a> {
         command_failure(server, CANNOT_START, what)
     }
 
+    /// Explains why a service that may be a slow job runs again, which often makes it fail.
+    pub fn note_late_job(&mut self, server: &Member) {
+        let name = server.machine.label();
+        self.note(format!("{name} counted as a server, because it exited with 0 only after the stack was up; if it must run only once, list it under `setup` in `x-sim`"));
+    }
+
     /// Lists the inference that a server is a job. Fails if it was the last target of the faults.
     pub fn examine_job(&mut self, job: &Member, targets: &[u16]) -> Checked {
         let name = job.machine.label();

@@ -120,7 +120,12 @@ impl Member {
 
     /// True if this exit shows that a supposed server is a job, which runs only once.
     pub fn completes_job(&self, exit: &Exit) -> bool {
-        self.may_be_job
+        self.may_be_job && self.exits_like_job(exit)
+    }
+
+    /// True if this exit would complete a job, provided that the stack is not yet up.
+    pub fn exits_like_job(&self, exit: &Exit) -> bool {
+        self.spec.start.may_be_job
             && exit.is_main
             && exit.is_success()
             && !self.is_terminating()
