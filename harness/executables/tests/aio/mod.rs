@@ -35,11 +35,11 @@ fn power_cut_can_lose_exactly_the_unsynced_writes() {
             return;
         };
         let mut lost = BTreeSet::new();
-        for seed in 0..8 {
+        for seed in 0..24 {
             let mut scenario = planned(&system, POWER_CUT);
             scenario.seed = seed;
             let trace = system.run(&scenario, Keep::Everything).trace;
-            assert_eq!(trace.matches("| page kept safe-").count(), 7, "{trace}");
+            assert_eq!(trace.matches("| page kept safe-").count(), 8, "{trace}");
             let losses = trace
                 .lines()
                 .filter_map(|line| line.split_once("| page lost unsafe-"));

@@ -9,6 +9,7 @@
 #include <string.h>
 #include <sys/syscall.h>
 #include <sys/uio.h>
+#include <sys/wait.h>
 #include <unistd.h>
 
 // The second offset is in another folio.
@@ -37,6 +38,11 @@ static int create(const char *name, int flags) {
     return fd;
 }
 
+static void submit_and_exit(struct iocb *request) {
+    aio_context_t own = 0;
+    _exit(syscall(SYS_io_setup, 1, &own) || syscall(SYS_io_submit, own, 1, &request) != 1);
+}
+
 static void write_files(void) {
     struct iovec part = {page, PAGE};
     pwritev2(create("safe-rwf-dsync", 0), &part, 1, 0, RWF_DSYNC);
@@ -49,6 +55,9 @@ static void write_files(void) {
     int fd = create("safe-sync-after-completion", O_DIRECT);
     perform(TRANSFER(PWRITE, fd, 0, 0), NULL);
     perform(SYNC(FDSYNC, fd), NULL);
+    fd = create("safe-sync-after-exit", O_DIRECT);
+    if (!fork()) submit_and_exit(TRANSFER(PWRITE, fd, 0, 0));
+    assert(wait(NULL) > 0 && !fsync(fd));
     fd = create("safe-buffered-batch", 0);
     perform(TRANSFER(PWRITE, fd, 0, 0), SYNC(FSYNC, fd));
     fd = create("unsafe-direct-batch", O_DIRECT);

@@ -10,9 +10,11 @@ use super::strace::result_text;
 use super::task::{Task, Wait, optional, zero_at_deadline};
 use super::time::Deadline;
 use super::{Failure, Kernel, Result, fail};
+use crate::disk::WriteInFlight;
 use nix::errno::Errno;
 use ring::Ring;
 use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
 use std::future::poll_fn;
 use std::rc::{Rc, Weak};
 use std::task::Poll;
@@ -32,6 +34,9 @@ pub(super) struct AioContext {
     in_flight: Cell<u32>,
     /// Those among them that wait for a file to become ready.
     polls: RefCell<Vec<Request>>,
+    /// Those that a sync omits, by the disk's version. They end with the context, because Linux
+    /// awaits them before a process exits or executes another program (`exit_aio`).
+    overwrites: RefCell<BTreeMap<u64, WriteInFlight>>,
     is_destroyed: Cell<bool>,
 }
 
@@ -150,6 +155,7 @@ impl Task {
             ring: Ring::new(&self.kernel, requests),
             in_flight: Cell::new(0),
             polls: RefCell::default(),
+            overwrites: RefCell::default(),
             is_destroyed: Cell::new(false),
         });
         let id = self.map_whole(&context.ring.file, 0, true)?;

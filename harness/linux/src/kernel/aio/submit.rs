@@ -5,7 +5,7 @@
 //! in any order.
 
 use super::{AioContext, Request};
-use crate::disk::{Kind, WHOLE_FILE, WriteInFlight};
+use crate::disk::{Kind, WHOLE_FILE};
 use crate::kernel::abi::Iocb;
 use crate::kernel::descriptors::{Buffers, Object};
 use crate::kernel::files::{NodeFile, StartedSync};
@@ -55,7 +55,8 @@ enum Progress {
 struct DiskWork {
     /// The number of bytes that have been read or written.
     count: u64,
-    write: Option<WriteInFlight>,
+    /// The disk's version after a write that does not extend its file.
+    overwrite: Option<u64>,
     sync: Option<StartedSync>,
 }
 
@@ -68,7 +69,6 @@ impl DiskWork {
             let latency_ns = kernel.machine.timing().log_range(DIRECT_NS.0, DIRECT_NS.1);
             kernel.sleep_ns(latency_ns).await;
         }
-        drop(self.write);
         Ok(self.count)
     }
 }
@@ -139,13 +139,23 @@ impl Task {
     fn complete_later(&self, context: &Rc<AioContext>, request: Request, work: DiskWork) {
         let logged = self.detach_call();
         let kernel = self.kernel.clone();
+        let overwrite = work.overwrite;
+        if let Some(version) = overwrite {
+            let write = kernel.fs.media.disk.mark_in_flight(version);
+            context.overwrites.borrow_mut().insert(version, write);
+        }
         let context = Rc::downgrade(context);
         self.kernel.executor.spawn_background(async move {
             let node = request.file.node().expect("only a file is on the disk");
             let result = work.finish(&kernel, node).await;
             kernel.log_result(logged, &result);
             match context.upgrade() {
-                Some(context) => context.complete(&kernel, request, &result),
+                Some(context) => {
+                    if let Some(version) = overwrite {
+                        context.overwrites.borrow_mut().remove(&version);
+                    }
+                    context.complete(&kernel, request, &result);
+                }
                 // Dropping the request may release a lock of its file.
                 None => kernel.waiters.notify_all(),
             }
@@ -244,7 +254,7 @@ impl Task {
                         .await;
                 }
                 // ext4 waits for a write that extends the file (`ext4_dio_write_iter`).
-                work.write = (bytes.end <= old_len).then(|| disk.mark_in_flight(version));
+                work.overwrite = (bytes.end <= old_len).then_some(version);
                 work.count = bytes.end - bytes.start;
             }
             Operation::Sync { is_data_only } => {
