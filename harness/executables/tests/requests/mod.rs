@@ -60,6 +60,10 @@ fn unenforced_limit_is_unknown_once_it_is_reached() {
 fn program_that_needs_an_omitted_facility_is_unknown() {
     for (steps, detail) in [
         ("ring 'io_uring is required'", "io_uring"),
+        ("ring 'no io_uring; pass --epoll instead'", "io_uring"),
+        ("ring 'io_uring failed, no fallback'", "io_uring"),
+        ("sandbox 'cannot create a namespace'", "namespaces"),
+        ("console perror", "terminal"),
         ("route perror", "IPv6"),
         ("engine perror", "Docker"),
         ("group 'cannot create the cgroup'", "cgroups"),
@@ -78,6 +82,9 @@ fn probes_neither_end_a_run_nor_excuse_its_failure() {
     for ending in [
         "'a write is lost'",
         "open perror",
+        "inspect perror",
+        "'using the limits of cgroup v2'",
+        "sleep 2 'a key is lost in namespace orders'",
         "'no io_uring, using epoll instead'",
     ] {
         expect("probes", &format!("{probes} {ending}"), "invalid", "");

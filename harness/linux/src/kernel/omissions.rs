@@ -5,6 +5,7 @@
 
 use super::abi::SockaddrIn6;
 use super::task::Task;
+use gamekeeper_io::time::NS_PER_S;
 use nix::errno::Errno;
 use std::collections::BTreeMap;
 use std::net::Ipv6Addr;
@@ -12,14 +13,46 @@ use syscalls::Sysno;
 
 /// Within this many system calls, a runtime prints a stack trace and exits.
 const REPORTING_CALLS_MAX: u64 = 500;
-/// A message with one of these says that the program continues.
-const FALLBACK_PHRASES: [&str; 5] = [
-    "falling back",
-    "fallback",
-    "instead",
-    "continuing",
-    "ignoring",
-];
+/// Within this time, a program reports an attempt that has failed.
+const REPORTING_NS: u64 = NS_PER_S;
+/// Parts of words that distinguish a complaint from a status line.
+const COMPLAINTS: &str = "assert can't cannot couldn't denied disabled doesn't err exception expect fail \
+    fatal invalid isn't missing must need panic read-only requir unable unavailable unsupported without";
+
+/// The last output of a command that has failed, in lower case.
+struct Message(String);
+
+impl Message {
+    fn mentions(&self, text: &str) -> bool {
+        self.0.contains(&text.to_lowercase())
+    }
+
+    fn mentions_any(&self, texts: &[&str]) -> bool {
+        texts.iter().any(|it| self.mentions(it))
+    }
+
+    fn quotes(&self, errno: Errno) -> bool {
+        let text = match errno {
+            // `desc` has the historical wording.
+            Errno::ENOTTY => "inappropriate ioctl",
+            _ => errno.desc(),
+        };
+        self.mentions_any(&[text, &format!("{errno:?}")])
+    }
+
+    fn is_complaint(&self) -> bool {
+        let mut words = self.0.split(|it: char| !it.is_alphabetic());
+        words.any(|it| matches!(it, "no" | "not"))
+            || COMPLAINTS.split(' ').any(|it| self.mentions(it))
+    }
+
+    /// True if the program says that it continues. "Use X instead" is advice to its user.
+    fn announces_fallback(&self) -> bool {
+        let continues = self.mentions_any(&["falling back", "fallback", "continuing", "ignoring"])
+            || self.mentions("instead") && self.mentions_any(&["using", "trying", "will "]);
+        continues && !self.mentions_any(&["no fallback", "not falling back", "not continuing"])
+    }
+}
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, strum::Display)]
 enum Facility {
@@ -38,15 +71,22 @@ enum Facility {
 }
 
 impl Facility {
-    /// How error messages refer to the facility, in lower case.
-    fn phrases(self) -> &'static [&'static str] {
+    /// True if the message is about the lack of the facility. `is_recent` describes the attempt.
+    fn is_blamed_by(self, message: &Message, is_recent: bool) -> bool {
         match self {
-            Facility::IoUring => &["io_uring", "io-uring", "iouring", "liburing"],
-            Facility::Ipv6Routing => &["ipv6", "inet6", "tcp6", "udp6"],
-            Facility::Cgroups => &["cgroup"],
-            Facility::Namespaces => &["namespace", "unshare", "setns", "clone_new", "/ns/"],
+            Facility::IoUring => {
+                message.mentions_any(&["io_uring", "io-uring", "iouring", "liburing"])
+            }
+            Facility::Ipv6Routing => message.mentions_any(&["ipv6", "inet6", "tcp6", "udp6"]),
+            // Most runtimes read their limits there, and many print them.
+            Facility::Cgroups => message.mentions("cgroup") && message.is_complaint(),
+            // Many databases have namespaces of their own.
+            Facility::Namespaces => {
+                message.mentions_any(&["user namespace", "unshare", "setns", "clone_new", "/ns/"])
+                    || is_recent && message.mentions("namespace")
+            }
             // Nearly every process asks for a terminal, so the bare word is no evidence.
-            Facility::Terminal => &[
+            Facility::Terminal => message.mentions_any(&[
                 "a tty",
                 "/dev/tty",
                 "isatty",
@@ -55,21 +95,24 @@ impl Facility {
                 "needs a terminal",
                 "terminal is required",
                 "no job control",
-                "inappropriate ioctl",
-            ],
-            Facility::DockerSocket => &[
+                // Python repeats `ENOTTY` on its source files while it prints these exceptions.
+                "termios",
+                "] inappropriate ioctl",
+            ]),
+            Facility::DockerSocket => message.mentions_any(&[
                 "docker.sock",
                 "docker socket",
                 "docker daemon",
                 "docker environment",
                 "docker.errors",
-            ],
+            ]),
         }
     }
 }
 
 struct Attempt {
     program: String,
+    at_ns: u64,
     /// The machine's number of system calls at the time.
     calls: u64,
     /// The error, as long as it identifies the attempt because no later call has returned it.
@@ -83,18 +126,18 @@ pub struct Omissions(BTreeMap<Facility, Attempt>);
 impl Omissions {
     /// Says which program has failed without which facility, if the error `message` names one that
     /// was tried, or quotes its error. `calls` is the machine's number of system calls now.
-    pub fn explain(&self, message: &str, calls: u64) -> Option<String> {
-        let message = message.to_lowercase();
-        let mentions = |text: &str| message.contains(&text.to_lowercase());
-        if FALLBACK_PHRASES.into_iter().any(mentions) {
+    /// The command has ended at `ended_ns` or later.
+    pub fn explain(&self, message: &str, calls: u64, ended_ns: u64) -> Option<String> {
+        let message = Message(message.to_lowercase());
+        if message.announces_fallback() {
             return None;
         }
         let (facility, attempt) = self.0.iter().find(|(facility, attempt)| {
             let errno = attempt
                 .errno
                 .filter(|_| calls - attempt.calls <= REPORTING_CALLS_MAX);
-            facility.phrases().iter().copied().any(mentions)
-                || errno.is_some_and(|it| mentions(it.desc()) || mentions(&format!("{it:?}")))
+            let is_recent = ended_ns <= attempt.at_ns + REPORTING_NS;
+            facility.is_blamed_by(&message, is_recent) || errno.is_some_and(|it| message.quotes(it))
         })?;
         Some(format!("{} has failed without {facility}", attempt.program))
     }
@@ -105,6 +148,7 @@ impl Task {
         let machine = &self.kernel.machine;
         let attempt = Attempt {
             program: self.process.name(),
+            at_ns: machine.true_ns(),
             calls: machine.activity().calls,
             errno,
         };
@@ -144,7 +188,11 @@ impl Task {
             (Sysno::clone | Sysno::unshare | Sysno::setns, Errno::EPERM) => {
                 self.note_attempt(Facility::Namespaces, Some(errno));
             }
-            (Sysno::ioctl, Errno::ENOTTY) => self.note_attempt(Facility::Terminal, None),
+            (Sysno::ioctl, Errno::ENOTTY) => {
+                // Perl asks this of every file that it opens, and `die "$!"` prints the stale error.
+                let is_standard_stream = args[0] as i32 <= libc::STDERR_FILENO;
+                self.note_attempt(Facility::Terminal, is_standard_stream.then_some(errno));
+            }
             (
                 Sysno::bind | Sysno::connect | Sysno::sendto,
                 Errno::ENETUNREACH | Errno::EADDRNOTAVAIL,

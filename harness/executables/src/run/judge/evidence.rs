@@ -54,7 +54,7 @@ pub fn failure_with_symptom(
     }
     let omissions = &member.machine.diagnostics().omissions;
     if property != TEST_FAILED
-        && let Some(what) = omissions.explain(&message, member.machine.activity().calls)
+        && let Some(what) = omissions.explain(&message, member.machine.activity().calls, ended_ns)
     {
         return not_simulated(member, &what);
     }
