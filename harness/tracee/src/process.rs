@@ -185,6 +185,16 @@ impl Process {
         Duration::new(time.tv_sec as u64, time.tv_nsec as u32)
     }
 
+    /// Returns a cheap upper bound on the total size of [`Self::regions`], or of the private and
+    /// writable ones. The bound depends on the host, so it may only serve to skip the exact sum.
+    pub fn mapped_bytes_max(&self, is_data_only: bool) -> Option<u64> {
+        let statm = fs::read_to_string(format!("/proc/{}/statm", self.pid().ok()?)).ok()?;
+        let column = if is_data_only { 5 } else { 0 };
+        let pages: u64 = statm.split(' ').nth(column)?.parse().ok()?;
+        let reserved = crate::layout::RESERVED;
+        Some(pages * 4096 + (reserved.end - reserved.start))
+    }
+
     pub(crate) fn resident_bytes(&self) -> u64 {
         self.stat_fields([24])[0] * 4096
     }

@@ -22,6 +22,17 @@ CASE(limits_that_are_not_reached) {
     SHOW(system("grep -E 'address|data|stack|cpu|locked|pending' /proc/self/limits"));
 }
 
+CASE(page_is_locked_once_and_until_it_is_unmapped) {
+    char *pages = mmap(NULL, 8 * 4096, PROT_READ, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
+    drop_privileges();
+    lower(RLIMIT_MEMLOCK, 4096);
+    for (int i = 0; i < 8; i++) {
+        SHOW(mlock(pages + i * 4096, 1));
+        SHOW(mlock(pages + i * 4096 + 1, 1));
+        MUST(munmap(pages + i * 4096, 4096));
+    }
+}
+
 CASE(limit_below_the_current_use) {
     MUST(mmap(NULL, 1 << 30, PROT_NONE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0));
     SHOW(reap(CHILD(lower(RLIMIT_AS, 1 << 28); execl("/bin/true", "true", NULL); _exit(1))));

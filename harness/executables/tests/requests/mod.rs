@@ -38,6 +38,9 @@ fn unenforced_limit_is_unknown_once_it_is_reached() {
     for (limit, steps, detail) in [
         ("-v 100000", "allocate", "address space"),
         ("-d 100000", "allocate", "data size"),
+        ("-v 100000", "grow sleep 9 & sleep 1", "address space"),
+        ("-d 100000", "grow sleep 9 & sleep 1", "data size"),
+        ("-c 0", "queue", "pending signals"),
         ("-l 64", "lock", "locked memory"),
         ("-s 512", "recurse 1000", "stack size"),
         ("-s unlimited", "recurse 10000", "more than 8 MiB"),

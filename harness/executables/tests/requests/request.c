@@ -8,6 +8,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/mman.h>
+#include <sys/resource.h>
 #include <sys/stat.h>
 #include <sys/syscall.h>
 #include <sys/time.h>
@@ -27,6 +28,13 @@ static void await_clock_change(void) {
     read(timer, &(long){0}, 8);
 }
 
+static void overfill_signal_queue(void) {
+    setrlimit(RLIMIT_SIGPENDING, &(struct rlimit){1, 1});
+    sighold(SIGRTMIN);
+    raise(SIGRTMIN);
+    raise(SIGRTMIN);
+}
+
 int main(int argc, char **argv) {
     struct sockaddr_un docker = {AF_UNIX, "/var/run/docker.sock"};
     struct sockaddr_in6 remote = {AF_INET6, htons(80)};
@@ -44,6 +52,8 @@ int main(int argc, char **argv) {
         else if (IS("pty")) posix_openpt(O_RDWR);
         else if (IS("open")) open("missing", O_RDONLY);
         else if (IS("allocate")) free(malloc(200 << 20));
+        else if (IS("grow")) sbrk(200 << 20);
+        else if (IS("queue")) overfill_signal_queue();
         else if (IS("lock")) mlock(malloc(1 << 20), 1 << 20);
         else if (IS("recurse")) use_stack(atoi(*++step));
         else if (IS("timer")) setitimer(ITIMER_PROF, &(struct itimerval){.it_value = {1}}, NULL);

@@ -14,13 +14,16 @@ use gamekeeper_tracee::{STACK, Stop};
 use libc::*;
 use nix::errno::Errno;
 use std::collections::BTreeMap;
+use std::ops::Range;
 use syscalls::Sysno;
 
 /// The size of the main thread's stack, whatever the limit is.
 const STACK_BYTES: u64 = STACK.end - STACK.start;
 /// A fault within this distance below the stack is an overflow. Nothing is mapped there.
 const STACK_GAP_BYTES: u64 = 120 << 20;
-/// Small allocations are not intercepted, so limited memory is measured once in this many stops.
+/// The first signal that is queued rather than merged.
+const REALTIME_SIGNAL_MIN: i32 = 32;
+/// Scanning a limited stack is slow, so it is measured once in this many stops.
 const STOPS_PER_MEASUREMENT: u64 = 256;
 const MAPPING_LIMITS: [u32; 2] = [RLIMIT_AS, RLIMIT_DATA];
 
@@ -87,10 +90,35 @@ impl Limits {
 #[derive(Default)]
 pub(super) struct Usage {
     stops: u64,
-    /// An upper bound, because a page counts each time that it is locked.
-    locked_bytes: u64,
+    /// Disjoint ranges of locked pages.
+    locked: Vec<Range<u64>>,
     /// The mapped bytes when each of `MAPPING_LIMITS` was set. A limit only prevents growth.
     tolerated_bytes: BTreeMap<u32, u64>,
+}
+
+impl Usage {
+    /// Returns the number of bytes that are locked afterwards.
+    fn lock(&mut self, pages: Range<u64>) -> u64 {
+        self.unlock(&pages);
+        self.locked.push(pages);
+        let count: u64 = self.locked.iter().map(|it| it.end - it.start).sum();
+        count.saturating_mul(PAGE_BYTES).min(MEMORY_BYTES)
+    }
+
+    fn unlock(&mut self, pages: &Range<u64>) {
+        let remainders = |old: &Range<u64>| {
+            [
+                old.start..old.end.min(pages.start),
+                old.start.max(pages.end)..old.end,
+            ]
+        };
+        self.locked = self
+            .locked
+            .iter()
+            .flat_map(remainders)
+            .filter(|it| !it.is_empty())
+            .collect();
+    }
 }
 
 impl Task {
@@ -201,7 +229,9 @@ impl Task {
             }
             Ok(Stop::Fault(_)) => self.find_exceeded_memory()?,
             Ok(Stop::Syscall { number, args }) => {
-                self.find_limit_of_call(Sysno::new(*number as usize)?, args)?
+                // Small allocations are not intercepted, and any call may be the last or block forever.
+                self.find_exceeded_mappings()
+                    .or_else(|| self.find_limit_of_call(Sysno::new(*number as usize)?, args))?
             }
             // The process is gone, so its memory can no longer be measured.
             Err(Errno::ENOMEM) => MAPPING_LIMITS.into_iter().find(|it| {
@@ -218,37 +248,24 @@ impl Task {
     fn find_limit_of_call(&self, call: Sysno, args: &[u64; 6]) -> Option<u32> {
         let usage = &self.process.usage;
         usage.borrow_mut().stops += 1;
-        let pages = (args[0] % PAGE_BYTES)
-            .saturating_add(args[1])
-            .div_ceil(PAGE_BYTES);
-        let range_bytes = pages.saturating_mul(PAGE_BYTES);
+        let pages = match call {
+            Sysno::mlockall | Sysno::munlockall => 0..u64::MAX,
+            _ => args[0] / PAGE_BYTES..args[0].saturating_add(args[1]).div_ceil(PAGE_BYTES),
+        };
         match call {
             Sysno::mlock | Sysno::mlock2 | Sysno::mlockall => {
-                let mut usage = usage.borrow_mut();
-                let added = if call == Sysno::mlockall {
-                    MEMORY_BYTES
-                } else {
-                    range_bytes
-                };
-                usage.locked_bytes = usage.locked_bytes.saturating_add(added).min(MEMORY_BYTES);
-                (usage.locked_bytes > self.limit(RLIMIT_MEMLOCK).soft).then_some(RLIMIT_MEMLOCK)
+                let locked_bytes = usage.borrow_mut().lock(pages);
+                (locked_bytes > self.limit(RLIMIT_MEMLOCK).soft).then_some(RLIMIT_MEMLOCK)
             }
-            Sysno::munlock | Sysno::munlockall => {
-                let mut usage = usage.borrow_mut();
-                let removed = if call == Sysno::munlockall {
-                    MEMORY_BYTES
-                } else {
-                    range_bytes
-                };
-                usage.locked_bytes = usage.locked_bytes.saturating_sub(removed);
+            Sysno::munlock | Sysno::munlockall | Sysno::munmap => {
+                usage.borrow_mut().unlock(&pages);
                 None
             }
-            Sysno::rt_sigqueueinfo | Sysno::rt_tgsigqueueinfo | Sysno::timer_create => {
+            _ if self.is_limited(RLIMIT_SIGPENDING) && queues_signal(call, args) => {
                 let queued = self.total_of_user(count_queued_signals);
                 (queued >= self.limit(RLIMIT_SIGPENDING).soft).then_some(RLIMIT_SIGPENDING)
             }
             // These calls may destroy the evidence.
-            Sysno::munmap | Sysno::mremap => self.find_exceeded_mappings(),
             Sysno::exit
             | Sysno::exit_group
             | Sysno::execve
@@ -257,9 +274,9 @@ impl Task {
             | Sysno::tkill
             | Sysno::tgkill
             | Sysno::setrlimit
-            | Sysno::prlimit64 => self.find_exceeded_memory(),
+            | Sysno::prlimit64 => self.find_exceeded_stack(),
             _ if usage.borrow().stops.is_multiple_of(STOPS_PER_MEASUREMENT) => {
-                self.find_exceeded_memory()
+                self.find_exceeded_stack()
             }
             _ => None,
         }
@@ -267,7 +284,11 @@ impl Task {
 
     fn find_exceeded_memory(&self) -> Option<u32> {
         self.find_exceeded_mappings()
-            .or_else(|| self.has_exceeded_stack().then_some(RLIMIT_STACK))
+            .or_else(|| self.find_exceeded_stack())
+    }
+
+    fn find_exceeded_stack(&self) -> Option<u32> {
+        self.has_exceeded_stack().then_some(RLIMIT_STACK)
     }
 
     fn find_exceeded_mappings(&self) -> Option<u32> {
@@ -282,8 +303,14 @@ impl Task {
                     .tolerated_bytes
                     .get(resource)
                     .copied();
-                mapped_bytes(&self.process, *resource)
-                    > self.limit(*resource).soft.max(tolerated.unwrap_or(0))
+                let allowed = self.limit(*resource).soft.max(tolerated.unwrap_or(0));
+                let bound = self
+                    .process
+                    .tracee
+                    .borrow()
+                    .mapped_bytes_max(*resource == RLIMIT_DATA);
+                bound.is_none_or(|it| it > allowed)
+                    && mapped_bytes(&self.process, *resource) > allowed
             })
     }
 
@@ -317,6 +344,16 @@ fn mapped_bytes(process: &Process, resource: u32) -> u64 {
         .iter()
         .map(|it| it.addresses.end - it.addresses.start)
         .sum()
+}
+
+/// True for a call that fails at `RLIMIT_SIGPENDING` (`__send_signal_locked`).
+fn queues_signal(call: Sysno, args: &[u64; 6]) -> bool {
+    match call {
+        Sysno::rt_sigqueueinfo | Sysno::rt_tgsigqueueinfo | Sysno::timer_create => true,
+        Sysno::tkill => args[1] as i32 >= REALTIME_SIGNAL_MIN,
+        Sysno::tgkill => args[2] as i32 >= REALTIME_SIGNAL_MIN,
+        _ => false,
+    }
 }
 
 /// Counts what `RLIMIT_SIGPENDING` limits. Every timer reserves a signal (`timer_create(2)`).
