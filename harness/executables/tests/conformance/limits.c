@@ -97,6 +97,18 @@ CASE(scheduling_flags) {
     SHOW(sched_rr_get_interval(0, &(struct timespec){0}));
 }
 
+CASE(scheduling_flags_that_keep_settings) {
+    enum { KEEP_POLICY = 8, KEEP_ALL = 24 };
+    for (int keeps_all = 0; keeps_all < 2; keeps_all++) {
+        int flags = keeps_all ? KEEP_ALL : KEEP_POLICY;
+        int nice = keeps_all ? 0 : 19;
+        uint32_t attributes[12] = {sizeof attributes, SCHED_BATCH, flags, 0, nice};
+        SHOW(syscall(SYS_sched_setattr, 0, attributes, 0));
+        SHOW(sched_getscheduler(0));
+        SHOW(getpriority(PRIO_PROCESS, 0));
+    }
+}
+
 CASE(priority_of_a_group) {
     MUST(setpgid(0, 0));
     reap(CHILD(SHOW(setpriority(PRIO_PGRP, 0, 19))));

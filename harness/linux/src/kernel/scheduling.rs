@@ -211,13 +211,22 @@ impl Task {
             priority,
             ..
         } = self.read(at)?;
-        if flags & !(SCHED_FLAG_RESET_ON_FORK as u64) != 0 {
+        const KNOWN: i32 =
+            SCHED_FLAG_RESET_ON_FORK | SCHED_FLAG_KEEP_POLICY | SCHED_FLAG_KEEP_PARAMS;
+        if flags & !(KNOWN as u64) != 0 {
             return self.reject(format!("sched_setattr({flags:#x})"), Errno::EOPNOTSUPP);
         }
-        let mut new = self
-            .scheduling(id)?
-            .with_policy(policy, priority, flags != 0)?;
-        if policy != SCHED_IDLE {
+        let has = |flag: i32| flags & flag as u64 != 0;
+        let old = self.scheduling(id)?;
+        let mut new = if has(SCHED_FLAG_KEEP_POLICY) {
+            old.with_policy(old.policy, priority, old.resets_on_fork)?
+        } else {
+            old.with_policy(policy, priority, has(SCHED_FLAG_RESET_ON_FORK))?
+        };
+        if has(SCHED_FLAG_KEEP_PARAMS) {
+            // The policy is one of the parameters (`__setscheduler_params`).
+            new.policy = old.policy;
+        } else if new.policy != SCHED_IDLE {
             new = new.with_nice(nice, Errno::EPERM)?;
         }
         self.reschedule(id, |it| *it = new)
