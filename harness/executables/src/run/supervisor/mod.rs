@@ -358,6 +358,8 @@ impl Supervisor {
                     self.schedule(due.index, 0, Timer::Restart);
                 }
                 Timer::Restart => {
+                    // The sockets hand their unsent data to the network while it still accepts it.
+                    machine.stop();
                     self.world.exit(machine.host);
                     faults.observe_halt(member.server_id());
                 }
