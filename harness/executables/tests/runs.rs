@@ -320,7 +320,7 @@ fn failing_verdict_lists_what_is_not_simulated() {
         return;
     };
     let expected = "not simulated, and rejected for misbehave: /proc/self/smaps, fcntl(F_NOTIFY), \
-                    setsockopt(IPPROTO_IP, IP_MINTTL), io_setup";
+                    setsockopt(IPPROTO_IP, IP_MINTTL), io_uring_setup";
     assert_eq!(run(&system, "").outcome.caveats()[0], expected);
 }
 
