@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Sweeps the system files examples/*/*.toml (docs/EXECUTABLES-REFERENCE.md). Each sweep must have the expected
 # result, and its first seeds must be deterministic. Every file is checked, even if an earlier one failed.
-# examples/known-bugs has its own runner, and examples/stores is meant for `sim-exec explore`.
+# examples/clusters and examples/known-bugs have their own runners, and examples/stores is meant for `sim-exec explore`.
 #
 #   ci/steps/examples.sh [COUNT [FIRST]]     default: 200 seeds, starting at 0
 #
@@ -37,7 +37,7 @@ field() { sed -n "s/^# $2: *//p" "$1"; }
 files=()
 read -ra names <<<"${EXAMPLES:-*}"
 for name in "${names[@]}"; do
-    found=$(compgen -G "examples/$name/*.toml" | grep -vE '/(known-bugs|stores)/' | sort) ||
+    found=$(compgen -G "examples/$name/*.toml" | grep -vE '/(clusters|known-bugs|stores)/' | sort) ||
         reject "there is no system file to sweep in examples/$name"
     mapfile -t -O ${#files[@]} files <<<"$found"
 done
