@@ -15,6 +15,7 @@ mod connections;
 mod costs;
 mod explore;
 mod exports;
+mod fault_models;
 mod identity;
 mod images;
 mod liveness;

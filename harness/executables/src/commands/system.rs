@@ -21,7 +21,7 @@ use gamekeeper_linux::source::Source;
 use gamekeeper_reports::rundir::archive::is_archive;
 use gamekeeper_reports::rundir::{Cluster, MachineNames, SystemFile, Verdict};
 use gamekeeper_reports::system::Interpreter;
-use gamekeeper_runner::plan::{Fault, FaultKind, PlannedFault, StallPlace, Target};
+use gamekeeper_runner::plan::{Fault, FaultKind, KillMode, PlannedFault, StallPlace, Target};
 use gamekeeper_runner::scenario::{Problems, Scenario, ScenarioFile, quoted};
 use gamekeeper_runner::shrink::Shrinker;
 use gamekeeper_runner::{CoverageGoals, Keep, Run, System, SystemParams};
@@ -227,6 +227,24 @@ impl Executables {
         }
     }
 
+    /// Reports the crashes or power cuts that the system's fault model excludes.
+    fn check_kill_modes(&self, scenario: &Scenario<Settings>, problems: &mut Problems) {
+        let mut check = |key: String, mode: Option<KillMode>| {
+            if let Some(mode) = mode.filter(|it| self.spec.skip_faults.has_mode(*it)) {
+                let what = format!(
+                    "the system has `{mode}` in `skip_faults`; remove it there, or change this fault"
+                );
+                problems.add(key, what);
+            }
+        };
+        for (index, it) in scenario.plan.iter().enumerate() {
+            check(format!("plan[{index}].fault"), it.fault.kill_mode());
+        }
+        for (index, it) in scenario.settings.site_faults.iter().enumerate() {
+            check(format!("site_faults[{index}]"), it.fault.kill_mode());
+        }
+    }
+
     /// Reports the faults that name an exempt server. An operator action may name one.
     fn check_exemptions(&self, plan: &[PlannedFault], problems: &mut Problems) {
         let targets = self.spec.fault_targets();
@@ -337,6 +355,7 @@ impl System for Executables {
         }
         self.check_exemptions(&scenario.plan, problems);
         self.check_site_faults(scenario, problems);
+        self.check_kill_modes(scenario, problems);
         for (index, planned) in scenario.plan.iter().enumerate() {
             if let Fault::Action {
                 name, interrupt, ..

@@ -1,6 +1,6 @@
 //! The kinds of faults that executables support, and the themes that combine them.
 
-use gamekeeper_runner::plan::FaultKind;
+use gamekeeper_runner::plan::{FaultKind, KillMode};
 use serde::{Deserialize, Serialize};
 
 /// The kinds of faults that are generated unless the file skips them.
@@ -55,6 +55,50 @@ pub(super) const PAIR_FAULTS: [FaultKind; 4] = [
     FaultKind::HalfOpen,
     FaultKind::CorruptBytes,
 ];
+/// The kinds that are either a crash or a power cut.
+const KILL_FAULTS: [FaultKind; 4] = [
+    FaultKind::Kill,
+    FaultKind::KillAll,
+    FaultKind::CrashLoop,
+    FaultKind::KillAt,
+];
+pub const KILL_MODES: [KillMode; 2] = [KillMode::Crash, KillMode::PowerLoss];
+
+/// An element of `skip_faults`.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, strum::Display)]
+pub(super) enum Skip {
+    #[strum(to_string = "{0}")]
+    Kind(FaultKind),
+    /// Applies to all kinds that kill a server.
+    #[strum(to_string = "{0}")]
+    Mode(KillMode),
+}
+
+/// The default faults that are outside a system's fault model.
+#[derive(Clone, Default, Debug)]
+pub struct SkippedFaults(pub(super) Vec<Skip>);
+
+impl SkippedFaults {
+    pub(super) fn has_kind(&self, kind: FaultKind) -> bool {
+        self.0.contains(&Skip::Kind(kind))
+            || KILL_FAULTS.contains(&kind) && KILL_MODES.iter().all(|it| self.has_mode(*it))
+    }
+
+    /// True if no scenario, whether generated or written, may kill a server in this way.
+    pub fn has_mode(&self, mode: KillMode) -> bool {
+        self.0.contains(&Skip::Mode(mode))
+    }
+
+    /// Returns `wanted`, or the other mode if that one is skipped. Dropping the kill instead would
+    /// leave fewer recoveries to test. If both modes are skipped, so is every kind that has one.
+    pub fn substitute(&self, wanted: KillMode) -> KillMode {
+        match wanted {
+            _ if !self.has_mode(wanted) => wanted,
+            KillMode::Crash => KillMode::PowerLoss,
+            KillMode::PowerLoss => KillMode::Crash,
+        }
+    }
+}
 
 /// True if faults of this kind can be injected.
 pub fn is_supported(kind: FaultKind) -> bool {

@@ -3,7 +3,9 @@
 use crate::spec::action::OperatorAction;
 use crate::spec::command::Command;
 use crate::spec::container::{self, Images};
-use crate::spec::faults::{DEFAULT_FAULTS, OPTIONAL_FAULTS, Theme};
+use crate::spec::faults::{
+    DEFAULT_FAULTS, KILL_MODES, OPTIONAL_FAULTS, Skip, SkippedFaults, Theme,
+};
 use crate::spec::machine::{DEFAULT_DATA, MachineSpec, Role};
 use crate::spec::start::FirstStart;
 use crate::spec::start_time::StartTime;
@@ -134,7 +136,7 @@ pub(super) struct SystemFile {
     #[serde(default)]
     disk_model: DiskModel,
     #[serde(default, deserialize_with = "default_kinds")]
-    skip_faults: Vec<FaultKind>,
+    skip_faults: SkippedFaults,
     #[serde(default, deserialize_with = "optional_kinds")]
     extra_faults: Vec<FaultKind>,
     #[serde(default = "default_themes")]
@@ -488,8 +490,10 @@ fn declared_loops<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<DeclaredLoop
         .collect()
 }
 
-fn default_kinds<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<FaultKind>, D::Error> {
-    parse_kinds(from, "skip_faults", &DEFAULT_FAULTS)
+fn default_kinds<'de, D: Deserializer<'de>>(from: D) -> Result<SkippedFaults, D::Error> {
+    let mut allowed = Vec::from(DEFAULT_FAULTS.map(Skip::Kind));
+    allowed.extend(KILL_MODES.map(Skip::Mode));
+    parse_kinds(from, "skip_faults", &allowed).map(SkippedFaults)
 }
 
 fn optional_kinds<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<FaultKind>, D::Error> {
@@ -497,12 +501,12 @@ fn optional_kinds<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<FaultKind>, 
 }
 
 /// Parses the list under `key`, and rejects a kind of fault that is not `allowed`.
-fn parse_kinds<'de, D: Deserializer<'de>>(
+fn parse_kinds<'de, D: Deserializer<'de>, Kind: Copy + ToString>(
     from: D,
     key: &str,
-    allowed: &[FaultKind],
-) -> Result<Vec<FaultKind>, D::Error> {
-    let names = Vec::from_iter(allowed.iter().map(FaultKind::to_string));
+    allowed: &[Kind],
+) -> Result<Vec<Kind>, D::Error> {
+    let names = Vec::from_iter(allowed.iter().map(Kind::to_string));
     let parse = |name: &String| match names.iter().position(|it| it == name) {
         Some(index) => Ok(allowed[index]),
         None => Err(D::Error::custom(format!(

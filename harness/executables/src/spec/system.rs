@@ -2,7 +2,7 @@
 
 use crate::spec::action::OperatorAction;
 use crate::spec::container::{ContainerImage, Images};
-use crate::spec::faults::{DEFAULT_FAULTS, PAIR_FAULTS, PEER_FAULTS, Theme};
+use crate::spec::faults::{DEFAULT_FAULTS, PAIR_FAULTS, PEER_FAULTS, SkippedFaults, Theme};
 use crate::spec::machine::{DEFAULT_DATA, MachineSpec, Role};
 use crate::spec::start::FirstStart;
 use crate::spec::start_time::StartTime;
@@ -14,7 +14,7 @@ use gamekeeper_linux::source::Source;
 use gamekeeper_linux::vfs::Origin;
 use gamekeeper_reports::rundir::{Cluster, MachineNames, Outcome, Verdict};
 use gamekeeper_reports::timeline::Actor;
-use gamekeeper_runner::plan::FaultKind;
+use gamekeeper_runner::plan::{FaultKind, KillMode};
 use gamekeeper_tracee::{Cpu, DeclaredLoop};
 use regex_lite::Regex;
 use serde::de::Error;
@@ -71,7 +71,7 @@ pub struct SystemSpec {
     /// The initial value of every object of the model.
     pub initial_value: Option<Value>,
     pub disk_model: DiskModel,
-    pub skip_faults: Vec<FaultKind>,
+    pub skip_faults: SkippedFaults,
     pub extra_faults: Vec<FaultKind>,
     /// The themes that consecutive seeds take.
     pub themes: Vec<Theme>,
@@ -286,10 +286,15 @@ impl SystemSpec {
     /// True if faults of this kind are generated.
     pub fn generates(&self, kind: FaultKind) -> bool {
         (DEFAULT_FAULTS.contains(&kind) || self.extra_faults.contains(&kind))
-            && !self.skip_faults.contains(&kind)
+            && !self.skip_faults.has_kind(kind)
             && (self.servers().count() > 1 || !PEER_FAULTS.contains(&kind))
             && (!PAIR_FAULTS.contains(&kind) || self.fault_targets().len() > 1)
             && (self.has(Role::Client) || kind != FaultKind::PartitionClients)
+    }
+
+    /// True if faults of this kind are generated with this mode, which only kills have.
+    pub fn generates_as(&self, kind: FaultKind, mode: Option<KillMode>) -> bool {
+        self.generates(kind) && !mode.is_some_and(|it| self.skip_faults.has_mode(it))
     }
 
     /// False if the system excludes the faults on which the theme depends.

@@ -112,3 +112,17 @@ fn search_without_a_site_is_not_a_success() {
     };
     assert_eq!(explore(&dir, "--budget 1h").exit_code(), 3);
 }
+
+#[test]
+fn missing_sync_is_a_bug_only_if_the_fault_model_has_power_cuts() {
+    for (skipped, exit_code) in [("power-cut", 0), ("crash", 1)] {
+        let Some(dir) = store(skipped, "unsynced-log") else {
+            return;
+        };
+        let path = dir.join("system.toml");
+        let text = fs::read_to_string(&path).unwrap();
+        fs::write(path, format!("skip_faults = ['{skipped}']\n{text}")).unwrap();
+        let summary = explore(&dir, "--trials 30 --jobs 1 --stop-at-first");
+        assert_eq!(summary.exit_code(), exit_code, "{skipped}: {summary}");
+    }
+}

@@ -108,14 +108,16 @@ pub enum Direction {
 }
 
 /// How a server is killed.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize, strum::Display)]
 #[serde(rename_all = "kebab-case")]
+#[strum(serialize_all = "kebab-case")]
 pub enum KillMode {
     /// The process crashes (row D1). Everything it wrote is still visible.
     #[default]
     Crash,
     /// The machine loses power (row D2). The disk model decides which unsynced writes survive.
     #[serde(rename = "power-cut")]
+    #[strum(serialize = "power-cut")]
     PowerLoss,
 }
 
@@ -433,6 +435,26 @@ impl FaultKind {
 impl Fault {
     pub fn kind(&self) -> FaultKind {
         self.into()
+    }
+
+    /// The `mode` of the kinds that have one.
+    pub fn kill_mode_mut(&mut self) -> Option<&mut KillMode> {
+        match self {
+            Fault::Kill { mode, .. }
+            | Fault::KillAll { mode }
+            | Fault::CrashLoop { mode, .. }
+            | Fault::KillAt { mode, .. } => Some(mode),
+            _ => None,
+        }
+    }
+
+    /// The mode of a kill, or of the kill that interrupts an action.
+    pub fn kill_mode(&self) -> Option<KillMode> {
+        let mut fault = match self {
+            Fault::Action { interrupt, .. } => interrupt.as_ref()?.by.sample(1, 0).fault,
+            other => other.clone(),
+        };
+        fault.kill_mode_mut().copied()
     }
 
     pub fn family(&self) -> Family {

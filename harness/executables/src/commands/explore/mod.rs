@@ -19,7 +19,7 @@ use gamekeeper_linux::kernel::hooks::Access;
 use gamekeeper_reports::rundir::Verdict;
 use gamekeeper_reports::search::{Attempt, TrialRecord};
 use gamekeeper_runner::System;
-use gamekeeper_runner::plan::FaultKind;
+use gamekeeper_runner::plan::{FaultKind, KillMode};
 use gamekeeper_runner::scenario::Scenario;
 use gamekeeper_runner::search::Trial;
 use gamekeeper_world::random::{RandomStream, fork};
@@ -144,7 +144,8 @@ impl Explorer<'_> {
     /// Queues the enabled faults at an occurrence in the latest recording. Returns its site's number.
     fn queue_faults(&mut self, occurrence: &Occurrence, factor: u64) -> usize {
         let mut candidates = candidates::list(occurrence, &mut self.rng);
-        candidates.retain(|it| self.system.spec.generates(it.effect.kind()));
+        let spec = &self.system.spec;
+        candidates.retain(|it| spec.generates_as(it.effect.kind(), it.effect.kill_mode()));
         let can_crash_all = self.can_crash_all();
         let mut faults = Vec::new();
         for candidate in candidates {
@@ -183,16 +184,19 @@ impl Explorer<'_> {
         };
         // Kills are more frequent, because one missing sync can fail every power cut, and would
         // hide other defects. Only a power cut shows what a failed sync has dropped.
-        let loses_power = fault.fault == Effect::FsyncError || self.rng.chance(300);
+        let wanted = if fault.fault == Effect::FsyncError || self.rng.chance(300) {
+            KillMode::PowerLoss
+        } else {
+            KillMode::Crash
+        };
         SiteFault {
             server: fault.server,
             all_servers: self.can_crash_all(),
             hold_ms: 0,
             at,
-            fault: if loses_power {
-                Effect::PowerCut(PowerCutState::AllLost)
-            } else {
-                Effect::Kill
+            fault: match self.system.spec.skip_faults.substitute(wanted) {
+                KillMode::PowerLoss => Effect::PowerCut(PowerCutState::AllLost),
+                KillMode::Crash => Effect::Kill,
             },
         }
     }

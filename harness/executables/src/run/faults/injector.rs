@@ -3,6 +3,7 @@
 
 use crate::run::crash_points::CrashPoints;
 use crate::run::recorder::{Occasion, Recorder};
+use crate::spec::system::SystemSpec;
 use gamekeeper_io::time::NS_PER_MS;
 use gamekeeper_linux::kernel::{Machine, ReadError};
 use gamekeeper_linux::stalls::{Slowdown, Stalls};
@@ -53,12 +54,14 @@ pub struct Injector {
     pub action: Option<ActionRequest>,
     world: WorldFaultInjector<Servers>,
     servers: Servers,
+    may_lose_power: bool,
     recorder: Option<Arc<Recorder>>,
 }
 
 impl Injector {
     /// Creates an injector. `drifts` are the initial drifts of the servers' clocks.
     pub fn new(
+        spec: &SystemSpec,
         world: &World,
         servers: &[Rc<Machine>],
         clients: Vec<HostId>,
@@ -75,6 +78,7 @@ impl Injector {
             action: None,
             world: WorldFaultInjector::new(world.clone(), servers.clone(), hosts, clients, drifts),
             servers,
+            may_lose_power: !spec.skip_faults.has_mode(KillMode::PowerLoss),
             recorder,
         }
     }
@@ -190,6 +194,8 @@ impl FaultInjector for Injector {
                 self.world.kill(server, mode, random);
             }
             KillMode::PowerLoss => {
+                // Every loss of unsynced data passes here, whichever fault has caused it.
+                assert!(self.may_lose_power, "the fault model has no power cuts");
                 self.world.kill(server, mode, random);
                 machine.stop();
                 machine.lose_power();

@@ -62,6 +62,7 @@ impl Faults {
                 .with_targets(targets)
                 .with_names(spec.names.clone()),
             injector: Injector::new(
+                spec,
                 &world,
                 &machines[..servers.len()],
                 clients,

@@ -21,8 +21,10 @@ const FAULTS: [(StepFault, u64); 8] = [
 pub(super) fn generate(planner: &mut Planner) {
     let spec = planner.spec;
     let scenario = planner.scenario;
-    let faults = FAULTS
-        .map(|(fault, weight)| weight * u64::from(spec.generates(fault.sample(1, 0).fault.kind())));
+    let faults = FAULTS.map(|(fault, weight)| {
+        let example = fault.sample(1, 0).fault;
+        weight * u64::from(spec.generates_as(example.kind(), example.kill_mode()))
+    });
     // The other themes need servers that stay up.
     let interrupts = matches!(
         scenario.settings.theme,

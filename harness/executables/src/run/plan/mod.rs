@@ -11,7 +11,7 @@ pub mod schedule;
 pub use races::shrink_stalls;
 
 use crate::run::scenario::{Settings, params};
-use crate::spec::faults::Theme;
+use crate::spec::faults::{KILL_MODES, Theme};
 use crate::spec::system::SystemSpec;
 use gamekeeper_runner::plan::{
     CrashPoint, Family, Fault, FaultKind, KillMode, PlannedFault, Target, generate,
@@ -22,7 +22,6 @@ use gamekeeper_world::random::{RandomStream, fork};
 /// The warm-up of a run whose faults begin while the servers bootstrap.
 const NO_WARMUP_MS: u64 = 1;
 const NO_WARMUP_PERMILLE: u64 = 400;
-const KILL_MODES: [KillMode; 2] = [KillMode::Crash, KillMode::PowerLoss];
 
 /// Adapts the phases that the system file asks for to the theme.
 pub fn adjust_phases(scenario: &mut Scenario<Settings>, spec: &SystemSpec) {
@@ -81,7 +80,10 @@ struct Planner<'a> {
 
 impl Planner<'_> {
     /// Adds a fault, unless the system file excludes it or it begins too late.
-    fn add(&mut self, at_ms: u64, for_ms: u64, fault: Fault) {
+    fn add(&mut self, at_ms: u64, for_ms: u64, mut fault: Fault) {
+        if let Some(mode) = fault.kill_mode_mut() {
+            *mode = self.spec.skip_faults.substitute(*mode);
+        }
         if at_ms < self.end_ms() && self.spec.generates(fault.kind()) {
             self.plan.push(PlannedFault::new(
                 at_ms,

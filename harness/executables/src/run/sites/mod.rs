@@ -10,7 +10,7 @@ use gamekeeper_linux::disk::PowerCutState;
 use gamekeeper_linux::kernel::hooks::{Access, Decision, FaultPolicy};
 use gamekeeper_linux::kernel::{DiskError, DiskOperation, Event};
 use gamekeeper_reports::rundir::TraceKind;
-use gamekeeper_runner::plan::FaultKind;
+use gamekeeper_runner::plan::{FaultKind, KillMode};
 use serde::{Deserialize, Serialize};
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -86,6 +86,14 @@ impl Effect {
             Effect::DiskFull => Some(DiskError::Full),
             Effect::FsyncError => Some(DiskError::Sync),
             Effect::ReadError => Some(DiskError::Read),
+        }
+    }
+
+    /// `None` for a disk error.
+    pub fn kill_mode(self) -> Option<KillMode> {
+        match self {
+            Effect::PowerCut(_) => Some(KillMode::PowerLoss),
+            _ => self.is_crash().then_some(KillMode::Crash),
         }
     }
 

@@ -1,6 +1,7 @@
 //! Restricts the faults to those that an Antithesis set-up expects.
 
 use super::{Result, Service};
+use crate::spec::faults::Skip;
 use crate::spec::image::SDK_LIBRARY;
 use crate::spec::machine::Role;
 use crate::spec::system::SystemSpec;
@@ -145,8 +146,7 @@ pub(super) fn restrict(
             service.nodes.iter_mut().for_each(|it| it.is_exempt = true);
         }
     }
-    system
-        .skip_faults
-        .extend(skipped.iter().flat_map(|it| it.kinds()));
+    let kinds = skipped.iter().flat_map(|it| it.kinds());
+    system.skip_faults.0.extend(kinds.copied().map(Skip::Kind));
     Ok(())
 }
