@@ -804,6 +804,10 @@ fn invalid_system_file_gives_one_line_that_names_the_problem() {
             "line 3: unknown field `model`",
         ),
         (format!("model = 'tree'\n{IDLE}"), "is not one of register"),
+        (
+            format!("extra_faults = ['corrupt-files']\n{IDLE}"),
+            "three servers",
+        ),
         (format!("skip_faults = ['flood']\n{IDLE}"), "`flood`"),
         (format!("copy = ['missing']\n{IDLE}"), "missing"),
         (format!("{IDLE}leader = '('"), "regular expression"),

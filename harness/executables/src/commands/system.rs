@@ -388,7 +388,7 @@ impl System for Executables {
     }
 
     fn supports(&self, kind: FaultKind) -> bool {
-        faults::is_supported(kind) && !(kind == FaultKind::ReplaceDisk && self.spec.has_shared_disk)
+        faults::is_supported(kind) && self.spec.check_fault(kind).is_ok()
     }
 
     fn params(&self, scenario: &Scenario<Settings>) -> SystemParams {

@@ -17,6 +17,7 @@ use std::sync::Mutex;
 #[strum(serialize_all = "kebab-case")]
 pub enum Occasion {
     PowerCut,
+    Corruption,
     Kill,
     /// The server's processes have ended by themselves, or after `SIGTERM`.
     Exit,

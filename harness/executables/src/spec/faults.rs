@@ -33,10 +33,11 @@ pub(super) const DEFAULT_FAULTS: [FaultKind; 26] = [
     FaultKind::Drift,
 ];
 /// The kinds that few systems are designed to survive. They are generated only on request.
-pub(super) const OPTIONAL_FAULTS: [FaultKind; 5] = [
+pub(super) const OPTIONAL_FAULTS: [FaultKind; 6] = [
     FaultKind::FsyncError,
     FaultKind::ReadError,
     FaultKind::BitRot,
+    FaultKind::CorruptFiles,
     FaultKind::CorruptBytes,
     FaultKind::ReplaceDisk,
 ];

@@ -307,6 +307,27 @@ impl SystemSpec {
         *themes[(seed % themes.len() as u64) as usize]
     }
 
+    /// The size of the largest minority of the servers.
+    pub fn minority(&self) -> usize {
+        self.servers().count().saturating_sub(1) / 2
+    }
+
+    /// Rejects a kind of fault that would destroy more than a minority's data in this system.
+    pub fn check_fault(&self, kind: FaultKind) -> Result<(), &'static str> {
+        match kind {
+            FaultKind::ReplaceDisk if self.has_shared_disk => Err(
+                "`replace-disk` cannot replace a volume that other services have mounted; remove the fault",
+            ),
+            FaultKind::CorruptFiles if self.has_shared_disk => Err(
+                "`corrupt-files` cannot corrupt a volume that other services have mounted; remove the fault",
+            ),
+            FaultKind::CorruptFiles if self.minority() == 0 => Err(
+                "`corrupt-files` destroys data, so it needs three servers; add servers, or use `bit-rot`",
+            ),
+            _ => Ok(()),
+        }
+    }
+
     fn validate_actions(&self) -> Result<(), String> {
         for (index, action) in self.actions.iter().enumerate() {
             action.validate(self.servers().count() as u16)?;
@@ -385,8 +406,8 @@ impl SystemSpec {
                     .into(),
             );
         }
-        if self.has_shared_disk && self.extra_faults.contains(&FaultKind::ReplaceDisk) {
-            return Err("`replace-disk` cannot replace a volume that other services have mounted; remove the fault".into());
+        for kind in &self.extra_faults {
+            self.check_fault(*kind)?;
         }
         self.validate_isolation()?;
         self.validate_actions()?;

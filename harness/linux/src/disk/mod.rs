@@ -8,6 +8,7 @@
 mod call_log;
 mod choices;
 mod contents;
+mod corruption;
 #[cfg(test)]
 mod differential;
 mod durability;
@@ -25,6 +26,7 @@ mod tests;
 
 pub use call_log::LoggedCall;
 pub use contents::Contents;
+pub use corruption::FileCorruption;
 pub use durability::WHOLE_FILE;
 pub use export::below;
 pub(crate) use inode::Link;
@@ -195,7 +197,7 @@ pub struct Disk {
     pub loses_all: Cell<bool>,
     /// The result of the next power cut, if the scenario prescribes it.
     pub next_state: Cell<Option<PowerCutState>>,
-    /// Whether a bit has ever been flipped.
+    /// Whether a fault has ever corrupted a file.
     pub has_bit_rot: Cell<bool>,
     /// The stamps of the changes since `committed`. Only the last stamp of each millisecond is
     /// kept.

@@ -3,7 +3,7 @@
 
 use super::ReadError;
 use super::machine::Machine;
-use crate::disk::SECTOR_BYTES;
+use crate::disk::{FileCorruption, SECTOR_BYTES};
 use crate::vfs::Location;
 use gamekeeper_reports::rundir::TraceKind;
 use gamekeeper_world::random::RandomStream;
@@ -134,6 +134,19 @@ impl Machine {
             format_args!("a read of `{path}` at byte {offset} fails with EIO"),
         );
         Err(Errno::EIO)
+    }
+
+    /// Corrupts files that this stopped machine has written, and logs each.
+    pub fn corrupt_files(&self, corruption: FileCorruption) {
+        assert!(self.kernel().is_none(), "no process has the files open");
+        let is_eligible = |path: &Path| !self.image.has_file(path);
+        let changes = corruption.apply(&self.disk(), self.true_ns(), is_eligible);
+        if changes.is_empty() {
+            self.log_as(TraceKind::Fault, format_args!("has no data to corrupt"));
+        }
+        for change in changes {
+            self.log_as(TraceKind::Fault, format_args!("{change}"));
+        }
     }
 
     /// Flips a durable bit in a file that the machine has written. Returns false if there is none.

@@ -199,6 +199,16 @@ impl Nemesis {
             | Fault::SlowCpu { target, .. } => {
                 injector.inject_custom(self.resolve(*target), planned, random)?;
             }
+            Fault::CorruptFiles { target, .. } => {
+                let server = self.resolve(*target);
+                injector.inject_custom(server, planned, random)?;
+                // Many programs abandon a clean shutdown at a second SIGTERM.
+                let tracked = self.server_mut(server);
+                if !tracked.down && !tracked.is_terminating {
+                    tracked.is_terminating = injector.terminate(server);
+                    injector.log_fault(server, "receives SIGTERM");
+                }
+            }
             Fault::DiskFull { target } => {
                 let server = self.resolve(*target);
                 self.begin_until(end_ns, &[Condition::DiskFull(server)], injector);
@@ -340,6 +350,7 @@ impl Nemesis {
             | Fault::IoError { .. }
             | Fault::ReadError { .. }
             | Fault::BitRot { .. }
+            | Fault::CorruptFiles { .. }
             | Fault::DiskFull { .. }
             | Fault::SlowDisk { .. }
             | Fault::StuckDisk { .. }

@@ -270,6 +270,7 @@ impl PlanGenerator {
             | Fault::WriteError { .. }
             | Fault::ReadError { .. }
             | Fault::BitRot { .. }
+            | Fault::CorruptFiles { .. }
             | Fault::Terminate { .. }
             | Fault::Action { .. }
             | Fault::WallJump { .. } => 0,
@@ -426,6 +427,7 @@ impl PlanGenerator {
             | FaultKind::IoError
             | FaultKind::ReadError
             | FaultKind::BitRot
+            | FaultKind::CorruptFiles
             | FaultKind::Rollback
             | FaultKind::Action => unreachable!("`{kind}` has no weight"),
         }

@@ -121,6 +121,17 @@ pub enum KillMode {
     PowerLoss,
 }
 
+/// What [`Fault::CorruptFiles`] does to a file.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum FileFault {
+    BitFlip,
+    Truncation,
+    /// Some files have a flipped bit, and the others are truncated.
+    #[default]
+    Both,
+}
+
 /// A point in the disk operations of a server at which it is killed.
 #[derive(
     Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize, strum::Display,
@@ -312,6 +323,18 @@ pub enum Fault {
     },
     /// Flips a durable bit in one of the server's files.
     BitRot { target: Target },
+    /// Corrupts several files of a stopped server. A running server receives SIGTERM first.
+    CorruptFiles {
+        target: Target,
+        #[serde(default)]
+        by: FileFault,
+        /// The share of the files that are corrupted, in thousandths. It is rounded up.
+        #[serde(default = "half_permille")]
+        permille: u64,
+        /// Shorter files are spared, unless the server has no longer one.
+        #[serde(default)]
+        min_bytes: u64,
+    },
     /// The disk is full (row D7).
     DiskFull { target: Target },
     /// The disk is slow (row D8).
@@ -368,6 +391,10 @@ fn is_once(times: &u64) -> bool {
     *times == 1
 }
 
+fn half_permille() -> u64 {
+    500
+}
+
 fn slow_disk_us() -> u64 {
     100_000
 }
@@ -391,6 +418,7 @@ impl FaultKind {
             FaultKind::ReadError
             | FaultKind::IoError
             | FaultKind::BitRot
+            | FaultKind::CorruptFiles
             | FaultKind::Action
             | FaultKind::Stall
             | FaultKind::SlowCpu => true,
@@ -487,6 +515,7 @@ impl Fault {
             | Fault::IoError { .. }
             | Fault::ReadError { .. }
             | Fault::BitRot { .. }
+            | Fault::CorruptFiles { .. }
             | Fault::DiskFull { .. }
             | Fault::SlowDisk { .. }
             | Fault::StuckDisk { .. }
@@ -552,6 +581,7 @@ impl Fault {
             | Fault::IoError { target, .. }
             | Fault::ReadError { target, .. }
             | Fault::BitRot { target }
+            | Fault::CorruptFiles { target, .. }
             | Fault::DiskFull { target }
             | Fault::SlowDisk { target, .. }
             | Fault::StuckDisk { target }

@@ -263,6 +263,7 @@ fn check_parameters(key: &str, fault: &Fault, problems: &mut Problems) {
                 problems.add(format!("{key}.file"), what);
             }
         }
+        Fault::CorruptFiles { permille, .. } => within("permille", permille, 1, 1000),
         Fault::ReadError { times, .. } => within("times", times, 1, u64::MAX),
         Fault::LatencySpike { extra_us, .. }
         | Fault::SlowDisk { extra_us, .. }
@@ -390,6 +391,7 @@ fn needs_duration(fault: &Fault) -> bool {
         | Fault::WriteError { .. }
         | Fault::ReadError { .. }
         | Fault::BitRot { .. }
+        | Fault::CorruptFiles { .. }
         | Fault::CorruptLog { .. }
         | Fault::CorruptSnapshot { .. }
         | Fault::CorruptEpoch { .. }

@@ -5,15 +5,17 @@ use crate::run::crash_points::CrashPoints;
 use crate::run::recorder::{Occasion, Recorder};
 use crate::spec::system::SystemSpec;
 use gamekeeper_io::time::NS_PER_MS;
+use gamekeeper_linux::disk::FileCorruption;
 use gamekeeper_linux::kernel::{Machine, ReadError};
 use gamekeeper_linux::stalls::{Slowdown, Stalls};
 use gamekeeper_reports::rundir::seconds;
 use gamekeeper_runner::nemesis::{
     Adjustment, Condition, Corruption, Endpoint, FaultInjector, ServerFaults, WorldFaultInjector,
 };
-use gamekeeper_runner::plan::{CrashPoint, Fault, Interruption, KillMode, PlannedFault};
+use gamekeeper_runner::plan::{CrashPoint, Fault, FileFault, Interruption, KillMode, PlannedFault};
 use gamekeeper_world::random::fork;
 use gamekeeper_world::{HostId, World};
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -55,6 +57,12 @@ pub struct Injector {
     world: WorldFaultInjector<Servers>,
     servers: Servers,
     may_lose_power: bool,
+    /// The corruptions that wait for their servers to stop.
+    corruptions: BTreeMap<u16, FileCorruption>,
+    /// The servers whose disks have been replaced.
+    replaced: BTreeSet<u16>,
+    /// How many servers may have lost data after a `corrupt-files`.
+    minority: usize,
     recorder: Option<Arc<Recorder>>,
 }
 
@@ -79,6 +87,9 @@ impl Injector {
             world: WorldFaultInjector::new(world.clone(), servers.clone(), hosts, clients, drifts),
             servers,
             may_lose_power: !spec.skip_faults.has_mode(KillMode::PowerLoss),
+            corruptions: BTreeMap::new(),
+            replaced: BTreeSet::new(),
+            minority: spec.minority(),
             recorder,
         }
     }
@@ -88,6 +99,27 @@ impl Injector {
         if let Some(recorder) = &self.recorder {
             recorder.save(machine, occasion);
         }
+    }
+
+    /// Applies the corruption that waits for a server, if the server has stopped.
+    fn corrupt_if_stopped(&mut self, server: u16) {
+        let machine = self.servers.get(server);
+        if machine.kernel().is_none()
+            && let Some(corruption) = self.corruptions.remove(&server)
+        {
+            machine.corrupt_files(corruption);
+            self.export_state(machine, Occasion::Corruption);
+        }
+    }
+
+    /// True if a server has corrupt files, or is about to. That lasts for the rest of the run,
+    /// because the simulator cannot tell when an executable has repaired its data.
+    fn is_corrupt(&self, server: u16) -> bool {
+        self.servers.get(server).disk().has_bit_rot.get() || self.corruptions.contains_key(&server)
+    }
+
+    fn servers_except(&self, server: u16) -> impl Iterator<Item = u16> {
+        (1..=self.servers.machines.len() as u16).filter(move |id| *id != server)
     }
 
     /// Cancels the crash point of a machine.
@@ -202,6 +234,7 @@ impl FaultInjector for Injector {
             }
         }
         self.export_state(machine, occasion);
+        self.corrupt_if_stopped(server);
     }
 
     fn terminate(&mut self, server: u16) -> bool {
@@ -232,6 +265,7 @@ impl FaultInjector for Injector {
     fn corrupt(&mut self, server: u16, corruption: Corruption, _random: u64) -> bool {
         if corruption == Corruption::Replace {
             self.servers.get(server).replace_disk();
+            self.replaced.insert(server);
             self.log_fault(server, "the disk is replaced by an empty one");
         }
         corruption == Corruption::Replace
@@ -300,7 +334,29 @@ impl FaultInjector for Injector {
                     format!("the CPU is slow for {time}: up to {extra_us} µs per system call");
                 self.log_fault(server, &what);
             }
-
+            Fault::CorruptFiles {
+                by,
+                permille,
+                min_bytes,
+                ..
+            } => {
+                let has_lost_data = |id: &u16| self.is_corrupt(*id) || self.replaced.contains(id);
+                if self.servers_except(server).filter(has_lost_data).count() >= self.minority {
+                    return Err("a majority must keep its data");
+                }
+                let corruption = FileCorruption {
+                    files_permille: *permille,
+                    min_bytes: *min_bytes,
+                    truncation_permille: match by {
+                        FileFault::BitFlip => 0,
+                        FileFault::Both => 500,
+                        FileFault::Truncation => 1000,
+                    },
+                    rng: fork(random, "corrupt files"),
+                };
+                self.corruptions.insert(server, corruption);
+                self.corrupt_if_stopped(server);
+            }
             Fault::BitRot { .. } => {
                 let flipped = machine.flip_bit(&mut fork(random, "bit rot"));
                 flipped.then_some(()).ok_or("nothing to corrupt")?;
@@ -311,9 +367,7 @@ impl FaultInjector for Injector {
     }
 
     fn can_lose(&self, server: u16, _is_corrupt: &dyn Fn(u16) -> bool) -> bool {
-        (1..)
-            .zip(&self.servers.machines)
-            .all(|(id, machine)| id == server || !machine.disk().has_bit_rot.get())
+        !self.servers_except(server).any(|id| self.is_corrupt(id))
     }
 
     fn has_corruption(&self, _server: u16) -> bool {

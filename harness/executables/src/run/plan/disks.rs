@@ -1,6 +1,6 @@
 //! Generates crash points and disk errors.
 
-use super::{KILL_MODES, NO_WARMUP_MS, Planner};
+use super::{KILL_MODES, NO_WARMUP_MS, Planner, corruption};
 use gamekeeper_runner::plan::{CrashPoint, Fault, FaultKind, KillMode, Target};
 
 /// How long a crash point waits for a server that writes regularly.
@@ -155,7 +155,7 @@ fn fail_each_file(planner: &mut Planner, at_ms: u64, targets: &[Target]) -> u64 
 
 pub(super) fn errors(planner: &mut Planner) {
     // Bit rot stays on one server, which the others can then repair or outvote.
-    let rotting = planner.any_server();
+    let rotting = corruption::victim(planner);
     let kinds = [
         (FaultKind::WriteError, 1),
         (FaultKind::DiskFull, 1),

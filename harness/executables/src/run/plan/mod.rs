@@ -2,6 +2,7 @@
 //! is killed every second never reaches a timeout, a compaction or a race.
 
 mod actions;
+mod corruption;
 mod disks;
 mod outages;
 mod races;
@@ -65,6 +66,7 @@ pub fn generate(scenario: &Scenario<Settings>, spec: &SystemSpec) -> Vec<Planned
         Theme::Network => planner.network(),
         Theme::Races => races::generate(&mut planner),
     }
+    corruption::generate(&mut planner);
     disks::last_power_cut(&mut planner);
     actions::generate(&mut planner);
     planner.plan.sort_by_key(|planned| planned.at_ms);

@@ -50,7 +50,14 @@ impl Class {
             Class::Throttle => &[SlowCpu],
             Class::Clock => &[WallJump, Drift],
             Class::Disk => &[
-                WriteError, DiskFull, SlowDisk, StuckDisk, FsyncError, ReadError, BitRot,
+                WriteError,
+                DiskFull,
+                SlowDisk,
+                StuckDisk,
+                FsyncError,
+                ReadError,
+                BitRot,
+                CorruptFiles,
             ],
         }
     }

@@ -32,8 +32,14 @@ pub(super) fn configure(
         FirstStart::Protected
     } else if system.ready.is_some() {
         return Err("`x-sim`: `ready` and test templates make the faults wait; remove them or `first_start_faults`".into());
-    } else if system.extra_faults.contains(&FaultKind::BitRot) {
-        return Err("`x-sim`: after `bit-rot`, a server need never come up; remove it or `first_start_faults`".into());
+    } else if let Some(kind) = system
+        .extra_faults
+        .iter()
+        .find(|it| matches!(it, FaultKind::BitRot | FaultKind::CorruptFiles))
+    {
+        return Err(format!(
+            "`x-sim`: after `{kind}`, a server need never come up; remove it or `first_start_faults`"
+        ));
     } else {
         FirstStart::WithFaults
     };
