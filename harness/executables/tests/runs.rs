@@ -370,6 +370,38 @@ done; done'''"#;
 }
 
 #[test]
+fn log_is_judged_by_the_final_reads_of_the_check() {
+    let call = r#"call() { for event in "invoke $1 $2" "ok $1 $3"; do
+    printf '{"type":"%s","f":"%s","value":%s}\n' $event
+done; }"#;
+    for (reads, expected) in [
+        ("call final-read 1 [7]", &["valid"][..]),
+        ("true", &["unknown", "no `final-read`"]),
+        (
+            "call final-read 1 []",
+            &["invalid", "log: lost", "record: Some(1)", "record: Some(3)"],
+        ),
+        (
+            "call final-read 1 [7]; call final-read 2 []",
+            &["invalid", "log: divergent", "final-read 2 lacks 7"],
+        ),
+    ] {
+        let text = format!(
+            "model = 'log'\n{IDLE}[[client]]\nwait = true\ncommand = '''{call}; call append 7 7'''\n\
+             [check]\ncommand = '''{call}; {reads}'''"
+        );
+        let Some((system, _)) = system("log-model", &text) else {
+            return;
+        };
+        let outcome = run(&system, "").outcome;
+        let verdict = &outcome.verdict;
+        let found = format!("{verdict} {} {:?}", verdict.signature(), outcome.evidence());
+        assert!(found.starts_with(expected[0]), "{found}");
+        assert!(expected.iter().all(|part| found.contains(part)), "{found}");
+    }
+}
+
+#[test]
 fn transactions_without_a_read_or_a_level_are_unknown() {
     let append = r#"[[client]]
 wait = true

@@ -22,6 +22,7 @@
 //! | `search`, with `pareto`, `states`, `chain`, `slots`, `evidence` | the search for all other histories |
 //! | [`models`] | registers, strings, sets, queues, locks, counters |
 //! | [`transactions`] | a separate checker for the isolation of transactions over several objects |
+//! | [`log`] | a separate checker for replicated logs, whose replicas may lag |
 //! | [`formats`] | files: Jepsen's and Knossos' events, tab-separated lines |
 //!
 //! References: Herlihy and Wing, *Linearizability* (1990), whose locality theorem justifies
@@ -37,6 +38,7 @@ pub mod cli;
 mod distinct;
 mod evidence;
 pub mod formats;
+pub mod log;
 pub mod models;
 mod pareto;
 // Shared with the ZooKeeper checker, and not a stable API.

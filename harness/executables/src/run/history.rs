@@ -1,10 +1,10 @@
 //! The history: the operations that processes print as JSON lines, in Jepsen's terms.
 
-use crate::run::properties::RECOVERY;
+use crate::run::properties::{LOG, RECOVERY};
 use crate::spec::system::SystemSpec;
 use gamekeeper_linearizability::formats::{self, Format, Parsed};
-use gamekeeper_linearizability::transactions;
 use gamekeeper_linearizability::{Budget, Verdict as Checked};
+use gamekeeper_linearizability::{log, transactions};
 use gamekeeper_reports::rundir::{Error, Evidence, File, MachineNames, Ops, Symptom, Verdict};
 use gamekeeper_reports::system::{
     ClientRecord, Completion, Generic, Interpreter, Meaning, RecordKind,
@@ -198,6 +198,8 @@ struct ProcessName {
 
 #[derive(Default)]
 pub struct History {
+    /// Whether a limit of the simulator ended the run before the workload had finished.
+    pub is_interrupted: bool,
     names: MachineNames,
     events: Vec<Event>,
     /// The number of each history process.
@@ -395,6 +397,11 @@ impl History {
         };
         let report = match formats::read(&self.to_json_lines(), &settings) {
             Ok(Parsed::Objects(file)) => file.check(&settings),
+            Ok(Parsed::Log(_)) if spec.model.is_none() => {
+                let why = "the operations of a log need `model = \"log\"` in the system file";
+                return Verdict::Unknown { why: why.into() };
+            }
+            Ok(Parsed::Log(history)) => return self.judge_log(history),
             Ok(Parsed::Transactions(history)) => {
                 let isolation = spec.isolation.as_deref().and_then(|name| name.parse().ok());
                 let Some(isolation) = isolation else {
@@ -469,6 +476,36 @@ impl History {
         Verdict::with_symptom("isolation", Symptom::Anomaly { name }, evidence.collect())
     }
 
+    /// Returns the verdict on a log, which explains every anomaly and is identified by the first.
+    fn judge_log(&self, mut history: log::History) -> Verdict {
+        if self.is_interrupted {
+            history.allow_final_lag();
+        }
+        let report = history.check();
+        let name = match report.verdict() {
+            log::Verdict::Valid => return Verdict::Valid,
+            log::Verdict::Unknown(why) => {
+                return Verdict::Unknown {
+                    why: format!("history.jsonl: {why}"),
+                };
+            }
+            log::Verdict::Invalid(anomaly) => anomaly.kind.to_string(),
+        };
+        let mut evidence: Vec<Evidence> = Vec::new();
+        for anomaly in &report.anomalies {
+            evidence.push(format!("{}: {}", anomaly.kind, anomaly.kind.definition()).into());
+            evidence.push(shortened(&anomaly.extent()).into());
+            for (line, description) in &anomaly.records {
+                let record = self.completion_of(*line as u32);
+                evidence.push(Evidence {
+                    cites: record.and_then(|record| self.cite(record).cites),
+                    ..shortened(description).into()
+                });
+            }
+        }
+        Verdict::with_symptom(LOG, Symptom::Anomaly { name }, evidence)
+    }
+
     /// The index of the record that completes the invocation on `line`, or of the invocation itself
     /// if it never completed.
     fn completion_of(&self, line: u32) -> Option<usize> {
@@ -503,6 +540,10 @@ impl Interpreter for JsonHistory {
             "isolation" => (
                 "the transactions have no anomaly that the level `isolation` forbids",
                 "a bug in concurrency control or recovery, a database that runs at a weaker level, or a client that prints `fail` for a commit whose outcome is unknown",
+            ),
+            LOG => (
+                "every replica ends with each committed value that was not removed, once and in order, and every subscriber receives it",
+                "an acknowledgement before the value was durable on a majority, a bug in recovery or in the transfer of a snapshot, or final reads that did not wait for a replica to catch up",
             ),
             "server cannot start" => (
                 "every server keeps running while there are no faults",

@@ -9,6 +9,7 @@ pub const CANNOT_START: &str = "server cannot start";
 pub const ENDLESS_COMPUTATION: &str = "endless computation";
 pub const OUT_OF_MEMORY: &str = "out of memory";
 pub const SETUP_FAILED: &str = "setup failed";
+pub const LOG: &str = "log";
 pub const TIMEOUT: &str = "timeout";
 pub const RECOVERY: &str = "recovery";
 pub const SERVER_UNHEALTHY: &str = "server unhealthy";
@@ -34,6 +35,7 @@ pub fn failed_property(role: Role) -> &'static str {
 pub fn history_property(spec: &SystemSpec) -> &'static str {
     match spec.model.as_deref() {
         Some("list-append") => "isolation",
+        Some("log") => LOG,
         _ => "linearizability",
     }
 }

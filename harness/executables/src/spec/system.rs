@@ -373,6 +373,9 @@ impl SystemSpec {
             _ if has_transactions && self.initial_value.is_some() => {
                 Err("the lists of `list-append` start empty; remove `initial_value`".into())
             }
+            _ if self.model == Some(ModelName::Log.to_string()) && self.initial_value.is_some() => {
+                Err("a `log` starts empty; remove `initial_value`".into())
+            }
             _ => Ok(()),
         }
     }

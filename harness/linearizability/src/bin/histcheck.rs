@@ -5,7 +5,7 @@ use clap::builder::{PossibleValuesParser, TypedValueParser};
 use gamekeeper_linearizability::cli::{self, CommonArguments, EXIT_CODES, Input, Outcome, Status};
 use gamekeeper_linearizability::formats::{self, File, Format, ModelName, Parsed, Settings};
 use gamekeeper_linearizability::transactions::{self, Isolation};
-use gamekeeper_linearizability::{Budget, Verdict};
+use gamekeeper_linearizability::{Budget, Verdict, log};
 use std::io::{self, Read};
 use std::process::ExitCode;
 use std::str::FromStr;
@@ -21,16 +21,17 @@ Examples:
   histcheck store/latest/history.edn          check a history for linearizability
   histcheck --isolation strict-serializable history.edn
                                               check list-append transactions
+  histcheck --model log history.jsonl         check a replicated log for lost values
   histcheck --start 0 history.edn             check registers whose initial value is 0
   histcheck --explain history.edn             explain a violation with a reduced history
   histcheck --json store/*/*/history.edn      print one JSON object per file, for scripts
   zstdcat history.edn.zst | histcheck -       check standard input";
 
-/// Check a history for linearizability or transaction isolation.
+/// Check a history for linearizability, transaction isolation, or the anomalies of a log.
 ///
 /// Reads the histories of Jepsen, Knossos, Porcupine and Elle, with operations on registers, maps,
-/// sets, queues, locks and counters, or list-append transactions. For a ZooKeeper history from
-/// `zkcli` or `sim`, use `zkcheck`.
+/// sets, queues, locks and counters, list-append transactions, or replicated logs. For a ZooKeeper
+/// history from `zkcli` or `sim`, use `zkcheck`.
 #[derive(Parser, Debug)]
 #[command(name = PROGRAM, version, after_help = format!("{EXAMPLES}\n\n{EXIT_CODES}"))]
 struct Arguments {
@@ -90,8 +91,12 @@ fn check(mut input: Input, arguments: &Arguments) -> Result<Outcome, String> {
         },
     };
     match formats::read(&bytes, &settings) {
+        Ok(Parsed::Objects(_) | Parsed::Log(_)) if arguments.isolation.is_some() => {
+            Err("--isolation applies only to list-append transactions; omit it".into())
+        }
         Ok(Parsed::Objects(file)) => check_objects(&file, &settings, arguments),
         Ok(Parsed::Transactions(history)) => check_transactions(history, arguments),
+        Ok(Parsed::Log(history)) => check_log(&history, arguments),
         Err(_) if has_zookeeper_header(&bytes) => {
             Err("is a ZooKeeper history; check it with `zkcheck`".into())
         }
@@ -126,9 +131,6 @@ fn check_objects(
     settings: &Settings,
     arguments: &Arguments,
 ) -> Result<Outcome, String> {
-    if arguments.isolation.is_some() {
-        return Err("--isolation applies only to list-append transactions; omit it".into());
-    }
     let report = file.check(settings);
     if report.operations == report.indeterminate {
         return Ok(Outcome::empty());
@@ -150,6 +152,23 @@ fn check_objects(
         Verdict::Valid(_) => Status::Valid,
         Verdict::Invalid(_) => Status::Invalid,
         Verdict::Unknown(_) | Verdict::Malformed { .. } => Status::Unknown,
+    };
+    Ok(Outcome {
+        status,
+        text: report.to_string(),
+        json: report.json(),
+    })
+}
+
+fn check_log(history: &log::History, arguments: &Arguments) -> Result<Outcome, String> {
+    if arguments.common.reduce.is_some() {
+        return Err("--reduce does not apply to a log, because each anomaly lists only the operations involved; omit it".into());
+    }
+    let report = history.check();
+    let status = match report.verdict() {
+        log::Verdict::Valid => Status::Valid,
+        log::Verdict::Invalid(_) => Status::Invalid,
+        log::Verdict::Unknown(_) => Status::Unknown,
     };
     Ok(Outcome {
         status,

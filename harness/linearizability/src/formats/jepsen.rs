@@ -9,6 +9,7 @@ use super::edn::{self, Form};
 use super::events::{Call, Completion, effective};
 use super::read::ModelName;
 use super::{FormatError, ModelHistory, quoted};
+use crate::log::Function;
 use crate::models::{
     Counter, Keyed, Lock, LockOp, Mutex, MutexOp, NIL, Queue, QueueOp, QueueOutcome, Register,
     RegisterOp, RegisterOutcome, Set, SetOp, SetOutcome, Symbol, Symbols, Text, TextOp,
@@ -17,9 +18,10 @@ use crate::models::{
 use crate::{Model, Operation};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use strum::VariantNames;
 
 /// The operations that each model supports.
-const REQUESTS: [(ModelName, &[&str]); 8] = [
+const REQUESTS: [(ModelName, &[&str]); 9] = [
     (ModelName::Register, &["read", "write", "cas"]),
     (ModelName::KeyValue, &["get", "put", "append"]),
     (ModelName::Set, &["add", "remove", "contains", "read"]),
@@ -28,6 +30,7 @@ const REQUESTS: [(ModelName, &[&str]); 8] = [
     (ModelName::Lock, &["acquire", "release", "expire"]),
     (ModelName::Counter, &["add", "increment", "read"]),
     (ModelName::ListAppend, &["txn"]),
+    (ModelName::Log, Function::VARIANTS),
 ];
 
 /// Returns the operation that is used to set up the initial state of an object.
@@ -39,6 +42,7 @@ fn init_operation(model: ModelName) -> &'static str {
         ModelName::Queue => "enqueue",
         ModelName::Mutex | ModelName::Lock => "acquire",
         ModelName::ListAppend => "txn",
+        ModelName::Log => "append",
     }
 }
 
@@ -75,6 +79,9 @@ const WITHOUT_ARGUMENT: [&str; 5] = ["read", "dequeue", "drain", "acquire", "rel
 pub(super) fn model_of(calls: &[Call]) -> Result<ModelName, FormatError> {
     if calls.iter().any(|call| call.f == "txn") {
         return Ok(ModelName::ListAppend);
+    }
+    if calls.iter().any(|call| call.f == "final-read") {
+        return Ok(ModelName::Log);
     }
     // Sets and counters both have `:add` and `:read`, but reading a set returns a list.
     let counts = calls.iter().any(Call::returns_sum);

@@ -3,7 +3,7 @@
 //! | format | module | models |
 //! |---|---|---|
 //! | tab-separated registers | `tsv` | registers |
-//! | Jepsen's events as EDN or JSON, Porcupine's key-value logs | `edn`, `events`, `jepsen`, `list_append` | all |
+//! | Jepsen's events as EDN or JSON, Porcupine's key-value logs | `edn`, `events`, `jepsen`, `list_append`, `log` | all |
 //! | Knossos' text log | `edn`, `events`, `jepsen` | registers |
 //!
 //! Input that is not a history gives one [`FormatError`] with the line and field. The formats are
@@ -32,6 +32,7 @@ mod explanation;
 mod failed;
 mod jepsen;
 mod list_append;
+mod log;
 mod read;
 mod report;
 mod start;

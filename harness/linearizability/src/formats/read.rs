@@ -3,7 +3,7 @@
 use super::events::{self, Call, Kind};
 use super::report::Report;
 use super::start::Inferable;
-use super::{FormatError, ModelHistory, jepsen, list_append, quoted, start, tsv};
+use super::{FormatError, ModelHistory, jepsen, list_append, log, quoted, start, tsv};
 use crate::models::{Counter, Keyed, Lock, Mutex, Queue, Register, Set, Text};
 use crate::{Budget, transactions};
 use strum::{Display, EnumIter, EnumString, IntoStaticStr, VariantNames};
@@ -57,6 +57,7 @@ pub enum ModelName {
     Lock,
     Counter,
     ListAppend,
+    Log,
 }
 
 impl Format {
@@ -138,6 +139,8 @@ pub enum Parsed {
     Objects(File),
     /// Transactions, which are checked against an isolation level.
     Transactions(transactions::History),
+    /// Operations on a replicated log, which are checked for anomalies such as lost values.
+    Log(crate::log::History),
 }
 
 /// A parsed history, as operations of the model that it is checked against.
@@ -163,10 +166,14 @@ pub struct File {
 /// Reads a history and checks it for linearizability.
 ///
 /// # Errors
-/// As [`read`], or the history consists of transactions.
+/// As [`read`], or the history is one of transactions or of a log.
 pub fn check(bytes: &[u8], settings: &Settings) -> Result<Report, FormatError> {
     match read(bytes, settings)? {
         Parsed::Objects(file) => Ok(file.check(settings)),
+        Parsed::Log(_) => {
+            let reason = "a log is not checked for linearizability; use `read`";
+            Err(FormatError::new(1, ":f", reason))
+        }
         Parsed::Transactions(_) => {
             let reason = "transactions are checked against an isolation level; use `read`";
             Err(FormatError::new(1, ":f", reason))
@@ -211,11 +218,9 @@ fn of_registers(bytes: &[u8], settings: &Settings) -> Result<File, FormatError> 
 
 fn of_calls(calls: Vec<Call>, settings: &Settings) -> Result<Parsed, FormatError> {
     // Some of Jepsen's tests call a read-only transaction `:read`, which `normalise` would misread.
-    let has_transactions = match settings.model {
-        Some(model) => model == ModelName::ListAppend,
-        None => calls.iter().any(|call| call.f == "txn"),
-    };
-    let mut calls = if has_transactions {
+    // It would also take a log's `[position value]` for a key and a value.
+    let apparent_model = settings.model.or_else(|| jepsen::model_of(&calls).ok());
+    let mut calls = if matches!(apparent_model, Some(ModelName::ListAppend | ModelName::Log)) {
         calls
     } else {
         jepsen::normalise(calls)?
@@ -232,8 +237,11 @@ fn of_calls(calls: Vec<Call>, settings: &Settings) -> Result<Parsed, FormatError
         ModelName::Mutex => Operations::Mutex(jepsen::mutexes(&calls)?),
         ModelName::Lock => Operations::Lock(jepsen::locks(&calls)?),
         ModelName::Counter => Operations::Counter(jepsen::counters(&calls)?),
-        ModelName::ListAppend if settings.any_start || calls.iter().any(|call| call.line == 0) => {
-            let reason = "does not apply to transactions, whose lists start empty; omit it";
+        ModelName::ListAppend | ModelName::Log
+            if settings.any_start || calls.iter().any(|call| call.line == 0) =>
+        {
+            let reason =
+                "does not apply to transactions and logs, whose lists start empty; omit it";
             let flag = if settings.any_start {
                 "--any-start"
             } else {
@@ -242,6 +250,7 @@ fn of_calls(calls: Vec<Call>, settings: &Settings) -> Result<Parsed, FormatError
             return Err(FormatError::new(1, flag, reason));
         }
         ModelName::ListAppend => return list_append::read(calls).map(Parsed::Transactions),
+        ModelName::Log => return log::read(calls).map(Parsed::Log),
     };
     Ok(Parsed::Objects(File { operations, calls }))
 }

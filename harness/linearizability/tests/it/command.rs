@@ -156,6 +156,7 @@ fn readme_matches_the_actual_output() {
     for (kind, name, flags) in [
         ("tsv", "stale.tsv", "--explain"),
         ("edn", "skew.edn", "--isolation serializable"),
+        ("jsonl", "replicas.jsonl", "--model log"),
     ] {
         let (_, after) = README
             .split_once(&format!("`histcheck {flags} {name}`"))

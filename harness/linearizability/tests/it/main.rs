@@ -7,10 +7,13 @@ mod explain;
 mod formats;
 mod jepsen;
 mod linear;
+mod log;
 mod reduce;
 mod simulated;
 mod transactions;
 
+#[path = "../generate/cluster.rs"]
+mod cluster;
 #[path = "../generate/database.rs"]
 mod database;
 #[path = "../generate/mod.rs"]

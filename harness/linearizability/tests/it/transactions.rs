@@ -6,7 +6,7 @@ use gamekeeper_linearizability::transactions::{Anomaly, History, Isolation};
 pub fn parse(text: &str) -> Result<History, FormatError> {
     match read(text.as_bytes(), &Settings::default())? {
         Parsed::Transactions(history) => Ok(history),
-        Parsed::Objects(_) => panic!("not recognised as transactions: {text}"),
+        Parsed::Objects(_) | Parsed::Log(_) => panic!("not recognised as transactions: {text}"),
     }
 }
 

@@ -384,6 +384,7 @@ impl<'a> Judge<'a> {
             .unwrap_or(Verdict::Valid);
         outcome.setup_ns = self.setup_ns;
         outcome.ops = self.history.ops();
+        self.history.is_interrupted = matches!(outcome.verdict, Verdict::Unknown { .. });
         for action in &self.spec.actions {
             self.assertions
                 .declare(completion(action), AssertionKind::Sometimes);
