@@ -57,7 +57,6 @@ fn parse_operation(symbols: &mut Symbols, call: &Call) -> Result<Operation, Form
     };
     Ok(Operation {
         line: call.line,
-        process: call.process,
         call: call.call,
         key: call.key.as_ref().map_or(NIL, |key| symbol(symbols, key)),
         function,

@@ -39,7 +39,6 @@ pub struct History {
 pub(crate) struct Operation {
     /// The line of the invocation in the file.
     pub line: usize,
-    pub process: u32,
     pub call: i64,
     pub key: Symbol,
     pub function: Function,
@@ -138,7 +137,7 @@ impl Operation {
             Outcome::Failed => "fail",
             Outcome::Indeterminate => "info",
         };
-        let mut text = format!("process {}: {outcome} {}", self.process, self.function);
+        let mut text = format!("{outcome} {}", self.function);
         if self.argument != NIL {
             text += &format!(" {}", symbols.name(self.argument));
         }
