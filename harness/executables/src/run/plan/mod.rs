@@ -4,10 +4,10 @@
 mod actions;
 mod corruption;
 mod disks;
-mod outages;
 mod races;
 mod restarts;
 pub mod schedule;
+mod timeouts;
 
 pub use races::shrink_stalls;
 
@@ -28,7 +28,7 @@ const NO_WARMUP_PERMILLE: u64 = 400;
 pub fn adjust_phases(scenario: &mut Scenario<Settings>, spec: &SystemSpec) {
     let phases = &mut scenario.phases;
     match scenario.settings.theme {
-        Theme::Timeouts => phases.faults_ms = phases.faults_ms.max(outages::phase_ms(spec)),
+        Theme::Timeouts => phases.faults_ms = phases.faults_ms.max(timeouts::phase_ms(spec)),
         Theme::Mixed | Theme::Durability | Theme::RarePaths | Theme::Restarts
             if fork(scenario.seed, "early faults").chance(NO_WARMUP_PERMILLE) =>
         {
@@ -62,7 +62,7 @@ pub fn generate(scenario: &Scenario<Settings>, spec: &SystemSpec) -> Vec<Planned
         Theme::RarePaths => disks::rare_paths(&mut planner),
         Theme::Restarts => restarts::generate(&mut planner),
         Theme::DiskErrors => disks::errors(&mut planner),
-        Theme::Timeouts => outages::generate(&mut planner),
+        Theme::Timeouts => timeouts::generate(&mut planner),
         Theme::Network => planner.network(),
         Theme::Races => races::generate(&mut planner),
     }
