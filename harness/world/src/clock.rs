@@ -13,6 +13,8 @@ pub const EPOCH_WALL_MS: i64 = 1_704_067_200_000;
 /// Initial value of the monotonic clock. It is not 0, because a real monotonic clock has an
 /// arbitrary origin too.
 const EPOCH_MONO_NS: u64 = 1_000_000_000;
+/// The error beyond which ntpd steps a clock.
+const STEP_THRESHOLD_MS: i64 = 128;
 
 /// A monotonic clock with drift, and a wall clock derived from it.
 #[derive(Clone, Copy, Debug)]
@@ -74,6 +76,20 @@ impl HostClock {
         self.since_mono_ns = self.mono(true_ns).0;
         self.since_true_ns = true_ns;
         self.drift_ppm = ppm;
+    }
+
+    pub(super) fn has_drift(&self) -> bool {
+        self.drift_ppm != 0
+    }
+
+    /// The jump that corrects the wall clock. It is 0 if the clock has only drifted slightly.
+    pub(super) fn correction_ms(&self, true_ns: u64) -> i64 {
+        let by_ms = HostClock::default().now(true_ns).wall_ms - self.now(true_ns).wall_ms;
+        if self.wall_offset_ms != 0 || by_ms.abs() > STEP_THRESHOLD_MS {
+            by_ms
+        } else {
+            0
+        }
     }
 
     pub(super) fn jump_wall(&mut self, by_ms: i64) {

@@ -152,6 +152,20 @@ impl World {
         });
     }
 
+    /// Ends the drift of a host's clocks, and corrects its wall clock. Returns false if neither
+    /// was necessary.
+    pub fn synchronize_clock(&self, host: HostId) -> bool {
+        let clock = self.inner.with(|state, _| state.host_mut(host).clock);
+        let by_ms = clock.correction_ms(self.now_ns());
+        if clock.has_drift() {
+            self.set_drift(host, 0);
+        }
+        if by_ms != 0 {
+            self.jump_wall(host, by_ms);
+        }
+        clock.has_drift() || by_ms != 0
+    }
+
     pub fn disk(&self, host: HostId) -> DiskControl {
         DiskControl {
             world: self.clone(),

@@ -71,6 +71,20 @@ impl<S> Scenario<S> {
     /// Sets the initial offset and drift of every server's clocks. Returns the drift of each
     /// server.
     pub fn set_clocks(&self, world: &World, servers: &[HostId]) -> Vec<i64> {
+        self.set_clocks_with(world, servers, |offset_ms| offset_ms)
+    }
+
+    /// Like [`Self::set_clocks`], but no wall clock starts ahead of the true time.
+    pub fn set_lagging_clocks(&self, world: &World, servers: &[HostId]) -> Vec<i64> {
+        self.set_clocks_with(world, servers, |offset_ms| -offset_ms.abs())
+    }
+
+    fn set_clocks_with(
+        &self,
+        world: &World,
+        servers: &[HostId],
+        adapt: fn(i64) -> i64,
+    ) -> Vec<i64> {
         let clock = self.clock;
         let mut rng = fork(self.seed, "clocks");
         let mut either_way = |most: u64| {
@@ -79,7 +93,7 @@ impl<S> Scenario<S> {
         };
         let mut drifts = Vec::new();
         for server in servers {
-            let offset_ms = either_way(clock.wall_offset_ms_max);
+            let offset_ms = adapt(either_way(clock.wall_offset_ms_max));
             let ppm = either_way(clock.drift_ppm_max);
             if offset_ms != 0 {
                 world.jump_wall(*server, offset_ms);
