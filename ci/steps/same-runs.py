@@ -34,7 +34,7 @@ from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
 TESTS = ROOT / "harness/executables/tests"
-# The length of `Theme::ROTATION`: this many consecutive seeds have every theme.
+# This many consecutive seeds have every theme.
 ROTATION = 13
 LIGHT_EXAMPLES = ["counter/no-sync", "counter/sync", "redis/rewrite"]
 HEAVY_EXAMPLES = [

@@ -22,6 +22,7 @@ mod liveness;
 mod loading;
 mod machines;
 mod packs;
+mod plans;
 mod requests;
 mod schedules;
 mod setups;

@@ -15,6 +15,7 @@
 
 #![cfg(all(target_os = "linux", target_arch = "x86_64"))]
 
+pub mod datagram_faults;
 pub mod disk;
 pub mod dns;
 pub mod inputs;

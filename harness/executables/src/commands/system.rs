@@ -323,6 +323,19 @@ impl System for Executables {
         if has_site_faults && !is_set("overtime_ms") {
             allow_overtime(scenario);
         }
+        let has_plan = if is_set("plan") {
+            !scenario.plan.is_empty()
+        } else {
+            scenario.intensity_permille > 0 && !has_site_faults
+        };
+        // An initial offset ends with a jump of the clock, which is a fault.
+        let may_jump = has_plan && self.spec.generates(FaultKind::WallJump);
+        if !may_jump && !is_set("clock.wall_offset_ms_max") {
+            scenario.clock.wall_offset_ms_max = 0;
+        }
+        if !self.spec.generates(FaultKind::Drift) && !is_set("clock.drift_ppm_max") {
+            scenario.clock.drift_ppm_max = 0;
+        }
         if is_generated && !has_site_faults {
             plan::adjust_phases(scenario, &self.spec);
         }
@@ -340,7 +353,10 @@ impl System for Executables {
             );
         }
         if !self.spec.suits(scenario.settings.theme) {
-            problems.add("theme", "the system file excludes the faults of this theme");
+            problems.add(
+                "theme",
+                "the system file excludes the faults of this theme, or has too few servers",
+            );
         }
         match (&scenario.settings.schedule, self.spec.is_test) {
             (Some(_), true) if self.count_faults(scenario) > 0 => {

@@ -16,7 +16,7 @@ use std::fmt;
 
 /// The timeouts that the generated faults assume. They are typical of replicated systems.
 const STEP_DOWN_MS: u64 = 2_000;
-const ELECTION_TIMEOUT_MS: u64 = 1_000;
+pub(super) const ELECTION_TIMEOUT_MS: u64 = 1_000;
 
 /// The part of a scenario that is specific to executables.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]

@@ -4,7 +4,7 @@ use gamekeeper_runner::plan::{FaultKind, KillMode};
 use serde::{Deserialize, Serialize};
 
 /// The kinds of faults that are generated unless the file skips them.
-pub(super) const DEFAULT_FAULTS: [FaultKind; 26] = [
+pub(super) const DEFAULT_FAULTS: [FaultKind; 29] = [
     FaultKind::PartitionHalves,
     FaultKind::PartitionRing,
     FaultKind::PartitionBridge,
@@ -17,6 +17,9 @@ pub(super) const DEFAULT_FAULTS: [FaultKind; 26] = [
     FaultKind::BreakConnections,
     FaultKind::HalfOpen,
     FaultKind::RefuseConnects,
+    FaultKind::DropDatagrams,
+    FaultKind::DuplicateDatagrams,
+    FaultKind::ReorderDatagrams,
     FaultKind::Kill,
     FaultKind::Terminate,
     FaultKind::KillAll,
@@ -41,13 +44,11 @@ pub(super) const OPTIONAL_FAULTS: [FaultKind; 6] = [
     FaultKind::CorruptBytes,
     FaultKind::ReplaceDisk,
 ];
-/// The kinds that need two servers.
-pub(super) const PEER_FAULTS: [FaultKind; 5] = [
-    FaultKind::PartitionHalves,
-    FaultKind::PartitionRing,
-    FaultKind::PartitionBridge,
-    FaultKind::Isolate,
-    FaultKind::Depose,
+/// The kinds that affect UDP between machines.
+pub const DATAGRAM_FAULTS: [FaultKind; 3] = [
+    FaultKind::DropDatagrams,
+    FaultKind::DuplicateDatagrams,
+    FaultKind::ReorderDatagrams,
 ];
 /// The kinds that need two servers that are not exempt from faults.
 pub(super) const PAIR_FAULTS: [FaultKind; 4] = [
@@ -101,6 +102,16 @@ impl SkippedFaults {
     }
 }
 
+/// The number of servers below which a fault of this kind has no effect.
+pub(super) fn servers_min(kind: FaultKind) -> usize {
+    match kind {
+        FaultKind::PartitionRing => 4,
+        FaultKind::PartitionBridge => 3,
+        FaultKind::PartitionHalves | FaultKind::Isolate | FaultKind::Depose => 2,
+        _ => 1,
+    }
+}
+
 /// True if faults of this kind can be injected.
 pub fn is_supported(kind: FaultKind) -> bool {
     DEFAULT_FAULTS.contains(&kind) || OPTIONAL_FAULTS.contains(&kind) || kind == FaultKind::Action
@@ -128,6 +139,8 @@ pub enum Theme {
     Network,
     /// Stalls of single threads, and slow CPUs.
     Races,
+    /// Partitions and failures of servers that overlap, and each outlast an election.
+    Outages,
 }
 
 impl Theme {
@@ -137,15 +150,21 @@ impl Theme {
         Theme::Durability,
         Theme::Races,
         Theme::Timeouts,
+        Theme::Outages,
         Theme::RarePaths,
         Theme::Restarts,
+        Theme::Outages,
         Theme::Races,
         Theme::Network,
+        Theme::Outages,
         Theme::DiskErrors,
+        Theme::Outages,
         Theme::Mixed,
         Theme::Races,
+        Theme::Outages,
         Theme::Timeouts,
         Theme::RarePaths,
+        Theme::Outages,
     ];
 
     /// False if the theme depends on faults that are not generated.
@@ -166,6 +185,17 @@ impl Theme {
             Theme::Timeouts => {
                 has_any(&[FaultKind::StuckDisk, FaultKind::Pause, FaultKind::Isolate])
             }
+            Theme::Outages => has_any(&[
+                FaultKind::Isolate,
+                FaultKind::PartitionHalves,
+                FaultKind::Depose,
+                FaultKind::PartitionBridge,
+                FaultKind::PartitionRing,
+                FaultKind::PartitionLink,
+                FaultKind::Kill,
+                FaultKind::Pause,
+                FaultKind::StuckDisk,
+            ]),
             Theme::Network => has_any(&[
                 FaultKind::Isolate,
                 FaultKind::PartitionHalves,

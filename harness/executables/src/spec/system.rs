@@ -2,7 +2,9 @@
 
 use crate::spec::action::OperatorAction;
 use crate::spec::container::{ContainerImage, Images};
-use crate::spec::faults::{DEFAULT_FAULTS, PAIR_FAULTS, PEER_FAULTS, SkippedFaults, Theme};
+use crate::spec::faults::{
+    DATAGRAM_FAULTS, DEFAULT_FAULTS, PAIR_FAULTS, SkippedFaults, Theme, servers_min,
+};
 use crate::spec::machine::{DEFAULT_DATA, MachineSpec, Role};
 use crate::spec::start::FirstStart;
 use crate::spec::start_time::StartTime;
@@ -287,7 +289,10 @@ impl SystemSpec {
     pub fn generates(&self, kind: FaultKind) -> bool {
         (DEFAULT_FAULTS.contains(&kind) || self.extra_faults.contains(&kind))
             && !self.skip_faults.has_kind(kind)
-            && (self.servers().count() > 1 || !PEER_FAULTS.contains(&kind))
+            && self.servers().count() >= servers_min(kind)
+            && (!DATAGRAM_FAULTS.contains(&kind)
+                || self.servers().count() > 1
+                || self.has(Role::Client))
             && (!PAIR_FAULTS.contains(&kind) || self.fault_targets().len() > 1)
             && (self.has(Role::Client) || kind != FaultKind::PartitionClients)
     }
@@ -297,9 +302,10 @@ impl SystemSpec {
         self.generates(kind) && !mode.is_some_and(|it| self.skip_faults.has_mode(it))
     }
 
-    /// False if the system excludes the faults on which the theme depends.
+    /// False if the system lacks the faults or the servers on which the theme depends.
     pub fn suits(&self, theme: Theme) -> bool {
         theme.has_faults(|kind| self.generates(kind))
+            && (theme != Theme::Outages || self.servers().count() > 1)
     }
 
     pub fn theme_of(&self, seed: u64) -> Theme {

@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 use std::{fs, thread};
 
 /// This many consecutive seeds have every theme.
-const THEME_SEEDS: u64 = 9;
+const THEME_SEEDS: u64 = 12;
 
 #[test]
 fn listings_omit_only_our_output() {

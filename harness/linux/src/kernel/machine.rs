@@ -7,6 +7,7 @@ use super::hooks::{Direction, FaultPoint, Hooks, Message};
 use super::segments::Segments;
 use super::time_wait::TimeWait;
 use super::{Activity, Container, Diagnostics, DiskFaults, Event, Kernel, Shared, Unimplemented};
+use crate::datagram_faults::DatagramFault;
 use crate::disk::{Disk, Inode, Snapshot, Time};
 use crate::schedule::Scheduler;
 use crate::source::Rootfs;
@@ -78,6 +79,7 @@ pub struct Machine {
     is_terminating: Cell<bool>,
     disk_faults: RefCell<DiskFaults>,
     cpu_faults: RefCell<CpuFaults>,
+    datagram_faults: RefCell<Vec<DatagramFault>>,
     /// If set, this preempts threads instead of the stalls in `cpu_faults`.
     pub(super) scheduler: RefCell<Option<Scheduler>>,
     pub(super) diagnostics: RefCell<Diagnostics>,
@@ -135,6 +137,7 @@ impl Machine {
             is_terminating: Cell::new(false),
             disk_faults: RefCell::default(),
             cpu_faults: RefCell::default(),
+            datagram_faults: RefCell::default(),
             scheduler: RefCell::default(),
             diagnostics: RefCell::default(),
             activity: RefCell::default(),
@@ -369,15 +372,28 @@ impl Machine {
         self.image.container().is_some()
     }
 
-    /// Returns the kernel that a datagram reaches and its latency, or `None` if it is lost.
-    pub(super) fn datagram_route(&self, to: Ipv4Addr) -> Option<(Rc<Kernel>, u64)> {
+    /// The faults of the datagrams that this machine exchanges with others.
+    pub fn datagram_faults(&self) -> RefMut<'_, Vec<DatagramFault>> {
+        self.datagram_faults.borrow_mut()
+    }
+
+    /// Returns the kernel that a datagram reaches, and the latency in ns of each copy that arrives.
+    /// Returns `None` if the destination is unreachable.
+    pub(super) fn datagram_route(&self, to: Ipv4Addr) -> Option<(Rc<Kernel>, Vec<u64>)> {
         let there = self.neighbour(to)?;
         self.activity.borrow_mut().has_addressed_neighbour = true;
         let latency_ns =
             self.shared
                 .world
-                .datagram_latency_ns(self.host, there.host, self.timing().word());
-        there.kernel().zip(latency_ns)
+                .datagram_latency_ns(self.host, there.host, self.timing().word())?;
+        let mut delays_ns = vec![0];
+        for end in [self, &there] {
+            for fault in end.datagram_faults().iter_mut() {
+                fault.apply(self.true_ns(), &mut delays_ns);
+            }
+        }
+        let latencies_ns = delays_ns.into_iter().map(|delay_ns| latency_ns + delay_ns);
+        Some((there.kernel()?, latencies_ns.collect()))
     }
 
     /// How often the machine's command has been started.

@@ -81,6 +81,7 @@ impl Kernel {
     }
 
     /// Sends a datagram. It is lost if the route is blocked or the receiver's buffer is full.
+    /// Faults affect neither local datagrams nor the name server.
     fn send_datagram(&self, sender: &Rc<Socket>, packet: Packet, data: Vec<u8>) {
         self.machine
             .announce_message(Direction::Sent, [packet.from, packet.to], &data);
@@ -114,7 +115,12 @@ impl Kernel {
             _ => return deliver(self),
         };
         self.machine.note_message_sent();
-        if let Some((there, latency_ns)) = self.machine.datagram_route(remote) {
+        let Some((there, latencies_ns)) = self.machine.datagram_route(remote) else {
+            return;
+        };
+        for (deliver, latency_ns) in
+            std::iter::repeat_n(deliver, latencies_ns.len()).zip(latencies_ns)
+        {
             let kernel = there.clone();
             there.executor.spawn_background(async move {
                 kernel.sleep_ns(latency_ns).await;

@@ -196,6 +196,9 @@ impl Nemesis {
             | Fault::BitRot { target }
             | Fault::Action { target, .. }
             | Fault::Stall { target, .. }
+            | Fault::DropDatagrams { target, .. }
+            | Fault::DuplicateDatagrams { target, .. }
+            | Fault::ReorderDatagrams { target, .. }
             | Fault::SlowCpu { target, .. } => {
                 injector.inject_custom(self.resolve(*target), planned, random)?;
             }
@@ -265,6 +268,9 @@ impl Nemesis {
             Direction::Both => format!("partitioned from {others}"),
             Direction::Out => format!("outbound traffic to {others} is blocked"),
             Direction::In => format!("inbound traffic from {others} is blocked"),
+        };
+        let datagrams = |permille: &u64, fate: &str| {
+            format!("{permille} in 1000 of its UDP datagrams are {fate}")
         };
         let (server, what) = match &planned.fault {
             Fault::PartitionHalves { side, direction } => {
@@ -337,6 +343,15 @@ impl Nemesis {
             Fault::Terminate { target } => {
                 return Some((self.resolve(*target), "receives SIGTERM".into()));
             }
+            Fault::DropDatagrams { target, permille } => {
+                (self.resolve(*target), datagrams(permille, "lost"))
+            }
+            Fault::DuplicateDatagrams {
+                target, permille, ..
+            } => (self.resolve(*target), datagrams(permille, "duplicated")),
+            Fault::ReorderDatagrams {
+                target, permille, ..
+            } => (self.resolve(*target), datagrams(permille, "reordered")),
             Fault::NameOutage { .. } => (1, "no host name resolves on any server".into()),
             Fault::Kill { .. }
             | Fault::KillAll { .. }

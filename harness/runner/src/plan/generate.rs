@@ -88,13 +88,7 @@ pub fn generate_for<S>(
         return Vec::new();
     }
     let mut swarm = fork(scenario.seed, "swarm");
-    let mut generator = PlanGenerator {
-        rng: fork(scenario.seed, "plan"),
-        voters: scenario.cluster.voters.min(servers.len() as u16),
-        servers,
-        params: *params,
-        duration_permille: intensity.clamp(200, DURATION_PERMILLE_MAX),
-    };
+    let mut generator = PlanGenerator::new(scenario, params, servers, fork(scenario.seed, "plan"));
     let sequences = [&NETWORK_KINDS[..], &MACHINE_KINDS]
         .map(|kinds| (kinds, swarm_weights(&mut swarm, kinds, params)));
     let faults_ms = scenario.phases.faults_ms;
@@ -191,7 +185,8 @@ fn swarm_weights(
     kinds.iter().map(weight).collect()
 }
 
-struct PlanGenerator {
+/// Samples the targets, parameters and durations of faults.
+pub struct PlanGenerator {
     rng: RandomStream,
     servers: Vec<u16>,
     voters: u16,
@@ -200,6 +195,23 @@ struct PlanGenerator {
 }
 
 impl PlanGenerator {
+    /// Creates a generator of faults for `servers`, which must not be empty.
+    pub fn new<S>(
+        scenario: &Scenario<S>,
+        params: &SystemParams,
+        servers: Vec<u16>,
+        rng: RandomStream,
+    ) -> PlanGenerator {
+        PlanGenerator {
+            rng,
+            voters: scenario.cluster.voters.min(servers.len() as u16),
+            servers,
+            params: *params,
+            duration_permille: u64::from(scenario.intensity_permille)
+                .clamp(200, DURATION_PERMILLE_MAX),
+        }
+    }
+
     /// The four faults that nearly every plan should have.
     fn basic_faults(&mut self, swarm: &mut RandomStream, faults_ms: u64) -> Vec<PlannedFault> {
         let disk = swarm.pick(&[
@@ -255,7 +267,12 @@ impl PlanGenerator {
         PlannedFault::new(at_ms, for_ms, fault)
     }
 
-    fn planned(&mut self, kind: FaultKind, at_ms: u64) -> PlannedFault {
+    /// Samples one fault.
+    ///
+    /// # Panics
+    ///
+    /// If the kind is one that [`generate`] never chooses.
+    pub fn planned(&mut self, kind: FaultKind, at_ms: u64) -> PlannedFault {
         let usual =
             self.rng.log_range(DURATION_MS.0, DURATION_MS.1) * self.duration_permille / 1000;
         let fault = self.fault(kind);
@@ -297,6 +314,9 @@ impl PlanGenerator {
             | Fault::PartitionClients { .. }
             | Fault::LatencySpike { .. }
             | Fault::Clog { .. }
+            | Fault::DropDatagrams { .. }
+            | Fault::DuplicateDatagrams { .. }
+            | Fault::ReorderDatagrams { .. }
             | Fault::RefuseConnects { .. }
             | Fault::CorruptBytes { .. }
             | Fault::Kill { .. }
@@ -421,6 +441,9 @@ impl PlanGenerator {
                 ppm: self.signed(10, 500),
             },
             FaultKind::Terminate
+            | FaultKind::DropDatagrams
+            | FaultKind::DuplicateDatagrams
+            | FaultKind::ReorderDatagrams
             | FaultKind::NameOutage
             | FaultKind::Stall
             | FaultKind::SlowCpu

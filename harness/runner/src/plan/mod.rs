@@ -234,6 +234,28 @@ pub enum Fault {
     RefuseConnects { target: Target },
     /// Flips bits in the traffic from one server to another.
     CorruptBytes { from: Target, to: Target },
+    /// Loses UDP datagrams from and to a server.
+    DropDatagrams {
+        target: Target,
+        /// The probability that a datagram is hit, in thousandths.
+        permille: u64,
+    },
+    /// Delivers UDP datagrams from and to a server twice.
+    DuplicateDatagrams {
+        target: Target,
+        /// The probability that a datagram is hit, in thousandths.
+        permille: u64,
+        /// Maximum additional delay of the copy.
+        extra_us: u64,
+    },
+    /// Delays single UDP datagrams from and to a server, so that later ones overtake them.
+    ReorderDatagrams {
+        target: Target,
+        /// The probability that a datagram is hit, in thousandths.
+        permille: u64,
+        /// Maximum additional delay.
+        extra_us: u64,
+    },
     /// Kills a server and restarts it.
     Kill {
         target: Target,
@@ -421,6 +443,9 @@ impl FaultKind {
             | FaultKind::CorruptFiles
             | FaultKind::Action
             | FaultKind::Stall
+            | FaultKind::DropDatagrams
+            | FaultKind::DuplicateDatagrams
+            | FaultKind::ReorderDatagrams
             | FaultKind::SlowCpu => true,
             FaultKind::PartitionHalves
             | FaultKind::PartitionRing
@@ -500,6 +525,9 @@ impl Fault {
             | Fault::HalfOpen { .. }
             | Fault::RefuseConnects { .. }
             | Fault::NameOutage { .. }
+            | Fault::DropDatagrams { .. }
+            | Fault::DuplicateDatagrams { .. }
+            | Fault::ReorderDatagrams { .. }
             | Fault::CorruptBytes { .. } => Family::Link,
             Fault::Kill { .. }
             | Fault::Terminate { .. }
@@ -568,6 +596,9 @@ impl Fault {
             | Fault::PartitionClients { target, .. }
             | Fault::LatencySpike { target, .. }
             | Fault::BreakConnections { target }
+            | Fault::DropDatagrams { target, .. }
+            | Fault::DuplicateDatagrams { target, .. }
+            | Fault::ReorderDatagrams { target, .. }
             | Fault::RefuseConnects { target }
             | Fault::Kill { target, .. }
             | Fault::CrashLoop { target, .. }

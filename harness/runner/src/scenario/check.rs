@@ -274,6 +274,16 @@ fn check_parameters(key: &str, fault: &Fault, problems: &mut Problems) {
             within("stall_ms", stall_ms, 1, MS_MAX);
             within("every_ms", every_ms, 1, MS_MAX);
         }
+        Fault::DropDatagrams { permille, .. } => within("permille", permille, 1, 1000),
+        Fault::DuplicateDatagrams {
+            permille, extra_us, ..
+        }
+        | Fault::ReorderDatagrams {
+            permille, extra_us, ..
+        } => {
+            within("permille", permille, 1, 1000);
+            within("extra_us", extra_us, 1, MS_MAX);
+        }
         Fault::WallJump { by_ms, .. } => within("by_ms", by_ms.unsigned_abs(), 1, WALL_JUMP_MS_MAX),
         Fault::Drift { ppm, .. } => within("ppm", ppm.unsigned_abs(), 1, DRIFT_PPM_MAX),
         Fault::PartitionHalves { .. }
@@ -414,6 +424,9 @@ fn needs_duration(fault: &Fault) -> bool {
         | Fault::KillAt { .. }
         | Fault::Pause { .. }
         | Fault::Stall { .. }
+        | Fault::DropDatagrams { .. }
+        | Fault::DuplicateDatagrams { .. }
+        | Fault::ReorderDatagrams { .. }
         | Fault::SlowCpu { .. }
         | Fault::IoError { .. }
         | Fault::DiskFull { .. }

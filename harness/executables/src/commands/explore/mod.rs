@@ -81,6 +81,8 @@ impl Explorer<'_> {
     fn fault_free_scenario(&self) -> Scenario<Settings> {
         let index = self.fault_free_runs;
         let mut scenario = self.system.sample(self.seed.wrapping_add(index));
+        // An initial offset would end with a jump of the clock, which is no fault at a site.
+        scenario.clock.wall_offset_ms_max = 0;
         allow_overtime(&mut scenario);
         // Later runs have the random combinations of their seeds.
         if index < self.covering_runs() {

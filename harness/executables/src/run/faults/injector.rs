@@ -5,6 +5,7 @@ use crate::run::crash_points::CrashPoints;
 use crate::run::recorder::{Occasion, Recorder};
 use crate::spec::system::SystemSpec;
 use gamekeeper_io::time::NS_PER_MS;
+use gamekeeper_linux::datagram_faults::{DatagramFault, Effect};
 use gamekeeper_linux::disk::FileCorruption;
 use gamekeeper_linux::kernel::{Machine, ReadError};
 use gamekeeper_linux::stalls::{Slowdown, Stalls};
@@ -132,8 +133,18 @@ impl Injector {
         self.world.heal();
         for machine in &self.servers.machines {
             *machine.disk_faults() = Default::default();
+            machine.datagram_faults().clear();
             if std::mem::take(&mut *machine.cpu_faults()).is_active() {
                 machine.kernel().inspect(|kernel| kernel.reconsider_waits());
+            }
+        }
+    }
+
+    /// Ends the skew of all servers' clocks.
+    pub fn synchronize_clocks(&self, world: &World) {
+        for (server, machine) in (1..).zip(&self.servers.machines) {
+            if world.synchronize_clock(machine.host) {
+                self.reconsider_waits(server);
             }
         }
     }
@@ -279,7 +290,29 @@ impl FaultInjector for Injector {
     ) -> Result<(), &'static str> {
         let machine = self.servers.get(server);
         let until_ns = machine.true_ns() + planned.for_ms * NS_PER_MS;
+        let disturb_datagrams = |effect, permille| {
+            let rng = fork(random, &machine.name);
+            machine.datagram_faults().push(DatagramFault {
+                effect,
+                permille,
+                until_ns,
+                rng,
+            });
+        };
         match &planned.fault {
+            Fault::DropDatagrams { permille, .. } => disturb_datagrams(Effect::Drop, *permille),
+            Fault::DuplicateDatagrams {
+                permille, extra_us, ..
+            } => {
+                let extra_ns = extra_us * 1000;
+                disturb_datagrams(Effect::Duplicate { extra_ns }, *permille);
+            }
+            Fault::ReorderDatagrams {
+                permille, extra_us, ..
+            } => {
+                let extra_ns = extra_us * 1000;
+                disturb_datagrams(Effect::Reorder { extra_ns }, *permille);
+            }
             Fault::Action { .. } if self.action.is_some() => {
                 return Err("another action is in progress");
             }

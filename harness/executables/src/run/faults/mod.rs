@@ -54,7 +54,9 @@ impl Faults {
         let indices = targets.iter().map(|id| usize::from(*id) - 1);
         let skewed = Vec::from_iter(indices.clone().map(|index| servers[index]));
         let mut drifts = vec![0; servers.len()];
-        for (index, ppm) in indices.zip(scenario.set_clocks(&world, &skewed)) {
+        // The end of the faults would set back a clock that starts ahead. That delays every timer
+        // on the wall clock by minutes, and so must not happen without a `wall-jump` in the plan.
+        for (index, ppm) in indices.zip(scenario.set_lagging_clocks(&world, &skewed)) {
             drifts[index] = ppm;
         }
         Faults {
@@ -123,6 +125,11 @@ impl Faults {
     pub fn heal(&mut self) {
         self.nemesis.heal(&mut self.injector);
         self.injector.heal();
+    }
+
+    /// Ends clock skew, whether it is initial or the result of faults.
+    pub fn synchronize_clocks(&self) {
+        self.injector.synchronize_clocks(&self.world);
     }
 
     /// Ends the faults of disks, CPUs and the network, but restarts no server.

@@ -89,6 +89,7 @@ impl<'c, 'a> FaultPhase<'c, 'a> {
             self.conductor.run_for(FAULT_MS, |_| false).await?;
         }
         self.heal();
+        self.conductor.faults.synchronize_clocks();
         Ok(())
     }
 

@@ -4,15 +4,17 @@
 mod actions;
 mod corruption;
 mod disks;
+mod outages;
 mod races;
 mod restarts;
 pub mod schedule;
 mod timeouts;
+mod turns;
 
 pub use races::shrink_stalls;
 
 use crate::run::scenario::{Settings, params};
-use crate::spec::faults::{KILL_MODES, Theme};
+use crate::spec::faults::{DATAGRAM_FAULTS, KILL_MODES, Theme};
 use crate::spec::system::SystemSpec;
 use gamekeeper_runner::plan::{
     CrashPoint, Family, Fault, FaultKind, KillMode, PlannedFault, Target, generate,
@@ -23,12 +25,17 @@ use gamekeeper_world::random::{RandomStream, fork};
 /// The warm-up of a run whose faults begin while the servers bootstrap.
 const NO_WARMUP_MS: u64 = 1;
 const NO_WARMUP_PERMILLE: u64 = 400;
+/// The probability of each kind of datagram fault in a theme with network faults.
+const DATAGRAM_FAULT_PERMILLE: u64 = 300;
 
 /// Adapts the phases that the system file asks for to the theme.
 pub fn adjust_phases(scenario: &mut Scenario<Settings>, spec: &SystemSpec) {
     let phases = &mut scenario.phases;
     match scenario.settings.theme {
         Theme::Timeouts => phases.faults_ms = phases.faults_ms.max(timeouts::phase_ms(spec)),
+        Theme::Outages if scenario.intensity_permille > 0 => {
+            phases.faults_ms = phases.faults_ms.max(outages::phase_ms(spec));
+        }
         Theme::Mixed | Theme::Durability | Theme::RarePaths | Theme::Restarts
             if fork(scenario.seed, "early faults").chance(NO_WARMUP_PERMILLE) =>
         {
@@ -63,12 +70,20 @@ pub fn generate(scenario: &Scenario<Settings>, spec: &SystemSpec) -> Vec<Planned
         Theme::Restarts => restarts::generate(&mut planner),
         Theme::DiskErrors => disks::errors(&mut planner),
         Theme::Timeouts => timeouts::generate(&mut planner),
+        Theme::Outages => outages::generate(&mut planner),
         Theme::Network => planner.network(),
         Theme::Races => races::generate(&mut planner),
     }
     corruption::generate(&mut planner);
     disks::last_power_cut(&mut planner);
     actions::generate(&mut planner);
+    if matches!(
+        scenario.settings.theme,
+        Theme::Mixed | Theme::Network | Theme::Outages
+    ) {
+        planner.disturb_datagrams();
+    }
+    turns::generate(&mut planner);
     planner.plan.sort_by_key(|planned| planned.at_ms);
     planner.plan
 }
@@ -144,6 +159,84 @@ impl Planner<'_> {
             vec![self.target()]
         } else {
             self.all_servers()
+        }
+    }
+
+    /// Samples a fault of this kind and its duration. The caller chooses when it begins.
+    fn sample(&mut self, kind: FaultKind) -> PlannedFault {
+        let target = self.target();
+        let rng = &mut self.rng;
+        let for_ms = rng.range(500, 4_000);
+        let permille = rng.range(50, 700);
+        let extra_us = rng.log_range(8_000, 2_000_000);
+        let (for_ms, fault) = match kind {
+            FaultKind::DropDatagrams => (for_ms, Fault::DropDatagrams { target, permille }),
+            FaultKind::DuplicateDatagrams => (
+                for_ms,
+                Fault::DuplicateDatagrams {
+                    target,
+                    permille,
+                    extra_us,
+                },
+            ),
+            FaultKind::ReorderDatagrams => (
+                for_ms,
+                Fault::ReorderDatagrams {
+                    target,
+                    permille,
+                    extra_us,
+                },
+            ),
+            FaultKind::SlowCpu => {
+                let extra_us = rng.log_range(races::SLOW_CALL_US.0, races::SLOW_CALL_US.1);
+                (for_ms, Fault::SlowCpu { target, extra_us })
+            }
+            FaultKind::WallJump => {
+                // A clock that is ahead is set back when the faults end. A correct server may then
+                // wait for as long, which must leave it time to recover.
+                let (sign, longest_ms) = rng.pick(&[(1, 8_000), (-1, 600_000)]);
+                let by_ms = sign * rng.log_range(500, longest_ms) as i64;
+                (0, Fault::WallJump { target, by_ms })
+            }
+            FaultKind::Terminate => (0, Fault::Terminate { target }),
+            FaultKind::BitRot => {
+                let target = corruption::victim(self);
+                (0, Fault::BitRot { target })
+            }
+            FaultKind::ReadError => (
+                0,
+                Fault::ReadError {
+                    target,
+                    skip_files: 0,
+                    after: 0,
+                    times: 1,
+                },
+            ),
+            _ => {
+                let rng = fork(rng.word(), "fault");
+                let servers = self.spec.fault_targets();
+                return generate::PlanGenerator::new(
+                    self.scenario,
+                    &params(self.scenario),
+                    servers,
+                    rng,
+                )
+                .planned(kind, 0);
+            }
+        };
+        PlannedFault::new(0, for_ms, fault)
+    }
+
+    /// Adds long faults of datagrams. They take no time from other faults, because most systems
+    /// use only TCP.
+    fn disturb_datagrams(&mut self) {
+        for kind in DATAGRAM_FAULTS {
+            if self.rng.chance(DATAGRAM_FAULT_PERMILLE) {
+                let at_ms = self.rng.range(0, self.end_ms() / 2);
+                let for_ms = self.rng.range(self.end_ms().div_ceil(4), self.end_ms());
+                let fault = self.sample(kind).fault;
+                self.add(at_ms, for_ms, fault);
+            }
         }
     }
 

@@ -11,7 +11,7 @@ use gamekeeper_runner::shrink::Shrinker;
 const ROUND_MS: u64 = 10_000;
 /// A stall must outlast another thread's operation, which may wait for a client, a sync or a timer.
 const STALL_MS: (u64, u64) = (32, 511);
-const SLOW_CALL_US: (u64, u64) = (256, 16_000);
+pub(super) const SLOW_CALL_US: (u64, u64) = (256, 16_000);
 const SLOW_CPU_PERMILLE: u64 = 300;
 const KILL_PERMILLE: u64 = 250;
 const PAUSE_MS: u64 = 1_500;
