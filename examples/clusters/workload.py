@@ -192,7 +192,7 @@ class Traffic:
             self.start(SUBSCRIBER, lambda client: self.log.poll(client, "poll"), 5 * pause)
         if "read" in self.steps:
             self.start("reader", lambda client: self.log.read(client, "read", None), 30 * pause)
-        self.administer(15 * pause)
+        self.administer(10 * pause)
         threading.Event().wait()
 
     def start(self, name, step, mean_pause):

@@ -44,11 +44,13 @@ class Client:
                 yield stat.czxid, data.decode(errors="replace")
 
     def lead(self):
-        path = f"/commands/transfer_leadership?server={random.randint(1, len(SERVERS))}"
-        with contextlib.closing(http.client.HTTPConnection(self.host, 8080, TIMEOUT_SECONDS)) as admin:
-            admin.request("POST", path, headers={"Authorization": f"digest {SUPER_USER}"})
-            if (response := admin.getresponse()).status != 200:
-                raise OSError(response.read())
+        path = f"/commands/transfer_leadership?server={SERVERS.index(self.host) + 1}"
+        for leader in SERVERS:
+            with contextlib.closing(http.client.HTTPConnection(leader, 8080, TIMEOUT_SECONDS)) as admin:
+                admin.request("POST", path, headers={"Authorization": f"digest {SUPER_USER}"})
+                if admin.getresponse().status == 200:
+                    return
+        raise OSError("no server has transferred the leadership")
 
     def reconfigure(self):
         self.set_members(observer=random.choice([self.host, None]))
