@@ -37,6 +37,7 @@ fn uncaught_exception_needs_an_excuse() {
     const EXCUSED: &[&str] = &["[valid", "after a connection failure"];
     const HANDLED: &[&str] = &["[valid", "and was restarted"];
     const REFUSED: &str = "bash -c ': </dev/tcp/10.0.1.1/1'";
+    const LONG_AGO: &str = "bash -c ': </dev/tcp/10.0.1.1/1'; sleep 2.2";
     let python = |error: &str| traceback("<module>", error);
     let java =
         |error: &str| format!("Exception in thread \"main\" {error}\n\tat A.main(A.java:1)\n");
@@ -54,10 +55,16 @@ fn uncaught_exception_needs_an_excuse() {
             HANDLED,
         ),
         (":", python("TimeoutError"), CRASHED),
+        (":", python("ConnectionError"), CRASHED),
+        (LONG_AGO, python("KeyError: 'connection'"), CRASHED),
+        (LONG_AGO, python("KeyError: 'timeout'"), CRASHED),
     ];
     for report in [python, java, node] {
         cases.push((":", report("StateError: x"), CRASHED));
         cases.push((REFUSED, report("StateError: x"), EXCUSED));
+        cases.push((LONG_AGO, report("StateError: x"), CRASHED));
+        cases.push((LONG_AGO, report("Error: Connection refused"), EXCUSED));
+        cases.push((LONG_AGO, report("TimeoutError"), EXCUSED));
         cases.push((REFUSED, report("AssertionError: x"), CRASHED));
     }
     for (before, report, expected) in cases {

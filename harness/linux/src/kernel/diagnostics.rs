@@ -36,11 +36,14 @@ pub struct Activity {
 pub struct ConnectionHistory {
     /// Whether a connection with another machine was attempted or accepted.
     pub has_used_network: bool,
-    /// Whether a connection was refused or reset, or has timed out.
-    pub has_failed: bool,
+    /// The times at which a connection was refused or reset or timed out, and at which a process
+    /// learned of that.
+    pub failures_ns: Vec<u64>,
     /// The machines that have closed a connection, each with its start count when that was opened.
     /// A peer closes its sockets before it exits, so only later is it known to have stopped.
     pub closed_by: BTreeMap<Ipv4Addr, u64>,
+    /// By the peer: the times at which the end of a stream arrived, and at which a process read it.
+    pub ends_ns: BTreeMap<Ipv4Addr, Vec<u64>>,
 }
 
 /// The stack of a thread, innermost frame first.

@@ -348,6 +348,9 @@ impl Task {
                     return Ok(());
                 }
                 let (data, envelope) = socket.incoming.peek_bytes(into.len() - received.count)?;
+                if data.is_empty() && incoming.is_write_closed.get() {
+                    self.kernel.note_end_of_stream(socket);
+                }
                 received.count += if is_inet && has(MSG_TRUNC) {
                     data.len() as u64
                 } else {

@@ -273,7 +273,7 @@ impl Task {
     /// Records a failed connection, if it belongs to the main job.
     pub(super) fn note_connection_failure(&self) {
         if self.process.state.borrow().job == JobId::Main {
-            self.kernel.connections().has_failed = true;
+            self.kernel.note_connection_failure();
         }
     }
 

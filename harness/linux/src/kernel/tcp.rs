@@ -42,6 +42,20 @@ impl Kernel {
         })
     }
 
+    pub(super) fn note_connection_failure(&self) {
+        self.connections().failures_ns.push(self.runtime.true_ns());
+    }
+
+    pub(super) fn note_end_of_stream(&self, socket: &Socket) {
+        if let Some(Address::Inet(SocketAddr::V4(peer))) = &*socket.peer.borrow() {
+            let ends_ns = &mut self.connections().ends_ns;
+            ends_ns
+                .entry(*peer.ip())
+                .or_default()
+                .push(self.runtime.true_ns());
+        }
+    }
+
     /// Makes a socket that starts to listen receive connections from other machines.
     pub(super) fn listen_on_network(self: &Rc<Self>, socket: &Rc<Socket>) -> Result<()> {
         let bound = self.ensure_bound(socket)?;
@@ -156,10 +170,12 @@ impl Kernel {
                 None => Poll::Ready(None),
             });
             let Some(connected) = while_open.await else {
-                kernel.connections().has_failed = true;
+                kernel.note_connection_failure();
                 return;
             };
-            kernel.connections().has_failed |= connected.is_err();
+            if connected.is_err() {
+                kernel.note_connection_failure();
+            }
             let Some(socket) = socket.upgrade() else {
                 return;
             };
@@ -258,7 +274,7 @@ impl Connection {
         };
         let received = self.receive(&socket, cx);
         if let Err(errno) = sent.and(received).and_then(|()| self.watch(&socket, cx)) {
-            self.kernel.connections().has_failed = true;
+            self.kernel.note_connection_failure();
             match errno {
                 Errno::ECONNRESET => socket.receive_reset(),
                 _ => socket.set_broken(errno),
@@ -336,6 +352,7 @@ impl Connection {
                             .closed_by
                             .entry(ip)
                             .or_insert(start);
+                        self.kernel.note_end_of_stream(socket);
                     }
                     self.incoming.close_write();
                 }

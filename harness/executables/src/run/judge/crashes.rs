@@ -2,12 +2,17 @@
 
 use crate::run::job::Exit;
 use crate::run::judge::evidence::{command_failure, failure_with_symptom};
-use crate::run::output::{Ending, ExceptionKind};
+use crate::run::output::{Ending, Exception, ExceptionKind};
 use crate::run::properties::SERVER_CRASHED;
 use crate::run::supervisor::Member;
 use crate::spec::machine::Role;
+use gamekeeper_io::time::NS_PER_MS;
 use gamekeeper_linux::kernel::Status;
 use gamekeeper_reports::rundir::{Evidence, Verdict};
+
+/// For this long, a connection failure excuses an exception that does not report one, such as an
+/// error in parsing a truncated response.
+const CONNECTION_EXCUSE_NS: u64 = 2_000 * NS_PER_MS;
 
 /// The description of a stop that is excused, if there is one, or else the verdict on a crash.
 type Finding = Result<Option<String>, Verdict>;
@@ -77,8 +82,7 @@ impl CrashDetector {
             return Ok(None);
         };
         let what = exit.describe();
-        let Some(excuse) =
-            panic_excuse(server).or(exception_excuse(server, exception.kind, members))
+        let Some(excuse) = panic_excuse(server).or(exception_excuse(server, &exception, members))
         else {
             let what = what.followed_by(" after an uncaught exception (see `allow_panics`)");
             return Err(failure_with_symptom(
@@ -110,9 +114,10 @@ pub(super) fn panic_excuse(server: &Member) -> Option<&'static str> {
 
 fn exception_excuse(
     server: &Member,
-    kind: ExceptionKind,
+    exception: &Exception,
     members: &[Member],
 ) -> Option<&'static str> {
+    let kind = exception.kind;
     if kind == ExceptionKind::Assertion {
         return None;
     }
@@ -123,12 +128,17 @@ fn exception_excuse(
     let connections = &server.machine.diagnostics().connections;
     // Runtimes implement the timeouts of sockets themselves, so the kernel sees no error.
     let has_timed_out = kind == ExceptionKind::Timeout && connections.has_used_network;
-    let has_lost_peer = members.iter().any(|peer| {
-        let start = connections.closed_by.get(&peer.machine.ip);
-        start.is_some_and(|start| has_stopped(peer, *start))
+    let ends_ns = members.iter().filter_map(|peer| {
+        let start = connections.closed_by.get(&peer.machine.ip)?;
+        connections
+            .ends_ns
+            .get(&peer.machine.ip)
+            .filter(|_| has_stopped(peer, *start))
     });
-    (connections.has_failed || has_timed_out || has_lost_peer)
-        .then_some("after a connection failure")
+    let mut failures_ns = ends_ns.flatten().chain(&connections.failures_ns);
+    let recent_ns = exception.at_ns.saturating_sub(CONNECTION_EXCUSE_NS)..=exception.at_ns;
+    let is_cause = |at_ns| kind != ExceptionKind::Other || recent_ns.contains(at_ns);
+    (has_timed_out || failures_ns.any(is_cause)).then_some("after a connection failure")
 }
 
 /// Whether the command with this start count has stopped, other than by finishing its work.

@@ -7,7 +7,7 @@ pub mod sanitizer;
 mod symptom;
 mod transcript;
 
-pub use symptom::ExceptionKind;
+pub use symptom::{Exception, ExceptionKind};
 pub use transcript::{Ending, Transcript};
 
 use crate::run::assertions::{Assertion, is_setup_complete};

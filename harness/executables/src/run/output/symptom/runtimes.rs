@@ -8,10 +8,21 @@ use gamekeeper_reports::rundir::{Symptom, normalize};
 /// An assertion is often raised in a helper function, so its caller identifies it.
 const ASSERTION_FRAMES: usize = 2;
 
+/// The classes, codes and messages with which runtimes and client libraries report a connection error.
+const CONNECTION_ERROR: &str = concat!(
+    r"^[\w.$]*(Connect|Disconnect|BrokenPipe|Socket|ClosedChannel|EOF|IncompleteRead|NoRoute)[\w$]*(:|$)",
+    r"|\bE(CONN[A-Z]+|PIPE|NOTCONN|HOSTUNREACH|NETUNREACH)\b|\bUNAVAILABLE\b",
+    r"|(?i:\b(connection|socket|stream)\b.*\b(refused|reset|closed|lost|failed|aborted|broken|terminated|hang up)",
+    r"|(closed|lost|no) (the )?connection|(not|n't|to) (re)?connect|connect call failed|disconnected",
+    r"|broken pipe|is unreachable|no route to host)",
+);
+
 /// The classes of exceptions that have different excuses.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum ExceptionKind {
     Other,
+    /// A connection was refused, broken or closed.
+    Connection,
     Timeout,
     Assertion,
 }
@@ -34,9 +45,12 @@ pub(super) fn classify(report: &[Line]) -> ExceptionKind {
         if what.contains("AssertionError") {
             return Some(ExceptionKind::Assertion);
         }
-        regex!("(?i)timed? ?out|deadline")
+        if regex!("(?i)timed? ?out|deadline").is_match(&what) {
+            return Some(ExceptionKind::Timeout);
+        }
+        regex!(CONNECTION_ERROR)
             .is_match(&what)
-            .then_some(ExceptionKind::Timeout)
+            .then_some(ExceptionKind::Connection)
     });
     kinds.max().unwrap_or(ExceptionKind::Other)
 }

@@ -18,6 +18,8 @@ const TRACEBACK: &str = "Traceback (most recent call last):";
 /// An exception that has ended a command.
 pub struct Exception {
     pub kind: ExceptionKind,
+    /// When its report began.
+    pub at_ns: u64,
     /// `None` if the report has no stack.
     pub symptom: Option<Symptom>,
 }
@@ -160,7 +162,22 @@ impl Report {
     }
 
     fn kind(&self) -> ExceptionKind {
-        runtimes::classify(&self.lines)
+        let mut kind = runtimes::classify(&self.lines);
+        // Python prints the causes first, each followed by a sentence that links it to the next.
+        let mut before = &self.context[..];
+        while kind == ExceptionKind::Other
+            && let Some(link) = before.iter().rfind(|it| !it.text.is_empty())
+            && link.text.contains("he above exception")
+            && let Some(start) = before.iter().rposition(|it| it.text == TRACEBACK)
+        {
+            kind = match runtimes::classify(&before[start..]) {
+                // The program has handled it.
+                ExceptionKind::Assertion => ExceptionKind::Other,
+                cause => cause,
+            };
+            before = &before[..start];
+        }
+        kind
     }
 
     fn symptom(&self) -> Option<Symptom> {
@@ -221,6 +238,7 @@ impl Reports {
             .max_by_key(|it| (it.kind() == ExceptionKind::Assertion, it.is_main_thread))?;
         Some(Exception {
             kind: report.kind(),
+            at_ns: report.lines[0].at_ns,
             symptom: report.symptom(),
         })
     }
