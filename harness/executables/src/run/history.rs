@@ -1,5 +1,6 @@
 //! The history: the operations that processes print as JSON lines, in Jepsen's terms.
 
+use crate::run::answers::{Answers, Invocation, Response};
 use crate::run::properties::{LOG, RECOVERY};
 use crate::spec::system::SystemSpec;
 use gamekeeper_linearizability::formats::{self, Format, Parsed};
@@ -209,6 +210,7 @@ pub struct History {
     /// By the name of the machine.
     activity: BTreeMap<String, Activity>,
     last_success_ns: Option<u64>,
+    answers: Answers,
 }
 
 /// The last line of the history that a machine has printed.
@@ -224,9 +226,10 @@ pub struct Activity {
 }
 
 impl History {
-    pub fn new(names: MachineNames) -> History {
+    pub fn new(spec: &SystemSpec) -> History {
         History {
-            names,
+            names: spec.names.clone(),
+            answers: Answers::new(spec.model.as_deref()),
             ..History::default()
         }
     }
@@ -288,6 +291,10 @@ impl History {
                 event.process = process.into();
                 event.time = time_ns.into();
                 event.host = host.into();
+                if self.activity(host).is_some_and(|it| it.start != start) {
+                    self.answers.abandon(host);
+                }
+                self.track_answer(host, time_ns, process, &event);
                 self.track(host, start, time_ns, process, event.r#type);
                 self.events.push(event);
             }
@@ -314,6 +321,35 @@ impl History {
             in_flight,
         };
         self.activity.insert(host.into(), activity);
+    }
+
+    fn track_answer(&mut self, host: &str, at_ns: u64, process: usize, event: &Event) {
+        let line = self.events.len();
+        let response = match event.r#type {
+            Type::Ok => Response::Ok {
+                value: &event.value,
+            },
+            Type::Fail => Response::Fail {
+                error: event.error.as_ref(),
+            },
+            Type::Info => Response::Info,
+            Type::Invoke => {
+                let call = Invocation {
+                    line,
+                    at_ns,
+                    host: host.into(),
+                    f: event.f.clone(),
+                    key: event.key.as_ref().map(Value::to_string).unwrap_or_default(),
+                    argument: event.value.clone(),
+                };
+                return self.answers.invoke(process, call);
+            }
+        };
+        self.answers.complete(process, line, at_ns, response);
+    }
+
+    pub fn answers(&self) -> &Answers {
+        &self.answers
     }
 
     pub fn activity(&self, host: &str) -> Option<&Activity> {
@@ -554,7 +590,7 @@ impl Interpreter for JsonHistory {
                 "a failed assertion or a memory error",
             ),
             RECOVERY => (
-                "if the workload keeps trying after the faults, an operation succeeds within `recovery_limit_ms`",
+                "each kind of operation that the workload keeps trying after the faults gets an answer within `recovery_limit_ms`",
                 "a deadlock, an election that cannot end, or a client that never times out or reconnects",
             ),
             "client failed" => (

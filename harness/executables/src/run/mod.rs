@@ -11,9 +11,10 @@
 //! | `operator`, `health`, `test_commands` | run further jobs on those machines |
 //! | `faults`, `crash_points`, `sites` | inject faults at planned times, at random calls and at counted calls |
 //! | `output` | reads what processes print |
-//! | `judge`, `properties`, `history`, `assertions` | decide the verdict |
+//! | `judge`, `properties`, `history`, `answers`, `assertions` | decide the verdict |
 //! | `observation`, `observers`, `recorder` | show a replay to a subcommand |
 
+pub mod answers;
 pub mod assertions;
 pub mod attempts;
 pub mod conductor;

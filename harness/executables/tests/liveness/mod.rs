@@ -255,3 +255,55 @@ fn embedded_store_must_open_again_however_slowly() {
         expect("stale-lock", &text, KILL, &[verdict]);
     }
 }
+
+/// Defines `op F ARGUMENT TYPE [RESULT [ERROR]]`, which prints an invocation and its completion.
+pub(super) const OP: &str = r#"op() {
+    printf '{"type":"invoke","f":"%s","key":%s,"value":%s}\n' $1 ${key:-null} "$2"
+    printf '{"type":"%s","f":"%s","key":%s,"value":%s,"error":"%s"}\n' $3 $1 ${key:-null} "${4:-$2}" "$5"
+}"#;
+
+#[test]
+fn each_kind_of_operation_needs_an_answer() {
+    const VALID: &str = "[valid";
+    const REGISTER: &str = "op write 0 ok; op read 0 ok; op cas [0,1] ok";
+    const QUEUE: &str = "op enqueue 0 ok; op dequeue null ok 0";
+    const LOCK: &str = "op acquire null ok; op release null ok";
+    for (before, repeated, expected) in [
+        (REGISTER, "op read 1 ok; op write 2 info", "no write succ"),
+        (REGISTER, "op read 1 ok; op write 2 fail", "no write succ"),
+        (REGISTER, "op read 1 fail; op write 2 ok", "no read succ"),
+        (REGISTER, "op read 1 ok; op cas [1,2] fail", "no cas succ"),
+        (REGISTER, "op read 1 ok; op cas [7,2] fail", VALID),
+        (REGISTER, "op cas [7,2] fail '' ECONNRESET", "no operation"),
+        (
+            REGISTER,
+            "op read 1 ok; [ $i -gt 5 ] || op write 2 fail",
+            VALID,
+        ),
+        (
+            REGISTER,
+            "op read 1 ok; op write 1 fail; [ $i != 9 ] || op write 1 ok",
+            VALID,
+        ),
+        ("op write 1 ok", "op read 1 ok; op cas [1,2] fail", VALID),
+        (QUEUE, "op dequeue null fail", VALID),
+        (
+            QUEUE,
+            "op enqueue $i ok; op dequeue null fail",
+            "no dequeue succ",
+        ),
+        ("op acquire null ok", "op acquire null fail", VALID),
+        (LOCK, "op acquire null fail", "no operation"),
+        (
+            r#"op txn '[["append",1,0]]' ok"#,
+            r#"op txn '[["r",1,[0]]]' ok; op txn '[["append",1,'$i']]' fail"#,
+            "no writing txn succ",
+        ),
+    ] {
+        let text = format!(
+            "{IDLE}[[client]]
+            command = '''{OP}; {before}; for i in $(seq 99); do sleep 1; {repeated}; done'''"
+        );
+        expect("kinds", &text, KILL, &[expected]);
+    }
+}

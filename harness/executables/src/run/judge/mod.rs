@@ -65,7 +65,7 @@ impl<'a> Judge<'a> {
     pub fn new(spec: &'a SystemSpec) -> Judge<'a> {
         Judge {
             spec,
-            history: History::new(spec.names.clone()),
+            history: History::new(spec),
             assertions: Assertions::default(),
             sanitizer: None,
             crashes: vec![CrashDetector::default(); spec.servers().count()],

@@ -1,7 +1,8 @@
-//! The phase after the faults. An operation must succeed within a limit, provided that the workload
-//! keeps trying, and every server must stay up and become healthy.
+//! The phase after the faults. Each kind of operation must get an answer within a limit, provided
+//! that the workload keeps trying, and every server must stay up and become healthy.
 
 use super::health;
+use crate::run::answers::{Attempt, Kind};
 use crate::run::conductor::Conductor;
 use crate::run::judge::Checked;
 use crate::run::judge::evidence::with_stacks;
@@ -10,6 +11,9 @@ use crate::run::supervisor::Member;
 use crate::spec::machine::Role;
 use gamekeeper_io::time::NS_PER_MS;
 use gamekeeper_reports::rundir::{Evidence, Verdict, seconds};
+
+/// Fewer operations of a kind may all have failed by chance.
+const ATTEMPTS_MIN: usize = 3;
 
 /// One recovery. A run with site faults has one after each of them.
 pub(super) struct Recovery<'c, 'a> {
@@ -56,8 +60,7 @@ impl<'c, 'a> Recovery<'c, 'a> {
         }
     }
 
-    /// Runs until an operation that was invoked from now on has succeeded, or the workload has
-    /// ended.
+    /// Runs until the operations that are invoked from now on get answers, or the workload has ended.
     async fn await_success(&mut self) -> Checked {
         let healed_ns = self.healed_ns;
         if !self.conductor.scenario.settings.site_faults.is_empty() {
@@ -75,34 +78,89 @@ impl<'c, 'a> Recovery<'c, 'a> {
         self.conductor
             .run_until(healed_ns + least_ms * NS_PER_MS, |_| false)
             .await?;
-        let is_settled = |it: &Conductor| {
-            it.judge.history().last_success_ns() >= Some(healed_ns) || last_attempt(it).is_none()
-        };
+        let limit = Limit::new(self.conductor, self.conductor.supervisor.servers());
+        let has_answer = |it: &Conductor| it.judge.history().answers().has_any(healed_ns);
+        let is_settled = |it: &Conductor| has_answer(it) || last_attempt(it).is_none();
         self.conductor
-            .run_until(healed_ns + limit_ms * NS_PER_MS, is_settled)
+            .run_until(healed_ns + limit.ns, is_settled)
             .await?;
-        let has_recovered = self.conductor.judge.history().last_success_ns() >= Some(healed_ns);
+        let has_recovered = has_answer(self.conductor);
         self.conductor.judge.record_recovery(has_recovered);
+        if has_recovered {
+            return self.await_each_kind(&limit).await;
+        }
         // A workload that gave up early says nothing about the limit.
-        let recent_ns = healed_ns + limit_ms * NS_PER_MS / 2;
+        let recent_ns = healed_ns + limit.ns / 2;
         match last_attempt(self.conductor) {
-            Some((at_ns, member)) if at_ns >= recent_ns && !is_settled(self.conductor) => {
-                Err(self.no_recovery(member))
-            }
+            Some((at_ns, member)) if at_ns >= recent_ns => Err(self.no_recovery(member, &limit)),
             _ => Ok(()),
         }
     }
 
-    fn no_recovery(&self, waiting: &Member) -> Verdict {
+    /// Runs until each kind of operation that used to succeed has an answer, or is no longer tried.
+    async fn await_each_kind(&mut self, limit: &Limit) -> Checked {
+        let healed_ns = self.healed_ns;
+        let is_settled = |it: &Conductor| {
+            let mut missing = it.judge.history().answers().missing(healed_ns);
+            // The only client that tries a kind may depend on the server that is down.
+            it.supervisor
+                .servers()
+                .any(|server| server.has_ended && server.has_bit_rot())
+                || missing.all(|(_, kind)| recent_attempt(it, kind, limit).is_none())
+        };
+        self.conductor
+            .run_until(healed_ns + limit.ns, is_settled)
+            .await?;
+        let has_timed_out = !is_settled(self.conductor);
+        let history = self.conductor.judge.history();
+        let mut notes = Vec::new();
+        let mut failures = Vec::new();
+        for (name, kind) in history.answers().missing(healed_ns) {
+            let count = kind
+                .attempts
+                .values()
+                .filter(|it| it.printed_ns >= healed_ns)
+                .count();
+            if has_timed_out
+                && count >= ATTEMPTS_MIN
+                && let Some((attempt, member)) = recent_attempt(self.conductor, kind, limit)
+            {
+                let what = format!(
+                    "no {name} succeeded within {} of the last fault",
+                    limit.text
+                );
+                let cause = format!("no {name} succeeded after the last fault");
+                let healed = seconds(healed_ns);
+                let answered = seconds(kind.answered_ns);
+                let records = vec![
+                    Evidence::from(what).with_cause(cause),
+                    format!("the last one with an answer began at {answered}").into(),
+                    format!("{count} were tried after the faults ended at {healed}").into(),
+                    history.cite(attempt.line),
+                ];
+                failures.push(self.failure(records, member));
+            } else if count > 0 {
+                notes.push(format!("no {name} succeeded after the faults; that fails a run only if it is retried until `recovery_limit_ms` while all servers are up"));
+            }
+        }
+        let judge = &mut self.conductor.judge;
+        notes.into_iter().for_each(|note| judge.note(note));
+        failures.into_iter().try_for_each(Err)
+    }
+
+    fn no_recovery(&self, waiting: &Member, limit: &Limit) -> Verdict {
         let healed_ns = self.healed_ns;
         let history = self.conductor.judge.history();
-        let limit_ms = self.conductor.spec.phases.recovery_limit_ms;
         let success = match history.last_success_ns() {
             Some(at_ns) => format!("the last successful operation began at {}", seconds(at_ns)),
             None => "no operation has ever succeeded; check the workload with --intensity 0".into(),
         };
         let mut records = vec![
-            Evidence::from(format!("no operation succeeded within {limit_ms} ms of the last fault (`recovery_limit_ms`)")).with_cause("no operation succeeded after the last fault"),
+            Evidence::from(format!(
+                "no operation succeeded within {} of the last fault",
+                limit.text
+            ))
+            .with_cause("no operation succeeded after the last fault"),
             format!("the faults ended at {}, and {success}", seconds(healed_ns)).into(),
         ];
         let name = waiting.machine.label();
@@ -119,6 +177,11 @@ impl<'c, 'a> Recovery<'c, 'a> {
                 );
             }
         }
+        self.failure(records, waiting)
+    }
+
+    /// Completes a verdict with the output and the stacks of the machines.
+    fn failure(&self, mut records: Vec<Evidence>, waiting: &Member) -> Verdict {
         let servers = self.conductor.supervisor.servers();
         for member in servers.chain((waiting.spec.role == Role::Client).then_some(waiting)) {
             let line = member.output.reason(self.conductor.now_ns());
@@ -175,16 +238,55 @@ impl<'c, 'a> Recovery<'c, 'a> {
         }
         let has_checked = health::pending(self.conductor).next().is_some();
         self.conductor.judge.record_health_check(has_checked);
-        // The longest period applies to all, because a server may be waiting for any other.
-        let periods = health::pending(self.conductor).map(|it| it.spec.start.allowance.period_ms);
-        let period_ms = periods.max().unwrap_or(0);
-        let end_ns = self.conductor.now_ns() + (limit_ms + period_ms) * NS_PER_MS;
-        let mut limit = format!("{limit_ms} ms (`recovery_limit_ms`)");
-        if period_ms > 0 {
-            limit += &format!(" plus {period_ms} ms (`start_period`)");
-        }
-        health::wait(self.conductor, end_ns, &limit).await
+        let limit = Limit::new(self.conductor, health::pending(self.conductor));
+        let end_ns = self.conductor.now_ns() + limit.ns;
+        health::wait(self.conductor, end_ns, &limit.text).await
     }
+}
+
+/// How long servers may take to recover.
+struct Limit {
+    ns: u64,
+    /// The duration with the keys that set it.
+    text: String,
+}
+
+impl Limit {
+    fn new<'m>(conductor: &Conductor, servers: impl Iterator<Item = &'m Member>) -> Limit {
+        let limit_ms = conductor.spec.phases.recovery_limit_ms;
+        // The longest period applies to all, because a server may be waiting for any other.
+        let periods = servers.map(|it| it.spec.start.allowance.period_ms);
+        let period_ms = periods.max().unwrap_or(0);
+        let mut text = format!("{limit_ms} ms (`recovery_limit_ms`)");
+        if period_ms > 0 {
+            text += &format!(" plus {period_ms} ms (`start_period`)");
+        }
+        Limit {
+            ns: (limit_ms + period_ms) * NS_PER_MS,
+            text,
+        }
+    }
+}
+
+/// Returns the latest unanswered operation of a kind, and its machine. A client that has exited, or
+/// has not tried for half of the limit, has given up.
+fn recent_attempt<'c>(
+    conductor: &'c Conductor,
+    kind: &'c Kind,
+    limit: &Limit,
+) -> Option<(&'c Attempt, &'c Member)> {
+    let is_recent = |it: &&Attempt| conductor.now_ns() - it.printed_ns <= limit.ns / 2;
+    kind.attempts
+        .values()
+        .rev()
+        .take_while(is_recent)
+        .find_map(|attempt| {
+            let member = conductor
+                .members()
+                .iter()
+                .find(|it| it.machine.name == attempt.host)?;
+            (member.is_server() || !member.has_ended).then_some((attempt, member))
+        })
 }
 
 /// True if bit rot has hit more servers than a majority can do without.
