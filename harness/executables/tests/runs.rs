@@ -18,6 +18,7 @@ mod exports;
 mod fault_models;
 mod identity;
 mod images;
+mod known;
 mod liveness;
 mod loading;
 mod machines;

@@ -150,16 +150,9 @@ impl<'a> Conductor<'a> {
                 self.handle(index, event)?;
             }
             self.advance_jobs()?;
-            if self
-                .judge
-                .sanitizer_due_ns()
-                .is_some_and(|ns| self.now_ns() >= ns)
-            {
-                return self
-                    .judge
-                    .sanitizer_verdict(self.members())
-                    .map_or(Ok(()), Err);
-            }
+            let now_ns = self.now_ns();
+            self.judge
+                .examine_sanitizer(self.supervisor.members(), now_ns)?;
             self.engine.check_budget().map_err(unknown)?;
         }
     }
@@ -307,7 +300,8 @@ impl<'a> Conductor<'a> {
         member
             .machine
             .log_as(TraceKind::Output, format_args!("| {text}"));
-        self.judge.record_text(member, line);
+        self.judge
+            .record_text(member, line, self.supervisor.members());
         match (job, &mut self.test_commands) {
             (Job::TestCommand(number), Some(commands)) => {
                 commands.record_output(number, text, now_ns)
@@ -375,11 +369,15 @@ impl<'a> Conductor<'a> {
             self.supervisor.end_restart_policies();
         }
         let member = &self.supervisor[index];
+        if !exit.is_success() {
+            self.judge.known.record_failed_process(member);
+        }
         match job {
             Job::Main if self.spec.is_test => self.handle_test_exit(index, exit)?,
             Job::Main if member.is_server() => self.handle_server_exit(index, exit)?,
             Job::Step => {
-                self.judge.examine_step_exit(member, exit)?;
+                let checked = self.judge.examine_step_exit(member, exit);
+                self.judge.tolerate_exit(member, exit.status, checked)?;
                 if exit.is_main {
                     self.operator.record_exit(index, exit.status);
                 }
@@ -387,13 +385,15 @@ impl<'a> Conductor<'a> {
             _ if !exit.is_main => {}
             Job::Main => {
                 member.machine.log(format_args!("{}", exit.describe()));
-                self.judge.examine_command_exit(member, exit)?;
+                let checked = self.judge.examine_command_exit(member, exit);
+                self.judge.tolerate_exit(member, exit.status, checked)?;
                 self.supervisor.finish_command(index, exit);
             }
             Job::Health => self.probes[index].record_exit(exit.status),
             Job::TestCommand(number) => {
                 let commands = self.test_commands.as_mut().expect("one has been started");
-                commands.handle_exit(member, number, exit.status, &mut self.judge)?;
+                let checked = commands.handle_exit(member, number, exit.status, &mut self.judge);
+                self.judge.tolerate_exit(member, exit.status, checked)?;
             }
             Job::Visit => {}
         }
@@ -426,15 +426,21 @@ impl<'a> Conductor<'a> {
             }
             if !self.faults.have_begun() {
                 let what = format!("the set-up command {}", exit.status);
-                return Err(command_failure(server, SETUP_FAILED, what));
+                let failed = Err(command_failure(server, SETUP_FAILED, what));
+                self.judge
+                    .tolerate_exit(server, exit.status, failed.clone())?;
+                // Even if the failure is known, there is no server with which to continue.
+                return failed;
             }
         }
         self.supervisor
             .output_mut(index)
             .note_exit(exit.status, now_ns);
         let server = &self.supervisor[index];
-        self.judge
-            .examine_server_exit(server, exit, self.supervisor.members())?;
+        let checked = self
+            .judge
+            .examine_server_exit(server, exit, self.supervisor.members());
+        self.judge.tolerate_exit(server, exit.status, checked)?;
         if !server.ends_with(exit) {
             return Ok(());
         }
@@ -451,7 +457,8 @@ impl<'a> Conductor<'a> {
             self.judge.note_late_job(server);
         }
         if !self.faults.have_begun() {
-            self.judge.examine_early_stop(server, exit)?;
+            let checked = self.judge.examine_early_stop(server, exit);
+            self.judge.tolerate_exit(server, exit.status, checked)?;
         }
         let reaction = self
             .supervisor
@@ -460,6 +467,7 @@ impl<'a> Conductor<'a> {
         if reaction == Reaction::AwaitOperator {
             self.roles.reset(server, &mut self.faults);
         }
-        self.judge.examine_reaction(server, exit, reaction)
+        let checked = self.judge.examine_reaction(server, exit, reaction);
+        self.judge.tolerate_exit(server, exit.status, checked)
     }
 }

@@ -408,7 +408,51 @@ impl History {
     }
 
     /// Checks the history against its model. An empty history is valid unless a model is set.
+    /// A new violation takes precedence over a known one.
     pub fn check(&self, spec: &SystemSpec) -> Verdict {
+        let verdict = self.check_lines(&self.to_json_lines(), spec);
+        // Only transactions span keys.
+        if !spec.is_known(&verdict) || spec.isolation.is_some() {
+            return verdict;
+        }
+        let mut verdicts = self
+            .split_by_key()
+            .map(|lines| self.check_lines(&lines, spec));
+        let is_new = |it: &Verdict| {
+            // One key may have too few operations to reveal the model.
+            matches!(it, Verdict::Invalid { property, .. } if property != "malformed history")
+                && !spec.is_known(it)
+        };
+        verdicts.find(is_new).unwrap_or(verdict)
+    }
+
+    /// Returns the history of each key. Empty lines replace the others, to keep the line numbers.
+    fn split_by_key(&self) -> impl Iterator<Item = Vec<u8>> {
+        let mut invoked = BTreeMap::new();
+        let mut keys = BTreeMap::<String, Vec<usize>>::new();
+        for (index, event) in self.events.iter().enumerate() {
+            // A completion need not repeat its key.
+            if event.r#type == Type::Invoke {
+                invoked.insert(event.process.as_u64(), &event.key);
+            }
+            if let Some(key) = invoked[&event.process.as_u64()] {
+                keys.entry(key.to_string()).or_default().push(index);
+            }
+        }
+        keys.into_values().map(|indices| {
+            let mut lines = Vec::new();
+            let mut previous = 0;
+            for index in indices {
+                lines.resize(lines.len() + index - previous, b'\n');
+                serde_json::to_writer(&mut lines, &self.events[index])
+                    .expect("an event always serializes");
+                previous = index;
+            }
+            lines
+        })
+    }
+
+    fn check_lines(&self, lines: &[u8], spec: &SystemSpec) -> Verdict {
         if self.events.is_empty() && spec.model.is_none() {
             return Verdict::Valid;
         }
@@ -431,7 +475,7 @@ impl History {
                 ..Budget::default()
             },
         };
-        let report = match formats::read(&self.to_json_lines(), &settings) {
+        let report = match formats::read(lines, &settings) {
             Ok(Parsed::Objects(file)) => file.check(&settings),
             Ok(Parsed::Log(_)) if spec.model.is_none() => {
                 let why = "the operations of a log need `model = \"log\"` in the system file";
@@ -444,7 +488,12 @@ impl History {
                     let why = "transactions need `model = \"list-append\"` and `isolation` in the system file";
                     return Verdict::Unknown { why: why.into() };
                 };
-                return self.judge(&history.check(isolation));
+                let mut report = history.check(isolation);
+                let anomalies = std::mem::take(&mut report.anomalies);
+                return judge_anomalies(spec, anomalies, |selected| {
+                    report.anomalies = selected;
+                    self.judge(&report)
+                });
             }
             Err(error) => {
                 return Verdict::invalid(
@@ -553,6 +602,18 @@ impl History {
                 .unwrap_or(index),
         )
     }
+}
+
+/// Returns the verdict of `judge` on the new anomalies, or on all if none is new. Each is matched
+/// alone, because a verdict names all of its anomalies.
+fn judge_anomalies<A: Clone>(
+    spec: &SystemSpec,
+    all: Vec<A>,
+    mut judge: impl FnMut(Vec<A>) -> Verdict,
+) -> Verdict {
+    let mut new = all.clone();
+    new.retain(|it| !spec.is_known(&judge(vec![it.clone()])));
+    judge(if new.is_empty() { all } else { new })
 }
 
 /// Interprets the run directories of executables for reports.

@@ -103,7 +103,7 @@ impl Simulation<'_> {
 
     /// Adds what the system says about a run to its outcome.
     fn describe(&self, run: &mut Run) {
-        run.outcome.known = self.spec.known_finding(&run.outcome);
+        run.outcome.known = self.spec.known_finding(&run.outcome.verdict);
         run.outcome.names = self.spec.names.clone();
     }
 }

@@ -14,7 +14,7 @@ use gamekeeper_linux::disk::DiskModel;
 use gamekeeper_linux::inputs::Inputs;
 use gamekeeper_linux::source::Source;
 use gamekeeper_linux::vfs::Origin;
-use gamekeeper_reports::rundir::{Cluster, MachineNames, Outcome, Verdict};
+use gamekeeper_reports::rundir::{Cluster, MachineNames, Verdict};
 use gamekeeper_reports::timeline::Actor;
 use gamekeeper_runner::plan::{FaultKind, KillMode};
 use gamekeeper_tracee::{Cpu, DeclaredLoop};
@@ -274,15 +274,22 @@ impl SystemSpec {
     }
 
     /// Returns the name of the first known finding that matches the failure of a run.
-    pub fn known_finding(&self, outcome: &Outcome) -> Option<String> {
-        let records = outcome.evidence().iter().map(|record| format!(" {record}"));
-        let text = format!("{}{}", outcome.verdict, records.collect::<String>());
-        let signature = outcome.verdict.signature();
+    pub fn known_finding(&self, verdict: &Verdict) -> Option<String> {
+        let mut text = verdict.to_string();
+        if let Verdict::Invalid { records, .. } = verdict {
+            text.extend(records.iter().map(|record| format!(" {record}")));
+        }
+        let signature = verdict.signature();
         let found = self
             .known
             .iter()
             .find(|known| known.pattern.is_match(&text) || known.pattern.is_match(&signature))?;
-        (outcome.verdict != Verdict::Valid).then(|| found.name.clone())
+        (*verdict != Verdict::Valid).then(|| found.name.clone())
+    }
+
+    /// True if the verdict is a violation that matches a known finding.
+    pub fn is_known(&self, verdict: &Verdict) -> bool {
+        matches!(verdict, Verdict::Invalid { .. }) && self.known_finding(verdict).is_some()
     }
 
     /// True if faults of this kind are generated.

@@ -2,6 +2,7 @@
 
 mod crashes;
 pub mod evidence;
+mod known;
 
 use crate::run::assertions::{Assertion, Assertions};
 use crate::run::history::{History, OperationLine};
@@ -19,9 +20,10 @@ use crate::spec::system::SystemSpec;
 use crashes::{CrashDetector, panic_excuse};
 use evidence::{command_failure, failure};
 use gamekeeper_io::time::NS_PER_MS;
-use gamekeeper_linux::kernel::ProcessName;
+use gamekeeper_linux::kernel::{ProcessName, Status};
 use gamekeeper_reports::rundir::{AssertionKind, Evidence, ExcusedStop, Outcome, Verdict};
 use gamekeeper_tracee::Cpu;
+use known::{KnownFailures, Origin};
 use std::collections::BTreeSet;
 
 /// Before the first fault, an exit counts as a crash only if the server has been up for this long.
@@ -46,7 +48,8 @@ pub struct Judge<'a> {
     spec: &'a SystemSpec,
     history: History,
     assertions: Assertions,
-    /// The first report of a sanitizer. It becomes the verdict, whatever ends the run.
+    pub known: KnownFailures<'a>,
+    /// The first report of a sanitizer. Unless it is known, it is the verdict, whatever ends the run.
     sanitizer: Option<sanitizer::Report>,
     /// By the index of the server.
     crashes: Vec<CrashDetector>,
@@ -67,6 +70,7 @@ impl<'a> Judge<'a> {
             spec,
             history: History::new(spec),
             assertions: Assertions::default(),
+            known: KnownFailures::new(spec),
             sanitizer: None,
             crashes: vec![CrashDetector::default(); spec.servers().count()],
             excused: Vec::new(),
@@ -99,7 +103,39 @@ impl<'a> Judge<'a> {
         if let Err(Verdict::Invalid { property, .. }) = &recorded {
             member.machine.log(format_args!("fails: {property}"));
         }
-        recorded
+        recorded.or_else(|it| self.known.tolerate_report(member, Origin::Assertion, it))
+    }
+
+    /// Passes on what was `checked` about the end of a process, unless a known failure explains it.
+    pub fn tolerate_exit(&mut self, member: &Member, status: Status, checked: Checked) -> Checked {
+        checked.or_else(|verdict| {
+            self.dismiss_known_report(member);
+            self.known.tolerate_exit(member, status, verdict)
+        })
+    }
+
+    /// Forgets the report of a sanitizer on this machine if it is known, so that the next one counts.
+    fn dismiss_known_report(&mut self, member: &Member) {
+        if let Some(verdict) = self.sanitizer_verdict(member)
+            && self.spec.is_known(&verdict)
+            && self
+                .known
+                .tolerate_report(member, Origin::Sanitizer, verdict)
+                .is_ok()
+        {
+            self.sanitizer = None;
+        }
+    }
+
+    /// Fails if a sanitizer has had the time to print its report, and that is not known.
+    pub fn examine_sanitizer(&mut self, members: &[Member], now_ns: u64) -> Checked {
+        if self.sanitizer_due_ns().is_none_or(|ns| now_ns < ns) {
+            return Ok(());
+        }
+        members.iter().try_for_each(|member| {
+            self.dismiss_known_report(member);
+            self.sanitizer_verdict(member).map_or(Ok(()), Err)
+        })
     }
 
     /// Suggests another date if the default one may have caused the error in a line of output.
@@ -110,7 +146,10 @@ impl<'a> Judge<'a> {
     }
 
     /// Keeps a line that belongs to the first report of a sanitizer.
-    pub fn record_text(&mut self, member: &Member, line: &Text) {
+    pub fn record_text(&mut self, member: &Member, line: &Text, members: &[Member]) {
+        if line.finding.is_some() {
+            members.iter().for_each(|it| self.dismiss_known_report(it));
+        }
         if let (None, Some(finding)) = (&self.sanitizer, &line.finding) {
             self.sanitizer = Some(sanitizer::Report::new(
                 member.index,
@@ -130,6 +169,7 @@ impl<'a> Judge<'a> {
 
     pub fn record_start(&mut self, server: &Member) {
         self.crashes[server.index] = CrashDetector::default();
+        self.known.record_start(server);
     }
 
     pub fn record_setup_end(&mut self, now_ns: u64) {
@@ -175,7 +215,7 @@ impl<'a> Judge<'a> {
     }
 
     pub fn has_excuses(&self) -> bool {
-        !self.excused.is_empty()
+        !self.excused.is_empty() || self.known.first().is_some()
     }
 
     /// Fails if the exit of one of a server's processes is a crash that no fault excuses.
@@ -221,6 +261,7 @@ impl<'a> Judge<'a> {
             Reaction::Restart if server.is_terminating() => {}
             // After a panic, this is the same stop, or a shell that passes it on.
             Reaction::Restart if self.crashes[server.index].has_panicked() => {}
+            Reaction::Restart if self.known.has_just_hit(server) => {}
             Reaction::Restart => self.excuse_stop(server, format!("{what} and was restarted")),
             Reaction::LeaveCorrupt => {
                 self.excuse_stop(server, format!("{what} and stays down after bit rot"))
@@ -318,16 +359,18 @@ impl<'a> Judge<'a> {
             ));
         }
         self.sanitizer = None;
+        self.known = KnownFailures::new(self.spec);
         Ok(())
     }
 
     /// Fails if it is a server whose process has ended in its handler for an invalid access.
-    pub fn examine_fatal_access(&self, member: &Member, process: &ProcessName) -> Checked {
+    pub fn examine_fatal_access(&mut self, member: &Member, process: &ProcessName) -> Checked {
         if !member.is_server() {
             return Ok(());
         }
         let what = process.did("ended in its handler for an invalid memory access");
-        Err(command_failure(member, SERVER_CRASHED, what))
+        let verdict = command_failure(member, SERVER_CRASHED, what);
+        self.tolerate_exit(member, Status::Signal(libc::SIGSEGV), Err(verdict))
     }
 
     /// The verdict on a `thread` that has exceeded `compute_limit_s`.
@@ -351,9 +394,11 @@ impl<'a> Judge<'a> {
         (!self.spec.is_test).then(|| report.due_ns())
     }
 
-    pub fn sanitizer_verdict(&self, members: &[Member]) -> Option<Verdict> {
-        let report = self.sanitizer.as_ref()?;
-        let member = &members[report.machine];
+    fn sanitizer_verdict(&self, member: &Member) -> Option<Verdict> {
+        let report = self
+            .sanitizer
+            .as_ref()
+            .filter(|it| it.machine == member.index)?;
         let what = format!("{SANITIZER_REPORTED} {}", report.finding);
         let first = member.cite(report.began_ns, what);
         let records = [first]
@@ -378,10 +423,7 @@ impl<'a> Judge<'a> {
         members: &[Member],
         outcome: &mut Outcome,
     ) -> History {
-        outcome.verdict = self
-            .sanitizer_verdict(members)
-            .or(checked.err())
-            .unwrap_or(Verdict::Valid);
+        outcome.verdict = self.choose_verdict(checked, members);
         outcome.setup_ns = self.setup_ns;
         outcome.ops = self.history.ops();
         self.history.is_interrupted = matches!(outcome.verdict, Verdict::Unknown { .. });
@@ -396,6 +438,35 @@ impl<'a> Judge<'a> {
         outcome.notes.extend(self.suggest_processor(outcome));
         outcome.excused = self.excused;
         self.history
+    }
+
+    /// Prefers a new violation to a known one, and that to any other end of the run.
+    fn choose_verdict(&mut self, checked: Checked, members: &[Member]) -> Verdict {
+        let report = members.iter().find_map(|it| self.sanitizer_verdict(it));
+        // A sanitizer's report is the reason for the exit code of a test.
+        let ending = checked
+            .err()
+            .filter(|_| !self.spec.is_test || report.is_none());
+        let new = self
+            .known
+            .tolerate_all(report.into_iter().chain(ending).collect());
+        match (new, self.known.first().cloned()) {
+            (Err(Verdict::Unknown { why } | Verdict::Vacuous { why }), Some(known)) => {
+                self.note(format!(
+                    "the run ended early after the known failure: {why}"
+                ));
+                known
+            }
+            (Err(verdict), Some(known)) => {
+                let name = self.spec.known_finding(&known).unwrap_or_default();
+                self.note(format!(
+                    "the known failure `{name}` came first, and may be the cause"
+                ));
+                verdict
+            }
+            (Err(verdict), None) => verdict,
+            (Ok(()), known) => known.unwrap_or(Verdict::Valid),
+        }
     }
 
     /// Returns a note for a program that has failed by itself. One that was built for a newer
@@ -481,8 +552,9 @@ fn completion(action: &OperatorAction) -> String {
 pub fn check_history(verdict: &mut Verdict, history: &History, spec: &SystemSpec) {
     if *verdict == Verdict::Valid {
         *verdict = history.check(spec);
-    } else if yields_to_history(verdict)
+    } else if (yields_to_history(verdict) || spec.is_known(verdict))
         && let violation @ Verdict::Invalid { .. } = history.check(spec)
+        && !(spec.is_known(&violation) && matches!(verdict, Verdict::Invalid { .. }))
     {
         *verdict = violation;
     }

@@ -7,12 +7,12 @@ use crate::run::judge::evidence::with_stacks;
 use crate::run::properties::SERVER_UNHEALTHY;
 use crate::run::supervisor::Member;
 
-/// Returns the servers that have yet to pass their health check. After bit rot one may stay down.
+/// Returns the servers that have yet to pass their health check.
 pub(super) fn pending<'c>(conductor: &'c Conductor) -> impl Iterator<Item = &'c Member> {
     conductor.supervisor.servers().filter(|server| {
         server.spec.health_command().is_some()
             && !conductor.probes[server.index].has_passed()
-            && !server.has_bit_rot()
+            && !server.may_stay_down()
     })
 }
 
@@ -23,12 +23,18 @@ pub(super) async fn wait(conductor: &mut Conductor<'_>, end_ns: u64, limit: &str
         for index in Vec::from_iter(pending(conductor).map(|it| it.index)) {
             conductor.probes[index].advance(&conductor.supervisor[index])?;
         }
-        let Some(server) = pending(conductor).next() else {
+        if pending(conductor).next().is_none() {
             break;
-        };
+        }
         if conductor.now_ns() >= end_ns {
-            let verdict = conductor.probes[server.index].unhealthy(server, SERVER_UNHEALTHY, limit);
-            return Err(with_stacks(verdict, server, conductor.members()));
+            let verdicts = Vec::from_iter(pending(conductor).map(|server| {
+                let verdict =
+                    conductor.probes[server.index].unhealthy(server, SERVER_UNHEALTHY, limit);
+                with_stacks(verdict, server, conductor.members())
+            }));
+            conductor.judge.known.tolerate_all(verdicts)?;
+            conductor.abandon_probes();
+            break;
         }
         let next_ns = pending(conductor)
             .filter_map(|it| conductor.probes[it.index].next_ns())

@@ -37,7 +37,7 @@ pub struct Finished {
     pub inputs: Inputs,
 }
 
-/// Runs until the end or the first failure.
+/// Runs until the end or the first new failure.
 pub async fn run(mut conductor: Conductor<'_>, observation: &Observation) -> Finished {
     let checked = match conductor.scenario.settings.schedule {
         Some(schedule) => test::run(&mut conductor, schedule).await,
@@ -117,8 +117,8 @@ async fn wait_for(conductor: &mut Conductor<'_>, selects: fn(&Member) -> bool) -
     conductor
         .run_for(limit_ms, |it| !it.members().iter().any(is_late))
         .await?;
-    let late = conductor.members().iter().find(|member| is_late(member));
-    late.map_or(Ok(()), |member| {
+    let late = conductor.members().iter().filter(|member| is_late(member));
+    let verdicts = Vec::from_iter(late.map(|member| {
         let hint = if member.spec.wait {
             ", although it has `wait`"
         } else {
@@ -136,8 +136,9 @@ async fn wait_for(conductor: &mut Conductor<'_>, selects: fn(&Member) -> bool) -
                 "a client has not exited"
             }),
         );
-        Err(with_stacks(verdict, member, conductor.members()))
-    })
+        with_stacks(verdict, member, conductor.members())
+    }));
+    conductor.judge.known.tolerate_all(verdicts)
 }
 
 fn conclude(conductor: Conductor, checked: Checked) -> Finished {

@@ -51,7 +51,7 @@ impl<'c, 'a> Recovery<'c, 'a> {
                 .conductor
                 .supervisor
                 .servers()
-                .filter(|server| !(server.has_ended && server.has_bit_rot()));
+                .filter(|server| !(server.has_ended && server.may_stay_down()));
             let end_ns = required.map(end_of).max().unwrap_or(0);
             if self.conductor.now_ns() >= end_ns {
                 return self.check_health().await;
@@ -80,7 +80,8 @@ impl<'c, 'a> Recovery<'c, 'a> {
             .await?;
         let limit = Limit::new(self.conductor, self.conductor.supervisor.servers());
         let has_answer = |it: &Conductor| it.judge.history().answers().has_any(healed_ns);
-        let is_settled = |it: &Conductor| has_answer(it) || last_attempt(it).is_none();
+        let is_settled =
+            |it: &Conductor| has_answer(it) || last_attempt(it).is_none() || may_be_unavailable(it);
         self.conductor
             .run_until(healed_ns + limit.ns, is_settled)
             .await?;
@@ -92,7 +93,10 @@ impl<'c, 'a> Recovery<'c, 'a> {
         // A workload that gave up early says nothing about the limit.
         let recent_ns = healed_ns + limit.ns / 2;
         match last_attempt(self.conductor) {
-            Some((at_ns, member)) if at_ns >= recent_ns => Err(self.no_recovery(member, &limit)),
+            Some((at_ns, member)) if at_ns >= recent_ns && !is_settled(self.conductor) => {
+                let verdict = self.no_recovery(member, &limit);
+                self.conductor.judge.known.tolerate(verdict)
+            }
             _ => Ok(()),
         }
     }
@@ -105,7 +109,7 @@ impl<'c, 'a> Recovery<'c, 'a> {
             // The only client that tries a kind may depend on the server that is down.
             it.supervisor
                 .servers()
-                .any(|server| server.has_ended && server.has_bit_rot())
+                .any(|server| server.has_ended && server.may_stay_down())
                 || missing.all(|(_, kind)| recent_attempt(it, kind, limit).is_none())
         };
         self.conductor
@@ -145,7 +149,7 @@ impl<'c, 'a> Recovery<'c, 'a> {
         }
         let judge = &mut self.conductor.judge;
         notes.into_iter().for_each(|note| judge.note(note));
-        failures.into_iter().try_for_each(Err)
+        judge.known.tolerate_all(failures)
     }
 
     fn no_recovery(&self, waiting: &Member, limit: &Limit) -> Verdict {
@@ -209,7 +213,9 @@ impl<'c, 'a> Recovery<'c, 'a> {
         }
         let end_ns = healed_ns + limit_ms * NS_PER_MS;
         let has_returned = |it: &Conductor| {
-            !has_history || it.judge.history().last_success_ns() >= Some(healed_ns)
+            !has_history
+                || it.judge.history().last_success_ns() >= Some(healed_ns)
+                || it.supervisor.servers().all(|server| server.is_abandoned)
         };
         self.conductor.run_until(end_ns, has_returned).await
     }
@@ -221,9 +227,9 @@ impl<'c, 'a> Recovery<'c, 'a> {
             return Ok(());
         }
         if may_be_unavailable(self.conductor) {
-            self.conductor
-                .judge
-                .list_skipped("all health commands were skipped: no majority is free of bit rot");
+            self.conductor.judge.list_skipped(
+                "all health commands were skipped: no majority is free of bit rot and can start",
+            );
             return Ok(());
         }
         if self
@@ -289,10 +295,13 @@ fn recent_attempt<'c>(
         })
 }
 
-/// True if bit rot has hit more servers than a majority can do without.
+/// True if bit rot and known failures have hit more servers than a majority can do without.
 pub(super) fn may_be_unavailable(conductor: &Conductor) -> bool {
-    let corrupt = conductor.supervisor.servers().filter(|it| it.has_bit_rot());
-    corrupt.count() > conductor.scenario.cluster.tolerated().into()
+    let lost = conductor
+        .supervisor
+        .servers()
+        .filter(|it| it.may_stay_down());
+    lost.count() > conductor.scenario.cluster.tolerated().into()
 }
 
 /// Returns the time and the machine of the latest attempt, among the machines that still wait

@@ -36,6 +36,8 @@ pub struct Member {
     pub started_ns: u64,
     /// Whether the command has ended since it was last started.
     pub has_ended: bool,
+    /// Whether the supervisor has given up on the server. A run survives that if it is a known failure.
+    pub is_abandoned: bool,
     /// For a server: whether its latest stop was an exit with 0.
     pub has_exited_cleanly: bool,
     /// How long the command had been running at its latest unexpected exit.
@@ -97,6 +99,11 @@ impl Member {
 
     pub fn has_bit_rot(&self) -> bool {
         self.machine.disk().has_bit_rot.get()
+    }
+
+    /// True if the checks after the faults do not require this server to run.
+    pub fn may_stay_down(&self) -> bool {
+        self.has_bit_rot() || self.is_abandoned
     }
 
     /// True if the main process has failed although nothing has asked it to stop.

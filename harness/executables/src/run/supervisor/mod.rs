@@ -149,6 +149,7 @@ impl Supervisor {
         let member = &mut self.members[index];
         member.started_ns = member.now_ns();
         member.has_ended = false;
+        member.is_abandoned = false;
         member.prepared = None;
         member.output = Transcript::default();
         if member.service == Service::Stopping {
@@ -256,11 +257,15 @@ impl Supervisor {
         if exits >= EXITS_MAX && !has_faults && member.has_bit_rot() {
             return Reaction::LeaveCorrupt;
         }
-        match member.policy_restarts(member.fails_with(exit)) {
-            Some(false) => return Reaction::LeaveByPolicy,
-            None if exits >= exits_max && !has_faults => return Reaction::GiveUp { exits },
+        let reaction = match member.policy_restarts(member.fails_with(exit)) {
+            Some(false) => Reaction::LeaveByPolicy,
+            None if exits >= exits_max && !has_faults => Reaction::GiveUp { exits },
             // The time limit of the first start ends a crash loop that the policy allows.
-            Some(true) | None => {}
+            Some(true) | None => Reaction::Restart,
+        };
+        if reaction != Reaction::Restart {
+            member.is_abandoned = true;
+            return reaction;
         }
         let delay_ns = RESTART_NS << exits.min(RESTART_DOUBLINGS_MAX);
         self.schedule(index, delay_ns, Timer::Restart);

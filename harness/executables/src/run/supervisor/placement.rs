@@ -127,6 +127,7 @@ pub(super) fn create_members(
             placeholders,
             started_ns: 0,
             has_ended: false,
+            is_abandoned: false,
             has_exited_cleanly: false,
             exits: 0,
             failed_after_ns: 0,

@@ -1,0 +1,202 @@
+//! Lets a run continue after the failures that `[[known]]` lists, and tells their consequences from
+//! new failures.
+
+use crate::run::output::Ending;
+use crate::run::properties::{
+    ACTION_FAILED, CANNOT_START, RECOVERY, SERVER_UNHEALTHY, SETUP_FAILED, TEST_COMMAND_FAILED,
+    TIMEOUT, failed_property,
+};
+use crate::run::supervisor::Member;
+use crate::spec::machine::Role;
+use crate::spec::system::SystemSpec;
+use gamekeeper_io::time::NS_PER_MS;
+use gamekeeper_linux::kernel::Status;
+use gamekeeper_reports::rundir::{Symptom, Verdict};
+use std::collections::BTreeMap;
+
+/// The time that a process has to exit after it has reported a failure. The JVM can take 300 ms.
+const ABORT_NS: u64 = 500 * NS_PER_MS;
+/// ThreadSanitizer and Go's race detector let a process finish, and then replace its exit code.
+const RACE_DETECTED: Status = Status::Code(66);
+/// The violations after which a part of the system does not work.
+const OUTAGES: [&str; 6] = [
+    ACTION_FAILED,
+    CANNOT_START,
+    RECOVERY,
+    SERVER_UNHEALTHY,
+    SETUP_FAILED,
+    TIMEOUT,
+];
+/// The exceptions that a program does not raise in order to stop.
+const ACCIDENTS: [&str; 9] = [
+    "AttributeError",
+    "IndexError",
+    "IndexOutOfBounds",
+    "KeyError",
+    "NameError",
+    "NullPointer",
+    "ReferenceError",
+    "TypeError",
+    "ZeroDivisionError",
+];
+
+/// The known failures of a run.
+pub struct KnownFailures<'a> {
+    spec: &'a SystemSpec,
+    /// The verdict of the run, unless a new failure follows.
+    first: Option<Verdict>,
+    has_outage: bool,
+    /// By the index of the machine, and then by signature. A restart clears them.
+    reports: Vec<BTreeMap<String, Report>>,
+}
+
+/// What has shown a failure on a machine.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Origin {
+    Assertion,
+    Sanitizer,
+    Exit,
+}
+
+/// A known failure that may be about to end a command.
+#[derive(Clone)]
+struct Report {
+    origin: Origin,
+    at_ns: u64,
+    /// Whether a process has failed immediately afterwards.
+    is_fatal: bool,
+}
+
+impl Report {
+    fn is_recent(&self, member: &Member) -> bool {
+        member.now_ns() - self.at_ns <= ABORT_NS
+    }
+}
+
+impl<'a> KnownFailures<'a> {
+    pub(super) fn new(spec: &'a SystemSpec) -> Self {
+        KnownFailures {
+            spec,
+            first: None,
+            has_outage: false,
+            reports: vec![BTreeMap::new(); spec.machines.len()],
+        }
+    }
+
+    pub(super) fn first(&self) -> Option<&Verdict> {
+        self.first.as_ref()
+    }
+
+    /// Returns a failure as an error, unless it is known or follows from a known outage.
+    pub fn tolerate(&mut self, verdict: Verdict) -> Result<(), Verdict> {
+        if self.spec.is_known(&verdict) {
+            self.has_outage |= violates(&verdict, &OUTAGES);
+            self.first.get_or_insert(verdict);
+            return Ok(());
+        }
+        let commands = [
+            failed_property(Role::Client),
+            failed_property(Role::Check),
+            TEST_COMMAND_FAILED,
+        ];
+        let needs_system = violates(&verdict, &OUTAGES) || violates(&verdict, &commands);
+        if self.has_outage && needs_system {
+            Ok(())
+        } else {
+            Err(verdict)
+        }
+    }
+
+    /// Like [`Self::tolerate`], for simultaneous failures, none of which follows from another.
+    pub fn tolerate_all(&mut self, mut verdicts: Vec<Verdict>) -> Result<(), Verdict> {
+        verdicts.sort_by_key(|it| self.spec.is_known(it));
+        verdicts.into_iter().try_for_each(|it| self.tolerate(it))
+    }
+
+    /// Like [`Self::tolerate`], for a failure after which the command of a machine may abort.
+    pub(super) fn tolerate_report(
+        &mut self,
+        member: &Member,
+        origin: Origin,
+        verdict: Verdict,
+    ) -> Result<(), Verdict> {
+        let signature = verdict.signature();
+        self.tolerate(verdict)?;
+        let reports = &mut self.reports[member.index];
+        // A program that has survived a failure once does not abort on its repetitions.
+        if reports.get(&signature).is_none_or(|it| it.is_fatal) {
+            let report = Report {
+                origin,
+                at_ns: member.now_ns(),
+                is_fatal: origin == Origin::Exit,
+            };
+            reports.insert(signature, report);
+        }
+        Ok(())
+    }
+
+    /// Like [`Self::tolerate`], for the end of a process, which may be a known failure's own abort.
+    pub(super) fn tolerate_exit(
+        &mut self,
+        member: &Member,
+        status: Status,
+        verdict: Verdict,
+    ) -> Result<(), Verdict> {
+        let is_deliberate =
+            member.output.ending(status, false) != Ending::Defect && !is_accident(&verdict);
+        let is_cause = |report: &Report| match report.origin {
+            Origin::Assertion => report.is_recent(member) && is_deliberate,
+            Origin::Sanitizer => report.is_recent(member) || status == RACE_DETECTED,
+            // Test commands share a machine, but none passes on the status of another.
+            Origin::Exit => report.is_recent(member) && !violates(&verdict, &[TEST_COMMAND_FAILED]),
+        };
+        if self.reports[member.index].values().any(is_cause) {
+            self.has_outage |= violates(&verdict, &OUTAGES);
+            return Ok(());
+        }
+        // The outage of another machine cannot stop a server that has not noticed it.
+        let is_unaffected = member
+            .machine
+            .diagnostics()
+            .connections
+            .failures_ns
+            .is_empty();
+        if is_unaffected && violates(&verdict, &[CANNOT_START]) && !self.spec.is_known(&verdict) {
+            return Err(verdict);
+        }
+        self.tolerate_report(member, Origin::Exit, verdict)
+    }
+
+    /// Records that any process of a machine has ended with an error.
+    pub fn record_failed_process(&mut self, member: &Member) {
+        for report in self.reports[member.index].values_mut() {
+            report.is_fatal |= report.is_recent(member);
+        }
+    }
+
+    pub(super) fn record_start(&mut self, member: &Member) {
+        self.reports[member.index].clear();
+    }
+
+    /// True if a known failure has just occurred on this machine.
+    pub(super) fn has_just_hit(&self, member: &Member) -> bool {
+        self.reports[member.index]
+            .values()
+            .any(|it| it.is_recent(member))
+    }
+}
+
+fn violates(verdict: &Verdict, properties: &[&str]) -> bool {
+    matches!(verdict, Verdict::Invalid { property, .. } if properties.contains(&property.as_str()))
+}
+
+fn is_accident(verdict: &Verdict) -> bool {
+    let Verdict::Invalid {
+        symptom: Symptom::Frames { what, .. },
+        ..
+    } = verdict
+    else {
+        return false;
+    };
+    ACCIDENTS.iter().any(|class| what.contains(class))
+}
