@@ -66,6 +66,8 @@ check_merging() {
     expect 1 'check failed' sim replay run
     expect 0 '^2$' grep -c -e '^warmup_ms = 123$' -e '^recovery_ms = 456$' run/scenario.toml
     expect 0 '^clients  *writer$' simulate "${both[@]}" --system merge/discard.yaml
+    expect 1 '^clients  *reader, writer$' simulate merge/compose.yaml --system merge/inherit.yaml
+    expect 2 'of the included file' simulate merge/include.yaml
 }
 
 # The certificate had not been issued at the recorded date, so a replay with today's would pass.

@@ -642,3 +642,30 @@ fn antithesis_setup_has_kills_only_on_request_and_honours_exclusions() {
         "{printed}"
     );
 }
+
+#[test]
+fn section_of_an_included_file_is_rejected() {
+    let Some(project) = Project::new("compose-include") else {
+        return;
+    };
+    project.define(json!({"include": ["a/outer.yaml"], "services": {}}));
+    project
+        .0
+        .write("a/outer.yaml", "include: [{path: [inner.yaml]}]");
+    project.0.write("a/inner.yaml", "x-sim: {check: check}");
+    project.expect(RUN, 2, "a/inner.yaml; move it to the including file");
+}
+
+#[test]
+fn start_period_extends_the_limit_for_operations() {
+    let Some(project) = Project::new("compose-slow-recovery") else {
+        return;
+    };
+    let script = format!(
+        "{}; op read null ok; while op read null fail; do sleep 9; done",
+        super::liveness::OP
+    );
+    let health = json!({"test": ["CMD", "sh", "-c", ":"], "start_period": "30s"});
+    project.define(json!({"services": {"db": service(&script, json!({"healthcheck": health}))}}));
+    project.expect(RUN, 1, "plus 30000 ms (`start_period`) of the last fault");
+}

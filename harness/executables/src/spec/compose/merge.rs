@@ -4,7 +4,7 @@
 //! each section gets a key of its own in a copy of its file, Compose resolves the variables and
 //! anchors of the copies, and this module merges the results by Compose's usual rules.
 
-use libyaml_safer::{Error, Event, EventData, Parser};
+use super::yaml::{File, Node};
 use serde_json::Value;
 
 pub(super) const KEY: &str = "x-sim";
@@ -24,79 +24,25 @@ struct Section {
 
 impl Sections {
     /// Adds the sections of a file, and returns its text with a unique key for each of them.
-    ///
-    /// # Errors
-    ///
-    /// If the text is not YAML.
-    pub(super) fn separate(&mut self, text: &str) -> Result<String, Error> {
-        // The parser's positions do not count a byte order mark.
-        let mut text = text.trim_start_matches('\u{feff}').to_string();
-        if !text.ends_with('\n') {
-            text.push('\n');
-        }
+    pub(super) fn separate(&mut self, file: File) -> String {
+        let mut text = file.text;
         let first = self.0.len();
-        let mut parser = Parser::new();
-        parser.set_input(text.as_bytes());
-        loop {
-            let event = parser.parse()?;
-            if event.data == EventData::StreamEnd {
-                break;
+        // The key may be within an anchor that the top level inherits through `<<`.
+        for (key, value) in file.documents.iter().filter_map(|it| it.entry(KEY)) {
+            if self.0[first..].iter().all(|it| it.offset != key.offset) {
+                self.0.push(Section {
+                    offset: key.offset,
+                    discarded: discarded_paths(value, &[KEY.into()]),
+                });
             }
-            self.read_node(&mut parser, &event, &[])?;
         }
+        self.0[first..].sort_by_key(|it| it.offset);
         // Going backwards keeps the remaining positions valid.
         for (index, section) in self.0.iter().enumerate().skip(first).rev() {
             let rest = text.split_off(section.offset);
             text += &rest.replacen(KEY, &unique_key(index), 1);
         }
-        Ok(text)
-    }
-
-    /// Reads the rest of the node at `path`, whose first event is `start`.
-    fn read_node(
-        &mut self,
-        parser: &mut Parser<&[u8]>,
-        start: &Event,
-        path: &[String],
-    ) -> Result<(), Error> {
-        let (tag, end) = match &start.data {
-            EventData::Scalar { tag, .. } => (tag, None),
-            EventData::SequenceStart { tag, .. } => (tag, Some(EventData::SequenceEnd)),
-            EventData::MappingStart { tag, .. } => (tag, Some(EventData::MappingEnd)),
-            _ => return Ok(()),
-        };
-        if tag
-            .as_deref()
-            .is_some_and(|it| DISCARDING_TAGS.contains(&it))
-            && path.first().is_some_and(|it| it == KEY)
-        {
-            let section = self.0.last_mut().expect("a key precedes its value");
-            section.discarded.push(path.into());
-        }
-        let Some(end) = end else {
-            return Ok(());
-        };
-        loop {
-            let mut event = parser.parse()?;
-            if event.data == end {
-                return Ok(());
-            }
-            // An item of a list has no name, so it discards nothing.
-            let mut name = String::new();
-            if end == EventData::MappingEnd {
-                if let EventData::Scalar { value, .. } = &event.data {
-                    name = value.clone();
-                }
-                if path.is_empty() && name == KEY {
-                    self.0.push(Section {
-                        offset: event.start_mark.index as usize,
-                        discarded: Vec::new(),
-                    });
-                }
-                event = parser.parse()?;
-            }
-            self.read_node(parser, &event, &[path, &[name]].concat())?;
-        }
+        text
     }
 
     pub(super) fn are_several(&self) -> bool {
@@ -105,6 +51,8 @@ impl Sections {
 
     /// Returns the merged section, from Compose's output for the texts of [`Self::separate`].
     pub(super) fn merge(&self, mut config: Value) -> Value {
+        // Renaming a key uncovers any inherited section that it has shadowed.
+        config[KEY] = Value::Null;
         for (index, section) in self.0.iter().enumerate() {
             for path in &section.discarded {
                 let (name, above) = path.split_last().expect("a path starts with the key");
@@ -120,6 +68,24 @@ impl Sections {
         }
         config[KEY].take()
     }
+}
+
+/// Returns the paths of the values with one of [`DISCARDING_TAGS`] in the node at `path`.
+fn discarded_paths(node: &Node, path: &[String]) -> Vec<Vec<String>> {
+    if node
+        .tag
+        .as_deref()
+        .is_some_and(|it| DISCARDING_TAGS.contains(&it))
+    {
+        return vec![path.into()];
+    }
+    let mut paths = Vec::new();
+    for (key, value) in &node.entries {
+        let mut below = path.to_vec();
+        below.push(key.text.clone());
+        paths.extend(discarded_paths(value, &below));
+    }
+    paths
 }
 
 fn unique_key(index: usize) -> String {
@@ -140,5 +106,26 @@ fn merge_value(earlier: &mut Value, later: Value) {
             earlier.append(&mut later);
         }
         (earlier, later) => *earlier = later,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_section_that_takes_effect_is_renamed() {
+        for text in [
+            "x-a: &a {KEY: 1}\n<<: *a\n",
+            "x-a: &a {KEY: 1}\nx-b: &b {<<: *a}\n<<: [*b, {x-sim: 2}]\n",
+            "x-a: &a {x-sim: 1}\n<<: *a\nKEY: 2\n",
+            "x-a: &a {x-sim: 1}\n",
+        ] {
+            let file = File::parse(&text.replace("KEY", KEY)).unwrap();
+            assert_eq!(
+                Sections::default().separate(file),
+                text.replace("KEY", &unique_key(0))
+            );
+        }
     }
 }

@@ -13,6 +13,7 @@ mod project;
 mod roles;
 mod service;
 mod start;
+mod yaml;
 
 pub use project::{Project, is_compose_file};
 

@@ -1,6 +1,7 @@
 //! Resolves Compose files with Compose itself, and stores the result for replays.
 
 use super::merge::{self, Sections};
+use super::yaml::{File, Node};
 use crate::spec::container::{ContainerImage, Images};
 use gamekeeper_linux::inputs::{Inputs, hash_text};
 use gamekeeper_linux::source::Source;
@@ -278,15 +279,9 @@ impl Compose {
         let mut sections = Sections::default();
         let mut texts = Vec::new();
         for path in paths {
-            let unreadable = |why: String| format!("cannot read {}: {why}", path.display());
-            let mut text =
-                std::fs::read_to_string(path).map_err(|it| unreadable(it.to_string()))?;
-            if text.contains(merge::KEY) {
-                text = sections
-                    .separate(&text)
-                    .map_err(|it| unreadable(it.to_string()))?;
-            }
-            texts.push(text);
+            let file = read_yaml(path)?;
+            self.check_includes(&file, directory, directory)?;
+            texts.push(sections.separate(file));
         }
         if !sections.are_several() {
             return Ok(None);
@@ -296,6 +291,56 @@ impl Compose {
         let paths = Vec::from_iter(copies.iter().map(NamedTempFile::path));
         let output = self.print(directory, &paths, "json")?;
         Ok(Some(sections.merge(parse(&output)?)))
+    }
+
+    /// Fails if `file` includes a file with an `x-sim`, directly or not, because Compose drops that.
+    /// Paths are relative to `base`. Compose has already rejected cycles.
+    fn check_includes(&self, file: &File, base: &Path, project: &Path) -> Result<(), String> {
+        let locate = |node: &Node| self.expand(project, &node.text).map(|it| base.join(it));
+        let lists = file.documents.iter().filter_map(|it| it.get("include"));
+        for include in lists.flat_map(|it| it.as_list()) {
+            let mut inner_base = include
+                .get("project_directory")
+                .map(|it| locate(it))
+                .transpose()?;
+            for name in include.get("path").unwrap_or(include).as_list() {
+                let path = locate(name)?;
+                if !path.is_file() {
+                    let name = &name.text;
+                    print_error(&format!(
+                        "warning: cannot inspect the included `{name}`; if it has an `x-sim`, copy that to the including file"
+                    ));
+                    continue;
+                }
+                let included = read_yaml(&path)?;
+                if included
+                    .documents
+                    .iter()
+                    .any(|it| it.get(merge::KEY).is_some())
+                {
+                    let path = path.display();
+                    return Err(format!(
+                        "Compose drops the `x-sim` of the included file {path}; move it to the including file, or use another --system instead of `include`"
+                    ));
+                }
+                let inner_base = inner_base.get_or_insert_with(|| path.with_file_name(""));
+                self.check_includes(&included, inner_base, project)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Replaces the variables in a text, as Compose does for the project in `directory`.
+    fn expand(&self, directory: &Path, text: &str) -> Result<String, String> {
+        if !text.contains('$') {
+            return Ok(text.into());
+        }
+        let file = write_temporary(&json!({"name": "sim", VARIABLES: text}).to_string())?;
+        // A variable that only the `env_file` of an `include` defines may be required.
+        let Ok(output) = self.print(directory, &[file.path()], "json") else {
+            return Ok(text.into());
+        };
+        Ok(parse(&output)?[VARIABLES].as_str().unwrap_or(text).into())
     }
 
     /// Returns the values of variables. Compose has to supply them, because `.env` may define them.
@@ -316,6 +361,12 @@ impl Compose {
         let output = self.print(directory, &[paths, &[file.path()]].concat(), "json")?;
         Ok(parse(&output)?[VARIABLES].take())
     }
+}
+
+fn read_yaml(path: &Path) -> Result<File, String> {
+    let unreadable = |why: String| format!("cannot read {}: {why}", path.display());
+    let text = std::fs::read_to_string(path).map_err(|it| unreadable(it.to_string()))?;
+    File::parse(&text).map_err(|it| unreadable(it.to_string()))
 }
 
 /// Writes a Compose file that only this user can read.

@@ -1,0 +1,1 @@
+include: ["${UNSET:-compose}.yaml"]

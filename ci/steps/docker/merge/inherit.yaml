@@ -1,0 +1,3 @@
+x-common: &common
+  x-sim: { clients: [writer] }
+<<: *common
