@@ -199,7 +199,7 @@ struct ProcessName {
 
 #[derive(Default)]
 pub struct History {
-    /// Whether a limit of the simulator ended the run before the workload had finished.
+    /// Whether a limit of the simulator or a known failure has kept the workload from finishing.
     pub is_interrupted: bool,
     names: MachineNames,
     events: Vec<Event>,
@@ -481,7 +481,7 @@ impl History {
                 let why = "the operations of a log need `model = \"log\"` in the system file";
                 return Verdict::Unknown { why: why.into() };
             }
-            Ok(Parsed::Log(history)) => return self.judge_log(history),
+            Ok(Parsed::Log(history)) => return self.check_log(history, spec),
             Ok(Parsed::Transactions(history)) => {
                 let isolation = spec.isolation.as_deref().and_then(|name| name.parse().ok());
                 let Some(isolation) = isolation else {
@@ -561,12 +561,20 @@ impl History {
         Verdict::with_symptom("isolation", Symptom::Anomaly { name }, evidence.collect())
     }
 
-    /// Returns the verdict on a log, which explains every anomaly and is identified by the first.
-    fn judge_log(&self, mut history: log::History) -> Verdict {
+    fn check_log(&self, mut history: log::History, spec: &SystemSpec) -> Verdict {
         if self.is_interrupted {
             history.allow_final_lag();
         }
-        let report = history.check();
+        let mut report = history.check();
+        let anomalies = std::mem::take(&mut report.anomalies);
+        judge_anomalies(spec, anomalies, |selected| {
+            report.anomalies = selected;
+            self.judge_log(&report)
+        })
+    }
+
+    /// Returns the verdict on a log, which explains every anomaly and is identified by the first.
+    fn judge_log(&self, report: &log::Report) -> Verdict {
         let name = match report.verdict() {
             log::Verdict::Valid => return Verdict::Valid,
             log::Verdict::Unknown(why) => {

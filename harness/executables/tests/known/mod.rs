@@ -75,6 +75,8 @@ fn known_violation_of_the_history_hides_no_other() {
     const TWICE: &str = r#"op txn '[["append",2,1]]' ok; op txn '[["r",2,[1,1]]]' ok"#;
     const REGISTER: &str = "model = 'register'";
     const LISTS: &str = "model = 'list-append'\nisolation = 'serializable'";
+    const LOG: &str = "model = 'log'";
+    const LOST: &str = "op append 1 ok null; op append 2 ok null";
     for (model, first, second, pattern, expected) in [
         (REGISTER, STALE, "key=2; op write 1 ok", "read.* 777", KNOWN),
         (
@@ -91,6 +93,8 @@ fn known_violation_of_the_history_hides_no_other() {
             "lineariz",
             "recovery",
         ),
+        (LOG, LOST, "op final-read 1 ok [2]", "lost", KNOWN),
+        (LOG, LOST, "op final-read 1 ok [2,2]", "lost", "duplicated"),
         (LISTS, ABORTED, ":", "G1a", KNOWN),
         (LISTS, ABORTED, TWICE, "G1a", "duplicate"),
         (LISTS, ABORTED, TWICE, "duplicate", "G1a"),

@@ -109,6 +109,13 @@ impl<'a> Judge<'a> {
     /// Passes on what was `checked` about the end of a process, unless a known failure explains it.
     pub fn tolerate_exit(&mut self, member: &Member, status: Status, checked: Checked) -> Checked {
         checked.or_else(|verdict| {
+            // The machine that reads a log last may have been waiting for a lagging replica.
+            let last = if self.spec.has(Role::Check) {
+                Role::Check
+            } else {
+                Role::Client
+            };
+            self.history.is_interrupted |= member.spec.role == last;
             self.dismiss_known_report(member);
             self.known.tolerate_exit(member, status, verdict)
         })
@@ -423,10 +430,12 @@ impl<'a> Judge<'a> {
         members: &[Member],
         outcome: &mut Outcome,
     ) -> History {
+        let has_ended_early = checked.is_err();
         outcome.verdict = self.choose_verdict(checked, members);
         outcome.setup_ns = self.setup_ns;
         outcome.ops = self.history.ops();
-        self.history.is_interrupted = matches!(outcome.verdict, Verdict::Unknown { .. });
+        self.history.is_interrupted |= matches!(outcome.verdict, Verdict::Unknown { .. })
+            || has_ended_early && self.spec.is_known(&outcome.verdict);
         for action in &self.spec.actions {
             self.assertions
                 .declare(completion(action), AssertionKind::Sometimes);
