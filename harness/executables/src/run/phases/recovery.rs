@@ -85,20 +85,18 @@ impl<'c, 'a> Recovery<'c, 'a> {
         self.conductor
             .run_until(healed_ns + limit.ns, is_settled)
             .await?;
-        let has_recovered = has_answer(self.conductor);
-        self.conductor.judge.record_recovery(has_recovered);
-        if has_recovered {
-            return self.await_each_kind(&limit).await;
-        }
         // A workload that gave up early says nothing about the limit.
         let recent_ns = healed_ns + limit.ns / 2;
         match last_attempt(self.conductor) {
             Some((at_ns, member)) if at_ns >= recent_ns && !is_settled(self.conductor) => {
                 let verdict = self.no_recovery(member, &limit);
-                self.conductor.judge.known.tolerate(verdict)
+                self.conductor.judge.known.tolerate(verdict)?;
             }
-            _ => Ok(()),
+            _ => self.await_each_kind(&limit).await?,
         }
+        let has_recovered = has_answer(self.conductor);
+        self.conductor.judge.record_recovery(has_recovered);
+        Ok(())
     }
 
     /// Runs until each kind of operation that used to succeed has an answer, or is no longer tried.
