@@ -170,10 +170,9 @@ class Traffic:
     def __init__(self, log, options):
         self.log = log
         self.options = options
-        self.steps = [step for step in options.steps if random.random() < 0.5]
-        self.writers = random.choice([2, 3, 5])
-        self.max_size = options.max_size // random.choice([1, 16, 1024])
-        self.max_burst = random.choice([1, 1, 5, 20])
+        self.steps = [step for step in options.steps if random.random() < 2 / 3]
+        self.max_size = options.max_size // random.choice([1, 2, 32, 1024])
+        self.max_burst = random.choice([1, 5, 20])
         # With a ratio above 1, the log is often empty, as a work queue is.
         self.removals_per_append = random.choice([0.1, 0.5, 2])
         self.faults_end = time.monotonic() + float(os.environ.get("SIM_FAULTS_END_MS", "inf")) / 1000
@@ -181,11 +180,12 @@ class Traffic:
         self.removable = []
 
     def run(self):
-        emit(f"writers={self.writers} max_size={self.max_size} max_burst={self.max_burst} steps={self.steps}")
+        emit(f"max_size={self.max_size} max_burst={self.max_burst} steps={self.steps}")
         pause = self.options.pause
-        mean_burst = (1 + self.max_burst) / 2
-        for writer in range(self.writers):
-            self.start(f"writer-{writer}", self.append_burst, pause * self.writers * mean_burst)
+        # Half of the appends come from writers that stay with one server, so that a deposed leader gets requests.
+        for host in self.options.servers:
+            self.start(f"writer-{host}", self.append, 2 * pause * len(self.options.servers), [host])
+        self.start("bursts", self.append_burst, pause * (1 + self.max_burst))
         if "remove" in self.steps:
             self.start("remover", self.remove, pause / self.removals_per_append)
         if "receive" in self.steps:
@@ -195,24 +195,27 @@ class Traffic:
         self.administer(10 * pause)
         threading.Event().wait()
 
-    def start(self, name, step, mean_pause):
-        threading.Thread(name=name, target=self.repeat, args=(step, mean_pause), daemon=True).start()
+    def start(self, name, step, mean_pause, hosts=None):
+        arguments = (step, mean_pause, hosts or self.options.servers)
+        threading.Thread(name=name, target=self.repeat, args=arguments, daemon=True).start()
 
-    def repeat(self, step, mean_pause):
-        """Repeats `step` forever, and reconnects to a random server after each error."""
+    def repeat(self, step, mean_pause, hosts):
+        """Repeats `step` forever, and reconnects to one of `hosts` after each error."""
         while True:
-            time.sleep(random.uniform(1, 3) * self.options.pause)
-            with contextlib.suppress(*self.log.errors):
-                with self.log.connect(random.choice(self.options.servers)) as client:
-                    while True:
-                        step(client)
-                        time.sleep(random.expovariate(1 / mean_pause))
+            time.sleep(random.uniform(1, 5) * self.options.pause)
+            with contextlib.suppress(*self.log.errors), self.log.connect(random.choice(hosts)) as client:
+                while True:
+                    step(client)
+                    time.sleep(random.expovariate(1 / mean_pause))
+
+    def append(self, client):
+        value = next(self.values)
+        position = self.log.append(client, value, random.randint(0, self.max_size))
+        self.removable.append((position, value))
 
     def append_burst(self, client):
         for _ in range(random.randint(1, self.max_burst)):
-            value = next(self.values)
-            position = self.log.append(client, value, random.randint(0, self.max_size))
-            self.removable.append((position, value))
+            self.append(client)
 
     def remove(self, client):
         if self.removable:
