@@ -256,8 +256,7 @@ class Operator:
         with open(os.environ["SIM_HISTORY"]) as history:
             for line in history:
                 self.log.track(json.loads(line))
-        if "reconfigure" in self.options.steps:
-            self.require("the membership can be restored", lambda client: client.restore())
+        self.restore()
         self.require("writes succeed again", lambda client: self.log.append(client, self.log.last_value + 1, 0))
 
         hosts = self.options.servers
@@ -269,6 +268,10 @@ class Operator:
 
         if "receive" in self.options.steps:
             self.drain()
+
+    def restore(self):
+        if "reconfigure" in self.options.steps:
+            self.require("the membership can be restored", lambda client: client.restore())
 
     def attempts(self):
         """Yields with exponential backoff, until the patience is exhausted."""
@@ -310,6 +313,9 @@ class Operator:
             expected = self.log.required().union(*replicas.values()) - self.log.removed
             if not errors and all(values == expected for values in replicas.values()):
                 break
+            if errors:
+                # A reconfiguration that timed out may have removed a replica only now.
+                self.restore()
         if len(errors) > may_be_down:
             fail("every replica is readable", errors)
         return list(replicas)
