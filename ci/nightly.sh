@@ -19,7 +19,7 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 
 known="sweeps logless scenarios zab coverage determinism speed criterion crashes changes leaders faults fuzz hostile waits load"
-known+=" imports takeover upgrade disks memory deployments image chart job harness alerts kerberos page published crate porcupine compare rustdoc advisories filesystems tcp portable containers compose engine examples explore panel mutants score servers suites"
+known+=" imports takeover upgrade disks memory deployments image chart job harness alerts kerberos page published crate porcupine compare rustdoc advisories filesystems tcp portable containers compose engine examples explore clusters panel mutants score servers suites"
 if [ "$*" = --list ]; then
     tr ' ' '\n' <<<"$known"
     exit
@@ -349,6 +349,9 @@ suites() { SCALE=$scale part suites ci/steps/suites.sh; }
 
 # Tries the crash points of the server and of the stores in examples/.
 explore() { SEED=$first SCALE=$scale KEEP=$reports/explore-kept part explore ci/steps/explore.sh; }
+
+# Sweeps the replicated systems in examples/clusters.
+clusters() { SEED=$first SCALE=$scale KEEP=$reports/clusters-kept part clusters ci/steps/clusters.sh; }
 
 # Measures the CPU time to find published bugs in other systems. SCALE reduces the number of bugs and
 # not their budget, because a miss fails the part.

@@ -38,6 +38,7 @@ jobs:
             setup: rustup component add clippy
           - parts: explore
             micromamba: true
+          - parts: clusters
           - parts: panel
             micromamba: true
           - parts: servers suites
