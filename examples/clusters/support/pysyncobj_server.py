@@ -18,6 +18,7 @@ class Store(SyncObj):
         conf = SyncObjConf(
             journalFile="journal",
             fullDumpFile="snapshot",
+            logCompactionMinEntries=int(os.environ["SNAPSHOT_ENTRIES"]),
             connectionRetryTime=0.5,
             onStateChanged=lambda _, role: print(f"became {ROLES[role]} in term {self.raftCurrentTerm}", flush=True),
             # The library's own thread could load the snapshot before the fields below are initialised.
