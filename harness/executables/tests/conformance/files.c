@@ -351,6 +351,32 @@ CASE(devices_and_proc) {
     DATA(get(open("/proc/self/fd/41/f", O_RDONLY), 9));
 }
 
+CASE(temporary_files) {
+    int fd = MUST(dup2(open(".", O_TMPFILE | O_RDWR, 0640), 40));
+    SHOW(put(fd, "abc"));
+    SHOW(fsync(fd));
+    SHOW(FSTAT(fd, st_nlink));
+    SHOW(FSTAT(fd, st_mode));
+    SHOW(linkat(AT_FDCWD, "/proc/self/fd/40", AT_FDCWD, ".", AT_SYMLINK_FOLLOW));
+    SHOW(linkat(AT_FDCWD, "/proc/self/fd/40", AT_FDCWD, "f", AT_SYMLINK_FOLLOW));
+    SHOW(FSTAT(fd, st_nlink));
+    DATA(get(open("f", O_RDONLY), 9));
+    char path[4096] = "";
+    MUST(readlink("/proc/self/fd/40", path, sizeof path - 1));
+    SHOW(strstr(path, "/#") && strstr(path, " (deleted)"));
+
+    TRY(open("f", O_TMPFILE | O_RDWR, 0600));
+    TRY(open("missing", O_TMPFILE | O_RDWR, 0600));
+    TRY(open(".", O_TMPFILE | O_RDONLY, 0600));
+    TRY(open(".", O_TMPFILE | O_RDWR | O_CREAT, 0600));
+
+    // A file cannot be linked after it has lost its name, or if it was opened with O_EXCL.
+    SHOW(unlink("f"));
+    SHOW(linkat(AT_FDCWD, "/proc/self/fd/40", AT_FDCWD, "f", AT_SYMLINK_FOLLOW));
+    MUST(dup2(open(".", O_TMPFILE | O_WRONLY | O_EXCL, 0600), 40));
+    SHOW(linkat(AT_FDCWD, "/proc/self/fd/40", AT_FDCWD, "f", AT_SYMLINK_FOLLOW));
+}
+
 CASE(sendfile) {
     int from = file_with("a", "0123456789"), to = file_with("b", "");
     off_t offset = 6;

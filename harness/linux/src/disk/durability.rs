@@ -79,7 +79,7 @@ pub(super) struct Durability {
     lengths: VecDeque<Position>,
     /// The latest flush that is committed, but whose data may not have been written.
     flush: Option<Stamp>,
-    /// The change that has given the file its first name.
+    /// The change that has created the file.
     created: u64,
     /// The latest change to the inode that only `fsync` commits: of its names or its times.
     pub(super) inode_changed: u64,
@@ -97,7 +97,7 @@ impl Durability {
         self.dirty_bytes + (self.lengths.len() * size_of::<Position>()) as u64
     }
 
-    /// Records that the file has gained or lost a name.
+    /// Records that the file was created, or has gained or lost a name.
     pub(super) fn relink(&mut self, stamp: Stamp) {
         if self.created == 0 {
             self.created = stamp.sequence;

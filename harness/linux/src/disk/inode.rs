@@ -84,6 +84,8 @@ pub struct Inode {
     /// Whether any machine has ever mounted something here. Lookups search the mount table only
     /// then, as with `DCACHE_MOUNTED`.
     pub(crate) may_be_covered: Cell<bool>,
+    /// Whether the file is from `O_TMPFILE` and may still get its first name, as with `I_LINKABLE`.
+    pub(crate) is_linkable: Cell<bool>,
     /// The names through which the file is in use.
     used_links: RefCell<Vec<Weak<RefCell<Link>>>>,
 }
@@ -169,6 +171,7 @@ impl Inode {
             kind,
             is_readable_by_all: Cell::new(false),
             may_be_covered: Cell::new(false),
+            is_linkable: Cell::new(false),
             used_links: RefCell::default(),
         })
     }

@@ -49,7 +49,7 @@ use std::ffi::OsStr;
 use std::ops::Range;
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
-use std::rc::Rc;
+use std::rc::{Rc, Weak};
 
 /// ext4 commits its journal at this interval.
 const COMMIT_INTERVAL_NS: u64 = 5_000_000_000;
@@ -205,6 +205,8 @@ pub struct Disk {
     name_changes: RefCell<Vec<NameChange>>,
     /// The number of each [`WriteInFlight`].
     in_flight: RefCell<BTreeSet<u64>>,
+    /// The files from `O_TMPFILE`, which a sync of the whole disk covers even before they have a name.
+    temporary_files: RefCell<Vec<Weak<Inode>>>,
     pub log: RefCell<CallLog>,
 }
 
@@ -374,9 +376,13 @@ impl Disk {
             omitted: self.in_flight.borrow().clone(),
         };
         match scope {
-            SyncScope::Disk => sync
-                .inodes
-                .extend(self.walk().into_iter().map(|(_, inode)| inode)),
+            SyncScope::Disk => {
+                sync.inodes
+                    .extend(self.walk().into_iter().map(|(_, inode)| inode));
+                let temporary = self.temporary_files.borrow();
+                sync.inodes
+                    .extend(temporary.iter().filter_map(Weak::upgrade));
+            }
             SyncScope::Inode {
                 inode,
                 bytes,

@@ -66,6 +66,17 @@ impl Storage {
         self.apply(now, vec![place.edit(inode)], describe);
     }
 
+    /// Records the creation of a regular file without a name.
+    pub(crate) fn add_temporary(&self, now: Time, inode: &Rc<Inode>) {
+        if let Some((disk, mut contents)) = self.disk().zip(inode.contents()) {
+            // `fdatasync` commits the creation, but not a later link.
+            contents.durability.relink(disk.stamp(now.true_ns));
+            let mut files = disk.temporary_files.borrow_mut();
+            files.retain(|it| it.upgrade().is_some_and(|it| it.links.get() == 0));
+            files.push(Rc::downgrade(inode));
+        }
+    }
+
     /// Moves an existing entry, and replaces the one at `to`.
     pub(crate) fn rename(
         &self,

@@ -118,6 +118,24 @@ fn text(contents: &str) -> Option<Vec<u8>> {
 }
 
 #[test]
+fn temporary_file_keeps_only_the_data_that_was_synced_before_its_link() {
+    let after_power_cut = |is_synced: bool| {
+        let publish = |it: &Machine| {
+            let file = Inode::new((Volume::Disk, 2), Kind::file(), 0o600, 0);
+            it.storage.add_temporary(START, &file);
+            it.storage.write(START, &file, 0, b"x");
+            if is_synced {
+                it.disk.sync_all(0);
+            }
+            it.set_entry("a", Some(&file));
+        };
+        outcomes(Ext4, 0, publish, |it| it.read("a"))
+    };
+    assert_eq!(after_power_cut(true), [None, text("x")].into());
+    assert!(after_power_cut(false).contains(&text("")));
+}
+
+#[test]
 fn synced_file_needs_a_directory_sync_only_under_posix() {
     let create = |it: &Machine| _ = it.write("a", 0, b"x").sync("a");
     let read = |it: &Machine| it.read("a");

@@ -189,7 +189,7 @@ impl Task {
         self.free_descriptor(0)?;
         let has = |flag: i32| flags & flag == flag;
         if has(O_TMPFILE) {
-            return self.reject("open(O_TMPFILE)", Errno::EOPNOTSUPP);
+            return self.open_temporary(at, flags, mode).await;
         }
         let follows = !has(O_NOFOLLOW) && !has(O_CREAT | O_EXCL);
         let last = if has(O_CREAT) {
@@ -212,6 +212,37 @@ impl Task {
             Some(_) if has(O_CREAT | O_EXCL) => return fail(Errno::EEXIST),
             Some(_) => self.open_existing(&entry, flags).await?,
         };
+        self.kernel.notifier.report_open(&entry, &file);
+        self.add_file(file, 0, flags)
+    }
+
+    /// Opens a new file without a name in the directory `at`, for `O_TMPFILE`.
+    async fn open_temporary(&self, at: At, flags: i32, mode: u32) -> Result {
+        if flags & O_CREAT != 0 || flags & O_ACCMODE == O_RDONLY {
+            return fail(Errno::EINVAL);
+        }
+        let last = if flags & O_NOFOLLOW == 0 {
+            Last::Follow
+        } else {
+            Last::NoFollow
+        };
+        let entry = self.resolve(at, last)?;
+        let directory = entry.existing()?;
+        directory.inode.directory()?;
+        directory
+            .check_writable()
+            .inspect_err(|errno| self.explain_read_only(&entry, *errno))?;
+        self.before_change(directory, Access::Allocation).await;
+        if directory.storage().has_faults() {
+            self.kernel.machine.allocate(1)?;
+        }
+        let mode = mode & !self.process.state.borrow().umask;
+        let location = self
+            .kernel
+            .fs
+            .create_temporary(&self.context(), directory, mode)?;
+        location.inode.is_linkable.set(flags & O_EXCL == 0);
+        let file = self.kernel.open(location, flags & !O_TRUNC)?;
         self.kernel.notifier.report_open(&entry, &file);
         self.add_file(file, 0, flags)
     }

@@ -39,6 +39,15 @@ impl Location {
         }
     }
 
+    /// The location of a file that was created in this directory without a name. It looks removed,
+    /// even after the file has been linked (`d_tmpfile`).
+    pub(super) fn unnamed_child(&self, inode: Rc<Inode>) -> Location {
+        let child = self.child(format!("#{}", inode.id.1).as_bytes(), inode);
+        let link = child.link.as_ref().expect("the file is not a directory");
+        link.borrow_mut().is_removed = true;
+        child
+    }
+
     pub fn storage(&self) -> &Storage {
         &self.mount.storage
     }

@@ -5,7 +5,7 @@
 
 use super::{Context, Entry, FileSystem, Location, Result};
 use crate::disk::{Inode, Kind, Storage};
-use libc::{S_ISVTX, W_OK};
+use libc::{S_ISVTX, W_OK, X_OK};
 use nix::errno::Errno;
 use std::rc::Rc;
 
@@ -95,13 +95,39 @@ impl FileSystem {
         Ok(parent.child(&entry.name, inode))
     }
 
+    /// Creates a regular file without a name, in a directory of a writable mount (`vfs_tmpfile`).
+    pub fn create_temporary(
+        &self,
+        context: &Context,
+        directory: &Location,
+        mode: u32,
+    ) -> Result<Location> {
+        context.check_permission(&directory.inode, W_OK | X_OK)?;
+        reject_if(
+            matches!(directory.storage(), Storage::Generated),
+            Errno::EOPNOTSUPP,
+        )?;
+        // `__ext4_new_inode` rejects a removed directory.
+        reject_if(directory.is_removed(), Errno::EPERM)?;
+        let inode = self.media.inode(
+            context.now.wall_ns,
+            directory.inode.volume(),
+            Kind::file(),
+            mode,
+        );
+        context.assign_owner(&inode, &directory.inode);
+        directory.storage().add_temporary(context.now, &inode);
+        Ok(directory.unnamed_child(inode))
+    }
+
     /// Gives a file a further name (`do_linkat`, `vfs_link`).
     pub fn link(&self, context: &Context, file: &Location, entry: &Entry) -> Result<()> {
         entry.check_vacant(false)?;
         reject_if(!file.has_same_mount(&entry.parent), Errno::EXDEV)?;
         entry.check_creatable(context)?;
         reject_if(file.inode.is_directory(), Errno::EPERM)?;
-        reject_if(file.inode.links.get() == 0, Errno::ENOENT)?;
+        let is_linkable = file.inode.is_linkable.take();
+        reject_if(file.inode.links.get() == 0 && !is_linkable, Errno::ENOENT)?;
         entry.fill(context, &file.inode);
         Ok(())
     }
