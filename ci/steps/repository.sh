@@ -8,7 +8,7 @@ PATH=$(realpath -m "${CARGO_TARGET_DIR:-target}/tools/bin"):$PATH
 
 mdbook build docs
 # Links are checked in the Markdown sources, because some point to repository files outside the book.
-lychee --offline --include-fragments --no-progress ./*.md {ci,examples,examples/clusters,examples/compose,examples/stores,harness,scenarios}/README.md 'docs/**/*.md'
+lychee --offline --include-fragments --no-progress ./*.md {ci,examples,examples/clusters,examples/compose,examples/libraries,examples/stores,harness,scenarios}/README.md 'docs/**/*.md'
 actionlint .github/workflows/*.yml
 scheduled=$(sed -n 's/^ *- parts: \([^#]*\).*/\1/p' .github/workflows/nightly.yml | xargs -n 1 | sort)
 diff <(ci/nightly.sh --list | sort) - <<<"$scheduled" || {
