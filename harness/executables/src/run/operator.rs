@@ -137,11 +137,11 @@ impl<'a> Operator<'a> {
         }
     }
 
-    /// Fails if an action is still in progress after `finish_ms`. Only bit rot excuses that.
+    /// Fails if an action is still in progress after `finish_ms`. Only file corruption excuses that.
     pub fn check_finished(&self, supervisor: &Supervisor) -> Checked {
         let limit_ms = self.spec.phases.finish_ms;
         match &self.procedure {
-            Some(procedure) if !supervisor.servers().any(Member::has_bit_rot) => {
+            Some(procedure) if !supervisor.servers().any(Member::has_corrupt_files) => {
                 let index = procedure.pending.keys().next().expect("a step is pending");
                 let cause = format!("{} has not succeeded", procedure.describe_step());
                 let what = format!("{cause} within {limit_ms} ms of the last fault (`finish_ms`)");

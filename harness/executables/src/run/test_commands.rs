@@ -188,7 +188,7 @@ impl TestCommands {
         };
         let mut pending = selection.singleton.iter().chain(&selection.repeated);
         match pending.find(is_missed) {
-            Some(missed) if !members[missed.member].has_bit_rot() => {
+            Some(missed) if !members[missed.member].has_corrupt_files() => {
                 Err(stopped_service(missed, members))
             }
             _ => Ok(()),

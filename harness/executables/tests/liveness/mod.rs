@@ -123,7 +123,7 @@ fn health_command_is_retried_until_the_limit() {
 fn server_with_bit_rot_need_not_be_healthy() {
     let text = format!("{IDLE}count = 3\nsetup = 'seq 99 >f'\nhealth = '[ {{id}} != 2 ]'");
     for (id, expected) in [
-        (2, "with bit rot was skipped"),
+        (2, "with file corruption was skipped"),
         (1, "[invalid: server unhealthy"),
     ] {
         let plan =

@@ -55,7 +55,8 @@ impl FileCorruption {
         }
         // A later power cut must not undo a truncation.
         disk.sync_all(true_ns);
-        disk.has_bit_rot.update(|had| had || !changes.is_empty());
+        disk.has_corrupt_files
+            .update(|had| had || !changes.is_empty());
         changes
     }
 

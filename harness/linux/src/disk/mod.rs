@@ -198,7 +198,7 @@ pub struct Disk {
     /// The result of the next power cut, if the scenario prescribes it.
     pub next_state: Cell<Option<PowerCutState>>,
     /// Whether a fault has ever corrupted a file.
-    pub has_bit_rot: Cell<bool>,
+    pub has_corrupt_files: Cell<bool>,
     /// The stamps of the changes since `committed`. Only the last stamp of each millisecond is
     /// kept.
     recent: RefCell<Vec<Stamp>>,
@@ -323,7 +323,7 @@ impl Disk {
                 Kind::File(contents) => Some((path, contents.borrow_mut().flip_bit(rng)?)),
                 _ => None,
             });
-        flipped.inspect(|_| self.has_bit_rot.set(true))
+        flipped.inspect(|_| self.has_corrupt_files.set(true))
     }
 
     /// Returns one of the current paths of an inode.

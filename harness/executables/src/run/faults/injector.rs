@@ -116,7 +116,8 @@ impl Injector {
     /// True if a server has corrupt files, or is about to. That lasts for the rest of the run,
     /// because the simulator cannot tell when an executable has repaired its data.
     fn is_corrupt(&self, server: u16) -> bool {
-        self.servers.get(server).disk().has_bit_rot.get() || self.corruptions.contains_key(&server)
+        self.servers.get(server).disk().has_corrupt_files.get()
+            || self.corruptions.contains_key(&server)
     }
 
     fn servers_except(&self, server: u16) -> impl Iterator<Item = u16> {

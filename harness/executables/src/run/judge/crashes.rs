@@ -102,8 +102,8 @@ impl CrashDetector {
 pub(super) fn panic_excuse(server: &Member) -> Option<&'static str> {
     if server.machine.diagnostics().has_seen_disk_fault {
         Some("after a disk fault")
-    } else if server.has_bit_rot() {
-        Some("after bit rot")
+    } else if server.has_corrupt_files() {
+        Some("after file corruption")
     } else if server.policy_restarts(true) == Some(true) {
         // Many programs wait for a dependency by panicking until it is up.
         Some("in its first start, with `restart`")

@@ -270,9 +270,10 @@ impl<'a> Judge<'a> {
             Reaction::Restart if self.crashes[server.index].has_panicked() => {}
             Reaction::Restart if self.known.has_just_hit(server) => {}
             Reaction::Restart => self.excuse_stop(server, format!("{what} and was restarted")),
-            Reaction::LeaveCorrupt => {
-                self.excuse_stop(server, format!("{what} and stays down after bit rot"))
-            }
+            Reaction::LeaveCorrupt => self.excuse_stop(
+                server,
+                format!("{what} and stays down after file corruption"),
+            ),
             Reaction::LeaveByPolicy => {
                 what.text += " in its first start";
                 if server.fails_with(exit) {

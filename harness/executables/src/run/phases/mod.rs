@@ -66,7 +66,7 @@ async fn run_system(conductor: &mut Conductor<'_>, recording: Option<&Recording>
         .await?;
     startup.finish(conductor).await?;
     finish_action(conductor).await?;
-    // Bit rot can keep an action from ending or a majority from starting. No check could pass then.
+    // Corruption can keep an action from ending or a majority from starting. No check could pass then.
     if conductor.operator.is_busy() {
         return Ok(());
     }

@@ -226,7 +226,7 @@ impl<'c, 'a> Recovery<'c, 'a> {
         }
         if may_be_unavailable(self.conductor) {
             self.conductor.judge.list_skipped(
-                "all health commands were skipped: no majority is free of bit rot and can start",
+                "all health commands were skipped: no majority is free of file corruption and can start",
             );
             return Ok(());
         }
@@ -234,11 +234,11 @@ impl<'c, 'a> Recovery<'c, 'a> {
             .conductor
             .supervisor
             .servers()
-            .any(|it| it.spec.health_command().is_some() && it.has_bit_rot())
+            .any(|it| it.spec.health_command().is_some() && it.has_corrupt_files())
         {
             self.conductor
                 .judge
-                .list_skipped("the health command of a server with bit rot was skipped");
+                .list_skipped("the health command of a server with file corruption was skipped");
         }
         let has_checked = health::pending(self.conductor).next().is_some();
         self.conductor.judge.record_health_check(has_checked);
@@ -293,7 +293,7 @@ fn recent_attempt<'c>(
         })
 }
 
-/// True if bit rot and known failures have hit more servers than a majority can do without.
+/// True if file corruption and known failures have hit more servers than a majority can do without.
 pub(super) fn may_be_unavailable(conductor: &Conductor) -> bool {
     let lost = conductor
         .supervisor

@@ -97,13 +97,13 @@ impl Member {
         self.machine.is_terminating() || self.service == Service::Stopping
     }
 
-    pub fn has_bit_rot(&self) -> bool {
-        self.machine.disk().has_bit_rot.get()
+    pub fn has_corrupt_files(&self) -> bool {
+        self.machine.disk().has_corrupt_files.get()
     }
 
     /// True if the checks after the faults do not require this server to run.
     pub fn may_stay_down(&self) -> bool {
-        self.has_bit_rot() || self.is_abandoned
+        self.has_corrupt_files() || self.is_abandoned
     }
 
     /// True if the main process has failed although nothing has asked it to stop.

@@ -45,7 +45,7 @@ pub enum Reaction {
     Restart,
     /// An operator action has stopped the server, and will start it again.
     AwaitOperator,
-    /// The server keeps exiting, and its disk has bit rot.
+    /// The server keeps exiting, and its disk has corrupt files.
     LeaveCorrupt,
     /// The server has exited in its first start, and its restart policy leaves it down.
     LeaveByPolicy,
@@ -254,7 +254,7 @@ impl Supervisor {
         } else {
             EXITS_MAX
         };
-        if exits >= EXITS_MAX && !has_faults && member.has_bit_rot() {
+        if exits >= EXITS_MAX && !has_faults && member.has_corrupt_files() {
             return Reaction::LeaveCorrupt;
         }
         let reaction = match member.policy_restarts(member.fails_with(exit)) {
