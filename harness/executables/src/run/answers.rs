@@ -88,10 +88,12 @@ impl Answers {
         let answer = match response {
             Response::Ok { value } => {
                 kind.has_succeeded = true;
-                object.apply(process, &call, value);
+                object.apply(process, &call, line, value);
                 Answer::Certain
             }
-            Response::Fail { error } if error.is_some_and(reports_outage) => Answer::None,
+            Response::Fail { error } if error.is_some_and(|it| reports_outage(&call.f, it)) => {
+                Answer::None
+            }
             Response::Fail { .. } => object.explain(process, &call, self.is_set),
             Response::Info => {
                 object.doubt(&call);
@@ -145,12 +147,23 @@ impl Invocation {
 }
 
 /// True if the `error` of a `fail` says that the system could not evaluate the operation.
-fn reports_outage(error: &Value) -> bool {
+fn reports_outage(f: &str, error: &Value) -> bool {
     static OUTAGE: LazyLock<Regex> = LazyLock::new(|| {
-        let pattern = r"(?i)connect|econn|unreachable|broken ?pipe|errno (5|28|30)\b|i/o error|\bdisk\b|read-?only|not? ?leader";
+        let pattern = concat!(
+            r"(?i)connect(ed|ing)?\b|connect(ion)?.?(error|exception)|(no|lost|closed|bad) connection",
+            r"|connection.*(refused|reset|closed|los[st]|fail|abort|broken|timed)|econn|unreachable|broken ?pipe",
+            r"|(errno|os error) (5|28|30)\b|\be(io|nospc|pipe|rofs)\b|(i/?o|input/output) error|no space|\bdisk\b",
+            r"|read.?only|not?.?(the )?(leader|primary)|quorum",
+        );
         Regex::new(pattern).expect("the pattern is well-formed")
     });
-    OUTAGE.is_match(&error.to_string())
+    static NO_RESULT: LazyLock<Regex> = LazyLock::new(|| {
+        Regex::new("(?i)timed? ?out|deadline|unavailable").expect("the pattern is well-formed")
+    });
+    // The wait for a held lock or an empty queue ends with the same words.
+    let may_wait = matches!(f, "acquire" | "dequeue" | "drain");
+    let text = error.to_string();
+    OUTAGE.is_match(&text) || !may_wait && NO_RESULT.is_match(&text)
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -166,34 +179,68 @@ enum Answer {
 struct Object {
     /// The value of a register, once an operation has shown it.
     value: Option<Value>,
-    /// The length of a queue.
-    length: i64,
-    /// The process that holds a lock.
-    holder: Option<usize>,
+    /// For each element of a queue, its acknowledged enqueues minus its dequeues. That is negative
+    /// if the enqueue is in flight or indeterminate.
+    queued: BTreeMap<String, i64>,
+    holder: Option<Holder>,
     /// The elements of a set.
     elements: BTreeSet<String>,
     /// How many indeterminate changes may explain a refusal.
     doubts: i64,
 }
 
+/// The process that holds a lock.
+#[derive(Clone, Copy)]
+struct Holder {
+    process: usize,
+    /// The index of the line that completes its `acquire`.
+    line: usize,
+}
+
 impl Object {
-    fn apply(&mut self, process: usize, call: &Invocation, result: &Value) {
+    /// Records the `ok` on `line`.
+    fn apply(&mut self, process: usize, call: &Invocation, line: usize, result: &Value) {
         match call.f.as_str() {
-            "read" => self.observe(result),
+            "read" => {
+                self.observe(result);
+                let elements = result.as_array().into_iter().flatten();
+                self.elements = elements.map(Value::to_string).collect();
+            }
+            "contains" if *result == true => _ = self.elements.insert(call.argument.to_string()),
+            "contains" => _ = self.elements.remove(&call.argument.to_string()),
             "write" => self.observe(&call.argument),
             "cas" => self.observe(&call.argument[1]),
-            "enqueue" => self.length += 1,
-            "dequeue" if !result.is_null() => self.length -= 1,
+            "enqueue" => self.count(&call.argument, 1),
+            "dequeue" if !result.is_null() => self.count(result, -1),
             "dequeue" | "drain" => *self = Object::default(),
             "acquire" => {
-                self.holder = Some(process);
+                self.holder = Some(Holder { process, line });
                 self.doubts = 0;
             }
-            "release" | "expire" if self.holder == Some(process) => self.holder = None,
+            "release" | "expire" if self.is_held_by(process) => self.holder = None,
+            // Any process can release a mutex, but an earlier release belongs to the previous holder.
+            "release" => _ = self.holder.take_if(|it| it.line < call.line),
             "add" => _ = self.elements.insert(call.argument.to_string()),
             "remove" => _ = self.elements.remove(&call.argument.to_string()),
             _ => {}
         }
+    }
+
+    fn is_held_by(&self, process: usize) -> bool {
+        self.holder.is_some_and(|it| it.process == process)
+    }
+
+    fn count(&mut self, element: &Value, change: i64) {
+        let element = element.to_string();
+        let count = self.queued.remove(&element).unwrap_or(0) + change;
+        if count != 0 {
+            self.queued.insert(element, count);
+        }
+    }
+
+    /// The number of acknowledged elements that no dequeue has returned.
+    fn length(&self) -> i64 {
+        self.queued.values().filter(|count| **count > 0).sum()
     }
 
     fn observe(&mut self, value: &Value) {
@@ -205,7 +252,7 @@ impl Object {
     fn doubt(&mut self, call: &Invocation) {
         match call.f.as_str() {
             "write" | "cas" | "dequeue" | "acquire" | "release" | "expire" => self.doubts += 1,
-            "drain" => self.doubts = self.doubts.max(self.length),
+            "drain" => self.doubts = self.doubts.max(self.length()),
             "add" => _ = self.elements.insert(call.argument.to_string()),
             "remove" => _ = self.elements.remove(&call.argument.to_string()),
             _ => {}
@@ -218,10 +265,10 @@ impl Object {
         match call.f.as_str() {
             "cas" if self.value.is_none() => Answer::Possible,
             "cas" if self.value.as_ref() != Some(&call.argument[0]) => Answer::Certain,
-            "dequeue" | "drain" if self.length <= 0 => Answer::Certain,
-            "dequeue" | "drain" if self.length <= self.doubts => Answer::Possible,
+            "dequeue" | "drain" if self.length() == 0 => Answer::Certain,
+            "dequeue" | "drain" if self.length() <= self.doubts => Answer::Possible,
             "acquire" if self.holder.is_some() => Answer::Certain,
-            "release" | "expire" if self.holder != Some(process) => Answer::Possible,
+            "release" | "expire" if !self.is_held_by(process) => Answer::Possible,
             "cas" | "acquire" | "release" if self.doubts > 0 => Answer::Possible,
             "add" if is_set && has_element() => Answer::Possible,
             "remove" if is_set && !has_element() => Answer::Possible,

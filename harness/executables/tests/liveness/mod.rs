@@ -294,6 +294,18 @@ fn each_kind_of_operation_needs_an_answer() {
         ),
         ("op acquire null ok", "op acquire null fail", VALID),
         (LOCK, "op acquire null fail", "no operation"),
+        (REGISTER, "op cas [7,2] fail '' Unavailable", "no operation"),
+        (QUEUE, "op dequeue null fail '' timeout", VALID),
+        (
+            "op enqueue 0 info; op dequeue null ok 0; op enqueue 1 ok",
+            "op dequeue null fail",
+            "no operation",
+        ),
+        (
+            "op acquire null ok",
+            "op acquire null fail '' 'held by another connection'",
+            VALID,
+        ),
         (
             r#"op txn '[["append",1,0]]' ok"#,
             r#"op txn '[["r",1,[0]]]' ok; op txn '[["append",1,'$i']]' fail"#,
@@ -305,5 +317,27 @@ fn each_kind_of_operation_needs_an_answer() {
             command = '''{OP}; {before}; for i in $(seq 99); do sleep 1; {repeated}; done'''"
         );
         expect("kinds", &text, KILL, &[expected]);
+    }
+}
+
+#[test]
+fn outdated_state_explains_no_refusal() {
+    const SET: &str = "op add 0 ok; op add 1 info";
+    for (model, before, repeated) in [
+        ("set", SET, "op read null ok [0]; op add 1 fail"),
+        ("set", SET, "op contains 1 ok false; op add 1 fail"),
+        (
+            "mutex",
+            "sleep 0.2; op release null ok",
+            "op acquire null fail",
+        ),
+    ] {
+        let text = format!(
+            "model = '{model}'\n{IDLE}[[client]]
+            command = '''{OP}; [ {model} = set ] || op acquire null ok'''
+            [[client]]
+            command = '''{OP}; {before}; while sleep 1; do {repeated}; done'''"
+        );
+        expect("outdated", &text, KILL, &["[invalid: recovery"]);
     }
 }
