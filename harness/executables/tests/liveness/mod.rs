@@ -42,7 +42,30 @@ fn uncaught_exception_needs_an_excuse() {
     let java =
         |error: &str| format!("Exception in thread \"main\" {error}\n\tat A.main(A.java:1)\n");
     let node = |error: &str| format!("{error}\n    at f (/a.js:1:1)\nNode.js v20.1.0\n");
+    let in_handler = format!(
+        "{LONG_AGO}; echo '{}During handling of the above exception, another exception occurred:'",
+        python("ConnectionRefusedError")
+    );
     let mut cases = vec![
+        (
+            in_handler.as_str(),
+            python("RuntimeError: giving up"),
+            EXCUSED,
+        ),
+        (in_handler.as_str(), python("KeyError: 1"), CRASHED),
+        (REFUSED, python("EOFError"), EXCUSED),
+        (LONG_AGO, python("EOFError: Ran out of input"), CRASHED),
+        (LONG_AGO, python("ValueError: negative timeout"), CRASHED),
+        (
+            LONG_AGO,
+            java("java.io.IOException: Stream closed"),
+            CRASHED,
+        ),
+        (
+            LONG_AGO,
+            node("TypeError: onTimeout is not a function"),
+            CRASHED,
+        ),
         (":", traceback("serve", "KeyError"), HANDLED),
         (
             ":",

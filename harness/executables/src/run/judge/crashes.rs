@@ -137,7 +137,8 @@ fn exception_excuse(
     });
     let mut failures_ns = ends_ns.flatten().chain(&connections.failures_ns);
     let recent_ns = exception.at_ns.saturating_sub(CONNECTION_EXCUSE_NS)..=exception.at_ns;
-    let is_cause = |at_ns| kind != ExceptionKind::Other || recent_ns.contains(at_ns);
+    let reports_failure = matches!(kind, ExceptionKind::Connection | ExceptionKind::Timeout);
+    let is_cause = |at_ns| reports_failure || recent_ns.contains(at_ns);
     (has_timed_out || failures_ns.any(is_cause)).then_some("after a connection failure")
 }
 

@@ -1,7 +1,7 @@
 //! Lets a run continue after the failures that `[[known]]` lists, and tells their consequences from
 //! new failures.
 
-use crate::run::output::Ending;
+use crate::run::output::{Ending, ExceptionKind};
 use crate::run::properties::{
     ACTION_FAILED, CANNOT_START, RECOVERY, SERVER_UNHEALTHY, SETUP_FAILED, TEST_COMMAND_FAILED,
     TIMEOUT, failed_property,
@@ -26,18 +26,6 @@ const OUTAGES: [&str; 6] = [
     SERVER_UNHEALTHY,
     SETUP_FAILED,
     TIMEOUT,
-];
-/// The exceptions that a program does not raise in order to stop.
-const ACCIDENTS: [&str; 9] = [
-    "AttributeError",
-    "IndexError",
-    "IndexOutOfBounds",
-    "KeyError",
-    "NameError",
-    "NullPointer",
-    "ReferenceError",
-    "TypeError",
-    "ZeroDivisionError",
 ];
 
 /// The known failures of a run.
@@ -198,5 +186,5 @@ fn is_accident(verdict: &Verdict) -> bool {
     else {
         return false;
     };
-    ACCIDENTS.iter().any(|class| what.contains(class))
+    ExceptionKind::of(what) == ExceptionKind::Accident
 }

@@ -9,22 +9,59 @@ use gamekeeper_reports::rundir::{Symptom, normalize};
 const ASSERTION_FRAMES: usize = 2;
 
 /// The classes, codes and messages with which runtimes and client libraries report a connection error.
+/// The end of a stream is not among them, because a truncated file is reported in the same words.
 const CONNECTION_ERROR: &str = concat!(
-    r"^[\w.$]*(Connect|Disconnect|BrokenPipe|Socket|ClosedChannel|EOF|IncompleteRead|NoRoute)[\w$]*(:|$)",
+    r"^[\w.$]*(Connect|Disconnect|BrokenPipe|Socket|ClosedChannel|IncompleteRead|NoRoute)[\w$]*(:|$)",
     r"|\bE(CONN[A-Z]+|PIPE|NOTCONN|HOSTUNREACH|NETUNREACH)\b|\bUNAVAILABLE\b",
-    r"|(?i:\b(connection|socket|stream)\b.*\b(refused|reset|closed|lost|failed|aborted|broken|terminated|hang up)",
+    r"|(?i:\b(connection|socket)\b.*\b(refused|reset|closed|lost|failed|aborted|broken|terminated|hang up)",
     r"|(closed|lost|no) (the )?connection|(not|n't|to) (re)?connect|connect call failed|disconnected",
     r"|broken pipe|is unreachable|no route to host)",
 );
+
+/// The exceptions that a program does not raise in order to stop.
+const ACCIDENTS: [&str; 9] = [
+    "AttributeError",
+    "IndexError",
+    "IndexOutOfBounds",
+    "KeyError",
+    "NameError",
+    "NullPointer",
+    "ReferenceError",
+    "TypeError",
+    "ZeroDivisionError",
+];
 
 /// The classes of exceptions that have different excuses.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum ExceptionKind {
     Other,
+    /// A programming error, whatever its message mentions.
+    Accident,
     /// A connection was refused, broken or closed.
     Connection,
     Timeout,
     Assertion,
+}
+
+impl ExceptionKind {
+    /// Classifies one exception, given as `Class: message`.
+    pub fn of(what: &str) -> ExceptionKind {
+        let class = what.split_once(": ").map_or(what, |(class, _)| class);
+        if what.contains("AssertionError") {
+            ExceptionKind::Assertion
+        } else if ACCIDENTS.iter().any(|it| class.contains(it)) {
+            ExceptionKind::Accident
+        } else if regex!("ValueError|IllegalArgument|RangeError").is_match(class) {
+            // The message names an argument, as in "timeout must be non-negative".
+            ExceptionKind::Other
+        } else if regex!("(?i)timed? ?out|deadline").is_match(what) {
+            ExceptionKind::Timeout
+        } else if regex!(CONNECTION_ERROR).is_match(what) {
+            ExceptionKind::Connection
+        } else {
+            ExceptionKind::Other
+        }
+    }
 }
 
 /// Removes the margin that Python draws beside an exception group.
@@ -42,15 +79,7 @@ pub(super) fn classify(report: &[Line]) -> ExceptionKind {
         else {
             return None;
         };
-        if what.contains("AssertionError") {
-            return Some(ExceptionKind::Assertion);
-        }
-        if regex!("(?i)timed? ?out|deadline").is_match(&what) {
-            return Some(ExceptionKind::Timeout);
-        }
-        regex!(CONNECTION_ERROR)
-            .is_match(&what)
-            .then_some(ExceptionKind::Connection)
+        Some(ExceptionKind::of(&what))
     });
     kinds.max().unwrap_or(ExceptionKind::Other)
 }

@@ -172,7 +172,7 @@ impl Report {
         {
             kind = match runtimes::classify(&before[start..]) {
                 // The program has handled it.
-                ExceptionKind::Assertion => ExceptionKind::Other,
+                ExceptionKind::Assertion | ExceptionKind::Accident => ExceptionKind::Other,
                 cause => cause,
             };
             before = &before[..start];
