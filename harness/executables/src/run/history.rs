@@ -348,6 +348,12 @@ impl History {
         self.answers.complete(process, line, at_ns, response);
     }
 
+    /// True if this machine has begun the final reads or polls of a log.
+    pub fn has_final_reads(&self, host: &str) -> bool {
+        let mut own = self.events.iter().filter(|it| it.host == host);
+        own.any(|it| it.f == "final-read" || it.f == "final-poll")
+    }
+
     pub fn answers(&self) -> &Answers {
         &self.answers
     }

@@ -33,6 +33,7 @@ fn known_assertion_explains_only_its_own_abort() {
         ("exit 1", KNOWN),
         ("violate second", "second"),
         ("kill -SEGV $$", "SIGSEGV"),
+        ("echo 'error: `first`'; sleep 2; kill -SEGV $$", "SIGSEGV"),
         ("sleep 1; violate first; kill -ABRT $$", "SIGABRT"),
         ("op write 1 ok; op read 2 ok; sleep 99", "linearizability"),
     ] {
@@ -45,6 +46,17 @@ fn known_assertion_explains_only_its_own_abort() {
                 expected,
             );
         }
+    }
+}
+
+#[test]
+fn known_abort_excuses_only_the_final_reads_of_its_machine() {
+    const ABORT: &str = "violate first; exit 1";
+    for (reader, other, expected) in [(":", ABORT, "lost"), (ABORT, ":", KNOWN)] {
+        let script = format!("op append 1 ok; op final-read 1 ok []; {reader}");
+        let clients = machine("[[client]]", &script) + &machine("[[client]]", other);
+        let text = format!("model = 'log'\n{IDLE}{clients}");
+        expect("known-reader", "`first`", &text, expected);
     }
 }
 

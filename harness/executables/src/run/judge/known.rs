@@ -49,6 +49,8 @@ pub(super) enum Origin {
 /// A known failure that may be about to end a command.
 #[derive(Clone)]
 struct Report {
+    /// The entry of `[[known]]`, or `None` for the consequence of an outage.
+    name: Option<String>,
     origin: Origin,
     at_ns: u64,
     /// Whether a process has failed immediately afterwards.
@@ -109,11 +111,13 @@ impl<'a> KnownFailures<'a> {
         verdict: Verdict,
     ) -> Result<(), Verdict> {
         let signature = verdict.signature();
+        let name = self.spec.known_finding(&verdict);
         self.tolerate(verdict)?;
         let reports = &mut self.reports[member.index];
         // A program that has survived a failure once does not abort on its repetitions.
         if reports.get(&signature).is_none_or(|it| it.is_fatal) {
             let report = Report {
+                name,
                 origin,
                 at_ns: member.now_ns(),
                 is_fatal: origin == Origin::Exit,
@@ -128,7 +132,7 @@ impl<'a> KnownFailures<'a> {
         &mut self,
         member: &Member,
         status: Status,
-        verdict: Verdict,
+        mut verdict: Verdict,
     ) -> Result<(), Verdict> {
         let is_deliberate =
             member.output.ending(status, false) != Ending::Defect && !is_accident(&verdict);
@@ -141,6 +145,12 @@ impl<'a> KnownFailures<'a> {
         if self.reports[member.index].values().any(is_cause) {
             self.has_outage |= violates(&verdict, &OUTAGES);
             return Ok(());
+        }
+        // A program that has survived an assertion may have logged it, in words that match the pattern.
+        let name = self.spec.known_finding(&verdict);
+        let mut reports = self.reports[member.index].values();
+        if reports.any(|it| it.origin == Origin::Assertion && it.name == name) {
+            omit_old_output(&mut verdict, member);
         }
         // The outage of another machine cannot stop a server that has not noticed it.
         let is_unaffected = member
@@ -171,6 +181,16 @@ impl<'a> KnownFailures<'a> {
         self.reports[member.index]
             .values()
             .any(|it| it.is_recent(member))
+    }
+}
+
+/// Removes the quoted lines that are too old to have announced this exit.
+fn omit_old_output(verdict: &mut Verdict, member: &Member) {
+    let since_ns = member.now_ns().saturating_sub(ABORT_NS);
+    let recent = Vec::from_iter(member.output.quote_since(since_ns));
+    let old = Vec::from_iter(member.output.quote().filter(|it| !recent.contains(it)));
+    if let Verdict::Invalid { records, .. } = verdict {
+        records.retain(|it| !old.contains(&it.text));
     }
 }
 

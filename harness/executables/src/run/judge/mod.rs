@@ -109,13 +109,8 @@ impl<'a> Judge<'a> {
     /// Passes on what was `checked` about the end of a process, unless a known failure explains it.
     pub fn tolerate_exit(&mut self, member: &Member, status: Status, checked: Checked) -> Checked {
         checked.or_else(|verdict| {
-            // The machine that reads a log last may have been waiting for a lagging replica.
-            let last = if self.spec.has(Role::Check) {
-                Role::Check
-            } else {
-                Role::Client
-            };
-            self.history.is_interrupted |= member.spec.role == last;
+            // The machine may have been waiting for a lagging replica.
+            self.history.is_interrupted |= self.history.has_final_reads(&member.machine.name);
             self.dismiss_known_report(member);
             self.known.tolerate_exit(member, status, verdict)
         })

@@ -83,6 +83,11 @@ impl Severity {
     }
 }
 
+struct QuotedLine {
+    text: String,
+    at_ns: u64,
+}
+
 struct ErrorLine {
     text: String,
     /// The lines after a runtime's panic message. Go prints the failing goroutine first, so the last
@@ -96,7 +101,7 @@ struct ErrorLine {
 #[derive(Default)]
 pub struct Transcript {
     tail: Tail,
-    last_lines: VecDeque<String>,
+    last_lines: VecDeque<QuotedLine>,
     error: Option<ErrorLine>,
     /// The exit status that is expected to follow the latest panic message.
     panic: Option<Status>,
@@ -126,7 +131,7 @@ impl Transcript {
         {
             error.stack.push(text.clone());
         }
-        self.last_lines.push_back(text);
+        self.last_lines.push_back(QuotedLine { text, at_ns });
         if self.last_lines.len() > QUOTED_LINES {
             self.last_lines.pop_front();
         }
@@ -164,18 +169,28 @@ impl Transcript {
     pub fn reason(&self, now_ns: u64) -> Option<&String> {
         self.recent_error(now_ns)
             .map(|error| &error.text)
-            .or(self.last_lines.back())
+            .or(self.last_lines.back().map(|line| &line.text))
     }
 
     /// The last lines, preceded by the latest error message if they do not include it.
     pub fn quote(&self) -> impl Iterator<Item = String> {
+        self.quote_since(0)
+    }
+
+    /// Like [`Self::quote`], without the lines that were printed before `since_ns`.
+    pub fn quote_since(&self, since_ns: u64) -> impl Iterator<Item = String> {
         let earlier = self
             .error
             .iter()
+            .filter(move |error| error.at_ns >= since_ns)
             .flat_map(|error| [&error.text].into_iter().chain(&error.stack))
-            .filter(|line| !self.last_lines.contains(line));
+            .filter(|line| self.last_lines.iter().all(|it| it.text != **line));
         let earlier = earlier.map(|line| format!("earlier output: {line}"));
-        earlier.chain(self.last_lines.iter().map(|line| format!("output: {line}")))
+        let last = self
+            .last_lines
+            .iter()
+            .filter(move |line| line.at_ns >= since_ns);
+        earlier.chain(last.map(|line| format!("output: {}", line.text)))
     }
 
     /// Classifies the end of a process. If it ends the server, Rust's exit code 101 is rare enough
