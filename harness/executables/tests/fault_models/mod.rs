@@ -44,6 +44,21 @@ fn scenario_with_a_skipped_mode_is_rejected() {
     }
 }
 
+#[test]
+fn end_of_the_faults_awaits_a_clean_stop_if_crashes_are_skipped() {
+    let text = r#"skip_faults = ['crash', 'power-cut']
+        phases = { warmup_ms = 500, faults_ms = 1000, recovery_ms = 500 }
+        [[server]]
+        command = "mkdir lock || exit; trap 'sleep 2; rmdir lock; exit' TERM; sleep 99 & wait"
+        "#;
+    let Some((system, _)) = system("slow-stop", text) else {
+        return;
+    };
+    let plan = "{ at_ms = 900, fault = { kind = 'terminate', target = 'server 1' } }";
+    let run = run(&system, plan);
+    assert_eq!(run.outcome.verdict, Verdict::Valid, "{}", run.trace);
+}
+
 /// Three servers that write four files in a clean stop, without a sync, and verify them at a start.
 const VERIFIERS: &str = r#"
 phases = { warmup_ms = 500, faults_ms = 6000, recovery_ms = 500 }

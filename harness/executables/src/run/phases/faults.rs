@@ -19,6 +19,8 @@ use std::task::Poll;
 const FAULT_MS: u64 = 200;
 /// Longer than any grace period of a container.
 const GRACE_WAIT_NS: u64 = 7_200_000 * NS_PER_MS;
+/// The time for a clean stop if the fault model has no crashes. It is systemd's default.
+const CLEAN_STOP_MS: u64 = 90_000;
 
 /// The time from the warm-up to the end of the last fault.
 pub(super) struct FaultPhase<'c, 'a> {
@@ -106,8 +108,16 @@ impl<'c, 'a> FaultPhase<'c, 'a> {
             .set_in_effect(!self.conductor.scenario.plan.is_empty());
         self.run_until(faults_ns + phases.faults_ms * NS_PER_MS)
             .await?;
-        // The end of the faults kills a server that is still stopping, but a container has a grace
-        // period. `KillAfterGracePeriod` ends this wait in any case.
+        // The end of the faults kills a server that is still stopping, which is a crash.
+        if self.conductor.spec.skip_faults.has_mode(KillMode::Crash) {
+            let is_stopping = |it: &Member| it.machine.is_terminating();
+            self.conductor
+                .run_for(CLEAN_STOP_MS, |it| {
+                    !it.supervisor.servers().any(is_stopping)
+                })
+                .await?;
+        }
+        // A container has a grace period. `KillAfterGracePeriod` ends this wait in any case.
         let is_stopping = |it: &Member| it.machine.is_container() && it.machine.is_terminating();
         self.conductor
             .run_until(self.conductor.now_ns() + GRACE_WAIT_NS, |it| {
