@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Sweeps examples/clusters. Generated seeds must find the defects of NATS and PySyncObj that docs/FOUND.md
-# lists, and nothing in etcd and Gamekeeper. Prints the CPU time until each finding.
+# lists, nothing in Gamekeeper, and only the listed defect in etcd. Prints the CPU time until each finding.
 #
 #   ci/steps/clusters.sh [defects] [sound]     default: both
 #
@@ -30,6 +30,9 @@ sweep() {
 # SYSTEM FILTER: applies a jq filter to the list of runs, in the order of their seeds.
 query() { jq --slurp --raw-output "map(select(.verdict)) | sort_by(.seed) | $2" "$runs/$1/results.jsonl"; }
 
+# SYSTEM SEED: describes the sweep up to this seed.
+cost() { echo "seed $2, after $(query "$1" "map(select(.seed <= $2).cpu_ns) | add / 1e9 | ceil") CPU seconds"; }
+
 # SYSTEM DEFECT PATTERN: extends a sweep until the result of an invalid run matches PATTERN, or the budget is spent.
 finds() {
     local count=0 found
@@ -37,9 +40,8 @@ finds() {
         [ ! -e "$runs/$1/results.jsonl" ] || count=$(query "$1" length)
         sweep "$1" $((count + 8)) --resume --json >/dev/null || [ $? != 2 ]
         found=$(PATTERN=$3 query "$1" '
-            (map(.verdict == "invalid" and ([.property, .records] | tostring | test(env.PATTERN))) | index(true)) as $index
-            | select($index) | .[:$index + 1] | "seed \(last.seed), after \(map(.cpu_ns) | add / 1e9 | ceil) CPU seconds"')
-        [ -z "$found" ] || { echo "$1, $2: found by $found"; return; }
+            first(.[] | select(.verdict == "invalid" and ([.property, .records] | tostring | test(env.PATTERN)))).seed')
+        [ -z "$found" ] || { echo "$1, $2: found by $(cost "$1" "$found")"; return; }
         [ "$(query "$1" 'map(.cpu_ns) | add / 1e9 | ceil')" -lt $budget_seconds ] || break
     done
     failures+=("$1: \`$2\` was not found")
@@ -55,13 +57,21 @@ defects() {
 
 sound() {
     # The system file names the server by its path in target/, even if cargo builds elsewhere.
-    local server
+    local server seed
     server=$(realpath -m "${CARGO_TARGET_DIR:-target}/release/gamekeeper")
     mkdir -p target/release
     [ ! -e "$server" ] || [ target/release/gamekeeper -ef "$server" ] || ln -sf "$server" target/release/gamekeeper
-    for system in etcd gamekeeper; do
-        echo "== $system"
-        sweep $system "${SCALE:-100}" || failures+=("$system has failed")
+    sweep gamekeeper "${SCALE:-100}" || failures+=("gamekeeper has failed")
+
+    # A `[[known]]` pattern sees only the anomaly and would hide every divergence, so look for the cause.
+    sweep etcd "${SCALE:-100}" || [ $? = 1 ] || failures+=("the sweep of etcd has no verdict")
+    for seed in $(query etcd '.[] | select(.verdict != "valid") | .seed'); do
+        if [ "$(query etcd ".[] | select(.seed == $seed) | .property")" = log ] &&
+            grep -qs 'the rename of .*\.snap\.db. to' "$runs/etcd/seed-$seed/trace.log"; then
+            echo "etcd, a power cut undoes a snapshot: found by $(cost etcd "$seed")"
+        else
+            failures+=("seed $seed of etcd has failed")
+        fi
     done
 }
 
