@@ -364,7 +364,10 @@ impl Supervisor {
                 }
                 Timer::Restart => {
                     // The sockets hand their unsent data to the network while it still accepts it.
-                    machine.stop();
+                    // An empty kernel stays, because it tells the injector that the server has exited.
+                    if machine.kernel().is_some_and(|it| it.has_live_process()) {
+                        machine.stop();
+                    }
                     self.world.exit(machine.host);
                     faults.observe_halt(member.server_id());
                 }
