@@ -52,7 +52,7 @@ defects() {
     finds pysyncobj "a replica never catches up" '"divergent: '
     finds pysyncobj "acknowledged writes are lost" '"(lost|divergent-position): '
     finds nats-corruption "a corrupt replica leads" '"(lost|divergent): '
-    finds nats "a power cut corrupts a replica" '"(divergent|resurrected): |Filestore.*read error'
+    finds nats "a power cut corrupts a replica" '"(divergent|resurrected): |Filestore.*(read|write) error'
 }
 
 sound() {
