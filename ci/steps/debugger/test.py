@@ -228,8 +228,9 @@ class Debugger(unittest.TestCase):
         self.sim_exec(0, "pack", "run", "--to=crash.simpack")
         os.remove("reload")
         self.debug([
-            ("print config", r"\) 0x0\n"),
-            ("watch config", ""),
+            ("backtrace 1", r"#0 +handle \(request="),
+            # Under some schedules, the other thread has set the pointer again before the crash.
+            ("watch config if config != 0", ""),
             ("reverse-continue", r"unload \(\) at .*\n.*config = NULL"),
         ], run="crash.simpack")
 
