@@ -21,7 +21,7 @@ rustup component list --installed 2>/dev/null | grep -q '^rustfmt' || rustup com
 rustup component list --installed 2>/dev/null | grep -q '^clippy' || rustup component add clippy
 
 # The installations are network-bound, so they run in the background.
-ci/steps/install-clients.sh &
+ci/server/install-clients.sh &
 installing_clients=$!
 ci/steps/install-tools.sh &
 installing_tools=$!
@@ -65,9 +65,9 @@ fi
 
 # The client suites mostly wait for timeouts, so they run beside the simulator's checks, which get a
 # lower priority.
-wait $installing_clients || { echo "check.sh: ci/steps/install-clients.sh failed; see above" >&2; exit 1; }
+wait $installing_clients || { echo "check.sh: ci/server/install-clients.sh failed; see above" >&2; exit 1; }
 binaries=$(ci/steps/build.sh)
-ci/steps/clients.sh >"$binaries/clients.log" 2>&1 &
+ci/server/clients.sh >"$binaries/clients.log" 2>&1 &
 testing_clients=$!
 
 step "smoke sweep"
@@ -75,14 +75,14 @@ nice -n 19 "$binaries/sim" sweep --seeds "${SWEEP:-0..20}" --jobs 2
 nice -n 19 "$binaries/sim" sweep --seeds 0..1 --jobs 2 --scenario scenarios
 
 step "checking without the servers' log"
-nice -n 19 ci/steps/logless.sh 2 2
-nice -n 19 ci/steps/logless.sh 1 20 3
+nice -n 19 ci/simulator/logless.sh 2 2
+nice -n 19 ci/simulator/logless.sh 1 20 3
 
 step "faults outside the fault model cause violations"
-nice -n 19 ci/steps/negative.sh 4
+nice -n 19 ci/simulator/negative.sh 4
 
 step "determinism"
-MODES="debug-jobs-2 debug-alone" nice -n 19 ci/steps/determinism.sh 2
+MODES="debug-jobs-2 debug-alone" nice -n 19 ci/simulator/determinism.sh 2
 
 step "third-party clients"
 code=0

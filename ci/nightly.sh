@@ -95,8 +95,8 @@ sweeps() {
 
 # Checks runs from the client history alone, as for a real cluster.
 logless() {
-    KEEP=$reports/logless part logless ci/steps/logless.sh $((1000 * scale / 100 + 1)) $((first + 80000))
-    KEEP=$reports/logless part logless-3 ci/steps/logless.sh $((500 * scale / 100 + 1)) $((first + 85000)) 3
+    KEEP=$reports/logless part logless ci/simulator/logless.sh $((1000 * scale / 100 + 1)) $((first + 80000))
+    KEEP=$reports/logless part logless-3 ci/simulator/logless.sh $((500 * scale / 100 + 1)) $((first + 85000)) 3
 }
 
 scenarios() {
@@ -105,7 +105,7 @@ scenarios() {
         compgen -G "$directory/*.toml" >/dev/null || continue
         sweep "$(basename "$directory")" --seeds "$first..$((first + 100 * scale / 100 + 1))" --scenario "$directory"
     done
-    KEEP=$reports/negative part negative ci/steps/negative.sh 20 "$first"
+    KEEP=$reports/negative part negative ci/simulator/negative.sh 20 "$first"
 }
 
 # Runs the randomised Zab tests with far more seeds than ci/check.sh, and all exhaustive searches.
@@ -118,10 +118,10 @@ zab() {
 # Lists the lines of `core` that generated seeds do not execute.
 coverage() {
     install_packages llvm-22 python3
-    part coverage ci/steps/coverage.py --seeds "$first..$((first + $(scaled 1000 10)))" --out "$reports/coverage"
+    part coverage ci/simulator/coverage.py --seeds "$first..$((first + $(scaled 1000 10)))" --out "$reports/coverage"
 }
 
-determinism() { part determinism ci/steps/determinism.sh $((200 * scale / 100 + 1)) $((first + 90000)); }
+determinism() { part determinism ci/simulator/determinism.sh $((200 * scale / 100 + 1)) $((first + 90000)); }
 
 # Requires at least 60 seeds per minute of CPU time.
 fast_enough() {
@@ -136,12 +136,12 @@ speed() {
 }
 
 # Benchmarks the commit path at this commit and at the previous one, and reports the ratio.
-criterion() { part criterion ci/steps/criterion.sh; }
+criterion() { part criterion ci/simulator/criterion.sh; }
 
 # Runs three real servers, which are killed every few seconds and restarted immediately.
 crashes() {
     SERVER=${CARGO_TARGET_DIR:-target}/release/gamekeeper KEEP=$reports/crashes-kept \
-        part crashes ci/steps/apache.sh "$(scaled 600 30)" "$((first % 30000))"
+        part crashes ci/server/apache.sh "$(scaled 600 30)" "$((first % 30000))"
 }
 
 # NAME [WRAPPER…]: runs the nightly tests in ci/e2e/test_NAME.py against the built server.
@@ -161,7 +161,7 @@ changes() {
 
 # Upgrades real servers from the previous release and rolls them back, while clients write. The part
 # `examples` does the same in the simulator.
-upgrade_tests() { ci/steps/previous-release.sh && e2e upgrade; }
+upgrade_tests() { ci/server/previous-release.sh && e2e upgrade; }
 upgrade() { part upgrade upgrade_tests; }
 
 # Checks that a leader failure is invisible to clients of the other servers, including ClickHouse if
@@ -190,24 +190,24 @@ fuzz() {
 }
 
 # Sends malformed input to every port for an hour.
-hostile() { HOSTILE_SECONDS=$((36 * scale)) part hostile ci/steps/clients.sh -k test_hostile; }
+hostile() { HOSTILE_SECONDS=$((36 * scale)) part hostile ci/server/clients.sh -k test_hostile; }
 
 # Checks that one client's expensive requests cannot delay other clients for long.
 waits() { WAITS_SECONDS=$(scaled 10 2) part waits e2e waits; }
 
 # Checks that the limits do not reject heavy but legitimate workloads.
-load_tests() { ci/steps/install-clients.sh && e2e load; }
+load_tests() { ci/server/install-clients.sh && e2e load; }
 load() { LOAD_PERCENT=$((scale < 100 ? scale : 100)) part load load_tests; }
 
 # Imports the files of a real Apache ZooKeeper, and limits the CPU time for a million znodes.
-apache_files() { ci/steps/install-clients.sh && SEED=$first e2e import; }
+apache_files() { ci/server/install-clients.sh && SEED=$first e2e import; }
 imports() {
     part imports apache_files
-    part import-speed ci/steps/import-speed.py "${CARGO_TARGET_DIR:-target}/release/gamekeeper"
+    part import-speed ci/server/import-speed.py "${CARGO_TARGET_DIR:-target}/release/gamekeeper"
 }
 
 # Takes over Apache ZooKeeper ensembles under writing clients, and kills a server at each step.
-takeover_tests() { ci/steps/install-clients.sh && e2e takeover; }
+takeover_tests() { ci/server/install-clients.sh && e2e takeover; }
 takeover() { TAKEOVER_NODES=${TAKEOVER_NODES:-$(scaled 100000 5000)} part takeover takeover_tests; }
 
 # Fills real file systems, and checks that deleting znodes makes the ensemble writable again.
@@ -221,11 +221,11 @@ disks() {
 memory() { part memory e2e memory; }
 
 # Starts ensembles from the configurations that deployment tools generate.
-generated_configurations() { ci/steps/install-kerberos.sh && e2e deployments; }
+generated_configurations() { ci/server/install-kerberos.sh && e2e deployments; }
 deployments() { part deployments generated_configurations; }
 
 # Builds the container image, and uses it in place of the `zookeeper` image. Fails without root.
-image_tests() { install_packages iproute2 && ci/steps/install-clients.sh && ci/steps/image.sh && e2e image; }
+image_tests() { install_packages iproute2 && ci/server/install-clients.sh && ci/packages/image.sh && e2e image; }
 image() { part image image_tests; }
 
 # Runs the Helm chart on the cluster that KUBECONFIG names, with the image IMAGE. Without KUBECONFIG,
@@ -239,9 +239,9 @@ chart_tests() (
     if [ -n "${KUBECONFIG:-}" ]; then
         e2e chart
     else
-        image=$(ci/steps/image.sh) && ci/steps/cluster.sh up || exit
-        trap 'ci/steps/cluster.sh down' EXIT
-        ci/steps/cluster.sh load "$image/gamekeeper.tar" && e2e chart ci/steps/cluster.sh run
+        image=$(ci/packages/image.sh) && ci/packages/cluster.sh up || exit
+        trap 'ci/packages/cluster.sh down' EXIT
+        ci/packages/cluster.sh load "$image/gamekeeper.tar" && e2e chart ci/packages/cluster.sh run
     fi
 )
 chart() { part chart chart_tests; }
@@ -250,51 +250,51 @@ chart() { part chart chart_tests; }
 job_tests() (
     install_packages jq
     if [ -n "${KUBECONFIG:-}" ]; then
-        ci/steps/job.sh "$reports/job-kept"
+        ci/packages/job.sh "$reports/job-kept"
     else
-        image=$(ci/steps/image.sh --harness) && ci/steps/cluster.sh up || exit
-        trap 'ci/steps/cluster.sh down' EXIT
-        ci/steps/cluster.sh load "$image/counter.tar" && ci/steps/cluster.sh run ci/steps/job.sh "$reports/job-kept"
+        image=$(ci/packages/image.sh --harness) && ci/packages/cluster.sh up || exit
+        trap 'ci/packages/cluster.sh down' EXIT
+        ci/packages/cluster.sh load "$image/counter.tar" && ci/packages/cluster.sh run ci/packages/job.sh "$reports/job-kept"
     fi
 )
 job() { part job job_tests; }
 
 # Tests the harness's packages, its tutorial and its GitHub Action.
-harness() { part harness ci/steps/harness.sh; }
+harness() { part harness ci/packages/harness.sh; }
 
 # Tests the alert rules, and checks the copy that the Helm chart installs.
 alert_tests() {
     install_packages prometheus
     promtool test rules packaging/monitoring/alerts.test.yml && ci/steps/install-tools.sh &&
         PATH=$PATH:${CARGO_TARGET_DIR:-target}/tools/bin helm template packaging/helm/gamekeeper \
-            --values ci/steps/chart-values.yaml --show-only templates/monitoring.yaml |
+            --values ci/packages/chart-values.yaml --show-only templates/monitoring.yaml |
         sed -n '/^  groups:/,/^---/p' | promtool check rules /dev/stdin
 }
 alerts() { part alerts alert_tests; }
 
 # Authenticates real clients with a real KDC, and compares their identities with Apache ZooKeeper's.
-kerberos_tests() { ci/steps/install-kerberos.sh && e2e kerberos; }
+kerberos_tests() { ci/server/install-kerberos.sh && e2e kerberos; }
 kerberos() { part kerberos kerberos_tests; }
 
 # Tests the HTML report of a failing run in a browser.
-page() { part page ci/steps/page.sh; }
+page() { part page ci/simulator/page.sh; }
 
 # Published Jepsen histories must get their known verdicts.
-published() { part published ci/steps/published.sh; }
+published() { part published ci/simulator/published.sh; }
 
 # The checker crate must build and pass its tests outside the workspace.
-crate() { part crate ci/steps/crate.sh; }
+crate() { part crate ci/packages/crate.sh; }
 
 # histcheck and Porcupine must agree. The histories are short, so that Porcupine needs little memory.
 porcupine() {
     install_packages golang-go
-    part porcupine ci/steps/porcupine.sh 5 10000 "$(scaled 3 1)"
+    part porcupine ci/simulator/porcupine.sh 5 10000 "$(scaled 3 1)"
 }
 
 # Gamekeeper and Apache ZooKeeper must respond identically to random requests.
 compare() {
     install_packages default-jre-headless python3-venv
-    part compare ci/steps/compare.sh "$first" $((20 * scale / 100 + 1))
+    part compare ci/server/compare.sh "$first" $((20 * scale / 100 + 1))
 }
 
 rustdoc() { RUSTDOCFLAGS="--cfg madsim -D warnings" part rustdoc cargo doc --workspace --no-deps --locked --keep-going; }
@@ -308,50 +308,50 @@ advisories() { part advisories check_advisories; }
 
 # Compares the disk models of sim-exec with ext4 and XFS.
 filesystems() {
-    KEEP=$reports/filesystems-kept part filesystems ci/steps/disk-model.sh "$(scaled 1000 10)" "$first"
+    KEEP=$reports/filesystems-kept part filesystems ci/harness/disk-model.sh "$(scaled 1000 10)" "$first"
 }
 
 # Compares TCP in sim-exec with two network namespaces. Fails without root.
-tcp() { KEEP=$reports/tcp-kept part tcp ci/steps/tcp-model.sh "$(scaled 32 16)" "$first"; }
+tcp() { KEEP=$reports/tcp-kept part tcp ci/harness/tcp-model.sh "$(scaled 32 16)" "$first"; }
 
 # Replays packed runs as another user, and under another kernel and CPU model. Fails without root.
-portable() { KEEP=$reports/portable-kept part portable ci/steps/portable.sh "$first"; }
+portable() { KEEP=$reports/portable-kept part portable ci/harness/portable.sh "$first"; }
 
 # Builds container images from packages, and runs systems from them. Fails without root.
 containers() {
-    part mounts ci/steps/mounts.sh
-    part containers ci/steps/containers.sh
+    part mounts ci/harness/mounts.sh
+    part containers ci/harness/containers.sh
 }
 
-# Runs Compose files: the cases in ci/steps/compose, examples/compose, and the server's own. Fails without root.
-compose() { SEED=$first SCALE=$scale KEEP=$reports/compose-kept part compose ci/steps/compose.sh; }
+# Runs Compose files: the cases in ci/harness/compose, examples/compose, and the server's own. Fails without root.
+compose() { SEED=$first SCALE=$scale KEEP=$reports/compose-kept part compose ci/harness/compose.sh; }
 
 # Compares the simulator with a real Docker engine, with both of its image stores. Fails without root.
-engine() { part engine ci/steps/docker.sh; }
+engine() { part engine ci/harness/docker.sh; }
 
 # Sweeps the system files in examples/, each of which states its expected result.
 examples() {
     ALL_SEEDS=1 part twins cargo test --quiet --locked -p gamekeeper-executables --test runs twins
-    part setup-cache ci/steps/setup-cache.sh "$(scaled 20 2)" "$first"
-    part exceptions ci/steps/exceptions.sh
-    part build-tools ci/steps/build-tools.sh
-    part services ci/steps/services.sh
-    part debugger ci/steps/debugger.sh
+    part setup-cache ci/harness/setup-cache.sh "$(scaled 20 2)" "$first"
+    part exceptions ci/harness/exceptions.sh
+    part build-tools ci/harness/build-tools.sh
+    part services ci/harness/services.sh
+    part debugger ci/harness/debugger.sh
     KEEP=$reports/examples-kept \
-        part examples ci/steps/examples.sh $((500 * scale / 100 + 1)) "$first"
+        part examples ci/harness/examples.sh $((500 * scale / 100 + 1)) "$first"
 }
 
 # Starts, kills and restarts common servers in sim-exec.
-servers() { SEED=$first SCALE=$scale KEEP=$reports/servers-kept part servers ci/steps/servers.sh; }
+servers() { SEED=$first SCALE=$scale KEEP=$reports/servers-kept part servers ci/harness/servers.sh; }
 
 # Compares the tests of CPython and Go in sim-exec with a native run. Fails without root.
-suites() { SCALE=$scale part suites ci/steps/suites.sh; }
+suites() { SCALE=$scale part suites ci/harness/suites.sh; }
 
 # Tries the crash points of the server and of the stores in examples/.
-explore() { SEED=$first SCALE=$scale KEEP=$reports/explore-kept part explore ci/steps/explore.sh; }
+explore() { SEED=$first SCALE=$scale KEEP=$reports/explore-kept part explore ci/harness/explore.sh; }
 
 # Sweeps the replicated systems in examples/clusters.
-clusters() { SEED=$first SCALE=$scale KEEP=$reports/clusters-kept part clusters ci/steps/clusters.sh; }
+clusters() { SEED=$first SCALE=$scale KEEP=$reports/clusters-kept part clusters ci/harness/clusters.sh; }
 
 # Measures the CPU time to find published bugs in other systems. SCALE reduces the number of bugs and
 # not their budget, because a miss fails the part.

@@ -151,7 +151,7 @@ jobs:
           install -D -t target/binaries target/release/{gamekeeper,zkcli}
           docker build -f packaging/Dockerfile --build-context binaries=target/binaries -t "$IMAGE" .
           docker build -f packaging/harness/Dockerfile --build-context binaries=target/release -t localhost/gamekeeper-harness:test .
-          docker build -f ci/steps/counter.Dockerfile -t localhost/counter:test .
+          docker build -f ci/packages/counter.Dockerfile -t localhost/counter:test .
       - run: kind create cluster --wait 10m && kind load docker-image "$IMAGE" localhost/counter:test
       - run: ci/nightly.sh ${{ matrix.parts }}
         timeout-minutes: 240

@@ -48,7 +48,7 @@ jobs:
       # The checkout belongs to the runner's user, not to the container's root.
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - run: packaging/release.sh check harness
-      - run: dpkg -i target/artifacts/*.deb && ci/steps/harness.sh /usr/bin
+      - run: dpkg -i target/artifacts/*.deb && ci/packages/harness.sh /usr/bin
       - uses: actions/upload-artifact@v7
         with:
           name: artifacts-harness

@@ -1,6 +1,6 @@
 """End-to-end tests of real server processes.
 
-ci/steps/clients.sh runs the tests without the `nightly` marker for every change. ci/nightly.sh runs the others,
+ci/server/clients.sh runs the tests without the `nightly` marker for every change. ci/nightly.sh runs the others,
 which need kazoo, pytest and a release build. They use fixed ports, so they cannot run in parallel:
 
     pytest -s -m nightly ci/e2e [-k WORD]

@@ -1,4 +1,4 @@
-"""Defines the `nightly` marker and the defaults for the environment that ci/steps/clients.sh sets."""
+"""Defines the `nightly` marker and the defaults for the environment that ci/server/clients.sh sets."""
 
 import os
 import pathlib

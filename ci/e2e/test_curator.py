@@ -33,7 +33,7 @@ def test_recipes_work_while_servers_are_killed(tmp_path):
     servers = {number: start(number) for number in (1, 2, 3)}
     jars = ":".join(f"/usr/share/java/{jar}.jar" for jar in JARS)
     hosts = ",".join(f"127.0.0.1:{PORT + 10 + number}" for number in (1, 2, 3))
-    # The path is absolute because ci/steps/clients.sh shadows `java` with a wrapper that starts Gamekeeper.
+    # The path is absolute because ci/server/clients.sh shadows `java` with a wrapper that starts Gamekeeper.
     java = ["/usr/bin/java", "-Xmx256m", "-cp", jars, SOURCE, hosts, str(ROUNDS)]
     recipes = subprocess.Popen(java, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
     kills = 0

@@ -1,6 +1,6 @@
 """The container image keeps the contract of the `zookeeper` image.
 
-Needs root, Debian's ZooKeeper, and the output of ci/steps/image.sh. Containers run in namespaces, with the image's own
+Needs root, Debian's ZooKeeper, and the output of ci/packages/image.sh. Containers run in namespaces, with the image's own
 entrypoint, command, variables and working directory.
 """
 

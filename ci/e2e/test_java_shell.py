@@ -10,7 +10,7 @@ from kazoo.client import KazooClient
 from kazoo.testing import KazooTestCase
 
 JARS = "/usr/share/java/zookeeper.jar:/usr/share/java/slf4j-nop.jar"
-# The path is absolute because ci/steps/clients.sh shadows `java` with a wrapper that starts Gamekeeper.
+# The path is absolute because ci/server/clients.sh shadows `java` with a wrapper that starts Gamekeeper.
 ZKCLI_SH = ["/usr/bin/java", "-cp", JARS, "org.apache.zookeeper.ZooKeeperMain"]
 
 LINES = """\

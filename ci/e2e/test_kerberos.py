@@ -1,6 +1,6 @@
 """Tests SASL GSSAPI with MIT's KDC and the Java, Python and C clients, against Gamekeeper and Apache ZooKeeper.
 
-ci/steps/install-kerberos.sh installs what these tests need.
+ci/server/install-kerberos.sh installs what these tests need.
 """
 
 import base64

@@ -11,7 +11,7 @@ from kazoo.exceptions import ConnectionLoss, SessionExpiredError
 from kazoo.security import make_digest_acl
 
 JARS = "/usr/share/java/zookeeper.jar:/usr/share/java/slf4j-nop.jar"
-# The path is absolute because ci/steps/clients.sh shadows `java` with a wrapper that starts Gamekeeper.
+# The path is absolute because ci/server/clients.sh shadows `java` with a wrapper that starts Gamekeeper.
 APACHE = [
     "/usr/bin/java", "-Dzookeeper.snapCount=100", "-Dzookeeper.extendedTypesEnabled=true",
     "-cp", JARS, "org.apache.zookeeper.server.quorum.QuorumPeerMain",

@@ -1,6 +1,6 @@
 """Follows docs/UPGRADING.md with the previous release and the current one, while clients write.
 
-ci/steps/previous-release.sh builds the previous release. Needs kazoo and the ports of test_changes.py.
+ci/server/previous-release.sh builds the previous release. Needs kazoo and the ports of test_changes.py.
 """
 
 import re

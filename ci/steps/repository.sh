@@ -17,11 +17,11 @@ diff <(ci/nightly.sh --list | sort) - <<<"$scheduled" || {
 }
 shellcheck packaging/*.sh packaging/release/{postinst,prerm} packaging/helm/gamekeeper/files/*.sh
 shellcheck packaging/harness/sim-ci .github/actions/sweep/action.sh
-for values in packaging/helm/gamekeeper/values.yaml ci/steps/chart-values.yaml; do
+for values in packaging/helm/gamekeeper/values.yaml ci/packages/chart-values.yaml; do
     helm lint --strict packaging/helm/gamekeeper --values "$values"
     helm template zk packaging/helm/gamekeeper --values "$values" >/dev/null
 done
-helm template zk packaging/helm/gamekeeper --values ci/steps/chart-values.yaml \
+helm template zk packaging/helm/gamekeeper --values ci/packages/chart-values.yaml \
     --set restore=name,restoreRevision=1,takeover=false,checks.takeover=false >/dev/null
 alerts=packaging/monitoring/alerts.yml
 for linked in "$(sed -n 's/^## //p' docs/RUNBOOKS.md)" "$(sed -n 's/.*RUNBOOKS.md#//p' $alerts)"; do

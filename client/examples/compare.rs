@@ -5,7 +5,7 @@
 //! cargo run --release --example compare -- 127.0.0.1:2181 127.0.0.1:2182 SEED REQUESTS
 //! ```
 //!
-//! `ci/steps/compare.sh` starts ZooKeeper and Gamekeeper for this test. Intentional differences
+//! `ci/server/compare.sh` starts ZooKeeper and Gamekeeper for this test. Intentional differences
 //! (`docs/DIFFERENCES.md`), session ids and timestamps are not compared.
 
 use bytes::Bytes;

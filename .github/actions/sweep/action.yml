@@ -1,4 +1,4 @@
-# docs/CI.md has examples. The logic is in action.sh, which ci/steps/harness.sh tests.
+# docs/CI.md has examples. The logic is in action.sh, which ci/packages/harness.sh tests.
 name: Gamekeeper sweep
 description: Run a system under simulated faults, and report each distinct failure
 inputs:

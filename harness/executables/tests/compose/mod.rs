@@ -1,5 +1,5 @@
 //! Compose projects. A script stands in for Compose, and prints a file that is normalised already.
-//! `ci/steps/compose.sh` uses the real one.
+//! `ci/harness/compose.sh` uses the real one.
 //!
 //! Most servers here have no port and no health check, so the clients start 5 s after them.
 

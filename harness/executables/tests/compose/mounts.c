@@ -1,4 +1,4 @@
-// Checks paths against the mounts in mounts.txt, as root. `ci/steps/mounts.sh` confirms every
+// Checks paths against the mounts in mounts.txt, as root. `ci/harness/mounts.sh` confirms every
 // expectation on Linux.
 
 #define _GNU_SOURCE

@@ -1,4 +1,4 @@
-//! TCP under faults. `ci/steps/tcp-model.sh` compares such sequences with Linux.
+//! TCP under faults. `ci/harness/tcp-model.sh` compares such sequences with Linux.
 
 use super::{planned, system};
 use gamekeeper_runner::{Keep, System};

@@ -298,7 +298,7 @@ fn oci_layout_may_have_several_platforms_and_compressed_layers() {
     case.expect(RUN, 2, "does not match its digest");
 }
 
-/// `ci/steps/docker.sh` tests the loading of images with a real engine.
+/// `ci/harness/docker.sh` tests the loading of images with a real engine.
 #[test]
 fn podman_is_asked_if_docker_is_missing() {
     let Some(case) = Case::new("image-engine", "app:1", "") else {

@@ -1,6 +1,6 @@
 //! Compares the disk models with what real file systems have kept after power cuts.
 //!
-//! `ci/steps/observe-disk.py` records the observations. Every observed state must be one that the
+//! `ci/harness/observe-disk.py` records the observations. Every observed state must be one that the
 //! model can produce. No experiment shows that a state is impossible, so in the other direction
 //! these tests check that no state of the model lacks synced data.
 
@@ -278,7 +278,7 @@ fn recorded_states_of_xfs_are_within_posix() {
 }
 
 #[test]
-#[ignore = "ci/steps/disk-model.sh supplies the observations"]
+#[ignore = "ci/harness/disk-model.sh supplies the observations"]
 fn new_observations_are_within_their_model() {
     let variable = |name| std::env::var(name).expect(name);
     let model = serde_json::from_value(variable("DISK_MODEL").into()).unwrap();

@@ -3,7 +3,7 @@
 //!
 //! The network holds data during a partition, so nothing is really sent twice. A *probe* stands for
 //! a retransmission, a window update or a keepalive probe, and finds out whether the peer still has
-//! the connection. `ci/steps/tcp-model.sh` compares the results with Linux.
+//! the connection. `ci/harness/tcp-model.sh` compares the results with Linux.
 
 use super::diagnostics::ConnectionHistory;
 use super::hooks::Direction;

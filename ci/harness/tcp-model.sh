@@ -1,0 +1,15 @@
+#!/usr/bin/env bash
+# The differential test of TCP: generated sequences of socket calls and faults must have the same
+# results in two network namespaces and in sim-exec, apart from tcp/expected.py. Needs root.
+#
+#   ci/harness/tcp-model.sh [ROUNDS [FIRST]]    default: 16 rounds of 100 sequences, from seed 0
+#
+#   SIM=PATH    use this sim-exec (default: build one)
+#   KEEP=DIR    keep the observations and runs here (default: target/tcp-model)
+set -euo pipefail
+cd "$(dirname "$0")/../.."
+target=${CARGO_TARGET_DIR:-target}
+ci/steps/install-packages.sh python3 iproute2 nftables
+[ -n "${SIM:-}" ] || cargo build --release --quiet --locked --bin sim-exec
+exec python3 -B ci/harness/tcp/compare.py --sim "${SIM:-$target/release/sim-exec}" \
+    --out "${KEEP:-$target/tcp-model}" --rounds "${1:-16}" --first "${2:-0}"

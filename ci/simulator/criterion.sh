@@ -1,0 +1,79 @@
+#!/usr/bin/env bash
+# Runs the criterion benchmark of the commit path on the previous commit and on the working tree,
+# and reports the ratio of their times. A ratio above 1 is a slowdown.
+#
+#   ci/simulator/criterion.sh [REGEX]         run all benchmarks, or those whose names match
+#   PREVIOUS=main ci/simulator/criterion.sh   compare with this revision (default: HEAD^)
+#   SCALE=10 ci/simulator/criterion.sh        measure for this percentage of the time
+#
+# The two builds alternate for up to three rounds, and the fastest round of each counts, because
+# other load on the machine only adds time. The script fails if a benchmark fails, but never because
+# of a ratio: shared CI machines are too noisy for a threshold.
+set -euo pipefail
+cd "$(dirname "$0")/../.."
+
+filter=${1:-.}
+scale=${SCALE:-100}
+case $scale in 0 | *[!0-9]*) echo "criterion.sh: SCALE must be a positive integer" >&2; exit 2 ;; esac
+rounds=$((scale < 100 ? 1 + scale / 50 : 3))
+revision=${PREVIOUS:-HEAD^}
+if ! previous=$(git rev-parse --quiet --verify --short=12 "$revision^{commit}"); then
+    echo "criterion.sh: cannot find $revision; in a shallow clone, run git fetch --deepen 1" >&2
+    exit 2
+fi
+
+work=${CARGO_TARGET_DIR:-target}/criterion-ratio
+rm -rf "$work/source" "$work/results"
+mkdir -p "$work/source" "$work/results"
+
+# FLAG…: builds the benchmark and prints the path of its executable.
+build() {
+    cargo bench --quiet --locked -p gamekeeper-core --bench commit --no-run \
+        --message-format json-render-diagnostics "$@" | sed -n 's/.*"executable":"\([^"]*\)".*/\1/p'
+}
+
+# NAME EXECUTABLE: appends a line "test BENCHMARK ... bench: TIME ns/iter" per benchmark to NAME.
+measure() {
+    CRITERION_HOME=$work/results "$2" --bench --output-format bencher --sample-size 20 \
+        --warm-up-time "${scale}e-2" --measurement-time "$((3 * scale))e-2" "$filter" \
+        >>"$work/results/$1" 2>"$work/results/errors" || {
+        echo "criterion.sh: the benchmark of the $1 revision failed" >&2
+        cat "$work/results/errors" >&2
+        exit 1
+    }
+}
+
+# Cargo detects changes by modification time. The previous commit therefore gets new timestamps and
+# its own target directory, or Cargo could reuse the build of another revision.
+git archive "$previous" | tar -xmC "$work/source"
+previous_executable=$(cd "$work/source" && build --target-dir ../target)
+current_executable=$(build)
+
+for _ in $(seq "$rounds"); do
+    measure previous "$previous_executable"
+    measure current "$current_executable"
+done
+
+awk -F '^test | [.][.][.] bench: +| ns/iter' -v previous="$previous" '
+    NF == 4 {
+        gsub(",", "", $3)
+        us = $3 / 1000
+        is_first = !((side, $2) in best)
+        if (is_first && side == "current") names[++count] = $2
+        if (is_first || us < best[side, $2]) best[side, $2] = us
+    }
+    END {
+        if (!count) { print "criterion.sh: no benchmark ran" > "/dev/stderr"; exit 1 }
+        row = "%-48s %12s %12s %6s\n"
+        table = sprintf(row, "benchmark", "previous, us", "current, us", "ratio")
+        for (i = 1; i <= count; i++) {
+            old = best["previous", names[i]]
+            new = best["current", names[i]]
+            if (old) { compared++; logs += log(new / old) }
+            table = table sprintf(row, names[i], old ? int(old) : "-", int(new), old ? sprintf("%.2f", new / old) : "-")
+        }
+        if (compared) printf "commit path: %.2f times the time of %s (geometric mean)\n", exp(logs / compared), previous
+        else print "commit path: no benchmark in common with " previous
+        printf "%s", table
+    }
+' side=previous "$work/results/previous" side=current "$work/results/current"
