@@ -15,7 +15,7 @@ jobs:
     timeout-minutes: 40
     # The client tests install Debian packages, which requires root.
     container:
-      image: rust:1-bookworm
+      image: rust:1.95-bookworm
       # The default seccomp profile forbids the personality(2) call that sim-exec needs.
       options: --init --security-opt seccomp=unconfined
     steps:

@@ -18,58 +18,50 @@ defaults:
     shell: bash
 jobs:
   nightly:
-    name: ${{ matrix.parts }}
+    name: ${{ matrix.parts }} ${{ matrix.shard }}
     strategy:
       fail-fast: false
       matrix:
-        # ci/steps/repository.sh checks that each part is in exactly one `- parts:` line.
+        # ci/steps/repository.sh checks that each part is in exactly one job, or in its adjacent shards.
         include:
+          # Simulator
           - parts: sweeps scenarios
-            history: true
           - parts: logless determinism
           - parts: zab
           - parts: coverage
-            # The compiler's version of LLVM must match that of Debian's llvm-22.
-            setup: rustup default 1.95.0
+          - parts: speed criterion
+          - parts: published porcupine page
           - parts: mutants
+            shard: 0/1
           - parts: score
-          - parts: examples
-            micromamba: true
-            setup: rustup component add clippy
-          - parts: explore
-            micromamba: true
-          - parts: clusters
-          - parts: panel
-            micromamba: true
-          - parts: servers suites
-            micromamba: true
+          # Server
           - parts: fuzz
-            setup: rustup toolchain install nightly --profile minimal && cargo install --locked cargo-fuzz@0.13.2
-          - parts: criterion
-          - parts: speed waits load
-          - parts: hostile filesystems tcp portable containers
-          - parts: compose engine
-            micromamba: true
+          - parts: waits load hostile
           - parts: crashes faults disks memory
           - parts: changes leaders upgrade
-          - parts: imports takeover image compare
-          - parts: deployments kerberos alerts
-            micromamba: true
-          - parts: published crate porcupine page harness
-          - parts: rustdoc advisories
-            micromamba: true
+          - parts: imports takeover compare
+          - parts: deployments kerberos
+          # Harness
+          - parts: filesystems tcp portable containers
+          - parts: compose engine
+          - parts: examples
+          - parts: servers suites
+          - parts: explore
+          - parts: clusters
+          - parts: panel
+          # Packages
+          - parts: image tutorial alerts
+          - parts: crate rustdoc advisories
     runs-on: ubuntu-latest
     # The parts install their own Debian packages, create namespaces and cgroups, mount file systems and use ptrace.
     container:
-      image: rust:1-bookworm
+      image: rust:1.95-bookworm
       options: --init --privileged --cgroupns=host
     env:
-      DEBIAN_FRONTEND: noninteractive
-      # sweep.yml runs far more seeds at the default fault intensity.
-      DEFAULT_SWEEP: "no"
       FIRST: ${{ inputs.first }}
       NIGHT: runs/night-${{ github.run_number }}
       SCALE: ${{ inputs.scale || 100 }}
+      SHARD: ${{ matrix.shard }}
     steps:
       # `criterion`, `upgrade` and `examples` build earlier commits.
       - uses: actions/checkout@v6
@@ -77,16 +69,14 @@ jobs:
           fetch-depth: 0
       # The checkout belongs to the runner's user, not to the container's root.
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
+      # Every job has the same package managers, and nothing else. ci/clean-root.sh imitates that.
       - uses: mamba-org/setup-micromamba@v2
-        if: matrix.micromamba
         with:
           micromamba-binary-path: /usr/local/bin/micromamba
           init-shell: none
-      - run: ${{ matrix.setup }}
-        if: matrix.setup
       # The history records when each sweep failure first appeared.
       - uses: actions/cache/restore@v5
-        if: matrix.history
+        if: matrix.parts == 'sweeps'
         with:
           path: runs/nights.jsonl
           key: nightly-${{ github.run_id }}-${{ github.run_attempt }}
@@ -95,7 +85,7 @@ jobs:
       - run: ci/nightly.sh ${{ matrix.parts }}
         timeout-minutes: 330
       - uses: actions/cache/save@v5
-        if: always() && matrix.history
+        if: always() && matrix.parts == 'sweeps'
         with:
           path: runs/nights.jsonl
           key: nightly-${{ github.run_id }}-${{ github.run_attempt }}
@@ -107,7 +97,7 @@ jobs:
       - uses: actions/upload-artifact@v7
         if: always()
         with:
-          name: ${{ matrix.parts }}
+          name: ${{ strategy.job-index }} ${{ matrix.parts }}
           path: reports.tar.gz
           retention-days: 14
 

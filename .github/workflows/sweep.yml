@@ -20,7 +20,7 @@ jobs:
     runs-on: ubuntu-latest
     steps:
       - uses: actions/checkout@v6
-      - run: rustup update stable && cargo +stable build --profile checked --locked -p gamekeeper-sim
+      - run: rustup default 1.95 && cargo build --profile checked --locked -p gamekeeper-sim
       - run: tar -cf binaries.tar ci/known-failures.txt packaging/harness/sim-ci -C target/checked sim
       - uses: actions/upload-artifact@v7
         with:

@@ -140,7 +140,7 @@ if ! command -v docker-compose >/dev/null; then
     micromamba create --quiet --yes --prefix "$work/conda" --override-channels --channel conda-forge docker-compose
     PATH=$PATH:$work/conda/bin
 fi
-cp -r ci/steps/{compose,containers} packaging "$work"
+cp -r ci/harness/{compose,containers} packaging "$work"
 cp -r examples/compose "$work/example"
 mkdir -p "$images"
 chmod -R a+rX "$work"

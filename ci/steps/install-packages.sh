@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # ci/steps/install-packages.sh PACKAGE…: installs the Debian packages that are missing.
 set -euo pipefail
+export DEBIAN_FRONTEND=noninteractive
 missing=()
 for package; do
     [ "$(dpkg-query -Wf '${db:Status-Status}' "$package" 2>/dev/null)" = installed ] || missing+=("$package")
