@@ -48,12 +48,12 @@ check.command = "exec ${commands[$name]}"
 END
     "$sim" --system "$inputs/$name.toml" --seed "$seed" --intensity 0 --out "$scratch/$name" >"$keep/$name.txt" || true
     grep -q 'the end' "$scratch/$name/trace.log" || fail "$name did not run to its end: $(cat "$keep/$name.txt")"
-    "$sim" pack "$scratch/$name" --to "$keep/$name.simpack" >>"$keep/$name.txt"
+    "$sim" pack "$scratch/$name" --out "$keep/$name.simpack" >>"$keep/$name.txt"
     cp "$keep/$name.simpack" "$root"
 done
 # `run` also preempts threads at breakpoints.
 (cd "$inputs" && "$sim" run --seeds "$seed..$((seed + 1))" -- ./c) >"$keep/preempted.txt" || true
-"$sim" pack "$inputs/runs/seed-$seed" --to "$keep/preempted.simpack" >>"$keep/preempted.txt"
+"$sim" pack "$inputs/runs/seed-$seed" --out "$keep/preempted.simpack" >>"$keep/preempted.txt"
 cp "$keep/preempted.simpack" "$root"
 archives=("$root"/*.simpack)
 rm -r "$inputs" "$SIM_EXEC_CACHE"

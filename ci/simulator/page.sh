@@ -35,6 +35,6 @@ expect_violation() {
 
 # One of two shards, with a failing run of about 150,000 events.
 expect_violation sweep --seeds 5..7 --shard 0/2 --scenario ci/simulator/page/long.toml --out "$work/results" --html "$work/shard"
-expect_violation merge "$work/results" --html "$work/merged"
+expect_violation merge "$work/results" --out "$work/merged"
 check "$work/shard/failure-1.html" controls.html 1400
 check "$work/merged/index.html" sweep.html 600

@@ -18,8 +18,8 @@ pub struct RunArguments {
     /// The run directory.
     pub dir: PathBuf,
     /// Write an HTML page with a latency plot and a diagram of servers, clients and messages.
-    #[arg(long, value_name = "FILE")]
-    html: Option<PathBuf>,
+    #[arg(long, visible_alias = "html", value_name = "FILE")]
+    out: Option<PathBuf>,
     /// Print the state of every server at this time, in seconds.
     #[arg(long, value_name = "TIME", value_parser = time, conflicts_with_all = ["from", "to", "server", "json"])]
     at: Option<u64>,
@@ -102,7 +102,7 @@ impl RunArguments {
         let server = self.find_server(&lanes)?;
         self.check(&lanes)?;
         let summary = Summary::of(&run, &lanes);
-        if let Some(file) = &self.html {
+        if let Some(file) = &self.out {
             let page = html::page(&run, &lanes, &summary);
             fs::write(file, page).map_err(|error| format!("{}: {error}", file.display()))?;
             print_error(&format!("page       {}", file.display()));
@@ -155,14 +155,14 @@ pub struct MergeArguments {
     #[arg(long, group = "format")]
     github: bool,
     /// Also write DIR/index.html, with a report for each distinct failure.
-    #[arg(long, value_name = "DIR")]
-    html: Option<PathBuf>,
+    #[arg(long, visible_alias = "html", value_name = "DIR")]
+    out: Option<PathBuf>,
 }
 
 impl MergeArguments {
     /// Prints the summary of the sweeps, and returns its exit code.
     pub fn merge(&self, interpreter: &dyn Interpreter) -> Result<u8, String> {
-        if let Some(dir) = &self.html {
+        if let Some(dir) = &self.out {
             output::create_dir(dir).map_err(|error| format!("{}: {error}", dir.display()))?;
         }
         let mut summary = merge(&self.paths, |_, _| ())?;
@@ -184,7 +184,7 @@ impl MergeArguments {
             summary.to_string()
         };
         print(&text)?;
-        if let Some(dir) = &self.html {
+        if let Some(dir) = &self.out {
             write_sweep_page(dir, &summary, interpreter)?;
         }
         Ok(summary.exit_code())

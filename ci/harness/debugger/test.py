@@ -205,7 +205,7 @@ class Debugger(unittest.TestCase):
     def test_archive_needs_no_original_file(self):
         self.compile("c")
         self.record("./crash")
-        self.sim_exec(0, "pack", "run", "--to=failure.simpack")
+        self.sim_exec(0, "pack", "run", "--out=failure.simpack")
         os.remove("crash")
         os.remove("system.toml")
         self.debug([("backtrace", r"round=20\)"), ("info sharedlibrary", r"Yes .*target:.*libc")], run="failure.simpack")
@@ -225,7 +225,7 @@ class Debugger(unittest.TestCase):
         subprocess.run([*COMPILERS["c"], "-o", "reload", source], check=True)
         found = self.sim_exec(1, "run", "--stop-at-first", "--", "./reload")
         os.rename(re.search(r"run directory (\S+)", found)[1], "run")
-        self.sim_exec(0, "pack", "run", "--to=crash.simpack")
+        self.sim_exec(0, "pack", "run", "--out=crash.simpack")
         os.remove("reload")
         self.debug([
             ("backtrace 1", r"#0 +handle \(request="),

@@ -293,6 +293,10 @@ pub fn main<S: System, O: SystemOptions, E: Extension<S, O>>(
             report.mut_arg("at", |at| at.hide(!simulator.reports_states))
         });
     let parsed = command.try_get_matches_from_mut(std::env::args_os());
+    let name = parsed.as_ref().ok().and_then(|it| it.subcommand_name());
+    if let Some(subcommand) = name.and_then(|name| command.find_subcommand(name)) {
+        warn_of_former_flags(subcommand);
+    }
     let done = match parsed.and_then(|matches| Cli::from_arg_matches(&matches)) {
         Ok(cli) => simulator.execute::<S, O, E>(&cli, open),
         // `--help` and `--version` are not errors.
@@ -302,6 +306,21 @@ pub fn main<S: System, O: SystemOptions, E: Extension<S, O>>(
     let printed = OUTPUT_ERROR.get().cloned().map_or(Ok(()), Err);
     let done = done.and_then(|code| verdict_or_error(code, printed));
     done.map_or_else(|what| usage_error(&what), ExitCode::from)
+}
+
+/// Prints the current name of each flag that the command line spells with a hidden alias.
+fn warn_of_former_flags(command: &clap::Command) {
+    for flag in command.get_arguments() {
+        for alias in flag.get_aliases().unwrap_or_default() {
+            let former = format!("--{alias}");
+            let mut words = std::env::args_os();
+            if words.any(|word| word.to_string_lossy().split('=').next() == Some(&former))
+                && let Some(current) = flag.get_long()
+            {
+                print_error(&format!("{}: {former} is now --{current}", binary_name()));
+            }
+        }
+    }
 }
 
 impl Simulator<'_> {

@@ -27,8 +27,8 @@ const EXAMPLES: &str =
   sim-exec replay runs/seed-7 --strace s1             Print the system calls of a server
   sim-exec pack runs/seed-7                           Write an archive that replays elsewhere
   sim-exec debug runs/seed-7                          Open the failure in gdb
-  sim-exec export runs/seed-7 --to bug                Write a bug report that needs no simulator
-  sim-exec merge runs --html page                     Combine shards into an HTML page";
+  sim-exec export runs/seed-7 --out bug               Write a bug report that needs no simulator
+  sim-exec merge runs --out page                      Combine shards into an HTML page";
 
 #[derive(clap::Args)]
 struct Options {

@@ -24,8 +24,8 @@ pub struct PackArgs {
     #[arg(value_name = "RUN")]
     pub run: PathBuf,
     /// Write the archive to this file (default: RUN.simpack).
-    #[arg(long, value_name = "FILE")]
-    to: Option<PathBuf>,
+    #[arg(long, alias = "to", value_name = "FILE")]
+    out: Option<PathBuf>,
     /// Also pack this file or directory, although the run has not read it. Can be repeated.
     #[arg(long, value_name = "PATH")]
     include: Vec<PathBuf>,
@@ -69,16 +69,16 @@ impl PackArgs {
     }
 
     fn destination(&self) -> Result<PathBuf, String> {
-        let to = match (&self.to, self.run.file_name()) {
+        let to = match (&self.out, self.run.file_name()) {
             (Some(to), _) => to.clone(),
             (None, Some(name)) => self
                 .run
                 .with_file_name(format!("{}{SUFFIX}", name.display())),
-            (None, None) => return Err("specify the archive with --to FILE".into()),
+            (None, None) => return Err("specify the archive with --out FILE".into()),
         };
         if to.exists() && !(is_archive(&to) && RunDir::open(&to).is_ok()) {
             return Err(format!(
-                "{} exists, and is not a packed run; remove it, or choose another --to",
+                "{} exists, and is not a packed run; remove it, or choose another --out",
                 to.display()
             ));
         }

@@ -23,14 +23,14 @@ fn contents(dir: &Path) -> Result<Vec<PathBuf>, String> {
         .collect())
 }
 
-/// Creates the directory `--to`. Fails if it exists and is not empty.
+/// Creates the directory `--out`. Fails if it exists and is not empty.
 pub fn create_empty(dir: &Path) -> Result<(), String> {
     output::create_dir(dir).map_err(at(dir))?;
     if contents(dir)?.is_empty() {
         Ok(())
     } else {
         Err(format!(
-            "{}: the directory is not empty; choose another --to",
+            "{}: the directory is not empty; choose another --out",
             dir.display()
         ))
     }

@@ -80,7 +80,7 @@ fn export_and_strace_show_each_request() {
     let scenario = planned(&system, POWER_CUT);
     let run = system.run(&scenario, Keep::Everything);
     rundir::write(&system, &dir.join("run"), &scenario, &run).unwrap();
-    expect(&dir, "export run --to out --only 1", 0, "01-s1-power-cut");
+    expect(&dir, "export run --out out --only 1", 0, "01-s1-power-cut");
     let calls = fs::read_to_string(dir.join("out/01-s1-power-cut/calls.txt")).unwrap();
     for (text, is_unsynced) in [
         ("/safe-rwf-dsync>, ..., 1, 0, RWF_DSYNC) = 4096", false),

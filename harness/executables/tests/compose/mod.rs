@@ -164,7 +164,7 @@ fn volume_of_one_server_loses_only_its_unsynced_writes() {
     let kept = "/mnt from the image client synced";
     assert!(lines.iter().all(|it| it.starts_with(kept)), "{lines:?}");
     assert!(lines.iter().any(|it| it == kept), "{lines:?}");
-    project.expect("export run --to out", 0, "exported");
+    project.expect("export run --out out", 0, "exported");
     assert_eq!(
         fs::read(project.0.0.join("out/02-db-end/files/data/own")).unwrap(),
         b"client\n"

@@ -100,7 +100,7 @@ fn shards_and_resumed_searches_run_the_same_trials() {
     explore(&dir, "--trials 24 --out parts --shard 1/2 --resume");
     let difference = execute(&dir, "diff whole parts");
     assert!(difference.status.success(), "{difference:?}");
-    execute(&dir, "merge parts --html page");
+    execute(&dir, "merge parts --out page");
     let page = fs::read_to_string(dir.join("page/index.html")).unwrap();
     assert!(page.contains("rename /data/snapshot, after unlink /data/snapshot"));
 }

@@ -56,7 +56,7 @@ fn marks_agree_with_the_files_after_a_power_cut() {
         let Some(dir) = record("export-marks", &text, &[KILL, POWER_CUT], seed) else {
             return;
         };
-        expect(&dir, "export run --to out", 0, "03-s1-end");
+        expect(&dir, "export run --out out", 0, "03-s1-end");
         let killed = dir.join("out/01-s1-kill");
         assert!(killed.join("files/data/new").exists());
         assert!(call(&killed, "rename").contains("UNSYNCED  "));
@@ -96,7 +96,7 @@ fn kill_at_a_crash_point_names_its_call_and_the_operations() {
     let Some(dir) = record("export-kill", &text, &[fault], 1) else {
         return;
     };
-    expect(&dir, "export run --to out", 0, "KILLED before");
+    expect(&dir, "export run --out out", 0, "KILLED before");
     let state = dir.join("out/01-s1-kill");
     let exists = |n: &usize| state.join(format!("files/data/{n}")).exists();
     let created = (1..=600).take_while(exists).count();
@@ -116,10 +116,10 @@ fn disk_error_without_a_crash_has_a_state() {
     let Some(dir) = record("export-error", &text, &[fault], 1) else {
         return;
     };
-    expect(&dir, "export run --to out --only 4", 2, "from 1 to 3");
+    expect(&dir, "export run --out out --only 4", 2, "from 1 to 3");
     expect(
         &dir,
-        "export run --to out --only 1,3",
+        "export run --out out --only 1,3",
         0,
         "fsync(3</data/log>) = -1 EIO",
     );
@@ -128,7 +128,7 @@ fn disk_error_without_a_crash_has_a_state() {
     assert_eq!(log("03-s2-end"), "first\nsecond\n");
     assert!(!dir.join("out/02-s1-end").exists());
     assert!(call(&dir.join("out/03-s2-end"), "\"first").contains("DROPPED"));
-    expect(&dir, "export run --to out", 2, "not empty");
+    expect(&dir, "export run --out out", 2, "not empty");
     assert!(dir.join("out/README.md").exists());
 }
 
@@ -138,11 +138,11 @@ fn time_selects_one_state_of_each_server() {
     let Some(dir) = record("export-time", &text, &[KILL], 1) else {
         return;
     };
-    expect(&dir, "export run --to out --at 0", 2, "a later --at");
-    expect(&dir, "export run --to out --at 999", 2, "an earlier --at");
+    expect(&dir, "export run --out out --at 0", 2, "a later --at");
+    expect(&dir, "export run --out out --at 999", 2, "an earlier --at");
     // At the second time, s1 is down.
     for (time, log) in [("0.25", "first\n"), ("0.9", "first\nlater\n")] {
-        let args = format!("export run --to {time} --at {time}");
+        let args = format!("export run --out {time} --at {time}");
         expect(&dir, &args, 0, &format!("02-s2-snapshot  at {time}0"));
         let state = dir.join(time).join("01-s1-snapshot");
         let read = |name| fs::read_to_string(state.join(name)).unwrap();
@@ -151,7 +151,7 @@ fn time_selects_one_state_of_each_server() {
     }
     expect(
         &dir,
-        "export run --to out --at 0.9 --only 3",
+        "export run --out out --at 0.9 --only 3",
         2,
         "from 1 to 2",
     );
@@ -170,7 +170,7 @@ files = { inner = '/data/a /data/a ', '/etc/outer' = '/data/a', 'sub/system.toml
     let Some(dir) = record("export+kinds", text, &[], 1) else {
         return;
     };
-    expect(&dir, "export run --to out", 0, "01-s1-end");
+    expect(&dir, "export run --out out", 0, "01-s1-end");
     let data = dir.join("out/01-s1-end/files/data");
     let metadata = |name| fs::symlink_metadata(data.join(name)).unwrap();
     assert_eq!(metadata("a").mode() & 0o7777, 0o604);
@@ -205,9 +205,9 @@ fn replay_that_differs_is_rejected_and_leaves_no_files() {
     let path = dir.join("system.toml");
     let original = fs::read_to_string(&path).unwrap();
     fs::write(&path, original.replace("one", "two")).unwrap();
-    expect(&dir, "export run --to out", 2, "system.toml has changed");
+    expect(&dir, "export run --out out", 2, "system.toml has changed");
     fs::write(&path, original).unwrap();
-    expect(&dir, "export run --to out --only 1", 0, "01-s1-exit");
+    expect(&dir, "export run --out out --only 1", 0, "01-s1-exit");
     let locked = dir.join("out/01-s1-exit/files/data/once");
     assert_eq!(fs::metadata(&locked).unwrap().mode() & 0o777, 0);
     fs::set_permissions(locked, fs::metadata(&dir).unwrap().permissions()).unwrap();

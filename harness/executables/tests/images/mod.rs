@@ -200,7 +200,7 @@ fn power_cut_keeps_only_the_synced_changes_to_an_image() {
         ":c=old synced=oldnew unsynced=old .",
     );
 
-    case.expect("export run --to out", 0, "exported");
+    case.expect("export run --out out", 0, "exported");
     let state = case.0.join("out/01-s1-power-cut");
     assert_eq!(fs::read(state.join("files/d/synced")).unwrap(), b"oldnew\n");
     assert!(!state.join("open.sh").exists());

@@ -31,7 +31,7 @@ fn listings_omit_only_our_output() {
     ] {
         expect(&dir, args, 1, "check failed");
     }
-    expect(&dir, "export prepared --to e/bug", 0, "check failed");
+    expect(&dir, "export prepared --out e/bug", 0, "check failed");
     expect(
         &dir,
         "shrink prepared --runs 1 --out f/small.toml",
@@ -101,7 +101,7 @@ fn reports_and_flags_use_names() {
             1,
             "s check: the command",
         ),
-        ("report run --html page", 0, "10.0.0.3"),
+        ("report run --out page", 0, "10.0.0.3"),
         (
             "report run",
             0,
@@ -113,7 +113,7 @@ fn reports_and_flags_use_names() {
         ("replay run --strace *", 1, " check 1000/"),
         ("replay run --strace check", 1, ") = 0 [crc "),
         ("replay run --strace db", 2, "proxy, db-1, db-2, check"),
-        ("export run --at 0.4 --to out", 0, "03-db-2-snapshot"),
+        ("export run --at 0.4 --out out", 0, "03-db-2-snapshot"),
     ] {
         expect(&dir, args, code, text);
     }

@@ -103,7 +103,7 @@ fn every_command_accepts_an_archive_without_the_original_files() {
     let printed = case.expect("replay run.simpack", 1, MATCHES);
     assert!(!printed.contains("changed "), "{printed}");
     case.expect("report run.simpack", 0, "check failed");
-    case.expect("export run.simpack --to bug", 0, "exported");
+    case.expect("export run.simpack --out bug", 0, "exported");
     assert_eq!(
         fs::read_to_string(case.path("bug/system/greeting"))
             .unwrap()
@@ -111,7 +111,7 @@ fn every_command_accepts_an_archive_without_the_original_files() {
         GREETING
     );
     case.expect("shrink run.simpack --runs 3", 0, "runs/shrunk-run");
-    case.expect("pack runs/shrunk-run --to renamed", 0, "verified");
+    case.expect("pack runs/shrunk-run --out renamed", 0, "verified");
     fs::remove_file(case.path("run.simpack")).unwrap();
     case.expect("replay renamed", 1, MATCHES);
 }
@@ -141,7 +141,7 @@ fn run_of_a_command_is_packed_with_its_directory() {
     .unwrap();
     fs::write(case.path("data"), GREETING).unwrap();
     case.expect("run --seeds 1..2 -- sh test.sh", 1, GREETING);
-    case.expect("pack runs/seed-1 --to test.simpack", 0, "/data\n");
+    case.expect("pack runs/seed-1 --out test.simpack", 0, "/data\n");
     fs::remove_dir_all(case.path("runs")).unwrap();
     fs::remove_file(case.path("data")).unwrap();
     case.expect("replay test.simpack", 1, MATCHES);
@@ -152,7 +152,7 @@ fn changed_input_is_not_packed() {
     let Some(case) = Case::record("pack-changed", "", "stat -c %Y twin") else {
         return;
     };
-    case.expect("pack run --to system", 2, "is not a packed run");
+    case.expect("pack run --out system", 2, "is not a packed run");
     let twin = File::open(case.inputs.join("twin")).unwrap();
     twin.set_modified(std::time::UNIX_EPOCH).unwrap();
     case.expect("pack run", 2, "the replay differs");

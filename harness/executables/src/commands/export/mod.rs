@@ -28,8 +28,8 @@ pub struct ExportArgs {
     #[arg(value_name = "RUN")]
     pub run: PathBuf,
     /// Write to this directory, which must be empty or missing.
-    #[arg(long, value_name = "DIR")]
-    to: PathBuf,
+    #[arg(long, alias = "to", value_name = "DIR")]
+    out: PathBuf,
     /// Write only the states with these numbers, such as 2,3 (default: all).
     #[arg(long, value_name = "N", value_delimiter = ',')]
     only: Vec<usize>,
@@ -54,11 +54,11 @@ impl ExportArgs {
                 seconds(end_ns)
             ));
         }
-        create_empty(&self.to)?;
+        create_empty(&self.out)?;
         // The first error is the one to report.
         let states = self
             .write(system, &recorded)
-            .inspect_err(|_| _ = clear(&self.to))?;
+            .inspect_err(|_| _ = clear(&self.out))?;
         let step = if states.iter().all(has_script) {
             "run open.sh"
         } else {
@@ -68,7 +68,7 @@ impl ExportArgs {
             "verdict    {}\n{}exported   {}\nnext       {step} in each state, to find the first that shows the failure\n",
             recorded.outcome.verdict,
             report::list(&states),
-            self.to.join("README.md").display()
+            self.out.join("README.md").display()
         ))
     }
 
@@ -77,7 +77,7 @@ impl ExportArgs {
         system: &Executables,
         recorded: &Recorded<Settings>,
     ) -> Result<Vec<State>, String> {
-        let recorder = Arc::new(Recorder::new(self.to.clone(), self.only.clone(), self.at));
+        let recorder = Arc::new(Recorder::new(self.out.clone(), self.only.clone(), self.at));
         let observation = Observation {
             recorder: Some(recorder.clone()),
             ..Observation::default()
@@ -97,7 +97,7 @@ impl ExportArgs {
         }
         let report = Report::new(&gamekeeper_reports::read::read(&self.run, &JsonHistory)?);
         for state in states.iter().filter(|it| it.is_selected) {
-            let dir = self.to.join(&state.name);
+            let dir = self.out.join(&state.name);
             write(&dir.join("calls.txt"), report.calls(state))?;
             write(
                 &dir.join("operations.txt"),
@@ -109,15 +109,15 @@ impl ExportArgs {
                 fs::set_permissions(&path, Permissions::from_mode(0o755)).map_err(at(&path))?;
             }
         }
-        workload::copy(&system.spec, &run.inputs, &self.to)?;
+        workload::copy(&system.spec, &run.inputs, &self.out)?;
         write(
-            &self.to.join("inputs.sha256"),
+            &self.out.join("inputs.sha256"),
             report::checksums(&run, false),
         )?;
-        write(&self.to.join("timeline.txt"), report.timeline())?;
-        write(&self.to.join("scenario.toml"), recorded.scenario.to_toml())?;
+        write(&self.out.join("timeline.txt"), report.timeline())?;
+        write(&self.out.join("scenario.toml"), recorded.scenario.to_toml())?;
         let readme = report.readme(system, &recorded.scenario.settings, &run, &states);
-        write(&self.to.join("README.md"), readme)?;
+        write(&self.out.join("README.md"), readme)?;
         Ok(states)
     }
 }
