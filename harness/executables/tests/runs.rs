@@ -713,7 +713,8 @@ fn missing_sync_is_found_and_shrunk_and_runs_repeat() {
     let failing = scenarios
         .find(|scenario| outcome(scenario).verdict.to_string() == "invalid: linearizability")
         .unwrap();
-    let shrunk = shrink::shrink(&broken, &failing, 8, outcome, |_| ()).unwrap();
+    let shrunk =
+        shrink::shrink(&broken, &failing, shrink::Limit::runs(8), outcome, |_| ()).unwrap();
     assert!(shrunk.scenario.plan.len() < failing.plan.len());
 
     let [first, second] =

@@ -8,7 +8,7 @@ use crate::rundir::{self, REVISION, first_difference};
 use crate::scenario::{
     INTENSITY_PERMILLE_MAX, Scenario, ScenarioFile, binary_name, permille, quoted, replay_line,
 };
-use crate::shrink;
+use crate::shrink::{self, Limit};
 use crate::sweep::{self, SweepOptions};
 use crate::{Keep, Run, System};
 use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand};
@@ -30,6 +30,7 @@ use std::process::ExitCode;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, LazyLock, OnceLock};
 use std::thread;
+use std::time::Duration;
 
 macro_rules! out {
     ($($text:tt)*) => { put(format_args!($($text)*)) };
@@ -195,9 +196,13 @@ struct ShrinkArgs {
     /// Write the shrunk scenario to this file (default: a file in runs/).
     #[arg(long, value_name = "FILE")]
     out: Option<PathBuf>,
-    /// Stop after this many runs.
-    #[arg(long, default_value_t = shrink::RUNS_MAX, value_parser = clap::value_parser!(u64).range(1..=1_000_000))]
-    runs: u64,
+    /// Stop after this CPU time, such as 90s, 10m or 2h.
+    #[arg(long, value_name = "TIME", value_parser = parse_budget)]
+    budget: Option<Duration>,
+    /// Stop after this many runs (default without --budget: 500). Unlike a budget, this is
+    /// reproducible.
+    #[arg(long, value_parser = clap::value_parser!(u64).range(1..=1_000_000))]
+    runs: Option<u64>,
 }
 
 #[derive(Args, Debug, Default, PartialEq)]
@@ -260,7 +265,11 @@ pub struct BatchArgs {
     /// file that those runs have read has changed.
     #[arg(long)]
     resume: bool,
-    /// Start no new run after this many minutes.
+    /// Start no new run after this CPU time over all jobs, such as 90s, 10m or 2h. Each shard has
+    /// its own budget. Resumed runs count, and --shrink does not.
+    #[arg(long, value_name = "TIME", value_parser = parse_budget)]
+    pub budget: Option<Duration>,
+    /// Start no new run after this many minutes of wall-clock time, as in a CI job with a timeout.
     #[arg(long, value_parser = clap::value_parser!(u64).range(1..=100_000))]
     minutes: Option<u64>,
     /// Start no new run after the first violation.
@@ -577,6 +586,7 @@ impl BatchArgs {
             scenarios: Vec::new(),
             intensity_permille: None,
             jobs: self.jobs.map_or_else(default_jobs, |jobs| jobs as usize),
+            budget: self.budget,
             minutes_max: self.minutes,
             stop_at_first: self.stop_at_first,
             out: self.out.clone(),
@@ -634,8 +644,8 @@ fn shrink_kept(system: &impl System, dir: &Path, out: &Path) -> Result<(), Strin
     let name = shrunk_name(dir);
     let origin = origin_of(dir);
     let file = out.join(format!("{name}.toml"));
-    let runs = shrink::RUNS_MAX;
-    shrink_to(system, &file, (out, &name), &scenario, &origin, runs)
+    let limit = Limit::runs(shrink::RUNS_MAX);
+    shrink_to(system, &file, (out, &name), &scenario, &origin, limit)
 }
 
 fn replay<S: System>(system: &S, dir: &Path, inspection: &S::Inspection) -> Result<u8, String> {
@@ -704,7 +714,12 @@ fn run_shrink(system: &impl System, args: &ShrinkArgs) -> Result<u8, String> {
         None => Path::new(RUNS).join(format!("{name}.toml")),
     };
     let place = (Path::new(RUNS), &*name);
-    shrink_to(system, &out, place, &scenario, &origin, args.runs)?;
+    let default_runs = args.budget.is_none().then_some(shrink::RUNS_MAX);
+    let limit = Limit {
+        runs: args.runs.or(default_runs),
+        cpu_time: args.budget,
+    };
+    shrink_to(system, &out, place, &scenario, &origin, limit)?;
     Ok(0)
 }
 
@@ -728,7 +743,7 @@ fn shrink_to<S: System>(
     (runs, name): (&Path, &str),
     scenario: &Scenario<S::Settings>,
     origin: &str,
-    runs_max: u64,
+    limit: Limit,
 ) -> Result<(), String> {
     let named = |e: std::io::Error| format!("{}: {e}", out.display());
     output::create_parents(out).map_err(named)?;
@@ -738,7 +753,7 @@ fn shrink_to<S: System>(
     let is_new = !out.exists();
     let mut options = fs::OpenOptions::new();
     options.append(true).create(true).open(out).map_err(named)?;
-    let shrunk = shrink_with_bar(system, scenario, runs_max, |smaller| {
+    let shrunk = shrink_with_bar(system, scenario, limit, |smaller| {
         // Save progress in case the process is interrupted. The final write reports any error.
         let _kept = keep(&shrink::to_file(smaller, origin));
     });
@@ -751,8 +766,10 @@ fn shrink_to<S: System>(
     outln!("before     {}", sizes(system, scenario));
     outln!("after      {}", sizes(system, &shrunk.scenario));
     outln!("fails      {}", shrunk.verdict.signature());
-    let end = if shrunk.reached_limit {
+    let end = if limit.runs == Some(shrunk.runs) {
         "; stopped by --runs, the scenario could be smaller"
+    } else if shrunk.reached_limit {
+        "; stopped by --budget, the scenario could be smaller"
     } else {
         ""
     };
@@ -778,16 +795,16 @@ fn sizes<S: System>(system: &S, scenario: &Scenario<S::Settings>) -> String {
 fn shrink_with_bar<S: System>(
     system: &S,
     scenario: &Scenario<S::Settings>,
-    runs_max: u64,
+    limit: Limit,
     on_smaller: impl Fn(&shrink::Shrunk<S::Settings>),
 ) -> Result<shrink::Shrunk<S::Settings>, String> {
-    let bar = ProgressBar::new(runs_max);
-    let template = "{bar:40} {pos}/{len} runs, {msg}";
+    let bar = ProgressBar::no_length();
+    let template = "{pos} runs, {msg}";
     bar.set_style(ProgressStyle::with_template(template).expect("the template is well-formed"));
     let run_scenario =
         |scenario: &Scenario<S::Settings>| system.run(scenario, Keep::Outcome).outcome;
     let mut smallest = scenario.clone();
-    let shrunk = shrink::shrink(system, scenario, runs_max, run_scenario, |best| {
+    let shrunk = shrink::shrink(system, scenario, limit, run_scenario, |best| {
         bar.set_position(best.runs);
         if best.scenario == smallest {
             return;
@@ -865,6 +882,17 @@ pub fn parse_seeds(text: &str) -> Result<(u64, u64), String> {
             "`{text}` is not a range of seeds; use A..B with A below B"
         )),
     }
+}
+
+fn parse_budget(text: &str) -> Result<Duration, String> {
+    let parse = |(unit, seconds): (char, u64)| {
+        let count: u32 = text.strip_suffix(unit)?.parse().ok()?;
+        (count > 0).then(|| Duration::from_secs(seconds * u64::from(count)))
+    };
+    let budget = [('s', 1), ('m', 60), ('h', 3600)]
+        .into_iter()
+        .find_map(parse);
+    budget.ok_or_else(|| "use a positive whole number with a unit, such as 90s, 10m or 2h".into())
 }
 
 fn parse_shard(text: &str) -> Result<(u64, u64), String> {

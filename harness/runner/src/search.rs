@@ -5,7 +5,6 @@ use crate::sweep::{Job, SweepOptions, run_jobs};
 use crate::{Run, System};
 use gamekeeper_reports::search::TrialRecord;
 use gamekeeper_reports::sweep::SweepSummary;
-use std::time::Duration;
 
 pub struct Trial<S> {
     pub scenario: Scenario<S>,
@@ -14,19 +13,11 @@ pub struct Trial<S> {
     pub run: Option<Run>,
 }
 
-#[derive(Clone, Copy, Debug)]
-pub struct SearchOptions {
-    pub seed: u64,
-    /// No trial is started once the finished ones of this shard, including resumed ones, have used
-    /// this CPU time.
-    pub budget: Option<Duration>,
-}
-
 /// Runs the trials of a shard until they or the budget end. All shards must be given the same trials.
 pub fn search<S: System>(
     system: &S,
     options: &SweepOptions,
-    search: SearchOptions,
+    seed: u64,
     trials: impl Iterator<Item = Trial<S::Settings>> + Send,
 ) -> Result<SweepSummary, String> {
     let (shard, shards) = options.shard;
@@ -34,7 +25,7 @@ pub fn search<S: System>(
     run_jobs(
         system,
         options,
-        Some(search),
+        Some(seed),
         own.map(|it| Job::Trial(Box::new(it))),
     )
 }

@@ -6,7 +6,7 @@
 //! servers follow, and finally unusual settings of clocks, network and disks.
 //!
 //! The result is a function of the scenario. A candidate is run only if it can be written to a file
-//! and read back. The number of runs is bounded.
+//! and read back. A [`Limit`] ends the search early.
 
 use crate::System;
 use crate::plan::Fault;
@@ -15,9 +15,27 @@ use gamekeeper_reports::rundir::{Check, Identity, Outcome, Verdict};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 /// Default limit on the number of runs for shrinking one scenario.
 pub const RUNS_MAX: u64 = 500;
+
+/// When shrinking stops, even if the scenario could be smaller.
+#[derive(Clone, Copy, Debug)]
+pub struct Limit {
+    pub runs: Option<u64>,
+    pub cpu_time: Option<Duration>,
+}
+
+impl Limit {
+    /// Limits only the number of runs, so that the result is reproducible.
+    pub fn runs(runs: u64) -> Limit {
+        Limit {
+            runs: Some(runs),
+            cpu_time: None,
+        }
+    }
+}
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Shrunk<S> {
@@ -25,7 +43,7 @@ pub struct Shrunk<S> {
     pub verdict: Verdict,
     /// The number of runs, including the initial one.
     pub runs: u64,
-    /// True if the run limit was reached, so a smaller scenario might still exist.
+    /// True if the limit was reached, so a smaller scenario might still exist.
     pub reached_limit: bool,
 }
 
@@ -38,7 +56,7 @@ pub struct Shrunk<S> {
 pub fn shrink<S: System>(
     system: &S,
     scenario: &Scenario<S::Settings>,
-    runs_max: u64,
+    limit: Limit,
     mut run_scenario: impl FnMut(&Scenario<S::Settings>) -> Outcome,
     mut on_progress: impl FnMut(&Shrunk<S::Settings>),
 ) -> Result<Shrunk<S::Settings>, String> {
@@ -62,7 +80,8 @@ pub fn shrink<S: System>(
             reached_limit: true,
         },
         failure,
-        runs_max,
+        limit,
+        cpu_time: Duration::from_nanos(outcome.cpu_ns),
         tried: BTreeSet::new(),
         run_scenario: &mut run_scenario,
         on_progress: &mut on_progress,
@@ -78,7 +97,8 @@ pub struct Shrinker<'a, S: System> {
     system: &'a S,
     best: Shrunk<S::Settings>,
     failure: Identity,
-    runs_max: u64,
+    limit: Limit,
+    cpu_time: Duration,
     /// The scenarios that have already been run, serialized as TOML.
     tried: BTreeSet<String>,
     run_scenario: &'a mut dyn FnMut(&Scenario<S::Settings>) -> Outcome,
@@ -106,7 +126,8 @@ impl<S: System> Shrinker<'_, S> {
     }
 
     fn is_at_limit(&self) -> bool {
-        self.best.runs >= self.runs_max
+        self.limit.runs.is_some_and(|it| self.best.runs >= it)
+            || self.limit.cpu_time.is_some_and(|it| self.cpu_time >= it)
     }
 
     /// Applies a change to the smallest scenario and runs the result. If it fails in the same way,
@@ -128,6 +149,7 @@ impl<S: System> Shrinker<'_, S> {
         }
         self.best.runs += 1;
         let outcome = (self.run_scenario)(&candidate);
+        self.cpu_time += Duration::from_nanos(outcome.cpu_ns);
         let same = outcome.identity().as_ref() == Some(&self.failure);
         if same {
             self.best.scenario = candidate;
@@ -247,9 +269,31 @@ mod tests {
                 }
                 outcome
             };
-            let shrunk = shrink(&TestSystem, &scenario, 60, run, |_| ()).unwrap();
+            let shrunk = shrink(&TestSystem, &scenario, Limit::runs(60), run, |_| ()).unwrap();
             assert_eq!(shrunk.scenario.plan.len(), 2);
         }
+    }
+
+    #[test]
+    fn no_run_starts_after_the_budget() {
+        let run = |_: &Scenario<_>| Outcome {
+            verdict: Verdict::invalid("crash", vec!["bug".into()]),
+            cpu_ns: 2_000_000_000,
+            ..Outcome::new(3)
+        };
+        let limit = Limit {
+            runs: None,
+            cpu_time: Some(Duration::from_secs(5)),
+        };
+        let shrunk = shrink(
+            &TestSystem,
+            &TestSystem.generate(3, 1000),
+            limit,
+            run,
+            |_| (),
+        )
+        .unwrap();
+        assert_eq!((shrunk.runs, shrunk.reached_limit), (3, true));
     }
 
     #[test]

@@ -7,7 +7,7 @@
 use crate::plan::Family;
 use crate::rundir::{self, REVISION};
 use crate::scenario::{INTENSITY_NORMAL, Scenario, ScenarioFile, binary_name, quoted, replay_line};
-use crate::search::{SearchOptions, Trial};
+use crate::search::Trial;
 use crate::{Keep, Run, System};
 use gamekeeper_reports::cli::print_error;
 use gamekeeper_reports::results::{ResultsWriter, Sweep, SweepRun};
@@ -52,7 +52,10 @@ pub struct SweepOptions {
     pub intensity_permille: Option<u32>,
     /// The number of parallel runs.
     pub jobs: usize,
-    /// No run is started after this time.
+    /// No run is started once the finished ones of this shard, including resumed ones, have used
+    /// this CPU time.
+    pub budget: Option<Duration>,
+    /// No run is started after this wall-clock time.
     pub minutes_max: Option<u64>,
     /// No run is started after the first violation. One that the control run has too counts only
     /// once another seed has a different result.
@@ -104,12 +107,12 @@ impl<'a, S> Job<'a, S> {
 pub(crate) fn run_jobs<'a, S: System>(
     system: &S,
     options: &SweepOptions,
-    search: Option<SearchOptions>,
+    search_seed: Option<u64>,
     jobs: impl Iterator<Item = Job<'a, S::Settings>> + Send,
 ) -> Result<SweepSummary, String> {
     let shard = options.shard;
     let mut sweep = Sweep::new(options.command.clone(), &REVISION, options.seeds, shard);
-    sweep.search = search.map(|it| it.seed);
+    sweep.search = search_seed;
     sweep.system = system.file().map(base_name);
     sweep.start_time = system.start_time();
     sweep.intensity_permille = options.intensity_permille;
@@ -136,7 +139,7 @@ pub(crate) fn run_jobs<'a, S: System>(
     };
     let writer = ResultsWriter::open(&options.out, &sweep, options.resume, known)?;
     let left = sweep.runs(shard.0).saturating_sub(tally.runs());
-    let bar = progress_bar(search.is_none().then_some(left), options.quiet);
+    let bar = progress_bar(search_seed.is_none().then_some(left), options.quiet);
     let results = Mutex::new(SweepResults {
         writer,
         tally,
@@ -144,7 +147,7 @@ pub(crate) fn run_jobs<'a, S: System>(
         inputs,
         announced: BTreeSet::new(),
         is_stopped: false,
-        budget: search.and_then(|it| it.budget),
+        budget: options.budget,
     });
 
     let deadline = options

@@ -7,7 +7,7 @@ use gamekeeper_reports::rundir::Verdict;
 use gamekeeper_runner::System;
 use gamekeeper_runner::plan::{Fault, FaultKind, Target};
 use gamekeeper_runner::scenario::Link;
-use gamekeeper_runner::shrink::{RUNS_MAX, Shrunk, shrink};
+use gamekeeper_runner::shrink::{Limit, RUNS_MAX, Shrunk, shrink};
 
 fn generate(seed: u64, intensity_permille: u32) -> Scenario {
     Gamekeeper::default().generate(seed, intensity_permille)
@@ -244,7 +244,13 @@ fn shrink_with(
         verdict: verdict(scenario),
         ..Outcome::default()
     };
-    shrink(&Gamekeeper::default(), scenario, runs_max, run, |_| {})
+    shrink(
+        &Gamekeeper::default(),
+        scenario,
+        Limit::runs(runs_max),
+        run,
+        |_| {},
+    )
 }
 
 #[test]

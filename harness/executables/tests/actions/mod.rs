@@ -102,7 +102,7 @@ fn seeds_choose_settings_and_shrinking_resets_the_irrelevant_ones() {
     ]
     .into();
     let outcome = |scenario: &Scenario<_>| system.run(scenario, Keep::Outcome).outcome;
-    let shrunk = shrink::shrink(&system, &scenario, 8, outcome, |_| {})
+    let shrunk = shrink::shrink(&system, &scenario, shrink::Limit::runs(8), outcome, |_| {})
         .unwrap()
         .scenario;
     assert_eq!(shrunk.plan, planned(&system, ACTION).plan);

@@ -5,7 +5,7 @@ use gamekeeper_executables::Executables;
 use gamekeeper_reports::rundir::Verdict;
 use gamekeeper_runner::plan::{Fault, StallPlace};
 use gamekeeper_runner::scenario::INTENSITY_NORMAL;
-use gamekeeper_runner::shrink::shrink;
+use gamekeeper_runner::shrink::{Limit, shrink};
 use gamekeeper_runner::{Keep, System};
 use std::process::Command;
 
@@ -73,7 +73,7 @@ fn race_shrinks_to_one_instruction() {
     };
     let scenario = planned(&system, &stalls("memory", 60, 20));
     let outcome = |it: &_| system.run(it, Keep::Outcome).outcome;
-    let shrunk = shrink(&system, &scenario, 40, outcome, |_| {})
+    let shrunk = shrink(&system, &scenario, Limit::runs(40), outcome, |_| {})
         .unwrap()
         .scenario;
     assert!(matches!(

@@ -4,18 +4,15 @@ use super::Explorer;
 use crate::commands::system::Executables;
 use gamekeeper_runner::System;
 use gamekeeper_runner::cli::{BatchArgs, report_batch};
-use gamekeeper_runner::search::{SearchOptions, search};
+use gamekeeper_runner::search::search;
 use std::time::Duration;
 
 const DEFAULT_BUDGET: Duration = Duration::from_secs(120);
 
 #[derive(clap::Args)]
 pub struct Arguments {
-    /// Stop after this CPU time over all jobs, such as 90s, 10m or 2h (default without --trials:
-    /// 2m). Each shard has its own budget, and resumed trials count.
-    #[arg(long, value_name = "TIME", value_parser = parse_budget)]
-    budget: Option<Duration>,
     /// Stop after this many trials over all shards. Unlike a budget, this is reproducible.
+    /// Without either, the budget is 2m.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
     trials: Option<u32>,
     /// Vary the schedules, the workload and the sampled states.
@@ -35,26 +32,17 @@ impl Arguments {
         self.batch.share_start_time(system);
         let seed = self.seed;
         let budget = self
+            .batch
             .budget
             .or(self.trials.is_none().then_some(DEFAULT_BUDGET));
         let mut command = format!("{} explore --seed {seed}", system.command());
         command.extend(budget.map(|it| format!(" --budget {}s", it.as_secs())));
         command.extend(self.trials.map(|it| format!(" --trials {it}")));
-        let options = self.batch.prepare(command, (0, 0))?;
+        let mut options = self.batch.prepare(command, (0, 0))?;
+        options.budget = budget;
         let trials =
             Explorer::new(system, seed).take(self.trials.map_or(usize::MAX, |it| it as usize));
-        let summary = search(system, &options, SearchOptions { seed, budget }, trials)?;
+        let summary = search(system, &options, seed, trials)?;
         report_batch(system, &self.batch, summary)
     }
-}
-
-fn parse_budget(text: &str) -> Result<Duration, String> {
-    let parse = |(unit, seconds): (char, u64)| {
-        let count: u32 = text.strip_suffix(unit)?.parse().ok()?;
-        (count > 0).then(|| Duration::from_secs(seconds * u64::from(count)))
-    };
-    let budget = [('s', 1), ('m', 60), ('h', 3600)]
-        .into_iter()
-        .find_map(parse);
-    budget.ok_or_else(|| "use a positive whole number with a unit, such as 90s, 10m or 2h".into())
 }
