@@ -15,6 +15,7 @@ use gamekeeper_runner::shrink::Shrinker;
 use gamekeeper_runner::{CoverageGoals, Explanation, Keep, Run, System, SystemParams};
 use gamekeeper_workload::{ClientTask, Stats, run_client};
 use gamekeeper_world::SimRuntime;
+use gamekeeper_world::random::RandomStream;
 use gamekeeper_world::steps::StepCounter;
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -23,6 +24,7 @@ use std::sync::Arc;
 const EXAMPLES: &str = "  sim --seed 42                 Simulate and check one run
   sim sweep --seeds 0..100      Run 100 seeds, and group their failures
   sim shrink runs/seed-7        Shrink a failing run to a minimal scenario
+  sim amplify runs/seed-7       Turn it into a regression test
   sim replay runs/seed-7 --log  Replay a run, and print the servers' log
   sim diff runs-old runs-new    List the runs whose fingerprint has changed
 
@@ -246,6 +248,10 @@ impl System for Gamekeeper {
 
     fn shrink(&self, shrinker: &mut Shrinker<'_, Gamekeeper>) {
         scenario::shrink_settings(shrinker);
+    }
+
+    fn vary(&self, scenario: &mut Scenario, original: &Scenario, rng: &mut RandomStream) {
+        scenario::vary_settings(scenario, original, rng);
     }
 
     fn coverage_goals(&self) -> CoverageGoals {

@@ -19,6 +19,8 @@ use std::time::Duration;
 
 /// Default limit on the number of runs for shrinking one scenario.
 pub const RUNS_MAX: u64 = 500;
+/// The first words of the comment in a shrunk scenario file.
+const HEADING: &str = "Shrunk from";
 
 /// When shrinking stops, even if the scenario could be smaller.
 #[derive(Clone, Copy, Debug)]
@@ -58,12 +60,29 @@ pub fn shrink<S: System>(
     scenario: &Scenario<S::Settings>,
     limit: Limit,
     mut run_scenario: impl FnMut(&Scenario<S::Settings>) -> Outcome,
-    mut on_progress: impl FnMut(&Shrunk<S::Settings>),
+    on_progress: impl FnMut(&Shrunk<S::Settings>),
 ) -> Result<Shrunk<S::Settings>, String> {
     let outcome = run_scenario(scenario);
+    let run = |scenario: &Scenario<S::Settings>| Some(run_scenario(scenario));
+    shrink_by(system, scenario, &outcome, limit, run, on_progress, |it| {
+        it.run()
+    })
+}
+
+/// Like [`shrink`], with other `steps`, for a scenario whose `outcome` is known. `run_scenario` may
+/// decline a run.
+pub(crate) fn shrink_by<S: System>(
+    system: &S,
+    scenario: &Scenario<S::Settings>,
+    outcome: &Outcome,
+    limit: Limit,
+    mut run_scenario: impl FnMut(&Scenario<S::Settings>) -> Option<Outcome>,
+    mut on_progress: impl FnMut(&Shrunk<S::Settings>),
+    steps: impl FnOnce(&mut Shrinker<'_, S>),
+) -> Result<Shrunk<S::Settings>, String> {
     // Every scenario that is smaller than a vacuous one is vacuous too.
     let failure = outcome.identity().filter(|it| it.check != Check::Vacuous);
-    let verdict = outcome.verdict;
+    let verdict = outcome.verdict.clone();
     let Some(failure) = failure else {
         let seed = scenario.seed;
         let verdict = verdict.name();
@@ -86,7 +105,7 @@ pub fn shrink<S: System>(
         run_scenario: &mut run_scenario,
         on_progress: &mut on_progress,
     };
-    shrinker.run();
+    steps(&mut shrinker);
     Ok(Shrunk {
         reached_limit: shrinker.is_at_limit(),
         ..shrinker.best
@@ -101,7 +120,7 @@ pub struct Shrinker<'a, S: System> {
     cpu_time: Duration,
     /// The scenarios that have already been run, serialized as TOML.
     tried: BTreeSet<String>,
-    run_scenario: &'a mut dyn FnMut(&Scenario<S::Settings>) -> Outcome,
+    run_scenario: &'a mut dyn FnMut(&Scenario<S::Settings>) -> Option<Outcome>,
     on_progress: &'a mut dyn FnMut(&Shrunk<S::Settings>),
 }
 
@@ -148,7 +167,9 @@ impl<S: System> Shrinker<'_, S> {
             return false;
         }
         self.best.runs += 1;
-        let outcome = (self.run_scenario)(&candidate);
+        let Some(outcome) = (self.run_scenario)(&candidate) else {
+            return false;
+        };
         self.cpu_time += Duration::from_nanos(outcome.cpu_ns);
         let same = outcome.identity().as_ref() == Some(&self.failure);
         if same {
@@ -160,7 +181,7 @@ impl<S: System> Shrinker<'_, S> {
     }
 
     /// Tries to remove all faults, then halves, quarters, and so on down to single faults.
-    fn drop_faults(&mut self) {
+    pub(crate) fn drop_faults(&mut self) {
         let mut chunk = self.best.scenario.plan.len();
         while chunk > 0 {
             let mut at = 0;
@@ -240,7 +261,7 @@ impl<S: System> Shrinker<'_, S> {
 /// scenario was shrunk from.
 pub fn to_file<S: Serialize + DeserializeOwned>(shrunk: &Shrunk<S>, origin: &str) -> String {
     let mut head = vec![
-        format!("Shrunk from {origin}, in {} runs.", shrunk.runs),
+        format!("{HEADING} {origin}, in {} runs.", shrunk.runs),
         format!("Fails as {}", shrunk.verdict.signature()),
     ];
     if let Verdict::Invalid { records, .. } = &shrunk.verdict {
@@ -249,6 +270,16 @@ pub fn to_file<S: Serialize + DeserializeOwned>(shrunk: &Shrunk<S>, origin: &str
     let lines = head.iter().flat_map(|line| line.lines());
     let comment: String = lines.map(|line| format!("# {line}\n")).collect();
     comment + &shrunk.scenario.to_toml()
+}
+
+/// Returns what a scenario file was shrunk from, if [`to_file`] has written it.
+pub(crate) fn origin_in(text: &str) -> Option<&str> {
+    let rest = text
+        .lines()
+        .next()?
+        .strip_prefix("# ")?
+        .strip_prefix(HEADING)?;
+    Some(rest.rsplit_once(", in ")?.0.trim_matches([' ', '`']))
 }
 
 #[cfg(test)]

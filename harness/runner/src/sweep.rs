@@ -240,6 +240,22 @@ fn interruption(exits: &Arc<AtomicBool>) -> std::io::Result<Arc<AtomicBool>> {
     Ok(interrupted)
 }
 
+/// Like [`interruption`], for a command without a supervising thread. A second signal exits the
+/// process, unless it follows immediately, as that of `timeout` does.
+pub(crate) fn interruption_with_grace() -> std::io::Result<Arc<AtomicBool>> {
+    let exits = Arc::new(AtomicBool::new(false));
+    let interrupted = interruption(&exits)?;
+    let watched = interrupted.clone();
+    thread::spawn(move || {
+        while !watched.load(Ordering::Relaxed) {
+            thread::park_timeout(INTERRUPTION_POLL);
+        }
+        thread::park_timeout(INTERRUPTION_POLL);
+        exits.store(true, Ordering::Relaxed);
+    });
+    Ok(interrupted)
+}
+
 /// A scenario file with its name.
 type Named = (String, ScenarioFile);
 

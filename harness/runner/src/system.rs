@@ -6,6 +6,7 @@ use crate::shrink::Shrinker;
 use gamekeeper_reports::rundir::{Cluster, Evidence, MachineNames, Outcome, Symptom, Verdict};
 use gamekeeper_reports::system::{Generic, Interpreter};
 use gamekeeper_world::Panic;
+use gamekeeper_world::random::RandomStream;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::collections::BTreeMap;
@@ -139,6 +140,19 @@ pub trait System: Sync + Sized {
 
     /// Tries smaller settings with [`Shrinker::try_with`].
     fn shrink(&self, _shrinker: &mut Shrinker<'_, Self>) {}
+
+    /// Makes one random change that might make a failure more frequent, for [`crate::amplify`]. A
+    /// correct system must still pass. `original` is the failing scenario before it was shrunk.
+    fn vary(
+        &self,
+        _scenario: &mut Scenario<Self::Settings>,
+        _original: &Scenario<Self::Settings>,
+        _rng: &mut RandomStream,
+    ) {
+    }
+
+    /// Replaces the parts of a scenario that have a meaning in only one build, such as addresses.
+    fn generalize(&self, _scenario: &mut Scenario<Self::Settings>) {}
 
     /// The coverage goals that a sweep reports as missing if no run reached them.
     fn coverage_goals(&self) -> CoverageGoals {

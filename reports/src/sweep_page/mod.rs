@@ -49,8 +49,7 @@ pub fn write(
         .collect();
     for path in pages.iter().chain([&index]) {
         if path.symlink_metadata().is_ok() && !is_generated(path) {
-            let reason =
-                "exists and is not the page of a sweep; choose another directory";
+            let reason = "exists and is not the page of a sweep; choose another directory";
             return Err(Error::file(path, reason));
         }
     }

@@ -13,6 +13,7 @@ mod shrink;
 #[cfg(test)]
 mod tests;
 mod types;
+mod vary;
 
 pub use conditions::{Delays, RESPONSE_MS_MIN, RETRANSMIT_MS, meets_conditions, session_margin_ms};
 pub(crate) use constraints::needs_large_limits;
@@ -26,5 +27,6 @@ pub(crate) use constraints::{adjust, check_constraints};
 pub(crate) use limits::{check, is_in_range};
 pub(crate) use sample::{VOTERS_MIN, add_full_disk, add_operator, sample};
 pub(crate) use shrink::shrink_settings;
+pub(crate) use vary::vary_settings;
 
 pub type Scenario = gamekeeper_runner::scenario::Scenario<Settings>;

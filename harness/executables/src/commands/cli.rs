@@ -24,6 +24,7 @@ const EXAMPLES: &str =
   sim-exec --system compose.yaml sweep --seeds 0..20  Do the same with a Compose file
   sim-exec --system db.toml explore --budget 5m       Try crashes and disk errors systematically
   sim-exec shrink runs/seed-7                         Shrink a failing run to a minimal scenario
+  sim-exec amplify runs/seed-7 --out kept.toml        Turn it into a regression test
   sim-exec replay runs/seed-7 --strace s1             Print the system calls of a server
   sim-exec pack runs/seed-7                           Write an archive that replays elsewhere
   sim-exec debug runs/seed-7                          Open the failure in gdb

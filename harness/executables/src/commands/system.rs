@@ -4,7 +4,7 @@ use crate::commands::archive;
 use crate::run::history::JsonHistory;
 use crate::run::judge::is_plain_test_failure;
 use crate::run::observation::{Observation, Recording};
-use crate::run::plan::{self, schedule};
+use crate::run::plan::{self, schedule, variation};
 use crate::run::platform;
 use crate::run::properties::properties;
 use crate::run::scenario::{Settings, allow_overtime, params};
@@ -27,7 +27,7 @@ use gamekeeper_runner::shrink::Shrinker;
 use gamekeeper_runner::{CoverageGoals, Keep, Run, System, SystemParams};
 use gamekeeper_tracee::{Cpu, Limits, Tracer};
 use gamekeeper_world as world;
-use gamekeeper_world::random::fork;
+use gamekeeper_world::random::{RandomStream, fork};
 use std::path::{Path, PathBuf};
 use std::sync::mpsc;
 use syscalls::Sysno;
@@ -434,6 +434,19 @@ impl System for Executables {
         }
         plan::shrink_stalls(shrinker, |scenario| self.stalled_places(scenario));
         schedule::shrink(shrinker);
+    }
+
+    fn vary(
+        &self,
+        scenario: &mut Scenario<Settings>,
+        _: &Scenario<Settings>,
+        rng: &mut RandomStream,
+    ) {
+        variation::vary(scenario, &self.spec, rng);
+    }
+
+    fn generalize(&self, scenario: &mut Scenario<Settings>) {
+        variation::generalize(scenario, &self.spec);
     }
 
     fn count_faults(&self, scenario: &Scenario<Settings>) -> usize {

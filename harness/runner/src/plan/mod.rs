@@ -580,17 +580,27 @@ impl Fault {
     }
 
     pub fn targets(&self) -> Vec<Target> {
+        if let Fault::PartitionHalves { side, .. } = self {
+            return side.iter().map(|id| Target::Server(*id)).collect();
+        }
+        self.clone()
+            .targets_mut()
+            .into_iter()
+            .map(|it| *it)
+            .collect()
+    }
+
+    /// The targets that can be roles, which the side of a partition cannot.
+    pub(crate) fn targets_mut(&mut self) -> Vec<&mut Target> {
         match self {
-            Fault::PartitionHalves { side, .. } => {
-                side.iter().map(|id| Target::Server(*id)).collect()
-            }
-            Fault::PartitionRing {} | Fault::KillAll { .. } | Fault::NameOutage { .. } => {
-                Vec::new()
-            }
-            Fault::PartitionBridge { centre } => vec![*centre],
-            Fault::PartitionLink { a, b, .. } | Fault::Clog { a, b } => vec![*a, *b],
-            Fault::HalfOpen { target, other } => vec![*target, *other],
-            Fault::CorruptBytes { from, to } => vec![*from, *to],
+            Fault::PartitionHalves { .. }
+            | Fault::PartitionRing {}
+            | Fault::KillAll { .. }
+            | Fault::NameOutage { .. } => Vec::new(),
+            Fault::PartitionBridge { centre } => vec![centre],
+            Fault::PartitionLink { a, b, .. } | Fault::Clog { a, b } => vec![a, b],
+            Fault::HalfOpen { target, other } => vec![target, other],
+            Fault::CorruptBytes { from, to } => vec![from, to],
             Fault::Isolate { target, .. }
             | Fault::Depose { target, .. }
             | Fault::PartitionClients { target, .. }
@@ -625,7 +635,7 @@ impl Fault {
             | Fault::WallJump { target, .. }
             | Fault::Drift { target, .. }
             | Fault::Action { target, .. }
-            | Fault::Rollback { target } => vec![*target],
+            | Fault::Rollback { target } => vec![target],
         }
     }
 }

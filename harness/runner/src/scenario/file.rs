@@ -94,7 +94,7 @@ impl ScenarioFile {
             return Ok(None);
         };
         let only = Table::from_iter([(key.to_string(), value.clone())]);
-        let generated = table_of(&system.sample(0));
+        let generated = system.sample(0).to_table();
         // On failure, validate the whole file so that its other errors are reported too.
         let read = overlay(&generated, &only);
         let read = read.or_else(|_| self.complete(system, 0, INTENSITY_NORMAL))?;
@@ -171,7 +171,7 @@ impl ScenarioFile {
     ) -> Result<(Scenario<S::Settings>, Problems), ScenarioError> {
         let table = resolve_names(self.table.clone(), &system.machine_names());
         let sampled = system.sample(seed);
-        let generated = table_of(&sampled);
+        let generated = sampled.to_table();
         let mut problems = check_support(system, system.params(&sampled).crash_points, &table);
         let mut scenario = match overlay(&generated, &table) {
             Ok(scenario) => scenario,
@@ -227,7 +227,7 @@ impl<T: Serialize + DeserializeOwned> Scenario<T> {
         let seed = file.seed(system)?;
         let intensity = file.intensity_permille(system)?;
         let (scenario, mut problems) = file.read(system, seed, intensity)?;
-        add_missing("", &table_of(&scenario), &file.table, &mut problems);
+        add_missing("", &scenario.to_table(), &file.table, &mut problems);
         check_all(system, &scenario, scenario.cluster, &mut problems);
         if problems.0.is_empty() {
             Ok(scenario)
@@ -290,8 +290,10 @@ fn check_all<S: System>(
     system.check(scenario, cluster, problems);
 }
 
-fn table_of<T: Serialize>(scenario: &Scenario<T>) -> Table {
-    Table::try_from(scenario).expect("a struct is written as a table")
+impl<T: Serialize> Scenario<T> {
+    pub(crate) fn to_table(&self) -> Table {
+        Table::try_from(self).expect("a struct is written as a table")
+    }
 }
 
 /// Overlays the generated scenario with the values of `file`.

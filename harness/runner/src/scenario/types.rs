@@ -28,6 +28,17 @@ pub struct Scenario<S> {
     pub plan: Vec<PlannedFault>,
 }
 
+impl<S> Scenario<S> {
+    /// Sets the length of the fault phase, and truncates the plan to it.
+    pub(crate) fn end_faults_at(&mut self, end_ms: u64) {
+        self.phases.faults_ms = end_ms;
+        self.plan.retain(|planned| planned.at_ms < end_ms);
+        for planned in &mut self.plan {
+            planned.for_ms = planned.for_ms.min(end_ms - planned.at_ms);
+        }
+    }
+}
+
 /// Latencies and buffers of connections.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]

@@ -10,6 +10,7 @@ mod restarts;
 pub mod schedule;
 mod timeouts;
 mod turns;
+pub mod variation;
 
 pub use races::shrink_stalls;
 

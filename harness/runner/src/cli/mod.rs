@@ -40,6 +40,9 @@ macro_rules! outln {
     ($($text:tt)*) => { put(format_args!("{}\n", format_args!($($text)*))) };
 }
 
+// Declared after the macros, which it uses.
+mod amplify;
+
 /// The first failure to write to standard output. It is reported when the command ends, so that the
 /// run directory of a failure is still saved.
 static OUTPUT_ERROR: OnceLock<String> = OnceLock::new();
@@ -170,6 +173,18 @@ enum Command<O: Args, I: Args, E: Subcommand> {
         #[command(flatten)]
         args: ShrinkArgs,
     },
+    /// Turn a failing run into a short scenario that fails with many seeds: a regression test.
+    ///
+    /// Run this before you fix the bug. The search lengthens, repeats and retargets the run's faults,
+    /// and counts only the same failure. It then measures the scenario and a plain sweep with unused
+    /// seeds, and prints the sweep that catches the bug with 99 % confidence. Ctrl-C writes the best
+    /// scenario so far. Exit code: 0 if the scenario fails more often than a plain sweep, and 3 if not.
+    Amplify {
+        #[command(flatten)]
+        options: O,
+        #[command(flatten)]
+        args: amplify::AmplifyArgs,
+    },
     #[command(flatten)]
     Extension(E),
     /// Report the events of a run directory, as text or as an HTML page.
@@ -187,12 +202,18 @@ enum Command<O: Args, I: Args, E: Subcommand> {
 }
 
 #[derive(Args, Debug)]
-struct ShrinkArgs {
-    /// The run directory whose scenario to shrink.
+struct FailureArgs {
+    /// The run directory of the failure. Without one, --seed and --scenario select the run.
     #[arg(value_name = "DIR", conflicts_with_all = ["seed", "scenario", "intensity"])]
     dir: Option<PathBuf>,
     #[command(flatten)]
     source: ScenarioArgs,
+}
+
+#[derive(Args, Debug)]
+struct ShrinkArgs {
+    #[command(flatten)]
+    failure: FailureArgs,
     /// Write the shrunk scenario to this file (default: a file in runs/).
     #[arg(long, value_name = "FILE")]
     out: Option<PathBuf>,
@@ -358,7 +379,10 @@ impl Simulator<'_> {
                 inspection,
             } => replay(&context.open(options, Some(dir))?, dir, inspection),
             Command::Shrink { options, args } => {
-                run_shrink(&context.open(options, args.dir.as_deref())?, args)
+                run_shrink(&context.open(options, args.failure.dir.as_deref())?, args)
+            }
+            Command::Amplify { options, args } => {
+                args.amplify(&context.open(options, args.failure.dir.as_deref())?)
             }
             Command::Extension(command) => command.execute(&context),
             Command::Report(args) => {
@@ -469,6 +493,17 @@ fn run(system: &impl System, args: &RunArgs) -> Result<u8, String> {
     } else {
         let replay = replay_line(system, &scenario, file.as_deref());
         out!("{}", run.outcome.print(&replay));
+        if code == 0
+            && let Some(text) = file.and_then(|path| fs::read_to_string(path).ok())
+            && let Some(origin) = shrink::origin_in(&text).map(Path::new)
+        {
+            let dir = if origin.exists() {
+                origin
+            } else {
+                Path::new("RUN_DIRECTORY")
+            };
+            amplify::print_no_proof(system, dir);
+        }
     }
     // Printed before the directory is written: a full disk must not hide the verdict.
     let kept = dir.map_or(Ok(()), |dir| {
@@ -512,6 +547,13 @@ fn verdict_or_error(code: u8, kept: Result<(), String>) -> Result<u8, String> {
 fn print_failure(system: &impl System, dir: &Path) -> Result<(), String> {
     let outcome = rundir::read(system, dir)?.outcome;
     outln!("run dir    {}", dir.display());
+    if matches!(&outcome.verdict, Verdict::Invalid { property, .. } if property != sweep::DETERMINISM)
+    {
+        outln!(
+            "next       {}   # makes a regression test",
+            amplify::command_for(system, dir)
+        );
+    }
     outln!("verdict    {}", outcome.verdict);
     for record in outcome.records() {
         outln!("           - {record}");
@@ -641,7 +683,7 @@ pub fn report_batch(
 /// Shrinks the scenario of a run directory.
 fn shrink_kept(system: &impl System, dir: &Path, out: &Path) -> Result<(), String> {
     let scenario = rundir::read(system, dir)?.scenario;
-    let name = shrunk_name(dir);
+    let name = format!("shrunk-{}", short_name(dir));
     let origin = origin_of(dir);
     let file = out.join(format!("{name}.toml"));
     let limit = Limit::runs(shrink::RUNS_MAX);
@@ -689,26 +731,53 @@ fn replay<S: System>(system: &S, dir: &Path, inspection: &S::Inspection) -> Resu
         outln!(
             "           {what} has changed since the recording, so a difference may be expected"
         );
+        if run.outcome.verdict == Verdict::Valid
+            && matches!(recorded.outcome.verdict, Verdict::Invalid { .. })
+        {
+            amplify::print_no_proof(system, dir);
+        }
         return Ok(run.outcome.verdict.exit_code());
     }
     // A run that is not reproducible indicates a simulator bug or a source of nondeterminism.
     Ok(1)
 }
 
+/// The run that `shrink` or `amplify` starts from.
+struct FailingRun<T> {
+    scenario: Scenario<T>,
+    /// The outcome in its run directory, if it has one.
+    recorded: Option<Outcome>,
+    /// Its directory or command, for the comment in a scenario file.
+    origin: String,
+    /// Its [`short_name`].
+    name: String,
+}
+
+impl FailureArgs {
+    fn load<S: System>(&self, system: &S) -> Result<FailingRun<S::Settings>, String> {
+        if let Some(dir) = &self.dir {
+            let recorded = rundir::read(system, dir)?;
+            return Ok(FailingRun {
+                scenario: recorded.scenario,
+                recorded: Some(recorded.outcome),
+                origin: origin_of(dir),
+                name: short_name(dir),
+            });
+        }
+        let scenario = self.source.load(system, "DIR or --seed N")?;
+        let file = self.source.file_name();
+        Ok(FailingRun {
+            recorded: None,
+            origin: format!("`{}`", replay_line(system, &scenario, file.as_deref())),
+            name: short_name(Path::new(&sweep::run_name(scenario.seed, file.as_deref()))),
+            scenario,
+        })
+    }
+}
+
 fn run_shrink(system: &impl System, args: &ShrinkArgs) -> Result<u8, String> {
-    let (scenario, origin, name) = match &args.dir {
-        Some(dir) => {
-            let scenario = rundir::read(system, dir)?.scenario;
-            (scenario, origin_of(dir), shrunk_name(dir))
-        }
-        None => {
-            let scenario = args.source.load(system, "DIR or --seed N")?;
-            let name = args.source.file_name();
-            let origin = format!("`{}`", replay_line(system, &scenario, name.as_deref()));
-            let name = shrunk_name(Path::new(&sweep::run_name(scenario.seed, name.as_deref())));
-            (scenario, origin, name)
-        }
-    };
+    let input = args.failure.load(system)?;
+    let name = format!("shrunk-{}", input.name);
     let out = match &args.out {
         Some(path) => path.clone(),
         None => Path::new(RUNS).join(format!("{name}.toml")),
@@ -719,16 +788,16 @@ fn run_shrink(system: &impl System, args: &ShrinkArgs) -> Result<u8, String> {
         runs: args.runs.or(default_runs),
         cpu_time: args.budget,
     };
-    shrink_to(system, &out, place, &scenario, &origin, limit)?;
+    shrink_to(system, &out, place, &input.scenario, &input.origin, limit)?;
     Ok(0)
 }
 
-/// `shrunk-5` for the run directory `seed-5`.
-fn shrunk_name(dir: &Path) -> String {
+/// `5` for the run directory `seed-5`.
+fn short_name(dir: &Path) -> String {
     let dir = dir.canonicalize().unwrap_or_else(|_| dir.into());
     let name = dir.file_name().unwrap_or_default().to_string_lossy();
     let name = name.trim_end_matches(archive::SUFFIX);
-    format!("shrunk-{}", name.strip_prefix("seed-").unwrap_or(name))
+    name.strip_prefix("seed-").unwrap_or(name).into()
 }
 
 fn origin_of(dir: &Path) -> String {

@@ -1,0 +1,173 @@
+//! The subcommand `amplify`.
+
+use super::{FailureArgs, RUNS, default_jobs, parse_budget, put};
+use crate::amplify::{Amplified, Found, MEASURED_SEEDS, Options, Rate, amplify};
+use crate::scenario::quoted;
+use crate::{System, sweep};
+use gamekeeper_reports::cli::print_error;
+use gamekeeper_reports::output;
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+const EXIT_NOT_BETTER: u8 = 3;
+
+#[derive(clap::Args, Debug)]
+pub(super) struct AmplifyArgs {
+    #[command(flatten)]
+    pub(super) failure: FailureArgs,
+    /// Write the scenario to this file (default: a file in runs/).
+    #[arg(long, value_name = "FILE")]
+    out: Option<PathBuf>,
+    /// Use at most this CPU time over all jobs, such as 90s, 10m or 2h. Allow for 500 runs or more.
+    #[arg(long, value_name = "TIME", value_parser = parse_budget, default_value = "5m")]
+    budget: Duration,
+    /// Execute this many runs in parallel (default: the number of CPUs).
+    #[arg(long, value_parser = clap::value_parser!(u64).range(1..=1024))]
+    jobs: Option<u64>,
+}
+
+impl AmplifyArgs {
+    /// Searches, writes the scenario, and returns the exit code.
+    pub fn amplify(&self, system: &impl System) -> Result<u8, String> {
+        let input = self.failure.load(system)?;
+        let name = input.name.trim_start_matches("shrunk-");
+        let default = Path::new(RUNS).join(format!("amplified-{name}.toml"));
+        let out = self.out.as_ref().unwrap_or(&default);
+        let at_out = |error| format!("{}: {error}; choose another --out", out.display());
+        self.check_out(system, out).map_err(at_out)?;
+
+        let interrupted = sweep::interruption_with_grace()
+            .map_err(|error| format!("cannot install signal handlers: {error}"))?;
+        let options = Options {
+            budget: self.budget,
+            jobs: self.jobs.map_or_else(default_jobs, |jobs| jobs as usize),
+            interrupted: &interrupted,
+            on_progress: &print_error,
+        };
+        let amplified = amplify(system, &input.scenario, input.recorded.as_ref(), &options)?;
+
+        let mut summary = rates(&amplified);
+        summary.push(format!("result     {}", conclusion(&amplified)));
+        if interrupted.load(Ordering::Relaxed) {
+            summary.push("note       the search was interrupted".into());
+        }
+        summary.extend(recommendation(system, &amplified, out));
+        let summary = summary.join("\n");
+        let mut written = Ok(());
+        if let Some(Found { text, .. }) = &amplified.found {
+            let header = format!("Amplified from {}.\n{summary}", input.origin);
+            let comment = String::from_iter(header.lines().map(|line| format!("# {line}\n")));
+            outln!("{text}");
+            written =
+                fs::write(out, comment + text).inspect(|()| outln!("written to {}", out.display()));
+        }
+        outln!(
+            "runs       {}, in {} s of CPU time",
+            amplified.runs,
+            amplified.cpu_time.as_secs()
+        );
+        outln!("{summary}");
+        written.map_err(at_out)?;
+        let is_better = amplified
+            .found
+            .is_some_and(|it| it.rate.exceeds(amplified.plain));
+        Ok(if is_better { 0 } else { EXIT_NOT_BETTER })
+    }
+
+    /// Checks that `out` is writable and is no input, without changing or leaving a file.
+    fn check_out(&self, system: &impl System, out: &Path) -> std::io::Result<()> {
+        output::create_parents(out)?;
+        let Ok(existing) = out.canonicalize() else {
+            return fs::File::create_new(out).and_then(|_| fs::remove_file(out));
+        };
+        let inputs = [
+            self.failure.dir.as_deref(),
+            self.failure.source.scenario.as_deref(),
+            system.file(),
+        ];
+        let mut inputs = inputs.into_iter().flatten().flat_map(Path::canonicalize);
+        if inputs.any(|input| existing.starts_with(input)) {
+            return Err(std::io::Error::other("this is an input of the command"));
+        }
+        fs::OpenOptions::new().append(true).open(out).map(drop)
+    }
+}
+
+fn rates(amplified: &Amplified) -> Vec<String> {
+    let describe = |rate: Rate| {
+        if rate.runs == 0 {
+            return "not measured".into();
+        }
+        let mut text = format!(
+            "{rate} unused seeds fail in this way ({:.0} %)",
+            100.0 * rate.mean()
+        );
+        if rate.other_failures > 0 {
+            text += &format!(", {} in another", rate.other_failures);
+        }
+        if rate.inconclusive > 0 {
+            text += &format!("; {} unknown or vacuous", rate.inconclusive);
+        }
+        text
+    };
+    let mut lines = vec![format!("fails      {}", amplified.failure)];
+    if let Some(found) = &amplified.found {
+        lines.push(format!("amplified  {}", describe(found.rate)));
+        if found.depends_on_build {
+            lines.push("note       the scenario counts calls or names an address, so an edit may make it pass".into());
+        }
+    }
+    lines.push(format!("plain      {}", describe(amplified.plain)));
+    lines
+}
+
+fn conclusion(amplified: &Amplified) -> &'static str {
+    let plain = amplified.plain;
+    match amplified.found.as_ref().map(|it| it.rate) {
+        None => {
+            "nothing better than a plain sweep was found: no candidate failed, so no file was written; a larger --budget may help"
+        }
+        Some(rate) if rate.exceeds(plain) => "the scenario fails more often than a plain sweep",
+        Some(rate) if rate.runs.min(plain.runs) < MEASURED_SEEDS => {
+            "nothing better than a plain sweep was found, but these are too few seeds to tell; use a larger --budget"
+        }
+        Some(_) => "nothing better than a plain sweep was found",
+    }
+}
+
+/// Describes the shortest sweep that catches the bug, if a measured seed has failed.
+fn recommendation(system: &impl System, amplified: &Amplified, out: &Path) -> Option<String> {
+    let flag = format!(" --scenario {}", quoted(&out.to_string_lossy()));
+    let found = amplified.found.iter().map(|it| (it.rate, &*flag));
+    let sweeps = found.chain([(amplified.plain, "")]);
+    let (seeds, flag) = sweeps
+        .filter_map(|(rate, flag)| Some((rate.seeds_to_catch()?, flag)))
+        .min()?;
+    Some(format!(
+        "sweep      this command catches the bug with 99 % confidence:\n           {} sweep{flag} --seeds 0..{seeds}",
+        system.command()
+    ))
+}
+
+/// The command that amplifies a run directory.
+pub fn command_for(system: &impl System, dir: &Path) -> String {
+    format!(
+        "{} amplify {}",
+        system.replay_command(),
+        quoted(&dir.to_string_lossy())
+    )
+}
+
+/// Warns that a run which once failed and now passes may still have its bug. `dir` is its run
+/// directory.
+pub fn print_no_proof(system: &impl System, dir: &Path) {
+    outln!(
+        "note       this pass proves no fix: any change of the programs can shift the timing that the failure needs"
+    );
+    outln!(
+        "           with the bug still in place, make a scenario that fails with many seeds, and sweep that:"
+    );
+    outln!("           {}", command_for(system, dir));
+}
