@@ -3,96 +3,182 @@
 #
 #   ci/mutants.sh                   run every mutant in ci/mutants
 #   ci/mutants.sh 04 12a            run the mutants whose names start with these prefixes
-#   ci/mutants.sh --check           only check that every patch still applies (takes seconds)
-#   ci/mutants.sh --seeds 50        set the number of seeds per mutant (default 300, from seed 0)
-#   ci/mutants.sh --scenario PATH   run these scenario files instead of generated ones
+#   ci/mutants.sh --regressions     check that each file in scenarios/regressions catches its mutant
+#   ci/mutants.sh --check           only check that the patches apply, and the headers (takes seconds)
+#
+#   --seeds COUNT     the number of seeds per mutant (default 300, or 20 with --regressions)
+#   --first SEED      the first seed (default 0)
+#   --scenario PATH   run these scenario files instead of generated ones
+#   --shard I/N       run every Nth of the selected mutants, starting with number I (from 0)
+#   --limit COUNT     run only the first COUNT mutants of the shard
+#   --jobs COUNT      the number of parallel runs (default: one per core)
 #
 # A patch with a line "# search: NAME" is run against that test in every_order_test.rs instead.
 # A patch with a line "# scenario: PATH" is run against that file, unless --scenario is given.
-# A seed counts only if it is valid without the mutant.
+# A seed counts only if it is valid without the mutant. docs/MUTANTS.md explains the results.
 #
-# Exit code: 0 if every mutant produced an "invalid" verdict, 1 if a mutant went undetected or a patch
-# no longer applies, and 2 for a usage error. The copy and its target directory are kept under
+# Exit code: 0 if every mutant was found, 1 if a mutant went undetected or a patch or a scenario needs
+# repair, and 2 for a usage error. The copy, its target directory and the runs are kept under
 # MUTANT_DIR (default: a subdirectory of TMPDIR), so that the next invocation builds incrementally.
 set -euo pipefail
-cd "$(dirname "$0")/.."
+shopt -s nullglob
+# Every shard must list the patches in the same order.
+export LC_ALL=C
 
-seeds=300 first=0 jobs=2 check=no names=() chosen=''
+usage_error() {
+    echo "mutants.sh: $1 (see the usage at the top of $0)" >&2
+    exit 2
+}
+
+# PATTERN DESCRIPTION OPTION [VALUE]: prints the value of an option if it matches the pattern.
+option_value() {
+    [[ ${4-} =~ ^($1)$ ]] || usage_error "$3 needs $2, not '${4-}'"
+    echo "$4"
+}
+
+positive='[1-9][0-9]*'
+mode=sweep
+seeds=''
+first=''
+jobs=''
+limit=''
+shard=0/1
+chosen=''
+prefixes=()
 while [ $# -gt 0 ]; do
     case $1 in
-    --check) check=yes ;;
-    --seeds) seeds=${2:?missing count}; shift ;;
-    --first) first=${2:?missing seed}; shift ;;
-    --jobs) jobs=${2:?missing count}; shift ;;
-    --scenario) chosen=$(realpath "${2:?missing path}"); shift ;;
-    -*) echo "mutants.sh: unknown option $1 (see the usage at the top of $0)" >&2; exit 2 ;;
-    *) names+=("$1") ;;
+    --check) mode=check ;;
+    --regressions) [ $mode = check ] || mode=regressions ;;
+    --seeds) seeds=$(option_value "$positive" "a positive number" "$@"); shift ;;
+    --first) first=$(option_value "0|$positive" "a seed" "$@"); shift ;;
+    --jobs) jobs=$(option_value "$positive" "a positive number" "$@"); shift ;;
+    --limit) limit=$(option_value "$positive" "a positive number" "$@"); shift ;;
+    --shard) shard=$(option_value "(0|$positive)/$positive" "a shard such as 0/4" "$@"); shift ;;
+    --scenario)
+        [ -e "${2-}" ] || usage_error "--scenario needs an existing file or directory, not '${2-}'"
+        chosen=$(realpath "$2")
+        shift
+        ;;
+    -*) usage_error "unknown option $1" ;;
+    *) prefixes+=("$1") ;;
     esac
     shift
 done
-
-patches=()
-for patch in ci/mutants/*.patch; do
-    name=$(basename "$patch" .patch)
-    wanted=$([ ${#names[@]} -eq 0 ] && echo yes || echo no)
-    for prefix in ${names+"${names[@]}"}; do
-        case $name in "$prefix"*) wanted=yes ;; esac
-    done
-    [ $wanted = no ] || patches+=("$patch")
-done
-[ ${#patches[@]} -gt 0 ] || { echo "mutants.sh: no patch matches ${names[*]}" >&2; exit 2; }
-
-if [ $check = yes ]; then
-    bad=0
-    for patch in "${patches[@]}"; do
-        git apply --check "$patch" || { echo "no longer applies: $patch" >&2; bad=1; }
-    done
-    [ $bad -eq 0 ] && echo "${#patches[@]} patches apply"
-    exit $bad
+[ "${shard%/*}" -lt "${shard#*/}" ] || usage_error "there is no shard $shard, because shards count from 0"
+if [ $mode = regressions ]; then
+    [ -z "$first$chosen" ] || usage_error "--regressions runs what cargo test runs, so omit --first and --scenario"
+    seeds=${seeds:-20}
 fi
-
+seeds=${seeds:-300}
+first=${first:-0}
 root=${MUTANT_DIR:-${TMPDIR:-/tmp}/gamekeeper-mutants}
-copy=$root/copy
-mkdir -p "$copy"
-[ -d "$copy/.git" ] || git -C "$copy" init -q
-# Copy only changed files, with a new mtime, so that cargo rebuilds only those.
-git ls-files -z --cached --others --exclude-standard -- ':!ci' ':!docs' | while IFS= read -r -d '' file; do
-    [ -f "$file" ] || continue
-    cmp -s "$file" "$copy/$file" || { mkdir -p "$copy/$(dirname "$file")"; cp "$file" "$copy/$file"; }
-done
-(cd "$copy" && find . -path ./.git -prune -o -type f -print) | while IFS= read -r file; do
-    [ -f "$file" ] || rm "$copy/$file"
-done
+[[ $root = /* ]] || root=$PWD/$root
+cd "$(dirname "$0")/.."
 here=$PWD
-cd "$copy"
-# Favour build time over run time, because a mutant is found within a few runs.
-export CARGO_TARGET_DIR=$root/target CARGO_PROFILE_CHECKED_INCREMENTAL=true
-export CARGO_PROFILE_CHECKED_OPT_LEVEL=${MUTANT_OPT_LEVEL:-1} CARGO_PROFILE_CHECKED_DEBUG=false
 
-say() { printf '%-38s %-7s %-7s %s\n' "$@"; }
+# KEY FILE: prints the value of the line "# KEY: VALUE".
+header() { sed -n "s/^# $1: //p" "$2"; }
 
-# FILE COUNT: prints the seed, the scenario and the failure of each invalid run in a results file,
-# except for the first COUNT.
-list_invalid() {
-    python3 - "$@" <<'END'
-import json, sys
-runs = [run for run in map(json.loads, open(sys.argv[1])) if run.get("verdict") == "invalid"]
-for run in runs[int(sys.argv[2]):]:
-    symptom = run["symptom"].get("text") or run["symptom"].get("location", "")
-    print(run["seed"], run.get("scenario", "-"), " ".join([run["property"] + ":", *symptom.split()]), sep="\t")
-END
+# MUTANT: prints the regression scenarios that name this mutant, and fails if there is none.
+list_scenarios() { grep -lxF "# mutant: $1" scenarios/regressions/*.toml; }
+
+# Sets `mutants` to the names that the command line selects.
+select_mutants() {
+    local patch name prefix candidates=() position=0
+    for patch in ci/mutants/*.patch; do
+        name=$(basename "$patch" .patch)
+        if [ $mode != regressions ] || list_scenarios "$name" >/dev/null; then candidates+=("$name"); fi
+    done
+    [ ${#prefixes[@]} -gt 0 ] || prefixes=('')
+    for prefix in "${prefixes[@]}"; do
+        [[ " ${candidates[*]}" != *" $prefix"* ]] || continue
+        [ $mode != regressions ] || usage_error "no regression scenario names a mutant that starts with $prefix"
+        usage_error "no patch in ci/mutants starts with $prefix"
+    done
+    mutants=()
+    for name in "${candidates[@]}"; do
+        for prefix in "${prefixes[@]}"; do
+            [[ $name = "$prefix"* ]] || continue
+            [ $((position % ${shard#*/})) -ne "${shard%/*}" ] || mutants+=("$name")
+            position=$((position + 1))
+            break
+        done
+        [ ${#mutants[@]} != "$limit" ] || break
+    done
 }
 
-# NAME SCENARIO: sweeps until a run is invalid with the mutant and valid without it.
+exit_code=0
+complain() {
+    echo "mutants.sh: $1" >&2
+    exit_code=1
+}
+
+check_patches() {
+    local name patch scenario search searches=core/src/replication/zab/every_order_test.rs
+    for name in "${mutants[@]}"; do
+        patch=ci/mutants/$name.patch
+        git apply --check "$patch" || complain "$patch no longer applies; update it"
+        scenario=$(header scenario "$patch")
+        [ -z "$scenario" ] || [ -e "$scenario" ] || complain "$patch names $scenario, which does not exist"
+        search=$(header search "$patch")
+        grep -q "^fn $search" $searches || complain "$patch names the test $search, which is not in $searches"
+    done
+}
+
+check_scenarios() {
+    local file mutant
+    for file in scenarios/regressions/*.toml; do
+        mutant=$(header mutant "$file")
+        [ "$mutant" = none ] || [ -f "ci/mutants/$mutant.patch" ] ||
+            complain "$file needs one line '# mutant: NAME' for ci/mutants/NAME.patch, or '# mutant: none'"
+        [[ $(header seeds "$file") =~ ^$positive$ ]] ||
+            complain "$file needs one line '# seeds: COUNT' with the number of seeds that cargo test runs"
+        ! grep -q '^seed *=' "$file" || complain "$file sets a seed, which cargo test ignores; remove it"
+    done
+}
+
+# Copies only changed files, with a new mtime, so that cargo rebuilds only those.
+update_copy() {
+    local copy=$root/copy file
+    mkdir -p "$copy"
+    [ -d "$copy/.git" ] || git -C "$copy" init -q
+    git ls-files -z --cached --others --exclude-standard -- ':!ci' ':!docs' | while IFS= read -r -d '' file; do
+        [ -f "$file" ] || continue
+        cmp -s "$file" "$copy/$file" || { mkdir -p "$copy/$(dirname "$file")"; cp "$file" "$copy/$file"; }
+    done
+    (cd "$copy" && find . -path ./.git -prune -o -type f -print) | while IFS= read -r file; do
+        [ -f "$file" ] || rm "$copy/$file"
+    done
+}
+
+# BINARY: builds the simulator of the copy, and saves it under this name.
+build() {
+    cargo build --quiet --profile mutants --locked -p gamekeeper-sim --bin sim &&
+        cp "$root/target/mutants/sim" "$root/$1"
+}
+
+say() { printf '%-40s %-9s %-7s %s\n' "$@"; }
+results() { python3 "$here/ci/mutants/results.py" "$@"; }
+
+# MUTANT TEST: runs an exhaustive search, which must find a violation.
+run_search() {
+    local name=$1 log=$root/$1.log tried
+    cargo test --profile mutants --locked -p gamekeeper-core --lib "every_order_test::$2" >"$log" 2>&1 || true
+    tried=$(sed -n 's/^found after \([0-9]*\) states.*/\1/p' "$log")
+    [ -n "$tried" ] || { say "$name" - - "NOT FOUND (see $log)"; return 1; }
+    say "$name" search "$tried" "$(grep -m1 -A1 'panicked at' "$log" | tail -1)"
+}
+
+# MUTANT SCENARIO: sweeps until a run is invalid with the mutant and valid without it.
 sweep() {
     local name=$1 scenario=$2 out=$root/runs/$1 ignored=0 code invalid tried seed file verdict resume=''
     while true; do
         code=0
-        "$root/target/checked/sim" sweep --seeds "$first..$((first + seeds))" --jobs "$jobs" --stop-at-first \
+        "$root/mutated-sim" sweep --seeds "$first..$((first + seeds))" ${jobs:+--jobs "$jobs"} --stop-at-first \
             --out "$out" ${scenario:+--scenario "$scenario"} $resume >"$root/$name.log" 2>&1 || code=$?
         tried=$(sed -n 's/^runs  *\([0-9]*\):.*/\1/p' "$root/$name.log")
         [ $code -eq 1 ] || break
-        invalid=$(list_invalid "$out/results.jsonl" $ignored)
+        invalid=$(results invalid "$out" | tail -n +$((ignored + 1)))
         [ -n "$invalid" ] || break
         while IFS=$'\t' read -r seed file verdict; do
             if [ -d "$scenario" ]; then file=$scenario/$file; else file=$scenario; fi
@@ -108,35 +194,69 @@ sweep() {
     return 1
 }
 
-cargo build --quiet --profile checked --locked --bin sim
-cp "$root/target/checked/sim" "$root/unmutated-sim"
-missed=0
-say mutant "seed" "tried" "verdict"
-for patch in "${patches[@]}"; do
-    name=$(basename "$patch" .patch)
-    if ! git apply "$here/$patch" 2>"$root/$name.log"; then
-        say "$name" - - "THE PATCH NO LONGER APPLIES"
-        missed=1
-        continue
-    fi
-    search=$(sed -n 's/^# search: //p' "$here/$patch")
-    if [ -n "$search" ]; then
-        cargo test --profile checked --locked -p gamekeeper-core --lib "every_order_test::$search" \
-            >"$root/$name.log" 2>&1 || true
-        tried=$(sed -n 's/^found after \([0-9]*\) states.*/\1/p' "$root/$name.log")
-        if [ -n "$tried" ]; then
-            say "$name" search "$tried" "$(grep -m1 -A1 'panicked at' "$root/$name.log" | tail -1)"
-        else
-            say "$name" - - "NOT FOUND (see $root/$name.log)"
-            missed=1
-        fi
-    elif ! cargo build --quiet --profile checked --locked --bin sim >"$root/$name.log" 2>&1; then
+# SCENARIO: runs the same seeds with and without the mutant, beginning with those of cargo test.
+check_regression() {
+    local name out tested count binary row code=0
+    name=$(basename "$1" .toml)
+    out=$root/runs/$name
+    tested=$(header seeds "$1")
+    count=$((seeds > tested ? seeds : tested))
+    rm -rf "$out"
+    for binary in mutated unmutated; do
+        # An error leaves the results incomplete, which the comparison reports.
+        "$root/$binary-sim" sweep --seeds "0..$count" ${jobs:+--jobs "$jobs"} --scenario "$1" \
+            --out "$out/$binary" || true
+    done >"$root/$name.log" 2>&1
+    row=$(results regression "$out" "$tested" "$count") || code=1
+    [ $code = 0 ] || row+=" (see $root/$name.log)"
+    IFS=$'\t' read -ra row <<<"$row"
+    say "$name" "${row[@]}"
+    return $code
+}
+
+# MUTANT: tests the copy, to which the mutant's patch has been applied.
+run_mutant() {
+    local name=$1 patch=$here/ci/mutants/$1.patch search file code=0
+    search=$(header search "$patch")
+    if [ $mode = sweep ] && [ -n "$search" ]; then
+        run_search "$name" "$search"
+    elif ! build mutated-sim >"$root/$name.log" 2>&1; then
         say "$name" - - "DOES NOT BUILD (see $root/$name.log)"
-        missed=1
+        return 1
+    elif [ $mode = sweep ]; then
+        sweep "$name" "${chosen:-$(header scenario "$patch")}"
     else
-        scenario=${chosen:-$(sed -n 's/^# scenario: //p' "$here/$patch")}
-        sweep "$name" "$scenario" || missed=1
+        for file in $(list_scenarios "$name"); do
+            check_regression "$file" || code=1
+        done
+        return $code
     fi
-    git apply -R "$here/$patch"
+}
+
+select_mutants
+[ ${#mutants[@]} -gt 0 ] || { echo "shard $shard has no mutants"; exit 0; }
+command -v git >/dev/null || ci/steps/install-packages.sh git
+[ $mode = sweep ] || check_scenarios
+[ $mode != check ] || check_patches
+[ $exit_code = 0 ] || exit $exit_code
+if [ $mode = check ]; then
+    echo "${#mutants[@]} patches apply, and every regression scenario has its header"
+    exit 0
+fi
+
+python3 -c 'import json' 2>/dev/null || ci/steps/install-packages.sh python3
+update_copy
+cd "$root/copy"
+export CARGO_TARGET_DIR=$root/target
+build unmutated-sim
+if [ $mode = sweep ]; then say mutant seed tried verdict; else say scenario test sweep verdict; fi
+for name in "${mutants[@]}"; do
+    if git apply "$here/ci/mutants/$name.patch" 2>"$root/$name.log"; then
+        run_mutant "$name" || exit_code=1
+        git apply -R "$here/ci/mutants/$name.patch"
+    else
+        say "$name" - - "THE PATCH NO LONGER APPLIES"
+        exit_code=1
+    fi
 done
-exit $missed
+exit $exit_code
