@@ -47,6 +47,7 @@ jobs:
           - parts: examples
           - parts: servers suites
           - parts: explore
+          - parts: amplify
           - parts: clusters
           - parts: panel
           # Packages

@@ -55,6 +55,9 @@ part explore "Tries the crash points of the server and of the stores in examples
 # Tries the crash points of the server and of the stores in examples/.
 run_explore() { SEED=$first SCALE=$scale KEEP=$reports/explore-kept step explore ci/harness/explore.sh; }
 
+part amplify "Turns bugs of the examples into regression tests, and sweeps them after an edit and a fix"
+run_amplify() { SEED=$first SCALE=$scale KEEP=$reports/amplify-kept step amplify ci/harness/amplify.sh; }
+
 part clusters "Sweeps the replicated systems in examples/clusters"
 # Sweeps the replicated systems in examples/clusters.
 run_clusters() { SEED=$first SCALE=$scale KEEP=$reports/clusters-kept step clusters ci/harness/clusters.sh; }
