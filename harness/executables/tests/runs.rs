@@ -8,6 +8,7 @@
 
 mod actions;
 mod aio;
+mod amplify;
 mod clocks;
 mod common;
 mod compose;

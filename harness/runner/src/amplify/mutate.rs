@@ -1,8 +1,8 @@
 //! Derives candidates from a failing scenario, and from each other.
 //!
 //! A correct system must pass every candidate. A mutation therefore introduces only kinds of faults
-//! that a plain sweep has too, spreads no corruption to further servers, and shortens neither the
-//! warm-up nor the recovery.
+//! that a plain sweep has too, spreads no corruption to further servers, and does not shorten
+//! the recovery.
 
 use super::candidate::{Candidate, ENVIRONMENT, Key, PHASES, PLAN};
 use crate::System;
@@ -20,6 +20,8 @@ const PHASE_FACTOR_MAX: u64 = 3;
 const SURVEYED_SEEDS: u64 = 64;
 /// The probability that a mutated candidate gets as many rounds as fit, in thousandths.
 const REPEAT_PERMILLE: u64 = 800;
+/// The probability that it leaves the latencies and clocks to the seed, in thousandths.
+const UNPIN_PERMILLE: u64 = 400;
 
 #[derive(Clone, Copy, Debug)]
 enum Mutation {
@@ -131,12 +133,17 @@ impl<'a, S: System> Mutator<'a, S> {
             scenario: by_id.clone(),
             ..exact
         });
+        all.retain(|it| replacement_gap_ms(&it.scenario) >= replacement_gap_ms(self.original));
         all
     }
 
     /// Applies several mutations at once, because one alone often leaves a rate of zero unchanged.
     pub fn mutate(&mut self, parent: &Candidate<S::Settings>) -> Candidate<S::Settings> {
-        let mut child = parent.clone();
+        let mut child = if self.rng.chance(UNPIN_PERMILLE) {
+            parent.without(&ENVIRONMENT)
+        } else {
+            parent.clone()
+        };
         child.pinned.insert(Key {
             group: PLAN.into(),
             name: None,
@@ -151,6 +158,9 @@ impl<'a, S: System> Mutator<'a, S> {
         } else {
             parent.rounds
         };
+        if replacement_gap_ms(&child.scenario) < replacement_gap_ms(&parent.scenario) {
+            return parent.clone();
+        }
         self.fit(child, rounds)
     }
 
@@ -301,6 +311,7 @@ impl<'a, S: System> Mutator<'a, S> {
             .any(|it| matches!(it, Fault::KillAll { .. }))
             && is_retargetable(&planned.fault)
             && is_repeatable(&planned.fault)
+            && !planned.fault.corrupts_disk()
             && planned.fault.targets_mut().len() == 1
         {
             scenario.plan.remove(index);
@@ -344,7 +355,10 @@ impl<'a, S: System> Mutator<'a, S> {
 /// because it could corrupt a second server.
 pub fn is_repeatable(fault: &Fault) -> bool {
     match fault {
-        Fault::WallJump { .. } | Fault::Drift { .. } | Fault::Rollback { .. } => false,
+        Fault::WallJump { .. }
+        | Fault::Drift { .. }
+        | Fault::Rollback { .. }
+        | Fault::ReplaceDisk { .. } => false,
         Fault::BitRot { target } | Fault::CorruptFiles { target, .. } => {
             matches!(target, Target::Server(_))
         }
@@ -360,8 +374,20 @@ pub fn is_retargetable(fault: &Fault) -> bool {
         Fault::BitRot { .. }
             | Fault::CorruptFiles { .. }
             | Fault::Rollback { .. }
+            | Fault::ReplaceDisk { .. }
             | Fault::Action { .. }
     )
+}
+
+/// The shortest time that a server with a replaced disk has to catch up before the next replacement.
+/// It must not fall, because the nemesis cannot see when an unmodified executable has caught up.
+fn replacement_gap_ms<T>(scenario: &Scenario<T>) -> u64 {
+    let is_replacement = |it: &&PlannedFault| matches!(it.fault, Fault::ReplaceDisk { .. });
+    let replacements = Vec::from_iter(scenario.plan.iter().filter(is_replacement));
+    let gaps = replacements
+        .windows(2)
+        .map(|pair| pair[1].at_ms.saturating_sub(pair[0].at_ms + pair[0].for_ms));
+    gaps.min().unwrap_or(u64::MAX)
 }
 
 /// The time at which the last fault ends.

@@ -6,8 +6,9 @@ use std::fmt;
 const MISS_PROBABILITY: f64 = 0.01;
 const SIGNIFICANCE: f64 = 0.05;
 /// The passing runs that the search adds to each rate, so that one lucky seed does not make a
-/// candidate the best.
-const PRIOR_RUNS: f64 = 3.0;
+/// candidate the best. Upper bounds get fewer, or a new candidate could not challenge a good one.
+const PRIOR_RUNS_BELOW: f64 = 3.0;
+const PRIOR_RUNS: f64 = 1.0;
 
 /// The results of one scenario file with different seeds.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -29,7 +30,12 @@ impl Rate {
     /// Returns the end of the Wilson score interval that is `z` standard deviations above the
     /// estimate, or below it if `z` is negative.
     pub(super) fn bound(self, z: f64) -> f64 {
-        let runs = f64::from(self.runs) + PRIOR_RUNS;
+        let prior = if z < 0.0 {
+            PRIOR_RUNS_BELOW
+        } else {
+            PRIOR_RUNS
+        };
+        let runs = f64::from(self.runs) + prior;
         let failures = f64::from(self.failures);
         let spread = (failures * (runs - failures) / runs + z * z / 4.0).sqrt();
         (failures + z * z / 2.0 + z * spread) / (runs + z * z)
@@ -100,6 +106,7 @@ mod tests {
             }
         }
         assert_eq!(rate(50, 100).seeds_to_catch(), Some(8));
+        assert_eq!(rate(5, 10).seeds_to_catch(), Some(12));
         assert_eq!(rate(0, 100).seeds_to_catch(), None);
     }
 

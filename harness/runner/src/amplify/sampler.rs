@@ -106,6 +106,9 @@ impl<'a, S: System> Sampler<'a, S> {
     }
 
     pub fn report(&self, progress: &str) {
+        if self.is_interrupted() {
+            return;
+        }
         let used = lock(&self.usage).cpu_time.as_secs();
         let budget = self.options.budget.as_secs();
         (self.options.on_progress)(&format!("{used} of {budget} s: {progress}"));

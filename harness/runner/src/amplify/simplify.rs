@@ -9,7 +9,9 @@ use std::collections::VecDeque;
 /// A comparison has enough seeds to expect this many failures, in each of its batches.
 const FAILURES_PER_BATCH: f64 = 4.0;
 /// After each batch, the share of the expected failures that a simpler candidate must have had.
-const REQUIRED_SHARES: [f64; 4] = [0.45, 0.7, 0.8, 0.9];
+const REQUIRED_SHARES: [f64; 5] = [0.45, 0.7, 0.8, 0.85, 0.9];
+/// So many keys of one group stay pinned together, because each comparison risks accepting a loss.
+const UNSPLIT_KEYS_MAX: usize = 12;
 
 struct Simplifier<'a, 'b, S: System> {
     sampler: &'a mut Sampler<'b, S>,
@@ -49,7 +51,9 @@ impl<S: System> Simplifier<'_, '_, S> {
     fn unpin(&mut self, keys: &[Key]) {
         let mut parts = VecDeque::from([keys]);
         while let Some(part) = parts.pop_front() {
-            if !self.try_with(|it| it.pinned.retain(|key| !part.contains(key))) && part.len() > 1 {
+            let is_divisible =
+                part.len() > UNSPLIT_KEYS_MAX || part.iter().any(|key| key.group != part[0].group);
+            if !self.try_with(|it| it.pinned.retain(|key| !part.contains(key))) && is_divisible {
                 // The keys of a group depend on each other, so groups are split last.
                 let middle = part.len() / 2;
                 let borders = (1..part.len()).filter(|at| part[at - 1].group != part[*at].group);

@@ -195,6 +195,12 @@ fn mutations_stay_within_the_fault_model() {
     ] {
         original.plan.push(PlannedFault::new(20_000, 0, fault));
     }
+    for (at_ms, id) in [(30_000, 1), (40_000, 2)] {
+        let target = Target::Server(id);
+        original
+            .plan
+            .push(PlannedFault::new(at_ms, 0, Fault::ReplaceDisk { target }));
+    }
     let mut mutator = Mutator::new(&system, &original);
     for _ in 0..50 {
         let mut candidate = Candidate::new(original.clone());
@@ -205,6 +211,8 @@ fn mutations_stay_within_the_fault_model() {
             assert!(of_kind(FaultKind::BitRot).all(|it| it.fault.targets() == [target]));
             assert!(of_kind(FaultKind::WallJump).count() <= 1);
             assert_eq!(of_kind(FaultKind::KillAll).count(), 0);
+            let replaced = Vec::from_iter(of_kind(FaultKind::ReplaceDisk).map(|it| it.at_ms));
+            assert!(replaced.windows(2).all(|pair| pair[1] - pair[0] >= 10_000));
             assert!(phases.warmup_ms >= original.phases.warmup_ms);
             assert_eq!(phases.recovery_ms, original.phases.recovery_ms);
         }

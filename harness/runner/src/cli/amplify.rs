@@ -129,6 +129,9 @@ fn conclusion(amplified: &Amplified) -> &'static str {
         None => {
             "nothing better than a plain sweep was found: no candidate failed, so no file was written; a larger --budget may help"
         }
+        Some(rate) if rate.runs == 0 => {
+            "the scenario has failed during the search, but may be no better than a plain sweep"
+        }
         Some(rate) if rate.exceeds(plain) => "the scenario fails more often than a plain sweep",
         Some(rate) if rate.runs.min(plain.runs) < MEASURED_SEEDS => {
             "nothing better than a plain sweep was found, but these are too few seeds to tell; use a larger --budget"

@@ -1,7 +1,7 @@
 //! Changes the parts of a scenario that are specific to executables, for `amplify`.
 
 use super::disks::kill_at;
-use super::schedule;
+use super::{NO_WARMUP_MS, schedule};
 use crate::run::scenario::Settings;
 use crate::run::sites::{SiteFault, Trigger};
 use crate::spec::system::SystemSpec;
@@ -54,6 +54,16 @@ pub fn generalize(scenario: &mut Scenario<Settings>, spec: &SystemSpec) {
                 fault_like(site, Target::Server(id)),
             ));
         }
+        // A trial restarts the server, which shows what a disk error has left behind.
+        if !site.fault.is_crash() && spec.generates(FaultKind::Kill) {
+            let target = Target::Server(site.server);
+            let mode = spec.skip_faults.substitute(KillMode::Crash);
+            scenario.plan.push(PlannedFault::new(
+                at_ms + STEP_MS / 2,
+                1,
+                Fault::Kill { target, mode },
+            ));
+        }
         scenario.phases.faults_ms = at_ms + STEP_MS;
         scenario.settings.overtime_ms = 0;
     }
@@ -93,6 +103,11 @@ pub fn vary(scenario: &mut Scenario<Settings>, spec: &SystemSpec, rng: &mut Rand
     } else if !scenario.plan.is_empty() {
         let index = rng.below(scenario.plan.len() as u64) as usize;
         match &mut scenario.plan[index].fault {
+            // Some seeds of a plain sweep interrupt the first start too.
+            Fault::KillAt { .. } if index == 0 && rng.chance(300) => {
+                scenario.phases.warmup_ms = NO_WARMUP_MS;
+                scenario.plan[0].at_ms = 0;
+            }
             Fault::KillAt { point, .. } => *point = rng.pick(&CRASH_POINTS),
             Fault::Stall { at, .. } => {
                 *at = rng
