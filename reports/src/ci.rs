@@ -84,6 +84,7 @@ mod tests {
             first_run: 1,
             records: Vec::new(),
             signature: signature.into(),
+            position: None,
             verdict: "invalid".into(),
             count: 1,
             seeds: vec![1],

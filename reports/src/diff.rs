@@ -69,10 +69,12 @@ impl Difference {
         new.compare(&[old.nightly_run(&old_path.display().to_string())], &[]);
         // `gone` already lists the failures that only `old` has, with more detail.
         new.absent.clear();
-        let is_gone = |failure: &&Failure| {
-            let mut failures = new.failures.iter();
-            !failures.any(|other| other.signature == failure.signature)
-        };
+        for index in 0..new.failures.len() {
+            if is_only_in(&new.failures[index], &new, &old) {
+                new.failures[index].seen = None;
+            }
+        }
+        let is_gone = |failure: &&Failure| is_only_in(failure, &old, &new);
         Ok(Difference {
             gone: old.failures.iter().filter(is_gone).cloned().collect(),
             old,
@@ -110,6 +112,19 @@ impl Difference {
         }
         gaps
     }
+}
+
+/// Whether `other` lacks a failure of `sweep`. Equal statements have one signature, so a failure
+/// counts as moved unless `other` has that signature in fewer positions.
+fn is_only_in(failure: &Failure, sweep: &SweepSummary, other: &SweepSummary) -> bool {
+    let [ours, theirs] = [sweep, other].map(|summary| {
+        let alike = summary
+            .failures
+            .iter()
+            .filter(|it| it.signature == failure.signature);
+        Vec::from_iter(alike.map(|it| &it.position))
+    });
+    theirs.len() < ours.len() && !theirs.contains(&&failure.position)
 }
 
 impl fmt::Display for Difference {

@@ -26,10 +26,13 @@ const ALWAYS_FAILS: &str = "every seed and a run without breakpoints fail in thi
     is to blame; run the command natively: if it passes, it needs a variable (--env), AVX \
     (cpu = \"x86-64-v3\" in the system file), or something that the simulator lacks";
 
-/// All runs with the same signature.
+/// All runs with the same identity.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Failure {
     pub signature: String,
+    /// The line or the address in this build, in which failures with one signature differ.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub position: Option<String>,
     /// `invalid`, `unknown` or `vacuous`.
     pub verdict: String,
     pub count: u64,
@@ -496,8 +499,11 @@ fn failure((identity, mut runs): (Identity, Vec<SweepRun>), parts: &[Part]) -> F
     } else {
         first.outcome.verdict.name()
     };
+    // The key has the wording of whichever run has finished first.
+    let identity = first.outcome.identity().unwrap_or(identity);
     Failure {
         signature: identity.to_string(),
+        position: identity.symptom.position(),
         verdict: verdict.into(),
         advice: is_unknown.then(|| ALWAYS_FAILS.into()),
         count: runs.len() as u64,
@@ -716,6 +722,9 @@ impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(f, "{} x {}", self.count, self.signature)?;
         writeln!(f, "           {}s {:?}", self.unit(), self.seeds)?;
+        if let Some(position) = &self.position {
+            writeln!(f, "           at {position}")?;
+        }
         write!(f, "           {}", self.replay)?;
         for (fault, dir) in &self.kept_by_fault {
             write!(f, "\n           run directory {dir}: {fault}")?;

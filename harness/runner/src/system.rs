@@ -3,7 +3,9 @@
 use crate::plan::{CrashPoint, FaultKind, PlannedFault, generate};
 use crate::scenario::{Problems, Scenario, ScenarioFile, binary_name, cargo_command};
 use crate::shrink::Shrinker;
-use gamekeeper_reports::rundir::{Cluster, Evidence, MachineNames, Outcome, Symptom, Verdict};
+use gamekeeper_reports::rundir::{
+    Cluster, Evidence, MachineNames, Outcome, Symptom, Verdict, Wording,
+};
 use gamekeeper_reports::system::{Generic, Interpreter};
 use gamekeeper_world::Panic;
 use gamekeeper_world::random::RandomStream;
@@ -260,6 +262,7 @@ pub fn panicked(panic: Panic) -> Verdict {
     let symptom = Symptom::Panic {
         location: panic.location,
         error: None,
+        wording: Wording::of_message(&panic.message),
     };
     Verdict::with_symptom("panic", symptom, records)
 }

@@ -1,15 +1,20 @@
 //! The identity of a failure: what all of its occurrences have in common. A sweep groups runs by
-//! it, shrinking preserves it, and lists of known failures name it.
+//! it, and shrinking preserves it.
+//!
+//! Within one build, a line or an address tells failures apart best, but any edit can move it. The
+//! *signature* is the identity as text without such positions. Whatever outlives a build uses the
+//! signature: lists of known failures, the history of nightly runs, and comparisons of sweeps.
 
 use regex_lite::{Captures, Regex};
 use serde::{Deserialize, Serialize};
+use std::cmp::Ordering;
 use std::fmt;
 use std::sync::LazyLock;
 
 /// Longer messages are truncated, because they usually end in a dump of some state.
 const MESSAGE_WORDS_MAX: usize = 40;
 
-/// Two runs fail in the same way if their identities are equal.
+/// Two runs of one build fail in the same way if their identities are equal.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct Identity {
     pub check: Check,
@@ -39,11 +44,128 @@ pub enum Symptom {
     Panic {
         location: String,
         error: Option<String>,
+        #[serde(default)]
+        wording: Wording,
     },
     /// A signal or an exception, with the application's innermost frames.
-    Frames { what: String, frames: Vec<String> },
+    Frames {
+        what: String,
+        frames: Vec<String>,
+        #[serde(default)]
+        wording: Wording,
+    },
     /// A message without the details of one run; see [`normalize`].
     Message { text: String },
+}
+
+/// The message or the source text of a failed statement, which replaces its line in a signature.
+///
+/// All wordings are equal, because a message may have words of one run, which must neither split a
+/// group nor stop shrinking.
+#[derive(Clone, Default, Debug, Serialize, Deserialize)]
+pub struct Wording(Box<str>);
+
+impl Wording {
+    /// Source text is the same in every run, so its names and numbers are kept.
+    pub fn of_source(text: &str) -> Wording {
+        let words = text.split_whitespace().take(MESSAGE_WORDS_MAX);
+        Wording(Vec::from_iter(words).join(" ").into())
+    }
+
+    /// Normalises the first line of a message, and ends it before a dump of a structure or a list.
+    pub fn of_message(message: &str) -> Wording {
+        static DUMP: LazyLock<Regex> = LazyLock::new(|| regex(r"[ (=][\[{].*"));
+        // Rust's `assert!` quotes its condition.
+        if message.starts_with("assertion failed: ") {
+            return Wording::of_source(message);
+        }
+        let line = message.lines().next().unwrap_or_default();
+        Wording(normalize_with_paths(&DUMP.replace(line, "")).into())
+    }
+}
+
+impl Ord for Wording {
+    fn cmp(&self, _: &Wording) -> Ordering {
+        Ordering::Equal
+    }
+}
+
+impl PartialOrd for Wording {
+    fn partial_cmp(&self, other: &Wording) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
+}
+
+impl PartialEq for Wording {
+    fn eq(&self, _: &Wording) -> bool {
+        true
+    }
+}
+
+impl Eq for Wording {}
+
+/// A line in the text of an assertion: `a.c:4` or `a.rs:4:9`, or musl's `(a.c: put: 4)`.
+static LINE_IN_TEXT: LazyLock<Regex> =
+    LazyLock::new(|| regex(r"([\w.-]+\.[a-zA-Z][\w+]*)(?::\d+)+|(\(\S+: \S+): \d+(\))$"));
+
+/// Removes the lines and columns from the text of an assertion.
+fn without_lines(text: &str) -> String {
+    LINE_IN_TEXT.replace_all(text, "$1$2$3").into()
+}
+
+/// Removes what an unrelated edit can change from a frame or a source location.
+fn without_position(frame: &str) -> String {
+    static POSITION: LazyLock<Regex> = LazyLock::new(|| {
+        regex(concat!(
+            r"(?::\d+)+\b|\+0x[0-9a-f]+",
+            // The copies that an optimiser makes of a function.
+            r"|(?: \[clone )?\.(?:(?:isra|part|constprop|cold|lto_priv|llvm)\.\d+|cold\b)\]?",
+            // Closures and anonymous classes are numbered in the order of the source.
+            r"|(\.func|\.gowrap|\$_?|#)\d+",
+        ))
+    });
+    POSITION.replace_all(frame, "$1").into()
+}
+
+impl Symptom {
+    /// Returns where the failure is in this build, if the signature omits that.
+    pub fn position(&self) -> Option<String> {
+        match self {
+            Symptom::Assertion { text } => Some(LINE_IN_TEXT.find(text)?.as_str().into()),
+            Symptom::Panic { location, .. } => Some(location.clone()).filter(|it| !it.is_empty()),
+            Symptom::Frames { frames, .. } => {
+                Some(frames.join(" < ")).filter(|it| without_position(it) != *it)
+            }
+            Symptom::Anomaly { .. } | Symptom::Message { .. } => None,
+        }
+    }
+
+    /// Formats the symptom with its wording instead of its position.
+    fn signature(&self) -> String {
+        let mut stable = self.clone();
+        let wording = match &mut stable {
+            Symptom::Assertion { text } => return without_lines(text),
+            Symptom::Anomaly { .. } | Symptom::Message { .. } => return self.to_string(),
+            Symptom::Panic {
+                location, wording, ..
+            } => {
+                *location = without_position(location);
+                wording.0.clone()
+            }
+            Symptom::Frames {
+                frames, wording, ..
+            } => {
+                *frames = frames.iter().map(|it| without_position(it)).collect();
+                frames.dedup();
+                wording.0.clone()
+            }
+        };
+        if wording.is_empty() {
+            stable.to_string()
+        } else {
+            format!("{stable}: {wording}")
+        }
+    }
 }
 
 impl fmt::Display for Symptom {
@@ -51,12 +173,14 @@ impl fmt::Display for Symptom {
         match self {
             Symptom::Assertion { text } | Symptom::Message { text } => f.write_str(text),
             Symptom::Anomaly { name } => f.write_str(name),
-            Symptom::Panic { location, error } => {
+            Symptom::Panic {
+                location, error, ..
+            } => {
                 write!(f, "panicked at {location}")?;
                 error.iter().try_for_each(|error| write!(f, ": {error}"))
             }
-            Symptom::Frames { what, frames } if frames.is_empty() => f.write_str(what),
-            Symptom::Frames { what, frames } => write!(f, "{what}, in {}", frames.join(" < ")),
+            Symptom::Frames { what, frames, .. } if frames.is_empty() => f.write_str(what),
+            Symptom::Frames { what, frames, .. } => write!(f, "{what}, in {}", frames.join(" < ")),
         }
     }
 }
@@ -74,8 +198,10 @@ impl fmt::Display for Identity {
         };
         match &self.symptom {
             // A named assertion is a property of its own.
-            Symptom::Assertion { text } if check.contains(text) => f.write_str(check),
-            symptom => write!(f, "{check}: {symptom}"),
+            Symptom::Assertion { text } if check.contains(text) => {
+                f.write_str(&without_lines(check))
+            }
+            symptom => write!(f, "{check}: {}", symptom.signature()),
         }
     }
 }

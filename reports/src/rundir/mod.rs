@@ -35,7 +35,7 @@ mod trace;
 pub use assertion::{AssertionCounts, AssertionKind};
 pub use event::{EntryKind, Event, Role, ServerEvent, Statement, Topic};
 pub use evidence::{Citation, Evidence, Source};
-pub use identity::{Check, Identity, Symptom, normalize};
+pub use identity::{Check, Identity, Symptom, Wording, normalize};
 pub use names::MachineNames;
 pub use outcome::{
     ExcusedStop, Ops, Outcome, SystemFile, Verdict, counted, counts, cpu_shares, ratio, seconds,

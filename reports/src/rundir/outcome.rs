@@ -83,7 +83,7 @@ impl Verdict {
         })
     }
 
-    /// Returns the [`Identity`] of a failure as one line, or `valid`.
+    /// Returns the [`Identity`] of a failure as one line that other builds share, or `valid`.
     pub fn signature(&self) -> String {
         self.identity()
             .map_or("valid".into(), |identity| identity.to_string())

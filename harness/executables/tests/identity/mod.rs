@@ -1,9 +1,12 @@
 //! The identity of a failure, and that of a sweep.
 
 use super::{IDLE, run, system};
+use gamekeeper_reports::diff::Difference;
 use std::fs;
 use std::path::Path;
 use std::process::Command;
+
+pub(super) const BRIEF: &str = "phases = { warmup_ms = 100, faults_ms = 100, recovery_ms = 100 }\n";
 
 /// Runs `sim-exec` in `dir`, and checks its exit code and a part of its output.
 #[track_caller]
@@ -27,6 +30,63 @@ fn crash_is_identified_by_the_frames_below_its_handler() {
     };
     let signature = run(&system, "").outcome.verdict.signature();
     assert!(signature.contains(", in store::compare < "), "{signature}");
+}
+
+#[test]
+fn signature_survives_a_moved_line_but_not_another_statement() {
+    let text = format!("{BRIEF}{IDLE}[check]\ncommand = 'cat {{dir}}/output; false'");
+    let Some((system, dir)) = system("moved", &text) else {
+        return;
+    };
+    for report in [
+        "db: a.c:LINE: put: Assertion `WORD' failed.",
+        "Assertion failed: WORD (a.c: put: LINE)",
+        "a.c:LINE:LINE: runtime error: WORD",
+        "==1==ERROR: AddressSanitizer: WORD\n  #0 0xLINE (/bin/db+0xLINE)",
+        "==1==ERROR: AddressSanitizer: SEGV\n  #0 0xLINE in WORD.part.LINE a.c:LINE",
+        "thread 'main' panicked at src/a.rs:LINE:LINE:\nassertion failed: WORD",
+        "thread 'main' panicked at src/a.rs:LINE:LINE:\nentry LINE is WORD",
+        "panic: WORD\ngoroutine 1 [running]:\nmain.put.funcLINE()\n\t/a.go:LINE +0xLINE",
+        "Traceback (most recent call last):\n  File \"db\", line LINE, in put\n    assert WORD  # LINE\nAssertionError",
+        "java.lang.AssertionError: WORD\n\tat A.lambda$put$LINE(A.java:LINE)",
+        "AssertionError [ERR_ASSERTION]: WORD\n    at /a.js:LINE:LINE",
+        r#"{"antithesis_assert":{"assert_type":"always","message":"a.c:LINE: WORD"}}"#,
+    ] {
+        let signature = |line, word| {
+            let output = report.replace("LINE", line).replace("WORD", word);
+            fs::write(dir.join("output"), output + "\n").unwrap();
+            run(&system, "").outcome.verdict.signature()
+        };
+        let original = signature("9", "lost");
+        assert_eq!(original, signature("10", "lost"));
+        assert_ne!(original, signature("9", "stale"));
+    }
+}
+
+#[test]
+fn equal_statements_are_separate_failures_that_can_move() {
+    let sweep = |name, lines: &str| {
+        let text = format!(
+            "{BRIEF}settings.line = {lines}\n{IDLE}[check]\n\
+             command = \"echo \\\"thread 'a' panicked at a.rs:{{line}}:1:\\\"; echo empty; false\""
+        );
+        let (_, dir) = system(name, &text)?;
+        let args = "--system system.toml sweep --seeds 0..6 --intensity 0";
+        expect(&dir, args, 1, "panicked at a.rs: empty");
+        Some(dir.join("runs"))
+    };
+    let Some(before) = sweep("equal-before", "['1']") else {
+        return;
+    };
+    for (lines, new) in [("['2']", 0), ("['1', '2']", 1)] {
+        let after = sweep("equal-after", lines).unwrap();
+        let text = Difference::between(&before, &after).unwrap().to_string();
+        assert_eq!(text.matches("\nnew ").count(), new, "{text}");
+        assert!(
+            text.contains("at a.rs:2\n") && !text.contains("\ngone "),
+            "{text}"
+        );
+    }
 }
 
 #[test]

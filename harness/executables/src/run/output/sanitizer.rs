@@ -2,7 +2,7 @@
 
 use super::symptom::FRAMES_MAX;
 use crate::run::history::shortened;
-use gamekeeper_reports::rundir::Symptom;
+use gamekeeper_reports::rundir::{Symptom, Wording};
 use regex_lite::Regex;
 use std::sync::LazyLock;
 
@@ -79,6 +79,7 @@ impl Report {
         let own = stack.filter(|frame| !frame.starts_with("__") && !frame.starts_with("runtime."));
         Symptom::Frames {
             what: self.finding.clone(),
+            wording: Wording::default(),
             frames: own.take(FRAMES_MAX).map(String::from).collect(),
         }
     }

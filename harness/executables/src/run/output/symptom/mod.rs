@@ -24,7 +24,7 @@ pub use runtimes::ExceptionKind;
 pub use uncaught::Exception;
 
 use gamekeeper_linux::kernel::Backtrace;
-use gamekeeper_reports::rundir::Symptom;
+use gamekeeper_reports::rundir::{Symptom, Wording};
 use gamekeeper_tracee::Location;
 use std::collections::VecDeque;
 
@@ -153,7 +153,11 @@ impl Tail {
         let frames = application_frames(backtrace);
         // An invalid access comes without a warning, so the output before it is unrelated.
         if !is_deliberate(backtrace) {
-            return Symptom::Frames { what, frames };
+            return Symptom::Frames {
+                what,
+                frames,
+                wording: Wording::default(),
+            };
         }
         runtimes::last_report(recent).unwrap_or_else(|| {
             // Without symbols, the frames are probably those of an interpreter.
@@ -165,6 +169,7 @@ impl Tail {
             Symptom::Frames {
                 what: with_message(message),
                 frames,
+                wording: Wording::default(),
             }
         })
     }

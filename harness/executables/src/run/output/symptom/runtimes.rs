@@ -3,7 +3,7 @@
 
 use super::Line;
 use super::message::{BURST_NS, candidates};
-use gamekeeper_reports::rundir::{Symptom, normalize};
+use gamekeeper_reports::rundir::{Symptom, Wording, normalize};
 
 /// An assertion is often raised in a helper function, so its caller identifies it.
 const ASSERTION_FRAMES: usize = 2;
@@ -157,6 +157,11 @@ fn rust_panic(lines: &[&str]) -> Option<Symptom> {
     Some(Symptom::Panic {
         location: found[1].into(),
         error: wraps_error.then(|| normalize(message)),
+        wording: if wraps_error {
+            Wording::default()
+        } else {
+            Wording::of_message(message)
+        },
     })
 }
 
@@ -173,17 +178,23 @@ fn go_panic(lines: &[&str]) -> Option<Symptom> {
     Some(Symptom::Frames {
         what: normalize(lines[0]),
         frames: Vec::from_iter(own.next().map(|it| it[1].into())),
+        wording: Wording::default(),
     })
 }
 
 fn python_traceback(lines: &[&str]) -> Option<Symptom> {
     lines[0].strip_prefix("Traceback (most recent call last):")?;
     let end = 1 + lines[1..].iter().position(|line| !line.starts_with(' '))?;
-    let frames = lines[..end].iter().rev().filter_map(|line| {
+    let frames = lines[..=end].windows(2).rev().filter_map(|pair| {
+        let line = pair[0];
         let found = regex!(r#"^  File "(?:.*/)?(.*)", line (\d+), in (.*)"#).captures(line)?;
         let is_library =
             regex!(r"/lib/python[\d.]+/").is_match(line) && !line.contains("-packages/");
-        (!is_library).then(|| format!("{} ({}:{})", &found[3], &found[1], &found[2]))
+        let source = pair[1].strip_prefix("    ");
+        (!is_library).then(|| Frame {
+            place: format!("{} ({}:{})", &found[3], &found[1], &found[2]),
+            source: source.map(|it| regex!(r#" #[^'"]*$|  # .*"#).replace(it, "").into()),
+        })
     });
     Some(exception(lines[end], frames))
 }
@@ -202,26 +213,40 @@ fn java_or_node_exception(lines: &[&str]) -> Option<Symptom> {
         .position(|line| frame.is_match(line))?;
     let stack = lines[first..].iter().map_while(|line| frame.captures(line));
     let own = stack.filter(|it| !regex!(r"^(java|jdk|sun|org\.junit)\.|\bnode:").is_match(&it[1]));
-    let frames = own.map(|it| regex!(r"[^\s(]*/").replace(&it[1], "").into_owned());
+    let frames = own.map(|it| Frame {
+        place: regex!(r"[^\s(]*/").replace(&it[1], "").into(),
+        source: None,
+    });
     Some(exception(&head[1], frames))
 }
 
+/// A frame in the report of an exception.
+struct Frame {
+    /// The function, the file and the line.
+    place: String,
+    /// The text of that line without its comment, if the runtime prints it.
+    source: Option<String>,
+}
+
 /// `head` is the type and the message of an exception. `frames` begin with the innermost.
-fn exception(head: &str, frames: impl Iterator<Item = String>) -> Symptom {
+fn exception(head: &str, frames: impl Iterator<Item = Frame>) -> Symptom {
     let (class, message) = head.split_once(": ").unwrap_or((head, ""));
-    // The message of an assertion has the values of one run.
-    if class.contains("AssertionError") {
-        return Symptom::Frames {
-            what: class.into(),
-            frames: frames.take(ASSERTION_FRAMES).collect(),
-        };
-    }
+    let is_assertion = class.contains("AssertionError");
+    let frames = Vec::from_iter(frames.take(if is_assertion { ASSERTION_FRAMES } else { 1 }));
+    let sources = Vec::from_iter(frames.iter().filter_map(|it| it.source.as_deref()));
+    let wording = if is_assertion && sources.is_empty() {
+        Wording::of_message(message)
+    } else {
+        Wording::of_source(&sources.join(" < "))
+    };
     let what = match normalize(message) {
-        message if message.is_empty() => class.into(),
+        // The message of an assertion has the values of one run.
+        message if is_assertion || message.is_empty() => class.into(),
         message => format!("{class}: {message}"),
     };
     Symptom::Frames {
         what,
-        frames: frames.take(1).collect(),
+        frames: frames.into_iter().map(|it| it.place).collect(),
+        wording,
     }
 }
