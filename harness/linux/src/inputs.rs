@@ -4,10 +4,10 @@
 //! A run depends on every path that it looks up, even without opening it: Python only compares a
 //! source file's metadata with its bytecode, and a missing library may appear in a search path.
 
-use crate::source::{Metadata, Source, hex, is_unrecorded};
+use crate::source::{EntryType, Latin1, Metadata, Pinned, Source, hex, is_unrecorded};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsStr;
 use std::io;
 use std::os::unix::ffi::OsStrExt;
@@ -53,8 +53,24 @@ pub struct Inputs {
     hashes: BTreeMap<String, String>,
     /// The hashes of the inputs that were read once for all runs, such as container images.
     constants: BTreeMap<String, String>,
+    listings: Listings,
     /// Collected only for a set-up that is to be cached.
     pub observed: Option<Observed>,
+}
+
+/// The names that a run has seen in real directories. Paths are named as in [`Inputs`].
+///
+/// Python lists the directory of its script, so any new file there would change a replay.
+#[derive(Clone, Default, Serialize, Deserialize)]
+pub struct Listings {
+    directories: BTreeMap<String, BTreeMap<Latin1, Option<EntryType>>>,
+    /// Python looks bytecode up by name, and writes it when the script runs outside the simulator.
+    missing_bytecode: BTreeSet<String>,
+}
+
+/// Whether the input with this name is the listing of a directory.
+pub fn is_listing(name: &str) -> bool {
+    name.ends_with('/')
 }
 
 /// Everything that a simulation can have learned about real files.
@@ -164,6 +180,10 @@ impl Inputs {
                 .entry(path.into())
                 .or_insert_with(|| observe(&self.source, path));
         }
+        if path.iter().any(|it| it == BYTECODE_CACHE) && self.source.symlink_metadata(path).is_err()
+        {
+            self.listings.missing_bytecode.insert(self.name_of(path));
+        }
         // The directories above the base directory differ between checkouts.
         if !self.directory.starts_with(path) {
             self.record_name(self.name_of(path));
@@ -179,6 +199,7 @@ impl Inputs {
                 .entry(path.into())
                 .or_insert_with(|| observe_listing(&self.source, path));
         }
+        self.record_entries(path);
         if path == self.directory {
             self.record_name(OWN_LISTING.into());
         } else if !self.directory.starts_with(path) {
@@ -186,9 +207,61 @@ impl Inputs {
         }
     }
 
+    fn record_entries(&mut self, path: &Path) {
+        let directory = self.name_of(path);
+        if !self.listings.directories.contains_key(&directory)
+            && let Ok(names) = self.source.list(path)
+        {
+            let entries = names.iter().map(|name| {
+                let metadata = self.source.symlink_metadata(&path.join(name)).ok();
+                (
+                    Latin1::new(name.as_bytes()),
+                    metadata.as_ref().and_then(EntryType::of),
+                )
+            });
+            self.listings
+                .directories
+                .insert(directory, entries.collect());
+        }
+    }
+
+    /// Returns `None` if the run has listed no directory.
+    pub fn listings(&self) -> Option<&Listings> {
+        (!self.listings.directories.is_empty()).then_some(&self.listings)
+    }
+
+    /// Finds the paths of recorded listings in this checkout.
+    ///
+    /// # Errors
+    ///
+    /// If an entry is not the name of a file.
+    pub fn resolve(&self, listings: &Listings) -> Result<Pinned, String> {
+        let mut pinned = Pinned::default();
+        for (directory, entries) in &listings.directories {
+            let Ok(path) = self.source.canonicalize(&self.directory.join(directory)) else {
+                continue;
+            };
+            let listing = pinned.listings.entry(path).or_default();
+            for (name, entry_type) in entries {
+                let name = OsStr::from_bytes(&name.to_bytes()).to_owned();
+                if Path::new(&name).file_name() != Some(&name) {
+                    return Err(format!("{name:?} is not a file name"));
+                }
+                listing.insert(name, *entry_type);
+            }
+        }
+        let missing = listings.missing_bytecode.iter().filter_map(|name| {
+            let path = self.directory.join(name);
+            let parent = self.source.canonicalize(path.parent()?).ok()?;
+            Some(parent.join(path.file_name()?))
+        });
+        pinned.missing.extend(missing);
+        Ok(pinned)
+    }
+
     /// Performs an access, so that a recording has its result, or an archive shows that it has none.
     fn require(&mut self, path: &Path, access: impl FnOnce(&Source) -> io::Result<()>) {
-        if !matches!(self.source, Source::Host)
+        if !matches!(self.source, Source::Host | Source::Pinned(_))
             && access(&self.source).is_err_and(|error| is_unrecorded(&error))
         {
             self.unrecorded.get_or_insert_with(|| path.into());
@@ -247,7 +320,7 @@ impl Inputs {
                     Some(_) => Ok(format!("size:{len}{suffix}")),
                 }
             }
-            Ok(_) if name.ends_with('/') => hash_listing(source, &path, name == OWN_LISTING),
+            Ok(_) if is_listing(name) => hash_listing(source, &path, name == OWN_LISTING),
             Ok(_) if source.is_symlink(&path) => describe_link(),
             Ok(_) => Ok("directory".into()),
         };

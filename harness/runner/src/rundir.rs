@@ -5,8 +5,9 @@ use crate::scenario::Scenario;
 use crate::{Run, System};
 use gamekeeper_reports::output;
 use gamekeeper_reports::rundir::{
-    self as files, COMPOSE_PROJECT, EVENTS, EXPLANATION, Error, FILES, HISTORY, INPUTS, OUTCOME,
-    Outcome, REDUCED, REDUCED_TEXT, RunDir, SCENARIO, TRACE, VERSION, VERSION_FILE, Verdict,
+    self as files, COMPOSE_PROJECT, EVENTS, EXPLANATION, Error, FILES, HISTORY, INPUTS, LISTINGS,
+    OUTCOME, Outcome, REDUCED, REDUCED_TEXT, RunDir, SCENARIO, TRACE, VERSION, VERSION_FILE,
+    Verdict,
 };
 use std::collections::BTreeMap;
 use std::fs;
@@ -116,6 +117,7 @@ pub fn write<S: System>(
         REDUCED,
         REDUCED_TEXT,
         INPUTS,
+        LISTINGS,
         COMPOSE_PROJECT,
     ] {
         remove(&dir.join(name))?;
@@ -131,6 +133,10 @@ pub fn write<S: System>(
             .map(|(path, hash)| format!("{hash}  {path}\n"));
         let path = dir.join(INPUTS);
         fs::write(&path, lines.collect::<String>()).map_err(|error| Error::file(&path, error))?;
+    }
+    if let Some(listings) = &run.listings {
+        let path = dir.join(LISTINGS);
+        fs::write(&path, listings).map_err(|error| Error::file(&path, error))?;
     }
     let outcome = Outcome {
         binary: system.name(),

@@ -224,6 +224,8 @@ pub struct Run {
     /// The hash of each real file that the run has read. The names do not depend on where the
     /// system is installed.
     pub inputs: BTreeMap<String, String>,
+    /// The entries of the real directories that the run has listed, as JSON that the system defines.
+    pub listings: Option<String>,
 }
 
 impl Run {
@@ -235,6 +237,7 @@ impl Run {
             events: Vec::new(),
             trace: String::new(),
             inputs: BTreeMap::new(),
+            listings: None,
         }
     }
 }

@@ -13,6 +13,7 @@
 //! | `reduced.jsonl` | only for an invalid history: a smaller history with the same violation | |
 //! | `reduced.txt` | that history as text | |
 //! | `inputs.sha256` | only for executables: the hash and the path of each real file that was read | |
+//! | `listings.json` | only for executables: the entries of each real directory that was listed | |
 //! | `compose.json` | only for a Compose file: the resolved project, which may hold passwords; mode 0600 | |
 //!
 //! Directories written by older versions remain readable: a new field has a default, a renamed
@@ -61,8 +62,9 @@ pub const EXPLANATION: &str = "explanation.txt";
 pub const REDUCED: &str = "reduced.jsonl";
 pub const REDUCED_TEXT: &str = "reduced.txt";
 pub const INPUTS: &str = "inputs.sha256";
+pub const LISTINGS: &str = "listings.json";
 pub const COMPOSE_PROJECT: &str = "compose.json";
-pub const FILES: [&str; 12] = [
+pub const FILES: [&str; 13] = [
     VERSION_FILE,
     SCENARIO,
     OUTCOME,
@@ -74,6 +76,7 @@ pub const FILES: [&str; 12] = [
     REDUCED,
     REDUCED_TEXT,
     INPUTS,
+    LISTINGS,
     COMPOSE_PROJECT,
 ];
 

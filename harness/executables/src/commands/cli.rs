@@ -190,6 +190,21 @@ impl Extension<Executables, Options> for Command {
     }
 }
 
+/// Reports the files that have appeared or vanished since a run, because a new run might use them.
+fn print_ignored_entries(names: &[String]) {
+    const NAMED_MAX: usize = 5;
+    if names.is_empty() {
+        return;
+    }
+    let mut list = names[..names.len().min(NAMED_MAX)].join(", ");
+    if names.len() > NAMED_MAX {
+        list += &format!(" and {} more", names.len() - NAMED_MAX);
+    }
+    print_error(&format!(
+        "listings   as recorded, although {list} appeared or vanished; with --scenario, the current listings apply"
+    ));
+}
+
 /// Runs `sim-exec` with the arguments of this process.
 pub fn main() -> ExitCode {
     let simulator = Simulator {
@@ -203,7 +218,11 @@ pub fn main() -> ExitCode {
         if options.start_time.is_some() && run.is_some() {
             return Err("a recorded run keeps its date; remove --start-time".into());
         }
+        let dir = run.as_ref().map(|run| run.dir);
         let mut system = options.open(run)?;
+        if let Some(dir) = dir {
+            print_ignored_entries(&system.pin_listings(dir)?);
+        }
         if let Some(seconds) = options.start_time {
             system.spec.start_time = Some(StartTime::CommandLine(seconds));
         }

@@ -93,10 +93,8 @@ impl PackArgs {
                 self.run.display()
             )
         };
-        for (name, hash) in rundir::recorded_inputs(&self.run) {
-            if system.spec.inputs.current_hash(&name) != hash {
-                return Err(reject(format!("{name} has changed since the run")));
-            }
+        if let Some(name) = system.changed_input(&self.run) {
+            return Err(reject(format!("{name} has changed since the run")));
         }
         let index = Arc::new(Mutex::default());
         let source = Source::Recording(Box::new(system.spec.source().clone()), index.clone());
@@ -115,10 +113,16 @@ impl PackArgs {
 fn include(source: &Source, path: &Path) -> io::Result<()> {
     match source.metadata(path) {
         Ok(Metadata::File { .. }) => source.hash(path).map(drop),
-        Ok(Metadata::Directory { .. }) if !source.is_symlink(path) => source
-            .list(path)?
-            .iter()
-            .try_for_each(|name| include(source, &path.join(name))),
+        Ok(Metadata::Directory { .. }) if !source.is_symlink(path) => {
+            let mut names = source.list(path)?;
+            // The run's own listing may lack new files, and name some that have vanished.
+            if source.tree().is_none() {
+                names = Source::Host.list(path)?;
+            }
+            names
+                .iter()
+                .try_for_each(|name| include(source, &path.join(name)))
+        }
         _ => Ok(()),
     }
 }

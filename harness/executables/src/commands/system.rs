@@ -17,11 +17,13 @@ use crate::spec::faults;
 use crate::spec::file;
 use crate::spec::start_time::StartTime;
 use crate::spec::system::SystemSpec;
+use gamekeeper_linux::inputs::is_listing;
 use gamekeeper_linux::source::Source;
 use gamekeeper_reports::rundir::archive::is_archive;
-use gamekeeper_reports::rundir::{Cluster, MachineNames, SystemFile, Verdict};
+use gamekeeper_reports::rundir::{Cluster, LISTINGS, MachineNames, RunDir, SystemFile, Verdict};
 use gamekeeper_reports::system::Interpreter;
 use gamekeeper_runner::plan::{Fault, FaultKind, KillMode, PlannedFault, StallPlace, Target};
+use gamekeeper_runner::rundir::recorded_inputs;
 use gamekeeper_runner::scenario::{Problems, Scenario, ScenarioFile, quoted};
 use gamekeeper_runner::shrink::Shrinker;
 use gamekeeper_runner::{CoverageGoals, Keep, Run, System, SystemParams};
@@ -29,7 +31,7 @@ use gamekeeper_tracee::{Cpu, Limits, Tracer};
 use gamekeeper_world as world;
 use gamekeeper_world::random::{RandomStream, fork};
 use std::path::{Path, PathBuf};
-use std::sync::mpsc;
+use std::sync::{Arc, mpsc};
 use syscalls::Sysno;
 
 pub(crate) const NAME: &str = "sim-exec";
@@ -113,6 +115,45 @@ impl Executables {
             Some(compose) => Executables::translate(source, compose.project.clone(), images),
             None => Executables::new(file::read(source, &self.spec.path, images)?),
         }
+    }
+
+    /// Names a path that a recorded run has looked up, and that has changed since.
+    pub(crate) fn changed_input(&self, run: &Path) -> Option<String> {
+        let mut inputs = recorded_inputs(run).into_iter();
+        let (name, _) = inputs.find(|(name, hash)| {
+            !is_listing(name) && self.spec.inputs.current_hash(name) != *hash
+        })?;
+        Some(name)
+    }
+
+    /// Shows machines the directory listings of a recorded run, and names the entries in which the
+    /// real ones differ. A changed program gets the real listings, because it may need a new file.
+    ///
+    /// # Errors
+    ///
+    /// If the recorded listings are malformed.
+    pub(crate) fn pin_listings(&mut self, run: &Path) -> Result<Vec<String>, String> {
+        if self.spec.source().tree().is_some() {
+            return Ok(Vec::new());
+        }
+        let recorded = RunDir::open(run)?.optional_text(LISTINGS);
+        let Some(text) = recorded.filter(|_| self.changed_input(run).is_none()) else {
+            return Ok(Vec::new());
+        };
+        let inputs = &mut self.spec.inputs;
+        let pinned = serde_json::from_str(&text)
+            .map_err(|error| error.to_string())
+            .and_then(|listings| inputs.resolve(&listings))
+            .map_err(|why| {
+                let path = run.join(LISTINGS);
+                format!(
+                    "{}: {why}; remove it to use the current listings",
+                    path.display()
+                )
+            })?;
+        let differences = pinned.differences();
+        inputs.source = Source::Pinned(Arc::new(pinned));
+        Ok(differences.iter().map(|it| inputs.name_of(it)).collect())
     }
 
     fn new(spec: SystemSpec) -> Result<Executables, String> {

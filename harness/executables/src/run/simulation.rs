@@ -87,6 +87,8 @@ impl Simulation<'_> {
                         why: why.to_string(),
                     };
                 }
+                let listings = finished.inputs.listings();
+                run.listings = listings.map(|it| format!("{}\n", serde_json::json!(it)));
                 run.inputs = finished.inputs.finish();
             }
             Err(panic) => {

@@ -148,6 +148,45 @@ fn run_of_a_command_is_packed_with_its_directory() {
 }
 
 #[test]
+fn replay_sees_the_recorded_listings_until_an_input_changes() {
+    let script = "echo .* * listed/*; cat __pycache__/a.pyc optional";
+    let Some(case) = Case::record("pack-neighbours", "setup = 'echo {dir}/*'", script) else {
+        return;
+    };
+    fs::create_dir(case.inputs.join("__pycache__")).unwrap();
+    for name in [".notes.swp", "listed/new", "__pycache__/a.pyc"] {
+        fs::write(case.inputs.join(name), "unrelated").unwrap();
+    }
+    for name in ["unused", "link"] {
+        fs::remove_file(case.inputs.join(name)).unwrap();
+    }
+    let printed = case.expect("replay run", 1, MATCHES);
+    assert!(
+        printed.contains("unused, listed/new appeared or vanished"),
+        "{printed}"
+    );
+    case.expect("export run --out bug", 0, "exported");
+    let include = format!("pack run --include {}", case.inputs.display());
+    case.expect(&include, 0, "listed/new\n");
+    case.expect("pack run", 0, "verified");
+    case.expect("replay run.simpack", 1, MATCHES);
+
+    let listings = fs::read_to_string(case.path("run/listings.json")).unwrap();
+    fs::write(
+        case.path("run/listings.json"),
+        listings.replace("unused", ".."),
+    )
+    .unwrap();
+    case.expect("replay run", 2, "is not a file name");
+    fs::write(case.path("run/listings.json"), listings).unwrap();
+
+    fs::write(case.inputs.join("optional"), "").unwrap();
+    case.expect("pack run", 2, "optional has changed");
+    case.expect("export run --out other", 2, "optional has changed");
+    case.expect("replay run", 1, "listed/ differs");
+}
+
+#[test]
 fn changed_input_is_not_packed() {
     let Some(case) = Case::record("pack-changed", "", "stat -c %Y twin") else {
         return;

@@ -8,6 +8,7 @@ mod host;
 mod image;
 mod layers;
 mod links;
+mod pinned;
 mod store;
 mod tree;
 
@@ -15,6 +16,7 @@ pub use host::hex;
 pub use image::Rootfs;
 pub use layers::{Change, FileId, FileKind, Files, Latin1, ROOT, read_layer};
 pub use links::SYMLINKS_MAX;
+pub use pinned::{EntryType, Pinned};
 pub use store::{CACHE_VARIABLE, Store, StoreError, cache_directory};
 pub use tree::{Index, Tree, is_unrecorded};
 
@@ -53,6 +55,8 @@ pub enum Metadata {
 pub enum Source {
     #[default]
     Host,
+    /// The host, with the listings of a recorded run.
+    Pinned(Arc<Pinned>),
     Tree(Arc<Tree>),
     /// Another source, whose responses are added to an index.
     Recording(Box<Source>, Arc<Mutex<Index>>),
@@ -111,6 +115,7 @@ impl Source {
     fn look_up(&self, path: &Path) -> io::Result<Metadata> {
         match self {
             Source::Host => host::convert(path, &fs::symlink_metadata(path)?),
+            Source::Pinned(pinned) => pinned.look_up(path),
             Source::Tree(tree) => tree.index.metadata(path),
             Source::Recording(source, index) => {
                 tree::record(&mut lock(index).paths, path, source.look_up(path))
@@ -122,6 +127,7 @@ impl Source {
     pub fn list(&self, path: &Path) -> io::Result<Vec<OsString>> {
         match self {
             Source::Host => host::list(path),
+            Source::Pinned(pinned) => pinned.list(&self.canonicalize(path)?),
             Source::Tree(tree) => tree.index.list(&self.canonicalize(path)?),
             Source::Recording(source, index) => {
                 let path = self.canonicalize(path)?;
@@ -133,7 +139,7 @@ impl Source {
     /// Returns the SHA-256 of a regular file.
     pub fn hash(&self, path: &Path) -> io::Result<String> {
         match self {
-            Source::Host => host::hash(path),
+            Source::Host | Source::Pinned(_) => host::hash(path),
             Source::Tree(tree) => tree.index.hash(&self.canonicalize(path)?),
             Source::Recording(source, index) => {
                 let path = self.canonicalize(path)?;
@@ -145,7 +151,7 @@ impl Source {
     /// Opens a regular file for reading and mapping.
     pub fn open(&self, path: &Path) -> io::Result<File> {
         match self {
-            Source::Host => File::open(path),
+            Source::Host | Source::Pinned(_) => File::open(path),
             Source::Tree(tree) => tree.open(&self.canonicalize(path)?),
             Source::Recording(source, _) => self.hash(path).and_then(|_| source.open(path)),
         }
@@ -154,7 +160,7 @@ impl Source {
     /// Returns `None` for the host's files.
     pub fn tree(&self) -> Option<&Tree> {
         match self {
-            Source::Host => None,
+            Source::Host | Source::Pinned(_) => None,
             Source::Tree(tree) => Some(tree),
             Source::Recording(source, _) => source.tree(),
         }

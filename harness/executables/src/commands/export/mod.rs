@@ -12,6 +12,7 @@ use crate::run::history::{self, JsonHistory};
 use crate::run::observation::Observation;
 use crate::run::recorder::{Recorder, State};
 use crate::run::scenario::Settings;
+use gamekeeper_linux::inputs::is_listing;
 use gamekeeper_reports::cli::print;
 use gamekeeper_reports::timeline::seconds;
 use gamekeeper_runner::rundir::{self, REVISION, Recorded};
@@ -135,7 +136,9 @@ pub fn check_replay(dir: &Path, recorded: &Recorded<Settings>, run: &Run) -> Res
     {
         return Ok(());
     }
-    let cause = match rundir::changed_inputs(dir, run).first() {
+    let changed = rundir::changed_inputs(dir, run);
+    // A file is a likelier cause than a listing.
+    let cause = match changed.iter().min_by_key(|name| is_listing(name)) {
         Some(path) => format!(" ({path} has changed)"),
         None if recorded.revision != *REVISION => " (sim-exec has changed)".into(),
         None => String::new(),
