@@ -42,6 +42,7 @@ mod load;
 mod loader;
 mod process;
 mod sites;
+mod source_lines;
 mod spawn;
 mod spin;
 mod stack;

@@ -31,11 +31,29 @@ pub struct Location {
     pub file: Option<(String, Arc<Symbols>)>,
     /// In a backtrace, whether a signal has interrupted this frame to run the handler above it.
     pub is_interrupted: bool,
+    /// The open file, for its debug information.
+    contents: Option<Rc<File>>,
 }
 
 impl Location {
     pub fn function(&self) -> Option<&Function> {
         self.file.as_ref()?.1.function_at(self.address)
+    }
+
+    /// Formats the location with its source line, if the file has debug information. The first call
+    /// for a file reads that information, so this is meant for the report of a failure.
+    pub fn with_source_line(&self) -> String {
+        match self.source_line() {
+            Some(line) => format!("{self} at {line}"),
+            None => self.to_string(),
+        }
+    }
+
+    fn source_line(&self) -> Option<String> {
+        let (_, symbols) = self.file.as_ref()?;
+        symbols
+            .source_lines
+            .describe(self.contents.as_ref()?, self.address)
     }
 }
 
@@ -86,6 +104,7 @@ impl Process {
         (self.locate_in_file(regions, address)).unwrap_or(Location {
             address,
             file: None,
+            contents: None,
             is_interrupted: false,
         })
     }
@@ -102,6 +121,7 @@ impl Process {
         Some(Location {
             address: symbols.address_of(address - region.addresses.start + region.offset)?,
             file: Some((name.into(), symbols)),
+            contents: Some(file),
             is_interrupted: false,
         })
     }

@@ -1,6 +1,7 @@
 //! The functions of an executable or a shared library.
 
 use crate::elf::{Reader, cache};
+use crate::source_lines::SourceLines;
 use object::read::elf::ElfFile64;
 use object::{
     LittleEndian, Object, ObjectSection, ObjectSegment, ObjectSymbol, ReadCache, SymbolKind,
@@ -18,6 +19,7 @@ pub struct Symbols {
     pub(crate) call_frames: Option<(u64, Vec<u8>)>,
     /// The same for `.eh_frame_hdr`, which a static executable may lack.
     pub(crate) call_frame_index: Option<(u64, Vec<u8>)>,
+    pub(crate) source_lines: SourceLines,
 }
 
 pub struct Function {
@@ -65,6 +67,7 @@ impl Symbols {
         Some(Symbols {
             functions,
             segments: segments.collect(),
+            source_lines: SourceLines::default(),
             call_frames: section(".eh_frame").map(|(address, data)| (address, data.to_vec())),
             call_frame_index: section(".eh_frame_hdr")
                 .map(|(address, data)| (address, data.to_vec())),

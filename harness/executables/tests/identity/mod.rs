@@ -33,6 +33,42 @@ fn crash_is_identified_by_the_frames_below_its_handler() {
 }
 
 #[test]
+fn stack_has_source_lines_unless_debug_information_is_missing_or_corrupt() {
+    let Some((system, dir)) = system("lines", "[[server]]\ncommand = 'exec {dir}/crash'") else {
+        return;
+    };
+    let source = "int *volatile nowhere;\nint main(void) {\n    return *nowhere;\n}\n";
+    fs::write(dir.join("crash.c"), source).unwrap();
+    let mut signatures = Vec::new();
+    for (flags, has_line) in [
+        ("", false),
+        ("-g", true),
+        ("-gdwarf-4 -gz", true),
+        (
+            "-g && objcopy --update-section .debug_line=crash.c crash",
+            false,
+        ),
+    ] {
+        let script = format!("cc crash.c -o crash {flags}");
+        let built = Command::new("sh")
+            .args(["-c", &script])
+            .current_dir(&dir)
+            .status();
+        assert!(built.unwrap().success());
+        let outcome = run(&system, "").outcome;
+        let records = outcome.records().join("\n");
+        assert_eq!(
+            records.contains("in crash) at crash.c:3"),
+            has_line,
+            "{records}"
+        );
+        signatures.push(outcome.verdict.signature());
+    }
+    signatures.dedup();
+    assert_eq!(signatures.len(), 1, "{signatures:?}");
+}
+
+#[test]
 fn signature_survives_a_moved_line_but_not_another_statement() {
     let text = format!("{BRIEF}{IDLE}[check]\ncommand = 'cat {{dir}}/output; false'");
     let Some((system, dir)) = system("moved", &text) else {

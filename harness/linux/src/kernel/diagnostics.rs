@@ -56,7 +56,10 @@ pub struct Backtrace {
 impl Backtrace {
     /// Formats the stack with one line for each frame.
     pub fn lines(&self) -> impl Iterator<Item = String> {
-        let frames = self.frames.iter().map(|frame| format!("  in {frame}"));
+        let frames = self
+            .frames
+            .iter()
+            .map(|frame| format!("  in {}", frame.with_source_line()));
         [self.title.clone()].into_iter().chain(frames)
     }
 }

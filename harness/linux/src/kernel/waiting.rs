@@ -49,7 +49,7 @@ impl Kernel {
                 let stack = ThreadStack {
                     binary: process.name(),
                     call: thread.pending_call.get(),
-                    frames: tracee.backtrace().map(|it| it.to_string()).collect(),
+                    frames: tracee.backtrace().map(|it| it.with_source_line()).collect(),
                 };
                 stacks.push((thread.id.get(), stack));
             }
