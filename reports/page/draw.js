@@ -261,8 +261,9 @@ function drawEntries() {
     const [at, lane] = [x(entry.time), run.lanes[entry.lane]];
     const isFound = matches.has(index) || index === selected;
     if (entry.kind === "routine" && visible.length > ROUTINE_MAX && !isFound) continue;
-    // Draw at most one event of a kind per lane and pair of pixel columns.
-    const column = `${entry.lane} ${at >> 1} ${entry.kind} ${isFound} ${entry.to.length}`;
+    // Draw at most one event of a kind per lane, route and pair of pixel columns.
+    const route = entry.to.map(([to, arrival]) => `${to} ${arrival === null}`);
+    const column = `${entry.lane} ${at >> 1} ${entry.kind} ${isFound} ${route}`;
     if (columns.has(column) && index !== selected) continue;
     columns.add(column);
     const isProminent = isFound || entry.kind === "fault" || entry.kind === "cited";

@@ -15,7 +15,7 @@ use crate::rundir::{
     TraceDetail, TraceEvent, TraceKind, Verdict,
 };
 use crate::system::{ClientRecord, RecordKind};
-use serde::Serialize;
+use serde::{Serialize, Serializer};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
@@ -24,6 +24,8 @@ use std::fmt;
 const ENTRIES_MAX: usize = 32;
 /// The number of final events that are shown even if they are routine.
 const LAST: usize = 5;
+/// The number of delivered datagrams, and again of lost ones, that are shown in addition.
+const LAST_DATAGRAMS: usize = 3;
 /// Maximum number of lines of each machine's output that are shown. Without this limit, a server's
 /// start-up messages would fill the timeline between the fault and the violation.
 const OUTPUT_LINES: usize = 3;
@@ -63,8 +65,11 @@ pub struct TimelineEntry {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub server: Option<u16>,
     /// The receivers of a message, with the arrival times.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub to: Vec<(u16, Option<u64>)>,
+    #[serde(
+        skip_serializing_if = "Vec::is_empty",
+        serialize_with = "serialize_receivers"
+    )]
+    pub to: Vec<(Actor, Option<u64>)>,
     pub text: String,
     /// Whether the verdict cites this event.
     pub evidence: bool,
@@ -75,6 +80,17 @@ pub struct TimelineEntry {
     pub kind: EntryKind,
     #[serde(skip)]
     pub topic: Topic,
+}
+
+/// Writes a receiving server as its id.
+fn serialize_receivers<S: Serializer>(
+    to: &[(Actor, Option<u64>)],
+    serializer: S,
+) -> Result<S::Ok, S::Error> {
+    serializer.collect_seq(to.iter().map(|(actor, arrival)| match actor {
+        Actor::Server(id) => serde_json::json!([id, arrival]),
+        Actor::Client(_) | Actor::Machine(_) => serde_json::json!([actor, arrival]),
+    }))
 }
 
 impl TimelineEntry {
@@ -114,29 +130,30 @@ impl TimelineEntry {
         }
         for (index, (to, _)) in self.receivers().enumerate() {
             let arrow = if index == 0 { " -> " } else { "," };
-            place += &format!("{arrow}{}", names.server_label(to));
+            place += &format!("{arrow}{}", names.label(to));
         }
         place
     }
 
     /// Returns each receiver with the time at which the message first reached it. A message may be
     /// sent on several links to one server.
-    fn receivers(&self) -> impl Iterator<Item = (u16, Option<u64>)> {
-        let servers: BTreeSet<u16> = self.to.iter().map(|(to, _)| *to).collect();
-        servers.into_iter().map(|server| {
-            let copies = self.to.iter().filter(|(to, _)| *to == server);
-            (server, copies.filter_map(|(_, at)| *at).min())
+    fn receivers(&self) -> impl Iterator<Item = (Actor, Option<u64>)> {
+        let actors: BTreeSet<Actor> = self.to.iter().map(|(to, _)| *to).collect();
+        actors.into_iter().map(|actor| {
+            let copies = self.to.iter().filter(|(to, _)| *to == actor);
+            (actor, copies.filter_map(|(_, at)| *at).min())
         })
     }
 
     /// Describes a delayed or lost message. Returns an empty string otherwise.
     pub fn arrival(&self, names: &MachineNames) -> String {
-        let describe = |(to, arrived): (u16, Option<u64>)| match arrived.map(|at| at - self.time) {
-            None => format!("  (not received by {})", names.server_label(to)),
+        let describe = |(to, arrived): (Actor, Option<u64>)| match arrived.map(|at| at - self.time)
+        {
+            None => format!("  (not received by {})", names.label(to)),
             Some(ns) if ns > LATENCY_NS => {
                 format!(
                     "  (reaches {} {} later)",
-                    names.server_label(to),
+                    names.label(to),
                     rundir::seconds(ns)
                 )
             }
@@ -151,7 +168,15 @@ impl TimelineEntry {
             Actor::Server(id) => Some(id),
             Actor::Client(_) | Actor::Machine(_) => self.server,
         };
-        own.into_iter().chain(self.to.iter().map(|(to, _)| *to))
+        let receivers = self.to.iter().filter_map(|(to, _)| match to {
+            Actor::Server(id) => Some(*id),
+            Actor::Client(_) | Actor::Machine(_) => None,
+        });
+        own.into_iter().chain(receivers)
+    }
+
+    fn is_lost(&self) -> bool {
+        self.to.iter().any(|(_, arrived)| arrived.is_none())
     }
 
     fn is_server_kill(&self) -> bool {
@@ -197,9 +222,9 @@ pub fn entries(run: &Run) -> Vec<TimelineEntry> {
     all.extend(unrecorded);
     all.extend(unrecorded_requests);
     all.extend(traffic(run));
+    all.extend(datagrams(run));
     // On a tie, sort lost messages last: a link loses a suffix of its messages, not a prefix.
-    let is_lost = |entry: &TimelineEntry| entry.to.iter().any(|(_, arrived)| arrived.is_none());
-    all.sort_by_key(|entry| (entry.time, is_lost(entry)));
+    all.sort_by_key(|entry| (entry.time, entry.is_lost()));
     merged(all)
 }
 
@@ -227,7 +252,40 @@ fn traffic(run: &Run) -> Vec<TimelineEntry> {
         let arrival = Some(*arrival).filter(|arrival| *arrival <= run.outcome.virtual_ns);
         let sends = Statement::new(EntryKind::Traffic, format!("sends {bytes} bytes"));
         Some(TimelineEntry {
-            to: vec![(to, arrival)],
+            to: vec![(Actor::Server(to), arrival)],
+            ..TimelineEntry::new(event.time, who(event)?, sends)
+        })
+    });
+    sent.collect()
+}
+
+/// Returns the datagrams between machines. One without a delivery is lost, whatever the reason.
+fn datagrams(run: &Run) -> Vec<TimelineEntry> {
+    let mut deliveries: BTreeMap<&str, Vec<u64>> = BTreeMap::new();
+    for event in &run.trace {
+        if let (TraceKind::Delivery, TraceDetail::Text(number)) = (event.kind, &event.detail) {
+            deliveries.entry(number).or_default().push(event.time);
+        }
+    }
+    let sent = run.trace.iter().filter_map(|event| {
+        let (TraceKind::Datagram, TraceDetail::Text(text)) = (event.kind, &event.detail) else {
+            return None;
+        };
+        let [number, host, port, bytes] = Vec::from_iter(text.split(' '))[..] else {
+            return None;
+        };
+        let receiver = cited_actor(Source::of_host(host)?)?;
+        let arrivals = deliveries.get(number).into_iter().flatten();
+        let mut to = Vec::from_iter(arrivals.map(|at| (receiver, Some(event.time.max(*at)))));
+        let mut text = format!("sends a {bytes}-byte datagram to port {port}");
+        match to.len() {
+            0 => to.push((receiver, None)),
+            1 => {}
+            copies => text += &format!(", which arrives {copies} times"),
+        }
+        let sends = Statement::new(EntryKind::Traffic, text).about(Topic::Datagram);
+        Some(TimelineEntry {
+            to,
             ..TimelineEntry::new(event.time, who(event)?, sends)
         })
     });
@@ -265,7 +323,7 @@ fn mark(
         return None;
     }
     // A message that arrives at the cited time is what caused the cited event.
-    let arrives = |(to, at): &(u16, Option<u64>)| (Actor::Server(*to), *at) == (who, Some(time));
+    let arrives = |(to, at): &(Actor, Option<u64>)| (*to, *at) == (who, Some(time));
     let is_own = |entry: &TimelineEntry| (entry.who, entry.time) == (who, time);
     let step = all.iter_mut().filter(|entry| {
         let is_noise = entry.kind == EntryKind::Repetition || entry.topic == Topic::Output;
@@ -295,7 +353,9 @@ fn merged(all: Vec<TimelineEntry>) -> Vec<TimelineEntry> {
     let mut merged: Vec<TimelineEntry> = Vec::with_capacity(all.len());
     for mut entry in all {
         let same = |last: &&mut TimelineEntry| {
+            // Datagrams of equal length need not be copies, and merging would hide a lost one.
             !last.to.is_empty()
+                && last.topic != Topic::Datagram
                 && (last.who, &last.text) == (entry.who, &entry.text)
                 && entry.time - last.time < SAME_NS
         };
@@ -429,6 +489,15 @@ pub fn choose(run: &Run, all: &[TimelineEntry]) -> Vec<usize> {
         chosen.extend((0..start).rev().filter(is_shown).take(AROUND_STALL));
         chosen.extend((start..all.len()).filter(is_shown).take(AROUND_STALL));
     }
+    for is_lost in [false, true] {
+        let datagrams = (0..all.len()).rev().filter(|index| {
+            let entry = &all[*index];
+            entry.topic == Topic::Datagram
+                && entry.is_lost() == is_lost
+                && entry.concerns(&servers, &clients)
+        });
+        chosen.extend(datagrams.take(LAST_DATAGRAMS));
+    }
     chosen.extend((0..all.len()).filter(|index| all[*index].is_pinned));
     chosen.into_iter().collect()
 }
@@ -484,13 +553,13 @@ fn of_server(event: &ServerEvent, epoch_noun: &str) -> Option<TimelineEntry> {
             sent,
             message,
         } => {
-            receivers.push((server, Some(time)));
+            receivers.push((Actor::Server(server), Some(time)));
             time = *sent;
             server = *from;
             message.clone()
         }
         Event::Lost { to, message } => {
-            receivers.push((*to, None));
+            receivers.push((Actor::Server(*to), None));
             message.clone()
         }
         Event::Role(role) => {
@@ -553,7 +622,7 @@ fn of_world(event: &TraceEvent, servers: u16) -> Option<TimelineEntry> {
         },
         // The event is redundant because the nemesis logs its own description of the fault.
         (_, TraceDetail::Link { to, change }) if *to <= servers => {
-            receivers.push((*to, Some(event.time)));
+            receivers.push((Actor::Server(*to), Some(event.time)));
             fault(Repetition, change)
         }
         _ => return None,

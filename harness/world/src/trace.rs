@@ -20,6 +20,8 @@ fn is_frequent(kind: TraceKind) -> bool {
             | TraceKind::Submit
             | TraceKind::Disk
             | TraceKind::Dial
+            | TraceKind::Datagram
+            | TraceKind::Delivery
     )
 }
 

@@ -7,7 +7,7 @@ use crate::lanes::Lanes;
 use crate::read::Run;
 use crate::rundir::MachineNames;
 use crate::rundir::Topic;
-use crate::timeline::{Actor, EntryKind, TimelineEntry, us};
+use crate::timeline::{EntryKind, TimelineEntry, us};
 use rows::Rows;
 use serde::Serialize;
 use violation::Violation;
@@ -109,10 +109,13 @@ impl Entry {
         } else {
             "routine"
         };
-        let to = (entry.to.iter())
-            .filter_map(|(to, at)| Some((rows.find(Actor::Server(*to))?, at.map(us))));
+        let to = (entry.to.iter()).filter_map(|(to, at)| Some((rows.find(*to)?, at.map(us))));
         let row = rows.find(entry.who)?;
-        let text = truncate(&entry.text);
+        let mut text = truncate(&entry.text);
+        if entry.topic == Topic::Datagram {
+            // This lets the reader search for losses.
+            text += &entry.arrival(names);
+        }
         Some(Entry(
             us(entry.time),
             row,

@@ -51,7 +51,9 @@ impl Rows {
             .collect();
         // A machine may have events but no operations.
         let drawn = lanes.entries.iter().filter(|entry| is_drawn(entry));
-        let actors: BTreeSet<Actor> = drawn.map(|entry| entry.who).collect();
+        let actors: BTreeSet<Actor> = drawn
+            .flat_map(|entry| entry.to.iter().map(|(to, _)| *to).chain([entry.who]))
+            .collect();
         for actor in actors {
             let has_row = clients.iter().any(|row| row.actors.contains(&actor));
             if !has_row && !matches!(actor, Actor::Server(_)) {

@@ -83,7 +83,7 @@ pub enum EntryKind {
     /// Occurs for every transaction. Included in the timeline only if the verdict mentions one of
     /// its identifiers, or if it is one of the last events.
     Routine,
-    /// Raw network traffic. Never included in the timeline.
+    /// Raw network traffic. The timeline includes only the last datagrams.
     Traffic,
     /// Redundant with another event. Shown only in an explicitly requested time window.
     Repetition,
@@ -100,6 +100,8 @@ pub enum Topic {
     Fault,
     /// The output of an executable.
     Output,
+    /// A UDP datagram between two machines.
+    Datagram,
     /// A message that establishes a candidate as the leader.
     Election,
     /// A server begins to lead.

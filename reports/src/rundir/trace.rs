@@ -97,6 +97,11 @@ pub enum TraceKind {
     Output,
     /// Why a process ends, if no fault kills it. A `Kill` at the same time only cleans up.
     Stop,
+    /// A UDP datagram was sent to another machine. The text has its number in the run, the name of
+    /// the receiving host, the port, and the bytes.
+    Datagram,
+    /// A copy of a datagram reached a socket. The text is the datagram's number.
+    Delivery,
 }
 
 impl fmt::Display for TraceEvent {

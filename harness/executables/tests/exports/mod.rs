@@ -212,3 +212,41 @@ fn replay_that_differs_is_rejected_and_leaves_no_files() {
     assert_eq!(fs::metadata(&locked).unwrap().mode() & 0o777, 0);
     fs::set_permissions(locked, fs::metadata(&dir).unwrap().permissions()).unwrap();
 }
+
+#[test]
+fn reports_and_exports_show_the_fate_of_each_datagram() {
+    let text = "phases = { warmup_ms = 200, faults_ms = 1000, recovery_ms = 100 }
+        [[server]]\ncommand = '{dir}/echo'
+        [[client]]\ncommand = '{dir}/echo 10.0.0.1'
+        [check]\ncommand = 'false'";
+    let Some((_, dir)) = system("export-datagrams", text) else {
+        return;
+    };
+    let source = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/exports/echo.c");
+    let built = Command::new("cc")
+        .args([source, "-o", "echo"])
+        .current_dir(&dir)
+        .status();
+    assert!(built.unwrap().success());
+    let plan = "plan = [
+        { at_ms = 0, for_ms = 300, fault = { kind = 'drop-datagrams', target = 'server 1', permille = 1000 } },
+        { at_ms = 500, for_ms = 300, fault = { kind = 'duplicate-datagrams', target = 'server 1', permille = 1000, extra_us = 30000 } },
+    ]";
+    fs::write(dir.join("plan.toml"), plan).unwrap();
+    expect(
+        &dir,
+        "--system system.toml --scenario plan.toml --seed 1 --out run",
+        1,
+        "check failed",
+    );
+    let lost = "sends a 4-byte datagram to port 7000  (not received by s1)";
+    expect(&dir, "report run", 0, lost);
+    expect(&dir, "report run --out page.html", 0, "");
+    expect(&dir, "export run --out bug", 0, "exported");
+    for name in ["page.html", "bug/timeline.txt"] {
+        let text = fs::read_to_string(dir.join(name)).unwrap();
+        for part in [lost, "s1 -> c1", "port 7000, which arrives 2 times"] {
+            assert!(text.contains(part), "{name} lacks `{part}`");
+        }
+    }
+}

@@ -377,6 +377,19 @@ impl Machine {
         self.datagram_faults.borrow_mut()
     }
 
+    /// Logs a datagram for another machine, and returns its number.
+    pub(super) fn log_datagram(&self, to: Ipv4Addr, port: u16, len: usize) -> u64 {
+        let number = self.shared.number_datagram();
+        if let Some(there) = self.neighbour(to) {
+            let host = &there.name;
+            self.log_as(
+                TraceKind::Datagram,
+                format_args!("{number} {host} {port} {len}"),
+            );
+        }
+        number
+    }
+
     /// Returns the kernel that a datagram reaches, and the latency in ns of each copy that arrives.
     /// Returns `None` if the destination is unreachable.
     pub(super) fn datagram_route(&self, to: Ipv4Addr) -> Option<(Rc<Kernel>, Vec<u64>)> {

@@ -11,6 +11,7 @@ use super::task::{Task, Wait, optional, without_restart};
 use super::time::Deadline;
 use super::{Failure, Kernel, Result, fail, unsupported};
 use crate::dns::{self, NAME_SERVER};
+use gamekeeper_reports::rundir::TraceKind;
 use libc::*;
 use nix::errno::Errno;
 use std::mem::offset_of;
@@ -55,29 +56,38 @@ pub(super) struct Received {
     envelope: Envelope,
 }
 
+/// What becomes of a datagram that has reached a machine.
+#[derive(PartialEq, Eq)]
+enum Delivery {
+    Queued,
+    BufferFull,
+    PortClosed,
+}
+
 impl Kernel {
-    /// Hands a datagram to the socket that is bound to its port. Returns false if there is none.
-    fn deliver_datagram(&self, packet: Packet, data: Vec<u8>) -> bool {
+    /// Hands a datagram to the socket that is bound to its port.
+    fn deliver_datagram(&self, packet: Packet, data: Vec<u8>) -> Delivery {
         let Packet { from, to, .. } = packet;
         let address = Some(Address::Inet(from));
         let mut bound = self.bound_to(&Endpoint::Inet(SOCK_DGRAM, to));
         bound.retain(|it| it.peer.borrow().is_none() || *it.peer.borrow() == address);
-        let socket = choose_receiver(bound, from);
-        if let Some(socket) = &socket
-            && socket.incoming.free() >= data.len() as u64
-        {
-            self.machine
-                .announce_message(Direction::Received, [packet.from, packet.to], &data);
-            socket.incoming.push(
-                data,
-                Envelope {
-                    address,
-                    arrival: Some((packet, self.wall_ns())),
-                    ..Envelope::default()
-                },
-            );
+        let Some(socket) = choose_receiver(bound, from) else {
+            return Delivery::PortClosed;
+        };
+        if socket.incoming.free() < data.len() as u64 {
+            return Delivery::BufferFull;
         }
-        socket.is_some()
+        self.machine
+            .announce_message(Direction::Received, [packet.from, packet.to], &data);
+        socket.incoming.push(
+            data,
+            Envelope {
+                address,
+                arrival: Some((packet, self.wall_ns())),
+                ..Envelope::default()
+            },
+        );
+        Delivery::Queued
     }
 
     /// Sends a datagram. It is lost if the route is blocked or the receiver's buffer is full.
@@ -102,19 +112,26 @@ impl Kernel {
         } else {
             Weak::new()
         };
+        let len = data.len();
         let deliver = move |kernel: &Kernel| {
-            if !kernel.deliver_datagram(packet, data)
+            let delivery = kernel.deliver_datagram(packet, data);
+            if delivery == Delivery::PortClosed
                 && let Some(sender) = connected.upgrade()
             {
                 sender.was_refused.set(true);
                 sender.incoming.set_error(Errno::ECONNREFUSED);
             }
+            delivery
         };
         let remote = match packet.to.ip() {
             IpAddr::V4(ip) if !self.is_local(ip.into()) => ip,
-            _ => return deliver(self),
+            _ => {
+                deliver(self);
+                return;
+            }
         };
         self.machine.note_message_sent();
+        let number = self.machine.log_datagram(remote, packet.to.port(), len);
         let Some((there, latencies_ns)) = self.machine.datagram_route(remote) else {
             return;
         };
@@ -124,7 +141,11 @@ impl Kernel {
             let kernel = there.clone();
             there.executor.spawn_background(async move {
                 kernel.sleep_ns(latency_ns).await;
-                deliver(&kernel);
+                if deliver(&kernel) == Delivery::Queued {
+                    kernel
+                        .machine
+                        .log_as(TraceKind::Delivery, format_args!("{number}"));
+                }
             });
         }
     }

@@ -36,6 +36,7 @@ pub struct Shared {
     events: RefCell<Vec<(HostId, Event)>>,
     digest: Cell<u64>,
     calls: Cell<u64>,
+    datagrams: Cell<u64>,
     written: RefCell<Written>,
 }
 
@@ -84,8 +85,15 @@ impl Shared {
             events: RefCell::default(),
             digest: Cell::new(0),
             calls: Cell::new(0),
+            datagrams: Cell::new(0),
             written: RefCell::default(),
         })
+    }
+
+    /// Returns the number by which the log refers to a new datagram.
+    pub(super) fn number_datagram(&self) -> u64 {
+        self.datagrams.update(|count| count + 1);
+        self.datagrams.get()
     }
 
     /// The machines, ordered by address.

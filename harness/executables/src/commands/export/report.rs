@@ -8,6 +8,7 @@ use gamekeeper_linux::disk::DiskModel;
 use gamekeeper_reports::lanes::Lanes;
 use gamekeeper_reports::read;
 use gamekeeper_reports::rundir::EntryKind;
+use gamekeeper_reports::rundir::Topic;
 use gamekeeper_reports::summary::Summary;
 use gamekeeper_reports::timeline::{self, Actor, TimelineEntry, printable, seconds};
 use gamekeeper_runner::Run;
@@ -40,14 +41,14 @@ const LEGEND: &str = "\
 
 pub(super) struct Report {
     summary: Summary,
-    /// All events except network traffic.
+    /// All events except the traffic of connections.
     events: Vec<TimelineEntry>,
 }
 
 impl Report {
     pub(super) fn new(run: &read::Run) -> Report {
         let mut events = timeline::entries(run);
-        events.retain(|event| event.kind != EntryKind::Traffic);
+        events.retain(|event| event.kind != EntryKind::Traffic || event.topic == Topic::Datagram);
         Report {
             summary: Summary::of(run, &Lanes::of(run)),
             events,
@@ -64,7 +65,11 @@ impl Report {
         for call in &state.calls {
             lines.push((call.began_ns, format!("{:14}  {call}", call.fate)));
         }
-        for event in self.events.iter().take_while(|it| it.time <= state.at_ns) {
+        let events = self
+            .events
+            .iter()
+            .filter(|it| it.kind != EntryKind::Traffic);
+        for event in events.take_while(|it| it.time <= state.at_ns) {
             if event.who == Actor::Server(state.launch.id) || matches!(event.who, Actor::Client(_))
             {
                 let place = event.place(&self.summary.outcome.names);
