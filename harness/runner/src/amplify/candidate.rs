@@ -18,7 +18,9 @@ const LEADING_KEYS: [&str; 5] = ["at_ms", "for_ms", "kind", "target", "warmup_ms
 pub const PLAN: &str = "plan";
 pub const PHASES: &str = "phases";
 /// The groups of keys that few bugs depend on.
-pub const ENVIRONMENT: [&str; 3] = ["network", "disk", "clock"];
+const ENVIRONMENT: [&str; 3] = ["network", "disk", "clock"];
+/// The most keys that a group can have without making a file hard to read.
+pub const SHORT_GROUP_KEYS: usize = 12;
 
 /// A top-level key of a scenario file, or a key in a top-level table.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -78,6 +80,15 @@ impl<T: Clone + PartialEq + Serialize> Candidate<T> {
     pub fn without(&self, groups: &[&str]) -> Candidate<T> {
         let mut copy = self.clone();
         copy.pinned.retain(|key| !groups.contains(&&*key.group));
+        copy
+    }
+
+    /// Returns a copy in which seeds generate the latencies, the clocks and all long groups.
+    pub fn without_details(&self) -> Candidate<T> {
+        let size = |group: &str| self.pinned.iter().filter(|key| key.group == group).count();
+        let mut copy = self.without(&ENVIRONMENT);
+        copy.pinned
+            .retain(|key| size(&key.group) <= SHORT_GROUP_KEYS);
         copy
     }
 

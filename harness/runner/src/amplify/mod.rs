@@ -177,7 +177,7 @@ fn shrink<S: System>(
 ) -> Result<Scenario<S::Settings>, String> {
     sampler.begin_stage(SHRINK_PERCENT);
     let system = sampler.system;
-    let settle_ms = system.params(scenario).step_down_ms;
+    let settle_ms = mutate::settle_ms(system, scenario);
     let run = |it: &Scenario<S::Settings>| sampler.run(it);
     let shrunk = shrink_by(
         system,

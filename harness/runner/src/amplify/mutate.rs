@@ -4,7 +4,7 @@
 //! that a plain sweep has too, spreads no corruption to further servers, and does not shorten
 //! the recovery.
 
-use super::candidate::{Candidate, ENVIRONMENT, Key, PHASES, PLAN};
+use super::candidate::{Candidate, Key, PHASES, PLAN};
 use crate::System;
 use crate::plan::{Direction, Fault, PlannedFault, Target};
 use crate::scenario::{INTENSITY_NORMAL, Scenario};
@@ -14,13 +14,17 @@ use std::collections::BTreeSet;
 /// No round is added to a plan that would then be longer than this.
 const FAULTS_MAX: usize = 24;
 const ROUNDS_MAX: u64 = 8;
+/// The first candidates have fewer rounds, because many bugs need no more.
+const INITIAL_ROUNDS: u64 = 4;
+/// More than two rounds must fit into this time, because long runs leave the search few seeds.
+const ROUNDS_MS_MAX: u64 = 60_000;
 /// The longest fault phase, as a multiple of the usual one.
 const PHASE_FACTOR_MAX: u64 = 3;
 /// The number of seeds whose plans show which faults a plain sweep has.
 const SURVEYED_SEEDS: u64 = 64;
 /// The probability that a mutated candidate gets as many rounds as fit, in thousandths.
 const REPEAT_PERMILLE: u64 = 800;
-/// The probability that it leaves the latencies and clocks to the seed, in thousandths.
+/// The probability that it leaves the details to the seed, in thousandths.
 const UNPIN_PERMILLE: u64 = 400;
 
 #[derive(Clone, Copy, Debug)]
@@ -71,7 +75,6 @@ pub struct Mutator<'a, S: System> {
     generated: Vec<Fault>,
     /// The fault phase of the original run or of a plain sweep. No single fault lasts longer.
     usual_phase_ms: u64,
-    /// A pause in which the system can elect a leader and make progress.
     settle_ms: u64,
     rng: RandomStream,
 }
@@ -86,7 +89,7 @@ impl<'a, S: System> Mutator<'a, S> {
             original,
             generated: plans.map(|planned| planned.fault).collect(),
             usual_phase_ms: original.phases.faults_ms.max(sampled.phases.faults_ms),
-            settle_ms: system.params(original).step_down_ms.max(1),
+            settle_ms: settle_ms(system, original),
             rng: fork(original.seed, "mutations"),
         }
     }
@@ -123,9 +126,9 @@ impl<'a, S: System> Mutator<'a, S> {
             let mut repeated = candidate(scenario);
             scale_times(&mut repeated.scenario, percent);
             repeated.scenario.phases.faults_ms += self.settle_ms;
-            let mut dense = repeated.without(&ENVIRONMENT);
+            let mut dense = repeated.without_details();
             shorten_pauses(&mut dense.scenario, self.settle_ms);
-            all.extend([dense, repeated].map(|it| self.fit(it, ROUNDS_MAX)));
+            all.extend([dense, repeated].map(|it| self.fit(it, INITIAL_ROUNDS)));
         }
         all.push(candidate(self.original));
         all.push(candidate(self.original).without(&[PLAN]));
@@ -140,7 +143,7 @@ impl<'a, S: System> Mutator<'a, S> {
     /// Applies several mutations at once, because one alone often leaves a rate of zero unchanged.
     pub fn mutate(&mut self, parent: &Candidate<S::Settings>) -> Candidate<S::Settings> {
         let mut child = if self.rng.chance(UNPIN_PERMILLE) {
-            parent.without(&ENVIRONMENT)
+            parent.without_details()
         } else {
             parent.clone()
         };
@@ -175,7 +178,10 @@ impl<'a, S: System> Mutator<'a, S> {
             planned.for_ms = planned.for_ms.min(self.usual_phase_ms);
         }
         let by_faults = FAULTS_MAX.checked_div(scenario.plan.len()).unwrap_or(1) as u64;
-        candidate.rounds = rounds.min(by_faults).min(phase_ms_max / round_ms).max(1);
+        let by_time = (ROUNDS_MS_MAX / round_ms)
+            .max(2)
+            .min(phase_ms_max / round_ms);
+        candidate.rounds = rounds.min(by_faults).min(by_time).max(1);
         candidate
     }
 
@@ -390,6 +396,15 @@ fn replacement_gap_ms<T>(scenario: &Scenario<T>) -> u64 {
     gaps.min().unwrap_or(u64::MAX)
 }
 
+/// A pause in which the system can elect a leader and make progress.
+pub fn settle_ms<S: System>(system: &S, scenario: &Scenario<S::Settings>) -> u64 {
+    let params = system.params(scenario);
+    params
+        .step_down_ms
+        .min(4 * params.election_timeout_ms)
+        .max(1)
+}
+
 /// The time at which the last fault ends.
 pub fn end_ms(plan: &[PlannedFault]) -> u64 {
     plan.iter()
@@ -406,7 +421,7 @@ fn scale_times<T>(scenario: &mut Scenario<T>, percent: u64) {
     scenario.phases.faults_ms = (scenario.phases.faults_ms * percent).div_ceil(100);
 }
 
-/// Limits each time without a fault that precedes a fault.
+/// Limits each time without a fault, unless the plan is empty.
 fn shorten_pauses<T>(scenario: &mut Scenario<T>, pause_ms_max: u64) {
     for index in 0..scenario.plan.len() {
         let (earlier, later) = scenario.plan.split_at_mut(index);
@@ -415,5 +430,9 @@ fn shorten_pauses<T>(scenario: &mut Scenario<T>, pause_ms_max: u64) {
             .saturating_sub(end_ms(earlier) + pause_ms_max);
         later.iter_mut().for_each(|it| it.at_ms -= excess_ms);
         scenario.phases.faults_ms = scenario.phases.faults_ms.saturating_sub(excess_ms);
+    }
+    if !scenario.plan.is_empty() {
+        let latest_ms = end_ms(&scenario.plan) + pause_ms_max;
+        scenario.phases.faults_ms = scenario.phases.faults_ms.min(latest_ms);
     }
 }

@@ -15,6 +15,8 @@ use gamekeeper_world::random::{RandomStream, fork};
 use std::collections::BTreeSet;
 
 const GENERATION_SIZE: usize = 14;
+/// The initial candidates race in smaller groups, because an early one is often good enough.
+const INITIAL_GROUP_SIZE: usize = 4;
 /// The number of mutated candidates among which a generation must find its new and valid ones.
 const ATTEMPTS_MAX: usize = 200;
 /// The number of seeds with which a new candidate is validated, and then run.
@@ -23,17 +25,21 @@ const FIRST_RUNS: usize = 2;
 /// The steps of a generation's race: how many candidates get how many further seeds.
 const RACE: [(usize, usize); 3] = [(4, 3), (2, 4), (2, 4)];
 /// The search ends when the lower bound of the best rate reaches this value.
-const SUFFICIENT_RATE: f64 = 0.7;
+const SUFFICIENT_RATE: f64 = 0.65;
 /// Until the lower bound of a rate reaches this value, half of the parents are initial candidates.
 const PROMISING_RATE: f64 = 0.1;
 /// The weights with which the best candidates become parents.
 const PARENT_WEIGHTS: [u64; 5] = [8, 4, 2, 1, 1];
 /// The length of a file at which its score is halved.
 const HALVING_BYTES: f64 = 12_000.0;
+/// The length of a fault phase at which its score is halved.
+const HALVING_MS: f64 = 300_000.0;
 /// The factor for the score of a candidate that may not survive a change of the programs.
 const BUILD_DEPENDENT_FACTOR: f64 = 0.2;
 /// How much an unknown or vacuous run lowers a score. Such runs would remain after a fix.
 const INCONCLUSIVE_WEIGHT: f64 = 10.0;
+/// The same for another violation, which may or may not be due to the same bug.
+const OTHER_FAILURE_WEIGHT: f64 = 2.0;
 
 struct Member<T> {
     candidate: Candidate<T>,
@@ -46,8 +52,9 @@ struct Member<T> {
 impl<T> Member<T> {
     /// The weighted rate, `z` standard deviations above its estimate.
     fn score(&self, z: f64) -> f64 {
-        let inconclusive = f64::from(self.rate.inconclusive) / f64::from(self.rate.runs.max(1));
-        self.rate.bound(z) * self.weight / (1.0 + INCONCLUSIVE_WEIGHT * inconclusive)
+        let unwanted = INCONCLUSIVE_WEIGHT * f64::from(self.rate.inconclusive)
+            + OTHER_FAILURE_WEIGHT * f64::from(self.rate.other_failures);
+        self.rate.bound(z) * self.weight / (1.0 + unwanted / f64::from(self.rate.runs.max(1)))
     }
 }
 
@@ -81,12 +88,13 @@ impl<'a, S: System> Population<'a, S> {
     pub fn evolve(&mut self, mutator: &mut Mutator<'_, S>, sampler: &mut Sampler<'_, S>) {
         let mut tried = 0;
         while tried < self.members.len() && sampler.has_time() {
-            self.run(
-                &Vec::from_iter(tried..self.members.len()),
-                FIRST_RUNS,
-                sampler,
-            );
-            tried = self.members.len();
+            let end = if tried < self.initial {
+                self.initial.min(tried + INITIAL_GROUP_SIZE)
+            } else {
+                self.members.len()
+            };
+            self.run(&Vec::from_iter(tried..end), FIRST_RUNS, sampler);
+            tried = end;
             for (count, runs) in RACE {
                 let mut leading = self.ranking(1.0);
                 leading.truncate(count);
@@ -107,7 +115,9 @@ impl<'a, S: System> Population<'a, S> {
             } else {
                 sampler.report(&format!("none of {tried} candidates has failed yet"));
             }
-            self.breed(&parents, mutator);
+            if tried == self.members.len() {
+                self.breed(&parents, mutator);
+            }
         }
     }
 
@@ -124,6 +134,8 @@ impl<'a, S: System> Population<'a, S> {
     fn add(&mut self, candidate: Candidate<S::Settings>) {
         let text = candidate.text();
         let mut weight = HALVING_BYTES / (HALVING_BYTES + text.len() as f64);
+        let phase_ms = candidate.rounds * candidate.scenario.phases.faults_ms;
+        weight *= HALVING_MS / (HALVING_MS + phase_ms as f64);
         if depends_on_build(self.system, &candidate.scenario) {
             weight *= BUILD_DEPENDENT_FACTOR;
         }

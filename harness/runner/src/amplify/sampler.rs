@@ -101,6 +101,12 @@ impl<'a, S: System> Sampler<'a, S> {
         usage.cpu_time < self.deadline && usage.changed_input.is_none() && !self.is_interrupted()
     }
 
+    /// True if the current stage has time for this many runs of average cost.
+    pub fn can_afford(&self, runs: u32) -> bool {
+        let usage = lock(&self.usage);
+        usage.cpu_time + usage.cpu_time * runs / usage.runs as u32 <= self.deadline
+    }
+
     fn is_interrupted(&self) -> bool {
         self.options.interrupted.load(Ordering::Relaxed)
     }

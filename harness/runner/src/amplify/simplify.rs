@@ -1,6 +1,6 @@
 //! Removes the settings, faults and rounds that a candidate does not need for its failure rate.
 
-use super::candidate::{Candidate, Key, PHASES, PLAN};
+use super::candidate::{Candidate, Key, PHASES, PLAN, SHORT_GROUP_KEYS};
 use super::sampler::Sampler;
 use super::{Rate, VALIDATED_SEEDS};
 use crate::System;
@@ -10,8 +10,6 @@ use std::collections::VecDeque;
 const FAILURES_PER_BATCH: f64 = 4.0;
 /// After each batch, the share of the expected failures that a simpler candidate must have had.
 const REQUIRED_SHARES: [f64; 5] = [0.45, 0.7, 0.8, 0.85, 0.9];
-/// So many keys of one group stay pinned together, because each comparison risks accepting a loss.
-const UNSPLIT_KEYS_MAX: usize = 12;
 
 struct Simplifier<'a, 'b, S: System> {
     sampler: &'a mut Sampler<'b, S>,
@@ -51,8 +49,9 @@ impl<S: System> Simplifier<'_, '_, S> {
     fn unpin(&mut self, keys: &[Key]) {
         let mut parts = VecDeque::from([keys]);
         while let Some(part) = parts.pop_front() {
+            // A short group stays together, because each comparison risks accepting a loss.
             let is_divisible =
-                part.len() > UNSPLIT_KEYS_MAX || part.iter().any(|key| key.group != part[0].group);
+                part.len() > SHORT_GROUP_KEYS || part.iter().any(|key| key.group != part[0].group);
             if !self.try_with(|it| it.pinned.retain(|key| !part.contains(key))) && is_divisible {
                 // The keys of a group depend on each other, so groups are split last.
                 let middle = part.len() / 2;
@@ -76,6 +75,13 @@ impl<S: System> Simplifier<'_, '_, S> {
             return false;
         }
         let batch = (FAILURES_PER_BATCH / self.rate).ceil() as u32;
+        // An unfinished comparison would only take time from the measurement.
+        if !self
+            .sampler
+            .can_afford(batch * REQUIRED_SHARES.len() as u32)
+        {
+            return false;
+        }
         let mut expected = 0.0;
         let mut failures = 0.0;
         for share in REQUIRED_SHARES {

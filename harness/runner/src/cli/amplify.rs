@@ -12,6 +12,8 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 const EXIT_NOT_BETTER: u8 = 3;
+/// The number of runs that a search should have time for.
+const ADVISED_RUNS: u64 = 500;
 
 #[derive(clap::Args, Debug)]
 pub(super) struct AmplifyArgs {
@@ -52,6 +54,10 @@ impl AmplifyArgs {
         summary.push(format!("result     {}", conclusion(&amplified)));
         if interrupted.load(Ordering::Relaxed) {
             summary.push("note       the search was interrupted".into());
+        } else if amplified.cpu_time >= self.budget && amplified.runs < ADVISED_RUNS {
+            let runs = amplified.runs;
+            let minutes = (amplified.cpu_time.as_secs() * ADVISED_RUNS).div_ceil(60 * runs);
+            summary.push(format!("note       the budget allowed for {runs} of the advised {ADVISED_RUNS} runs, which need --budget {minutes}m"));
         }
         summary.extend(recommendation(system, &amplified, out));
         let summary = summary.join("\n");
