@@ -12,7 +12,7 @@ mod meaning;
 mod replay_log;
 pub mod run;
 pub mod scenario;
-mod supervisor;
+pub mod supervisor;
 mod system;
 
 pub use system::Gamekeeper;

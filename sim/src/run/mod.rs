@@ -86,6 +86,10 @@ mod sync_checks;
 mod voter_sets;
 mod watch_checks;
 
+pub use hosts::WorldBuilder;
+pub use operator::copy::RestoredCopy;
+pub use run_state::RunStateHandle;
+
 pub(crate) use evaluate::explain_history;
 pub(crate) use execute::{run, unrecorded_run};
 pub(crate) use hosts::ClientMain;

@@ -166,7 +166,7 @@ pub struct RunState {
     /// reason.
     pub(super) actions: BTreeMap<String, u64>,
     pub(super) skipped_actions: BTreeMap<String, u64>,
-    pub(super) violation: Option<Violation>,
+    pub violation: Option<Violation>,
     pub(super) statuses: BTreeMap<ServerId, ServerStatus>,
     pub(super) probes: BTreeMap<Probe, u64>,
     pub(super) memory_probes: BTreeMap<MemoryProbe, u64>,
@@ -218,7 +218,7 @@ pub struct RunStateHandle {
 }
 
 impl RunStateHandle {
-    #[cfg(test)]
+    /// The state of an ensemble with default settings and no clock, for tests.
     pub fn new(servers: u16, voters: u16, keep_events: bool) -> RunStateHandle {
         let observers = servers - voters;
         let spares = 0;

@@ -10,8 +10,6 @@ mod operator;
 pub(crate) mod profile;
 mod sample;
 mod shrink;
-#[cfg(test)]
-mod tests;
 mod types;
 mod vary;
 

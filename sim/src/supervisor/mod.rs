@@ -1,18 +1,16 @@
 //! Executes each run in a worker process, so that a step that never ends yields a verdict.
 //!
 //! Only the exit of its process stops a spinning thread and frees its memory. The worker's
-//! [`watchdog`] therefore reports the number of the endless step, and the worker exits. A second
+//! watchdog therefore reports the number of the endless step, and the worker exits. A second
 //! worker stops just before that step, which gives a reproducible fingerprint and a complete run
 //! directory.
 //!
 //! A worker is the same binary with the same arguments. Its standard input is a socket that carries
-//! one [`Job`] and then the [`Report`]s, as lines of JSON. Standard output stays free for custom
+//! one `Job` and then the `Report`s, as lines of JSON. Standard output stays free for custom
 //! clients.
 
-#[cfg(all(test, target_os = "linux"))]
-mod tests;
 mod watchdog;
-pub(crate) mod worker;
+pub mod worker;
 
 use crate::run::unrecorded_run;
 use crate::scenario::Scenario;
@@ -27,24 +25,26 @@ use std::os::unix::net::UnixStream;
 use std::os::unix::process::{CommandExt, ExitStatusExt};
 use std::path::Path;
 use std::process::{Command, ExitStatus};
-use watchdog::{Alarm, Limits};
+use watchdog::Alarm;
+
+pub use watchdog::Limits;
 
 /// The name of the property in verdicts.
-pub(crate) const TERMINATION: &str = "Termination";
+pub const TERMINATION: &str = "Termination";
 
 /// The running binary, even if its file has since been rebuilt.
 const OWN_BINARY: &str = "/proc/self/exe";
 
 /// Starts workers, and turns their failures into verdicts.
 #[derive(Clone)]
-pub(crate) struct Supervisor {
+pub struct Supervisor {
     /// The command line of a worker, beginning with its name.
-    args: Vec<OsString>,
-    limits: Limits,
+    pub args: Vec<OsString>,
+    pub limits: Limits,
 }
 
 /// A run, with the step before which it had to be stopped, if any.
-pub(crate) struct Supervised {
+pub struct Supervised {
     pub run: Run,
     pub stop_at: Option<u64>,
 }

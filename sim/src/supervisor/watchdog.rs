@@ -17,8 +17,10 @@ pub(super) struct Watchdog {
     blocked_samples: u32,
 }
 
+/// What a worker may consume before its watchdog ends it.
 #[derive(Clone, Copy, Serialize, Deserialize)]
-pub(super) struct Limits {
+pub struct Limits {
+    /// The CPU time for one step.
     pub step_cpu: Duration,
     /// The growth of resident memory in one step.
     pub step_bytes: u64,

@@ -1,4 +1,7 @@
 //! All integration tests of the crate, in one binary so that it is linked only once.
+//!
+//! A test that runs a whole ensemble or reads a scenario file belongs here, because the binary of
+//! the unit tests compiles all the code that they reach a second time.
 
 mod cli;
 mod determinism;
@@ -7,5 +10,9 @@ mod layers;
 mod negative_scenarios;
 mod rare_situations;
 mod regressions;
+mod restored_copy;
+mod scenarios;
+#[cfg(target_os = "linux")]
+mod supervisor;
 mod sweep;
 mod workflow;

@@ -7,7 +7,7 @@
 
 mod actions;
 mod client;
-mod copy;
+pub(super) mod copy;
 mod recovery;
 mod transfer;
 

@@ -1,13 +1,15 @@
 //! Tests of scenario files and shrinking with Gamekeeper's settings.
 
-use super::*;
-use crate::Gamekeeper;
 use gamekeeper_reports::rundir::Outcome;
 use gamekeeper_reports::rundir::Verdict;
 use gamekeeper_runner::System;
 use gamekeeper_runner::plan::{Fault, FaultKind, Target};
 use gamekeeper_runner::scenario::Link;
 use gamekeeper_runner::shrink::{Limit, RUNS_MAX, Shrunk, shrink};
+use gamekeeper_sim::Gamekeeper;
+use gamekeeper_sim::scenario::{
+    INTENSITY_NORMAL, Kind, Scenario, ScenarioError, ScenarioFile, Settings, Workload,
+};
 
 fn generate(seed: u64, intensity_permille: u32) -> Scenario {
     Gamekeeper::default().generate(seed, intensity_permille)
@@ -51,7 +53,7 @@ fn an_empty_file_changes_nothing() {
 
 #[test]
 fn scenario_file_overrides_only_the_values_that_it_sets() {
-    let generated = sample(7);
+    let generated = Gamekeeper::default().sample(7);
     let fixed = complete("[cluster]\nvoters = 5\nobservers = 2\n").unwrap();
     assert_eq!((fixed.cluster.voters, fixed.cluster.observers), (5, 2));
     assert_eq!(fixed.settings.sizes, generated.settings.sizes);

@@ -1,13 +1,14 @@
 //! Each test is its own worker. The loops are in a client's task, which the world polls like a
 //! server's.
 
-use super::*;
-use crate::Gamekeeper;
-use crate::scenario::ScenarioFile;
 use gamekeeper_reports::rundir::Source;
-use gamekeeper_runner::{System, rundir};
+use gamekeeper_runner::{Keep, System, rundir};
 use gamekeeper_runtime::Runtime;
+use gamekeeper_sim::Gamekeeper;
+use gamekeeper_sim::scenario::{Scenario, ScenarioFile};
+use gamekeeper_sim::supervisor::{Limits, Supervisor, TERMINATION, worker};
 use gamekeeper_world::steps::{ENDLESS_STEP, ENDLESS_TASK};
+use std::ffi::OsString;
 use std::future::poll_fn;
 use std::hint::black_box;
 use std::sync::Mutex;
