@@ -223,8 +223,8 @@ impl Configuration {
     pub fn reached<T: Ord>(&self, value_of: impl Fn(ReplicaId) -> T) -> T {
         let reached = self.sides().map(|members| {
             let mut values: Vec<T> = voters(members).map(&value_of).collect();
-            values.sort_unstable_by(|a, b| b.cmp(a));
-            values.swap_remove(values.len() / 2)
+            values.sort_unstable();
+            values.swap_remove((values.len() - 1) / 2)
         });
         reached.min().expect("there is at least one side")
     }

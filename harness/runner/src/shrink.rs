@@ -154,6 +154,11 @@ impl<S: System> Shrinker<'_, S> {
     pub fn try_with(&mut self, change: impl FnOnce(&mut Scenario<S::Settings>)) -> bool {
         let mut candidate = self.best.scenario.clone();
         change(&mut candidate);
+        self.try_candidate(&candidate)
+    }
+
+    /// The part of [`Shrinker::try_with`] that need not be compiled again for each change.
+    fn try_candidate(&mut self, candidate: &Scenario<S::Settings>) -> bool {
         let text = candidate.to_toml();
         // The shrunk scenario is saved as a file, so run only candidates that a file can express.
         let file = ScenarioFile::parse(&text);

@@ -18,13 +18,16 @@ use madsim::task::NodeId;
 use madsim::time::{Duration, TimeHandle};
 use std::future::{Future, poll_fn};
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::pin::pin;
+use std::pin::Pin;
 use std::sync::{Arc, Mutex, Weak};
 use std::task::Poll;
 use std::thread;
 
 /// Stack size of a simulation thread. Dropping long chains of tasks needs a deep stack.
 const STACK_BYTES: usize = 8 << 20;
+
+/// The main function of a run. It is boxed so that the executor is not compiled for each caller.
+type Conductor<'a, T> = Box<dyn FnOnce(World) -> Pin<Box<dyn Future<Output = T> + 'a>> + 'a>;
 
 /// Creates a world on a new thread and runs `main`, the *conductor*, to completion. A panic in
 /// `main` or in any process ends the run immediately.
@@ -40,6 +43,8 @@ where
 
 /// Calls `work` on a new thread that is suitable for [`run_here`]. Returns `None` if it panics.
 pub fn on_new_thread<T: Send>(seed: u64, work: impl FnOnce() -> T + Send) -> Option<T> {
+    // Boxed so that the code that starts a thread is not compiled for each caller.
+    let work: Box<dyn FnOnce() -> T + Send> = Box::new(work);
     let builder = thread::Builder::new().name(format!("seed-{seed}"));
     thread::scope(|scope| {
         let thread = builder.stack_size(STACK_BYTES).spawn_scoped(scope, work);
@@ -53,6 +58,10 @@ where
     M: FnOnce(World) -> F,
     F: Future<Output = T>,
 {
+    execute(config, Box::new(|world| Box::pin(main(world))))
+}
+
+fn execute<T>(config: WorldConfig, main: Conductor<'_, T>) -> Result<T, Panic> {
     install_hook();
     IN_RUN.set(true);
     let executor = Runtime::with_seed_and_config(config.seed, Default::default());
@@ -87,15 +96,11 @@ pub fn current_host() -> Option<(u64, String)> {
 }
 
 /// Runs the conductor until it returns or something panics.
-async fn conduct<T, M, F>(config: WorldConfig, main: M) -> Result<T, Panic>
-where
-    M: FnOnce(World) -> F,
-    F: Future<Output = T>,
-{
+async fn conduct<T>(config: WorldConfig, main: Conductor<'_, T>) -> Result<T, Panic> {
     let world = World::new(config);
     simulator::<KillGuard>().guard(&world.inner);
     let inner = world.inner.clone();
-    let mut main = pin!(main(world));
+    let mut main = main(world);
     poll_fn(|cx| {
         let polled = catch_unwind(AssertUnwindSafe(|| {
             begin_step();

@@ -139,13 +139,14 @@ impl<M: Inferable> Judge<'_, M> {
             verdict => return verdict,
         };
         let violating = violation.operation;
-        let mut starts = match self.settings.start {
+        let starts = match self.settings.start {
             None => M::starts(&object, violating, &case.model.symbols),
             Some(_) => Vec::new(),
         };
-        starts.sort_by_key(|start| !start.was_observed_by(violating));
-        let likely = starts.partition_point(|start| start.was_observed_by(violating));
-        starts.truncate(likely + UNLIKELY_STARTS_MAX);
+        let (mut starts, unlikely): (Vec<_>, Vec<_>) = starts
+            .into_iter()
+            .partition(|start| start.was_observed_by(violating));
+        starts.extend(unlikely.into_iter().take(UNLIKELY_STARTS_MAX));
         let mut aborted_read = None;
         let mut undecided = None;
         let mut note = None;
