@@ -33,6 +33,7 @@ jobs:
           - parts: published porcupine page
           - parts: mutants
             shard: 0/1
+          - parts: regressions
           - parts: score
           # Server
           - parts: fuzz

@@ -100,13 +100,20 @@ run_porcupine() {
     step porcupine ci/simulator/porcupine.sh 5 10000 "$(scaled 3 1)"
 }
 
-part mutants "SCALE reduces the number of mutants and not of seeds, because a mutant may survive a short sweep"
+part mutants "Check that sweeps find each bug in ci/mutants (sharded)"
 # SCALE reduces the number of mutants and not of seeds, because a mutant may survive a short sweep.
 run_mutants() {
-    local names
-    mapfile -t names < <(basename -s .patch ci/mutants/*.patch)
-    install_packages python3
-    step mutants ci/mutants.sh --first "$first" --seeds 1000 "${names[@]:0:$(scaled ${#names[@]} 3)}"
+    local patches=(ci/mutants/*.patch)
+    step mutants mutate --first "$first" --seeds 1000 --shard "$shard" --limit "$(scaled ${#patches[@]} 2)"
+    publish mutants
+}
+mutate() { MUTANT_DIR=${MUTANT_DIR:-$target/builds/mutants} ci/mutants.sh "$@"; }
+
+part regressions "Check that each regression scenario fails once its bug is reintroduced"
+run_regressions() {
+    local files=(scenarios/regressions/*.toml)
+    step regression-mutants mutate --regressions --limit "$(scaled ${#files[@]} 1)"
+    publish regression-mutants
 }
 
 part score "Scores the simulator on a fresh draw of random mutants"
