@@ -66,6 +66,10 @@ pub struct Listings {
     directories: BTreeMap<String, BTreeMap<Latin1, Option<EntryType>>>,
     /// Python looks bytecode up by name, and writes it when the script runs outside the simulator.
     missing_bytecode: BTreeSet<String>,
+    /// The hashes of the bytecode that the run has found. They differ between checkouts, so they are
+    /// no inputs, and only explain why a replay differs.
+    #[serde(default)]
+    bytecode: BTreeMap<String, String>,
 }
 
 /// Whether the input with this name is the listing of a directory.
@@ -180,14 +184,32 @@ impl Inputs {
                 .entry(path.into())
                 .or_insert_with(|| observe(&self.source, path));
         }
-        if path.iter().any(|it| it == BYTECODE_CACHE) && self.source.symlink_metadata(path).is_err()
-        {
-            self.listings.missing_bytecode.insert(self.name_of(path));
+        if path.iter().any(|it| it == BYTECODE_CACHE) {
+            self.record_bytecode(path);
         }
         // The directories above the base directory differ between checkouts.
         if !self.directory.starts_with(path) {
             self.record_name(self.name_of(path));
         }
+    }
+
+    fn record_bytecode(&mut self, path: &Path) {
+        let name = self.name_of(path);
+        match self.source.symlink_metadata(path) {
+            Err(_) => _ = self.listings.missing_bytecode.insert(name),
+            Ok(Metadata::File { .. }) if !self.listings.bytecode.contains_key(&name) => {
+                let hash = self.current_hash(&name);
+                self.listings.bytecode.insert(name, hash);
+            }
+            Ok(_) => {}
+        }
+    }
+
+    /// Names the bytecode of a recorded run that has been deleted or rewritten since.
+    pub fn changed_bytecode(&self, recorded: Listings) -> Vec<String> {
+        let mut bytecode = recorded.bytecode;
+        bytecode.retain(|name, hash| self.current_hash(name) != *hash);
+        bytecode.into_keys().collect()
     }
 
     /// Records the names in a directory.

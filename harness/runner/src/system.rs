@@ -97,6 +97,12 @@ pub trait System: Sync + Sized {
         None
     }
 
+    /// Names the files that may make a replay of the run in `dir` differ, although a comparison of
+    /// [`Run::inputs`] does not show them.
+    fn other_changes(&self, _dir: &Path) -> Vec<String> {
+        Vec::new()
+    }
+
     /// Returns the names by which a scenario file may refer to servers.
     fn machine_names(&self) -> MachineNames {
         MachineNames::default()

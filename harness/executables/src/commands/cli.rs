@@ -218,7 +218,10 @@ pub fn main() -> ExitCode {
         if options.start_time.is_some() && run.is_some() {
             return Err("a recorded run keeps its date; remove --start-time".into());
         }
-        let dir = run.as_ref().map(|run| run.dir);
+        let dir = run
+            .as_ref()
+            .filter(|run| run.is_replayed)
+            .map(|run| run.dir);
         let mut system = options.open(run)?;
         if let Some(dir) = dir {
             print_ignored_entries(&system.pin_listings(dir)?);

@@ -135,6 +135,10 @@ fn replay(system: &Executables, run: &Path) -> Result<(), String> {
         && outcome.verdict.signature() == recorded.outcome.verdict.signature()
     {
         Ok(())
+    } else if let Some(name) = system.other_changes(run).first() {
+        Err(format!(
+            "the replay differs, and {name} has changed since the run"
+        ))
     } else if recorded.revision != *REVISION {
         Err("the replay differs, and sim-exec has changed since the run".into())
     } else {

@@ -120,10 +120,34 @@ impl Executables {
     /// Names a path that a recorded run has looked up, and that has changed since.
     pub(crate) fn changed_input(&self, run: &Path) -> Option<String> {
         let mut inputs = recorded_inputs(run).into_iter();
-        let (name, _) = inputs.find(|(name, hash)| {
-            !is_listing(name) && self.spec.inputs.current_hash(name) != *hash
-        })?;
-        Some(name)
+        let changed = inputs
+            .find(|(name, hash)| !is_listing(name) && self.spec.inputs.current_hash(name) != *hash);
+        changed
+            .map(|(name, _)| name)
+            .or_else(|| self.other_system_file(run))
+    }
+
+    /// Names the system file if a recorded run had another one, by name and by contents.
+    fn other_system_file(&self, run: &Path) -> Option<String> {
+        let recorded = recorded_inputs(run);
+        // A Compose project is one input, whatever its files are called.
+        if recorded.is_empty() || self.compose.is_some() {
+            return None;
+        }
+        let name = self.spec.inputs.name_of(&self.spec.path);
+        let hash = self.spec.inputs.current_hash(&name);
+        let is_recorded = recorded.contains_key(&name) || recorded.values().any(|it| *it == hash);
+        (!is_recorded).then_some(name)
+    }
+
+    /// Returns `None` if the run directory has no readable record of its bytecode.
+    fn changed_bytecode(&self, run: &Path) -> Option<Vec<String>> {
+        let text = RunDir::open(run).ok()?.optional_text(LISTINGS)?;
+        Some(
+            self.spec
+                .inputs
+                .changed_bytecode(serde_json::from_str(&text).ok()?),
+        )
     }
 
     /// Shows machines the directory listings of a recorded run, and names the entries in which the
@@ -528,6 +552,12 @@ impl System for Executables {
 
     fn hash_input(&self, name: &str) -> Option<String> {
         Some(self.spec.inputs.current_hash(name))
+    }
+
+    fn other_changes(&self, dir: &Path) -> Vec<String> {
+        let mut names = Vec::from_iter(self.other_system_file(dir));
+        names.extend(self.changed_bytecode(dir).unwrap_or_default());
+        names
     }
 
     fn is_hermetic(&self) -> bool {

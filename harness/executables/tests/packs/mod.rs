@@ -187,6 +187,51 @@ fn replay_sees_the_recorded_listings_until_an_input_changes() {
 }
 
 #[test]
+fn fix_that_adds_a_file_is_seen_by_amplify_and_with_another_system_file() {
+    let script = "case $(echo listed/*) in *fix*) exit 0;; esac";
+    let Some(case) = Case::record("pack-added-fix", "", script) else {
+        return;
+    };
+    let text = fs::read_to_string(case.path("system")).unwrap();
+    let other = case.inputs.join("other.toml");
+    let replay = format!("replay run --system {}", other.display());
+    fs::write(&other, text.replace("false", "true")).unwrap();
+    case.expect(&replay, 0, "proves no fix");
+
+    fs::write(case.inputs.join("listed/fix"), "").unwrap();
+    fs::write(&other, &text).unwrap();
+    case.expect(&replay, 1, MATCHES);
+    fs::write(&other, text.replace("false", "exit 1")).unwrap();
+    case.expect(&replay, 0, "other.toml differs");
+    case.expect("amplify run --budget 1s", 3, "no candidate failed");
+}
+
+#[test]
+fn changed_bytecode_is_named() {
+    let Some(case) = Case::record("pack-bytecode", "", ": *; cat __pycache__/a.pyc") else {
+        return;
+    };
+    let cache = case.inputs.join("__pycache__");
+    fs::create_dir(&cache).unwrap();
+    fs::write(cache.join("a.pyc"), "first\n").unwrap();
+    case.expect(
+        "--system system --seed 1 --intensity 0 --out run",
+        1,
+        "first",
+    );
+    case.expect("pack run", 0, "verified");
+
+    fs::write(cache.join("a.pyc"), "second\n").unwrap();
+    case.expect("pack run", 2, "a.pyc has changed");
+    case.expect("export run --out bug", 2, "a.pyc has changed");
+    fs::remove_dir_all(cache).unwrap();
+    case.expect("pack run", 2, "a.pyc has changed");
+    case.expect("replay run", 1, "a.pyc differs");
+    let printed = case.expect("replay run.simpack", 1, MATCHES);
+    assert!(!printed.contains("a.pyc differs"), "{printed}");
+}
+
+#[test]
 fn changed_input_is_not_packed() {
     let Some(case) = Case::record("pack-changed", "", "stat -c %Y twin") else {
         return;

@@ -105,6 +105,8 @@ pub trait SystemOptions: Args {
 pub struct RecordedRun<'a> {
     pub dir: &'a Path,
     pub outcome: Outcome,
+    /// False if the command predicts new runs, and must therefore see the host as they will.
+    pub is_replayed: bool,
 }
 
 /// Creates a system from the simulator's options and, if the command reads one, from a recorded
@@ -123,11 +125,32 @@ impl<S, O: SystemOptions> Context<'_, S, O> {
     /// Opens the system that `options` select, which follow the subcommand. The fallbacks are the
     /// options that precede it, and then the system that has recorded the run directory `dir`.
     pub fn open(&self, options: &O, dir: Option<&Path>) -> Result<S, String> {
+        self.open_with(options, self.read(dir)?)
+    }
+
+    /// Like [`Self::open`], but takes only the choice of the system from `dir`.
+    fn open_for_new_runs(&self, options: &O, dir: Option<&Path>) -> Result<S, String> {
+        let run = self.read(dir)?.map(|run| RecordedRun {
+            is_replayed: false,
+            ..run
+        });
+        self.open_with(options, run)
+    }
+
+    fn open_with(&self, options: &O, run: Option<RecordedRun<'_>>) -> Result<S, String> {
+        (self.open)(&options.or(self.options), run)
+    }
+
+    fn read<'a>(&self, dir: Option<&'a Path>) -> Result<Option<RecordedRun<'a>>, String> {
         let read = |dir| {
             let outcome = self.simulator.read_own_outcome(dir);
-            outcome.map(|outcome| RecordedRun { dir, outcome })
+            outcome.map(|outcome| RecordedRun {
+                dir,
+                outcome,
+                is_replayed: true,
+            })
         };
-        (self.open)(&options.or(self.options), dir.map(read).transpose()?)
+        dir.map(read).transpose()
     }
 }
 
@@ -382,7 +405,7 @@ impl Simulator<'_> {
                 run_shrink(&context.open(options, args.failure.dir.as_deref())?, args)
             }
             Command::Amplify { options, args } => {
-                args.amplify(&context.open(options, args.failure.dir.as_deref())?)
+                args.amplify(&context.open_for_new_runs(options, args.failure.dir.as_deref())?)
             }
             Command::Extension(command) => command.execute(&context),
             Command::Report(args) => {
@@ -697,12 +720,18 @@ fn replay<S: System>(system: &S, dir: &Path, inspection: &S::Inspection) -> Resu
     let path = quoted(&dir.display().to_string());
     let again = format!("{} replay {path}", system.replay_command());
     out!("{}", run.outcome.print(&again));
-    let changed = rundir::changed_inputs(dir, &run);
+    let mut changed = rundir::changed_inputs(dir, &run);
+    changed.extend(system.other_changes(dir));
     for path in &changed {
         outln!("changed    {path} differs from the recorded run's");
     }
+    let looks_fixed = run.outcome.verdict == Verdict::Valid
+        && matches!(recorded.outcome.verdict, Verdict::Invalid { .. });
     if run.outcome.fingerprint == recorded.outcome.fingerprint {
         outln!("result     the fingerprint matches the recorded one");
+        if looks_fixed {
+            amplify::print_no_proof(system, dir);
+        }
         return Ok(run.outcome.verdict.exit_code());
     }
     let expected = &recorded.outcome.fingerprint;
@@ -731,9 +760,7 @@ fn replay<S: System>(system: &S, dir: &Path, inspection: &S::Inspection) -> Resu
         outln!(
             "           {what} has changed since the recording, so a difference may be expected"
         );
-        if run.outcome.verdict == Verdict::Valid
-            && matches!(recorded.outcome.verdict, Verdict::Invalid { .. })
-        {
+        if looks_fixed {
             amplify::print_no_proof(system, dir);
         }
         return Ok(run.outcome.verdict.exit_code());

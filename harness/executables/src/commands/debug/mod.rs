@@ -87,7 +87,7 @@ impl DebugArgs {
         print(&format!("verdict    {}\n", recorded.outcome.verdict))?;
         let lifetimes = Arc::new(Mutex::default());
         let survey = replay(Role::Survey(lifetimes.clone()))?;
-        check_replay(&self.run, &recorded, &survey)?;
+        check_replay(system, &self.run, &recorded, &survey)?;
         let lifetimes = lock(&lifetimes);
         let (process, at_ns) = match selection.choose(&lifetimes, &survey) {
             Ok(chosen) => chosen,
@@ -110,7 +110,7 @@ impl DebugArgs {
             print(&format!("debugging  {place}\n"))?;
             let code = self.serve(&mut session, system.spec.source().tree())?;
             let run = session.finish()?;
-            check_replay(&self.run, &recorded, &run)?;
+            check_replay(system, &self.run, &recorded, &run)?;
             let fingerprint = run.outcome.fingerprint;
             print(&format!(
                 "replay     the fingerprint {fingerprint} matches\n"

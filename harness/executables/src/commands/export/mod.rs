@@ -16,7 +16,7 @@ use gamekeeper_linux::inputs::is_listing;
 use gamekeeper_reports::cli::print;
 use gamekeeper_reports::timeline::seconds;
 use gamekeeper_runner::rundir::{self, REVISION, Recorded};
-use gamekeeper_runner::{Keep, Run};
+use gamekeeper_runner::{Keep, Run, System};
 use report::Report;
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt;
@@ -85,7 +85,7 @@ impl ExportArgs {
         };
         let run =
             system.simulate_on_new_thread(&recorded.scenario, Keep::Everything, observation)?;
-        check_replay(&self.run, recorded, &run)?;
+        check_replay(system, &self.run, recorded, &run)?;
         let states = recorder.finish()?;
         if self.at.is_some() && states.is_empty() {
             return Err("no server has started by that time; choose a later --at".into());
@@ -130,13 +130,19 @@ fn has_script(state: &State) -> bool {
 }
 
 /// Fails unless `run` repeats the run that is recorded in `dir`.
-pub fn check_replay(dir: &Path, recorded: &Recorded<Settings>, run: &Run) -> Result<(), String> {
+pub fn check_replay(
+    system: &Executables,
+    dir: &Path,
+    recorded: &Recorded<Settings>,
+    run: &Run,
+) -> Result<(), String> {
     if run.outcome.fingerprint == recorded.outcome.fingerprint
         && run.outcome.verdict.signature() == recorded.outcome.verdict.signature()
     {
         return Ok(());
     }
-    let changed = rundir::changed_inputs(dir, run);
+    let mut changed = rundir::changed_inputs(dir, run);
+    changed.extend(system.other_changes(dir));
     // A file is a likelier cause than a listing.
     let cause = match changed.iter().min_by_key(|name| is_listing(name)) {
         Some(path) => format!(" ({path} has changed)"),
