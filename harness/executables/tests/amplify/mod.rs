@@ -33,12 +33,22 @@ fn inputs_are_protected_and_a_pass_after_an_edit_proves_no_fix() {
         0,
         "amplify runs/shrunk-run",
     );
-    for input in ["system.toml", "run/scenario.toml"] {
+    fs::write(dir.join("Cargo.toml"), "[workspace]").unwrap();
+    for command in ["amplify", "shrink"] {
+        for (out, why) in [
+            ("system.toml", "is an input"),
+            ("run/scenario.toml", "is an input"),
+            ("Cargo.toml", "is not a scenario"),
+        ] {
+            expect(&dir, &format!("{command} run --out {out}"), 2, why);
+        }
+    }
+    for scenario in ["kill.toml", "small.toml"] {
         expect(
             &dir,
-            &format!("amplify run --out {input}"),
-            2,
-            "is an input",
+            &format!("shrink run --runs 1 --out {scenario}"),
+            0,
+            "shrunk to",
         );
     }
     expect(

@@ -1,6 +1,6 @@
 //! The subcommand `amplify`.
 
-use super::{FailureArgs, RUNS, default_jobs, parse_budget, put};
+use super::{FailureArgs, IS_INPUT, RUNS, default_jobs, is_within, parse_budget, put};
 use crate::amplify::{Amplified, Found, MEASURED_SEEDS, Options, Rate, amplify};
 use crate::scenario::quoted;
 use crate::{System, sweep};
@@ -12,6 +12,8 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 const EXIT_NOT_BETTER: u8 = 3;
+/// The first words of the comment in an amplified scenario file.
+const HEADING: &str = "Amplified from";
 /// The number of runs that a search should have time for.
 const ADVISED_RUNS: u64 = 500;
 
@@ -38,7 +40,8 @@ impl AmplifyArgs {
         let default = Path::new(RUNS).join(format!("amplified-{name}.toml"));
         let out = self.out.as_ref().unwrap_or(&default);
         let at_out = |error| format!("{}: {error}; choose another --out", out.display());
-        self.check_out(system, out).map_err(at_out)?;
+        self.failure.check_replaceable(system, out)?;
+        self.check_out(out).map_err(at_out)?;
 
         let interrupted = sweep::interruption_with_grace()
             .map_err(|error| format!("cannot install signal handlers: {error}"))?;
@@ -63,7 +66,7 @@ impl AmplifyArgs {
         let summary = summary.join("\n");
         let mut written = Ok(());
         if let Some(Found { text, .. }) = &amplified.found {
-            let header = format!("Amplified from {}.\n{summary}", input.origin);
+            let header = format!("{HEADING} {}.\n{summary}", input.origin);
             let comment = String::from_iter(header.lines().map(|line| format!("# {line}\n")));
             outln!("{text}");
             written =
@@ -82,23 +85,23 @@ impl AmplifyArgs {
         Ok(if is_better { 0 } else { EXIT_NOT_BETTER })
     }
 
-    /// Checks that `out` is writable and is no input, without changing or leaving a file.
-    fn check_out(&self, system: &impl System, out: &Path) -> std::io::Result<()> {
+    /// Checks that `out` is writable and is not the input scenario, without changing or leaving a file.
+    fn check_out(&self, out: &Path) -> std::io::Result<()> {
         output::create_parents(out)?;
-        let Ok(existing) = out.canonicalize() else {
+        if !out.exists() {
             return fs::File::create_new(out).and_then(|_| fs::remove_file(out));
-        };
-        let inputs = [
-            self.failure.dir.as_deref(),
-            self.failure.source.scenario.as_deref(),
-            system.file(),
-        ];
-        let mut inputs = inputs.into_iter().flatten().flat_map(Path::canonicalize);
-        if inputs.any(|input| existing.starts_with(input)) {
-            return Err(std::io::Error::other("this is an input of the command"));
+        }
+        let scenario = self.failure.source.scenario.as_deref();
+        if scenario.is_some_and(|input| is_within(out, input)) {
+            return Err(std::io::Error::other(IS_INPUT));
         }
         fs::OpenOptions::new().append(true).open(out).map(drop)
     }
+}
+
+/// True for the text of a file that this command has written.
+pub fn is_result(text: &str) -> bool {
+    text.starts_with(&format!("# {HEADING}"))
 }
 
 fn rates(amplified: &Amplified) -> Vec<String> {

@@ -65,6 +65,7 @@ const SCENARIO_BYTES_MAX: u64 = 4 << 20;
 /// Default directory for the run directories of failures.
 const RUNS: &str = "runs";
 const EXIT_USAGE: u8 = 2;
+const IS_INPUT: &str = "this is an input of the command";
 
 const EXIT_CODES: &str =
     "Exit code: 0 valid, 1 violation, 2 usage error or invalid input, 3 unknown or vacuous.";
@@ -781,6 +782,30 @@ struct FailingRun<T> {
 }
 
 impl FailureArgs {
+    /// Fails if writing a scenario to `out` would change the run, or destroy another kind of file.
+    fn check_replaceable(&self, system: &impl System, out: &Path) -> Result<(), String> {
+        let reject = |why| Err(format!("{}: {why}; choose another --out", out.display()));
+        if [self.dir.as_deref(), system.file()]
+            .into_iter()
+            .flatten()
+            .any(|input| is_within(out, input))
+        {
+            return reject(IS_INPUT);
+        }
+        if !out.metadata().is_ok_and(|it| it.is_file() && it.len() > 0) {
+            return Ok(());
+        }
+        // An earlier result may belong to another system, or to an older version of this one.
+        let is_result =
+            |text: String| shrink::origin_in(&text).is_some() || amplify::is_result(&text);
+        if fs::read_to_string(out).is_ok_and(is_result)
+            || read_scenario(system, out).is_ok_and(|it| it.resolve(system, None, None).is_ok())
+        {
+            return Ok(());
+        }
+        reject("this file exists, and is not a scenario")
+    }
+
     fn load<S: System>(&self, system: &S) -> Result<FailingRun<S::Settings>, String> {
         if let Some(dir) = &self.dir {
             let recorded = rundir::read(system, dir)?;
@@ -802,6 +827,11 @@ impl FailureArgs {
     }
 }
 
+/// True if `path` exists, and is `other` or lies below it.
+fn is_within(path: &Path, other: &Path) -> bool {
+    matches!((path.canonicalize(), other.canonicalize()), (Ok(path), Ok(other)) if path.starts_with(&other))
+}
+
 fn run_shrink(system: &impl System, args: &ShrinkArgs) -> Result<u8, String> {
     let input = args.failure.load(system)?;
     let name = format!("shrunk-{}", input.name);
@@ -809,6 +839,7 @@ fn run_shrink(system: &impl System, args: &ShrinkArgs) -> Result<u8, String> {
         Some(path) => path.clone(),
         None => Path::new(RUNS).join(format!("{name}.toml")),
     };
+    args.failure.check_replaceable(system, &out)?;
     let place = (Path::new(RUNS), &*name);
     let default_runs = args.budget.is_none().then_some(shrink::RUNS_MAX);
     let limit = Limit {
