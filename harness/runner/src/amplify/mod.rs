@@ -62,6 +62,8 @@ pub struct Options<'a> {
 pub struct Amplified {
     /// The signature of the failure.
     pub failure: String,
+    /// The known finding that has matched the failure, which a sweep therefore tolerates.
+    pub known: Option<String>,
     /// The best scenario, unless no candidate has failed.
     pub found: Option<Found>,
     /// The results of a plain sweep.
@@ -95,7 +97,9 @@ pub fn amplify<S: System>(
     let recorded = recorded.map(signature_of).transpose()?;
     let first = system.run(scenario, Keep::Outcome).outcome;
     let signature = recorded.map_or_else(|| signature_of(&first), Ok)?;
-    let reproduced = first.identity().filter(|it| it.to_string() == signature);
+    let reproduced = first
+        .identity()
+        .filter(|_| first.verdict.signature() == signature);
     let failure = reproduced
         .clone()
         .map_or(Failure::Recorded(signature.clone()), Failure::Reproduced);
@@ -141,6 +145,7 @@ pub fn amplify<S: System>(
     }
     Ok(Amplified {
         failure: signature,
+        known: usage.known,
         found,
         plain,
         runs: usage.runs,
@@ -148,12 +153,13 @@ pub fn amplify<S: System>(
     })
 }
 
-/// Returns the signature of a violation.
+/// Returns the signature of a violation. It omits the name of a known finding, because the user may
+/// have added or removed that since the run.
 fn signature_of(outcome: &Outcome) -> Result<String, String> {
     let violation = outcome
         .identity()
         .filter(|it| matches!(it.check, Check::Property(_)));
-    violation.map(|it| it.to_string()).ok_or_else(|| {
+    violation.map(|_| outcome.verdict.signature()).ok_or_else(|| {
         format!(
             "seed {} is {}: only an invalid run can be amplified; specify the run directory or the seed of one",
             outcome.seed,

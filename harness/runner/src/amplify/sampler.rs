@@ -45,7 +45,7 @@ impl<T> Sample<T> {
     }
 }
 
-/// What the runs so far have used.
+/// What the runs so far have used and seen.
 #[derive(Default)]
 pub struct Usage {
     pub runs: u64,
@@ -54,6 +54,8 @@ pub struct Usage {
     inputs: BTreeMap<String, String>,
     /// A file of which two runs have read different versions.
     pub changed_input: Option<String>,
+    /// A known finding that has matched the failure.
+    pub known: Option<String>,
 }
 
 pub struct Sampler<'a, S> {
@@ -184,8 +186,11 @@ impl<'a, S: System> Sampler<'a, S> {
         let outcome = self.run(&scenario)?;
         let fails = outcome.identity().is_some_and(|found| match &self.failure {
             Failure::Reproduced(identity) => found == *identity,
-            Failure::Recorded(signature) => found.to_string() == *signature,
+            Failure::Recorded(signature) => outcome.verdict.signature() == *signature,
         });
+        if fails && outcome.known.is_some() {
+            lock(&self.usage).known.clone_from(&outcome.known);
+        }
         Some(Sample {
             scenario,
             outcome,

@@ -20,6 +20,8 @@ const SEED: u64 = 7;
 struct Synthetic {
     /// Returns the message of the run's failure.
     bug: fn(&Plain) -> Option<&'static str>,
+    /// The known finding that every failure matches.
+    known: Option<String>,
     runs: Mutex<Vec<Plain>>,
 }
 
@@ -27,6 +29,7 @@ impl Synthetic {
     fn new(bug: fn(&Plain) -> Option<&'static str>) -> Synthetic {
         Synthetic {
             bug,
+            known: None,
             runs: Mutex::default(),
         }
     }
@@ -80,6 +83,7 @@ impl System for Synthetic {
         let mut run = Run::new(scenario.seed);
         run.outcome.cpu_ns = 1_000_000_000;
         run.outcome.elections = 1;
+        run.outcome.known = (self.bug)(scenario).and(self.known.clone());
         run.outcome.verdict = (self.bug)(scenario).map_or(Verdict::Valid, |it| {
             Verdict::invalid("crash", vec![it.into()])
         });
@@ -182,6 +186,29 @@ fn run_that_passes_after_an_edit_needs_its_recorded_failure() {
     );
     let amplified = edited.amplify(Some(&recorded), 1_000, 1).unwrap();
     assert!(amplified.found.unwrap().rate.exceeds(amplified.plain));
+}
+
+#[test]
+fn failure_stays_the_same_when_it_is_listed_as_known_or_unlisted() {
+    let listed = || Some("BUG-1".to_string());
+    for (then, now) in [(None, listed()), (listed(), None)] {
+        let mut system = Synthetic::new(|_| Some("always"));
+        system.known = then;
+        let recorded = system.run(&original(), Keep::Outcome).outcome;
+        system.known = now;
+        let amplified = system.amplify(Some(&recorded), 30, 1).unwrap();
+        assert!(amplified.found.is_some());
+        assert_eq!(amplified.known, system.known);
+    }
+}
+
+#[test]
+fn other_failures_do_not_count_after_an_edit() {
+    let recorded = Synthetic::new(stale_leader)
+        .run(&original(), Keep::Outcome)
+        .outcome;
+    let edited = Synthetic::new(|_| Some("another bug"));
+    assert_eq!(edited.amplify(Some(&recorded), 30, 1).unwrap().found, None);
 }
 
 #[test]

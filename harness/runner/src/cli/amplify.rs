@@ -62,6 +62,9 @@ impl AmplifyArgs {
             let minutes = (amplified.cpu_time.as_secs() * ADVISED_RUNS).div_ceil(60 * runs);
             summary.push(format!("note       the budget allowed for {runs} of the advised {ADVISED_RUNS} runs, which need --budget {minutes}m"));
         }
+        if let Some(name) = &amplified.known {
+            summary.push(format!("note       a sweep exits with 0 despite this failure, until you remove `{name}` from the known failures"));
+        }
         summary.extend(recommendation(system, &amplified, out));
         let summary = summary.join("\n");
         let mut written = Ok(());
