@@ -17,6 +17,7 @@ mod population;
 mod rate;
 mod sampler;
 mod simplify;
+mod span;
 #[cfg(test)]
 mod tests;
 
@@ -104,6 +105,7 @@ pub fn amplify<S: System>(
         .clone()
         .map_or(Failure::Recorded(signature.clone()), Failure::Reproduced);
     let mut sampler = Sampler::new(system, options, failure, &first);
+    sampler.run_control(scenario);
     let mut mutator = Mutator::new(system, scenario);
 
     let candidates = if reproduced.is_some() {

@@ -1,9 +1,11 @@
 //! Runs scenarios in parallel within a CPU budget, and recognises the failure.
 
+use super::candidate::{Candidate, PLAN};
+use super::span::Span;
 use super::{Options, Rate};
 use crate::scenario::{Scenario, ScenarioFile};
 use crate::{Keep, System};
-use gamekeeper_reports::rundir::{Check, Identity, Outcome};
+use gamekeeper_reports::rundir::{Check, Identity, Outcome, Verdict};
 use gamekeeper_world::lock;
 use std::collections::BTreeMap;
 use std::sync::Mutex;
@@ -66,6 +68,8 @@ pub struct Sampler<'a, S> {
     /// The total CPU time after which the current stage starts no run.
     deadline: Duration,
     next_seed: u64,
+    /// A plan that leaves less time might fail a correct system, and is not run.
+    span_min: Span,
 }
 
 impl<'a, S: System> Sampler<'a, S> {
@@ -82,12 +86,33 @@ impl<'a, S: System> Sampler<'a, S> {
             options,
             failure,
             usage: Mutex::new(usage),
-            deadline: Duration::ZERO,
+            deadline: options.budget,
+            span_min: Span::default(),
             next_seed: if may_reach_original {
                 first.seed + 1
             } else {
                 FIRST_SEED
             },
+        }
+    }
+
+    /// Keeps the [`Span`] of `original` as a minimum if a short run without faults is invalid.
+    ///
+    /// A check that expects 100 rows fails in the same way whether they were lost or never written,
+    /// and the search would find that a short run does so with every seed.
+    pub fn run_control(&mut self, original: &Scenario<S::Settings>) {
+        let mut control = original.clone();
+        self.system.generalize(&mut control);
+        control.plan.clear();
+        control.end_faults_at(1);
+        // The original seed might have the bug even without faults.
+        let sample = self.sample_one(
+            &Candidate::new(control).file(),
+            original.seed.wrapping_add(1),
+        );
+        if sample.is_some_and(|it| matches!(it.outcome.verdict, Verdict::Invalid { .. })) {
+            self.span_min = Span::of(original);
+            self.report("a short run fails even without faults, so no candidate gets less time than the original run");
         }
     }
 
@@ -126,8 +151,18 @@ impl<'a, S: System> Sampler<'a, S> {
         self.usage.into_inner().expect("a worker does not panic")
     }
 
-    /// Runs a scenario, unless the stage has ended.
+    /// Runs a scenario, unless it is too short or the stage has ended.
     pub fn run(&self, scenario: &Scenario<S::Settings>) -> Option<Outcome> {
+        if !Span::of(scenario).is_at_least(self.span_min) {
+            // The stage must end even if every candidate is too short.
+            lock(&self.usage).cpu_time += RUN_COST_MIN;
+            return None;
+        }
+        self.execute(scenario)
+    }
+
+    /// Runs a scenario, unless the stage has ended.
+    fn execute(&self, scenario: &Scenario<S::Settings>) -> Option<Outcome> {
         let run = self
             .has_time()
             .then(|| self.system.run(scenario, Keep::Outcome))?;
@@ -148,7 +183,7 @@ impl<'a, S: System> Sampler<'a, S> {
     }
 
     /// Runs each file with a seed that no other run has had. Returns the samples by the index of
-    /// their file. One is missing if the stage has ended, or if its file is invalid with its seed.
+    /// their file. One is missing if the stage has ended, or if its file is too short or invalid.
     pub fn sample(&mut self, files: &[&ScenarioFile]) -> BTreeMap<usize, Sample<S::Settings>> {
         let next = AtomicUsize::new(0);
         let samples = Mutex::new(BTreeMap::new());
@@ -183,7 +218,12 @@ impl<'a, S: System> Sampler<'a, S> {
 
     fn sample_one(&self, file: &ScenarioFile, seed: u64) -> Option<Sample<S::Settings>> {
         let scenario = file.resolve(self.system, Some(seed), None).ok()?;
-        let outcome = self.run(&scenario)?;
+        // A correct system passes every generated plan.
+        let outcome = if file.has_key(PLAN) {
+            self.run(&scenario)?
+        } else {
+            self.execute(&scenario)?
+        };
         let fails = outcome.identity().is_some_and(|found| match &self.failure {
             Failure::Reproduced(identity) => found == *identity,
             Failure::Recorded(signature) => outcome.verdict.signature() == *signature,

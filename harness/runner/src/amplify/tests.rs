@@ -212,6 +212,34 @@ fn other_failures_do_not_count_after_an_edit() {
 }
 
 #[test]
+fn correct_system_keeps_the_time_that_its_check_needs() {
+    fn fixed(scenario: &Plain) -> Option<&'static str> {
+        let is_healthy = |ms: &u64| {
+            !scenario
+                .plan
+                .iter()
+                .any(|it| (it.at_ms..it.at_ms + it.for_ms).contains(ms))
+        };
+        let rows = (0..scenario.phases.faults_ms)
+            .step_by(100)
+            .filter(is_healthy)
+            .count();
+        (rows < 120).then_some("rows are missing")
+    }
+    let system = Synthetic::new(|it| fixed(it).or(stale_leader(it).and(Some("rows are missing"))));
+    assert_eq!(fixed(&original()), None);
+    let amplified = system.amplify(None, 1_000, 1).unwrap();
+    assert_eq!(amplified.plain.runs, MEASURED_SEEDS);
+    let text = amplified.found.unwrap().text;
+    let file = ScenarioFile::parse(&text).unwrap();
+    assert_eq!(
+        fixed(&file.resolve(&system, Some(0), None).unwrap()),
+        None,
+        "{text}"
+    );
+}
+
+#[test]
 fn mutations_stay_within_the_fault_model() {
     let system = Synthetic::new(|_| None);
     let target = Target::Server(3);
