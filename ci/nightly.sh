@@ -85,14 +85,14 @@ install_packages() { ci/steps/install-packages.sh "$@"; }
 # Builds all binaries in $target/release.
 build_release() { PROFILE=release ci/steps/build.sh >/dev/null; }
 
-# NAME [WRAPPER…]: runs the nightly tests in ci/e2e/test_NAME.py against a release build.
+# NAME [WRAPPER…]: runs the tests in ci/e2e/test_NAME.py against a release build.
 e2e() {
     local venv=$target/clients
     build_release
     install_packages python3-venv
     python3 -m venv "$venv"
     "$venv/bin/pip" install -q --disable-pip-version-check kazoo==2.11.0 pytest==9.2.0 zookeeper-utils==0.0.3 pyyaml==6.0.5
-    PYTHONDONTWRITEBYTECODE=1 "${@:2}" "$venv/bin/pytest" -q -s -p no:cacheprovider -m nightly "ci/e2e/test_$1.py"
+    PYTHONDONTWRITEBYTECODE=1 "${@:2}" "$venv/bin/pytest" -q -s -p no:cacheprovider "ci/e2e/test_$1.py"
 }
 
 list_parts() {

@@ -1,6 +1,6 @@
 """Sends malformed input to every port, and checks that a well-behaved client is unaffected.
 
-Set HOSTILE_SECONDS=3600 to run it for an hour.
+Set HOSTILE_SECONDS=3600 to run it for an hour. SEED selects the input.
 """
 
 import os
@@ -17,8 +17,9 @@ from kazoo.client import KazooClient
 from .test_tls import PORT, ensemble  # noqa: F401 (a fixture)
 
 SECONDS = float(os.environ.get("HOSTILE_SECONDS", "10"))
+SEED = os.environ.get("SEED", "1")
 CONNECT = struct.pack(">iiqiqi", 44, 0, 0, 30000, 0, 16) + bytes(16)
-HELLO = b"GKPW\0\x0b"
+HELLO = b"GKPW"
 TLS = b"\x16\x03\x01"
 OPERATIONS = [*range(-1, 23), *range(100, 108), -10, -11]
 # Maximum memory growth of a server over the test, in MB.
@@ -38,7 +39,7 @@ def for_clients(rng, noise):
 
 
 def for_servers(rng, noise):
-    return rng.choice([noise, HELLO + noise, HELLO + bytes([1, 1, 2, 1]) + noise])
+    return rng.choice([noise, HELLO + noise, for_tls(rng, noise)])
 
 
 def for_operators(rng, noise):
@@ -52,7 +53,8 @@ def for_tls(rng, noise):
 
 
 def attack(port, bytes_for, end):
-    rng, held = random.Random(port), []
+    rng = random.Random(f"{SEED}:{port}")
+    held = []
     while time.monotonic() < end:
         noise = rng.randbytes(rng.choice([1, 4, 40, 200, 3000, 70000]))
         try:
@@ -76,7 +78,8 @@ def memory(server):
 
 @pytest.mark.filterwarnings("ignore")
 def test_a_well_behaved_client_is_unaffected(ensemble):  # noqa: F811
-    servers = [ensemble(number, "good") for number in (1, 2, 3)]
+    # Without port unification, TLS would reject every hello before the server decodes it.
+    servers = [ensemble(number, "good", settings=["portUnification=true"]) for number in (1, 2, 3)]
     client = KazooClient(f"127.0.0.1:{PORT + 12}", timeout=10)
     client.start(timeout=60)
     client.create("/good")

@@ -1,13 +1,15 @@
 """Checks what clients of the followers observe when the leader is killed, terminated or paused. The only
 visible effect should be a delayed response.
 
-Sixteen sessions on the two healthy servers write continuously. Then, if clickhouse-server is installed,
-a replicated ClickHouse table receives inserts while the leader is killed. Needs kazoo and the loopback
+Sixteen sessions on the two healthy servers write continuously. Then a replicated ClickHouse table
+receives inserts while the leader is killed. Needs kazoo, Debian's clickhouse-server and the loopback
 ports 24001 to 24034 and 24100 to 24102. The tests pass if no session lost its connection, every write was
 applied exactly once, and no wait exceeded PAUSES_MAX.
+
+FAILOVERS (8) is the number of leaders that fail in each test.
 """
 
-import shutil
+import os
 import signal
 import subprocess
 import threading
@@ -24,7 +26,7 @@ from .test_changes import PORT, Ensemble
 
 pytestmark = pytest.mark.nightly
 
-ROUNDS = 3
+FAILOVERS = int(os.environ.get("FAILOVERS", 8))
 # The longest acceptable wait, in seconds. Followers detect a paused leader only after half a tick,
 # which is 1.5 s with the default tickTime.
 PAUSES_MAX = {signal.SIGKILL: 1.0, signal.SIGTERM: 1.0, signal.SIGSTOP: 3.0}
@@ -164,9 +166,8 @@ def ensemble(binary):
 
 @pytest.mark.parametrize("how", PAUSES_MAX, ids=lambda how: how.name)
 def test_failover_only_delays_responses(ensemble, how):
-    assert all([lose_the_leader(ensemble, how, f"/{how.name}-{number}") for number in range(ROUNDS)])
+    assert all([lose_the_leader(ensemble, how, f"/{how.name}-{number}") for number in range(FAILOVERS)])
 
 
-@pytest.mark.skipif(not shutil.which("clickhouse-server"), reason="clickhouse-server is not installed")
 def test_clickhouse_inserts_survive_failovers(ensemble):
-    assert insert_while_leaders_die(ensemble, 8)
+    assert insert_while_leaders_die(ensemble, FAILOVERS)

@@ -1,6 +1,6 @@
 """Runs heavy but legitimate workloads that Apache ZooKeeper serves, and checks that no limit rejects them.
 
-Needs the ports of test_changes.py, the packages of ci/server/install-clients.sh, and 4 GB of memory.
+Needs the ports of test_changes.py, a JDK, the jars of ZooKeeper and Curator, OpenSSL, and 4 GB of memory.
 LOAD_PERCENT (100) scales the numbers of znodes, changes and watchers.
 """
 

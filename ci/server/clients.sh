@@ -45,8 +45,8 @@ suite() { # SERVERS FIRST_PORT EXCLUDED_TESTS [PYTEST OPTION...]
   # Two workers, each with its own servers. `timeout` puts them all in one process group.
   CI='' PATH=$work:$PATH TMPDIR=$work PYTHONDONTWRITEBYTECODE=1 ZOOKEEPER_CLUSTER_SIZE=$size \
     GAMEKEEPER=$server ZKCLI=$installed/zkcli ZOOKEEPER_CLASSPATH=none ZOOKEEPER_VERSION=3.9.4 \
-    timeout -k 5 $((480 + ${HOSTILE_SECONDS:-0})) "$target/clients/bin/pytest" -q -W ignore -p no:cacheprovider \
-    --timeout $((60 + ${HOSTILE_SECONDS:-0})) --dist loadscope \
+    timeout -k 5 480 "$target/clients/bin/pytest" -q -W ignore -p no:cacheprovider \
+    --timeout 60 --dist loadscope \
     --tx "popen//env:ZOOKEEPER_PORT_OFFSET=$port" \
     --tx "popen//env:ZOOKEEPER_PORT_OFFSET=$((port + 100))" \
     -m "not nightly" -k "not ($left_out)" --pyargs kazoo ci/e2e "$@" > "$work/$size.log" 2>&1 &

@@ -11,8 +11,9 @@ set -eu
 cd "$(dirname "$0")/../.."
 first=${1:-1} seeds=${2:-20} requests=${3:-2000}
 target=$(realpath "${CARGO_TARGET_DIR:-target}")
-cargo build --release -q --bin gamekeeper
-cargo build --release -q -p gamekeeper-client --example compare
+ci/steps/install-packages.sh default-jre-headless python3-venv
+PROFILE=release ci/steps/build.sh > /dev/null
+cargo build --release --locked -q -p gamekeeper-client --example compare
 work=$(mktemp -d)
 trap 'kill -KILL $(jobs -p) 2> /dev/null || :; rm -rf "$work"' EXIT
 jars=${ZK_JARS:-$target/zookeeper-3.9}

@@ -95,7 +95,7 @@ def measure(gamekeeper, work):
         shutil.rmtree(work / "imported")
     median = sorted(times)[RUNS // 2]
     each = ", ".join(f"{seconds:.2f}" for seconds in times)
-    print(f"CPU time: median {median:.2f} s ({each}), limit {CPU_SECONDS_MAX} s")
+    print(f"import of a million znodes, CPU time: median {median:.2f} s ({each}), limit {CPU_SECONDS_MAX} s")
     return median <= CPU_SECONDS_MAX
 
 

@@ -9,16 +9,8 @@ cd "$(dirname "$0")/../.."
 clients=$(realpath -m "${CARGO_TARGET_DIR:-target}/clients")
 program=$PWD/ci/e2e/kerberos/identity.c
 
-missing=()
-for package in krb5-kdc krb5-admin-server krb5-user libkrb5-dev libsasl2-dev libsasl2-modules-gssapi-mit \
-  libzookeeper-java gcc python3-dev python3-venv; do
-  [ "$(dpkg-query -Wf '${db:Status-Status}' $package 2> /dev/null)" = installed ] || missing+=("$package")
-done
-command -v javac > /dev/null || missing+=(default-jdk-headless)
-if [ ${#missing[@]} != 0 ]; then
-  apt-get -q update > /dev/null
-  DEBIAN_FRONTEND=noninteractive apt-get -qy --no-install-recommends install "${missing[@]}" > /dev/null
-fi
+ci/steps/install-packages.sh krb5-kdc krb5-admin-server krb5-user libkrb5-dev libsasl2-dev libsasl2-modules-gssapi-mit \
+  default-jdk-headless libzookeeper-java gcc python3-dev python3-venv
 python3 -m venv "$clients"
 "$clients/bin/pip" install -q --disable-pip-version-check pure-sasl==0.6.2 kerberos==1.3.1
 

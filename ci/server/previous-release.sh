@@ -24,7 +24,7 @@ if [ "${1:-}" = --commit ]; then
 fi
 
 target=$(realpath -m "${CARGO_TARGET_DIR:-target}")
-source=$target/previous/$commit
+source=$target/builds/previous/$commit
 if [ ! -e "$source/.extracted" ]; then
     mkdir -p "$source"
     git archive "$commit" | tar -xC "$source"
