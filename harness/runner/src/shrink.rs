@@ -6,7 +6,7 @@
 //! servers follow, and finally unusual settings of clocks, network and disks.
 //!
 //! The result is a function of the scenario. A candidate is run only if it can be written to a file
-//! and read back. The number of runs is bounded.
+//! and read back. A [`Limit`] ends the search early.
 
 use crate::System;
 use crate::plan::Fault;
@@ -15,9 +15,29 @@ use gamekeeper_reports::rundir::{Check, Identity, Outcome, Verdict};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 /// Default limit on the number of runs for shrinking one scenario.
 pub const RUNS_MAX: u64 = 500;
+/// The first words of the comment in a shrunk scenario file.
+const HEADING: &str = "Shrunk from";
+
+/// When shrinking stops, even if the scenario could be smaller.
+#[derive(Clone, Copy, Debug)]
+pub struct Limit {
+    pub runs: Option<u64>,
+    pub cpu_time: Option<Duration>,
+}
+
+impl Limit {
+    /// Limits only the number of runs, so that the result is reproducible.
+    pub fn runs(runs: u64) -> Limit {
+        Limit {
+            runs: Some(runs),
+            cpu_time: None,
+        }
+    }
+}
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Shrunk<S> {
@@ -25,7 +45,7 @@ pub struct Shrunk<S> {
     pub verdict: Verdict,
     /// The number of runs, including the initial one.
     pub runs: u64,
-    /// True if the run limit was reached, so a smaller scenario might still exist.
+    /// True if the limit was reached, so a smaller scenario might still exist.
     pub reached_limit: bool,
 }
 
@@ -38,14 +58,31 @@ pub struct Shrunk<S> {
 pub fn shrink<S: System>(
     system: &S,
     scenario: &Scenario<S::Settings>,
-    runs_max: u64,
+    limit: Limit,
     mut run_scenario: impl FnMut(&Scenario<S::Settings>) -> Outcome,
-    mut on_progress: impl FnMut(&Shrunk<S::Settings>),
+    on_progress: impl FnMut(&Shrunk<S::Settings>),
 ) -> Result<Shrunk<S::Settings>, String> {
     let outcome = run_scenario(scenario);
+    let run = |scenario: &Scenario<S::Settings>| Some(run_scenario(scenario));
+    shrink_by(system, scenario, &outcome, limit, run, on_progress, |it| {
+        it.run()
+    })
+}
+
+/// Like [`shrink`], with other `steps`, for a scenario whose `outcome` is known. `run_scenario` may
+/// decline a run.
+pub(crate) fn shrink_by<S: System>(
+    system: &S,
+    scenario: &Scenario<S::Settings>,
+    outcome: &Outcome,
+    limit: Limit,
+    mut run_scenario: impl FnMut(&Scenario<S::Settings>) -> Option<Outcome>,
+    mut on_progress: impl FnMut(&Shrunk<S::Settings>),
+    steps: impl FnOnce(&mut Shrinker<'_, S>),
+) -> Result<Shrunk<S::Settings>, String> {
     // Every scenario that is smaller than a vacuous one is vacuous too.
     let failure = outcome.identity().filter(|it| it.check != Check::Vacuous);
-    let verdict = outcome.verdict;
+    let verdict = outcome.verdict.clone();
     let Some(failure) = failure else {
         let seed = scenario.seed;
         let verdict = verdict.name();
@@ -62,12 +99,13 @@ pub fn shrink<S: System>(
             reached_limit: true,
         },
         failure,
-        runs_max,
+        limit,
+        cpu_time: Duration::from_nanos(outcome.cpu_ns),
         tried: BTreeSet::new(),
         run_scenario: &mut run_scenario,
         on_progress: &mut on_progress,
     };
-    shrinker.run();
+    steps(&mut shrinker);
     Ok(Shrunk {
         reached_limit: shrinker.is_at_limit(),
         ..shrinker.best
@@ -78,10 +116,11 @@ pub struct Shrinker<'a, S: System> {
     system: &'a S,
     best: Shrunk<S::Settings>,
     failure: Identity,
-    runs_max: u64,
+    limit: Limit,
+    cpu_time: Duration,
     /// The scenarios that have already been run, serialized as TOML.
     tried: BTreeSet<String>,
-    run_scenario: &'a mut dyn FnMut(&Scenario<S::Settings>) -> Outcome,
+    run_scenario: &'a mut dyn FnMut(&Scenario<S::Settings>) -> Option<Outcome>,
     on_progress: &'a mut dyn FnMut(&Shrunk<S::Settings>),
 }
 
@@ -106,7 +145,8 @@ impl<S: System> Shrinker<'_, S> {
     }
 
     fn is_at_limit(&self) -> bool {
-        self.best.runs >= self.runs_max
+        self.limit.runs.is_some_and(|it| self.best.runs >= it)
+            || self.limit.cpu_time.is_some_and(|it| self.cpu_time >= it)
     }
 
     /// Applies a change to the smallest scenario and runs the result. If it fails in the same way,
@@ -114,6 +154,11 @@ impl<S: System> Shrinker<'_, S> {
     pub fn try_with(&mut self, change: impl FnOnce(&mut Scenario<S::Settings>)) -> bool {
         let mut candidate = self.best.scenario.clone();
         change(&mut candidate);
+        self.try_candidate(&candidate)
+    }
+
+    /// The part of [`Shrinker::try_with`] that need not be compiled again for each change.
+    fn try_candidate(&mut self, candidate: &Scenario<S::Settings>) -> bool {
         let text = candidate.to_toml();
         // The shrunk scenario is saved as a file, so run only candidates that a file can express.
         let file = ScenarioFile::parse(&text);
@@ -127,7 +172,10 @@ impl<S: System> Shrinker<'_, S> {
             return false;
         }
         self.best.runs += 1;
-        let outcome = (self.run_scenario)(&candidate);
+        let Some(outcome) = (self.run_scenario)(&candidate) else {
+            return false;
+        };
+        self.cpu_time += Duration::from_nanos(outcome.cpu_ns);
         let same = outcome.identity().as_ref() == Some(&self.failure);
         if same {
             self.best.scenario = candidate;
@@ -138,7 +186,7 @@ impl<S: System> Shrinker<'_, S> {
     }
 
     /// Tries to remove all faults, then halves, quarters, and so on down to single faults.
-    fn drop_faults(&mut self) {
+    pub(crate) fn drop_faults(&mut self) {
         let mut chunk = self.best.scenario.plan.len();
         while chunk > 0 {
             let mut at = 0;
@@ -218,7 +266,7 @@ impl<S: System> Shrinker<'_, S> {
 /// scenario was shrunk from.
 pub fn to_file<S: Serialize + DeserializeOwned>(shrunk: &Shrunk<S>, origin: &str) -> String {
     let mut head = vec![
-        format!("Shrunk from {origin}, in {} runs.", shrunk.runs),
+        format!("{HEADING} {origin}, in {} runs.", shrunk.runs),
         format!("Fails as {}", shrunk.verdict.signature()),
     ];
     if let Verdict::Invalid { records, .. } = &shrunk.verdict {
@@ -227,6 +275,16 @@ pub fn to_file<S: Serialize + DeserializeOwned>(shrunk: &Shrunk<S>, origin: &str
     let lines = head.iter().flat_map(|line| line.lines());
     let comment: String = lines.map(|line| format!("# {line}\n")).collect();
     comment + &shrunk.scenario.to_toml()
+}
+
+/// Returns what a scenario file was shrunk from, if [`to_file`] has written it.
+pub(crate) fn origin_in(text: &str) -> Option<&str> {
+    let rest = text
+        .lines()
+        .next()?
+        .strip_prefix("# ")?
+        .strip_prefix(HEADING)?;
+    Some(rest.rsplit_once(", in ")?.0.trim_matches([' ', '`']))
 }
 
 #[cfg(test)]
@@ -247,9 +305,31 @@ mod tests {
                 }
                 outcome
             };
-            let shrunk = shrink(&TestSystem, &scenario, 60, run, |_| ()).unwrap();
+            let shrunk = shrink(&TestSystem, &scenario, Limit::runs(60), run, |_| ()).unwrap();
             assert_eq!(shrunk.scenario.plan.len(), 2);
         }
+    }
+
+    #[test]
+    fn no_run_starts_after_the_budget() {
+        let run = |_: &Scenario<_>| Outcome {
+            verdict: Verdict::invalid("crash", vec!["bug".into()]),
+            cpu_ns: 2_000_000_000,
+            ..Outcome::new(3)
+        };
+        let limit = Limit {
+            runs: None,
+            cpu_time: Some(Duration::from_secs(5)),
+        };
+        let shrunk = shrink(
+            &TestSystem,
+            &TestSystem.generate(3, 1000),
+            limit,
+            run,
+            |_| (),
+        )
+        .unwrap();
+        assert_eq!((shrunk.runs, shrunk.reached_limit), (3, true));
     }
 
     #[test]

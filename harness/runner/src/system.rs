@@ -3,9 +3,12 @@
 use crate::plan::{CrashPoint, FaultKind, PlannedFault, generate};
 use crate::scenario::{Problems, Scenario, ScenarioFile, binary_name, cargo_command};
 use crate::shrink::Shrinker;
-use gamekeeper_reports::rundir::{Cluster, Evidence, MachineNames, Outcome, Symptom, Verdict};
+use gamekeeper_reports::rundir::{
+    Cluster, Evidence, MachineNames, Outcome, Symptom, Verdict, Wording,
+};
 use gamekeeper_reports::system::{Generic, Interpreter};
 use gamekeeper_world::Panic;
+use gamekeeper_world::random::RandomStream;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::collections::BTreeMap;
@@ -140,6 +143,19 @@ pub trait System: Sync + Sized {
     /// Tries smaller settings with [`Shrinker::try_with`].
     fn shrink(&self, _shrinker: &mut Shrinker<'_, Self>) {}
 
+    /// Makes one random change that might make a failure more frequent, for [`crate::amplify`]. A
+    /// correct system must still pass. `original` is the failing scenario before it was shrunk.
+    fn vary(
+        &self,
+        _scenario: &mut Scenario<Self::Settings>,
+        _original: &Scenario<Self::Settings>,
+        _rng: &mut RandomStream,
+    ) {
+    }
+
+    /// Replaces the parts of a scenario that have a meaning in only one build, such as addresses.
+    fn generalize(&self, _scenario: &mut Scenario<Self::Settings>) {}
+
     /// The coverage goals that a sweep reports as missing if no run reached them.
     fn coverage_goals(&self) -> CoverageGoals {
         CoverageGoals::default()
@@ -208,6 +224,8 @@ pub struct Run {
     /// The hash of each real file that the run has read. The names do not depend on where the
     /// system is installed.
     pub inputs: BTreeMap<String, String>,
+    /// The entries of the real directories that the run has listed, as JSON that the system defines.
+    pub listings: Option<String>,
 }
 
 impl Run {
@@ -219,6 +237,7 @@ impl Run {
             events: Vec::new(),
             trace: String::new(),
             inputs: BTreeMap::new(),
+            listings: None,
         }
     }
 }
@@ -246,6 +265,7 @@ pub fn panicked(panic: Panic) -> Verdict {
     let symptom = Symptom::Panic {
         location: panic.location,
         error: None,
+        wording: Wording::of_message(&panic.message),
     };
     Verdict::with_symptom("panic", symptom, records)
 }

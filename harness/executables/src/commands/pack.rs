@@ -24,8 +24,8 @@ pub struct PackArgs {
     #[arg(value_name = "RUN")]
     pub run: PathBuf,
     /// Write the archive to this file (default: RUN.simpack).
-    #[arg(long, value_name = "FILE")]
-    to: Option<PathBuf>,
+    #[arg(long, alias = "to", value_name = "FILE")]
+    out: Option<PathBuf>,
     /// Also pack this file or directory, although the run has not read it. Can be repeated.
     #[arg(long, value_name = "PATH")]
     include: Vec<PathBuf>,
@@ -69,16 +69,16 @@ impl PackArgs {
     }
 
     fn destination(&self) -> Result<PathBuf, String> {
-        let to = match (&self.to, self.run.file_name()) {
+        let to = match (&self.out, self.run.file_name()) {
             (Some(to), _) => to.clone(),
             (None, Some(name)) => self
                 .run
                 .with_file_name(format!("{}{SUFFIX}", name.display())),
-            (None, None) => return Err("specify the archive with --to FILE".into()),
+            (None, None) => return Err("specify the archive with --out FILE".into()),
         };
         if to.exists() && !(is_archive(&to) && RunDir::open(&to).is_ok()) {
             return Err(format!(
-                "{} exists, and is not a packed run; remove it, or choose another --to",
+                "{} exists, and is not a packed run; remove it, or choose another --out",
                 to.display()
             ));
         }
@@ -93,10 +93,8 @@ impl PackArgs {
                 self.run.display()
             )
         };
-        for (name, hash) in rundir::recorded_inputs(&self.run) {
-            if system.spec.inputs.current_hash(&name) != hash {
-                return Err(reject(format!("{name} has changed since the run")));
-            }
+        if let Some(name) = system.changed_input(&self.run) {
+            return Err(reject(format!("{name} has changed since the run")));
         }
         let index = Arc::new(Mutex::default());
         let source = Source::Recording(Box::new(system.spec.source().clone()), index.clone());
@@ -115,10 +113,16 @@ impl PackArgs {
 fn include(source: &Source, path: &Path) -> io::Result<()> {
     match source.metadata(path) {
         Ok(Metadata::File { .. }) => source.hash(path).map(drop),
-        Ok(Metadata::Directory { .. }) if !source.is_symlink(path) => source
-            .list(path)?
-            .iter()
-            .try_for_each(|name| include(source, &path.join(name))),
+        Ok(Metadata::Directory { .. }) if !source.is_symlink(path) => {
+            let mut names = source.list(path)?;
+            // The run's own listing may lack new files, and name some that have vanished.
+            if source.tree().is_none() {
+                names = Source::Host.list(path)?;
+            }
+            names
+                .iter()
+                .try_for_each(|name| include(source, &path.join(name)))
+        }
         _ => Ok(()),
     }
 }

@@ -103,7 +103,7 @@ fn every_command_accepts_an_archive_without_the_original_files() {
     let printed = case.expect("replay run.simpack", 1, MATCHES);
     assert!(!printed.contains("changed "), "{printed}");
     case.expect("report run.simpack", 0, "check failed");
-    case.expect("export run.simpack --to bug", 0, "exported");
+    case.expect("export run.simpack --out bug", 0, "exported");
     assert_eq!(
         fs::read_to_string(case.path("bug/system/greeting"))
             .unwrap()
@@ -111,7 +111,7 @@ fn every_command_accepts_an_archive_without_the_original_files() {
         GREETING
     );
     case.expect("shrink run.simpack --runs 3", 0, "runs/shrunk-run");
-    case.expect("pack runs/shrunk-run --to renamed", 0, "verified");
+    case.expect("pack runs/shrunk-run --out renamed", 0, "verified");
     fs::remove_file(case.path("run.simpack")).unwrap();
     case.expect("replay renamed", 1, MATCHES);
 }
@@ -141,10 +141,49 @@ fn run_of_a_command_is_packed_with_its_directory() {
     .unwrap();
     fs::write(case.path("data"), GREETING).unwrap();
     case.expect("run --seeds 1..2 -- sh test.sh", 1, GREETING);
-    case.expect("pack runs/seed-1 --to test.simpack", 0, "/data\n");
+    case.expect("pack runs/seed-1 --out test.simpack", 0, "/data\n");
     fs::remove_dir_all(case.path("runs")).unwrap();
     fs::remove_file(case.path("data")).unwrap();
     case.expect("replay test.simpack", 1, MATCHES);
+}
+
+#[test]
+fn replay_sees_the_recorded_listings_until_an_input_changes() {
+    let script = "echo .* * listed/*; cat __pycache__/a.pyc optional";
+    let Some(case) = Case::record("pack-neighbours", "setup = 'echo {dir}/*'", script) else {
+        return;
+    };
+    fs::create_dir(case.inputs.join("__pycache__")).unwrap();
+    for name in [".notes.swp", "listed/new", "__pycache__/a.pyc"] {
+        fs::write(case.inputs.join(name), "unrelated").unwrap();
+    }
+    for name in ["unused", "link"] {
+        fs::remove_file(case.inputs.join(name)).unwrap();
+    }
+    let printed = case.expect("replay run", 1, MATCHES);
+    assert!(
+        printed.contains("unused, listed/new appeared or vanished"),
+        "{printed}"
+    );
+    case.expect("export run --out bug", 0, "exported");
+    let include = format!("pack run --include {}", case.inputs.display());
+    case.expect(&include, 0, "listed/new\n");
+    case.expect("pack run", 0, "verified");
+    case.expect("replay run.simpack", 1, MATCHES);
+
+    let listings = fs::read_to_string(case.path("run/listings.json")).unwrap();
+    fs::write(
+        case.path("run/listings.json"),
+        listings.replace("unused", ".."),
+    )
+    .unwrap();
+    case.expect("replay run", 2, "is not a file name");
+    fs::write(case.path("run/listings.json"), listings).unwrap();
+
+    fs::write(case.inputs.join("optional"), "").unwrap();
+    case.expect("pack run", 2, "optional has changed");
+    case.expect("export run --out other", 2, "optional has changed");
+    case.expect("replay run", 1, "listed/ differs");
 }
 
 #[test]
@@ -152,7 +191,7 @@ fn changed_input_is_not_packed() {
     let Some(case) = Case::record("pack-changed", "", "stat -c %Y twin") else {
         return;
     };
-    case.expect("pack run --to system", 2, "is not a packed run");
+    case.expect("pack run --out system", 2, "is not a packed run");
     let twin = File::open(case.inputs.join("twin")).unwrap();
     twin.set_modified(std::time::UNIX_EPOCH).unwrap();
     case.expect("pack run", 2, "the replay differs");

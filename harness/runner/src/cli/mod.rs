@@ -8,7 +8,7 @@ use crate::rundir::{self, REVISION, first_difference};
 use crate::scenario::{
     INTENSITY_PERMILLE_MAX, Scenario, ScenarioFile, binary_name, permille, quoted, replay_line,
 };
-use crate::shrink;
+use crate::shrink::{self, Limit};
 use crate::sweep::{self, SweepOptions};
 use crate::{Keep, Run, System};
 use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand};
@@ -30,6 +30,7 @@ use std::process::ExitCode;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, LazyLock, OnceLock};
 use std::thread;
+use std::time::Duration;
 
 macro_rules! out {
     ($($text:tt)*) => { put(format_args!($($text)*)) };
@@ -38,6 +39,9 @@ macro_rules! out {
 macro_rules! outln {
     ($($text:tt)*) => { put(format_args!("{}\n", format_args!($($text)*))) };
 }
+
+// Declared after the macros, which it uses.
+mod amplify;
 
 /// The first failure to write to standard output. It is reported when the command ends, so that the
 /// run directory of a failure is still saved.
@@ -169,6 +173,18 @@ enum Command<O: Args, I: Args, E: Subcommand> {
         #[command(flatten)]
         args: ShrinkArgs,
     },
+    /// Turn a failing run into a short scenario that fails with many seeds: a regression test.
+    ///
+    /// Run this before you fix the bug. The search lengthens, repeats and retargets the run's faults,
+    /// and counts only the same failure. It then measures the scenario and a plain sweep with unused
+    /// seeds, and prints the sweep that catches the bug with 99 % confidence. Ctrl-C writes the best
+    /// scenario so far. Exit code: 0 if the scenario fails more often than a plain sweep, and 3 if not.
+    Amplify {
+        #[command(flatten)]
+        options: O,
+        #[command(flatten)]
+        args: amplify::AmplifyArgs,
+    },
     #[command(flatten)]
     Extension(E),
     /// Report the events of a run directory, as text or as an HTML page.
@@ -186,18 +202,28 @@ enum Command<O: Args, I: Args, E: Subcommand> {
 }
 
 #[derive(Args, Debug)]
-struct ShrinkArgs {
-    /// The run directory whose scenario to shrink.
+struct FailureArgs {
+    /// The run directory of the failure. Without one, --seed and --scenario select the run.
     #[arg(value_name = "DIR", conflicts_with_all = ["seed", "scenario", "intensity"])]
     dir: Option<PathBuf>,
     #[command(flatten)]
     source: ScenarioArgs,
+}
+
+#[derive(Args, Debug)]
+struct ShrinkArgs {
+    #[command(flatten)]
+    failure: FailureArgs,
     /// Write the shrunk scenario to this file (default: a file in runs/).
     #[arg(long, value_name = "FILE")]
     out: Option<PathBuf>,
-    /// Stop after this many runs.
-    #[arg(long, default_value_t = shrink::RUNS_MAX, value_parser = clap::value_parser!(u64).range(1..=1_000_000))]
-    runs: u64,
+    /// Stop after this CPU time, such as 90s, 10m or 2h.
+    #[arg(long, value_name = "TIME", value_parser = parse_budget)]
+    budget: Option<Duration>,
+    /// Stop after this many runs (default without --budget: 500). Unlike a budget, this is
+    /// reproducible.
+    #[arg(long, value_parser = clap::value_parser!(u64).range(1..=1_000_000))]
+    runs: Option<u64>,
 }
 
 #[derive(Args, Debug, Default, PartialEq)]
@@ -260,7 +286,11 @@ pub struct BatchArgs {
     /// file that those runs have read has changed.
     #[arg(long)]
     resume: bool,
-    /// Start no new run after this many minutes.
+    /// Start no new run after this CPU time over all jobs, such as 90s, 10m or 2h. Each shard has
+    /// its own budget. Resumed runs count, and --shrink does not.
+    #[arg(long, value_name = "TIME", value_parser = parse_budget)]
+    pub budget: Option<Duration>,
+    /// Start no new run after this many minutes of wall-clock time, as in a CI job with a timeout.
     #[arg(long, value_parser = clap::value_parser!(u64).range(1..=100_000))]
     minutes: Option<u64>,
     /// Start no new run after the first violation.
@@ -293,6 +323,10 @@ pub fn main<S: System, O: SystemOptions, E: Extension<S, O>>(
             report.mut_arg("at", |at| at.hide(!simulator.reports_states))
         });
     let parsed = command.try_get_matches_from_mut(std::env::args_os());
+    let name = parsed.as_ref().ok().and_then(|it| it.subcommand_name());
+    if let Some(subcommand) = name.and_then(|name| command.find_subcommand(name)) {
+        warn_of_former_flags(subcommand);
+    }
     let done = match parsed.and_then(|matches| Cli::from_arg_matches(&matches)) {
         Ok(cli) => simulator.execute::<S, O, E>(&cli, open),
         // `--help` and `--version` are not errors.
@@ -302,6 +336,21 @@ pub fn main<S: System, O: SystemOptions, E: Extension<S, O>>(
     let printed = OUTPUT_ERROR.get().cloned().map_or(Ok(()), Err);
     let done = done.and_then(|code| verdict_or_error(code, printed));
     done.map_or_else(|what| usage_error(&what), ExitCode::from)
+}
+
+/// Prints the current name of each flag that the command line spells with a hidden alias.
+fn warn_of_former_flags(command: &clap::Command) {
+    for flag in command.get_arguments() {
+        for alias in flag.get_aliases().unwrap_or_default() {
+            let former = format!("--{alias}");
+            let mut words = std::env::args_os();
+            if words.any(|word| word.to_string_lossy().split('=').next() == Some(&former))
+                && let Some(current) = flag.get_long()
+            {
+                print_error(&format!("{}: {former} is now --{current}", binary_name()));
+            }
+        }
+    }
 }
 
 impl Simulator<'_> {
@@ -330,7 +379,10 @@ impl Simulator<'_> {
                 inspection,
             } => replay(&context.open(options, Some(dir))?, dir, inspection),
             Command::Shrink { options, args } => {
-                run_shrink(&context.open(options, args.dir.as_deref())?, args)
+                run_shrink(&context.open(options, args.failure.dir.as_deref())?, args)
+            }
+            Command::Amplify { options, args } => {
+                args.amplify(&context.open(options, args.failure.dir.as_deref())?)
             }
             Command::Extension(command) => command.execute(&context),
             Command::Report(args) => {
@@ -441,6 +493,17 @@ fn run(system: &impl System, args: &RunArgs) -> Result<u8, String> {
     } else {
         let replay = replay_line(system, &scenario, file.as_deref());
         out!("{}", run.outcome.print(&replay));
+        if code == 0
+            && let Some(text) = file.and_then(|path| fs::read_to_string(path).ok())
+            && let Some(origin) = shrink::origin_in(&text).map(Path::new)
+        {
+            let dir = if origin.exists() {
+                origin
+            } else {
+                Path::new("RUN_DIRECTORY")
+            };
+            amplify::print_no_proof(system, dir);
+        }
     }
     // Printed before the directory is written: a full disk must not hide the verdict.
     let kept = dir.map_or(Ok(()), |dir| {
@@ -484,6 +547,13 @@ fn verdict_or_error(code: u8, kept: Result<(), String>) -> Result<u8, String> {
 fn print_failure(system: &impl System, dir: &Path) -> Result<(), String> {
     let outcome = rundir::read(system, dir)?.outcome;
     outln!("run dir    {}", dir.display());
+    if matches!(&outcome.verdict, Verdict::Invalid { property, .. } if property != sweep::DETERMINISM)
+    {
+        outln!(
+            "next       {}   # makes a regression test",
+            amplify::command_for(system, dir)
+        );
+    }
     outln!("verdict    {}", outcome.verdict);
     for record in outcome.records() {
         outln!("           - {record}");
@@ -558,6 +628,7 @@ impl BatchArgs {
             scenarios: Vec::new(),
             intensity_permille: None,
             jobs: self.jobs.map_or_else(default_jobs, |jobs| jobs as usize),
+            budget: self.budget,
             minutes_max: self.minutes,
             stop_at_first: self.stop_at_first,
             out: self.out.clone(),
@@ -612,11 +683,11 @@ pub fn report_batch(
 /// Shrinks the scenario of a run directory.
 fn shrink_kept(system: &impl System, dir: &Path, out: &Path) -> Result<(), String> {
     let scenario = rundir::read(system, dir)?.scenario;
-    let name = shrunk_name(dir);
+    let name = format!("shrunk-{}", short_name(dir));
     let origin = origin_of(dir);
     let file = out.join(format!("{name}.toml"));
-    let runs = shrink::RUNS_MAX;
-    shrink_to(system, &file, (out, &name), &scenario, &origin, runs)
+    let limit = Limit::runs(shrink::RUNS_MAX);
+    shrink_to(system, &file, (out, &name), &scenario, &origin, limit)
 }
 
 fn replay<S: System>(system: &S, dir: &Path, inspection: &S::Inspection) -> Result<u8, String> {
@@ -660,41 +731,73 @@ fn replay<S: System>(system: &S, dir: &Path, inspection: &S::Inspection) -> Resu
         outln!(
             "           {what} has changed since the recording, so a difference may be expected"
         );
+        if run.outcome.verdict == Verdict::Valid
+            && matches!(recorded.outcome.verdict, Verdict::Invalid { .. })
+        {
+            amplify::print_no_proof(system, dir);
+        }
         return Ok(run.outcome.verdict.exit_code());
     }
     // A run that is not reproducible indicates a simulator bug or a source of nondeterminism.
     Ok(1)
 }
 
+/// The run that `shrink` or `amplify` starts from.
+struct FailingRun<T> {
+    scenario: Scenario<T>,
+    /// The outcome in its run directory, if it has one.
+    recorded: Option<Outcome>,
+    /// Its directory or command, for the comment in a scenario file.
+    origin: String,
+    /// Its [`short_name`].
+    name: String,
+}
+
+impl FailureArgs {
+    fn load<S: System>(&self, system: &S) -> Result<FailingRun<S::Settings>, String> {
+        if let Some(dir) = &self.dir {
+            let recorded = rundir::read(system, dir)?;
+            return Ok(FailingRun {
+                scenario: recorded.scenario,
+                recorded: Some(recorded.outcome),
+                origin: origin_of(dir),
+                name: short_name(dir),
+            });
+        }
+        let scenario = self.source.load(system, "DIR or --seed N")?;
+        let file = self.source.file_name();
+        Ok(FailingRun {
+            recorded: None,
+            origin: format!("`{}`", replay_line(system, &scenario, file.as_deref())),
+            name: short_name(Path::new(&sweep::run_name(scenario.seed, file.as_deref()))),
+            scenario,
+        })
+    }
+}
+
 fn run_shrink(system: &impl System, args: &ShrinkArgs) -> Result<u8, String> {
-    let (scenario, origin, name) = match &args.dir {
-        Some(dir) => {
-            let scenario = rundir::read(system, dir)?.scenario;
-            (scenario, origin_of(dir), shrunk_name(dir))
-        }
-        None => {
-            let scenario = args.source.load(system, "DIR or --seed N")?;
-            let name = args.source.file_name();
-            let origin = format!("`{}`", replay_line(system, &scenario, name.as_deref()));
-            let name = shrunk_name(Path::new(&sweep::run_name(scenario.seed, name.as_deref())));
-            (scenario, origin, name)
-        }
-    };
+    let input = args.failure.load(system)?;
+    let name = format!("shrunk-{}", input.name);
     let out = match &args.out {
         Some(path) => path.clone(),
         None => Path::new(RUNS).join(format!("{name}.toml")),
     };
     let place = (Path::new(RUNS), &*name);
-    shrink_to(system, &out, place, &scenario, &origin, args.runs)?;
+    let default_runs = args.budget.is_none().then_some(shrink::RUNS_MAX);
+    let limit = Limit {
+        runs: args.runs.or(default_runs),
+        cpu_time: args.budget,
+    };
+    shrink_to(system, &out, place, &input.scenario, &input.origin, limit)?;
     Ok(0)
 }
 
-/// `shrunk-5` for the run directory `seed-5`.
-fn shrunk_name(dir: &Path) -> String {
+/// `5` for the run directory `seed-5`.
+fn short_name(dir: &Path) -> String {
     let dir = dir.canonicalize().unwrap_or_else(|_| dir.into());
     let name = dir.file_name().unwrap_or_default().to_string_lossy();
     let name = name.trim_end_matches(archive::SUFFIX);
-    format!("shrunk-{}", name.strip_prefix("seed-").unwrap_or(name))
+    name.strip_prefix("seed-").unwrap_or(name).into()
 }
 
 fn origin_of(dir: &Path) -> String {
@@ -709,7 +812,7 @@ fn shrink_to<S: System>(
     (runs, name): (&Path, &str),
     scenario: &Scenario<S::Settings>,
     origin: &str,
-    runs_max: u64,
+    limit: Limit,
 ) -> Result<(), String> {
     let named = |e: std::io::Error| format!("{}: {e}", out.display());
     output::create_parents(out).map_err(named)?;
@@ -719,7 +822,7 @@ fn shrink_to<S: System>(
     let is_new = !out.exists();
     let mut options = fs::OpenOptions::new();
     options.append(true).create(true).open(out).map_err(named)?;
-    let shrunk = shrink_with_bar(system, scenario, runs_max, |smaller| {
+    let shrunk = shrink_with_bar(system, scenario, limit, |smaller| {
         // Save progress in case the process is interrupted. The final write reports any error.
         let _kept = keep(&shrink::to_file(smaller, origin));
     });
@@ -732,8 +835,10 @@ fn shrink_to<S: System>(
     outln!("before     {}", sizes(system, scenario));
     outln!("after      {}", sizes(system, &shrunk.scenario));
     outln!("fails      {}", shrunk.verdict.signature());
-    let end = if shrunk.reached_limit {
+    let end = if limit.runs == Some(shrunk.runs) {
         "; stopped by --runs, the scenario could be smaller"
+    } else if shrunk.reached_limit {
+        "; stopped by --budget, the scenario could be smaller"
     } else {
         ""
     };
@@ -759,16 +864,16 @@ fn sizes<S: System>(system: &S, scenario: &Scenario<S::Settings>) -> String {
 fn shrink_with_bar<S: System>(
     system: &S,
     scenario: &Scenario<S::Settings>,
-    runs_max: u64,
+    limit: Limit,
     on_smaller: impl Fn(&shrink::Shrunk<S::Settings>),
 ) -> Result<shrink::Shrunk<S::Settings>, String> {
-    let bar = ProgressBar::new(runs_max);
-    let template = "{bar:40} {pos}/{len} runs, {msg}";
+    let bar = ProgressBar::no_length();
+    let template = "{pos} runs, {msg}";
     bar.set_style(ProgressStyle::with_template(template).expect("the template is well-formed"));
     let run_scenario =
         |scenario: &Scenario<S::Settings>| system.run(scenario, Keep::Outcome).outcome;
     let mut smallest = scenario.clone();
-    let shrunk = shrink::shrink(system, scenario, runs_max, run_scenario, |best| {
+    let shrunk = shrink::shrink(system, scenario, limit, run_scenario, |best| {
         bar.set_position(best.runs);
         if best.scenario == smallest {
             return;
@@ -846,6 +951,17 @@ pub fn parse_seeds(text: &str) -> Result<(u64, u64), String> {
             "`{text}` is not a range of seeds; use A..B with A below B"
         )),
     }
+}
+
+fn parse_budget(text: &str) -> Result<Duration, String> {
+    let parse = |(unit, seconds): (char, u64)| {
+        let count: u32 = text.strip_suffix(unit)?.parse().ok()?;
+        (count > 0).then(|| Duration::from_secs(seconds * u64::from(count)))
+    };
+    let budget = [('s', 1), ('m', 60), ('h', 3600)]
+        .into_iter()
+        .find_map(parse);
+    budget.ok_or_else(|| "use a positive whole number with a unit, such as 90s, 10m or 2h".into())
 }
 
 fn parse_shard(text: &str) -> Result<(u64, u64), String> {
