@@ -26,11 +26,8 @@ jobs:
       - uses: actions/checkout@v6
       - run: rustup default 1.95 && rustup component add llvm-tools
       - run: packaging/release.sh check train build archive deb
-      - name: Install the package and query its server
-        run: |
-          sudo dpkg -i target/artifacts/*.deb
-          sudo systemctl start gamekeeper
-          zkcli -server localhost:2181 ls /
+      - run: sudo ci/packages/server.sh target/artifacts/*.deb
+      - run: sudo ci/packages/server.sh target/artifacts/*.tar.gz
       - uses: actions/upload-artifact@v7
         with:
           name: artifacts-${{ matrix.architecture }}
@@ -48,7 +45,8 @@ jobs:
       # The checkout belongs to the runner's user, not to the container's root.
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - run: packaging/release.sh check harness
-      - run: dpkg -i target/artifacts/*.deb && ci/packages/harness.sh /usr/bin
+      - run: ci/packages/harness.sh target/artifacts
+      - run: dpkg -i target/artifacts/*.deb && ci/packages/tutorial.sh /usr/bin /usr/share/doc/gamekeeper-harness
       - uses: actions/upload-artifact@v7
         with:
           name: artifacts-harness

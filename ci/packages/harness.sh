@@ -1,30 +1,27 @@
 #!/usr/bin/env bash
-# Tests the harness as its users get it: builds the archive and the Debian package, runs the
-# tutorial's commands without root or Rust, and runs the GitHub Action's script.
+# Tests the harness as its users get it: the contents of the Debian package, and the tutorial and the
+# GitHub Action's script with the archive.
 #
-#   ci/packages/harness.sh [DIR]     DIR contains sim-exec and histcheck (default: the release build)
+#   ci/packages/harness.sh [DIR]     DIR contains both artifacts (default: pack the release build)
 set -euo pipefail
-binaries=$(realpath "${1:-$("$(dirname "$0")/build.sh")}")
+artifacts=${1:+$(realpath "$1")}
 cd "$(dirname "$0")/../.."
+source ci/packages/expect.sh
+tutorial=$PWD/ci/packages/tutorial.sh
 action=$PWD/.github/actions/sweep/action.sh
 version=$(sed -n 's/^version = "\(.*\)"$/\1/p' Cargo.toml)
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 release=$work/releases/v$version
 
-# CODE TEXT COMMAND…: requires this exit code, and this text in the output.
-expect() {
-    local code=0
-    "${@:3}" >"$work/output" 2>&1 </dev/null || code=$?
-    if [ $code != "$1" ] || [[ $(<"$work/output") != *"$2"* ]]; then
-        cat "$work/output" >&2
-        echo "harness.sh: \`${*:3}\` exited with $code; expected $1 and \`$2\`" >&2
-        exit 1
-    fi
-}
-
 echo "== packages"
-BINARIES=$binaries OUT=$release packaging/release.sh harness-archive harness-deb checksums
+if [ -n "$artifacts" ]; then
+    install -D -m 644 -t "$release" "$artifacts"/gamekeeper-harness*
+else
+    binaries=$(ci/steps/build.sh)
+    BINARIES=$binaries OUT=$release packaging/release.sh harness-archive harness-deb
+fi
+OUT=$release packaging/release.sh checksums
 cd "$work"
 dpkg-deb --extract "$release"/*.deb deb
 for binary in sim-exec histcheck sim-ci; do expect 0 Usage "deb/usr/bin/$binary" --help; done
@@ -33,37 +30,8 @@ expect 0 madsim cat deb/usr/share/doc/gamekeeper-harness/copyright
 echo "== tutorial"
 tar -xzf "$release"/*.tar.gz
 cd gamekeeper-harness-*/
-grep -roP --include '*.md' '\]\(\K[^):#\s]+(?=[)#])' . | while IFS=: read -r page link; do
-    expect 0 '' test -e "${page%/*}/$link"
-done
-user=(env -i "PATH=$PWD/bin:/usr/bin:/bin")
-if [ "$(id -u)" = 0 ]; then
-    chown -R nobody "$work"
-    user+=(setpriv --reuid nobody --regid nogroup --clear-groups)
-fi
-# The section on gdb needs a compiler, and ci/harness/debugger/test.py covers it.
-sed -n '/^## Finding the cause with gdb/,/^## /d; /^## A first failure/,/^## A server and its clients/p' docs/EXECUTABLES.md | grep '^sim-exec ' >"$work/commands"
-while read -r command; do
-    # Like the reader, use a seed that has failed on this machine.
-    failures=(runs/seed-*)
-    command=${command/runs\/seed-1/${failures[0]}}
-    command=${command/runs\/shrunk-1/${failures[0]/seed/shrunk}}
-    echo "$command"
-    case $command in
-    */sync.toml* | 'sim-exec report'* | 'sim-exec shrink'* | 'sim-exec export'* | 'sim-exec pack'* | 'sim-exec exec'*) code=0 ;;
-    *) code=1 ;;
-    esac
-    case $command in
-    'sim-exec export'*--at*) text=01-s1-snapshot ;;
-    *--html*) text='page       report' ;;
-    */no-sync.toml*) text='fewest faults' ;;
-    *) text= ;;
-    esac
-    expect $code "$text" "${user[@]}" sh -c "$command"
-done <"$work/commands"
-expect 0 counter.sh "${user[@]}" bug/01-*/open.sh ls
-expect 0 failure-1.html cat report/index.html
-expect 0 'shrunk to' "${user[@]}" sh -c "$(grep -o '^sim-exec .* shrink [^<]*' report/failure-1.html) --runs 2"
+chmod a+rx "$work" # If this script runs as root, the tutorial switches to another user.
+"$tutorial" bin .
 
 echo "== action"
 # RUNNER VARIABLE=VALUE…: runs the action with a temporary directory of this name.
@@ -88,7 +56,6 @@ done
 expect 1 ::error run_action merge MODE=merge
 expect 0 'runs       8:' cat "$work/merge/summary"
 expect 0 '<failure' cat "$work/merge/gamekeeper/sweep/report/junit.xml"
-expect 0 counter.sh "${user[@]}" bug/01-*/open.sh ls
 expect 0 failure-1.html cat "$work/merge/gamekeeper/sweep/report/index.html"
 truncate --size +1 "$release"/*.tar.gz
 expect 2 checksum run_action corrupt
