@@ -123,26 +123,15 @@ jobs:
           - parts: chart job
     runs-on: ubuntu-24.04
     env:
-      ACCESS_MODE: ReadWriteOnce
-      IMAGE: localhost/gamekeeper:test
-      KUBECONFIG: /tmp/kubeconfig
-      NIGHT: runs/chart
+      NIGHT: runs/night-${{ github.run_number }}
+      SCALE: ${{ inputs.scale || 100 }}
     steps:
       - uses: actions/checkout@v6
       - uses: mamba-org/setup-micromamba@v2
         with:
           micromamba-binary-path: /usr/local/bin/micromamba
           init-shell: none
-      - run: sudo ci/steps/install-packages.sh default-jre-headless libzookeeper-java python3-venv
-      - name: Build the images
-        run: |
-          rustup default 1.95
-          cargo build --release --locked --bins
-          install -D -t target/binaries target/release/{gamekeeper,zkcli}
-          docker build -f packaging/Dockerfile --build-context binaries=target/binaries -t "$IMAGE" .
-          docker build -f packaging/harness/Dockerfile --build-context binaries=target/release -t localhost/gamekeeper-harness:test .
-          docker build -f ci/packages/counter.Dockerfile -t localhost/counter:test .
-      - run: kind create cluster --wait 10m && kind load docker-image "$IMAGE" localhost/counter:test
+      - run: rustup default 1.95
       - run: ci/nightly.sh ${{ matrix.parts }}
         timeout-minutes: 240
       - uses: actions/upload-artifact@v7

@@ -40,7 +40,7 @@ class Release:
     """The release `zk`. Commands run in `directory`, where values.yaml holds `values`."""
 
     def __init__(self, directory):
-        assert os.environ.get("KUBECONFIG"), "set KUBECONFIG to a test cluster, or use `ci/packages/cluster.sh run`"
+        assert os.environ.get("KUBECONFIG"), "set KUBECONFIG to a test cluster, or use ci/packages/with-cluster.sh"
         self.directory, self.namespace, self.name = directory, f"gamekeeper-{uuid.uuid4().hex[:8]}", "zk-gamekeeper"
         repository, tag = IMAGE.rsplit(":", 1)
         self.values = {"image": {"repository": repository, "tag": tag}, "resources": {"requests": {"cpu": "20m"}}}

@@ -12,8 +12,8 @@
 # The node has its own network, mount, PID, IPC, UTS and cgroup namespaces, and no route out. Its
 # cgroups are children of the caller's. No plugin enforces NetworkPolicy.
 set -euo pipefail
-steps=$(realpath "$(dirname "$0")")
-STATE=$(realpath -m "${STATE:-${CARGO_TARGET_DIR:-$steps/../../target}/cluster}")
+repository=$(realpath "$(dirname "$0")/../..")
+STATE=$(realpath -m "${STATE:-${CARGO_TARGET_DIR:-$repository/target}/cluster}")
 node=$STATE/node ip=10.79.0.1
 export PATH=$PATH:$STATE/tools/bin KUBECONFIG=$node/kubeconfig KUBECACHEDIR=$node/cache
 export HELM_CACHE_HOME=$node/helm HELM_CONFIG_HOME=$node/helm HELM_DATA_HOME=$node/helm
@@ -22,7 +22,9 @@ fail() { echo "cluster.sh: $*" >&2; exit 2; }
 retry() { for _ in $(seq 120); do "$@" > /dev/null 2>&1 && return; sleep 2; done; fail "timed out: $*"; }
 
 install_tools() {
-  "$steps/install-packages.sh" etcd-server containerd runc containernetworking-plugins buildah iproute2 iptables nftables
+  "$repository/ci/steps/install-packages.sh" etcd-server containerd runc containernetworking-plugins buildah \
+    iproute2 iptables nftables openssl procps
+  mkdir -p "$STATE"
   [ -e "$STATE/tools/bin/kubelet" ] || micromamba create -qy -p "$STATE/tools" --override-channels -c conda-forge \
     kubernetes-{server,node,client}=1.34 kubernetes-helm=4.2.0 coredns
 }
@@ -38,7 +40,7 @@ build_pause_image() {
 }
 
 up() {
-  [ -d /sys/fs/cgroup/memory ] || fail "this host has no cgroup v1: start a cluster with kind, and set KUBECONFIG"
+  [ -d /sys/fs/cgroup/memory ] || fail "this host has no cgroup v1: start Docker, so that with-cluster.sh uses kind"
   [ ! -e "$node" ] || fail "$node exists: run \`$0 down\` first"
   install_tools
   mkdir "$node"
@@ -49,7 +51,7 @@ up() {
     [ "$controller" != cpuset ] || for f in cpus mems; do cat "$parent/cpuset.$f" > "$parent/kubernetes-$$/cpuset.$f"; done
   done < /proc/self/cgroup
   (
-    while read -r group; do echo $BASHPID > "$group/cgroup.procs"; done < "$node/cgroups"
+    while read -r group; do echo "$BASHPID" > "$group/cgroup.procs"; done < "$node/cgroups"
     exec env -i PATH="$PATH" STATE="$STATE" HOME="$node" setsid \
       unshare --net --mount --pid --ipc --uts --cgroup --kill-child --mount-proc "$0" boot
   ) < /dev/null > "$node/boot.log" 2>&1 &
@@ -64,11 +66,11 @@ boot() {
   [ $$ = 1 ] || exit 2
   cd "$node"; hostname node; mkdir -p lib log cni volumes
   mount -t sysfs -o ro none /sys; mount -t tmpfs none /sys/fs/cgroup
-  for controller in $(cut -d: -f2 /proc/self/cgroup); do
+  cut -d: -f2 /proc/self/cgroup | grep . | while read -r controller; do
     mkdir "/sys/fs/cgroup/${controller#name=}"
     mount -t cgroup -o "${controller/#name=/none,name=}" cgroup "/sys/fs/cgroup/${controller#name=}"
   done
-  for dir in /proc/sys/{vm,kernel,fs}; do mount -o bind,ro $dir $dir; done
+  for dir in /proc/sys/{vm,kernel,fs}; do mount -o bind,ro "$dir" "$dir"; done
   for key in vm/overcommit_memory kernel/panic kernel/panic_on_oops; do   # The kubelet insists on setting these: give it copies.
     cat /proc/sys/$key > "${key#*/}"; mount --bind "${key#*/}" /proc/sys/$key
   done
@@ -164,6 +166,6 @@ down() {
 }
 
 case ${1:-} in
-  up | boot | load | run | down) "$@"; exit ;;
+  up | boot | load | run | down) "$@" ;;
   *) fail "expected up, load, run or down" ;;
 esac

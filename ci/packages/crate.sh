@@ -6,6 +6,8 @@ cd "$(dirname "$0")/../.."
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 export CARGO_TARGET_DIR=$work/target
+export CARGO_INCREMENTAL=0
+export CARGO_PROFILE_DEV_DEBUG=false
 
 cmp LICENSE harness/linearizability/LICENSE
 cargo package --quiet --locked --allow-dirty --no-verify -p gamekeeper-linearizability
@@ -15,4 +17,4 @@ cd gamekeeper-linearizability-*
 cargo install --quiet --locked --debug --path . --root "$work"
 "$work/bin/histcheck" --version
 cargo build --quiet --locked --no-default-features
-CARGO_PROFILE_TEST_OPT_LEVEL=1 cargo test --quiet --locked
+cargo test --quiet --locked --config profile.test.package.gamekeeper-linearizability.opt-level=1

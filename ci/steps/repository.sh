@@ -17,7 +17,7 @@ diff <(ci/nightly.sh --list | awk '/^ / { print $1 }' | sort) - <<<"$scheduled" 
 }
 shellcheck packaging/*.sh packaging/release/{postinst,prerm} packaging/helm/gamekeeper/files/*.sh
 shellcheck ci/{nightly,clean-root}.sh ci/*/parts.sh
-shellcheck packaging/harness/sim-ci .github/actions/sweep/action.sh
+shellcheck packaging/harness/sim-ci .github/actions/sweep/action.sh ci/packages/*.sh
 for values in packaging/helm/gamekeeper/values.yaml ci/packages/chart-values.yaml; do
     helm lint --strict packaging/helm/gamekeeper --values "$values"
     helm template zk packaging/helm/gamekeeper --values "$values" >/dev/null
