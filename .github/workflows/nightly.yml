@@ -25,11 +25,11 @@ jobs:
         # ci/steps/repository.sh checks that each part is in exactly one job, or in its adjacent shards.
         include:
           # Simulator
-          - parts: sweeps scenarios
+          - parts: sweeps
           - parts: logless determinism
           - parts: zab
           - parts: coverage
-          - parts: speed criterion
+          - parts: speed
           - parts: published porcupine page
           - parts: mutants
             shard: 0/1
@@ -42,9 +42,11 @@ jobs:
           - parts: imports takeover compare
           - parts: deployments kerberos
           # Harness
-          - parts: filesystems tcp portable containers
-          - parts: compose engine
+          - parts: filesystems tcp portable
+          - parts: containers engine
+          - parts: languages debugger twins
           - parts: examples
+          - parts: procedures
           - parts: servers suites
           - parts: explore
           - parts: amplify
@@ -64,7 +66,7 @@ jobs:
       SCALE: ${{ inputs.scale || 100 }}
       SHARD: ${{ matrix.shard }}
     steps:
-      # `criterion`, `upgrade` and `examples` build earlier commits.
+      # `speed`, `upgrade` and `procedures` build earlier commits.
       - uses: actions/checkout@v6
         with:
           fetch-depth: 0

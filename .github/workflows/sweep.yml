@@ -15,9 +15,10 @@ permissions:
 defaults:
   run:
     shell: bash
+# All jobs name the same Ubuntu release, because the binary needs the C library that it was built with.
 jobs:
   build:
-    runs-on: ubuntu-latest
+    runs-on: ubuntu-24.04
     steps:
       - uses: actions/checkout@v6
       - run: rustup default 1.95 && cargo build --profile checked --locked -p gamekeeper-sim
@@ -29,7 +30,7 @@ jobs:
 
   sweep:
     needs: build
-    runs-on: ubuntu-latest
+    runs-on: ubuntu-24.04
     strategy:
       fail-fast: false
       matrix:
@@ -56,7 +57,7 @@ jobs:
   report:
     needs: sweep
     if: always()
-    runs-on: ubuntu-latest
+    runs-on: ubuntu-24.04
     steps:
       - uses: actions/download-artifact@v7
         with:

@@ -40,7 +40,7 @@ class Workspace:
 
     def cargo(self, command, **options):
         command = ["cargo", *command.split(), "--quiet", "--locked", f"--jobs={self.jobs}"]
-        env = dict(os.environ, CARGO_TARGET_DIR=self.target, CARGO_PROFILE_CHECKED_OPT_LEVEL="2")
+        env = dict(os.environ, CARGO_TARGET_DIR=self.target)
         return subprocess.run(command, cwd=self.copy, env=env, text=True, **options)
 
     def check(self, mutants):

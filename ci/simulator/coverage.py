@@ -25,15 +25,17 @@ def run(*command, **options):
 
 
 def find_tool(name):
-    """Returns the LLVM tool of rustc's version, because the format of profiles is not stable."""
+    """Installs and returns the LLVM tool of rustc's version, because the format of profiles is not stable."""
     version = re.search(r"LLVM version: (\d+)", run("rustc", "-vV"))[1]
     tool = f"{name}-{version}"
-    return shutil.which(tool) or sys.exit(f"coverage.py: {tool} is missing; install the package llvm-{version}")
+    if not shutil.which(tool):
+        run(ROOT / "ci/steps/install-packages.sh", f"llvm-{version}")
+    return tool
 
 
 def build():
     # Cargo does not rebuild when the wrapper changes, so this build needs its own directory.
-    target = ROOT / os.environ.get("CARGO_TARGET_DIR", "target") / "coverage"
+    target = ROOT / os.environ.get("CARGO_TARGET_DIR", "target") / "builds/coverage"
     # An incremental build does not inline small functions into other crates, which have no counters.
     env = dict(os.environ, RUSTC_WRAPPER=ROOT / "ci/simulator/coverage-rustc.sh", CARGO_INCREMENTAL="1")
     run(*"cargo build --quiet --locked --release --bin sim --target-dir".split(), target, cwd=ROOT, env=env)

@@ -16,25 +16,13 @@ filter=${1:-.}
 scale=${SCALE:-100}
 case $scale in 0 | *[!0-9]*) echo "criterion.sh: SCALE must be a positive integer" >&2; exit 2 ;; esac
 rounds=$((scale < 100 ? 1 + scale / 50 : 3))
-revision=${PREVIOUS:-HEAD^}
-if ! previous=$(git rev-parse --quiet --verify --short=12 "$revision^{commit}"); then
-    echo "criterion.sh: cannot find $revision; in a shallow clone, run git fetch --deepen 1" >&2
-    exit 2
-fi
+work=$(mktemp -d)
+trap 'rm -rf "$work"' EXIT
+mkdir "$work/results"
 
-work=${CARGO_TARGET_DIR:-target}/criterion-ratio
-rm -rf "$work/source" "$work/results"
-mkdir -p "$work/source" "$work/results"
-
-# FLAG…: builds the benchmark and prints the path of its executable.
-build() {
-    cargo bench --quiet --locked -p gamekeeper-core --bench commit --no-run \
-        --message-format json-render-diagnostics "$@" | sed -n 's/.*"executable":"\([^"]*\)".*/\1/p'
-}
-
-# NAME EXECUTABLE: appends a line "test BENCHMARK ... bench: TIME ns/iter" per benchmark to NAME.
+# NAME: appends a line "test BENCHMARK ... bench: TIME ns/iter" per benchmark to NAME.
 measure() {
-    CRITERION_HOME=$work/results "$2" --bench --output-format bencher --sample-size 20 \
+    CRITERION_HOME=$work/results "$work/$1" --bench --output-format bencher --sample-size 20 \
         --warm-up-time "${scale}e-2" --measurement-time "$((3 * scale))e-2" "$filter" \
         >>"$work/results/$1" 2>"$work/results/errors" || {
         echo "criterion.sh: the benchmark of the $1 revision failed" >&2
@@ -43,15 +31,10 @@ measure() {
     }
 }
 
-# Cargo detects changes by modification time. The previous commit therefore gets new timestamps and
-# its own target directory, or Cargo could reuse the build of another revision.
-git archive "$previous" | tar -xmC "$work/source"
-previous_executable=$(cd "$work/source" && build --target-dir ../target)
-current_executable=$(build)
-
+previous=$(ci/simulator/build-pair.sh "$work" bench -p gamekeeper-core --bench commit --no-run)
 for _ in $(seq "$rounds"); do
-    measure previous "$previous_executable"
-    measure current "$current_executable"
+    measure previous
+    measure current
 done
 
 awk -F '^test | [.][.][.] bench: +| ns/iter' -v previous="$previous" '

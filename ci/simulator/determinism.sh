@@ -7,8 +7,8 @@
 # Prints one line per mode, and the first differing seeds for each mismatch. Exits with code 0 if
 # all modes agree. Set MODES to a list of mode names to run only those.
 #
-# A run takes about 0.5 s of CPU time in a release build, so 200 seeds take about 100 s of CPU time
-# per release mode. A debug build is much slower.
+# A run takes about a second of CPU time in a release build. The debug modes use the unoptimised build of
+# `cargo run`, which is about ten times slower, or with PROFILE=test that of `cargo test`.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 
@@ -43,7 +43,12 @@ rolls=$(mktemp -d)
 trap 'rm -rf "$rolls"' EXIT
 
 build() { # PROFILE: builds and copies the binary, so that a concurrent build cannot replace it
-    cp "$(PROFILE=${1/debug/test} ci/steps/build.sh)/sim" "$rolls/$1"
+    if [ "$1" = release ] || [ "${PROFILE:-}" = test ]; then
+        PROFILE=${1/debug/test} ci/steps/build.sh >/dev/null
+    else
+        cargo build --quiet --locked --bin sim
+    fi
+    cp "${CARGO_TARGET_DIR:-target}/$1/sim" "$rolls/$1"
 }
 
 fingerprints() { # Extracts the seed, fingerprint and verdict from each JSON outcome

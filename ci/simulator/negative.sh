@@ -5,11 +5,12 @@
 #
 #   ci/simulator/negative.sh [COUNT [FIRST]]     default: 4 seeds, starting at 0
 #
-# Keeps the runs in $KEEP (default: runs/negative). Exit code: 0 if every scenario had a violation.
+# Runs the simulator $BINARY (default: a new build), and keeps the runs in $KEEP (default: runs/negative).
+# Exit code: 0 if every scenario had a violation.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 count=${1:-4} first=${2:-0} keep=${KEEP:-runs/negative}
-sim=$(ci/steps/build.sh)/sim
+sim=${BINARY:-$(ci/steps/build.sh)/sim}
 
 failed=0
 for file in scenarios/negative/*.toml; do

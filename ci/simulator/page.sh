@@ -4,7 +4,7 @@
 # mouse control. Prints the load time. Needs root and apt-get if Chromium is missing.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
-[ -x /usr/bin/chromium ] || { apt-get -q update; apt-get -qy --no-install-recommends install chromium; } >/dev/null
+command -v chromium >/dev/null || ci/steps/install-packages.sh chromium
 binaries=$(ci/steps/build.sh)
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT

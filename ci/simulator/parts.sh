@@ -1,104 +1,81 @@
 # shellcheck shell=bash disable=SC2154
 # The parts of the nightly run that test `sim` and its checkers. ci/nightly.sh sources this file.
 
-# Builds the simulator with overflow checks, and keeps it beside the failures that it finds.
-build_sim() {
-    cargo build --profile checked --quiet --locked --bin sim
-    cp "${CARGO_TARGET_DIR:-target}/checked/sim" "$sim"
+# OFFSET COUNT MINIMUM: prints a range of SCALE percent of COUNT seeds, at this offset among today's seeds.
+seed_range() { echo "$((first + $1))..$((first + $1 + $(scaled "$2" "$3")))"; }
+
+# NAME OFFSET COUNT [FLAG…]: runs a sweep as a step, which passes whatever the verdicts are.
+sweep_sim() {
+    SIM=$reports/sim step "$1" packaging/harness/sim-ci sweep --seeds "$(seed_range "$2" "$3" 1)" \
+        --out "$reports/sweeps/$1" "${@:4}"
 }
 
-# NAME FLAG…: runs a sweep in its own directory. The verdicts of all sweeps are evaluated at the
-# end.
-sweep() {
-    local name=$1
-    shift
-    build_sim
-    step "$name" swept "$sim" sweep --out "$reports/sweeps/$name" "$@"
-}
-# COMMAND…: runs a sweep. Exit codes 1 and 3 are verdicts, which `summary` evaluates, not errors.
-swept() { "$@" || case $? in 1 | 3) ;; *) return 1 ;; esac; }
-
-# NAME COUNT OFFSET [FLAG…]: sweeps COUNT seeds, from this offset in the range of the nightly run.
-seeds() {
-    local name=$1 count=$(($2 * scale / 100 + 1)) from=$((first + $3))
-    shift 3
-    sweep "$name" --seeds "$from..$((from + count))" "$@"
-}
-
-part sweeps ""
+part sweeps "Sweep new seeds at four fault intensities, and with every scenario file"
 run_sweeps() {
-    if [ "${DEFAULT_SWEEP:-}" != no ]; then seeds default 6000 0; fi
-    seeds intensity-3 3000 20000 --intensity 3
-    seeds intensity-8 500 40000 --intensity 8
-    seeds gentle 500 60000 --intensity 0.3
+    cargo build --profile checked --quiet --locked -p gamekeeper-sim
+    # Only this build is certain to replay the failures, so it is kept beside them.
+    cp "$target/checked/sim" "$reports/sim"
+    sweep_sim default 0 6000
+    sweep_sim intensity-3 20000 3000 --intensity 3
+    sweep_sim intensity-8 40000 500 --intensity 8
+    sweep_sim gentle 60000 500 --intensity 0.3
+    sweep_sim scenarios 0 100 --scenario scenarios
+    sweep_sim fixed-bugs 0 100 --scenario scenarios/regressions
+    BINARY=$reports/sim KEEP=$reports/negative step negative ci/simulator/negative.sh "$(scaled 20 8)" "$first"
+    step summary "$reports/sim" merge "$reports/sweeps" --history "$(dirname "$reports")/nights.jsonl" \
+        --nightly-run "$(basename "$reports")" --known ci/known-failures.txt
+    publish summary
 }
 
-part logless "Checks runs from the client history alone, as for a real cluster"
-# Checks runs from the client history alone, as for a real cluster.
+part logless "Check runs from the client history alone, as for a real cluster"
 run_logless() {
-    KEEP=$reports/logless step logless ci/simulator/logless.sh $((1000 * scale / 100 + 1)) $((first + 80000))
-    KEEP=$reports/logless step logless-3 ci/simulator/logless.sh $((500 * scale / 100 + 1)) $((first + 85000)) 3
+    export KEEP=$reports/logless
+    step logless ci/simulator/logless.sh "$(scaled 1000 4)" $((first + 80000))
+    step logless-3 ci/simulator/logless.sh "$(scaled 500 4)" $((first + 85000)) 3
+    publish logless 'runs checked'
+    publish logless-3 'runs checked'
 }
 
-part scenarios ""
-run_scenarios() {
-    local directory
-    for directory in scenarios scenarios/regressions; do
-        compgen -G "$directory/*.toml" >/dev/null || continue
-        sweep "$(basename "$directory")" --seeds "$first..$((first + 100 * scale / 100 + 1))" --scenario "$directory"
-    done
-    KEEP=$reports/negative step negative ci/simulator/negative.sh 20 "$first"
-}
+part determinism "Compare fingerprints across build profiles and numbers of jobs"
+run_determinism() { step determinism ci/simulator/determinism.sh "$(scaled 200 2)" $((first + 90000)); }
 
-part zab "Runs the randomised Zab tests with far more seeds than ci/check.sh, and all exhaustive searches"
-# Runs the randomised Zab tests with far more seeds than ci/check.sh, and all exhaustive searches.
+part zab "Run the randomised Zab test with new seeds, and the long exhaustive searches"
 run_zab() {
-    ZAB_SEEDS=$first..$((first + 10000 * scale / 100 + 1)) \
-        step zab cargo test --profile checked --quiet --locked -p gamekeeper-core --lib -- \
-        --include-ignored random_runs every_order_test
+    local test=(cargo test --profile checked --quiet --locked -p gamekeeper-core --lib --) names searches
+    ZAB_SEEDS=$(seed_range 0 10000 1) step zab "${test[@]}" random_runs
+    # ci/check.sh runs the searches that are not ignored.
+    names=$("${test[@]}" --ignored --list every_order_test | grep -o '^[^ ]*[^: ]')
+    mapfile -t searches <<<"$names"
+    step searches "${test[@]}" --ignored --show-output --exact "${searches[@]:0:$(scaled ${#searches[@]} 1)}"
 }
 
-part coverage "Lists the lines of core that generated seeds do not execute"
-# Lists the lines of `core` that generated seeds do not execute.
+part coverage "List the lines of core that generated seeds do not execute"
 run_coverage() {
-    install_packages llvm-22 python3
-    step coverage ci/simulator/coverage.py --seeds "$first..$((first + $(scaled 1000 10)))" --out "$reports/coverage"
+    install_packages python3
+    step coverage ci/simulator/coverage.py --seeds "$(seed_range 0 1000 1)" --out "$reports/coverage"
+    publish coverage
 }
 
-part determinism ""
-run_determinism() { step determinism ci/simulator/determinism.sh $((200 * scale / 100 + 1)) $((first + 90000)); }
-
-part speed "Requires at least 60 seeds per minute of CPU time"
-# Requires at least 60 seeds per minute of CPU time.
-fast_enough() {
-    swept "${CARGO_TARGET_DIR:-target}/release/sim" sweep --seeds "$((first + 95000))..$((first + 95001 + scale))" --out "$reports/speed" |
-        grep ^speed | tee "$reports/speed-figures"
-    awk '{ exit !($2 >= 60) }' "$reports/speed-figures"
-}
+part speed "Compare the speed of sim and of the commit path with the previous commit"
 run_speed() {
-    step speed fast_enough
+    install_packages python3
+    step speed ci/simulator/speed.py --first $((first + 95000)) --count "$(scaled 400 10)"
+    publish speed
+    step criterion ci/simulator/criterion.sh
+    publish criterion
     step scaling cargo test --release --quiet --locked -p gamekeeper-core --test integration -- \
         --ignored --nocapture scaling
 }
 
-part criterion "Benchmarks the commit path at this commit and at the previous one, and reports the ratio"
-# Benchmarks the commit path at this commit and at the previous one, and reports the ratio.
-run_criterion() { step criterion ci/simulator/criterion.sh; }
-
-part page "Tests the HTML report of a failing run in a browser"
-# Tests the HTML report of a failing run in a browser.
-run_page() { step page ci/simulator/page.sh; }
-
-part published "Published Jepsen histories must get their known verdicts"
-# Published Jepsen histories must get their known verdicts.
+part published "Check published Jepsen histories against their known verdicts"
 run_published() { step published ci/simulator/published.sh; }
 
-part porcupine "histcheck and Porcupine must agree"
-# histcheck and Porcupine must agree. The histories are short, so that Porcupine needs little memory.
-run_porcupine() {
-    install_packages golang-go
-    step porcupine ci/simulator/porcupine.sh 5 10000 "$(scaled 3 1)"
-}
+part porcupine "Compare the verdicts of histcheck and Porcupine"
+# The histories are short, so that Porcupine needs little memory.
+run_porcupine() { step porcupine ci/simulator/porcupine.sh 5 10000 "$(scaled 3 1)"; }
+
+part page "Test the HTML reports of a failing run and of a sweep in a browser"
+run_page() { step page ci/simulator/page.sh; }
 
 part mutants "SCALE reduces the number of mutants and not of seeds, because a mutant may survive a short sweep"
 # SCALE reduces the number of mutants and not of seeds, because a mutant may survive a short sweep.
@@ -109,13 +86,10 @@ run_mutants() {
     step mutants ci/mutants.sh --first "$first" --seeds 1000 "${names[@]:0:$(scaled ${#names[@]} 3)}"
 }
 
-part score "Scores the simulator on a fresh draw of random mutants"
-# Scores the simulator on a fresh draw of random mutants. Survivors are reported, and do not fail the part.
-random_mutants() {
-    ci/random-mutants.sh --draw "$first" --count "$(scaled 60 3)" && ci/random-mutants.sh --test
-}
+part score "Score the simulator on a fresh draw of random mutants"
+# Survivors are reported, and do not fail the part.
 run_score() {
-    install_packages python3-venv
-    step score random_mutants
-    grep -E '^(survived|not reached|[0-9]+ random mutants)' "$reports/score.txt" >"$reports/score-figures" || true
+    step score-tool ci/random-mutants.sh --test
+    step score ci/random-mutants.sh --draw "$first" --count "$(scaled 60 3)" --seeds "$(scaled 80 2)"
+    publish score '^(survived|not reached|[0-9]+ random mutants)'
 }
