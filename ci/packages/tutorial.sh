@@ -36,7 +36,7 @@ while read -r command; do
     esac
     case $command in
     'sim-exec export'*--at*) text=01-s1-snapshot ;;
-    'sim-exec merge'*) text='page       report' ;;
+    *'--out report'*) text='page       report' ;;
     */no-sync.toml*) text='fewest faults' ;;
     *) text= ;;
     esac
