@@ -6,36 +6,53 @@
 #   SIM=PATH       use this binary instead of a release build of `sim-exec`
 #   IMAGES=DIR     keep the images in this directory, and build only those that are missing
 #   SEED=N         start the sweeps at this seed (default: 0)
-#   SCALE=N        run this percentage of the seeds of `first_start` (default: 100)
-#   KEEP=DIR       copy the output of a failing case to this directory
+#   SCALE=N        run this percentage of the seeds of each passing sweep (default: 100)
+#   KEEP=DIR       copy the output of each failing case to DIR/CASE
 #
 # Exit code: 0 if all cases pass, 1 otherwise, and 2 for a usage error.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
-root=$PWD
 cases=(container counter postgres first_start etcd stub moved variables debugger example packaging)
 first=${SEED:-0}
+seed_count=$(((30 * ${SCALE:-100} + 99) / 100))
+seeds=$first..$((first + seed_count))
 
 usage() { echo "usage: ci/harness/compose.sh [CASE...], as root; the cases are ${cases[*]}" >&2; exit 2; }
 fail() {
-    cat "$work/out/output" >&2
-    [ -z "${KEEP:-}" ] || (rm -rf "$work/out/cache" && cp -r "$work/out" "$KEEP")
+    cat "$out/output" >&2
     echo "ci/harness/compose.sh: $*" >&2
     exit 1
 }
-as_user() { setpriv --reuid 65534 --regid 65534 --clear-groups "$@"; }
+as_user() { HOME=$out setpriv --reuid 65534 --regid 65534 --clear-groups "$@"; }
 
 # CODE TEXT ARGUMENT...: runs sim-exec, and requires this exit code and this pattern in its output.
 expect() {
     local code=0
-    as_user sim-exec "${@:3}" >"$work/out/output" 2>&1 || code=$?
-    [ $code = "$1" ] && grep -q "$2" "$work/out/output" || fail "\`sim-exec ${*:3}\` exited with $code; expected $1 and \`$2\`"
+    as_user sim-exec "${@:3}" >"$out/output" 2>&1 || code=$?
+    [ $code = "$1" ] && grep -q "$2" "$out/output" || fail "\`sim-exec ${*:3}\` exited with $code; expected $1 and \`$2\`"
 }
 
 # CODE TEXT NAME FLAG...: runs one seed of compose/NAME.yaml, and keeps its run directory in `run`.
 simulate() { expect "$1" "$2" --system "$work/compose/$3.yaml" --seed 1 --out run "${@:4}"; }
 
-build_case_images() { [ -e "$images/case-python.tar" ] || "$root/ci/harness/containers/build-images.sh" "$images"; }
+# CASE: builds the images that it needs, unless they exist.
+build_images() {
+    local built service
+    case $1 in
+    example) [ -e "$images/payments-app.tar" ] || examples/compose/build-images.sh "$images" ;;
+    packaging)
+        if [ ! -e "$images/gamekeeper.tar" ]; then
+            built=$(ci/packages/image.sh)
+            cp "$built/gamekeeper.tar" "$images"
+        fi
+        for service in zk1 zk2 zk3; do
+            ln -sf gamekeeper.tar "$images/gamekeeper-$service.tar"
+        done
+        ;;
+    *) [ -e "$images/case-musl.tar" ] || ci/harness/containers/build-images.sh "$images" ;;
+    esac
+    chmod a+r "$images"/*
+}
 
 check_container() {
     PASSWORD='pa$$word' simulate 0 '^set-up  *init$' container --intensity 0
@@ -56,11 +73,10 @@ check_postgres() {
 }
 
 check_first_start() {
-    local seeds=$(((30 * ${SCALE:-100} + 99) / 100))
-    local sweep=(--system "$work/compose/first-start.yaml" sweep --seeds "$first..$((first + seeds))")
+    local sweep=(--system "$work/compose/first-start.yaml" sweep --seeds "$seeds")
     "$work/containers/empty-lock-file.sh" "$images/case-postgres.tar" >"$work/native" 2>&1 ||
         { cp "$work/native" output; fail "the known finding does not occur natively"; }
-    expect 0 "^runs  *$seeds:" "${sweep[@]}" --out healthy
+    expect 0 "^runs  *$seed_count:" "${sweep[@]}" --out healthy
     NO_HEALTH_CHECK=true expect 0 'db counted as up once it listened on 5432/tcp' "${sweep[@]}" --out listening
 }
 
@@ -102,23 +118,15 @@ check_debugger() {
     grep -q 'in serve (' output && grep -q 'Old value' output || fail "gdb has shown no stack, or has not run backwards"
 }
 
+# compose-example.sh finds the bug, with images from Docker. This case has new seeds, and images from buildah.
 check_example() {
     local system=(--system "$work/example/compose.yaml" --system "$work/example/sim.yaml")
-    [ -e "$images/payments-app.tar" ] || "$root/examples/compose/build-images.sh" "$images"
-    chmod a+r "$images"/*
-    expect 1 '^after  *1 fault' "${system[@]}" sweep --seeds 0..30 --stop-at-first --shrink --out bug
-    grep -q 'but the balance is' output || fail "the sweep has found another failure"
-    FIXED=1 expect 0 'valid 30' "${system[@]}" sweep --seeds "$first..$((first + 30))" --out fixed
+    FIXED=1 expect 0 " valid $seed_count" "${system[@]}" sweep --seeds "$seeds" --out fixed
 }
 
 check_packaging() {
     local system=(--system "$work/packaging/compose.yaml" --system "$work/packaging/compose.sim.yaml")
-    local service
-    [ -e "$images/gamekeeper.tar" ] || install -m 644 "$("$root/ci/packages/image.sh")/gamekeeper.tar" "$images"
-    for service in zk1 zk2 zk3; do
-        ln -sf gamekeeper.tar "$images/gamekeeper-$service.tar"
-    done
-    expect 0 'valid 30' "${system[@]}" sweep --seeds "$first..$((first + 30))" --out packaging
+    expect 0 " valid $seed_count" "${system[@]}" sweep --seeds "$seeds" --out packaging
 }
 
 [ $EUID = 0 ] || usage
@@ -126,8 +134,7 @@ check_packaging() {
 for name; do
     declare -F "check_$name" >/dev/null || usage
 done
-ci/steps/install-packages.sh buildah gdb mmdebstrap musl-tools strace
-python3 -m pip --version >/dev/null 2>&1 || ci/steps/install-packages.sh python3-pip
+ci/steps/install-packages.sh buildah gdb mmdebstrap strace
 [ -n "${SIM:-}" ] || PROFILE=release ci/steps/build.sh >/dev/null
 [ -z "${KEEP:-}" ] || KEEP=$(realpath -m "$KEEP")
 umask 022
@@ -144,11 +151,28 @@ cp -r ci/harness/{compose,containers} packaging "$work"
 cp -r examples/compose "$work/example"
 mkdir -p "$images"
 chmod -R a+rX "$work"
-install -d -o 65534 "$work/out"
-cd "$work/out"
-export PATH=$work/bin:$PATH HOME=$work/out SIM_EXEC_IMAGES=$images SIM_EXEC_CACHE=$work/out/cache
+install -d -o 65534 "$work/cache"
+export PATH=$work/bin:$PATH SIM_EXEC_IMAGES=$images SIM_EXEC_CACHE=$work/cache
+failed=0
 for name; do
-    [[ $name = example || $name = packaging ]] || { build_case_images && chmod a+r "$images"/*; }
-    "check_$name"
-    echo "ok: $name (after $SECONDS s)"
+    build_images "$name"
+    out=$work/out/$name
+    install -d -o 65534 "$out"
+    # As the condition of an `if`, the case would continue after a failed command.
+    set +e
+    (
+        set -e
+        cd "$out"
+        "check_$name"
+    )
+    code=$?
+    set -e
+    if [ $code = 0 ]; then
+        echo "ok: $name (after $SECONDS s)"
+    else
+        echo "FAILED: $name"
+        [ -z "${KEEP:-}" ] || { mkdir -p "$KEEP" && cp -r "$out" "$KEEP"; }
+        failed=1
+    fi
 done
+[ $failed = 0 ]

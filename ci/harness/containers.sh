@@ -5,7 +5,7 @@
 #   ci/harness/containers.sh [CASE...]     probes, users, stop, counter, etcd or postgres (default: all)
 #
 #   SIM=PATH       use this binary instead of a release build of `sim-exec`
-#   IMAGES=DIR     use these images from containers/build-images.sh instead of building them
+#   IMAGES=DIR     keep the images in this directory, and build them only if they are missing
 #
 # Exit code: 0 if all cases pass, 1 otherwise, and 2 for a usage error.
 set -euo pipefail
@@ -92,19 +92,15 @@ check_postgres() {
 for name; do
     declare -F "check_$name" >/dev/null || usage
 done
-command -v buildah >/dev/null || ci/steps/install-packages.sh buildah
-command -v musl-gcc >/dev/null || ci/steps/install-packages.sh musl-tools
-python3 -m pip --version >/dev/null 2>&1 || ci/steps/install-packages.sh python3-pip
+ci/steps/install-packages.sh buildah
 [ -n "${SIM:-}" ] || PROFILE=release ci/steps/build.sh >/dev/null
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 cp "${SIM:-${CARGO_TARGET_DIR:-target}/release/sim-exec}" "$work/sim-exec"
 cp ci/harness/containers/* "$work"
-if [ -n "${IMAGES:-}" ]; then
-    cp "$IMAGES"/case-{debian,etcd,musl,postgres}.tar "$work"
-else
-    ci/harness/containers/build-images.sh "$work"
-fi
+images=${IMAGES:-$work/images}
+[ -e "$images/case-musl.tar" ] || ci/harness/containers/build-images.sh "$images"
+cp "$images"/case-{debian,etcd,musl,postgres}.tar "$work"
 cd "$work"
 umask 022
 chmod -R a+rX .

@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # The differential test of the disk models: every state that ext4 shows after a power cut must be
-# within the model `ext4`, and every state of XFS within `posix`. Needs root and loop devices.
+# within the model `ext4`, and every state of XFS within `posix`. Needs root, loop devices and a
+# kernel with XFS.
 #
 #   ci/harness/disk-model.sh [PROGRAMS [FIRST]]    default: 500 programs, from seed 0
 #
@@ -23,8 +24,4 @@ compare() {
 }
 
 compare ext4 ext4
-if grep -qw xfs /proc/filesystems || modprobe xfs; then
-    compare xfs posix
-else
-    echo "disk-model.sh: SKIPPED XFS, which this kernel lacks" >&2
-fi
+compare xfs posix

@@ -1,75 +1,111 @@
 # shellcheck shell=bash disable=SC2154
 # The parts of the nightly run that test `sim-exec`. ci/nightly.sh sources this file.
 
-part filesystems "Compares the disk models of sim-exec with ext4 and XFS"
-# Compares the disk models of sim-exec with ext4 and XFS.
+part filesystems "Compare the disk models and mounts of sim-exec with ext4, XFS and real mounts"
 run_filesystems() {
     KEEP=$reports/filesystems-kept step filesystems ci/harness/disk-model.sh "$(scaled 1000 10)" "$first"
-}
-
-part tcp "Compares TCP in sim-exec with two network namespaces"
-# Compares TCP in sim-exec with two network namespaces. Fails without root.
-run_tcp() { KEEP=$reports/tcp-kept step tcp ci/harness/tcp-model.sh "$(scaled 32 16)" "$first"; }
-
-part portable "Replays packed runs as another user, and under another kernel and CPU model"
-# Replays packed runs as another user, and under another kernel and CPU model. Fails without root.
-run_portable() { KEEP=$reports/portable-kept step portable ci/harness/portable.sh "$first"; }
-
-part containers "Builds container images from packages, and runs systems from them"
-# Builds container images from packages, and runs systems from them. Fails without root.
-run_containers() {
     step mounts ci/harness/mounts.sh
+}
+
+part tcp "Compare TCP in sim-exec with two network namespaces"
+run_tcp() {
+    KEEP=$reports/tcp-kept step tcp ci/harness/tcp-model.sh "$(scaled 32 16)" "$first"
+    publish tcp '^[0-9]+ sequences'
+}
+
+part portable "Replay packed runs as another user, and under another kernel and CPU model"
+run_portable() {
+    KEEP=$reports/portable-kept step portable ci/harness/portable.sh "$first"
+    publish portable 'fingerprints match'
+}
+
+part containers "Build container images from packages, and run them from system files and Compose files"
+run_containers() {
+    # Both steps use the same images.
+    if [ -z "${IMAGES:-}" ]; then
+        IMAGES=$(mktemp -d)
+        trap 'rm -rf "$IMAGES"' EXIT
+        chmod 755 "$IMAGES"
+    fi
+    export IMAGES
     step containers ci/harness/containers.sh
+    SEED=$first SCALE=$scale KEEP=$reports/compose-kept step compose ci/harness/compose.sh
 }
 
-part compose "Runs Compose files: the cases in ci/harness/compose, examples/compose, and the server's own"
-# Runs Compose files: the cases in ci/harness/compose, examples/compose, and the server's own. Fails without root.
-run_compose() { SEED=$first SCALE=$scale KEEP=$reports/compose-kept step compose ci/harness/compose.sh; }
+part engine "Compare sim-exec with a Docker engine, and run the README's Compose example in one"
+run_engine() {
+    step engine ci/harness/docker.sh
+    KEEP=$reports/compose-example-kept step compose-example ci/harness/compose-example.sh
+}
 
-part engine "Compares the simulator with a real Docker engine, with both of its image stores"
-# Compares the simulator with a real Docker engine, with both of its image stores. Fails without root.
-run_engine() { step engine ci/harness/docker.sh; }
-
-part examples "Sweeps the system files in examples/, each of which states its expected result"
-# Sweeps the system files in examples/, each of which states its expected result.
-run_examples() {
+part twins "Require each class of faults to find a faulty program, and to pass its correct twin"
+run_twins() {
     ALL_SEEDS=1 step twins cargo test --quiet --locked -p gamekeeper-executables --test runs twins
-    step setup-cache ci/harness/setup-cache.sh "$(scaled 20 2)" "$first"
-    step exceptions ci/harness/exceptions.sh
-    step build-tools ci/harness/build-tools.sh
-    step services ci/harness/services.sh
-    step debugger ci/harness/debugger.sh
-    KEEP=$reports/examples-kept \
-        step examples ci/harness/examples.sh $((500 * scale / 100 + 1)) "$first"
 }
 
-part servers "Starts, kills and restarts common servers in sim-exec"
-# Starts, kills and restarts common servers in sim-exec.
+part languages "Run the exceptions, SDKs, resolvers and test commands of common languages"
+run_languages() {
+    step exceptions ci/harness/exceptions.sh
+    step services ci/harness/services.sh
+    SCALE=$scale step build-tools ci/harness/build-tools.sh
+}
+
+part debugger "Debug runs of C, Rust and Go programs with gdb"
+run_debugger() { step debugger ci/harness/debugger.sh; }
+
+# NAME: sweeps the system files in examples/NAME.
+sweep_example() {
+    EXAMPLES=$1 SCALE=$scale KEEP=$reports/examples-kept step "example-$1" ci/harness/examples.sh 500 "$first"
+    publish "example-$1" 'have the expected violation'
+}
+
+part examples "Sweep the examples of other systems, and require the results that they state"
+run_examples() {
+    local examples example
+    examples=$(ci/harness/examples.sh --list | grep -vx gamekeeper)
+    for example in $examples; do sweep_example "$example"; done
+    step setup-cache ci/harness/setup-cache.sh "$(scaled 20 2)" "$first"
+}
+
+part procedures "Sweep the server's executable during restores, upgrades and other operator procedures"
+run_procedures() { sweep_example gamekeeper; }
+
+part servers "Start, kill and restart common servers in sim-exec"
 run_servers() { SEED=$first SCALE=$scale KEEP=$reports/servers-kept step servers ci/harness/servers.sh; }
 
-part suites "Compares the tests of CPython and Go in sim-exec with a native run"
-# Compares the tests of CPython and Go in sim-exec with a native run. Fails without root.
-run_suites() { SCALE=$scale step suites ci/harness/suites.sh; }
+part suites "Compare the tests of CPython and Go in sim-exec with a native run"
+run_suites() {
+    SCALE=$scale step suites ci/harness/suites.sh
+    publish suites 'tests pass natively'
+}
 
-part explore "Tries the crash points of the server and of the stores in examples/"
-# Tries the crash points of the server and of the stores in examples/.
-run_explore() { SEED=$first SCALE=$scale KEEP=$reports/explore-kept step explore ci/harness/explore.sh; }
+part explore "Try the crash points of the server and of the stores in examples/"
+run_explore() {
+    local search
+    for search in defects sound server planted; do
+        SEED=$first SCALE=$scale KEEP=$reports/explore-kept step explore-$search ci/harness/explore.sh $search
+        publish explore-$search 'found by seed'
+    done
+}
 
-part amplify "Turns bugs of the examples into regression tests, and sweeps them after an edit and a fix"
-run_amplify() { SEED=$first SCALE=$scale KEEP=$reports/amplify-kept step amplify ci/harness/amplify.sh; }
+part amplify "Turn bugs of the examples into regression tests, and sweep them after an edit and a fix"
+run_amplify() {
+    SEED=$first SCALE=$scale KEEP=$reports/amplify-kept step amplify ci/harness/amplify.sh
+    publish amplify 'after an unrelated edit'
+}
 
-part clusters "Sweeps the replicated systems in examples/clusters"
-# Sweeps the replicated systems in examples/clusters.
-run_clusters() { SEED=$first SCALE=$scale KEEP=$reports/clusters-kept step clusters ci/harness/clusters.sh; }
+part clusters "Sweep the replicated systems in examples/clusters"
+run_clusters() {
+    SEED=$first SCALE=$scale KEEP=$reports/clusters-kept step clusters ci/harness/clusters.sh
+    publish clusters 'found by seed'
+}
 
-part panel "Measures the CPU time to find published bugs in other systems"
-# Measures the CPU time to find published bugs in other systems. SCALE reduces the number of bugs and
-# not their budget, because a miss fails the part.
+part panel "Measure the CPU time to find published bugs in other systems"
 run_panel() {
-    local names
-    mapfile -t names < <(sed -n 's/^\[\(.*\)]$/\1/p' examples/known-bugs/panel.toml)
     install_packages python3
-    step panel examples/known-bugs/run.py --first "$first" --out "$reports/panel-kept" \
-        "${names[@]:0:$(scaled ${#names[@]} 1)}"
-    grep '^|' "$reports/panel.txt" >"$reports/panel-figures" || true
+    build_release
+    # SCALE applies only to the rare bugs, because a miss of any other fails the part.
+    step panel examples/known-bugs/run.py --sim "$target/release/sim-exec" --first "$first" \
+        --rare-budget "$(scaled 600 1)" --out "$reports/panel-kept"
+    publish panel '^\|'
 }

@@ -11,8 +11,10 @@
 # A server's directory has an install.sh, which is sourced in target/systems/servers/NAME and fills
 # ./root, and a system.toml whose final check makes a request. @ROOT@ stands for the path of ./root.
 set -euo pipefail
-steps=$(realpath "$(dirname "$0")")
-sim=$(realpath "${SIM:-$("$steps/build.sh")/sim-exec}")
+harness=$(realpath "$(dirname "$0")")
+steps=$harness/../steps
+sim=${SIM:-$("$steps/build.sh")/sim-exec}
+sim=$(realpath "$sim")
 installed=$(realpath -m "$steps/../../target/systems/servers")
 first=${SEED:-1}
 last=$((first + (3 * ${SCALE:-100} - 1) / 100))
@@ -60,7 +62,7 @@ check() {
 command -v curl >/dev/null || "$steps/install-packages.sh" curl
 echo 'plan = []' >"$work/healthy.toml"
 echo 'plan = [{ at_ms = 15000, for_ms = 500, fault = { kind = "kill", target = "server 1", mode = "crash" } }]' >"$work/killed.toml"
-[ $# -gt 0 ] || set -- "$steps"/servers/*
+[ $# -gt 0 ] || set -- "$harness"/servers/*
 failed=0
 for name in "${@##*/}"; do
     [ -e "$harness/servers/$name/system.toml" ] ||

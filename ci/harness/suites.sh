@@ -5,14 +5,16 @@
 #   ci/harness/suites.sh [SUITE…]    such as python/test_os or go/net (default: all)
 #
 #   SIM=PATH     use this binary instead of a release build of `sim-exec`
-#   SCALE=N      run this percentage of the suites
+#   SCALE=N      run this percentage of each language's suites
 #   SUITES=DIR   install here, where `nobody` must be able to read (default: /var/cache/sim-exec-suites)
 #
 # The native results are kept in DIR/native, and the latest simulated ones in DIR/simulated.
 set -euo pipefail
-steps=$(realpath "$(dirname "$0")")
+harness=$(realpath "$(dirname "$0")")
+steps=$harness/../steps
 [ "$(id -u)" = 0 ] || { echo "suites.sh: the native run needs namespaces; run this script as root" >&2; exit 2; }
-sim=$(realpath "${SIM:-$("$steps/build.sh")/sim-exec}")
+sim=${SIM:-$("$steps/build.sh")/sim-exec}
+sim=$(realpath "$sim")
 root=$(realpath -m "${SUITES:-/var/cache/sim-exec-suites}")
 "$steps/install-packages.sh" python3 iproute2
 umask 022

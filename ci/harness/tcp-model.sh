@@ -10,6 +10,6 @@ set -euo pipefail
 cd "$(dirname "$0")/../.."
 target=${CARGO_TARGET_DIR:-target}
 ci/steps/install-packages.sh python3 iproute2 nftables
-[ -n "${SIM:-}" ] || cargo build --release --quiet --locked --bin sim-exec
+[ -n "${SIM:-}" ] || PROFILE=release ci/steps/build.sh >/dev/null
 exec python3 -B ci/harness/tcp/compare.py --sim "${SIM:-$target/release/sim-exec}" \
     --out "${KEEP:-$target/tcp-model}" --rounds "${1:-16}" --first "${2:-0}"

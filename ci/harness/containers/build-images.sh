@@ -1,6 +1,5 @@
 #!/usr/bin/env bash
-# Builds container images from Debian 13 packages, without a registry or an engine. Needs root,
-# buildah, musl-tools and pip.
+# Builds container images from Debian 13 packages, without a registry or an engine. Needs root.
 #
 #   ci/harness/containers/build-images.sh DIR     write DIR/case-NAME.tar, as `docker save` does
 #
@@ -9,6 +8,7 @@ set -euo pipefail
 [[ $# = 1 && $EUID = 0 ]] || { echo "usage: ci/harness/containers/build-images.sh DIR, as root" >&2; exit 2; }
 here=$(realpath "$(dirname "$0")")
 out=$(realpath -m "$1")
+"$here/../../steps/install-packages.sh" buildah musl-tools python3-pip
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 mkdir -p "$out" "$work"/{lists/partial,cache,debs}

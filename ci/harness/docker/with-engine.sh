@@ -8,7 +8,7 @@
 # The first argument selects the image store. The engine and the command run in private namespaces,
 # so they reach no network, and change neither the host's firewall nor its own Docker.
 set -euo pipefail
-steps=$(dirname "$(realpath "$0")")/..
+steps=$(dirname "$(realpath "$0")")/../../steps
 tools=$(realpath -m "${DOCKER_TOOLS:-$steps/../../target/systems/docker}")
 plugins=$tools/usr/libexec/docker/cli-plugins
 

@@ -21,7 +21,7 @@ PYTHON_MODULES = """epoll fcntl mmap os poll posix pty queue resource select sel
     threading time asyncio.test_streams""".split()
 # Of these slow modules, only every Nth test runs.
 PYTHON_SAMPLES = {"subprocess": 3, "asyncio.test_events": 3, "asyncio.test_subprocess": 4, "multiprocessing_fork": 6}
-GO_PACKAGES = ["net", "os", "os/exec", "os/signal", "sync", "syscall", "time"]
+GO_PACKAGES = ["syscall", "os", "os/exec", "os/signal", "sync", "time", "net"]
 # Stress tests, and tests that run the compiler.
 GO_OMITTED = re.compile("TestStress|Inlining|TestCallbackInline|TestDetectNohup|TestLinuxDeathSignal")
 SEARCH_PATH = "/usr/bin:/bin"
@@ -188,15 +188,19 @@ def report_differences(suite, results):
     return unexpected
 
 
+def scale_down(suites):
+    """Returns the first SCALE percent of the suites, and at least one."""
+    return suites[: max(1, math.ceil(len(suites) * int(os.environ.get("SCALE", 100)) / 100))]
+
+
 def select_suites(root, names):
-    suites = [PythonSuite(root, module) for module in [*PYTHON_MODULES, *PYTHON_SAMPLES]]
-    suites += [GoSuite(root, package) for package in GO_PACKAGES]
-    by_name = {suite.name: suite for suite in suites}
+    python = [PythonSuite(root, module) for module in [*PYTHON_MODULES, *PYTHON_SAMPLES]]
+    go = [GoSuite(root, package) for package in GO_PACKAGES]
+    by_name = {suite.name: suite for suite in python + go}
     for name in names:
         if name not in by_name:
             sys.exit(f"unknown suite `{name}`; expected one of {', '.join(by_name)}")
-    count = max(1, math.ceil(len(suites) * int(os.environ.get("SCALE", 100)) / 100))
-    return [by_name[name] for name in names] or suites[:count]
+    return [by_name[name] for name in names] or scale_down(python) + scale_down(go)
 
 
 def format_counts(counts):
