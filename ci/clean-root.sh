@@ -90,6 +90,9 @@ enter() {
         variables+=("$name=/etc/ssl/certs/ca-certificates.crt")
     done
 
+    # A mirror that is a snapshot has expired package lists. The root accepts them only if the host does.
+    apt-config dump Acquire::Check-Valid-Until >"$tree/etc/apt/apt.conf.d/90host"
+
     # After chroot(2), the command could not create user namespaces.
     cd "$tree"
     pivot_root . mnt
