@@ -6,7 +6,8 @@
 #
 # SIM names sim-exec, and GOROOT an installation of Go 1.26. SCALE is a percentage of the seeds.
 set -euo pipefail
-steps=$(realpath "$(dirname "$0")")
+harness=$(realpath "$(dirname "$0")")
+steps=$harness/../steps
 root=$(realpath "$steps/../..")
 sim=$(realpath "${SIM:-$("$steps/build.sh")/sim-exec}")
 seeds=$((1 + 15 * ${SCALE:-100} / 100))

@@ -3,7 +3,8 @@
 #
 #   ci/harness/debugger.sh [DIR [TEST…]]     DIR contains sim-exec (default: the release build)
 set -euo pipefail
-steps=$(realpath "$(dirname "$0")")
+harness=$(realpath "$(dirname "$0")")
+steps=$harness/../steps
 binaries=$(realpath "${1:-$("$steps/build.sh")}")
 command -v python3 >/dev/null || "$steps/install-packages.sh" python3
 command -v gdb >/dev/null || "$steps/install-packages.sh" gdb

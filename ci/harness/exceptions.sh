@@ -3,7 +3,8 @@
 #
 #   ci/harness/exceptions.sh [DIR]     DIR contains sim-exec (default: the release build)
 set -euo pipefail
-steps=$(realpath "$(dirname "$0")")
+harness=$(realpath "$(dirname "$0")")
+steps=$harness/../steps
 binaries=$(realpath "${1:-$("$steps/build.sh")}")
 command -v python3 >/dev/null || "$steps/install-packages.sh" python3
 command -v node >/dev/null || "$steps/install-packages.sh" nodejs
@@ -11,7 +12,7 @@ command -v javac >/dev/null || "$steps/install-packages.sh" default-jdk-headless
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 cd "$work"
-cp "$steps"/exceptions/* .
+cp "$harness"/exceptions/* .
 javac Server.java
 cat >scenario.toml <<END
 plan = [

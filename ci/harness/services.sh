@@ -4,15 +4,14 @@
 #
 #   ci/harness/services.sh [DIR]     DIR contains sim-exec (default: the release build)
 set -euo pipefail
-steps=$(realpath "$(dirname "$0")")
+harness=$(realpath "$(dirname "$0")")
+steps=$harness/../steps
 binaries=$(realpath "${1:-$("$steps/build.sh")}")
-python3 -m pip --version >/dev/null || "$steps/install-packages.sh" python3-pip
-for need in node:nodejs ip:iproute2 busybox:busybox musl-gcc:musl-tools; do
-    command -v "${need%:*}" >/dev/null || "$steps/install-packages.sh" "${need#*:}"
-done
+"$steps/install-packages.sh" busybox iproute2 musl-tools python3-pip
+command -v node >/dev/null || "$steps/install-packages.sh" nodejs
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
-cp "$steps"/services/* "$work"
+cp "$harness"/services/* "$work"
 cat >"$work/Cargo.toml" <<END
 package = { name = "sdk", edition = "2021" }
 bin = [{ name = "sdk", path = "sdk.rs" }]
