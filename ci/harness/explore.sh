@@ -16,59 +16,76 @@ for part in "${parts[@]}"; do
 done
 sim=${SIM:-$(PROFILE=release ci/steps/build.sh)/sim-exec}
 runs=${KEEP:-runs/explore}
-copy=$(realpath -m "${CARGO_TARGET_DIR:-target}/explore")
+first=${SEED:-0}
+target=$(realpath -m "${CARGO_TARGET_DIR:-target}")
 failures=()
 ci/steps/install-packages.sh jq python3
 
-# NAME FILE SECONDS [FLAG…]
-explore() { "$sim" --system "$2" explore --seed "${SEED:-0}" --budget "$3s" --out "$runs/$1" "${@:4}"; }
+# NAME FILE SEED SECONDS [FLAG…]
+explore() { "$sim" --system "$2" explore --seed "$3" --budget "$4s" --out "$runs/$1/$3" "${@:5}"; }
 
 # NAME FILE SECONDS
 finds_nothing() {
+    local seconds=$(($3 * ${SCALE:-100} / 100))
     echo "== $1"
-    explore "$1" "$2" $(($3 * ${SCALE:-100} / 100 + 1)) || failures+=("$1 has failed")
+    # The fault-free runs come first, and would use up a smaller budget.
+    explore "$1" "$2" "$first" $((seconds > 10 ? seconds : 10)) || failures+=("$1 has failed")
 }
 
 # NAME FILE FAULT TEXT: extends a search to up to ten CPU minutes, until a trial whose fault matches FAULT
-# has a result that matches TEXT.
+# has a result that matches TEXT. All trials of a seed repeat the same few fault-free runs, which may never
+# reach the defect, so two more seeds follow a miss.
 finds() {
-    local budget seconds
-    for ((budget = 30; budget <= 600; budget += 30)); do
-        explore "$1" "$2" $budget --resume --json >/dev/null || [ $? != 2 ]
-        seconds=$(jq --slurp --arg fault "$3" --arg text "$4" '
-            .[1:] | sort_by(.trial.number)
-            | (map(.verdict == "invalid" and (.trial.attempt.faults // "" | test($fault))
-                and ([.property, .records] | tostring | test($text))) | index(true)) as $first
-            | select($first) | .[:$first + 1] | map(.cpu_ns) | add / 1e9 | ceil' "$runs/$1/results.jsonl")
-        [ -z "$seconds" ] || { echo "$1, $3, $4: found after $seconds CPU seconds"; return; }
+    local seed budget seconds
+    for seed in $(seq "$first" $((first + 2))); do
+        for budget in 15 30 60 120 300 600; do
+            explore "$1" "$2" "$seed" $budget --resume --json >/dev/null || [ $? != 2 ]
+            seconds=$(jq --slurp --arg fault "$3" --arg text "$4" '
+                .[1:] | sort_by(.trial.number)
+                | (map(.verdict == "invalid" and (.trial.attempt.faults // "" | test($fault))
+                    and ([.property, .records] | tostring | test($text))) | index(true)) as $first
+                | select($first) | .[:$first + 1] | map(.cpu_ns) | add / 1e9 | ceil' "$runs/$1/$seed/results.jsonl")
+            [ -z "$seconds" ] || { echo "$1, $3, $4: found by seed $seed, after $seconds CPU seconds"; return; }
+        done
+        echo "$1, $3, $4: not found by seed $seed"
     done
     failures+=("$1: \`$4\` was not found")
 }
 
-# [PATCH]: builds a copy of the server with segments of 1 KiB, because a short run never fills 16 MiB.
+# DIRECTORY [PATCH]: builds a copy of the server with segments of 1 KiB, because a short run never fills 16 MiB.
 build_server() {
-    mkdir -p "$copy"
-    git ls-files -z | tar --null --files-from - --create | tar --extract --touch --directory "$copy"
-    cat ci/harness/small-segments.patch "$@" | patch --quiet --strip 1 --directory "$copy"
-    (cd "$copy" && cargo build --quiet --locked --release --bin gamekeeper --target-dir target)
+    rm -rf "$1"
+    mkdir -p "$1/target"
+    # With the checkout's modification times and release build, Cargo compiles only what the patches affect.
+    git ls-files -z | tar --null --files-from - --format=posix --create | tar --extract --directory "$1"
+    [ ! -d "$target/release" ] || cp -a "$target/release" "$1/target"
+    cat ci/harness/small-segments.patch "${@:2}" | patch --quiet --strip 1 --directory "$1"
+    cargo build --quiet --locked --release --bin gamekeeper --manifest-path "$1/Cargo.toml" --target-dir "$1/target"
+    rm -r "$1"/target/release/{build,deps}
 }
 
 server() {
-    build_server
+    local copy=$target/explore/server
+    build_server "$copy"
     for size in standalone ensemble; do
         finds_nothing $size "$copy/examples/gamekeeper/explore-$size.toml" 1200
     done
 }
 
 planted() {
-    build_server ci/mutants/27a-segment-name-not-synced.patch
+    local copy=$target/explore/planted
+    build_server "$copy" ci/mutants/27a-segment-name-not-synced.patch
     for size in standalone ensemble; do
         rm -rf "$runs/planted-$size"
         finds planted-$size "$copy/examples/gamekeeper/explore-$size.toml" power-cut 'linearizability|is missing'
     done
 }
 
-install_stores() { [ -d examples/stores/deps ] || examples/stores/install.sh; }
+install_stores() {
+    ci/steps/install-packages.sh python3-pip
+    # git is installed last, so an interrupted installation is repeated.
+    [ -x examples/stores/deps/git/bin/git ] || examples/stores/install.sh
+}
 
 defects() {
     install_stores
@@ -84,7 +101,7 @@ defects() {
 sound() {
     install_stores
     for store in sqlite lmdb rocksdb; do finds_nothing $store examples/stores/$store.toml 180; done
-    ci/steps/install-packages.sh etcd-server
+    ci/steps/install-packages.sh curl etcd-server
     finds_nothing etcd examples/etcd/cluster.toml 180
 }
 
