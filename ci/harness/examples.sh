@@ -4,15 +4,17 @@
 # examples/clusters and examples/known-bugs have their own runners, and examples/stores is meant for `sim-exec explore`.
 #
 #   ci/harness/examples.sh [COUNT [FIRST]]     default: 200 seeds, starting at 0
+#   ci/harness/examples.sh --list              print the names of the directories
 #
 #   EXAMPLES="redis sqlite"   check only these directories of examples/
+#   SCALE=N                   sweep this percentage of each file's seeds (default: 100)
 #   SIM=PATH                  use this binary instead of a release build of `sim-exec`
 #   KEEP=DIR                  keep the results and the failing runs in this directory
 #
 # A system file describes itself in comment lines, of which the first is required:
 #
 #   # Expected: valid             or `invalid: TEXT`, where TEXT occurs in the result of an invalid run
-#   # Nightly seeds: N            sweep at most N seeds
+#   # Nightly seeds: N            sweep at most N seeds, unless an expected violation needs more
 #   # Scenario: FILE              sweep with this scenario file; the path is relative to the system file
 #   # Debian packages: NAME…      installed if they are missing, which needs root and apt-get
 #   # Systems: NAME…              unpacked into target/systems by ci/steps/install-systems.sh
@@ -23,6 +25,9 @@ cd "$(dirname "$0")/../.."
 
 # The number of seeds of each file that the determinism check runs twice.
 repeated_max=4
+# A search of this many seeds misses a violation that 2% of the seeds have in one of 24,000 nights.
+searched_max=500
+scale=${SCALE:-100}
 count=${1:-200}
 first=${2:-0}
 target=$(realpath -m "${CARGO_TARGET_DIR:-target}")
@@ -32,13 +37,20 @@ reject() { echo "ci/harness/examples.sh: $*" >&2; exit 2; }
 # FILE NAME: prints the value of the comment line `# NAME: value`.
 field() { sed -n "s/^# $2: *//p" "$1"; }
 
+# DIRECTORY: prints the system files in the directories of examples/ that match, and fails if there is none.
+list_files() { compgen -G "examples/$1/*.toml" | grep -vE '/(clusters|known-bugs|stores)/' | sort; }
+
+if [ "$*" = --list ]; then
+    list_files '*' | cut -d / -f 2 | uniq
+    exit
+fi
+[[ $scale =~ ^[1-9][0-9]*$ ]] || reject "SCALE is \`$scale\`, but must be a percentage of at least 1"
 [[ $count =~ ^[1-9][0-9]*$ && $first =~ ^(0|[1-9][0-9]*)$ ]] ||
     reject "usage: ci/harness/examples.sh [COUNT [FIRST]], where COUNT is at least 1"
 files=()
 read -ra names <<<"${EXAMPLES:-*}"
 for name in "${names[@]}"; do
-    found=$(compgen -G "examples/$name/*.toml" | grep -vE '/(clusters|known-bugs|stores)/' | sort) ||
-        reject "there is no system file to sweep in examples/$name"
+    found=$(list_files "$name") || reject "there is no system file to sweep in examples/$name"
     mapfile -t -O ${#files[@]} files <<<"$found"
 done
 for file in "${files[@]}"; do
@@ -53,6 +65,7 @@ done
 # The system files name their binaries by paths in target/, even if cargo builds elsewhere.
 mapfile -t binaries < <(grep -ohE 'target/(debug|release)/[[:alnum:]_-]+' "${files[@]}" | sort -u)
 if [[ ${binaries[*]} == *target/debug/* ]]; then
+    cargo clippy --version &>/dev/null || rustup component add clippy
     cargo clippy --quiet --locked -p gamekeeper-examples --all-features -- -D warnings
     cargo build --quiet --locked --profile test -p gamekeeper-examples --all-features
 fi
@@ -78,45 +91,48 @@ sweep() {
     "$sim" sweep --system "$1" --seeds "$first..$((first + $2))" --out "$3" "${flags[@]}"
 }
 
-# FILE SEEDS DIRECTORY [FLAG…]: succeeds if the sweep has the expected result.
-meets_expectation() {
-    local expected code=0 violations
-    expected=$(field "$1" Expected)
-    sweep "$@" || code=$?
-    if [ "$expected" = valid ]; then
-        return $code
-    fi
-    # Exit code 1 is not enough, because any other violation also results in it. A failure of the
-    # simulator itself must not hide among the expected violations.
-    [ $code -eq 1 ] && violations=$(grep -F '"verdict":"invalid"' "$3/results.jsonl") &&
-        grep -qF -- "${expected#invalid: }" <<<"$violations" &&
-        ! grep -E '"property":"determinism"|"why":"not simulated' "$3/results.jsonl"
+# FILE SEEDS DIRECTORY: starts the sweep with two jobs, and succeeds if the fingerprints and verdicts are
+# the same with one.
+is_deterministic() {
+    local difference
+    sweep "$1" "$2" "$3/sweep" --jobs 2 >/dev/null || [ $? -ne 2 ] || return 1
+    sweep "$1" "$2" "$3/repeated" --jobs 1 >/dev/null || [ $? -ne 2 ] || return 1
+    difference=$("$sim" diff "$3/sweep" "$3/repeated") || { echo "$difference"; return 1; }
+    grep "^changed  *0 of $2 common run" <<<"$difference"
 }
 
-# FILE SEEDS DIRECTORY: succeeds if the fingerprints and verdicts are equal with one job and with two.
-is_deterministic() {
-    local jobs difference
-    for jobs in 1 2; do
-        sweep "$1" "$2" "$3/jobs-$jobs" --jobs $jobs >/dev/null || [ $? -ne 2 ] || return 1
+# FILE SEEDS DIRECTORY: continues the sweep, and succeeds if it has the expected result.
+meets_expectation() {
+    local expected seeds=$2 summary findings
+    expected=$(field "$1" Expected)
+    if [ "$expected" = valid ]; then
+        sweep "$@" --resume
+        return
+    fi
+    # Neither the exit code nor --stop-at-first can tell the expected violation from another one.
+    while :; do
+        summary=$(sweep "$1" "$seeds" "$3" --resume) || [ $? -ne 2 ] || return 1
+        findings=$(grep -F '"verdict":"invalid"' "$3/results.jsonl" | grep -cF -- "${expected#invalid: }")
+        [[ $findings = 0 && $seeds -lt $searched_max ]] || break
+        seeds=$((seeds + $(nproc)))
     done
-    difference=$("$sim" diff "$3/jobs-1" "$3/jobs-2") || { echo "$difference"; return 1; }
-    grep "^changed  *0 of $2 common runs" <<<"$difference"
+    echo "$summary"
+    echo "$1: $findings of $seeds seeds have the expected violation"
+    # A failure of the simulator itself must not hide among the expected violations.
+    [ "$findings" != 0 ] && ! grep -E '"property":"determinism"|"why":"not simulated' "$3/results.jsonl"
 }
 
 failures=()
 for file in "${files[@]}"; do
     limit=$(field "$file" "Nightly seeds")
     seeds=$((${limit:-count} < count ? ${limit:-count} : count))
-    # A small COUNT must not hide an expected violation, so such a sweep continues until it finds one.
-    flags=()
-    if [ "$(field "$file" Expected)" != valid ] && [ $seeds -lt "${limit:-500}" ]; then
-        seeds=${limit:-500} flags=(--stop-at-first)
-    fi
+    seeds=$(((seeds * scale + 99) / 100))
     out=$runs/${file%.toml}
+    rm -rf "$out"
     printf '== %s: %d seeds (after %d s)\n' "$file" "$seeds" $SECONDS
-    meets_expectation "$file" "$seeds" "$out/sweep" "${flags[@]}" ||
-        failures+=("$file: the result is not as expected ($(field "$file" Expected))")
     is_deterministic "$file" $((seeds < repeated_max ? seeds : repeated_max)) "$out" ||
         failures+=("$file: the same seeds did not produce the same runs")
+    meets_expectation "$file" "$seeds" "$out/sweep" ||
+        failures+=("$file: the result is not as expected ($(field "$file" Expected))")
 done
 [ ${#failures[@]} = 0 ] || { printf 'ci/harness/examples.sh: %s\n' "${failures[@]}" >&2; exit 1; }
