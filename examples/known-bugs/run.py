@@ -139,7 +139,8 @@ class Panel:
     def measure(self, name, bug):
         """Returns the cells for the CPU time, the number of seeds and the control."""
         system = self.load(name, bug, "affected")
-        runs = system.search(bug, itertools.count(self.options.first), self.options.budget)
+        budget_s = self.options.rare_budget if bug.get("is_rare") else self.options.budget
+        runs = system.search(bug, itertools.count(self.options.first), budget_s)
         cpu_s, last = sum(run.cpu_s for run in runs), runs[-1]
         if not last.shows(bug):
             if not bug.get("is_rare"):
@@ -172,6 +173,7 @@ def main():
     option = parser.add_argument
     option("names", nargs="*", metavar="BUG", help=f"search only for these of {', '.join(bugs)}")
     option("--budget", type=int, default=600, metavar="SECONDS", help="limit the CPU time of each search (default: 600)")
+    option("--rare-budget", type=int, metavar="SECONDS", help="use this limit for the bugs that may be missed (default: --budget)")
     option("--first", type=int, default=0, metavar="SEED", help="start at this seed (default: 0)")
     option("--out", type=Path, default="runs/known-bugs", help="keep failing runs here (default: %(default)s)")
     option("--sim", type=Path, help="use this sim-exec instead of building it")
@@ -180,8 +182,10 @@ def main():
     for name in options.names:
         if name not in bugs:
             parser.error(f"unknown bug `{name}`; expected one of {', '.join(bugs)}")
-    if options.budget < 1 or options.first < 0:
-        parser.error("--budget must be positive, and --first must not be negative")
+    if options.rare_budget is None:
+        options.rare_budget = options.budget
+    if min(options.budget, options.rare_budget) < 1 or options.first < 0:
+        parser.error("--budget and --rare-budget must be positive, and --first must not be negative")
     if not options.sim:
         prepare("cargo build --release --quiet --locked --bin sim-exec")
         options.sim = ROOT / "target/release/sim-exec"
