@@ -69,7 +69,7 @@ run_leaders() {
     publish leaders 'longest (wait|pause) [0-9]'
 }
 
-# The part `examples` does the same in the simulator.
+# The part `procedures` does the same in the simulator.
 part upgrade "Upgrade from the previous release and roll back, while a client writes"
 run_upgrade() {
     ci/server/previous-release.sh
