@@ -4,7 +4,6 @@ name: payments
 
 x-app: &app
   image: payments-app
-  build: {context: ., target: app}
   restart: unless-stopped
   environment:
     # Without keepalives, a query waits indefinitely if the database loses power.
@@ -24,6 +23,7 @@ services:
       interval: 2s
   web:
     <<: *app
+    build: {context: ., target: app}
     command: [python3, web.py]
     ports: ["127.0.0.1:8000:8000"]
   worker:

@@ -7,6 +7,11 @@ from contextlib import closing
 import psycopg2
 
 
+def send_receipt():
+    """Stands for a request to a mail service."""
+    time.sleep(0.1)
+
+
 def credit_next(cursor):
     """Credits one deposit. Returns False if none is queued."""
     cursor.execute("SELECT id, amount FROM deposits WHERE NOT is_credited LIMIT 1 FOR UPDATE")
@@ -16,6 +21,7 @@ def credit_next(cursor):
     deposit, amount = row
     print(f"crediting deposit {deposit}")
     cursor.execute("UPDATE account SET balance = balance + %s", [amount])
+    send_receipt()
     cursor.execute("UPDATE deposits SET is_credited = true WHERE id = %s", [deposit])
     return True
 
