@@ -2,9 +2,7 @@
 
 Each kind of request is sent to a standalone server and to the leader of three servers. The test prints
 the maximum latency of two other clients, a reader and a writer, and the peak memory of a server. It fails
-if a latency exceeded 100 ms, or 300 ms for requests that must be processed in one step, in each of three
-measurements. The requests stall a faulty server every time, whereas a single maximum also depends on the
-machine's scheduler, disk and page faults.
+if a latency exceeded 100 ms, or 300 ms for requests that must be processed in one step.
 
 The requests in PRODUCTS multiply sizes that a client chooses. For those, a latency is measured as the CPU
 time that the server spends during it, which other load on the machine hardly changes. It must be under
@@ -40,7 +38,6 @@ WAIT_MS_MAX = 100
 ONE_STEP_MS_MAX = 300
 ONE_STEP = {"multi of creates", "creates below 1 MB", "ephemerals and closes", "multiRead of children"}
 CPU_MS_MAX = 200
-MEASUREMENTS_MAX = 3
 DELETE, ADD_WATCH, SET_WATCHES2 = 2, 106, 105
 EXISTS, GET_DATA, SET_DATA, GET_CHILDREN, SYNC = 3, 4, 5, 8, 9
 MULTI, MULTI_READ, AUTH, SET_WATCHES, COUNT, CLOSE = 14, 22, 100, 101, 104, -11
@@ -428,9 +425,7 @@ def measure(binary, size, kind, attack, is_cpu_time=False):
 @pytest.mark.parametrize("kind", KINDS)
 @pytest.mark.parametrize("size", [1, 3])
 def test_latency_is_bounded(binary, size, kind):
-    limit = ONE_STEP_MS_MAX if kind in ONE_STEP else WAIT_MS_MAX
-    latencies = (measure(binary, size, kind, KINDS[kind]) for _ in range(MEASUREMENTS_MAX))
-    assert any(latency <= limit for latency in latencies), f"every measurement exceeded {limit} ms"
+    assert measure(binary, size, kind, KINDS[kind]) <= (ONE_STEP_MS_MAX if kind in ONE_STEP else WAIT_MS_MAX)
 
 
 @pytest.mark.parametrize("attack", PRODUCTS)
