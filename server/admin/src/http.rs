@@ -4,7 +4,7 @@
 //! |---|---|
 //! | `/commands`, `/commands/NAME` | the commands of ZooKeeper's admin server, as JSON; 503 until the client port is open |
 //! | `/commands/snapshot` | all data, as an Apache ZooKeeper snapshot |
-//! | `/commands/transfer_leadership`, `/commands/set_log_level` | see [`control`] |
+//! | `/commands/transfer_leadership`, `/commands/set_log_level` | see `control` |
 //! | `/commands/raise_feature_level` | confirms an upgrade |
 //! | `/metrics` | Prometheus metrics |
 //! | `/healthz` | 200 as long as the process responds |

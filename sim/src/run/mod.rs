@@ -30,7 +30,7 @@
 //! | `leaks` | what servers may keep in memory for clients |
 //! | `service_checks` | leases, staleness, stuck disks and the length of the log, checked at each step |
 //! | [`server_monitor`] | what one server reports and sends; crash points |
-//! | [`log_writes`] | whether acknowledged transactions are durable |
+//! | `log_writes` | whether acknowledged transactions are durable |
 //! | [`run_state`] | invariants, counts and signals of all servers |
 //! | [`server_io`] | messages between servers and failed disk operations, for the run directory |
 //! | [`server_log`] | which transactions were committed, for the checker |

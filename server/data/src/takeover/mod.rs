@@ -5,7 +5,7 @@
 //! Bootstrap compares the [`origin`] of each server's import, and chooses the most recent one.
 //!
 //! Invariants: a server never runs on Apache ZooKeeper's data before the fence is in the stage
-//! [`Stage::Imported`], so an interrupted takeover can start over. From that stage on, deleting
+//! `Stage::Imported`, so an interrupted takeover can start over. From that stage on, deleting
 //! this server's own directory does not cause another import, because ZooKeeper's files may be
 //! outdated by then. Nothing is deleted on a server that may have joined an epoch.
 
