@@ -730,7 +730,13 @@ mod tests {
         let mut proposals = Directory::new().lanes().entries;
         proposals.retain(|entry| entry.text.starts_with("Propose"));
         assert_eq!(proposals.len(), 1);
-        assert_eq!(proposals[0].to, [(2, Some(1_055_000_000)), (3, None)]);
+        assert_eq!(
+            proposals[0].to,
+            [
+                (Actor::Server(2), Some(1_055_000_000)),
+                (Actor::Server(3), None)
+            ]
+        );
         assert_eq!(
             proposals[0].arrival(&MachineNames::default()),
             "  (not received by s3)"
