@@ -28,7 +28,7 @@ run_line() {
     line=$(grep -m 1 "$3" "$work/$2") || fail "$2 has no command that matches \`$3\`"
     echo "\$ $line"
     eval "$line" &>"$work/output" || code=$?
-    tail -n 60 "$work/output"
+    cat "$work/output"
     [ $code = "$1" ] || fail "\`$line\` exited with $code; expected $1"
 }
 

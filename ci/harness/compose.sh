@@ -139,7 +139,8 @@ ci/steps/install-packages.sh buildah gdb mmdebstrap strace
 [ -z "${KEEP:-}" ] || KEEP=$(realpath -m "$KEEP")
 umask 022
 work=$(mktemp -d)
-other=$(as_user mktemp -d -p /dev/shm)
+other=$(mktemp -d -p /dev/shm)
+chown 65534 "$other"
 trap 'rm -rf "$work" "$other"' EXIT
 images=$(realpath -m "${IMAGES:-$work/images}")
 install -D "${SIM:-${CARGO_TARGET_DIR:-target}/release/sim-exec}" "$work/bin/sim-exec"
