@@ -31,5 +31,5 @@ if [[ $artifact == *.deb ]]; then
 else
     systemctl disable --now gamekeeper
 fi
-expect 1 '' zkcli -server localhost:2181 -timeout 1000 ls /
+expect 0 =inactive systemctl show --property ActiveState gamekeeper
 expect 0 '' grep -r $znode /var/lib/gamekeeper
