@@ -86,8 +86,7 @@ RULES = [
             r"we:shut_(read|both)",
             r"we:shut_(write|both)",
             rf"they:flood|( cut|mute){UNHEALED}they:send",
-            # Data beyond the receive buffer has already crossed the network, so a drain finds it during a cut.
-            rf"^local|mute|they:(power-cut|half-open|user_timeout)|they:flood.* cut{UNHEALED}we:drain$",
+            r"^local|mute|they:(power-cut|half-open|user_timeout)",
         ],
         adds_reset,
     ),
