@@ -33,21 +33,17 @@ finds_nothing() {
 }
 
 # NAME FILE FAULT TEXT: extends a search to up to ten CPU minutes, until a trial whose fault matches FAULT
-# has a result that matches TEXT. All trials of a seed repeat the same few fault-free runs, which may never
-# reach the defect, so two more seeds follow a miss.
+# has a result that matches TEXT.
 finds() {
-    local seed budget seconds
-    for seed in $(seq "$first" $((first + 2))); do
-        for budget in 15 30 60 120 300 600; do
-            explore "$1" "$2" "$seed" $budget --resume --json >/dev/null || [ $? != 2 ]
-            seconds=$(jq --slurp --arg fault "$3" --arg text "$4" '
-                .[1:] | sort_by(.trial.number)
-                | (map(.verdict == "invalid" and (.trial.attempt.faults // "" | test($fault))
-                    and ([.property, .records] | tostring | test($text))) | index(true)) as $first
-                | select($first) | .[:$first + 1] | map(.cpu_ns) | add / 1e9 | ceil' "$runs/$1/$seed/results.jsonl")
-            [ -z "$seconds" ] || { echo "$1, $3, $4: found by seed $seed, after $seconds CPU seconds"; return; }
-        done
-        echo "$1, $3, $4: not found by seed $seed"
+    local budget seconds
+    for budget in 15 30 60 120 300 600; do
+        explore "$1" "$2" "$first" $budget --resume --json >/dev/null || [ $? != 2 ]
+        seconds=$(jq --slurp --arg fault "$3" --arg text "$4" '
+            .[1:] | sort_by(.trial.number)
+            | (map(.verdict == "invalid" and (.trial.attempt.faults // "" | test($fault))
+                and ([.property, .records] | tostring | test($text))) | index(true)) as $first
+            | select($first) | .[:$first + 1] | map(.cpu_ns) | add / 1e9 | ceil' "$runs/$1/$first/results.jsonl")
+        [ -z "$seconds" ] || { echo "$1, $3, $4: found by seed $first, after $seconds CPU seconds"; return; }
     done
     failures+=("$1: \`$4\` was not found")
 }
