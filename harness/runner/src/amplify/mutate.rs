@@ -140,7 +140,7 @@ impl<'a, S: System> Mutator<'a, S> {
         all
     }
 
-    /// Applies several mutations at once, because one alone often leaves a rate of zero unchanged.
+    /// Applies several mutations together, because one alone often leaves a rate of zero unchanged.
     pub fn mutate(&mut self, parent: &Candidate<S::Settings>) -> Candidate<S::Settings> {
         let mut child = if self.rng.chance(UNPIN_PERMILLE) {
             parent.without_details()
