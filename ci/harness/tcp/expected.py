@@ -76,11 +76,6 @@ RULES = [
         omits_error_while_readable,
     ),
     Rule(
-        "The data of a closed socket does not wait for the window, so a later partition does not hold it.",
-        [rf"they:flood.*they:{CLOSE}.*( cut|mute){UNHEALED}we:drain$"],
-        delivers_more,
-    ),
-    Rule(
         "Data that Linux would have kept or lost at its sender resets a socket that is shut down in both directions.",
         [
             r"we:shut_(read|both)",

@@ -247,6 +247,20 @@ impl Net {
         }
     }
 
+    /// See [`SimRead::reopen_window`](super::SimRead::reopen_window).
+    pub(super) fn reopen_window(&mut self, me: ConnRef) {
+        let Some(Usable { conn, routes, .. }) = self.usable(me) else {
+            return;
+        };
+        let here = conn.sides[me.side].host;
+        let there = conn.sides[1 - me.side].host;
+        let pipe = &mut conn.pipes[1 - me.side];
+        // The end of the stream alone needs no space, so it has not waited for the window.
+        if routes.is_blocked(there, here) && pipe.holds_bytes() {
+            pipe.hold_unread();
+        }
+    }
+
     pub(super) fn poll_write(
         &mut self,
         env: &mut Env<'_>,

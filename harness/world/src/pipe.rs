@@ -222,6 +222,13 @@ impl Pipe {
         }
     }
 
+    /// Holds all unread data, as if it had not left its sender.
+    pub(super) fn hold_unread(&mut self) {
+        for delivery in &mut self.deliveries {
+            delivery.due_ns = NEVER;
+        }
+    }
+
     /// Releases held data after the route is unblocked. Chunks arrive in order, each after the
     /// latency that `latency_ns` returns for it.
     pub(super) fn release(

@@ -45,6 +45,14 @@ fn halves(process: &Process, conn: ConnRef) -> (SimRead, SimWrite) {
     (read, SimWrite { process, conn })
 }
 
+impl SimRead {
+    /// Reports that a kernel's receive buffer was full and has space again. On a real network, the
+    /// unread data would still be at its sender, so a blocked route holds it.
+    pub fn reopen_window(&self) {
+        (self.process).act(|state, _| state.net.reopen_window(self.conn));
+    }
+}
+
 impl AsyncRead for SimRead {
     fn poll_read(
         self: Pin<&mut Self>,

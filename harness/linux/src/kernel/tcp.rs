@@ -334,9 +334,12 @@ impl Connection {
     fn receive(&mut self, socket: &Socket, cx: &mut Context<'_>) -> Step {
         while !self.has_peer_closed {
             let free = CHUNK_BYTES.min(self.incoming.free() as usize);
-            if self.was_full && free > 0 && !socket.is_read_shut.get() {
-                // The window update is not repeated if it is lost (`tcp_cleanup_rbuf`).
-                self.write.probe();
+            if self.was_full && free > 0 {
+                self.read.reopen_window();
+                if !socket.is_read_shut.get() {
+                    // The window update is not repeated if it is lost (`tcp_cleanup_rbuf`).
+                    self.write.probe();
+                }
             }
             self.was_full = free == 0;
             let mut into = ReadBuf::new(&mut self.buffer[..free]);
