@@ -2,7 +2,8 @@
 
 Each kind of request is sent to a standalone server and to the leader of three servers. The test prints
 the maximum latency of two other clients, a reader and a writer, and the peak memory of a server. It fails
-if a latency exceeded 100 ms, or 300 ms for requests that must be processed in one step.
+if a latency exceeded 100 ms, or 300 ms for requests that must be processed in one step. Time in which the
+machine itself stalled does not count: see `Control`.
 
 The requests in PRODUCTS multiply sizes that a client chooses. For those, a latency is measured as the CPU
 time that the server spends during it, which other load on the machine hardly changes. It must be under
@@ -38,6 +39,8 @@ WAIT_MS_MAX = 100
 ONE_STEP_MS_MAX = 300
 ONE_STEP = {"multi of creates", "creates below 1 MB", "ephemerals and closes", "multiRead of children"}
 CPU_MS_MAX = 200
+# A control that takes this long has met a stall of the machine or its disk.
+STALL_SECONDS_MIN = 0.03
 DELETE, ADD_WATCH, SET_WATCHES2 = 2, 106, 105
 EXISTS, GET_DATA, SET_DATA, GET_CHILDREN, SYNC = 3, 4, 5, 8, 9
 MULTI, MULTI_READ, AUTH, SET_WATCHES, COUNT, CLOSE = 14, 22, 100, 101, 104, -11
@@ -345,16 +348,59 @@ def cpu_seconds(pid):
     return int(pathlib.Path(f"/proc/{pid}/schedstat").read_text().split()[0]) / 1e9
 
 
-def wait_longest(port, frames, seconds, clock, result):
-    connection, longest = Connection(port), 0
+class Control(threading.Thread):
+    """Does what a client needs from the machine, without the server: it wakes up, and syncs a byte if it writes.
+
+    A virtual machine or its disk can stall for longer than the limits, whatever the server does.
+    """
+
+    def __init__(self, end, writes):
+        super().__init__(daemon=True)
+        self.end = end
+        self.writes = writes
+        self.stalls = []
+
+    def run(self):
+        with tempfile.TemporaryFile() as file:
+            while (begun := time.monotonic()) < self.end:
+                time.sleep(0.005)
+                if self.writes:
+                    os.pwrite(file.fileno(), b"x", 0)
+                    os.fdatasync(file)
+                if (ended := time.monotonic()) - begun >= STALL_SECONDS_MIN:
+                    self.stalls.append((begun, ended))
+
+    def stalled_seconds(self, begun, ended):
+        return sum(max(0, min(ended, end) - max(begun, start)) for start, end in self.stalls)
+
+
+def time_requests(port, frames, end, clock):
+    """Repeats a request, and returns the readings of the clock before and after each."""
+    connection = Connection(port)
     # A client with a watch must not wait for the notifications of other clients either.
     connection.ask(request(EXISTS, text("/unchanged") + b"\1"))
-    end = time.monotonic() + seconds
+    waits = []
     while time.monotonic() < end:
         begun = clock()
         connection.ask(frames)
-        longest = max(longest, clock() - begun)
+        waits.append((begun, clock()))
         time.sleep(0.002)
+    return waits
+
+
+def wait_longest(port, writes, server_pid, result):
+    """Reports a client's longest wait in ms: in the CPU time of `server_pid`, or in real time if that is None."""
+    frames = set_data("/zookeeper", bytes(60_000)) if writes else request(EXISTS, text("/") + b"\0")
+    end = time.monotonic() + SECONDS
+    if server_pid:
+        waits = time_requests(port, frames, end, functools.partial(cpu_seconds, server_pid))
+        longest = max(ended - begun for begun, ended in waits)
+    else:
+        control = Control(end, writes)
+        control.start()
+        waits = time_requests(port, frames, end, time.monotonic)
+        control.join()
+        longest = max(ended - begun - control.stalled_seconds(begun, ended) for begun, ended in waits)
     result.put(longest * 1000)
 
 
@@ -396,10 +442,10 @@ def measure(binary, size, kind, attack, is_cpu_time=False):
         for i in range(10):
             prepared.ask(creates(many(f"big/{i}", 5000)))
         epoch = prepared.ask(set_data("/"))[4:8]
-        clock = functools.partial(cpu_seconds, servers[port - PORT - 1].pid) if is_cpu_time else time.monotonic
+        server_pid = servers[port - PORT - 1].pid if is_cpu_time else None
         result, processes = multiprocessing.Queue(), []
-        for frames in (request(EXISTS, text("/") + b"\0"), set_data("/zookeeper", bytes(60_000))):
-            wait = (port, frames, SECONDS, clock, result)
+        for writes in (False, True):
+            wait = (port, writes, server_pid, result)
             processes.append(multiprocessing.Process(target=wait_longest, args=wait))
         processes.append(multiprocessing.Process(target=attack, args=(port,), daemon=True))
         for process in processes:
