@@ -10,8 +10,9 @@ pub mod race;
 pub use race::{Either, race};
 
 use gamekeeper_io::{DiskDone, DiskRequest, Mono, Now};
-use std::future::Future;
+use std::future::{Future, poll_fn};
 use std::io;
+use std::mem;
 use std::net::SocketAddr;
 use std::task::{Context, Poll};
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -29,6 +30,21 @@ pub trait Runtime: Clone + Send + Sync + 'static {
 
     /// Runs a task until it or its process ends.
     fn spawn(&self, name: &'static str, task: impl Future<Output = ()> + Send + 'static);
+
+    /// Lets the other tasks run, including those whose sockets or timers have become ready.
+    ///
+    /// The default only wakes the task again. That is not enough for an executor that polls its
+    /// ready tasks many times before it looks for I/O, as tokio does.
+    fn yield_now(&self) -> impl Future<Output = ()> + Send {
+        let mut has_yielded = false;
+        poll_fn(move |cx| {
+            if mem::replace(&mut has_yielded, true) {
+                return Poll::Ready(());
+            }
+            cx.waker().wake_by_ref();
+            Poll::Pending
+        })
+    }
 
     fn now(&self) -> Now;
 

@@ -8,7 +8,7 @@
 use crate::config::HostConfig;
 use crate::read_control::{ReadAction, ReadPermit};
 use crate::shared::ReadEnd;
-use crate::spill::Spill;
+use crate::spill::{Spill, SpillStop};
 use crate::wire::{ClientFraming, FrameError};
 use bytes::Bytes;
 use gamekeeper_core::base::memory::{Account, Charge, Use};
@@ -28,6 +28,8 @@ pub(crate) enum Received {
     Frames(Frames),
     /// The next frame waits until the driver grants it this many bytes.
     NeedsMemory(usize),
+    /// The bytes were only spilled. The task must yield before it reads more.
+    Spilled,
 }
 
 pub(crate) struct ClientReader<R> {
@@ -91,10 +93,10 @@ impl<R: AsyncRead + Unpin> ClientReader<R> {
                     }
                 }
                 ReadAction::Reserve(charge) => self.reserve(charge, frame_bytes),
-                ReadAction::Spill => {
-                    ready!(self.spill.poll_fill(cx, &mut self.read));
-                    self.permit.stop_spilling();
-                }
+                ReadAction::Spill => match ready!(self.spill.poll_fill(cx, &mut self.read)) {
+                    SpillStop::PoolFull => self.permit.stop_spilling(),
+                    SpillStop::TurnEnded => return Poll::Ready(Ok(Received::Spilled)),
+                },
                 ReadAction::Shrink if self.reservation.is_some() => {}
                 ReadAction::Shrink | ReadAction::Lapse => self.shrink(),
                 ReadAction::End => return Poll::Ready(Err(ReadEnd::ClosedLocally)),

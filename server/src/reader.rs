@@ -139,6 +139,10 @@ pub(crate) async fn read_client<R: Runtime>(
                 received: shared.runtime.now().mono,
             },
             Ok(Received::NeedsMemory(bytes)) => IoEvent::ClientNeedsMemory { conn, bytes },
+            Ok(Received::Spilled) => {
+                shared.runtime.yield_now().await;
+                continue;
+            }
             Err(end) => break end,
         };
         if shared.client_events.send(event).await.is_err() {

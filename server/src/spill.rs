@@ -8,6 +8,7 @@
 //!
 //! Spills are charged to the memory pool. If it has no room, the client blocks.
 
+use crate::read_control::READ_AHEAD_BYTES;
 use bytes::BufMut;
 use gamekeeper_core::base::memory::{Account, Charge, Use};
 use std::collections::VecDeque;
@@ -18,6 +19,18 @@ use tokio::io::{AsyncRead, AsyncReadExt};
 
 /// The unit in which a spill is allocated and charged, in bytes.
 const CHUNK_BYTES: usize = 16 << 10;
+
+/// How much a connection may spill before the driver must get a turn. Spilling bypasses fair
+/// queueing and touches new pages, so it gets no more than an ordinary reader.
+const TURN_BYTES: usize = READ_AHEAD_BYTES;
+
+/// Why a spill takes no more bytes for now.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum SpillStop {
+    PoolFull,
+    /// It has taken [`TURN_BYTES`] since its last turn ended.
+    TurnEnded,
+}
 
 /// Whether a connection may spill more.
 pub(crate) fn has_room(account: &Account) -> bool {
@@ -34,6 +47,8 @@ pub(crate) struct Spill {
     chunks: VecDeque<Vec<u8>>,
     /// The end of the stream or the error that follows the chunks.
     end: Option<io::Result<usize>>,
+    /// The bytes spilled in the current turn.
+    turn_bytes: usize,
 }
 
 impl Spill {
@@ -44,27 +59,35 @@ impl Spill {
             start: 0,
             chunks: VecDeque::new(),
             end: None,
+            turn_bytes: 0,
         }
     }
 
-    /// Spills what `read` has. Ready only if the pool has no capacity for more.
+    /// Spills what `read` has, until it must stop.
     pub(crate) fn poll_fill(
         &mut self,
         cx: &mut Context<'_>,
         read: &mut (impl AsyncRead + Unpin),
-    ) -> Poll<()> {
+    ) -> Poll<SpillStop> {
         if self.end.is_some() {
             return Poll::Pending;
         }
         let is_full = self.chunks.back().is_none_or(|it| it.len() == CHUNK_BYTES);
         if is_full && !self.add_chunk() {
-            return Poll::Ready(());
+            return Poll::Ready(SpillStop::PoolFull);
         }
         let chunk = self.chunks.back_mut().expect("a chunk has space");
         let space = CHUNK_BYTES - chunk.len();
         match ready!(pin!(read.read_buf(&mut chunk.limit(space))).poll(cx)) {
-            // Yield after every read, because this work bypasses fair queueing.
-            Ok(1..) => cx.waker().wake_by_ref(),
+            Ok(count @ 1..) => {
+                self.turn_bytes += count;
+                if self.turn_bytes >= TURN_BYTES {
+                    self.turn_bytes = 0;
+                    return Poll::Ready(SpillStop::TurnEnded);
+                }
+                // The other readers go first, so that many spills together still make a short round.
+                cx.waker().wake_by_ref();
+            }
             end => self.end = Some(end),
         }
         Poll::Pending
@@ -116,8 +139,22 @@ mod tests {
     fn spill(pool: &MemoryPool, host: u8, mut input: &[u8]) -> Spill {
         let mut spill = Spill::new(pool.account(ConnId(host.into()), [10, 0, 0, host].into()));
         let mut cx = Context::from_waker(Waker::noop());
-        while spill.end.is_none() && spill.poll_fill(&mut cx, &mut input).is_pending() {}
+        while spill.end.is_none()
+            && spill.poll_fill(&mut cx, &mut input) != Poll::Ready(SpillStop::PoolFull)
+        {}
         spill
+    }
+
+    #[test]
+    fn an_endless_stream_is_spilled_in_turns() {
+        let pool = MemoryPool::new(32 << 20);
+        let mut spill = Spill::new(pool.account(ConnId(1), [10, 0, 0, 1].into()));
+        let mut cx = Context::from_waker(Waker::noop());
+        let mut input = tokio::io::repeat(0);
+        for turns in 1..=3 {
+            while spill.poll_fill(&mut cx, &mut input).is_pending() {}
+            assert_eq!(pool.usage().total(), turns * (128 << 10));
+        }
     }
 
     #[test]

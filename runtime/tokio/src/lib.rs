@@ -143,6 +143,10 @@ impl Runtime for TokioRuntime {
         self.handle.spawn(task);
     }
 
+    async fn yield_now(&self) {
+        tokio::task::yield_now().await;
+    }
+
     fn now(&self) -> Now {
         let mono = u64::try_from(self.origin.elapsed().as_nanos()).unwrap_or(u64::MAX);
         Now {

@@ -6,6 +6,8 @@ use gamekeeper_runtime::{Disk, Runtime};
 use gamekeeper_tokio::TokioRuntime;
 use std::fs;
 use std::net::SocketAddr;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
 /// Creates a temporary directory, and returns it with an unused path inside it.
 fn temp_path() -> (tempfile::TempDir, String) {
@@ -21,6 +23,21 @@ fn anywhere() -> SocketAddr {
 #[tokio::test]
 async fn timers_conform() {
     timers::all(&TokioRuntime::new()).await;
+}
+
+#[tokio::test]
+async fn a_task_that_yields_waits_for_the_main_task() {
+    let runtime = TokioRuntime::new();
+    let turns = Arc::new(AtomicUsize::new(0));
+    let counted = turns.clone();
+    tokio::spawn(async move {
+        loop {
+            counted.fetch_add(1, Relaxed);
+            runtime.yield_now().await;
+        }
+    });
+    tokio::task::yield_now().await;
+    assert_eq!(turns.load(Relaxed), 1);
 }
 
 #[tokio::test]
