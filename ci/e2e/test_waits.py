@@ -371,7 +371,8 @@ class Control(threading.Thread):
                     self.stalls.append((begun, ended))
 
     def stalled_seconds(self, begun, ended):
-        return sum(max(0, min(ended, end) - max(begun, start)) for start, end in self.stalls)
+        """The longest stall during a wait. Their sum would excuse any wait on a disk that is always slow."""
+        return max([0, *(min(ended, end) - max(begun, start) for start, end in self.stalls)])
 
 
 def time_requests(port, frames, end, clock):
