@@ -153,8 +153,8 @@ update_copy() {
 
 # BINARY: builds the simulator of the copy, and saves it under this name.
 build() {
-    cargo build --quiet --profile mutants --locked -p gamekeeper-sim --bin sim &&
-        cp "$root/target/mutants/sim" "$root/$1"
+    cargo build --quiet --profile quick --locked -p gamekeeper-sim --bin sim &&
+        cp "$root/target/quick/sim" "$root/$1"
 }
 
 say() { printf '%-40s %-9s %-7s %s\n' "$@"; }
@@ -163,7 +163,7 @@ results() { python3 "$here/ci/mutants/results.py" "$@"; }
 # MUTANT TEST: runs an exhaustive search, which must find a violation.
 run_search() {
     local name=$1 log=$root/$1.log tried
-    cargo test --profile mutants --locked -p gamekeeper-core --lib "every_order_test::$2" >"$log" 2>&1 || true
+    cargo test --profile quick --locked -p gamekeeper-core --lib "every_order_test::$2" >"$log" 2>&1 || true
     tried=$(sed -n 's/^found after \([0-9]*\) states.*/\1/p' "$log")
     [ -n "$tried" ] || { say "$name" - - "NOT FOUND (see $log)"; return 1; }
     say "$name" search "$tried" "$(grep -m1 -A1 'panicked at' "$log" | tail -1)"

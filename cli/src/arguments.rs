@@ -19,7 +19,7 @@ Examples:
 /// Run ZooKeeper shell commands, or record the history of a live ensemble. Without a command, read
 /// commands from standard input.
 #[derive(Parser, Debug)]
-#[command(name = "zkcli", version = env!("GAMEKEEPER_VERSION"), disable_help_subcommand = true)]
+#[command(name = "zkcli", version = gamekeeper_version::version!(), disable_help_subcommand = true)]
 #[command(override_usage = "zkcli [-server host:port] [OPTIONS] [COMMAND]")]
 #[command(after_help = format!("Shell commands:\n{}\n\n{EXAMPLES}", crate::shell::commands::help().trim_end()))]
 pub struct Arguments {

@@ -1,5 +1,6 @@
 //! The `sim` binary.
 
 fn main() -> std::process::ExitCode {
+    gamekeeper_runner::build_info::set_commit(gamekeeper_version::commit!());
     gamekeeper_sim::Gamekeeper::default().main()
 }

@@ -29,7 +29,11 @@ const EXAMPLES: &str = "  sim --seed 42                 Simulate and check one r
   sim diff runs-old runs-new    List the runs whose fingerprint has changed
 
 To test unmodified executables, use sim-exec.";
-const USE_SIM_EXEC: &str = "use `sim-exec` (cargo run --release --bin sim-exec -- --help)";
+
+fn advise_sim_exec() -> String {
+    let cargo_run = gamekeeper_runner::build_info::cargo("run");
+    format!("use `sim-exec` ({cargo_run} --bin sim-exec -- --help)")
+}
 
 // Accepted only so that the error can name the right binary.
 #[derive(clap::Args)]
@@ -68,8 +72,9 @@ impl Gamekeeper {
         };
         cli::main::<_, Options, ()>(&simulator, &|options, _| match &options.system {
             Some(file) => Err(format!(
-                "{}: --system runs executables; {USE_SIM_EXEC}",
-                file.display()
+                "{}: --system runs executables; {}",
+                file.display(),
+                advise_sim_exec()
             )),
             None => Ok(Gamekeeper {
                 supervisor: Supervisor::new(),
@@ -199,7 +204,10 @@ impl System for Gamekeeper {
 
     fn check_file(&self, file: &ScenarioFile) -> Result<(), String> {
         if file.has_key("server") || file.has_key("disk_model") {
-            return Err(format!("this file is for executables; {USE_SIM_EXEC}"));
+            return Err(format!(
+                "this file is for executables; {}",
+                advise_sim_exec()
+            ));
         }
         Ok(())
     }

@@ -6,6 +6,7 @@
 //! A system under test implements [`System`].
 
 pub mod amplify;
+pub mod build_info;
 pub mod cli;
 pub mod nemesis;
 pub mod plan;
@@ -19,6 +20,3 @@ mod system;
 mod testing;
 
 pub use system::{CoverageGoals, Explanation, Keep, Run, System, SystemParams, panicked};
-
-/// The version and the commit, for `--version`.
-pub const VERSION: &str = env!("GAMEKEEPER_VERSION");

@@ -2,7 +2,7 @@
 //! the files.
 
 use crate::scenario::Scenario;
-use crate::{Run, System};
+use crate::{Run, System, build_info};
 use gamekeeper_reports::output;
 use gamekeeper_reports::rundir::{
     self as files, COMPOSE_PROJECT, EVENTS, EXPLANATION, Error, FILES, HISTORY, INPUTS, LISTINGS,
@@ -22,7 +22,7 @@ pub static REVISION: LazyLock<String> = LazyLock::new(|| {
     // Read the running binary, even if its file has since been rebuilt.
     let running = fs::read("/proc/self/exe").or_else(|_| fs::read(std::env::current_exe()?));
     let checksum = crc32fast::hash(&running.unwrap_or_default());
-    format!("{}-{checksum:08x}", env!("GAMEKEEPER_REVISION"))
+    format!("{}-{checksum:08x}", build_info::commit())
 });
 
 /// The name of a file that is created and then removed to test whether a directory is writable.

@@ -7,7 +7,7 @@ use crate::listing::{self, Format, Listing, Part};
 use crate::log_level;
 use crate::metrics::{rows, snake_case};
 use crate::server_stats::{
-    NOT_SERVING, TRACE_MASK, VERSION, dir_sizes, is_serving, is_standalone, mean_ms, mode, ms,
+    NOT_SERVING, TRACE_MASK, dir_sizes, full_version, is_serving, is_standalone, mean_ms, mode, ms,
     node_count, op_name, outstanding, proposal_bytes, unix_ms, votes,
 };
 use gamekeeper_config::{MEMBERSHIP, ZooCfg};
@@ -282,7 +282,7 @@ fn server_stats(cfg: &ZooCfg, server: &Server, now: Now) -> Value {
     let [data_bytes, log_bytes] = dir_sizes(cfg);
     let traffic = &server.clients().traffic().all;
     let mut stats = json!({
-        "version": VERSION,
+        "version": full_version(),
         "read_only": server.clients().is_read_only(),
         "server_stats": {
             "server_state": mode(server),

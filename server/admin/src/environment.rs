@@ -1,6 +1,6 @@
 //! The host and the user account of this process.
 
-use crate::server_stats::VERSION;
+use crate::server_stats::full_version;
 use nix::sys::utsname::{UtsName, uname};
 use nix::unistd::{Uid, User};
 use std::env;
@@ -30,7 +30,7 @@ pub static ENVIRONMENT: LazyLock<String> = LazyLock::new(|| {
     let home = account().map_or_else(PathBuf::new, |account| account.dir);
     let dir = env::current_dir().unwrap_or_default();
     let lines = [
-        ("zookeeper.version", VERSION.to_string()),
+        ("zookeeper.version", full_version()),
         ("host.name", kernel(UtsName::nodename)),
         ("java.version", "none".to_string()),
         ("java.vendor", "none".to_string()),

@@ -8,7 +8,7 @@ use crate::environment::ENVIRONMENT;
 use crate::listing::{self, Format, Listing, Part, WatchCounts};
 use crate::metrics;
 use crate::server_stats::{
-    NOT_SERVING, TRACE_MASK, VERSION, dir_sizes, is_serving, mean_ms, mode, ms, node_count,
+    NOT_SERVING, TRACE_MASK, dir_sizes, full_version, is_serving, mean_ms, mode, ms, node_count,
     op_name, outstanding, pending_changes, proposal_bytes, unix_ms,
 };
 use gamekeeper_config::{FOUR_LETTER_COMMANDS, MEMBERSHIP, ZooCfg};
@@ -142,7 +142,7 @@ fn conf(out: &mut String, cfg: &ZooCfg, server: &Server) -> Written {
 
 /// The lines of `srvr` and `stat` before the list of clients.
 fn version(server: &Server) -> String {
-    let mut lines = format!("Zookeeper version: {VERSION}\n");
+    let mut lines = format!("Zookeeper version: {}\n", full_version());
     if server.clients().is_read_only() {
         lines += "READ-ONLY mode; serving only read-only clients\n";
     }

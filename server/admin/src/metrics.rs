@@ -5,7 +5,8 @@
 
 use crate::process::Usage;
 use crate::server_stats::{
-    VERSION, is_standalone, mean_ms, mode, ms, node_count, outstanding, peer_state, proposal_bytes,
+    full_version, is_standalone, mean_ms, mode, ms, node_count, outstanding, peer_state,
+    proposal_bytes,
 };
 use gamekeeper_core::base::memory::Use;
 use gamekeeper_core::base::{Limit, Mono, Now};
@@ -102,15 +103,15 @@ write_per_namespace: size of the writes below each child of the root, bytes
 znode_count: znodes in the tree";
 
 /// The version and the commit, as labels. `mntr` has both in `version`.
-const BUILD_INFO: &str = concat!(
-    "# HELP gamekeeper_build_info version and commit of this server; always 1\n",
-    "# TYPE gamekeeper_build_info gauge\n",
-    "gamekeeper_build_info{version=\"",
-    env!("CARGO_PKG_VERSION"),
-    "\",commit=\"",
-    env!("GAMEKEEPER_REVISION"),
-    "\"} 1\n"
-);
+fn build_info() -> String {
+    let version = env!("CARGO_PKG_VERSION");
+    let commit = gamekeeper_version::commit!();
+    format!(
+        "# HELP gamekeeper_build_info version and commit of this server; always 1\n\
+         # TYPE gamekeeper_build_info gauge\n\
+         gamekeeper_build_info{{version=\"{version}\",commit=\"{commit}\"}} 1\n"
+    )
+}
 
 pub enum Metric<'a> {
     /// A value that goes up and down.
@@ -339,7 +340,7 @@ fn file_descriptors(now: Now) -> Option<(usize, u64)> {
 /// Returns the metrics as names and single values, for `mntr` and `monitor`. `mntr` adds the prefix
 /// `zk_`.
 pub fn rows(server: &Server, now: Now) -> Vec<(String, Value)> {
-    let version = json!(VERSION);
+    let version = json!(full_version());
     let mut rows = vec![
         ("version".to_string(), version),
         ("server_state".to_string(), json!(mode(server))),
@@ -389,7 +390,7 @@ pub fn rows(server: &Server, now: Now) -> Vec<(String, Value)> {
 
 /// Formats the metrics in the Prometheus text format.
 pub fn prometheus(server: &Server, now: Now) -> String {
-    let mut out = BUILD_INFO.to_string();
+    let mut out = build_info();
     for (name, metric) in metrics(server, now) {
         let (kind, values) = match metric {
             Metric::Gauge(value) => ("gauge", format!("{name} {value}")),

@@ -12,14 +12,14 @@ use std::path::PathBuf;
 
 /// The ZooKeeper version whose protocol this server implements, followed by Gamekeeper's own
 /// version and commit. Collectors parse ZooKeeper's form `VERSION, built on DATE`.
-pub const VERSION: &str = concat!(
-    "3.9.4-gamekeeper-",
-    env!("CARGO_PKG_VERSION"),
-    "-",
-    env!("GAMEKEEPER_REVISION"),
-    ", built on ",
-    env!("GAMEKEEPER_BUILT_ON")
-);
+pub fn full_version() -> String {
+    format!(
+        "3.9.4-gamekeeper-{}-{}, built on {}",
+        env!("CARGO_PKG_VERSION"),
+        gamekeeper_version::commit!(),
+        gamekeeper_version::built_on!()
+    )
+}
 
 pub const NOT_SERVING: &str = "This ZooKeeper instance is not currently serving requests";
 

@@ -67,7 +67,7 @@ const ELECTION_TIME_USUAL: Duration = Duration::from_secs(3);
 /// In ZOO.CFG, admin.enableServer=true serves /commands, /metrics, /healthz and /readyz at
 /// http://127.0.0.1:8080, and 4lw.commands.whitelist=* enables all four-letter commands.
 #[derive(Parser)]
-#[command(name = "gamekeeper", version = env!("GAMEKEEPER_VERSION"), args_conflicts_with_subcommands = true)]
+#[command(name = "gamekeeper", version = gamekeeper_version::version!(), args_conflicts_with_subcommands = true)]
 struct Arguments {
     #[command(subcommand)]
     command: Option<Command>,

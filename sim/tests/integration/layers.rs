@@ -6,9 +6,9 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 /// The top-level directories, from the bottom layer to the top layer.
-const LAYERS: [&str; 12] = [
-    "runtime", "protocol", "core", "client", "server", "reports", "harness", "checker", "sim",
-    "cli", "bench", "examples",
+const LAYERS: [&str; 13] = [
+    "support", "runtime", "protocol", "core", "client", "server", "reports", "harness", "checker",
+    "sim", "cli", "bench", "examples",
 ];
 
 /// The direct dependencies of each crate, including those of its tests. A crate is identified by
@@ -57,11 +57,12 @@ impl Workspace {
         Workspace(crates.collect())
     }
 
-    /// Asserts that `user` depends, directly or indirectly, on no crate outside `allowed`.
+    /// Asserts that `user` depends, directly or indirectly, on no crate outside `allowed` and
+    /// `support`, which only helps to build and test.
     fn assert_uses_only(&self, user: &str, allowed: &[&str]) {
         for used in &self.0[user] {
             assert!(
-                allowed.contains(&used.as_str()),
+                allowed.contains(&used.as_str()) || used.starts_with("support/"),
                 "{user} depends on {used}, which is not in {allowed:?}"
             );
             self.assert_uses_only(used, allowed);

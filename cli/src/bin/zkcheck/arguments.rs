@@ -30,7 +30,7 @@ Examples:
 #[derive(Parser, Debug)]
 #[command(
     name = PROGRAM,
-    version = env!("GAMEKEEPER_VERSION"),
+    version = gamekeeper_version::version!(),
     args_conflicts_with_subcommands = true,
     disable_help_subcommand = true,
     after_help = format!("{EXAMPLES}\n\n{EXIT_CODES}")

@@ -158,7 +158,7 @@ impl<S, O: SystemOptions> Context<'_, S, O> {
 // `O` are the options that select the system, `I` is its `System::Inspection`, and `E` is the
 // simulator's `Extension`.
 #[derive(Parser, Debug)]
-#[command(version = crate::VERSION)]
+#[command(version = &*crate::build_info::version().leak())]
 struct Cli<O: Args, I: Args, E: Subcommand> {
     #[command(flatten)]
     options: O,

@@ -100,7 +100,8 @@ pub fn cargo_command() -> String {
         .parent()
         .is_some_and(|dir| dir.ends_with("examples"));
     let kind = if is_example { "example" } else { "bin" };
-    format!("cargo run --release --{kind} {} --", binary_name())
+    let cargo_run = crate::build_info::cargo("run");
+    format!("{cargo_run} --{kind} {} --", binary_name())
 }
 
 /// The command that replays a run.

@@ -197,7 +197,7 @@ fn server_responds_to_four_letter_commands() {
 #[test]
 fn the_version_names_the_commit_and_has_the_form_that_collectors_parse() {
     let number = env!("CARGO_PKG_VERSION");
-    let commit = env!("GAMEKEEPER_REVISION");
+    let commit = gamekeeper_version::commit!();
     let printed = format!("gamekeeper {number} (commit {commit})\n");
     assert_eq!(run(&["--version"]), (Some(0), printed));
     let (site, http) = crate::operator::admin_site("");

@@ -107,7 +107,7 @@ impl Report {
             images = describe_images(&system.spec),
             disk_model = guarantees(settings.disk_model),
             executables = indented(&checksums(run, true)),
-            version = gamekeeper_runner::VERSION,
+            version = gamekeeper_runner::build_info::version(),
             fingerprint = outcome.fingerprint,
             options = system_options(system),
         )

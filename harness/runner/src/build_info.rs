@@ -1,0 +1,55 @@
+//! The commit and the Cargo profile from which the running binary was built.
+
+use std::sync::OnceLock;
+
+static COMMIT: OnceLock<&str> = OnceLock::new();
+
+/// Sets the commit that `--version`, run directories and sweeps report. A simulator calls this first
+/// in its `main`, because a library that contained the commit would be recompiled after each one.
+pub fn set_commit(commit: &'static str) {
+    COMMIT.set(commit).expect("the commit is set only once");
+}
+
+/// Returns the commit, or `unknown` if the binary has set none.
+pub fn commit() -> &'static str {
+    COMMIT.get().copied().unwrap_or("unknown")
+}
+
+/// Returns the version and the commit, for `--version`.
+pub fn version() -> String {
+    format!("{} (commit {})", env!("CARGO_PKG_VERSION"), commit())
+}
+
+/// Returns a command such as `cargo run --release`, with the profile of the running binary, so that
+/// the command reuses its build.
+pub fn cargo(subcommand: &str) -> String {
+    cargo_in_profile(subcommand, env!("GAMEKEEPER_PROFILE_DIR"))
+}
+
+fn cargo_in_profile(subcommand: &str, profile_dir: &str) -> String {
+    match profile_dir {
+        "debug" => format!("cargo {subcommand}"),
+        "release" => format!("cargo {subcommand} --release"),
+        profile => format!("cargo {subcommand} --profile {profile}"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn commands_name_the_running_profile() {
+        assert_eq!(cargo_in_profile("run", "debug"), "cargo run");
+        assert_eq!(cargo_in_profile("run", "release"), "cargo run --release");
+        assert_eq!(
+            cargo_in_profile("run", "quick"),
+            "cargo run --profile quick"
+        );
+
+        // The path ends in PROFILE/deps/BINARY.
+        let binary = std::env::current_exe().unwrap();
+        let profile_dir = binary.iter().nth_back(2).unwrap().to_str().unwrap();
+        assert_eq!(cargo("run"), cargo_in_profile("run", profile_dir));
+    }
+}
