@@ -72,7 +72,8 @@ testing_clients=$!
 
 step "smoke sweep"
 nice -n 19 "$binaries/sim" sweep --seeds "${SWEEP:-0..20}" --jobs 2
-nice -n 19 "$binaries/sim" sweep --seeds 0..1 --jobs 2 --scenario scenarios
+# Single runs, because one seed need not reach the probes that a sweep of a scenario requires.
+printf '%s\n' scenarios/*.toml | nice -n 19 xargs -P 2 -n 1 "$binaries/sim" --seed 0 --scenario
 
 step "checking without the servers' log"
 nice -n 19 ci/simulator/logless.sh 2 2

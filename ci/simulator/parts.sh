@@ -4,9 +4,10 @@
 # OFFSET COUNT MINIMUM: prints a range of SCALE percent of COUNT seeds, at this offset among today's seeds.
 seed_range() { echo "$((first + $1))..$((first + $1 + $(scaled "$2" "$3")))"; }
 
-# NAME OFFSET COUNT [FLAG…]: runs a sweep as a step, which passes whatever the verdicts are.
+# NAME OFFSET COUNT [FLAG…]: runs a sweep as a step, which passes whatever the verdicts are. It has at
+# least SEEDS_MIN seeds.
 sweep_sim() {
-    SIM=$reports/sim step "$1" packaging/harness/sim-ci sweep --seeds "$(seed_range "$2" "$3" 1)" \
+    SIM=$reports/sim step "$1" packaging/harness/sim-ci sweep --seeds "$(seed_range "$2" "$3" "${SEEDS_MIN:-1}")" \
         --out "$reports/sweeps/$1" "${@:4}"
 }
 
@@ -19,7 +20,8 @@ run_sweeps() {
     sweep_sim intensity-3 20000 3000 --intensity 3
     sweep_sim intensity-8 40000 500 --intensity 8
     sweep_sim gentle 60000 500 --intensity 0.3
-    sweep_sim scenarios 0 100 --scenario scenarios
+    # With fewer seeds, a scenario may miss its required probes by chance.
+    SEEDS_MIN=20 sweep_sim scenarios 0 100 --scenario scenarios
     sweep_sim fixed-bugs 0 100 --scenario scenarios/regressions
     BINARY=$reports/sim KEEP=$reports/negative step negative ci/simulator/negative.sh "$(scaled 20 8)" "$first"
     step summary "$reports/sim" merge "$reports/sweeps" --history "$(dirname "$reports")/nights.jsonl" \

@@ -21,6 +21,7 @@ pub mod lanes;
 pub mod nightly;
 pub mod output;
 pub mod read;
+pub mod required_probes;
 pub mod results;
 pub mod rundir;
 pub mod scenario;

@@ -5,6 +5,7 @@
 
 use crate::checks::Checks;
 use crate::nightly::{NightlyRun, Streak};
+use crate::required_probes::RequiredProbes;
 use crate::results::{Results, Sweep, SweepRun};
 use crate::rundir::{Error, ExcusedStop, Identity, counted, counts, cpu_shares, ratio};
 use crate::search::{SearchSummary, SearchTally};
@@ -140,6 +141,9 @@ pub struct SweepSummary {
     pub probes: BTreeMap<String, u64>,
     /// Rare code paths that no run executed.
     pub probes_not_reached: Vec<String>,
+    /// For each scenario file that requires probes, how many of its runs reached them.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub required_probes: BTreeMap<String, RequiredProbes>,
     #[serde(flatten)]
     pub checks: Checks,
     /// Messages delivered to servers, by type.
@@ -181,12 +185,19 @@ impl SweepSummary {
     }
 
     /// Describes the reasons, other than the runs in `not_run`, why the sweep is incomplete: a
-    /// results file is empty, or there is no seed to run.
+    /// results file is empty, there is no seed to run, or a scenario has not tested its subject.
     pub(crate) fn other_gaps(&self) -> Vec<String> {
         let files = self.empty_files.iter();
         let mut gaps: Vec<String> = files.map(|file| format!("{file}: {EMPTY_FILE}")).collect();
         if self.runs == 0 && self.not_run.is_empty() {
             gaps.push("there is no seed to run; use more seeds or fewer shards".into());
+        }
+        for (file, probes) in &self.required_probes {
+            if probes.complete_runs == 0 {
+                gaps.push(format!(
+                    "{file}: no run reached all its `probes`; use more seeds, or change the scenario"
+                ));
+            }
         }
         gaps.extend(self.searches.iter().flat_map(SearchSummary::gaps));
         gaps
@@ -359,6 +370,10 @@ impl Tally {
         s.operated_runs += u64::from(!outcome.actions.is_empty());
         count_each(&mut s.actions, outcome.actions.keys());
         count_each(&mut s.probes, outcome.probes.keys());
+        if !outcome.required_probes.is_empty() {
+            let file = run.scenario.clone().unwrap_or_default();
+            s.required_probes.entry(file).or_default().add(outcome);
+        }
         s.checks.add(&self.parts[part].sweep.properties, outcome);
         count_each(&mut self.coverage, &run.coverage);
         s.save_error = run.save_error.clone().or(s.save_error.take());
@@ -675,6 +690,9 @@ impl fmt::Display for SweepSummary {
             if let Some(more) = self.not_run.len().checked_sub(SHARDS_LISTED + 1) {
                 writeln!(f, "           and {} more shards", more + 1)?;
             }
+        }
+        for (file, probes) in &self.required_probes {
+            writeln!(f, "scenario   {file}: {probes}")?;
         }
         for gap in self.other_gaps() {
             writeln!(f, "not run    {gap}")?;

@@ -1,11 +1,10 @@
 //! Gamekeeper as a system under test for the runner.
 
-use crate::coverage_goals::coverage_goals;
+use crate::coverage_goals::{check_probes, coverage_goals};
 use crate::replay_log::{self, Inspection};
 use crate::run::{self, ClientMain, explain_history};
 use crate::scenario::{self, Kind, Scenario, Settings, episode};
 use crate::supervisor::{Supervisor, worker};
-use gamekeeper_core::base::limits::LEADER_TIMEOUT_MS_MIN;
 use gamekeeper_reports::rundir::Cluster;
 use gamekeeper_reports::system::Interpreter;
 use gamekeeper_runner::cli::{self, Simulator};
@@ -112,7 +111,9 @@ impl Gamekeeper {
             Some(make) => make(),
             None => Arc::new(|task| Box::pin(run_client(task))),
         };
-        run::run(scenario, &client_main, keep, prepare)
+        let mut run = run::run(scenario, &client_main, keep, prepare);
+        run.outcome.required_probes = scenario.settings.probes.clone();
+        run
     }
 }
 
@@ -142,30 +143,8 @@ impl System for Gamekeeper {
         }
     }
 
-    fn adjust(&self, scenario: &mut Scenario, is_set: &dyn Fn(&str) -> bool) {
-        episode::choose_kind(scenario, is_set);
-        match scenario.settings.kind {
-            Kind::Storm => {
-                scenario::profile::apply(scenario, is_set);
-                scenario::add_operator(scenario, is_set);
-                scenario::profile::fit_cluster(scenario, is_set);
-                scenario::adjust(scenario, is_set);
-            }
-            Kind::Episode => {
-                // A file may set one of two bounds, so adjust the other before checking the ranges.
-                scenario::adjust(scenario, is_set);
-                if !scenario::is_in_range(scenario) {
-                    return;
-                }
-                scenario::profile::apply_to_episode(scenario, is_set);
-                episode::add_clients(scenario, is_set);
-                scenario::profile::fit_cluster(scenario, is_set);
-                scenario::adjust(scenario, is_set);
-                episode::fit_sizes(scenario, is_set);
-                episode::add_script(scenario, &self.params(scenario), is_set);
-            }
-        }
-        scenario::add_full_disk(scenario, is_set);
+    fn adjust(&self, scenario: &mut Scenario, file: &ScenarioFile, problems: &mut Problems) {
+        scenario::complete(scenario, file, problems);
     }
 
     fn plan(&self, scenario: &Scenario) -> Vec<PlannedFault> {
@@ -182,6 +161,7 @@ impl System for Gamekeeper {
 
     fn check_constraints(&self, scenario: &Scenario, cluster: Cluster, problems: &mut Problems) {
         scenario::check_constraints(scenario, checked_cluster(scenario, cluster), problems);
+        check_probes(&scenario.settings.probes, problems);
     }
 
     fn supports(&self, kind: FaultKind) -> bool {
@@ -189,17 +169,7 @@ impl System for Gamekeeper {
     }
 
     fn params(&self, scenario: &Scenario) -> SystemParams {
-        let timing = scenario.settings.timing;
-        SystemParams {
-            // No fixed limit, because the number of voters changes during a run.
-            // `FileFaults::can_lose` checks the configurations in force instead.
-            tolerated: scenario.cluster.servers(),
-            restart_ms: timing.restart_ms,
-            step_down_ms: timing.tick_ms * timing.sync_limit,
-            election_timeout_ms: (timing.tick_ms / 2).max(LEADER_TIMEOUT_MS_MIN),
-            loses_power_often: false,
-            crash_points: &run::CRASH_POINTS,
-        }
+        scenario::params(scenario)
     }
 
     fn check_file(&self, file: &ScenarioFile) -> Result<(), String> {

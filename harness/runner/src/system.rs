@@ -33,8 +33,9 @@ pub trait System: Sync + Sized {
     /// that their validity does not depend on the seed.
     fn smallest_cluster(&self) -> Cluster;
 
-    /// Adjusts generated values to be consistent with those that a scenario file sets.
-    fn adjust(&self, _scenario: &mut Scenario<Self::Settings>, _is_set: &dyn Fn(&str) -> bool) {}
+    /// Adjusts generated values to be consistent with those that a scenario file sets, and reports
+    /// the keys that make this impossible. The problems already include the file's type errors.
+    fn adjust(&self, _: &mut Scenario<Self::Settings>, _: &ScenarioFile, _: &mut Problems) {}
 
     /// Reports every setting that is out of range or does not fit this ensemble.
     fn check(&self, scenario: &Scenario<Self::Settings>, cluster: Cluster, problems: &mut Problems);
@@ -176,7 +177,8 @@ pub trait System: Sync + Sized {
     fn generate(&self, seed: u64, intensity_permille: u32) -> Scenario<Self::Settings> {
         let mut scenario = self.sample(seed);
         scenario.intensity_permille = intensity_permille;
-        self.adjust(&mut scenario, &|_| false);
+        let no_file = ScenarioFile::default();
+        self.adjust(&mut scenario, &no_file, &mut Problems::default());
         scenario.plan = self.plan(&scenario);
         scenario
     }

@@ -225,6 +225,9 @@ pub struct Outcome {
     pub ops: Ops,
     /// Rare code paths that were executed, by name.
     pub probes: BTreeMap<String, u64>,
+    /// The probes that the scenario requires. Missing one does not change the verdict.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub required_probes: Vec<String>,
     /// Messages delivered to servers, by type.
     #[serde(default)]
     pub messages: BTreeMap<String, u64>,
@@ -296,6 +299,12 @@ impl Outcome {
             .map(|line| format!("not simulated, and rejected for {line}"))
             .chain(self.notes.iter().cloned())
             .collect()
+    }
+
+    /// Returns the required probes that the run has not reached.
+    pub fn missed_probes(&self) -> Vec<&str> {
+        let required = self.required_probes.iter().map(String::as_str);
+        Vec::from_iter(required.filter(|name| !self.probes.contains_key(*name)))
     }
 
     pub fn new(seed: u64) -> Outcome {
@@ -382,6 +391,9 @@ impl Outcome {
         }
         if let Some(name) = &self.known {
             line("known", name);
+        }
+        for probe in self.missed_probes() {
+            line("missed", &format!("the required probe `{probe}`"));
         }
         for stop in &self.excused {
             line("excused", &stop.to_string());

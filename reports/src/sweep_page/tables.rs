@@ -265,6 +265,9 @@ pub fn excused(summary: &SweepSummary) -> String {
 
 pub fn coverage(summary: &SweepSummary) -> String {
     let mut out = String::new();
+    for (file, probes) in &summary.required_probes {
+        out += &format!("<p>{}</p>\n", escape(&format!("{file}: {probes}")));
+    }
     for (title, names) in [
         (
             "Probes (rare code paths) never reached",

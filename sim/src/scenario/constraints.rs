@@ -171,7 +171,7 @@ pub(crate) fn adjust(scenario: &mut Scenario, is_set: &dyn Fn(&str) -> bool) {
     if !is_set("timing.tick_ms") {
         if is_set("timing.session_timeout_ms") {
             let tick_ms_max = timing.session_timeout_ms / TIMEOUT_TICKS_MIN;
-            timing.tick_ms = timing.tick_ms.min(tick_ms_max).max(TICK_MS_MIN);
+            timing.tick_ms = timing.tick_ms.min(tick_ms_max.max(TICK_MS_MIN));
         }
         let tick_ms_min = follower_timeout_ms_min.div_ceil(timing.sync_limit.max(1));
         timing.tick_ms = timing.tick_ms.max(tick_ms_min);

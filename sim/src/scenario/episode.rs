@@ -5,12 +5,12 @@
 //! clients usually need a second fault during its recovery from the first.
 
 use super::io_errors::generate_error;
-use super::operator::{generate_action, generate_aim};
-use super::profile::{FIXED_BY_FILES, near_a_timeout};
+use super::operator::{generate_action, generate_aim, names_servers};
+use super::profile::near_a_timeout;
 use super::sample::EPOCH_TXNS_MAX;
 use super::{
-    Action, AimedFaults, Delays, Feature, Kind, PlannedAction, RecoveryStage, Scenario, Start,
-    TIMEOUT_TICKS_MAX, Workload, election_ms_max,
+    Action, AimedFaults, Delays, Feature, PlannedAction, RecoveryStage, Scenario,
+    ScenarioFile, Start, TIMEOUT_TICKS_MAX, Workload, election_ms_max,
 };
 use gamekeeper_runner::SystemParams;
 use gamekeeper_runner::plan::generate::generate;
@@ -30,20 +30,33 @@ const LEADER_DISK_PERMILLE: u64 = 150;
 const AIMED_PERMILLE: u64 = 800;
 /// Share of the later faults that are taken from a storm, so that every kind occurs.
 const ANY_FAULT_PERMILLE: u64 = 400;
-/// The length of the storm from which those faults are taken.
-const STORM_MS: u64 = 60_000;
+/// The usual length of a storm's fault phase.
+pub(super) const STORM_MS: u64 = 60_000;
 
-/// Chooses the kind of a run. A file that sets parts of a storm, or an intensity, gets a storm.
-pub(crate) fn choose_kind(scenario: &mut Scenario, is_set: &dyn Fn(&str) -> bool) {
-    let mut keys = FIXED_BY_FILES
-        .into_iter()
-        .chain(["kind", "operator", "start", "aimed"]);
-    if !keys.any(is_set)
+/// True if `seed` makes the run an episode. An episode derives its phases and clients from its own
+/// faults, so a file that sets any of these gets a storm, as does another intensity.
+pub(super) fn is_generated(scenario: &Scenario, file: &ScenarioFile, seed: u64) -> bool {
+    let keys = [
+        "kind",
+        "plan",
+        "aimed",
+        "operator",
+        "phases",
+        "start",
+        "workloads",
+    ];
+    !keys.iter().any(|key| file.has_key(key))
         && scenario.intensity_permille == INTENSITY_NORMAL
-        && !fork(scenario.seed, "episode").chance(STORM_PERMILLE)
-    {
-        scenario.settings.kind = Kind::Episode;
-    }
+        && !fork(seed, "episode").chance(STORM_PERMILLE)
+}
+
+/// True if an episode can have this feature, because it adds no faults or load to the script.
+pub(super) fn supports(feature: Feature) -> bool {
+    use Feature::*;
+    matches!(
+        feature,
+        Production | ShortTick | LongTick | SlowFsync | Wan | ReadOnlyMode
+    ) || feature.is_incident()
 }
 
 /// Generates a profile that has only timeouts and latencies, and no faults or load.
@@ -64,11 +77,18 @@ pub(super) fn generate_features(rng: &mut RandomStream) -> Vec<Feature> {
 }
 
 /// Generates the cluster, and the ratios between the timeouts.
-pub(super) fn generate_ensemble(scenario: &mut Scenario, rng: &mut RandomStream) {
-    let cluster = &mut scenario.cluster;
-    cluster.voters = [1, 3, 5][rng.weighted(&[3, 5, 4])];
-    cluster.observers = rng.chance(150).into();
-    cluster.spares = is_operated(scenario.seed).into();
+pub(super) fn generate_ensemble(
+    scenario: &mut Scenario,
+    file: &ScenarioFile,
+    rng: &mut RandomStream,
+) {
+    if !names_servers(scenario, file) {
+        scenario.cluster.voters = [1, 3, 5][rng.weighted(&[3, 5, 4])];
+        scenario.cluster.observers = rng.chance(150).into();
+        scenario.cluster.spares = is_operated(scenario.seed).into();
+        file.restore(scenario);
+    }
+    let cluster = scenario.cluster;
     let settings = &mut scenario.settings;
     // As in ZooKeeper, a standalone server cannot be reconfigured.
     settings.operator.standalone_enabled &= cluster.spares == 0 || cluster.voters > 1;

@@ -1,11 +1,13 @@
 //! The Gamekeeper-specific parts of a scenario, beyond the network, disks, clocks and faults that
 //! are common to all systems.
 
+mod complete;
 mod conditions;
 mod constraints;
 pub(crate) mod episode;
 mod io_errors;
 mod limits;
+mod needs;
 mod operator;
 pub(crate) mod profile;
 mod sample;
@@ -21,9 +23,10 @@ pub use operator::{Action, Aim, Divergence, Operator, PlannedAction};
 pub use profile::Feature;
 pub use types::{AimedFaults, Kind, RecoveryStage, Settings, Sizes, Start, Timing, Workload};
 
-pub(crate) use constraints::{adjust, check_constraints};
+pub(crate) use complete::complete;
+pub(crate) use constraints::check_constraints;
 pub(crate) use limits::{check, is_in_range};
-pub(crate) use sample::{VOTERS_MIN, add_full_disk, add_operator, sample};
+pub(crate) use sample::{VOTERS_MIN, params, sample};
 pub(crate) use shrink::shrink_settings;
 pub(crate) use vary::vary_settings;
 

@@ -4,7 +4,7 @@
 //! Actions name their servers relative to the membership at the time when they run, so a plan fits
 //! every cluster, and the shrinker can remove any action.
 
-use super::Scenario;
+use super::{Feature, Scenario, ScenarioFile};
 use gamekeeper_reports::rundir::Cluster;
 use gamekeeper_runner::plan::Target;
 use gamekeeper_runner::scenario::MS_MAX;
@@ -242,17 +242,33 @@ pub(super) fn generate_files(seed: u64) -> Operator {
     }
 }
 
-pub(super) fn has_operator(seed: u64) -> bool {
-    fork(seed, "operated").chance(OPERATED_PERMILLE)
+/// Generates the operator's plan for most storms, and for a file whose `[operator]` table has none.
+/// `named` are the features that the file names, which the operator must not undo.
+pub(super) fn add_plan(scenario: &mut Scenario, file: &ScenarioFile, named: &[Feature]) {
+    let is_explicit = file.has_key("plan") || file.has_key("operator.plan");
+    if is_explicit || named.iter().any(|it| it.excludes_operator()) {
+        return;
+    }
+    // The operator could remove a server on which the file relies.
+    let names_servers = names_servers(scenario, file);
+    let is_generated = !names_servers
+        && !scenario.settings.has(Feature::Calm)
+        && scenario.intensity_permille > 0
+        && fork(scenario.seed, "operated").chance(OPERATED_PERMILLE);
+    if is_generated || file.has_key("operator") {
+        let keeps_voters = names_servers || named.iter().any(|it| it.depends_on_voters());
+        let is_set = |key: &str| file.has_key(key) || key == "cluster.voters" && keeps_voters;
+        generate_plan(scenario, &is_set);
+    }
 }
 
 /// Generates the operator's plan. Also generates a matching cluster and warm-up, unless the
 /// scenario file sets them.
-pub(super) fn generate_plan(scenario: &mut Scenario, is_set: &dyn Fn(&str) -> bool) {
+fn generate_plan(scenario: &mut Scenario, is_set: &dyn Fn(&str) -> bool) {
     let rng = &mut fork(scenario.seed, "operator");
     let voters = 1 + rng.weighted(&[5, 4, 8, 3, 3, 1, 1]) as u16;
     let cluster = &mut scenario.cluster;
-    if !is_set("cluster.voters") && !names_servers(is_set) {
+    if !is_set("cluster.voters") {
         cluster.voters = voters;
         if !is_set("cluster.observers") {
             cluster.observers = cluster.observers.min(MACHINES_MAX - 1 - voters);
@@ -381,9 +397,15 @@ fn generate_rotation(
 }
 
 /// True if the scenario file has values that depend on the size of the cluster.
-pub(super) fn names_servers(is_set: &dyn Fn(&str) -> bool) -> bool {
-    let pins_clients = (0..16).any(|index| is_set(&format!("workloads[{index}].servers")));
-    is_set("plan") || is_set("network.links") || pins_clients
+pub(super) fn names_servers(scenario: &Scenario, file: &ScenarioFile) -> bool {
+    let keys = ["plan", "aimed", "operator.plan", "network.links"];
+    keys.iter().any(|key| file.has_key(key)) || pins_clients(scenario)
+}
+
+/// True if some clients know only certain servers.
+pub(super) fn pins_clients(scenario: &Scenario) -> bool {
+    let workloads = &scenario.settings.workloads;
+    workloads.iter().any(|it| !it.servers.is_empty())
 }
 
 /// The first actions of a plan: a sequence that is risky for a cluster of this size, or none.

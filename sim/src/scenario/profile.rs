@@ -5,10 +5,13 @@
 //! the others. Its timeouts are then raised until they meet the timing conditions of
 //! [`super::conditions`], as an operator would raise them.
 
-use super::conditions::Delays;
+use super::conditions::{Delays, meets_conditions};
 use super::constraints::{client_bytes_min, link_bytes_min};
+use super::episode::STORM_MS;
 use super::limits::REQUEST_WORK_MIN;
-use super::{Scenario, Settings, Sizes, TIMEOUT_TICKS_MAX, TIMEOUT_TICKS_MIN, Workload, episode};
+use super::{
+    Scenario, ScenarioFile, Settings, Sizes, Start, TIMEOUT_TICKS_MAX, TIMEOUT_TICKS_MIN, Workload,
+};
 use gamekeeper_core::base::ServerId;
 use gamekeeper_core::base::limits::LINK_BACKLOG_BYTES_MAX;
 use gamekeeper_core::members::Members;
@@ -16,24 +19,11 @@ use gamekeeper_core::server::ServerConfig;
 use gamekeeper_runner::SystemParams;
 use gamekeeper_runner::plan::generate::generate;
 use gamekeeper_runner::plan::{Direction, Fault, KillMode, PlannedFault, Target};
-use gamekeeper_runner::scenario::Link;
+use gamekeeper_runner::scenario::{Link, Problems};
 use gamekeeper_workload::WorkloadKind;
 use gamekeeper_world::random::{RandomStream, fork};
 use serde::{Deserialize, Serialize};
-
-/// No profile is generated if the scenario file sets any of these tables or keys, because a profile
-/// would change their meaning.
-pub(super) const FIXED_BY_FILES: [&str; 9] = [
-    "cluster",
-    "timing",
-    "sizes",
-    "network",
-    "disk",
-    "phases",
-    "workloads",
-    "plan",
-    "profile",
-];
+use std::ops::RangeInclusive;
 
 const PRODUCTION_PERMILLE: u64 = 333;
 const COSTLY_PERMILLE: u64 = 40;
@@ -46,13 +36,27 @@ const SWARM_PERMILLE: u64 = 500;
 const INTERLEAVING_PERMILLE: u64 = 600;
 const LAG_FAULTS_MAX: usize = 150;
 const PRODUCTION_TICK_MS: u32 = 2_000;
-const TICK_MS_MAX: u64 = 4_000;
+pub(super) const PRODUCTION_SESSION_MS: RangeInclusive<u64> = 4_000..=40_000;
+pub(super) const TICK_MS_MAX: u64 = 4_000;
 /// Faults have their usual length and spacing with ticks in this range of milliseconds. Outside it,
 /// they are scaled with the tick.
 const USUAL_TICK_MS: (u64, u64) = (100, 700);
 
-/// A way in which a run differs from an ordinary one.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize, strum::Display)]
+/// A way in which a run differs from an ordinary one. The features that a file names are applied in
+/// this order, in which those that replace all sizes come first.
+#[derive(
+    Clone,
+    Copy,
+    PartialEq,
+    Eq,
+    PartialOrd,
+    Ord,
+    Debug,
+    Serialize,
+    Deserialize,
+    strum::Display,
+    strum::VariantArray,
+)]
 #[serde(rename_all = "kebab-case")]
 #[strum(serialize_all = "kebab-case")]
 pub enum Feature {
@@ -120,6 +124,14 @@ pub enum Feature {
     UnmountedLogs,
 }
 
+impl Feature {
+    /// True for the storage incidents, which follow the planned faults.
+    pub(crate) fn is_incident(self) -> bool {
+        use Feature::*;
+        matches!(self, ReadErrors | WideCorruption | UnmountedLogs)
+    }
+}
+
 /// An upper bound for the fsyncs of the import that prepares a disk.
 const IMPORT_FSYNCS_MAX: u64 = 25;
 
@@ -184,7 +196,7 @@ fn generate_features(rng: &mut RandomStream) -> Vec<Feature> {
 
 /// True if two features are incompatible: they set the same values, or no timeouts would meet the
 /// conditions.
-fn conflict(a: Feature, b: Feature) -> bool {
+pub(super) fn conflict(a: Feature, b: Feature) -> bool {
     use Feature::*;
     let groups: [&[Feature]; 7] = [
         &[Production, ShortTick, LongTick],
@@ -208,60 +220,93 @@ fn conflict(a: Feature, b: Feature) -> bool {
     a == b || shortens_epochs || groups.iter().any(has_both)
 }
 
-/// Generates and applies the profile of a scenario. The operator's plan is generated afterwards.
-pub(crate) fn apply(scenario: &mut Scenario, is_set: &dyn Fn(&str) -> bool) {
-    if FIXED_BY_FILES.into_iter().any(is_set) {
-        return;
-    }
-    let rng = &mut fork(scenario.seed, "profile");
-    scenario.settings.profile = generate_features(rng);
-    let focus = &mut fork(scenario.seed, "focus");
+/// Chooses the features of a storm, among those that the file allows.
+pub(super) fn choose(
+    scenario: &mut Scenario,
+    file: &ScenarioFile,
+    seed: u64,
+    rng: &mut RandomStream,
+) {
+    let is_allowed = |feature: &Feature| feature.is_generated_for(scenario, file);
+    let mut features = generate_features(rng);
+    features.retain(is_allowed);
+    let focus = &mut fork(seed, "focus");
     if focus.chance(FOCUSED_PERMILLE) {
-        scenario.settings.profile = focus.pick(&FOCUSED).to_vec();
-    }
-    let incident = &mut fork(scenario.seed, "has incident");
-    if scenario.intensity_permille > 0 && incident.chance(INCIDENT_PERMILLE) {
-        let both = [Feature::ReadErrors, Feature::WideCorruption];
-        let features = [&both[..1], &both[1..], &both][incident.weighted(&[2, 2, 1])];
-        scenario.settings.profile.extend(features);
-    } else if scenario.intensity_permille > 0 && incident.chance(UNMOUNTED_LOGS_PERMILLE) {
-        scenario.settings.profile.push(Feature::UnmountedLogs);
-    }
-    if fork(scenario.seed, "costly").chance(COSTLY_PERMILLE) {
-        scenario.settings.profile = vec![Feature::Production, Feature::Costly];
-    }
-    let swarm = &mut fork(scenario.seed, "swarm");
-    if swarm.chance(SWARM_PERMILLE) {
-        add_swarm(&mut scenario.settings, swarm);
-    }
-    for feature in scenario.settings.profile.clone() {
-        set_values(scenario, feature, rng);
-    }
-    meet_conditions(scenario);
-    let pace = pace_permille(scenario);
-    scenario.phases.faults_ms = scenario.phases.faults_ms * pace / 1000;
-    for workload in &mut scenario.settings.workloads {
-        for ms in [&mut workload.think_ms_min, &mut workload.think_ms_max] {
-            *ms = (*ms * (1000 + pace) / 2000).max(1);
+        let focused = focus.pick(&FOCUSED);
+        if focused.iter().all(is_allowed) {
+            features = focused.to_vec();
         }
     }
-    add_clients(scenario, rng);
-    meet_conditions(scenario);
+    if scenario.intensity_permille > 0 {
+        features.extend(generate_incident(seed).iter().copied().filter(is_allowed));
+    }
+    let costly = [Feature::Production, Feature::Costly];
+    if fork(seed, "costly").chance(COSTLY_PERMILLE) && costly.iter().all(is_allowed) {
+        features = costly.to_vec();
+    }
+    let interleavings = Vec::from_iter(INTERLEAVINGS.into_iter().filter(is_allowed));
+    let swarm = &mut fork(seed, "swarm");
+    if swarm.chance(SWARM_PERMILLE) {
+        if !file.has_key("workloads") {
+            add_swarm(&mut scenario.settings, swarm);
+        }
+        let extremes = features.iter().filter(|it| **it != Feature::Production);
+        if extremes.count() < 2 && swarm.chance(INTERLEAVING_PERMILLE) {
+            let fits = |feature: &Feature| !features.iter().any(|it| conflict(*it, *feature));
+            features.extend(interleavings.into_iter().find(fits));
+        }
+    }
+    scenario.settings.profile = features;
 }
 
-/// Generates the timeouts, the latencies and the cluster of an episode.
-pub(crate) fn apply_to_episode(scenario: &mut Scenario, is_set: &dyn Fn(&str) -> bool) {
-    if !FIXED_BY_FILES.into_iter().any(is_set) {
-        let rng = &mut fork(scenario.seed, "profile");
-        scenario.settings.profile = episode::generate_features(rng);
-        for feature in scenario.settings.profile.clone() {
-            set_values(scenario, feature, rng);
+fn generate_incident(seed: u64) -> &'static [Feature] {
+    const BOTH: &[Feature] = &[Feature::ReadErrors, Feature::WideCorruption];
+    let rng = &mut fork(seed, "has incident");
+    if rng.chance(INCIDENT_PERMILLE) {
+        [&BOTH[..1], &BOTH[1..], BOTH][rng.weighted(&[2, 2, 1])]
+    } else if rng.chance(UNMOUNTED_LOGS_PERMILLE) {
+        &[Feature::UnmountedLogs]
+    } else {
+        &[]
+    }
+}
+
+/// Applies features to the values of a storm that the file leaves open. The operator's plan is
+/// generated afterwards.
+pub(super) fn apply(
+    scenario: &mut Scenario,
+    file: &ScenarioFile,
+    features: &[Feature],
+    rng: &mut RandomStream,
+) {
+    let sampled_ms = scenario.phases.faults_ms;
+    if file.has_key("phases.faults_ms") {
+        // The features' clients derive their pauses from the fault phase. They must not become
+        // busier because a file shortens it.
+        scenario.phases.faults_ms = STORM_MS;
+    }
+    for feature in features {
+        set_values(scenario, *feature, rng);
+    }
+    let faults_ms = scenario.phases.faults_ms;
+    file.restore(scenario);
+    meet_conditions(scenario, file);
+    let pace = pace_permille(scenario);
+    scenario.phases.faults_ms = faults_ms * pace / 1000;
+    if !file.has_key("workloads") {
+        for workload in &mut scenario.settings.workloads {
+            for ms in [&mut workload.think_ms_min, &mut workload.think_ms_max] {
+                *ms = (*ms * (1000 + pace) / 2000).max(1);
+            }
         }
-        episode::generate_ensemble(scenario, rng);
+        add_clients(scenario, rng);
     }
-    if !is_set("timing") {
-        meet_conditions(scenario);
+    // The times in a file's plans are not scaled, so neither is the phase that contains them.
+    let fixed_times = ["phases.faults_ms", "plan", "aimed", "operator.plan"];
+    if fixed_times.iter().any(|key| file.has_key(key)) {
+        scenario.phases.faults_ms = sampled_ms;
     }
+    meet_conditions(scenario, file);
 }
 
 /// Replaces one workload with a swarm that takes as many steps per second.
@@ -282,29 +327,14 @@ fn add_swarm(settings: &mut Settings, rng: &mut RandomStream) {
     if !settings.workloads.iter().any(is_hostile) {
         settings.sizes.request_work_max = REQUEST_WORK_MIN;
     }
-    let extremes = settings
-        .profile
-        .iter()
-        .filter(|it| **it != Feature::Production);
-    if extremes.count() < 2 && rng.chance(INTERLEAVING_PERMILLE) {
-        let fits = |feature: &Feature| {
-            !settings
-                .profile
-                .iter()
-                .any(|other| conflict(*other, *feature))
-        };
-        let feature = INTERLEAVINGS.into_iter().find(fits);
-        settings.profile.extend(feature);
-    }
 }
 
 /// Sets what depends on the size of the cluster, which the operator's plan may have changed.
-pub(crate) fn fit_cluster(scenario: &mut Scenario, is_set: &dyn Fn(&str) -> bool) {
-    if FIXED_BY_FILES.into_iter().any(is_set) {
-        return;
-    }
+pub(super) fn fit_cluster(scenario: &mut Scenario, file: &ScenarioFile, features: &[Feature]) {
+    // A feature that the file names must take effect with every seed.
+    let is_named = file.has_key("profile");
     let servers = scenario.cluster.servers();
-    if scenario.settings.has(Feature::Wan) {
+    if features.contains(&Feature::Wan) {
         let rng = &mut fork(scenario.seed, "links");
         let far_ms = scenario.network.links[0].round_trip_ms;
         let pairs = (1..=servers).flat_map(|a| (a + 1..=servers).map(move |b| (a, b)));
@@ -314,6 +344,9 @@ pub(crate) fn fit_cluster(scenario: &mut Scenario, is_set: &dyn Fn(&str) -> bool
             round_trip_ms: rng.pick(&[0, far_ms / 4, far_ms / 2, far_ms, far_ms]),
         };
         scenario.network.links = pairs.map(link).collect();
+        if is_named {
+            scenario.network.links[0].round_trip_ms = far_ms;
+        }
     }
     let operator = &scenario.settings.operator;
     if !operator.plan.is_empty() || operator.recover {
@@ -322,18 +355,34 @@ pub(crate) fn fit_cluster(scenario: &mut Scenario, is_set: &dyn Fn(&str) -> bool
         let profile = &mut scenario.settings.profile;
         profile.retain(|feature| *feature != Feature::LeaderDoesNotServe);
     }
-    if scenario.settings.has(Feature::EarlyFaults) && scenario.settings.start.epoch == 0 {
-        scenario.phases.warmup_ms = 1;
+    // The import that prepares the disks is not under test, so the warm-up must last until the
+    // import has ended. If it cannot, the servers start with empty disks.
+    let import_ms = import_ms(scenario);
+    let has_early_faults = features.contains(&Feature::EarlyFaults);
+    let is_warmup_fixed = file.has_key("phases.warmup_ms");
+    let has_no_time = is_warmup_fixed && scenario.phases.warmup_ms < import_ms;
+    if has_no_time && !file.has_key("start") || has_early_faults && is_named {
+        scenario.settings.start = Start {
+            epoch: 0,
+            counter: 0,
+        };
     }
-    if scenario.settings.start.epoch != 0 {
-        // The import that prepares the disks is not under test, so the warm-up must last until the
-        // import has ended.
-        let import_ms = IMPORT_FSYNCS_MAX * Delays::of(scenario).fsync_ms;
+    if has_early_faults && scenario.settings.start.epoch == 0 {
+        scenario.phases.warmup_ms = 1;
+    } else if !is_warmup_fixed {
         scenario.phases.warmup_ms = scenario.phases.warmup_ms.max(import_ms);
     }
 }
 
-fn set_values(scenario: &mut Scenario, feature: Feature, rng: &mut RandomStream) {
+/// An upper bound for the time that prepares the disks.
+fn import_ms(scenario: &Scenario) -> u64 {
+    match scenario.settings.start.epoch {
+        0 => 0,
+        _ => IMPORT_FSYNCS_MAX * Delays::of(scenario).fsync_ms,
+    }
+}
+
+pub(super) fn set_values(scenario: &mut Scenario, feature: Feature, rng: &mut RandomStream) {
     let timing = &mut scenario.settings.timing;
     let sizes = &mut scenario.settings.sizes;
     let network = &mut scenario.network;
@@ -346,7 +395,8 @@ fn set_values(scenario: &mut Scenario, feature: Feature, rng: &mut RandomStream)
             timing.sync_limit = defaults.sync_limit;
             timing.finalize_wait_ms = defaults.finalize_wait_ms;
             (timing.notify_wait_ms_min, timing.notify_wait_ms_max) = defaults.redial_wait_ms;
-            timing.session_timeout_ms = rng.log_range(4_000, 40_000);
+            timing.session_timeout_ms =
+                rng.log_range(*PRODUCTION_SESSION_MS.start(), *PRODUCTION_SESSION_MS.end());
             *sizes = production_sizes();
         }
         Feature::ShortTick | Feature::LongTick => {
@@ -452,11 +502,12 @@ fn set_values(scenario: &mut Scenario, feature: Feature, rng: &mut RandomStream)
         Feature::Lag => {
             // Lag shows only if a client of another server writes meanwhile, so the run has more
             // clients and longer pipelines, for a shorter time.
-            let swarm = &mut scenario.settings.workloads[1];
-            swarm.clients *= 2;
-            swarm.pipeline = swarm.pipeline.max(20);
-            swarm.think_ms_max = swarm.think_ms_max.min(800);
-            swarm.think_ms_min = swarm.think_ms_min.min(200);
+            if let Some(swarm) = scenario.settings.workloads.get_mut(1) {
+                swarm.clients *= 2;
+                swarm.pipeline = swarm.pipeline.max(20);
+                swarm.think_ms_max = swarm.think_ms_max.min(800);
+                swarm.think_ms_min = swarm.think_ms_min.min(200);
+            }
             scenario.phases.faults_ms /= 4;
         }
         Feature::Absence => scenario.cluster.voters = 5,
@@ -493,7 +544,8 @@ fn add_clients(scenario: &mut Scenario, rng: &mut RandomStream) {
         let workload = &mut settings.workloads[0];
         workload.think_ms_min = faults_ms / 30;
         workload.think_ms_max = faults_ms / 4;
-    } else if settings.has(Feature::Busy) {
+    }
+    if settings.has(Feature::Busy) {
         // Keep the pauses short, so that several reads fall between two pings of the leader.
         let think_ms = settings.timing.tick_ms.min(800) / 20;
         let reader = one(WorkloadKind::Reader, think_ms, 8, 1);
@@ -501,7 +553,8 @@ fn add_clients(scenario: &mut Scenario, rng: &mut RandomStream) {
             clients: 3,
             ..reader
         });
-    } else if settings.has(Feature::Bursts) {
+    }
+    if settings.has(Feature::Bursts) {
         let bytes = rng.range(4_000, 8_000);
         let depth = rng.range(100, 400);
         (settings.workloads).push(one(WorkloadKind::Bursts, faults_ms / 40, bytes, depth));
@@ -509,18 +562,22 @@ fn add_clients(scenario: &mut Scenario, rng: &mut RandomStream) {
         // These bursts fit into the request queue, but their responses exceed the buffer.
         let depth = settings.sizes.conn_requests_max.min(150);
         (settings.workloads).push(one(WorkloadKind::Bursts, faults_ms / 20, 3 * bytes, depth));
-    } else if settings.has(Feature::FanOut) {
+    }
+    if settings.has(Feature::FanOut) {
         let cache = one(WorkloadKind::Caches, faults_ms / 30, 8, 24);
         settings.workloads.push(Workload {
             clients: 4,
             ..cache
         });
-    } else if settings.has(Feature::LargeValues) {
+    }
+    if settings.has(Feature::LargeValues) {
         (settings.workloads).push(one(WorkloadKind::Bursts, faults_ms / 16, 1_000_000, 2));
-    } else if settings.has(Feature::Stalls) {
+    }
+    if settings.has(Feature::Stalls) {
         let sessions = one(WorkloadKind::Sessions, faults_ms / 60, 8, 1);
         settings.workloads.extend([sessions.clone(), sessions]);
-    } else if settings.has(Feature::Costly) {
+    }
+    if settings.has(Feature::Costly) {
         // Remove the hostile clients, whose requests could exceed this profile's limit on work.
         (settings.workloads).retain(|workload| workload.kind != WorkloadKind::Hostile);
         (settings.workloads).push(one(WorkloadKind::Costly, faults_ms / 200, 8, 1));
@@ -534,11 +591,11 @@ fn add_clients(scenario: &mut Scenario, rng: &mut RandomStream) {
     }
 }
 
-fn production() -> ServerConfig {
+pub(super) fn production() -> ServerConfig {
     ServerConfig::new(ServerId(1), Members::default(), PRODUCTION_TICK_MS, 1)
 }
 
-fn production_sizes() -> Sizes {
+pub(super) fn production_sizes() -> Sizes {
     let ServerConfig {
         zab,
         store,
@@ -587,7 +644,7 @@ fn production_sizes() -> Sizes {
 
 /// Raises the flow-control limits to their production values. Small limits allow only a few bytes
 /// per round trip or fsync, which is too little when those are slow.
-fn raise_flow_limits(sizes: &mut Sizes) {
+pub(super) fn raise_flow_limits(sizes: &mut Sizes) {
     *sizes = Sizes {
         segment_bytes: sizes.segment_bytes.max(1 << 18),
         snapshot_every_txns: sizes.snapshot_every_txns,
@@ -602,27 +659,70 @@ fn raise_flow_limits(sizes: &mut Sizes) {
 }
 
 /// Raises `tickTime`, `syncLimit`, `initLimit` and the session timeout as far as the delays
-/// require.
-fn meet_conditions(scenario: &mut Scenario) {
+/// require, unless the file sets them.
+pub(super) fn meet_conditions(scenario: &mut Scenario, file: &ScenarioFile) {
+    let is_open = |key: &str| !file.has_key(&format!("timing.{key}"));
     loop {
         let delays = Delays::of(scenario);
-        // A client gives each server an equal share of its timeout to open a session.
-        let open_ms = delays.commit_ms() - 2 * delays.disk_tail_ms - delays.transfer_ms;
-        let session_ms_min = delays.session_ms_min().max(4 * open_ms);
         let timing = &mut scenario.settings.timing;
+        let session_ms_min = if is_open("session_timeout_ms") {
+            session_ms_min(&delays)
+        } else {
+            timing.session_timeout_ms
+        };
         let sync_limit_min = delays.sync_limit_ms_min().div_ceil(timing.tick_ms);
+        let lacks_ticks = timing.sync_limit < sync_limit_min;
+        let raises_sync_limit = lacks_ticks && is_open("sync_limit");
         let is_tick_enough = session_ms_min <= TIMEOUT_TICKS_MAX * timing.tick_ms
-            && (delays.fit_leader_timeout() || timing.sync_limit < sync_limit_min);
-        if !is_tick_enough && timing.tick_ms < TICK_MS_MAX {
+            && (raises_sync_limit || delays.fit_leader_timeout() && !lacks_ticks);
+        if !is_tick_enough && timing.tick_ms < TICK_MS_MAX && is_open("tick_ms") {
             timing.tick_ms = TICK_MS_MAX.min(timing.tick_ms * 5 / 4);
-        } else if timing.sync_limit < sync_limit_min {
+        } else if raises_sync_limit {
             timing.sync_limit = sync_limit_min;
         } else {
-            timing.init_limit = timing.init_limit.max(timing.sync_limit + 2);
-            let ticks_ms = [TIMEOUT_TICKS_MIN, TIMEOUT_TICKS_MAX].map(|n| n * timing.tick_ms);
-            let session_ms = timing.session_timeout_ms.max(session_ms_min);
-            timing.session_timeout_ms = session_ms.clamp(ticks_ms[0], ticks_ms[1]);
+            if is_open("init_limit") {
+                timing.init_limit = timing.init_limit.max(timing.sync_limit + 2);
+            }
+            if is_open("session_timeout_ms") {
+                let ticks_ms = [TIMEOUT_TICKS_MIN, TIMEOUT_TICKS_MAX].map(|n| n * timing.tick_ms);
+                let session_ms = timing.session_timeout_ms.max(session_ms_min);
+                timing.session_timeout_ms = session_ms.clamp(ticks_ms[0], ticks_ms[1]);
+            }
             return;
+        }
+    }
+}
+
+fn session_ms_min(delays: &Delays) -> u64 {
+    // A client gives each server an equal share of its timeout to open a session.
+    let open_ms = delays.commit_ms() - 2 * delays.disk_tail_ms - delays.transfer_ms;
+    delays.session_ms_min().max(4 * open_ms)
+}
+
+/// Reports the times in the file that are too short for the delays or the tick of the profile.
+pub(super) fn check_timeouts(scenario: &Scenario, file: &ScenarioFile, problems: &mut Problems) {
+    use Feature::*;
+    let affects_timing =
+        |it: &Feature| matches!(it, ShortTick | Wan | SlowFsync | LargeValues | Bursts);
+    if !scenario.settings.profile.iter().any(affects_timing) {
+        return;
+    }
+    let timing = &scenario.settings.timing;
+    let session_ms_min = session_ms_min(&Delays::of(scenario));
+    let is_live = meets_conditions(scenario) && timing.session_timeout_ms >= session_ms_min;
+    for (key, is_enough) in [
+        ("timing.tick_ms", is_live),
+        ("timing.sync_limit", is_live),
+        ("timing.session_timeout_ms", is_live),
+        ("timing.init_limit", timing.init_limit >= timing.sync_limit),
+        (
+            "phases.warmup_ms",
+            scenario.phases.warmup_ms >= import_ms(scenario),
+        ),
+    ] {
+        if !is_enough && file.has_key(key) {
+            let what = "is too short for the timing conditions; raise it, or remove it";
+            problems.add(key, what);
         }
     }
 }
@@ -923,7 +1023,7 @@ fn lose_logs(plan: &mut [PlannedFault], seed: u64) {
 mod tests {
     use super::*;
     use crate::Gamekeeper;
-    use crate::scenario::{INTENSITY_NORMAL, meets_conditions};
+    use crate::scenario::INTENSITY_NORMAL;
     use gamekeeper_runner::System;
 
     #[test]

@@ -2,11 +2,11 @@
 
 use super::constraints::{client_bytes_min, link_bytes_min};
 use super::limits::{BUDGET_BYTES_MIN, CLOSE_BYTES_MIN, EXPIRY_CHECKS_MIN};
-use super::profile::{FIXED_BY_FILES, Feature};
 use super::types::Timing;
-use super::{Kind, Scenario, Settings, Sizes, Start, Workload, operator};
-use gamekeeper_core::base::limits::{Limits, WatchLimits};
+use super::{Kind, Scenario, ScenarioFile, Settings, Sizes, Start, Workload, operator};
+use gamekeeper_core::base::limits::{LEADER_TIMEOUT_MS_MIN, Limits, WatchLimits};
 use gamekeeper_reports::rundir::Cluster;
+use gamekeeper_runner::SystemParams;
 use gamekeeper_workload::WorkloadKind;
 use gamekeeper_world::random::{RandomStream, fork};
 
@@ -42,6 +42,7 @@ pub(crate) fn sample(seed: u64) -> Scenario {
         workloads: workloads(seed),
         operator: operator::generate_files(seed),
         aimed: Vec::new(),
+        probes: Vec::new(),
     };
     let mut scenario = Scenario::sample(seed, cluster, settings);
     // The server and the client must detect a dead connection by their own timeouts. Resets are
@@ -50,25 +51,27 @@ pub(crate) fn sample(seed: u64) -> Scenario {
     scenario
 }
 
-/// Generates the operator's plan. If the scenario file sets faults or the cluster, a plan is
-/// generated only if the file has an `[operator]` table that does not set `plan`.
-pub(crate) fn add_operator(scenario: &mut Scenario, is_set: &dyn Fn(&str) -> bool) {
-    let is_handwritten = is_set("cluster") || operator::names_servers(is_set);
-    let is_generated = !is_handwritten
-        && !scenario.settings.has(Feature::Calm)
-        && scenario.intensity_permille > 0
-        && operator::has_operator(scenario.seed);
-    if !is_set("operator.plan") && (is_set("operator") || is_generated) {
-        operator::generate_plan(scenario, is_set);
+/// Returns the timeouts and capabilities to which faults are adapted.
+pub(crate) fn params(scenario: &Scenario) -> SystemParams {
+    let timing = scenario.settings.timing;
+    SystemParams {
+        // No fixed limit, because the number of voters changes during a run.
+        // `FileFaults::can_lose` checks the configurations in force instead.
+        tolerated: scenario.cluster.servers(),
+        restart_ms: timing.restart_ms,
+        step_down_ms: timing.tick_ms * timing.sync_limit,
+        election_timeout_ms: (timing.tick_ms / 2).max(LEADER_TIMEOUT_MS_MIN),
+        loses_power_often: false,
+        crash_points: &crate::run::CRASH_POINTS,
     }
 }
 
 /// Decides whether a disk stays full. The rest of the operator's plan must be final.
-pub(crate) fn add_full_disk(scenario: &mut Scenario, is_set: &dyn Fn(&str) -> bool) {
+pub(super) fn add_full_disk(scenario: &mut Scenario, file: &ScenarioFile) {
     let rng = &mut fork(scenario.seed, "stays full");
     let operator = &mut scenario.settings.operator;
-    let may_fill = !FIXED_BY_FILES.into_iter().any(is_set)
-        && !is_set("operator")
+    let explicit = ["plan", "aimed", "operator.plan", "operator.full_disk_ms"];
+    let may_fill = !explicit.iter().any(|key| file.has_key(key))
         && scenario.intensity_permille > 0
         && !operator.has_final_operation();
     if may_fill && rng.chance(FULL_DISK_PERMILLE) {

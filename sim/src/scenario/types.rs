@@ -9,8 +9,8 @@ use std::fmt;
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Settings {
     pub kind: Kind,
-    /// How a generated run differs from an ordinary one. In a file, only `leader-does-not-serve`,
-    /// `read-only-mode` and the features that add faults have an effect.
+    /// How the run differs from an ordinary one.
+    #[serde(flatten, with = "profile_keys")]
     pub profile: Vec<Feature>,
     pub start: Start,
     pub timing: Timing,
@@ -19,6 +19,33 @@ pub struct Settings {
     pub workloads: Vec<Workload>,
     pub operator: Operator,
     pub aimed: Vec<AimedFaults>,
+    /// The probes that a run must reach in order to have tested what the scenario is about.
+    pub probes: Vec<String>,
+}
+
+/// Writes a profile as the keys `profile` and `applied`. The latter lists the features whose values
+/// and faults the file already contains, which in a saved scenario are all of them.
+mod profile_keys {
+    use super::Feature;
+    use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+    #[derive(Serialize, Deserialize)]
+    struct Keys {
+        profile: Vec<Feature>,
+        applied: Vec<Feature>,
+    }
+
+    pub fn serialize<S: Serializer>(features: &[Feature], to: S) -> Result<S::Ok, S::Error> {
+        let keys = Keys {
+            profile: features.to_vec(),
+            applied: features.to_vec(),
+        };
+        keys.serialize(to)
+    }
+
+    pub fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<Feature>, D::Error> {
+        Ok(Keys::deserialize(from)?.profile)
+    }
 }
 
 /// The kind of a run, which decides how it is generated and what its clients are promised.

@@ -294,6 +294,25 @@ fn invalid_history_is_explained_and_reduced() {
 }
 
 #[test]
+fn missed_probe_keeps_the_verdict_of_a_run_and_fails_a_sweep() {
+    let dir = TempDir::new().unwrap();
+    let quiet = "profile = []\nplan = []\nworkloads = [{ clients = 1 }]\nphases.faults_ms = 1\n\
+                 cluster = { voters = 2, observers = 0 }\nstart = { epoch = 0, counter = 0 }";
+    let check = |probes: &[&str], args: &[&str], code, expected: &str| {
+        let file = write_in(&dir, "story.toml", &format!("{quiet}\nprobes = {probes:?}"));
+        let output = sim_in(dir.path(), &[args, &["--scenario", &file]].concat());
+        let text = String::from_utf8_lossy(&output.stdout);
+        assert_eq!(output.status.code(), Some(code), "{text}");
+        assert!(text.contains(expected), "{text}");
+    };
+    let both = ["bootstrapped an ensemble", "log blocked by a full disk"];
+    let sweep = ["sweep", "--seeds", "0..1"];
+    check(&both, &[], 0, "required probe `log blocked by a full disk`");
+    check(&both, &sweep, 3, "story.toml: 0 of 1 run");
+    check(&both[..1], &sweep, 0, "story.toml: 1 of 1 run");
+}
+
+#[test]
 fn all_scenario_files_are_valid() {
     for directory in ["", "negative", "regressions"] {
         for entry in fs::read_dir(Path::new(SCENARIOS).join(directory)).unwrap() {

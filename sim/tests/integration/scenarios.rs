@@ -54,7 +54,7 @@ fn an_empty_file_changes_nothing() {
 #[test]
 fn scenario_file_overrides_only_the_values_that_it_sets() {
     let generated = Gamekeeper::default().sample(7);
-    let fixed = complete("[cluster]\nvoters = 5\nobservers = 2\n").unwrap();
+    let fixed = complete("profile = []\n[cluster]\nvoters = 5\nobservers = 2\n").unwrap();
     assert_eq!((fixed.cluster.voters, fixed.cluster.observers), (5, 2));
     assert_eq!(fixed.settings.sizes, generated.settings.sizes);
     assert_eq!(fixed.settings.workloads, generated.settings.workloads);
@@ -341,10 +341,10 @@ fn every_episode_begins_with_a_fault_or_an_action() {
 }
 
 #[test]
-fn handwritten_scenario_has_an_operator_only_if_it_asks_for_one() {
+fn scenario_that_names_servers_has_an_operator_only_if_it_asks_for_one() {
     for (text, has_operator) in [
         ("plan = []", false),
-        ("cluster = { voters = 3 }", false),
+        ("workloads = [{ servers = [1] }]", false),
         ("cluster = { voters = 3 }\n[operator]", true),
         ("[operator]\nplan = []", false),
     ] {

@@ -381,7 +381,8 @@ impl System for Executables {
         scenario
     }
 
-    fn adjust(&self, scenario: &mut Scenario<Settings>, is_set: &dyn Fn(&str) -> bool) {
+    fn adjust(&self, scenario: &mut Scenario<Settings>, file: &ScenarioFile, _: &mut Problems) {
+        let is_set = |key: &str| file.has_key(key);
         let is_generated =
             !is_set("phases.warmup_ms") && !is_set("phases.faults_ms") && !is_set("plan");
         let has_site_faults = !scenario.settings.site_faults.is_empty();

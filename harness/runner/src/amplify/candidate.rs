@@ -30,13 +30,14 @@ pub struct Key {
 }
 
 impl Key {
-    /// Lists the keys of a scenario, except for its seed.
+    /// Lists the keys of a scenario, except for its seed and its required probes. Those describe the
+    /// original scenario, most of which the search removes.
     pub fn all<T: Serialize>(scenario: &Scenario<T>) -> BTreeSet<Key> {
         let mut keys = BTreeSet::new();
         for (group, value) in scenario.to_table() {
             if let Value::Table(table) = value {
                 keys.extend(table.keys().map(|name| Key::nested(&group, name)));
-            } else if group != "seed" {
+            } else if group != "seed" && group != "probes" {
                 keys.insert(Key { group, name: None });
             }
         }

@@ -94,6 +94,13 @@ impl Problems {
         self.0.push(Problem::new(key, what));
     }
 
+    /// Adds errors that arise only under a `condition`, which precedes the text of each.
+    pub fn append(&mut self, others: Problems, condition: &str) {
+        for Problem { key, what } in others.0 {
+            self.add(key, format!("{condition}: {what}"));
+        }
+    }
+
     /// Adds an error for each value that is out of range. Each tuple is name, value, minimum,
     /// maximum.
     pub fn check_ranges(&mut self, section: &str, values: &[(&str, u64, u64, u64)]) {

@@ -69,9 +69,33 @@ impl ScenarioFile {
         self.table.is_empty()
     }
 
-    /// True if the file sets this top-level key.
+    /// True if the file sets this key or table, such as `timing` or `timing.tick_ms`.
     pub fn has_key(&self, key: &str) -> bool {
-        self.table.contains_key(key)
+        self.lines.contains_key(key)
+    }
+
+    /// Returns the value of a key such as `timing.tick_ms`, if the file sets it and it has this type.
+    pub fn value<T: DeserializeOwned>(&self, key: &str) -> Option<T> {
+        let mut names = key.split('.');
+        let top = self.table.get(names.next()?)?;
+        let value = names.try_fold(top, |table, name| table.get(name))?;
+        value.clone().try_into().ok()
+    }
+
+    /// Writes the file's settings over those of `scenario` again, after a generator has changed them.
+    ///
+    /// # Panics
+    ///
+    /// If the file has a value of the wrong type, which [`System::adjust`] receives as a problem.
+    pub fn restore<T: Serialize + DeserializeOwned>(&self, scenario: &mut Scenario<T>) {
+        let mut settings = self.table.clone();
+        // The command line overrides the first two, and the plan's server names have been resolved.
+        for key in ["seed", "intensity_permille", "plan"] {
+            settings.remove(key);
+        }
+        if !settings.is_empty() {
+            *scenario = overlay(&scenario.to_table(), &settings).expect("the types are valid");
+        }
     }
 
     fn seed(&self, system: &impl System) -> Result<u64, ScenarioError> {
@@ -125,8 +149,8 @@ impl ScenarioFile {
         intensity_permille: u32,
     ) -> Result<Scenario<S::Settings>, ScenarioError> {
         let (mut scenario, mut problems) = self.read(system, seed, intensity_permille)?;
-        let is_set = |key: &str| self.lines.contains_key(key);
-        system.adjust(&mut scenario, &is_set);
+        let is_set = |key: &str| self.has_key(key);
+        system.adjust(&mut scenario, self, &mut problems);
         let phases = &mut scenario.phases;
         if !is_set("phases.faults_ms") {
             let ends = (scenario.plan.iter()).map(|p| p.at_ms.saturating_add(p.for_ms.max(1)));
@@ -135,7 +159,8 @@ impl ScenarioFile {
         // Validate against the smallest cluster that any seed could give this file, so that the
         // file is valid either for all seeds or for none.
         let mut cluster = system.smallest_cluster();
-        if is_set("cluster.voters") || is_set("cluster.servers") {
+        let is_smaller = scenario.cluster.voters < cluster.voters;
+        if is_set("cluster.voters") || is_set("cluster.servers") || is_smaller {
             cluster.voters = scenario.cluster.voters;
         }
         if is_set("cluster.spares") {
@@ -144,11 +169,12 @@ impl ScenarioFile {
         if is_set("cluster.observers") {
             cluster.observers = scenario.cluster.observers;
         }
-        if !is_set("network.links") && !scenario.network.links.is_empty() {
-            // Generated links name servers of the generated cluster, so validate against that one.
-            cluster = scenario.cluster;
+        let mut written = scenario.clone();
+        if !is_set("network.links") {
+            // Generated links name the servers of the generated cluster, which may be larger.
+            written.network.links.clear();
         }
-        check_all(system, &scenario, cluster, &mut problems);
+        check_all(system, &written, cluster, &mut problems);
         check_effects(&scenario, cluster, &mut problems);
         system.check_constraints(&scenario, cluster, &mut problems);
         if !problems.0.is_empty() {
@@ -227,7 +253,8 @@ impl<T: Serialize + DeserializeOwned> Scenario<T> {
         let seed = file.seed(system)?;
         let intensity = file.intensity_permille(system)?;
         let (scenario, mut problems) = file.read(system, seed, intensity)?;
-        add_missing("", &scenario.to_table(), &file.table, &mut problems);
+        let sampled = system.sample(seed).to_table();
+        add_missing("", &sampled, &file.table, &mut problems);
         check_all(system, &scenario, scenario.cluster, &mut problems);
         if problems.0.is_empty() {
             Ok(scenario)

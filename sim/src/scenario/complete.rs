@@ -1,0 +1,208 @@
+//! Completes a scenario: generates whatever its file leaves open and does not contradict.
+//!
+//! [`super::needs`] excludes the features that can never fit a file. Whether the others fit can depend
+//! on their sampled values, for example on whether a slow fsync ends within the file's session
+//! timeout. A profile that does not fit is therefore sampled again.
+
+use super::constraints::{adjust, check_constraints};
+use super::limits::is_in_range;
+use super::{Feature, Kind, Scenario, ScenarioFile, episode, operator, params, profile, sample};
+use gamekeeper_runner::scenario::Problems;
+use gamekeeper_world::random::fork;
+
+/// The number of profiles that are sampled for a file.
+const ATTEMPTS_MAX: usize = 64;
+
+/// The parts of a scenario that a profile affects.
+const AFFECTED_BY_PROFILE: [&str; 8] = [
+    "cluster",
+    "timing",
+    "sizes",
+    "network",
+    "disk",
+    "phases",
+    "workloads",
+    "plan",
+];
+
+/// Where the features of a scenario come from.
+#[derive(Clone, Copy)]
+enum Features<'a> {
+    Generated,
+    /// The file names these features, and does not contain their values yet.
+    Named(&'a [Feature]),
+}
+
+/// Generates everything except the fault plan. `scenario` has the file's values over sampled ones.
+/// Reports the keys that contradict the file's `profile`.
+pub(crate) fn complete(scenario: &mut Scenario, file: &ScenarioFile, problems: &mut Problems) {
+    if file.has_key("plan") && !file.has_key("phases.bare_quorum") {
+        // A bare quorum kills servers that the plan does not mention.
+        scenario.phases.bare_quorum = Some(false);
+    }
+    // Epoch 0 has no transactions.
+    let start = &mut scenario.settings.start;
+    if start.epoch == 0 && start.counter > 0 {
+        if !file.has_key("start.counter") {
+            start.counter = 0;
+        } else if !file.has_key("start.epoch") {
+            start.epoch = 1;
+        }
+    }
+    let named = named_features(scenario, file);
+    check_named(scenario, file, &named, problems);
+    // A file may set one of two bounds, so adjust the other before checking the ranges.
+    let mut adjusted = scenario.clone();
+    adjust(&mut adjusted, &|key| file.has_key(key));
+    if !problems.is_empty() || !is_in_range(&adjusted) {
+        *scenario = adjusted;
+        return;
+    }
+    if file.is_empty() {
+        *scenario = generate(scenario, file, Features::Generated, scenario.seed);
+        return;
+    }
+
+    let plain = generate(scenario, file, Features::Named(&[]), scenario.seed);
+    let features = if !file.has_key("profile") {
+        Features::Generated
+    } else if named.is_empty() {
+        *scenario = plain;
+        return;
+    } else {
+        Features::Named(&named)
+    };
+    let mut seeds = fork(scenario.seed, "profile attempts");
+    let mut seed = scenario.seed;
+    let mut misfits = Problems::default();
+    for _ in 0..ATTEMPTS_MAX {
+        let candidate = generate(scenario, file, features, seed);
+        misfits = find_misfits(&candidate, file);
+        if misfits.is_empty() {
+            *scenario = candidate;
+            return;
+        }
+        seed = seeds.word();
+    }
+    if !named.is_empty() {
+        let names = Vec::from_iter(named.iter().map(Feature::to_string)).join("`, `");
+        problems.append(misfits, &format!("with `{names}` in `profile`"));
+    }
+    *scenario = plain;
+}
+
+/// Returns the features that the file names, except those whose values it already contains.
+fn named_features(scenario: &Scenario, file: &ScenarioFile) -> Vec<Feature> {
+    let mut named = scenario.settings.profile.clone();
+    match file.value::<Vec<Feature>>("applied") {
+        Some(applied) => named.retain(|feature| !applied.contains(feature)),
+        // Earlier versions saved scenarios without `applied`.
+        None if AFFECTED_BY_PROFILE.iter().all(|key| file.has_key(key)) => named.clear(),
+        None => {}
+    }
+    named.sort_unstable();
+    named
+}
+
+/// Reports the named features that contradict each other, or a key of the file.
+fn check_named(
+    scenario: &Scenario,
+    file: &ScenarioFile,
+    named: &[Feature],
+    problems: &mut Problems,
+) {
+    for (index, feature) in named.iter().enumerate() {
+        for other in named[..index].iter().filter(|it| it.excludes(*feature)) {
+            let what = format!("`{other}` conflicts with `{feature}`; remove one of them");
+            problems.add("profile", what);
+        }
+        let mut reject = |key: &str, remedy: &str| {
+            let what =
+                format!("conflicts with `{feature}` in `profile`; {remedy}, or remove the feature");
+            problems.add(key, what);
+        };
+        for conflict in feature.conflicts(scenario, file) {
+            reject(&conflict.key, &conflict.remedy);
+        }
+        if scenario.settings.kind == Kind::Episode && !episode::supports(*feature) {
+            reject("kind", "set it to `storm`");
+        }
+    }
+}
+
+/// Reports the values of the file with which a generated scenario would raise a false alarm, or
+/// would not be checked for liveness.
+fn find_misfits(scenario: &Scenario, file: &ScenarioFile) -> Problems {
+    let mut problems = Problems::default();
+    check_constraints(scenario, scenario.cluster, &mut problems);
+    if problems.is_empty() {
+        profile::check_timeouts(scenario, file, &mut problems);
+    }
+    problems
+}
+
+/// Makes one attempt. `seed` determines the kind of the run and its profile.
+fn generate(base: &Scenario, file: &ScenarioFile, features: Features, seed: u64) -> Scenario {
+    let mut scenario = base.clone();
+    if matches!(features, Features::Generated) && episode::is_generated(base, file, seed) {
+        scenario.settings.kind = Kind::Episode;
+    }
+    match scenario.settings.kind {
+        Kind::Storm => generate_storm(&mut scenario, file, features, seed),
+        Kind::Episode => generate_episode(&mut scenario, file, features, seed),
+    }
+    sample::add_full_disk(&mut scenario, file);
+    scenario
+}
+
+fn generate_storm(scenario: &mut Scenario, file: &ScenarioFile, features: Features, seed: u64) {
+    let rng = &mut fork(seed, "profile");
+    match features {
+        Features::Generated => {
+            profile::choose(scenario, file, seed, rng);
+            let chosen = scenario.settings.profile.clone();
+            profile::apply(scenario, file, &chosen, rng);
+            operator::add_plan(scenario, file, &[]);
+            profile::fit_cluster(scenario, file, &chosen);
+        }
+        // An incident sets no values, so the timeouts and the clients stay as they were sampled.
+        Features::Named(named) if named.iter().all(|it| it.is_incident()) => {
+            operator::add_plan(scenario, file, named);
+        }
+        Features::Named(named) => {
+            profile::apply(scenario, file, named, rng);
+            operator::add_plan(scenario, file, named);
+            profile::fit_cluster(scenario, file, named);
+        }
+    }
+    adjust(scenario, &|key| file.has_key(key));
+}
+
+fn generate_episode(scenario: &mut Scenario, file: &ScenarioFile, features: Features, seed: u64) {
+    let is_set = &|key: &str| file.has_key(key);
+    let rng = &mut fork(seed, "profile");
+    adjust(scenario, is_set);
+    let applied = match features {
+        Features::Generated => {
+            let mut chosen = episode::generate_features(rng);
+            chosen.retain(|feature| feature.is_generated_for(scenario, file));
+            scenario.settings.profile = chosen.clone();
+            chosen
+        }
+        Features::Named(named) => named.to_vec(),
+    };
+    for feature in &applied {
+        profile::set_values(scenario, *feature, rng);
+    }
+    file.restore(scenario);
+    if matches!(features, Features::Generated) {
+        episode::generate_ensemble(scenario, file, rng);
+        file.restore(scenario);
+    }
+    profile::meet_conditions(scenario, file);
+    episode::add_clients(scenario, is_set);
+    profile::fit_cluster(scenario, file, &applied);
+    adjust(scenario, is_set);
+    episode::fit_sizes(scenario, is_set);
+    episode::add_script(scenario, &params(scenario), is_set);
+}
