@@ -554,6 +554,16 @@ fn count_each<'n>(to: &mut BTreeMap<String, u64>, names: impl IntoIterator<Item 
     }
 }
 
+/// Formats counts as a list if that is short, and otherwise as their total.
+fn counts_or_total(of: &BTreeMap<String, u64>) -> String {
+    const LIST_CHARS_MAX: usize = 120;
+    let list = counts(of);
+    if list.len() <= LIST_CHARS_MAX || of.len() == 1 {
+        return list;
+    }
+    format!("{} of {} kinds", of.values().sum::<u64>(), of.len())
+}
+
 fn median(of: &mut [u64]) -> u64 {
     of.sort_unstable();
     of.get(of.len() / 2).copied().unwrap_or(0)
@@ -680,6 +690,21 @@ pub fn merge(
 
 impl fmt::Display for SweepSummary {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.print(f, SweepSummary::print_lists)
+    }
+}
+
+impl SweepSummary {
+    /// Formats the summary with totals instead of long lists.
+    pub fn brief(&self) -> impl fmt::Display {
+        fmt::from_fn(|f| self.print(f, SweepSummary::print_totals))
+    }
+
+    fn print(
+        &self,
+        f: &mut fmt::Formatter<'_>,
+        print_counts: fn(&Self, &mut fmt::Formatter<'_>) -> fmt::Result,
+    ) -> fmt::Result {
         writeln!(f, "runs       {}: {}", self.runs, counts(&self.verdicts))?;
         if !self.not_run.is_empty() {
             let missing: u64 = self.not_run.values().sum();
@@ -697,10 +722,14 @@ impl fmt::Display for SweepSummary {
         for gap in self.other_gaps() {
             writeln!(f, "not run    {gap}")?;
         }
-        self.searches.iter().try_for_each(|search| search.fmt(f))?;
+        self.searches.iter().try_for_each(|it| write!(f, "{it}"))?;
         // Coverage is printed only if there is no new failure. `--json` always includes it.
         if self.failures.iter().all(|failure| failure.known) {
             self.print_coverage(f)?;
+            print_counts(self, f)?;
+            for name in self.checks.unmet_assertions() {
+                writeln!(f, "never held {name}")?;
+            }
         }
         for (note, runs) in &self.notes {
             writeln!(f, "note       {}: {note}", counted(*runs, "run"))?;
@@ -792,7 +821,26 @@ impl SweepSummary {
             f,
             "median run {} s of faults{commits}",
             self.faults_s_median
-        )?;
+        )
+    }
+
+    fn print_totals(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        writeln!(f, "faults     {}", counts_or_total(&self.faults))?;
+        writeln!(f, "skipped    {}", counts_or_total(&self.skipped))?;
+        if self.operated_runs > 0 {
+            writeln!(f, "operator   {} of {} runs", self.operated_runs, self.runs)?;
+        }
+        let reached = self.probes.len();
+        let missed = self.probes_not_reached.len();
+        if missed > 0 {
+            writeln!(f, "probes     {reached} reached, {missed} missed")?;
+        } else if reached > 0 {
+            writeln!(f, "probes     {}", counts_or_total(&self.probes))?;
+        }
+        writeln!(f, "see also   `merge` or --html, for the full lists")
+    }
+
+    fn print_lists(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(f, "faults     {}", counts(&self.faults))?;
         writeln!(f, "skipped    {}", counts(&self.skipped))?;
         if self.operated_runs > 0 {
@@ -815,9 +863,6 @@ impl SweepSummary {
         if !self.probes_not_reached.is_empty() {
             let names = self.probes_not_reached.join(", ");
             writeln!(f, "missed     probes: {names}")?;
-        }
-        for name in self.checks.unmet_assertions() {
-            writeln!(f, "never held {name}")?;
         }
         if !self.messages_not_delivered.is_empty() {
             let names = self.messages_not_delivered.join(", ");

@@ -33,6 +33,8 @@ pub trait Interpreter {
         Vocabulary {
             epoch: "term",
             identifiers: |_| Vec::new(),
+            subjects: |_| Vec::new(),
+            changes: |_| Vec::new(),
             requests: |_| Vec::new(),
             client_properties: &[],
         }
@@ -47,11 +49,27 @@ pub struct Vocabulary {
     /// Finds the identifiers in a text, such as keys and log positions. A timeline includes the
     /// events that share an identifier with the verdict.
     pub identifiers: fn(&str) -> Vec<&str>,
+    /// Finds the state that a sentence of a verdict is about, the most relevant first. A timeline
+    /// includes the last changes of that state.
+    pub subjects: fn(&str) -> Vec<Subject<'_>>,
+    /// Finds the state that the server event with this text changes.
+    pub changes: fn(&str) -> Vec<Subject<'_>>,
     /// Finds the sessions and requests that a text names. A timeline includes every request that the
     /// verdict names.
     pub requests: fn(&str) -> Vec<RequestName>,
     /// The properties to whose violations the election of the current leader is irrelevant.
     pub client_properties: &'static [&'static str],
+}
+
+/// A part of the system's state.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Subject<'a> {
+    /// State of which each server has its own, such as its epoch. A message changes the receiver's.
+    Local(&'a str),
+    /// A file of a server, which faults change.
+    File(&'a str),
+    /// Replicated state, such as a key.
+    Shared(&'a str),
 }
 
 /// A request, as verdicts, client records and messages name it.

@@ -5,7 +5,9 @@ use crate::lanes::Lanes;
 use crate::read::{Run, read};
 use crate::results::SweepRun;
 use crate::rundir::{Error, Evidence, File, Outcome, Verdict};
-use crate::system::{ClientRecord, Generic, Interpreter, Meaning, RequestName, Vocabulary};
+use crate::system::{
+    ClientRecord, Generic, Interpreter, Meaning, RequestName, Subject, Vocabulary,
+};
 use std::fs;
 use std::path::Path;
 use tempfile::TempDir;
@@ -114,6 +116,8 @@ impl Interpreter for Records {
                     .filter(|word| word.starts_with(['/', '0']))
                     .collect()
             },
+            subjects: subjects_in,
+            changes: |text| subjects_in(text.split_once("changes ").unwrap_or_default().1),
             // `1#7` is request 7 of session 1, and `1#` is that session.
             requests: |text| {
                 let parse = |word: &str| {
@@ -128,6 +132,16 @@ impl Interpreter for Records {
             client_properties: &[],
         }
     }
+}
+
+fn subjects_in(text: &str) -> Vec<Subject<'_>> {
+    let subjects = text.split(' ').filter_map(|word| match word {
+        "vote" => Some(Subject::Local(word)),
+        "file" => Some(Subject::File(word)),
+        "key" => Some(Subject::Shared(word)),
+        _ => None,
+    });
+    subjects.collect()
 }
 
 pub struct Directory(TempDir);

@@ -2,10 +2,12 @@
 //!
 //! The timeline also includes events that mention an identifier from the verdict. Routine
 //! events such as acknowledgements and commits are omitted unless they mention one of those.
+//! `causes` adds older events that may have caused the violation.
 //!
 //! Every moment that the verdict cites and every request that it names is *pinned*: no limit on the
 //! length of a timeline removes it. If the run has not recorded it, the evidence itself is shown.
 
+mod causes;
 mod requests;
 
 use crate::read::Run;
@@ -19,8 +21,8 @@ use serde::{Serialize, Serializer};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-/// Maximum number of events in a timeline, apart from pinned ones. A third is reserved for events
-/// that mention an identifier from the verdict.
+/// Maximum number of events in a timeline, apart from pinned ones and causes. A third is reserved
+/// for events that mention an identifier from the verdict.
 const ENTRIES_MAX: usize = 32;
 /// The number of final events that are shown even if they are routine.
 const LAST: usize = 5;
@@ -32,6 +34,8 @@ const OUTPUT_LINES: usize = 3;
 /// For a liveness failure, the number of additional events shown on each side of the start of the
 /// stall.
 const AROUND_STALL: usize = 8;
+/// How often a line that a server keeps repeating, such as a timeout, is shown.
+const REPEATS_MAX: usize = 2;
 /// A message with a higher latency than this is shown with its delay.
 const LATENCY_NS: u64 = 20_000_000;
 
@@ -179,6 +183,11 @@ impl TimelineEntry {
         self.to.iter().any(|(_, arrived)| arrived.is_none())
     }
 
+    /// True for an injected fault, and for a loss that it has caused.
+    pub(crate) fn is_fault(&self) -> bool {
+        matches!(self.topic, Topic::Fault | Topic::Kill | Topic::Rollback)
+    }
+
     fn is_server_kill(&self) -> bool {
         matches!(self.who, Actor::Server(_)) && self.topic == Topic::Kill
     }
@@ -186,10 +195,7 @@ impl TimelineEntry {
     fn concerns(&self, servers: &BTreeSet<u16>, clients: &BTreeSet<u32>) -> bool {
         match self.who {
             // A fault on one server affects the other servers too.
-            Actor::Server(_) => {
-                let is_fault = matches!(self.topic, Topic::Fault | Topic::Kill | Topic::Rollback);
-                is_fault || self.servers().any(|id| servers.contains(&id))
-            }
+            Actor::Server(_) => self.is_fault() || self.servers().any(|id| servers.contains(&id)),
             Actor::Client(process) => clients.contains(&process),
             Actor::Machine(_) => true,
         }
@@ -388,6 +394,11 @@ pub fn choose(run: &Run, all: &[TimelineEntry]) -> Vec<usize> {
         match citation.source {
             Source::Server { id, .. } => _ = servers.insert(id),
             Source::Client { process, .. } => _ = clients.insert(process),
+            // Unlike an executable, a compiled-in client has no output that could explain its panic.
+            // Its assertion may concern any of the clients, because they can share state.
+            Source::Machine { .. } if run.outcome.system.is_none() => {
+                clients.extend(run.history.iter().map(|it| it.process));
+            }
             Source::Machine { .. } | Source::Stall => {}
         }
     }
@@ -462,17 +473,26 @@ pub fn choose(run: &Run, all: &[TimelineEntry]) -> Vec<usize> {
         })
     };
     // A client that cannot reach a server retries repeatedly, so show each of its events once.
-    let mut shown = BTreeSet::new();
+    let mut occurrences: BTreeMap<_, usize> = BTreeMap::new();
     for kind in [EntryKind::Rare, EntryKind::Logged] {
         for index in (0..all.len()).rev() {
             if chosen.len() >= ENTRIES_MAX {
                 break;
             }
             let entry = &all[index];
-            let again =
-                matches!(entry.who, Actor::Client(_)) && !shown.insert((entry.who, &entry.text));
-            if entry.kind == kind
-                && !again
+            if entry.kind != kind {
+                continue;
+            }
+            let receivers = Vec::from_iter(entry.receivers().map(|(to, _)| to));
+            let count = occurrences
+                .entry((entry.who, receivers, &entry.text))
+                .or_default();
+            *count += 1;
+            let again = match entry.who {
+                Actor::Client(_) => *count > 1,
+                Actor::Server(_) | Actor::Machine(_) => *count > REPEATS_MAX && !entry.is_fault(),
+            };
+            if !again
                 && !logged_again.contains(&index)
                 && !is_over(index)
                 && entry.concerns(&servers, &clients)
@@ -484,10 +504,15 @@ pub fn choose(run: &Run, all: &[TimelineEntry]) -> Vec<usize> {
     // A stall is reported long after it began, so its cause is rarely among the last events.
     if let Some(stall_ns) = run.outcome.stall_ns() {
         let start = all.partition_point(|entry| entry.time < stall_ns);
+        let is_new = || {
+            let mut seen = BTreeSet::new();
+            move |index: &usize| seen.insert((all[*index].who, &all[*index].text))
+        };
         let is_shown =
             |i: &usize| all[*i].kind == EntryKind::Rare && all[*i].concerns(&servers, &clients);
-        chosen.extend((0..start).rev().filter(is_shown).take(AROUND_STALL));
-        chosen.extend((start..all.len()).filter(is_shown).take(AROUND_STALL));
+        let before = (0..start).rev().filter(is_shown).filter(is_new());
+        let after = (start..all.len()).filter(is_shown).filter(is_new());
+        chosen.extend(before.take(AROUND_STALL).chain(after.take(AROUND_STALL)));
     }
     for is_lost in [false, true] {
         let datagrams = (0..all.len()).rev().filter(|index| {
@@ -499,6 +524,9 @@ pub fn choose(run: &Run, all: &[TimelineEntry]) -> Vec<usize> {
         chosen.extend(datagrams.take(LAST_DATAGRAMS));
     }
     chosen.extend((0..all.len()).filter(|index| all[*index].is_pinned));
+    chosen.extend(causes::last_changes(run, all, &servers));
+    chosen.extend(causes::faults_of_named_files(run, all, &chosen));
+    chosen.extend(causes::whole_faults(all, &chosen));
     chosen.into_iter().collect()
 }
 
@@ -715,6 +743,83 @@ mod tests {
         assert!(text.contains("2.300000  s3"), "{text}");
     }
 
+    /// The timeline of a verdict about s2, in which many events follow the lines of `trace`.
+    fn crowded_timeline(verdict: &str, trace: &[&str]) -> String {
+        let dir = Directory::new();
+        let source = Source::of_host("s2").unwrap();
+        dir.set_evidence(vec![Evidence::at(2_500_000_000, source, verdict)]);
+        let early = trace
+            .iter()
+            .map(|it| it.replacen(' ', ".000000 ", 1) + "\n");
+        let late = (0..ENTRIES_MAX).map(|n| format!("2400.{n:06} s2 fault number {n}\n"));
+        dir.put("trace.log", &String::from_iter(early.chain(late)));
+        timeline(&dir)
+    }
+
+    #[test]
+    fn shown_fault_is_shown_with_its_losses() {
+        let trace = [
+            "1 s3 power-cut 1 0 0",
+            "1 s3 loss loses an old write",
+            "2 s3 power-cut 2 0 0",
+            "2 s3 loss loses a write",
+            "2 s3 loss loses a rename",
+        ];
+        let text = crowded_timeline("errs", &trace);
+        assert!(
+            text.contains("a write") && text.contains("a rename"),
+            "{text}"
+        );
+        assert!(!text.contains("an old write"), "{text}");
+    }
+
+    #[test]
+    fn last_changes_of_what_the_verdict_names_are_shown() {
+        let trace = [
+            "1 s2 note changes vote to a",
+            "2 s2 note changes vote to b",
+            "3 s2 note changes vote to c",
+            "4 s3 note changes vote to d",
+            "5 s3 note changes key to e",
+            "6 s2 note reads key",
+        ];
+        for (verdict, expected) in [
+            ("has a bad vote", "bc"),
+            ("has the vote of server 3", "bcd"),
+            ("lacks key", "e"),
+            ("errs", ""),
+        ] {
+            let text = crowded_timeline(verdict, &trace);
+            let changes = text.lines().filter(|it| it.contains("changes "));
+            let values = String::from_iter(changes.filter_map(|it| it.chars().last()));
+            assert_eq!(values, expected, "{text}");
+        }
+    }
+
+    #[test]
+    fn file_that_a_shown_event_names_is_shown_with_its_fault() {
+        let trace = [
+            "1 s2 power-cut 1 0 0",
+            "1 s2 loss loses changes of file",
+            "2 s2 kill 2 0 0",
+            "2499 s2 note cannot read file",
+        ];
+        let text = crowded_timeline("errs", &trace);
+        assert!(
+            text.contains("loses power") && text.contains("of file"),
+            "{text}"
+        );
+    }
+
+    #[test]
+    fn repeated_line_does_not_displace_other_events() {
+        let dir = Directory::new();
+        let line = |n| format!("2400.{n:06} s2 stop times out\n");
+        dir.put("trace.log", &String::from_iter((0..ENTRIES_MAX).map(line)));
+        let text = timeline(&dir);
+        assert!(text.contains("leads epoch 2"), "{text}");
+    }
+
     #[test]
     fn only_the_end_of_the_output_is_shown() {
         let dir = Directory::new();
@@ -833,6 +938,14 @@ mod tests {
         };
         dir.set_evidence(vec![Evidence::at(60_000, client, "receives garbage")]);
         assert!(timeline(&dir).contains("sends 1#1\n"));
+    }
+
+    #[test]
+    fn panic_of_a_client_is_shown_with_the_last_requests() {
+        let dir = busy_run();
+        let machine = Source::of_host("c0").unwrap();
+        dir.set_evidence(vec![Evidence::at(60_000, machine, "panics")]);
+        assert!(timeline(&dir).contains("sends 1#49"));
     }
 
     #[test]

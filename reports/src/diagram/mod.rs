@@ -60,7 +60,7 @@ impl Diagram {
     pub fn of(run: &Run, lanes: &Lanes) -> Diagram {
         let rows = Rows::of(run, lanes);
         let (origins, entries) = (lanes.entries.iter().enumerate())
-            .filter(|(_, entry)| is_drawn(entry))
+            .filter(|(index, entry)| is_drawn(entry) || lanes.timeline.contains(index))
             .filter_map(|(index, entry)| Some((index, Entry::of(entry, &rows, &lanes.names)?)))
             .unzip();
         let plan = (run.scenario.plan.iter())
@@ -100,7 +100,7 @@ impl Interval {
 
 impl Entry {
     fn of(entry: &TimelineEntry, rows: &Rows, names: &MachineNames) -> Option<Entry> {
-        let colour = if is_fault(entry) {
+        let colour = if entry.is_fault() {
             "fault"
         } else if entry.evidence {
             "cited"
@@ -129,10 +129,6 @@ impl Entry {
 
 fn is_drawn(entry: &TimelineEntry) -> bool {
     entry.evidence || entry.kind != EntryKind::Repetition
-}
-
-fn is_fault(entry: &TimelineEntry) -> bool {
-    matches!(entry.topic, Topic::Fault | Topic::Kill | Topic::Rollback)
 }
 
 fn truncate(text: &str) -> String {

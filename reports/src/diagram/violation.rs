@@ -2,7 +2,7 @@
 //! the marks, and the time range in which the page opens.
 
 use super::rows::Rows;
-use super::{Interval, is_fault, truncate};
+use super::{Interval, truncate};
 use crate::lanes::{Lanes, Operation};
 use crate::read::Run;
 use crate::rundir::{Citation, Source, seconds};
@@ -128,7 +128,7 @@ impl Violation {
         if self.links.is_empty() && self.stall.is_none() {
             let timeline = || lanes.timeline.iter().map(|index| &lanes.entries[*index]);
             let context = [
-                timeline().rfind(|entry| is_fault(entry)),
+                timeline().rfind(|entry| entry.is_fault()),
                 timeline().nth(lanes.timeline.len() / 2),
                 timeline().next_back(),
             ];

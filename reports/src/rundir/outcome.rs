@@ -207,6 +207,9 @@ pub struct Outcome {
     /// The part of `crashes` in which a server stopped itself after an error.
     #[serde(default)]
     pub halts: u64,
+    /// The part of `crashes` that left a bare quorum after the fault phase. `faults` omits them.
+    #[serde(default)]
+    pub bare_quorum_kills: u64,
     /// Restarts after which the server recovered its state from disk.
     pub recoveries: u64,
     /// Injected faults, by kind.

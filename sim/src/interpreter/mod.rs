@@ -2,6 +2,7 @@
 
 pub mod event;
 mod state;
+mod subjects;
 
 use crate::Gamekeeper;
 use crate::meaning::meaning;
@@ -66,6 +67,8 @@ impl Interpreter for Gamekeeper {
         Vocabulary {
             epoch: "epoch",
             identifiers: |text| names_in(text).collect(),
+            subjects: subjects::named_by,
+            changes: subjects::changed_by,
             requests: requests_in,
             client_properties: &["Liveness", "RequestOrder", "Expiry"],
         }

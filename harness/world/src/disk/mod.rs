@@ -30,9 +30,6 @@ const FILE_BYTES_MAX: u64 = 1 << 30;
 /// The size of the file system that a disk reports.
 const VOLUME_BYTES: u64 = 1 << 40;
 
-/// Maximum number of lost changes that are logged for one power loss.
-const LOST_CHANGES_LOGGED: usize = 4;
-
 /// Latencies without faults.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct DiskConfig {
@@ -470,16 +467,8 @@ impl Directory {
         let key = self.key.and(u64::MAX).and(self.power_losses);
         let lost: BTreeSet<String> = self.store.lose_power(key).into_iter().collect();
         if !lost.is_empty() {
-            let more = match lost.len().saturating_sub(LOST_CHANGES_LOGGED) {
-                0 => String::new(),
-                more => format!(", and {more} more"),
-            };
-            let logged: Vec<&str> = lost
-                .iter()
-                .take(LOST_CHANGES_LOGGED)
-                .map(String::as_str)
-                .collect();
-            let text = format_args!("loses unsynced changes: {}{more}", logged.join(", "));
+            let lost = Vec::from_iter(lost).join(", ");
+            let text = format_args!("loses unsynced changes: {lost}");
             env.trace
                 .log_line(env.now_ns, self.host.0, TraceKind::Loss, text);
         }

@@ -1,0 +1,118 @@
+//! Finds the likely causes of a violation, which may be much older than the last events.
+
+use super::{Actor, TimelineEntry};
+use crate::read::Run;
+use crate::rundir::EntryKind;
+use crate::system::Subject;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The number of changes that are shown for one subject on one server. The last change is often the
+/// violation itself, and the one before it the cause.
+const CHANGES_PER_SUBJECT: usize = 2;
+/// Limits the changes of all subjects, because a verdict may describe every server and session.
+const CHANGES_MAX: usize = 20;
+
+/// Returns the last changes of the state that the verdict names. `cited` are the servers that
+/// it cites.
+pub(super) fn last_changes(run: &Run, all: &[TimelineEntry], cited: &BTreeSet<u16>) -> Vec<usize> {
+    let evidence = run.outcome.evidence().iter();
+    let mut servers = cited.clone();
+    servers.extend(evidence.clone().flat_map(|it| servers_in(&it.text)));
+    let subjects = Vec::from_iter(evidence.flat_map(|it| (run.vocabulary.subjects)(&it.text)));
+    // The changes of each subject, by server, from the newest.
+    let mut changes: BTreeMap<usize, BTreeMap<Option<u16>, Vec<usize>>> = BTreeMap::new();
+    for (index, entry) in all.iter().enumerate().rev() {
+        for subject in (run.vocabulary.changes)(&entry.text) {
+            let Some(position) = subjects.iter().position(|it| *it == subject) else {
+                continue;
+            };
+            for owner in owners(entry, subject, &servers) {
+                let found = changes
+                    .entry(position)
+                    .or_default()
+                    .entry(owner)
+                    .or_default();
+                let is_repeated = found.iter().any(|it| all[*it].text == entry.text);
+                if found.len() < CHANGES_PER_SUBJECT && !is_repeated {
+                    found.push(index);
+                }
+            }
+        }
+    }
+    // Take from the subjects in turn, so that none uses up the limit.
+    let mut turns = Vec::new();
+    for by_server in changes.values() {
+        let nth = |age| {
+            by_server
+                .values()
+                .filter_map(move |it| it.get(age).copied())
+        };
+        turns.extend((0..CHANGES_PER_SUBJECT).flat_map(nth).enumerate());
+    }
+    turns.sort_by_key(|(turn, _)| *turn);
+    turns.truncate(CHANGES_MAX);
+    turns.into_iter().map(|(_, index)| index).collect()
+}
+
+/// Returns the id of each `server N` in `text`.
+fn servers_in(text: &str) -> impl Iterator<Item = u16> {
+    let rests = text.split("server ").skip(1);
+    rests.filter_map(|it| it.split(|c: char| !c.is_ascii_digit()).next()?.parse().ok())
+}
+
+/// Returns those of `servers` on which an event changes `subject`. `None` owns the shared state.
+fn owners(
+    entry: &TimelineEntry,
+    subject: Subject<'_>,
+    servers: &BTreeSet<u16>,
+) -> Vec<Option<u16>> {
+    if matches!(subject, Subject::Shared(_)) {
+        return vec![None];
+    }
+    let is_changed = |id: &u16| {
+        let server = Actor::Server(*id);
+        let is_received = entry
+            .to
+            .iter()
+            .any(|(to, at)| *to == server && at.is_some());
+        is_received || entry.to.is_empty() && entry.who == server
+    };
+    servers
+        .iter()
+        .copied()
+        .filter(is_changed)
+        .map(Some)
+        .collect()
+}
+
+/// Returns the last fault of each file that a shown event names, such as a warning about corruption.
+pub(super) fn faults_of_named_files(
+    run: &Run,
+    all: &[TimelineEntry],
+    shown: &BTreeSet<usize>,
+) -> Vec<usize> {
+    let mut faults = Vec::new();
+    for &index in shown.iter().filter(|it| !all[**it].is_fault()) {
+        let entry = &all[index];
+        let subjects = (run.vocabulary.subjects)(&entry.text);
+        for file in subjects.iter().filter(|it| matches!(it, Subject::File(_))) {
+            faults.extend(all[..index].iter().rposition(|it| {
+                it.is_fault()
+                    && it.who == entry.who
+                    && (run.vocabulary.changes)(&it.text).contains(file)
+            }));
+        }
+    }
+    faults
+}
+
+/// Returns all lines of the shown faults. A fault and its losses have the same machine and time.
+pub(super) fn whole_faults(all: &[TimelineEntry], shown: &BTreeSet<usize>) -> Vec<usize> {
+    let place = |index: &usize| {
+        let entry = &all[*index];
+        (entry.is_fault() && entry.kind != EntryKind::Repetition).then_some((entry.who, entry.time))
+    };
+    let places = BTreeSet::from_iter(shown.iter().filter_map(place));
+    let is_shown = |index: &usize| place(index).is_some_and(|it| places.contains(&it));
+    (0..all.len()).filter(is_shown).collect()
+}
