@@ -54,9 +54,9 @@ pub mod trace;
 
 #[cfg(not(madsim))]
 compile_error!(
-    "the simulator needs `--cfg madsim`: run the command again with RUSTFLAGS='--cfg madsim'. \
-     .cargo/config.toml sets this flag, but `cargo install --git` does not read that file, and \
-     RUSTFLAGS overrides it"
+    "the simulator needs `--cfg madsim`: run the command again with RUSTFLAGS='--cfg madsim', or \
+     add `build.rustflags = [\"--cfg\", \"madsim\"]` to your project's .cargo/config.toml. \
+     `cargo install --git` does not read that file, and RUSTFLAGS overrides it"
 );
 
 pub use clock::EPOCH_WALL_MS;
