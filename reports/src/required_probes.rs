@@ -15,7 +15,7 @@ pub struct RequiredProbes {
 }
 
 impl RequiredProbes {
-    pub(crate) fn add(&mut self, outcome: &Outcome) {
+    pub fn add(&mut self, outcome: &Outcome) {
         let missed = outcome.missed_probes();
         self.runs += 1;
         self.complete_runs += u64::from(missed.is_empty());

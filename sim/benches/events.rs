@@ -11,7 +11,8 @@ use std::time::Duration;
 
 /// Seeds that generate a run with three voters, one with five voters, and one with observers.
 const SEEDS: [u64; 3] = [1, 2, 7];
-const FILE: &str = "profile = []\noperator.plan = []\n[phases]\nwarmup_ms = 3000\nfaults_ms = 12000\n";
+const FILE: &str =
+    "profile = []\noperator.plan = []\n[phases]\nwarmup_ms = 3000\nfaults_ms = 12000\n";
 
 fn events(criterion: &mut Criterion) {
     let mut group = criterion.benchmark_group("events");

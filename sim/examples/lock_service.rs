@@ -1,19 +1,17 @@
 //! A lock service in the simulator. Copy this file to test client code of your own.
 //!
 //! ```sh
+//! cargo test --example lock_service
 //! cargo run --release --example lock_service -- sweep --seeds 0..20 --scenario sim/examples/lock_service.toml
 //! ```
 //!
-//! `Lock` is ordinary client code. It depends only on the trait `Runtime`, as the built-in
-//! workloads do, so the same code runs on tokio against real servers. Each simulated client runs
-//! `use_lock`. A failed assertion ends the run, and the report shows the events that led to the
-//! failure.
+//! `Lock` is ordinary client code, which also runs on tokio against real servers. Each simulated
+//! client runs `use_lock`. A failed assertion ends the run, and the report shows the events that led
+//! to the failure.
 
-use gamekeeper_client::{Client, ClientConfig, ClientError, Events, State};
-use gamekeeper_core::proto::{Acl, CreateMode, ErrorCode};
-use gamekeeper_runtime::Runtime;
-use gamekeeper_sim::Gamekeeper;
-use gamekeeper_workload::{ClientTask, Stats};
+use gamekeeper_sim::testing::{
+    self, Acl, Client, ClientError, CreateMode, ErrorCode, Events, State, Task,
+};
 use std::process::ExitCode;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -82,74 +80,40 @@ impl Protected {
 }
 
 /// Runs one client, which repeatedly acquires the lock, uses the resource, and releases the lock.
-async fn use_lock<R: Runtime>(task: ClientTask<R>, protected: Arc<Protected>) -> Stats {
-    let mut stats = Stats::default();
-    let pause = |ms| task.rt.sleep_until(task.rt.now().mono.plus_ms(ms));
+async fn use_lock(mut task: Task, protected: Arc<Protected>) {
     while !task.stop.is_set() {
-        let mut servers = task.servers.clone();
-        servers.rotate_left(task.index as usize % task.servers.len());
-        let config = ClientConfig {
-            servers: servers.iter().map(|server| server.addr).collect(),
-            timeout_ms: task.spec.timeout_ms,
-            backoff_ms: 100,
-            read_only: false,
-        };
-        // Record this client's history, so that the checker verifies it too.
-        let recorder = task
-            .recorder
-            .session_recorder(servers.iter().map(|s| s.id).collect());
-        let (client, events) = Client::open(&task.rt, config, recorder);
-        match Lock::acquire(client.clone(), events).await {
-            Ok(lock) => {
-                stats.ok += 1;
-                for _ in 0..10 {
-                    pause(200).await;
-                    if !lock.is_held() {
-                        break;
-                    }
-                    protected.touch(lock.token);
+        let (client, events) = task.connect();
+        if let Ok(lock) = Lock::acquire(client.clone(), events).await {
+            // The work outlasts the session timeout, so the test fails without `is_held`.
+            for _ in 0..50 {
+                task.sleep_ms(200).await;
+                if !lock.is_held() {
+                    break;
                 }
+                protected.touch(lock.token);
             }
-            Err(_) => stats.failed += 1,
         }
         // If closing fails, the session expires.
         let _closed = client.close().await;
-        pause(100).await;
+        task.sleep_ms(100).await;
     }
-    stats
+    let last = protected.0.load(Ordering::Relaxed);
+    assert!(last > 0, "the lock never passed to a second holder");
 }
 
-fn main() -> ExitCode {
-    let system = Gamekeeper::with_clients(|| {
+#[test]
+fn no_client_uses_the_lock_after_the_next_holder() {
+    testing::check(include_str!("lock_service.toml"), 0..3, || {
         let protected = Arc::new(Protected::default());
         move |task| use_lock(task, protected.clone())
     });
-    system.main()
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use gamekeeper_reports::rundir::Verdict;
-    use gamekeeper_runner::{Keep, System};
-    use gamekeeper_sim::scenario::ScenarioFile;
-
-    #[test]
-    fn no_client_uses_the_lock_after_the_next_holder() {
+/// Runs the command line of `sim` with the same clients. The test does not need it.
+fn main() -> ExitCode {
+    let simulator = testing::simulator(|| {
         let protected = Arc::new(Protected::default());
-        let used = protected.clone();
-        let system = Gamekeeper::with_clients(move || {
-            let protected = used.clone();
-            move |task| use_lock(task, protected.clone())
-        });
-        let file =
-            ScenarioFile::parse(include_str!("lock_service.toml")).expect("the file is valid TOML");
-        let scenario = file
-            .complete(&system, 1, 1000)
-            .expect("the file is a valid scenario");
-        let run = system.run(&scenario, Keep::Outcome);
-        assert_eq!(run.outcome.verdict, Verdict::Valid);
-        let holders = protected.0.load(Ordering::Relaxed);
-        assert!(holders > 10, "{holders}");
-    }
+        move |task| use_lock(task, protected.clone())
+    });
+    simulator.main()
 }

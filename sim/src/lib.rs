@@ -2,7 +2,7 @@
 //!
 //! [`Gamekeeper`] is the system under test for `gamekeeper_runner`. Its [`scenario`] holds the
 //! settings of servers and clients, [`run`] executes it, and [`invariants`] and the checker verify
-//! the run. `docs/SIMULATION.md` is the manual.
+//! the run. [`testing`] runs your own client code in it. `docs/SIMULATION.md` is the manual.
 
 mod coverage_goals;
 pub mod exemption;
@@ -14,5 +14,6 @@ pub mod run;
 pub mod scenario;
 pub mod supervisor;
 mod system;
+pub mod testing;
 
 pub use system::Gamekeeper;

@@ -1,4 +1,4 @@
-//! Prints the servers' own `tracing` log during a replay.
+//! Prints the servers' own `tracing` log during a single run.
 
 use gamekeeper_reports::timeline::seconds;
 use std::fmt;
@@ -8,8 +8,8 @@ use tracing_subscriber::fmt::format::Writer;
 use tracing_subscriber::fmt::time::FormatTime;
 use tracing_subscriber::layer::SubscriberExt;
 
-/// What a replay shows in addition to the outcome.
-#[derive(Clone, Copy, Debug, clap::Args)]
+/// What a run shows in addition to the outcome.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, clap::Args)]
 pub struct Inspection {
     /// Print the servers' own log with virtual time, at this level: error, warn, info or debug.
     #[arg(long, value_name = "LEVEL", num_args = 0..=1, default_missing_value = "info")]

@@ -5,13 +5,13 @@ use crate::replay_log::{self, Inspection};
 use crate::run::{self, ClientMain, explain_history};
 use crate::scenario::{self, Kind, Scenario, Settings, episode};
 use crate::supervisor::{Supervisor, worker};
-use gamekeeper_reports::rundir::Cluster;
+use gamekeeper_reports::rundir::{Cluster, Outcome, Source, Verdict};
 use gamekeeper_reports::system::Interpreter;
 use gamekeeper_runner::cli::{self, Simulator};
 use gamekeeper_runner::plan::{FaultKind, PlannedFault};
 use gamekeeper_runner::scenario::{Problems, ScenarioFile, binary_name};
 use gamekeeper_runner::shrink::Shrinker;
-use gamekeeper_runner::{CoverageGoals, Explanation, Keep, Run, System, SystemParams};
+use gamekeeper_runner::{CoverageGoals, Explanation, Keep, Run, System, SystemParams, progress};
 use gamekeeper_workload::{ClientTask, Stats, run_client};
 use gamekeeper_world::SimRuntime;
 use gamekeeper_world::random::RandomStream;
@@ -19,12 +19,14 @@ use gamekeeper_world::steps::StepCounter;
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 const EXAMPLES: &str = "  sim --seed 42                 Simulate and check one run
   sim sweep --seeds 0..100      Run 100 seeds, and group their failures
   sim shrink runs/seed-7        Shrink a failing run to a minimal scenario
   sim amplify runs/seed-7       Turn it into a regression test
-  sim replay runs/seed-7 --log  Replay a run, and print the servers' log
+  sim replay runs/seed-7        Replay a run, and compare the fingerprints
+  sim --seed 7 --log            Print the servers' log
   sim diff runs-old runs-new    List the runs whose fingerprint has changed
 
 To test unmodified executables, use sim-exec.";
@@ -55,6 +57,8 @@ pub struct Gamekeeper {
     clients: Option<Arc<dyn Fn() -> ClientMain + Send + Sync>>,
     /// Without a supervisor, runs execute in this process.
     supervisor: Option<Supervisor>,
+    /// Whether [`crate::testing::check`] runs this system.
+    pub(crate) is_test: bool,
 }
 
 impl Gamekeeper {
@@ -96,7 +100,7 @@ impl Gamekeeper {
         };
         Gamekeeper {
             clients: Some(Arc::new(make)),
-            supervisor: None,
+            ..Gamekeeper::default()
         }
     }
 
@@ -184,6 +188,7 @@ impl System for Gamekeeper {
 
     fn name(&self) -> String {
         match self.clients {
+            Some(_) if self.is_test => cli::TEST_NAME.into(),
             Some(_) => binary_name(),
             None => "sim".into(),
         }
@@ -199,6 +204,10 @@ impl System for Gamekeeper {
         }
     }
 
+    fn virtual_second(&self) -> Option<u64> {
+        Some(self.supervisor.as_ref()?.second.load(Ordering::Relaxed))
+    }
+
     fn inspect(&self, scenario: &Scenario, inspection: &Inspection) -> Result<Run, String> {
         let Some(level) = inspection.log else {
             return Ok(self.run(scenario, Keep::Everything));
@@ -207,7 +216,7 @@ impl System for Gamekeeper {
         // finds out first whether and where to stop.
         let mut counter = StepCounter::default();
         if let Some(supervisor) = &self.supervisor {
-            match supervisor.run(scenario, Keep::Outcome) {
+            match progress::show(self, || supervisor.run(scenario, Keep::Outcome)) {
                 Ok(supervised) => counter.stop_at = supervised.stop_at,
                 Err(unfinished) => return Ok(*unfinished),
             }
@@ -222,6 +231,28 @@ impl System for Gamekeeper {
 
     fn interpreter(&self) -> &dyn Interpreter {
         self
+    }
+
+    fn count_faults(&self, scenario: &Scenario) -> usize {
+        let aimed = scenario.settings.aimed.iter().flat_map(|it| &it.plan);
+        let actions = scenario.settings.operator.plan.iter();
+        scenario.plan.len() + aimed.count() + actions.filter(|it| it.aim.is_some()).count()
+    }
+
+    fn violation_ns(&self, outcome: &Outcome) -> Option<u64> {
+        // The checker finds a violation in the history only after the run. Other checks end the run.
+        let records = outcome.citations().filter(|it| {
+            matches!(
+                it.source,
+                Source::Client {
+                    record: Some(_),
+                    ..
+                }
+            )
+        });
+        let last_ns = records.map(|it| it.time).max();
+        matches!(outcome.verdict, Verdict::Invalid { .. })
+            .then(|| last_ns.unwrap_or(outcome.virtual_ns))
     }
 
     fn shrink(&self, shrinker: &mut Shrinker<'_, Gamekeeper>) {

@@ -10,6 +10,7 @@ pub mod build_info;
 pub mod cli;
 pub mod nemesis;
 pub mod plan;
+pub mod progress;
 pub mod rundir;
 pub mod scenario;
 pub mod search;

@@ -1,8 +1,9 @@
 //! Shrinks a failing scenario while preserving its failure.
 //!
 //! The algorithm is greedy: remove something, run the rest, and keep the change if the failure
-//! keeps its [`Identity`]. It repeats until nothing more can be removed. Faults are removed
-//! first, by delta debugging (Zeller and Hildebrandt 2002). System-specific settings, time and
+//! keeps its [`Identity`] and is not [postponed](System::violation_ns). It repeats until nothing
+//! more can be removed. The fault phase is first ended at the violation. Faults are removed
+//! next, by delta debugging (Zeller and Hildebrandt 2002). System-specific settings, time and
 //! servers follow, and finally unusual settings of clocks, network and disks.
 //!
 //! The result is a function of the scenario. A candidate is run only if it can be written to a file
@@ -11,10 +12,12 @@
 use crate::System;
 use crate::plan::Fault;
 use crate::scenario::{Scenario, ScenarioFile};
-use gamekeeper_reports::rundir::{Check, Identity, Outcome, Verdict};
+use gamekeeper_io::time::NS_PER_MS;
+use gamekeeper_reports::rundir::{Check, Identity, Outcome, Verdict, counted, seconds};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::collections::BTreeSet;
+use std::fmt;
 use std::time::Duration;
 
 /// Default limit on the number of runs for shrinking one scenario.
@@ -39,9 +42,45 @@ impl Limit {
     }
 }
 
+/// The size of a failing run.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct Size {
+    faults: u64,
+    actions: u64,
+    servers: u16,
+    faults_ms: u64,
+}
+
+impl Size {
+    fn of<S: System>(system: &S, scenario: &Scenario<S::Settings>, outcome: &Outcome) -> Size {
+        // A run can also inject faults that its scenario does not list.
+        let injected: u64 = outcome.faults.values().sum();
+        Size {
+            faults: injected.max(system.count_faults(scenario) as u64) + outcome.bare_quorum_kills,
+            actions: outcome.actions.values().sum(),
+            servers: scenario.cluster.servers(),
+            faults_ms: scenario.phases.faults_ms,
+        }
+    }
+}
+
+impl fmt::Display for Size {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}, ", counted(self.faults, "fault"))?;
+        if self.actions > 0 {
+            write!(f, "{}, ", counted(self.actions, "operator action"))?;
+        }
+        let servers = counted(self.servers, "server");
+        let duration = seconds(self.faults_ms * NS_PER_MS);
+        write!(f, "{servers}, a fault phase of {duration}")
+    }
+}
+
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Shrunk<S> {
     pub scenario: Scenario<S>,
+    pub size: Size,
+    pub original_size: Size,
     pub verdict: Verdict,
     /// The number of runs, including the initial one.
     pub runs: u64,
@@ -65,6 +104,9 @@ pub fn shrink<S: System>(
     let outcome = run_scenario(scenario);
     let run = |scenario: &Scenario<S::Settings>| Some(run_scenario(scenario));
     shrink_by(system, scenario, &outcome, limit, run, on_progress, |it| {
+        if let Some(violation_ns) = system.violation_ns(&outcome) {
+            it.end_at(violation_ns);
+        }
         it.run()
     })
 }
@@ -90,15 +132,19 @@ pub(crate) fn shrink_by<S: System>(
             "seed {seed} is {verdict}: only an invalid or unknown run can be shrunk"
         ));
     };
+    let size = Size::of(system, scenario, outcome);
     let mut shrinker = Shrinker {
         system,
         best: Shrunk {
             scenario: scenario.clone(),
+            size,
+            original_size: size,
             verdict,
             runs: 1,
             reached_limit: true,
         },
         failure,
+        deadline_ns: u64::MAX,
         limit,
         cpu_time: Duration::from_nanos(outcome.cpu_ns),
         tried: BTreeSet::new(),
@@ -116,6 +162,8 @@ pub struct Shrinker<'a, S: System> {
     system: &'a S,
     best: Shrunk<S::Settings>,
     failure: Identity,
+    /// A candidate whose violation is later than this is rejected.
+    deadline_ns: u64,
     limit: Limit,
     cpu_time: Duration,
     /// The scenarios that have already been run, serialized as TOML.
@@ -128,6 +176,17 @@ impl<S: System> Shrinker<'_, S> {
     /// The smallest scenario so far.
     pub fn best(&self) -> &Scenario<S::Settings> {
         &self.best.scenario
+    }
+
+    /// Ends the fault phase at the violation, and accepts no later violation from now on. Otherwise
+    /// the shrinker could trade the faults that caused it for those of a later phase.
+    fn end_at(&mut self, violation_ns: u64) {
+        self.deadline_ns = violation_ns;
+        let phases = self.best.scenario.phases;
+        let end_ms = (violation_ns / NS_PER_MS).saturating_sub(phases.warmup_ms) + 1;
+        if end_ms < phases.faults_ms {
+            self.try_with(|s| s.end_faults_at(end_ms));
+        }
     }
 
     fn run(&mut self) {
@@ -176,8 +235,11 @@ impl<S: System> Shrinker<'_, S> {
             return false;
         };
         self.cpu_time += Duration::from_nanos(outcome.cpu_ns);
-        let same = outcome.identity().as_ref() == Some(&self.failure);
+        let violation_ns = self.system.violation_ns(&outcome);
+        let same = outcome.identity().as_ref() == Some(&self.failure)
+            && violation_ns.is_none_or(|it| it <= self.deadline_ns);
         if same {
+            self.best.size = Size::of(self.system, &candidate, &outcome);
             self.best.scenario = candidate;
             self.best.verdict = outcome.verdict;
         }
@@ -337,6 +399,8 @@ mod tests {
         let shrunk = Shrunk {
             scenario: TestSystem.generate(3, 1000),
             verdict: Verdict::invalid("P5", vec!["first".into(), "second\nline".into()]),
+            size: Size::default(),
+            original_size: Size::default(),
             runs: 9,
             reached_limit: false,
         };

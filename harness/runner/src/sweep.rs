@@ -193,6 +193,7 @@ pub(crate) fn run_jobs<'a, S: System>(
             .collect();
         let mut shown = Instant::now();
         while ended.recv_timeout(INTERRUPTION_POLL) == Err(RecvTimeoutError::Timeout) {
+            bar.tick();
             if bar.is_hidden() && !options.quiet && shown.elapsed() >= PROGRESS_INTERVAL {
                 shown = Instant::now();
                 let of = bar
@@ -579,8 +580,8 @@ fn progress_bar(runs: Option<u64>, quiet: bool) -> ProgressBar {
         bar.set_draw_target(ProgressDrawTarget::hidden());
     }
     let template = match runs {
-        Some(_) => "{bar:40} {pos}/{len} seeds, {per_sec}, {msg}, {eta} left",
-        None => "{pos} trials, {msg}",
+        Some(_) => "{bar:40} {pos}/{len} seeds in {elapsed}, {per_sec}, {msg}, {eta} left",
+        None => "{pos} trials in {elapsed}, {msg}",
     };
     bar.set_style(ProgressStyle::with_template(template).expect("the template is well-formed"));
     bar

@@ -23,8 +23,8 @@ pub trait System: Sync + Sized {
     /// the scenario.
     type Settings: Clone + PartialEq + Debug + Display + Serialize + DeserializeOwned + Send + Sync;
 
-    /// The options of `replay` that show more of a run, or `()`.
-    type Inspection: clap::Args;
+    /// The options that show more of a single run, or `()`. The default shows nothing more.
+    type Inspection: clap::Args + Default + PartialEq;
 
     /// Generates a scenario from a seed, without the fault plan.
     fn sample(&self, seed: u64) -> Scenario<Self::Settings>;
@@ -117,6 +117,11 @@ pub trait System: Sync + Sized {
     /// Runs a scenario and checks the run. The result must be deterministic.
     fn run(&self, scenario: &Scenario<Self::Settings>, keep: Keep) -> Run;
 
+    /// The virtual time that the current run has reached, if the system reports it.
+    fn virtual_second(&self) -> Option<u64> {
+        None
+    }
+
     /// Runs a scenario with [`Keep::Everything`], and shows what `inspection` asks for.
     fn inspect(
         &self,
@@ -145,6 +150,11 @@ pub trait System: Sync + Sized {
     /// Counts the faults of a scenario, including those in its settings.
     fn count_faults(&self, scenario: &Scenario<Self::Settings>) -> usize {
         scenario.plan.len()
+    }
+
+    /// The virtual time of a run's violation, if shrinking must not postpone it.
+    fn violation_ns(&self, _outcome: &Outcome) -> Option<u64> {
+        None
     }
 
     /// Tries smaller settings with [`Shrinker::try_with`].

@@ -9,8 +9,8 @@ use super::operator::{generate_action, generate_aim, names_servers};
 use super::profile::near_a_timeout;
 use super::sample::EPOCH_TXNS_MAX;
 use super::{
-    Action, AimedFaults, Delays, Feature, PlannedAction, RecoveryStage, Scenario,
-    ScenarioFile, Start, TIMEOUT_TICKS_MAX, Workload, election_ms_max,
+    Action, AimedFaults, Delays, Feature, PlannedAction, RecoveryStage, Scenario, ScenarioFile,
+    Start, TIMEOUT_TICKS_MAX, Workload, election_ms_max,
 };
 use gamekeeper_runner::SystemParams;
 use gamekeeper_runner::plan::generate::generate;

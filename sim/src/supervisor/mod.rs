@@ -25,6 +25,8 @@ use std::os::unix::net::UnixStream;
 use std::os::unix::process::{CommandExt, ExitStatusExt};
 use std::path::Path;
 use std::process::{Command, ExitStatus};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use watchdog::Alarm;
 
 pub use watchdog::Limits;
@@ -41,6 +43,8 @@ pub struct Supervisor {
     /// The command line of a worker, beginning with its name.
     pub args: Vec<OsString>,
     pub limits: Limits,
+    /// The virtual second that a worker has reported last.
+    pub second: Arc<AtomicU64>,
 }
 
 /// A run, with the step before which it had to be stopped, if any.
@@ -62,6 +66,8 @@ struct Job {
 #[derive(Serialize, Deserialize)]
 enum Report {
     Step(u64),
+    /// The run has reached this virtual second.
+    Second(u64),
     Alarm {
         alarm: Alarm,
         cpu_ns: u64,
@@ -82,6 +88,7 @@ impl Supervisor {
         (is_wanted && Path::new(OWN_BINARY).exists()).then(|| Supervisor {
             args: std::env::args_os().collect(),
             limits: Limits::DEFAULT,
+            second: Arc::default(),
         })
     }
 
@@ -139,7 +146,7 @@ impl Supervisor {
                 Some(Report::Step(step)) if job.stop_at.is_none() && !is_killed => {
                     job.stop_at = Some(step);
                 }
-                None | Some(Report::Step(_)) => {
+                None | Some(Report::Step(_) | Report::Second(_)) => {
                     break unknown(format!("the worker process has ended with {status}"));
                 }
             }
@@ -162,9 +169,11 @@ impl Supervisor {
         let _sent = send(&socket, job);
         let mut last = None;
         for line in BufReader::new(socket).lines().map_while(Result::ok) {
-            // After an alarm, the run may begin more steps before its process exits.
-            if matches!(last, None | Some(Report::Step(_))) {
-                last = serde_json::from_str(&line).ok();
+            match serde_json::from_str(&line).ok() {
+                Some(Report::Second(second)) => self.second.store(second, Ordering::Relaxed),
+                report if matches!(last, None | Some(Report::Step(_))) => last = report,
+                // After an alarm, the run may begin more steps before its process exits.
+                _ => {}
             }
         }
         Ok((last, worker.wait()?))

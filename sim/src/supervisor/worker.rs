@@ -77,7 +77,7 @@ fn serve(system: Gamekeeper) -> io::Result<()> {
     while has_supervisor() {
         match finished.recv_timeout(SAMPLE_INTERVAL) {
             Ok(run) => return send(&socket, &report_of(run)?),
-            Err(RecvTimeoutError::Timeout) => {}
+            Err(RecvTimeoutError::Timeout) => send(&socket, &Report::Second(progress.second()))?,
             Err(error @ RecvTimeoutError::Disconnected) => return Err(io::Error::other(error)),
         }
         if let Some(sample) = thread.sample(&progress)

@@ -63,6 +63,9 @@ fn usage_error_is_exit_code_2_and_one_line() {
     fails_with(&["shrink"], "--seed N");
     fails_with(&["shrink", "somewhere", "--seed", "1"], "--seed");
     fails_with(&["shrink", "--seed", "1", "--runs", "0"], "0");
+    fails_with(&["replay"], "DIR or --seed N");
+    fails_with(&["--log=info", "replay", "somewhere"], "must follow");
+    fails_with(&["--seed", "1", "--log", "--json"], "--json");
     fails_with(&["dance"], "dance");
 }
 
@@ -328,6 +331,34 @@ fn all_scenario_files_are_valid() {
             }
         }
     }
+}
+
+/// Runs a command with a short, valid scenario, and returns its standard output.
+fn print_short(args: &[&str]) -> String {
+    let dir = TempDir::new().unwrap();
+    let short = "plan = []\nprofile = []\nphases.faults_ms = 1000\nworkloads = [{ clients = 1 }]";
+    let short = write_in(&dir, "short.toml", short);
+    let output = sim_in(dir.path(), &[args, &["--scenario", &short]].concat());
+    assert_eq!(output.status.code(), Some(0), "{output:?}");
+    String::from_utf8(output.stdout).expect("standard output is UTF-8")
+}
+
+#[test]
+fn seed_is_replayed_and_logged_without_a_run_directory() {
+    let plain = print_short(&["--seed", "1"]);
+    let fingerprint = plain.lines().find(|it| it.starts_with("fingerprint"));
+    for command in ["replay --seed 1", "replay --seed 1 --log", "--seed 1 --log"] {
+        let text = print_short(&Vec::from_iter(command.split(' ')));
+        assert!(text.contains(fingerprint.unwrap()), "{text}");
+        assert_eq!(text.contains(" INFO "), command.ends_with("--log"));
+    }
+}
+
+#[test]
+fn valid_sweep_prints_about_ten_rows() {
+    let text = print_short(&["sweep", "--seeds", "1..2"]);
+    let rows: usize = text.lines().map(|it| it.len().div_ceil(80)).sum();
+    assert!(rows <= 12 && text.contains(" missed"), "{text}");
 }
 
 #[test]

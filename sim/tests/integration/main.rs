@@ -8,6 +8,7 @@ mod determinism;
 mod forbidden_words;
 mod layers;
 mod negative_scenarios;
+mod own_clients;
 mod profiles;
 mod rare_situations;
 mod regressions;

@@ -276,6 +276,29 @@ fn shrinking_removes_everything_irrelevant_and_preserves_the_failure() {
 }
 
 #[test]
+fn shrunk_run_fails_no_later_and_counts_unplanned_faults() {
+    let run = |scenario: &Scenario| {
+        let second = if scenario.plan.is_empty() { 138 } else { 26 };
+        Outcome {
+            verdict: invalid("P5", "stale"),
+            virtual_ns: second * 1_000_000_000,
+            faults: [("kill".into(), 1 + scenario.plan.len() as u64)].into(),
+            bare_quorum_kills: 3,
+            actions: [("add".into(), 2)].into(),
+            ..Outcome::default()
+        }
+    };
+    let system = Gamekeeper::default();
+    let after = |runs| shrink(&system, &failing(), Limit::runs(runs), run, |_| {}).unwrap();
+    let phases = after(2).scenario.phases;
+    assert_eq!(phases.warmup_ms + phases.faults_ms, 26_001);
+    let shrunk = after(40);
+    assert_eq!(shrunk.scenario.plan.len(), 1);
+    let size = shrunk.size.to_string();
+    assert!(size.starts_with("5 faults, 2 operator actions"), "{size}");
+}
+
+#[test]
 fn shrinking_is_deterministic() {
     let once = || shrink_with(&failing(), 60, verdict).unwrap();
     let first = once();

@@ -33,7 +33,12 @@ fn supervise(system: &Gamekeeper, limits: Limits) -> (Supervisor, Scenario) {
     let args = args.map(OsString::from).into();
     let file = ScenarioFile::parse(SCENARIO).unwrap();
     let scenario = file.complete(system, 1, 0).unwrap();
-    (Supervisor { args, limits }, scenario)
+    let supervisor = Supervisor {
+        args,
+        limits,
+        second: Default::default(),
+    };
+    (supervisor, scenario)
 }
 
 /// Asserts that a run whose clients call `poll` has a reproducible verdict that cites a client.

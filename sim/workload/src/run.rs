@@ -5,8 +5,10 @@ use crate::chroot::Chroot;
 use crate::kinds;
 use crate::recorder::Recorder;
 use crate::spec::WorkloadSpec;
+use gamekeeper_client::{Client, ClientConfig, Events};
 use gamekeeper_runtime::Runtime;
 use rand::SeedableRng;
+use rand::seq::SliceRandom;
 use rand_chacha::ChaCha8Rng;
 use tokio::sync::mpsc;
 
@@ -22,6 +24,27 @@ pub struct ClientTask<R> {
     pub rng: ChaCha8Rng,
     pub recorder: Recorder,
     pub stop: Stop,
+}
+
+impl<R: Runtime> ClientTask<R> {
+    /// Opens a session, whose history is recorded for the checker. It tries the servers in a random
+    /// order, and [`Client::ready`] waits until it is connected.
+    pub fn connect(&mut self) -> (Client, Events) {
+        self.servers.shuffle(&mut self.rng);
+        let config = ClientConfig {
+            servers: self.servers.iter().map(|it| it.addr).collect(),
+            timeout_ms: self.spec.timeout_ms,
+            backoff_ms: self.spec.backoff_ms_max,
+            read_only: false,
+        };
+        let ids = self.servers.iter().map(|it| it.id).collect();
+        Client::open(&self.rt, config, self.recorder.session_recorder(ids))
+    }
+
+    /// Sleeps on the runtime's clock, which is virtual in the simulator.
+    pub async fn sleep_ms(&self, ms: u64) {
+        self.rt.sleep_until(self.rt.now().mono.plus_ms(ms)).await;
+    }
 }
 
 /// Runs one client until the stop signal is set or it has done `ops_max` operations; then it closes

@@ -10,7 +10,7 @@ use crate::scenario::{
 };
 use crate::shrink::{self, Limit};
 use crate::sweep::{self, SweepOptions};
-use crate::{Keep, Run, System};
+use crate::{Keep, Run, System, progress};
 use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand};
 use gamekeeper_reports::cli::{
     DiffArguments, MergeArguments, RunArguments, check_output, print, print_error, write_sweep_page,
@@ -18,7 +18,7 @@ use gamekeeper_reports::cli::{
 use gamekeeper_reports::lanes::Lanes;
 use gamekeeper_reports::output;
 use gamekeeper_reports::results::{SHARDS_MAX, recorded_start_time};
-use gamekeeper_reports::rundir::{Outcome, RunDir, Verdict, archive, counted, seconds};
+use gamekeeper_reports::rundir::{Outcome, RunDir, Verdict, archive};
 use gamekeeper_reports::summary::Summary;
 use gamekeeper_reports::sweep::SweepSummary;
 use gamekeeper_reports::system::Interpreter;
@@ -63,7 +63,9 @@ pub fn is_interrupted() -> bool {
 
 const SCENARIO_BYTES_MAX: u64 = 4 << 20;
 /// Default directory for the run directories of failures.
-const RUNS: &str = "runs";
+pub const RUNS: &str = "runs";
+/// The [`System::name`] of a system that a Rust test runs.
+pub const TEST_NAME: &str = "cargo test";
 const EXIT_USAGE: u8 = 2;
 const IS_INPUT: &str = "this is an input of the command";
 
@@ -166,6 +168,8 @@ struct Cli<O: Args, I: Args, E: Subcommand> {
     command: Option<Command<O, I, E>>,
     #[command(flatten)]
     run: RunArgs,
+    #[command(flatten)]
+    inspection: I,
 }
 
 #[derive(Subcommand, Debug)]
@@ -181,10 +185,10 @@ enum Command<O: Args, I: Args, E: Subcommand> {
         #[command(flatten)]
         args: SweepArgs,
     },
-    /// Rerun the scenario of a run directory and compare the fingerprints.
+    /// Rerun the scenario of a run directory and compare the fingerprints, or rerun a seed.
     Replay {
-        /// The run directory.
-        dir: PathBuf,
+        #[command(flatten)]
+        failure: FailureArgs,
         #[command(flatten)]
         options: O,
         #[command(flatten)]
@@ -227,7 +231,7 @@ enum Command<O: Args, I: Args, E: Subcommand> {
 
 #[derive(Args, Debug)]
 struct FailureArgs {
-    /// The run directory of the failure. Without one, --seed and --scenario select the run.
+    /// The run directory. Without one, --seed and --scenario select the run.
     #[arg(value_name = "DIR", conflicts_with_all = ["seed", "scenario", "intensity"])]
     dir: Option<PathBuf>,
     #[command(flatten)]
@@ -250,7 +254,7 @@ struct ShrinkArgs {
     runs: Option<u64>,
 }
 
-#[derive(Args, Debug, Default, PartialEq)]
+#[derive(Args, Clone, Debug, Default, PartialEq)]
 struct ScenarioArgs {
     /// Generate unspecified values from this seed. Required without --scenario, whose own seed,
     /// or else 0, is the default.
@@ -385,9 +389,9 @@ impl Simulator<'_> {
         open: Open<'_, S, O>,
     ) -> Result<u8, String> {
         let Some(command) = &cli.command else {
-            return run(&open(&cli.options, None)?, &cli.run);
+            return run(&open(&cli.options, None)?, &cli.run, &cli.inspection);
         };
-        if cli.run != RunArgs::default() {
+        if cli.run != RunArgs::default() || cli.inspection != S::Inspection::default() {
             return Err("the options of a subcommand must follow it (see --help)".into());
         }
         let context = Context {
@@ -398,10 +402,22 @@ impl Simulator<'_> {
         match command {
             Command::Sweep { options, args } => run_sweep(&mut context.open(options, None)?, args),
             Command::Replay {
-                dir,
+                failure,
                 options,
                 inspection,
-            } => replay(&context.open(options, Some(dir))?, dir, inspection),
+            } => match &failure.dir {
+                Some(dir) => replay(&context.open(options, Some(dir))?, dir, inspection),
+                None if failure.source == ScenarioArgs::default() => {
+                    Err("specify DIR or --seed N (see --help)".into())
+                }
+                None => {
+                    let args = RunArgs {
+                        source: failure.source.clone(),
+                        ..RunArgs::default()
+                    };
+                    run(&context.open(options, None)?, &args, inspection)
+                }
+            },
             Command::Shrink { options, args } => {
                 run_shrink(&context.open(options, args.failure.dir.as_deref())?, args)
             }
@@ -410,7 +426,10 @@ impl Simulator<'_> {
             }
             Command::Extension(command) => command.execute(&context),
             Command::Report(args) => {
-                self.read_own_outcome(&args.dir)?;
+                // A test has no command line of its own.
+                if RunDir::open(&args.dir)?.outcome()?.binary != TEST_NAME {
+                    self.read_own_outcome(&args.dir)?;
+                }
                 args.report(self.interpreter).map(|()| 0)
             }
             Command::Merge(args) => args.merge(self.interpreter),
@@ -473,7 +492,11 @@ impl ScenarioArgs {
     }
 }
 
-fn run(system: &impl System, args: &RunArgs) -> Result<u8, String> {
+fn run<S: System>(system: &S, args: &RunArgs, inspection: &S::Inspection) -> Result<u8, String> {
+    let is_inspected = *inspection != S::Inspection::default();
+    if is_inspected && args.json {
+        return Err("--json prints only one object, and no log; remove one of the options".into());
+    }
     let scenario = args.source.load(system, "--seed N or --scenario FILE")?;
     let file = args.source.file_name();
     if let Some(dir) = &args.out {
@@ -490,14 +513,11 @@ fn run(system: &impl System, args: &RunArgs) -> Result<u8, String> {
                 .map_err(|error| format!("cannot install signal handlers: {error}"))?;
         }
     }
-    let keep = args
-        .out
-        .as_ref()
-        .map_or(sweep::first_keep(system), |_| Keep::Everything);
-    let mut run = system.run(&scenario, keep);
-    if run.outcome.verdict.exit_code() != 0 && args.out.is_none() && !args.verdict_only {
-        run = sweep::run_again(system, &scenario, run);
-    }
+    let run = if is_inspected {
+        system.inspect(&scenario, inspection)?
+    } else {
+        progress::show(system, || args.simulate(system, &scenario))
+    };
     let code = run.outcome.verdict.exit_code();
     let dir = match &args.out {
         Some(dir) => Some(dir.clone()),
@@ -534,6 +554,20 @@ fn run(system: &impl System, args: &RunArgs) -> Result<u8, String> {
         save_run(system, &dir, &scenario, &run, args.json)
     });
     verdict_or_error(code, kept)
+}
+
+impl RunArgs {
+    /// Runs a scenario, and records everything if the run will be saved.
+    fn simulate<S: System>(&self, system: &S, scenario: &Scenario<S::Settings>) -> Run {
+        if self.out.is_some() {
+            return system.run(scenario, Keep::Everything);
+        }
+        let run = system.run(scenario, sweep::first_keep(system));
+        if run.outcome.verdict == Verdict::Valid || self.verdict_only {
+            return run;
+        }
+        sweep::run_again(system, scenario, run)
+    }
 }
 
 fn save_run<S: System>(
@@ -588,16 +622,20 @@ fn print_failure(system: &impl System, dir: &Path) -> Result<(), String> {
     print_timeline(system, dir)
 }
 
-/// Prints the events before the violation of a saved run, if it has one.
 fn print_timeline(system: &impl System, dir: &Path) -> Result<(), String> {
+    out!("{}", timeline_of(system, dir)?);
+    Ok(())
+}
+
+/// Formats the events before the violation of a saved run, if it has one.
+pub fn timeline_of(system: &impl System, dir: &Path) -> Result<String, String> {
     let run = gamekeeper_reports::read::read(dir, system.interpreter())?;
     // The events of one run do not explain why another run differed.
     if matches!(&run.outcome.verdict, Verdict::Invalid { property, .. } if property == sweep::DETERMINISM)
     {
-        return Ok(());
+        return Ok(String::new());
     }
-    out!("{}", Summary::of(&run, &Lanes::of(&run)).timeline_text());
-    Ok(())
+    Ok(Summary::of(&run, &Lanes::of(&run)).timeline_text())
 }
 
 fn run_sweep(system: &mut impl System, args: &SweepArgs) -> Result<u8, String> {
@@ -672,7 +710,7 @@ pub fn report_batch(
     if args.json {
         outln!("{}", summary.to_json())
     } else {
-        out!("{summary}")
+        out!("{}", summary.brief())
     }
     let code = summary.exit_code();
     if let Some(dir) = &args.html {
@@ -717,7 +755,12 @@ fn shrink_kept(system: &impl System, dir: &Path, out: &Path) -> Result<(), Strin
 fn replay<S: System>(system: &S, dir: &Path, inspection: &S::Inspection) -> Result<u8, String> {
     let recorded = rundir::read(system, dir)?;
     outln!("{}", recorded.scenario);
-    let run = system.inspect(&recorded.scenario, inspection)?;
+    let inspect = || system.inspect(&recorded.scenario, inspection);
+    let run = if *inspection == S::Inspection::default() {
+        progress::show(system, inspect)?
+    } else {
+        inspect()?
+    };
     let path = quoted(&dir.display().to_string());
     let again = format!("{} replay {path}", system.replay_command());
     out!("{}", run.outcome.print(&again));
@@ -890,8 +933,8 @@ fn shrink_to<S: System>(
     let shrunk = shrunk?;
     keep(&shrink::to_file(&shrunk, origin))?;
     outln!("{}", shrunk.scenario);
-    outln!("before     {}", sizes(system, scenario));
-    outln!("after      {}", sizes(system, &shrunk.scenario));
+    outln!("before     {}", shrunk.original_size);
+    outln!("after      {}", shrunk.size);
     outln!("fails      {}", shrunk.verdict.signature());
     let end = if limit.runs == Some(shrunk.runs) {
         "; stopped by --runs, the scenario could be smaller"
@@ -902,7 +945,7 @@ fn shrink_to<S: System>(
     };
     outln!("runs       {}{end}", shrunk.runs);
     outln!("shrunk to  {}", out.display());
-    let run = system.run(&shrunk.scenario, Keep::Everything);
+    let run = progress::show(system, || system.run(&shrunk.scenario, Keep::Everything));
     let dir = rundir::choose_dir(system, runs, name, &shrunk.scenario);
     rundir::write(system, &dir, &shrunk.scenario, &run)?;
     print_failure(system, &dir)?;
@@ -910,15 +953,8 @@ fn shrink_to<S: System>(
     Ok(())
 }
 
-fn sizes<S: System>(system: &S, scenario: &Scenario<S::Settings>) -> String {
-    let faults = counted(system.count_faults(scenario) as u64, "fault");
-    let servers = counted(scenario.cluster.servers(), "server");
-    let duration = seconds(scenario.phases.faults_ms * 1_000_000);
-    format!("{faults}, {servers}, a fault phase of {duration}")
-}
-
 /// Shrinks with a progress bar if standard error is a terminal, and otherwise prints a line
-/// whenever [`sizes`] changes. Calls `on_smaller` with each smaller scenario.
+/// whenever the [`shrink::Size`] changes. Calls `on_smaller` with each smaller scenario.
 fn shrink_with_bar<S: System>(
     system: &S,
     scenario: &Scenario<S::Settings>,
@@ -926,24 +962,26 @@ fn shrink_with_bar<S: System>(
     on_smaller: impl Fn(&shrink::Shrunk<S::Settings>),
 ) -> Result<shrink::Shrunk<S::Settings>, String> {
     let bar = ProgressBar::no_length();
-    let template = "{pos} runs, {msg}";
+    let template = "{elapsed}, {pos} runs{msg}";
     bar.set_style(ProgressStyle::with_template(template).expect("the template is well-formed"));
+    bar.enable_steady_tick(progress::INTERVAL);
     let run_scenario =
         |scenario: &Scenario<S::Settings>| system.run(scenario, Keep::Outcome).outcome;
     let mut smallest = scenario.clone();
+    let mut last_size = None;
     let shrunk = shrink::shrink(system, scenario, limit, run_scenario, |best| {
         bar.set_position(best.runs);
         if best.scenario == smallest {
             return;
         }
-        let before = sizes(system, &smallest);
+        let before = last_size.replace(best.size).unwrap_or(best.original_size);
         smallest = best.scenario.clone();
         on_smaller(best);
-        let after = sizes(system, &smallest);
+        let after = best.size;
         if bar.is_hidden() && after != before {
             print_error(&format!("run {}: still fails with {after}", best.runs));
         }
-        bar.set_message(format!("still fails with {after}"));
+        bar.set_message(format!(", still fails with {after}"));
     });
     bar.finish_and_clear();
     shrunk
@@ -1075,7 +1113,7 @@ mod tests {
             vec!["sim", "--seed", "x"],
             vec!["sim", "sweep"],
             vec!["sim", "sweep", "--seeds", "9"],
-            vec!["sim", "replay"],
+            vec!["sim", "replay", "run", "--seed", "1"],
         ] {
             let error = Cli::<(), (), ()>::try_parse_from(&args).unwrap_err();
             assert_eq!(error.exit_code(), 2, "{args:?}");

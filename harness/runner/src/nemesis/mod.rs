@@ -115,6 +115,7 @@ struct Counts {
     stopped: u64,
     /// The part of `killed` in which a server had stopped itself after an error.
     halted: u64,
+    bare_quorum_kills: u64,
 }
 
 impl FaultCounts {
@@ -125,6 +126,7 @@ impl FaultCounts {
         outcome.crashes = counts.killed;
         outcome.stops = counts.stopped;
         outcome.halts = counts.halted;
+        outcome.bare_quorum_kills = counts.bare_quorum_kills;
     }
 
     /// True if no fault has been injected.
@@ -466,9 +468,10 @@ impl Nemesis {
             } else {
                 KillMode::Crash
             };
-            let dies =
-                power_fails || dead.contains(&server) || self.server_mut(server).is_terminating;
+            let is_victim = power_fails || dead.contains(&server);
+            let dies = is_victim || self.server_mut(server).is_terminating;
             if !self.server_mut(server).down && dies {
+                lock(&self.counts.0).bare_quorum_kills += u64::from(is_victim);
                 self.mark_down(server, injector);
                 injector.kill(server, mode, rng.word());
             }

@@ -268,3 +268,13 @@ fn no_fault_is_active_after_heal() {
         assert!(survivors.iter().all(|s| !injector.down.contains(s)));
     }
 }
+
+#[test]
+fn kills_that_leave_a_bare_quorum_are_counted() {
+    let mut n = nemesis(Vec::new());
+    n.bare_quorum = true;
+    n.heal(&mut RecordingInjector::default());
+    let outcome = outcome(&n);
+    assert!(outcome.crashes > 0);
+    assert_eq!(outcome.bare_quorum_kills, outcome.crashes);
+}

@@ -1,0 +1,73 @@
+//! What a user sees when a test with `testing::check` fails.
+
+use gamekeeper_sim::testing::{Acl, CreateMode, Task, check};
+use std::process::Command;
+use std::{env, thread};
+
+const SCENARIO: &str = "
+cluster = { voters = 1, observers = 0 }
+phases = { faults_ms = 1000 }
+workloads = [{ clients = 2 }]
+plan = []
+profile = []
+";
+
+/// Set in the process in which the test is meant to fail.
+const CHILD: &str = "OWN_CLIENTS_CHILD";
+
+async fn claim(mut task: Task) {
+    let (client, _events) = task.connect();
+    client.ready().await;
+    let created = client.create("/owner", "", CreateMode::default(), Acl::open());
+    created.await.expect("no other owner");
+}
+
+#[test]
+fn failure_has_a_report_and_a_command_for_its_seed() {
+    if env::var_os(CHILD).is_some() {
+        return check(SCENARIO, 3..9, || claim);
+    }
+    let dir = tempfile::tempdir().unwrap();
+    let name = thread::current().name().unwrap().to_string();
+    let fail = |seed: Option<&str>| {
+        let output = Command::new(env::current_exe().unwrap())
+            .args(["--nocapture", "--exact", &name])
+            .current_dir(&dir)
+            .env(CHILD, "1")
+            .envs(seed.map(|it| ("SIM_SEED", it)))
+            .output()
+            .unwrap();
+        assert!(!output.status.success());
+        String::from_utf8(output.stderr).unwrap()
+    };
+    let text = fail(None);
+    let filter = format!("--exact {name}\n");
+    for part in [
+        "no other owner",
+        "SIM_SEED=3 cargo test",
+        &filter,
+        "before the violation",
+    ] {
+        assert!(text.contains(part), "{part}: {text}");
+    }
+    let run = text.lines().find_map(|it| it.strip_prefix("run dir    "));
+    for (command, code) in [("report", 0), ("replay", 2)] {
+        let mut sim = Command::new(env!("CARGO_BIN_EXE_sim"));
+        let output = sim.args([command, run.unwrap()]).output().unwrap();
+        assert_eq!(output.status.code(), Some(code), "{output:?}");
+    }
+    assert!(fail(Some("20")).contains("scenario   seed 20,"));
+    assert!(fail(Some("many")).contains("SIM_SEED is `many`"));
+}
+
+#[test]
+#[should_panic(expected = "has no seed")]
+fn test_without_seeds_fails() {
+    check(SCENARIO, 0..0, || claim);
+}
+
+#[test]
+#[should_panic(expected = "cluster.votrs")]
+fn invalid_scenario_fails() {
+    check("cluster.votrs = 3", 0..1, || claim);
+}
