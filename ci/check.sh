@@ -12,6 +12,7 @@ cd "$(dirname "$0")/.."
 
 # The steps reuse the binaries that `cargo test` builds (see ci/steps/build.sh).
 export PROFILE=test
+source ci/steps/test-profile.sh
 # Everything is built once, so the incremental cache would only cost time.
 export CARGO_INCREMENTAL=0
 
@@ -36,6 +37,9 @@ ci/mutants.sh --check
 step "the saved proptest cases still run"
 ci/steps/regressions.sh
 
+step "the tests reuse the build of sim"
+ci/steps/shared-build.sh
+
 step "lints"
 cargo clippy --workspace --all-targets --locked -- -D warnings
 
@@ -48,7 +52,7 @@ ci/steps/repository.sh
 
 step "tests"
 # The limit is far above the usual time. If a test hangs, CI fails, and the output names the test.
-timeout 45m cargo test --workspace --locked
+timeout 45m ci/steps/tests.sh
 
 step "tests that need root"
 as_root=(--workspace --locked --test integration -- --ignored run_as_root)

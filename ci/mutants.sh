@@ -66,7 +66,7 @@ while [ $# -gt 0 ]; do
 done
 [ "${shard%/*}" -lt "${shard#*/}" ] || usage_error "there is no shard $shard, because shards count from 0"
 if [ $mode = regressions ]; then
-    [ -z "$first$chosen" ] || usage_error "--regressions runs what cargo test runs, so omit --first and --scenario"
+    [ -z "$first$chosen" ] || usage_error "--regressions runs what CI runs, so omit --first and --scenario"
     seeds=${seeds:-20}
 fi
 seeds=${seeds:-300}
@@ -132,8 +132,8 @@ check_scenarios() {
         [ "$mutant" = none ] || [ -f "ci/mutants/$mutant.patch" ] ||
             complain "$file needs one line '# mutant: NAME' for ci/mutants/NAME.patch, or '# mutant: none'"
         [[ $(header seeds "$file") =~ ^$positive$ ]] ||
-            complain "$file needs one line '# seeds: COUNT' with the number of seeds that cargo test runs"
-        ! grep -q '^seed *=' "$file" || complain "$file sets a seed, which cargo test ignores; remove it"
+            complain "$file needs one line '# seeds: COUNT' with the number of seeds that CI runs"
+        ! grep -q '^seed *=' "$file" || complain "$file sets a seed, which CI ignores; remove it"
     done
 }
 
@@ -163,7 +163,7 @@ results() { python3 "$here/ci/mutants/results.py" "$@"; }
 # MUTANT TEST: runs an exhaustive search, which must find a violation.
 run_search() {
     local name=$1 log=$root/$1.log tried
-    cargo test --profile quick --locked -p gamekeeper-core --lib "every_order_test::$2" >"$log" 2>&1 || true
+    FULL_TESTS=1 cargo test --profile quick --locked -p gamekeeper-core --lib "every_order_test::$2" >"$log" 2>&1 || true
     tried=$(sed -n 's/^found after \([0-9]*\) states.*/\1/p' "$log")
     [ -n "$tried" ] || { say "$name" - - "NOT FOUND (see $log)"; return 1; }
     say "$name" search "$tried" "$(grep -m1 -A1 'panicked at' "$log" | tail -1)"
@@ -194,7 +194,7 @@ sweep() {
     return 1
 }
 
-# SCENARIO: runs the same seeds with and without the mutant, beginning with those of cargo test.
+# SCENARIO: runs the same seeds with and without the mutant, beginning with those of CI.
 check_regression() {
     local name out tested count binary row code=0
     name=$(basename "$1" .toml)

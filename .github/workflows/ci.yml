@@ -45,14 +45,21 @@ jobs:
     steps:
       - uses: actions/checkout@v6
       - run: rustup default 1.95
-      - run: cargo run --locked --profile test --bin sim -- sweep --seeds 0..50 --out results
+      - run: |
+          source ci/steps/test-profile.sh
+          cargo run --locked --profile test --bin sim -- sweep --seeds 0..50 --out results
       - uses: actions/upload-artifact@v7
         with:
           name: results-${{ matrix.runner }}
           path: results
       # The job `check` runs the tests on x86-64 Linux.
-      - if: matrix.runner != 'ubuntu-24.04'
-        run: cargo test --workspace --locked
+      - if: matrix.runner == 'ubuntu-24.04-arm'
+        run: ci/steps/tests.sh
+      # That script would also run the tests that are ignored because they need Linux.
+      - if: runner.os == 'macOS'
+        run: |
+          source ci/steps/test-profile.sh
+          cargo test --workspace --locked
 
   fingerprints:
     needs: platform

@@ -55,6 +55,7 @@ jobs:
           - parts: panel
           # Packages
           - parts: image tutorial alerts
+          - parts: tests
           - parts: crate rustdoc advisories
     runs-on: ubuntu-latest
     # The parts install their own Debian packages, create namespaces and cgroups, mount file systems and use ptrace.

@@ -10,6 +10,7 @@
 # After fixing a model, add the observation that it failed to harness/linux/tests/disk/.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
+source ci/steps/test-profile.sh
 keep=$(realpath -m "${KEEP:-${CARGO_TARGET_DIR:-target}/disk-model}")
 programs=${1:-500}
 first=${2:-0}

@@ -40,7 +40,9 @@ run_engine() {
 
 part twins "Require each class of faults to find a faulty program, and to pass its correct twin"
 run_twins() {
-    ALL_SEEDS=1 step twins cargo test --quiet --locked -p gamekeeper-executables --test runs twins
+    # shellcheck source=/dev/null
+    source ci/steps/test-profile.sh
+    ALL_SEEDS=1 step twins cargo test --quiet --locked -p gamekeeper-executables --test runs -- --include-ignored twins
 }
 
 part languages "Run the exceptions, SDKs, resolvers and test commands of common languages"

@@ -9,7 +9,7 @@ import sys
 from collections import Counter
 from pathlib import Path
 
-# A scenario is fragile if all seeds of `cargo test` miss the bug with a higher probability than this
+# A scenario is fragile if all seeds of CI miss the bug with a higher probability than this
 # once an edit has shifted their schedules. Scenarios aim at 1%. The gap keeps the sampling error of a
 # short sweep from failing the check.
 MISS_PROBABILITY_MAX = 0.25
@@ -39,7 +39,7 @@ def list_invalid(directory):
 def check_regression(directory, tested, count):
     """Prints how many seeds catch the mutant, and returns whether the scenario is a reliable test.
 
-    Both sweeps ran the first `count` seeds, and `cargo test` runs the first `tested` of them.
+    Both sweeps ran the first `count` seeds, and CI runs the first `tested` of them.
     """
     mutated = read_runs(directory / "mutated")
     unmutated = read_runs(directory / "unmutated")
@@ -56,9 +56,9 @@ def check_regression(directory, tested, count):
     elif broken:
         problem = f"BROKEN: seed {min(broken)} is not valid without the mutant"
     elif not caught_by_test:
-        problem = "STALE: cargo test passes with the mutant; renew the scenario"
+        problem = "STALE: CI passes with the mutant; renew the scenario"
     elif miss_probability > MISS_PROBABILITY_MAX:
-        problem = f"FRAGILE: {miss_probability:.0%} of the schedules hide the bug from cargo test; renew the scenario"
+        problem = f"FRAGILE: {miss_probability:.0%} of the schedules hide the bug from CI; renew the scenario"
     verdict = problem or Counter(map(describe, caught)).most_common(1)[0][0]
     print(f"{caught_by_test}/{tested}", f"{len(caught)}/{count}", verdict, sep="\t")
     return problem is None

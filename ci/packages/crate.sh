@@ -17,4 +17,4 @@ cd gamekeeper-linearizability-*
 cargo install --quiet --locked --debug --path . --root "$work"
 "$work/bin/histcheck" --version
 cargo build --quiet --locked --no-default-features
-cargo test --quiet --locked --config profile.test.package.gamekeeper-linearizability.opt-level=1
+cargo test --quiet --locked --config profile.test.package.gamekeeper-linearizability.opt-level=1 -- --include-ignored

@@ -43,6 +43,9 @@ run_alerts() {
     step chart-alerts check_chart_alerts
 }
 
+part tests "Run the README's plain cargo test, which is unoptimised and has small sizes"
+run_tests() { step tests env -u FULL_TESTS cargo test --workspace --locked; }
+
 part crate "Package the checker's crate, and test it outside the workspace"
 run_crate() { step crate ci/packages/crate.sh; }
 

@@ -8,7 +8,7 @@
 # all modes agree. Set MODES to a list of mode names to run only those.
 #
 # A run takes about a second of CPU time in a release build. The debug modes use the unoptimised build of
-# `cargo run`, which is about twenty times slower, or with PROFILE=test that of `cargo test`.
+# `cargo run`, which is about twenty times slower, or with PROFILE=test that of ci/steps/tests.sh.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 

@@ -43,6 +43,7 @@ run_determinism() { step determinism ci/simulator/determinism.sh "$(scaled 200 2
 
 part zab "Run the randomised Zab test with new seeds, and the long exhaustive searches"
 run_zab() {
+    export FULL_TESTS=1
     local test=(cargo test --profile checked --quiet --locked -p gamekeeper-core --lib --) names searches
     ZAB_SEEDS=$(seed_range 0 10000 1) step zab "${test[@]}" random_runs
     # ci/check.sh runs the searches that are not ignored.

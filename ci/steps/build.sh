@@ -1,10 +1,13 @@
 #!/usr/bin/env bash
 # Builds the binaries and prints their directory. With PROFILE=test it also builds the tests, so that
-# the libraries get the same features as in `cargo test --workspace` and that build is reused.
+# the libraries get the same features as in ci/steps/tests.sh and that build is reused.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 profile=${PROFILE:-release}
 tests=()
-[ "$profile" != test ] || tests=(--tests)
+if [ "$profile" = test ]; then
+    source ci/steps/test-profile.sh
+    tests=(--tests)
+fi
 cargo build --quiet --locked --workspace --bins "${tests[@]}" --profile "$profile"
 realpath "${CARGO_TARGET_DIR:-target}/${profile/#test/debug}"

@@ -385,6 +385,7 @@ mod tests {
 
     proptest! {
         #[test]
+        #[ignore = "slow: cargo test --workspace -- --ignored values_round_trip"]
         fn values_round_trip(
             a: u8, b: bool, c: i32, d: i64,
             e: Option<Vec<u8>>, f: Option<String>, g: Vec<String>,

@@ -6,6 +6,7 @@ use crate::handwritten::{verify, with_tries};
 use crate::{naive, rng, small};
 use gamekeeper_checker::history::{Body, History, TxnKind};
 use gamekeeper_checker::{Verdict, check_verified};
+use gamekeeper_testing::size;
 use std::collections::{BTreeMap, BTreeSet};
 
 const REQUESTS_MAX: usize = 12;
@@ -65,7 +66,7 @@ fn checker_and_enumerator_agree_on_small_histories() {
 #[test]
 fn checker_and_enumerator_agree_on_dense_histories() {
     let history = |seed| small::half_corrupted(small::dense::dense(seed), seed);
-    compare(rng::seeds("DENSE_SEEDS", 0..2000), history);
+    compare(rng::seeds("DENSE_SEEDS", 0..size(200, 2000)), history);
 }
 
 /// Renumbers a history as if clients reused an xid as soon as its request completed or was lost.

@@ -3,6 +3,7 @@
 
 use crate::op;
 use gamekeeper_checker::history::*;
+use gamekeeper_testing::size;
 use std::sync::Arc;
 
 /// Returns a history with one record of every kind.
@@ -212,7 +213,7 @@ fn log_with_a_missing_line_is_incomplete() {
 #[test]
 fn truncated_history_is_read_or_rejected_with_a_one_line_error() {
     let bytes = to_bytes(&sample());
-    for end in 0..bytes.len() {
+    for end in (0..bytes.len()).step_by(size(13, 1)) {
         if let Err(error) = read(&bytes[..end]) {
             assert!(!error.to_string().contains('\n'), "{error}");
         }

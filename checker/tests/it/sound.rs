@@ -4,6 +4,7 @@ use crate::handwritten::verify;
 use crate::{mutate, reference_service, rng};
 use gamekeeper_checker::history::{Body, History};
 use gamekeeper_checker::{Options, check};
+use gamekeeper_testing::size;
 use reference_service::{Workload, valid_history};
 use rng::Rng;
 
@@ -15,7 +16,7 @@ fn assert_valid(count: u64, change: impl Fn(&mut Workload)) {
         ..Workload::default()
     };
     change(&mut workload);
-    for seed in 0..count {
+    for seed in 0..size(count.div_ceil(10), count) {
         let history = valid_history(seed, workload);
         let verdict = check(&history, &Options::default());
         assert_eq!(verdict.word(), "valid", "seed {seed}: {verdict}");

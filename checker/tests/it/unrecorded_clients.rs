@@ -5,6 +5,7 @@ use crate::handwritten::verify;
 use crate::mutate;
 use gamekeeper_checker::history::{Body, EventType, History, Op, World};
 use gamekeeper_checker::{Options, Property, Verdict, check};
+use gamekeeper_testing::size;
 use mutate::{MUTATORS, Rng, Run, runs};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -117,7 +118,7 @@ fn violations_that_unrecorded_clients_cannot_explain_are_identified() {
             continue;
         }
         runs_seen += 1;
-        for seed in 0..SAMPLES {
+        for seed in 0..size(3, SAMPLES) {
             let history = with_some_clients(&whole, &mut Rng(seed));
             let run = Run::of(&history);
             for (property, name, mutator) in MUTATORS.into_iter().chain(more) {

@@ -10,6 +10,7 @@ use gamekeeper_core::service::database::{
     AppliedTxn, Database, DatabaseError, SnapshotError, SnapshotId,
 };
 use gamekeeper_core::txn::{self, CreateTxn, Txn, TxnHeader};
+use gamekeeper_testing::size;
 use proptest::prelude::*;
 use std::collections::BTreeMap;
 
@@ -391,6 +392,8 @@ fn take(database: &mut Database, id: SnapshotId, bytes_max: usize) -> Vec<u8> {
 }
 
 proptest! {
+    #![proptest_config(size(ProptestConfig::with_cases(32), ProptestConfig::default()))]
+
     #[test]
     fn the_tree_matches_the_model(steps in prop::collection::vec(step(), 0..80)) {
         let mut pair = Pair::new();

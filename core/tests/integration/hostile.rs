@@ -549,6 +549,7 @@ const PART: usize = 5000;
 
 /// ZooKeeper closes a session in one transaction, which takes seconds with this many nodes.
 #[test]
+#[ignore = "slow: cargo test --workspace -- --ignored a_session_with_many_ephemeral_nodes_closes_in_batches"]
 fn a_session_with_many_ephemeral_nodes_closes_in_batches() {
     let mut c = ensemble();
     let leader = c.leader().expect("a leader");

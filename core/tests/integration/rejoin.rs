@@ -9,6 +9,7 @@ fn is_open(c: &Cluster, id: ServerId) -> bool {
 }
 
 #[test]
+#[ignore = "slow: cargo test --workspace -- --ignored no_restart_during_a_repair_opens_the_client_port_early"]
 fn no_restart_during_a_repair_opens_the_client_port_early() {
     for operations in 0.. {
         let (mut c, leader) = Cluster::with_leader(3);

@@ -239,6 +239,7 @@ fn a_write_is_audited_even_if_the_server_has_closed_its_connection() {
 }
 
 #[test]
+#[ignore = "slow: cargo test --workspace -- --ignored a_leader_limits_the_bytes_in_flight_to_each_follower"]
 fn a_leader_limits_the_bytes_in_flight_to_each_follower() {
     let mut c = Cluster::new(3);
     c.run(5_000);

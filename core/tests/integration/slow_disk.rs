@@ -109,6 +109,7 @@ fn a_leader_steps_down_when_its_disk_has_slowed_writes_for_sync_limit() {
 }
 
 #[test]
+#[ignore = "slow: cargo test --workspace -- --ignored a_leader_with_a_fast_but_saturated_disk_stays"]
 fn a_leader_with_a_fast_but_saturated_disk_stays() {
     assert!(leads_with_slow_disk(10, 16, false));
 }

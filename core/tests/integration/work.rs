@@ -390,11 +390,13 @@ fn fill_the_event_log(mut c: Cluster, writing: ServerId, watching: ServerId) {
 }
 
 #[test]
+#[ignore = "slow: cargo test --workspace -- --ignored a_writer_that_fills_the_event_log_waits_and_other_writers_do_not"]
 fn a_writer_that_fills_the_event_log_waits_and_other_writers_do_not() {
     fill_the_event_log(with_event_log(1, 64 << 20), ONE, ONE);
 }
 
 #[test]
+#[ignore = "slow: cargo test --workspace -- --ignored a_writer_on_a_follower_that_fills_the_event_log_of_the_leader_waits"]
 fn a_writer_on_a_follower_that_fills_the_event_log_of_the_leader_waits() {
     let c = with_event_log(3, 64 << 20);
     let leader = c.leader().expect("a leader");
@@ -402,6 +404,7 @@ fn a_writer_on_a_follower_that_fills_the_event_log_of_the_leader_waits() {
 }
 
 #[test]
+#[ignore = "slow: cargo test --workspace -- --ignored a_follower_with_a_congested_event_log_paces_a_writer_on_another_follower"]
 fn a_follower_with_a_congested_event_log_paces_a_writer_on_another_follower() {
     // The test bed runs the timers of lower server ids first, so the server with the highest id is
     // the slowest to send notifications. Restart it so that it is a follower.

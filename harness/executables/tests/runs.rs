@@ -108,6 +108,7 @@ fn timer_slack_delays_an_idle_thread_more_than_a_working_one() {
 }
 
 #[test]
+#[ignore = "slow: cargo test --workspace -- --ignored each_kind_of_failure_has_its_verdict"]
 fn each_kind_of_failure_has_its_verdict() {
     let client =
         |command: &str| format!("{IDLE}[[client]]\nwait = true\ncommand = '''{command}'''");
@@ -278,6 +279,7 @@ fn each_kind_of_failure_has_its_verdict() {
 }
 
 #[test]
+#[ignore = "slow: cargo test --workspace -- --ignored polling_loops_yield_after_the_same_iterations_in_every_run"]
 fn polling_loops_yield_after_the_same_iterations_in_every_run() {
     for kind in ["cycle", "count", "delay"] {
         let text =
@@ -699,6 +701,7 @@ fn tracee_cannot_affect_host_files_processes_or_sockets() {
 }
 
 #[test]
+#[ignore = "slow: cargo test --workspace -- --ignored missing_sync_is_found_and_shrunk_and_runs_repeat"]
 fn missing_sync_is_found_and_shrunk_and_runs_repeat() {
     let with = |sync: &str| {
         system(
@@ -916,6 +919,7 @@ fn binary_replays_its_own_runs_and_points_to_sim_for_others() {
 }
 
 #[test]
+#[ignore = "slow: cargo test --workspace -- --ignored replay_prints_messages_and_runs_a_command_at_a_time"]
 fn replay_prints_messages_and_runs_a_command_at_a_time() {
     let text = r#"[[server]]
         files.later = 'sleep 2.3; cat n; exit 7'

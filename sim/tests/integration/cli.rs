@@ -157,6 +157,7 @@ fn missing_run_directory_is_exit_code_2_and_one_line() {
 
 /// Deletes, empties, truncates and overwrites each file of a run directory.
 #[test]
+#[ignore = "slow: cargo test --workspace -- --ignored corrupt_run_directory_is_exit_code_2_and_names_the_file"]
 fn corrupt_run_directory_is_exit_code_2_and_names_the_file() {
     let temp = TempDir::new().unwrap();
     let short = "plan = []\n[phases]\nwarmup_ms = 1500\nfaults_ms = 200\n";
@@ -195,6 +196,7 @@ fn corrupt_run_directory_is_exit_code_2_and_names_the_file() {
 }
 
 #[test]
+#[ignore = "slow: cargo test --workspace -- --ignored failing_run_is_shrunk_to_a_scenario_with_the_same_failure"]
 fn failing_run_is_shrunk_to_a_scenario_with_the_same_failure() {
     let temp = TempDir::new().unwrap();
     let dir = temp.path();
@@ -239,6 +241,7 @@ fn failing_run_is_shrunk_to_a_scenario_with_the_same_failure() {
 }
 
 #[test]
+#[ignore = "slow: cargo test --workspace -- --ignored violation_is_exit_code_1_if_its_run_cannot_be_written"]
 fn violation_is_exit_code_1_if_its_run_cannot_be_written() {
     let temp = TempDir::new().unwrap();
     write_in(&temp, "runs", "in the way");
@@ -258,6 +261,7 @@ fn slow_disk_needs_only_a_target() {
 }
 
 #[test]
+#[ignore = "slow: cargo test --workspace -- --ignored invalid_history_is_explained_and_reduced"]
 fn invalid_history_is_explained_and_reduced() {
     let temp = TempDir::new().unwrap();
     let out_text = &path_in(&temp, "run");
@@ -392,6 +396,7 @@ fn failed_write_of_the_output_is_an_error() {
 }
 
 #[test]
+#[ignore = "slow: cargo test --workspace -- --ignored replay_prints_the_log_of_the_servers_and_keeps_the_fingerprint"]
 fn replay_prints_the_log_of_the_servers_and_keeps_the_fingerprint() {
     let dir = TempDir::new().expect("a temporary directory");
     let run = path_in(&dir, "run");

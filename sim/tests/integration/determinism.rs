@@ -3,13 +3,19 @@
 use gamekeeper_runner::{Keep, Run, System};
 use gamekeeper_sim::Gamekeeper;
 use gamekeeper_sim::scenario::{Scenario, ScenarioFile};
+use gamekeeper_testing::size;
 use std::thread;
 
-const SEEDS: std::ops::Range<u64> = 100..103;
+fn seeds() -> std::ops::Range<u64> {
+    size(101, 100)..103
+}
 
 /// A short run with many faults.
 fn scenario(seed: u64) -> Scenario {
-    let file = ScenarioFile::parse("[phases]\nfaults_ms = 6000\nwarmup_ms = 2500\n");
+    let file = ScenarioFile::parse(size(
+        "[phases]\nfaults_ms = 1000\nwarmup_ms = 500\n",
+        "[phases]\nfaults_ms = 6000\nwarmup_ms = 2500\n",
+    ));
     file.and_then(|file| file.complete(&Gamekeeper::default(), seed, 6000))
         .expect("the file is valid")
 }
@@ -27,11 +33,11 @@ fn repeatable(mut run: Run) -> Run {
 
 #[test]
 fn run_is_the_same_alone_and_in_parallel() {
-    let alone: Vec<Run> = SEEDS
+    let alone: Vec<Run> = seeds()
         .map(|seed| repeatable(run(seed, Keep::Everything)))
         .collect();
     let together: Vec<Run> = thread::scope(|scope| {
-        let runs: Vec<_> = SEEDS
+        let runs: Vec<_> = seeds()
             .map(|seed| scope.spawn(move || run(seed, Keep::Everything)))
             .collect();
         let ran = runs.into_iter().map(|run| run.join());
@@ -63,7 +69,7 @@ fn run_is_the_same_alone_and_in_parallel() {
 
 #[test]
 fn recording_does_not_change_the_run() {
-    for seed in SEEDS.take(2) {
+    for seed in seeds().take(size(1, 2)) {
         let everything = repeatable(run(seed, Keep::Everything));
         let outcome = repeatable(run(seed, Keep::Outcome));
         assert_eq!(everything.outcome, outcome.outcome);

@@ -21,26 +21,31 @@ fn assert_reaches(feature: Feature, probe: Probe) {
 }
 
 #[test]
+#[ignore = "slow: cargo test --workspace -- --ignored a_writer_is_paced"]
 fn a_writer_is_paced() {
     assert_reaches(Feature::Pacing, Probe::WriterPaced);
 }
 
 #[test]
+#[ignore = "slow: cargo test --workspace -- --ignored a_watcher_with_a_full_socket_stays_connected"]
 fn a_watcher_with_a_full_socket_stays_connected() {
     assert_reaches(Feature::FanOut, Probe::SocketHoldsEvents);
 }
 
 #[test]
+#[ignore = "slow: cargo test --workspace -- --ignored a_snapshot_arrives_during_a_local_one"]
 fn a_snapshot_arrives_during_a_local_one() {
     assert_reaches(Feature::Snapshots, Probe::SnapshotSuperseded);
 }
 
 #[test]
+#[ignore = "slow: cargo test --workspace -- --ignored a_leader_is_saturated"]
 fn a_leader_is_saturated() {
     assert_reaches(Feature::Stalls, Probe::LeaderSaturated);
 }
 
 #[test]
+#[ignore = "slow: cargo test --workspace -- --ignored a_learner_has_a_more_recent_log"]
 fn a_learner_has_a_more_recent_log() {
     assert_reaches(Feature::DoubleFailover, Probe::LearnerHasLaterLog);
 }

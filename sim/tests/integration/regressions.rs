@@ -10,6 +10,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 #[test]
+#[ignore = "slow: cargo test --workspace -- --ignored regression_scenarios_are_valid"]
 fn regression_scenarios_are_valid() {
     let directory = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../scenarios/regressions");
     let mut ran = 0;

@@ -10,6 +10,7 @@ use gamekeeper_sim::Gamekeeper;
 use gamekeeper_sim::scenario::{
     INTENSITY_NORMAL, Kind, Scenario, ScenarioError, ScenarioFile, Settings, Workload,
 };
+use gamekeeper_testing::size;
 
 fn generate(seed: u64, intensity_permille: u32) -> Scenario {
     Gamekeeper::default().generate(seed, intensity_permille)
@@ -25,7 +26,7 @@ fn complete(text: &str) -> Result<Scenario, ScenarioError> {
 
 #[test]
 fn scenario_round_trips_through_a_file() {
-    for seed in (0..300).chain([u64::MAX]) {
+    for seed in (0..size(10, 300)).chain([u64::MAX]) {
         let mut generated = generate(seed, INTENSITY_NORMAL);
         if generated.cluster.servers() >= 3 {
             generated.network.links = vec![Link {
@@ -45,7 +46,7 @@ fn scenario_round_trips_through_a_file() {
 /// If an empty file changed anything, `sim --seed` and a sweep would run different scenarios.
 #[test]
 fn an_empty_file_changes_nothing() {
-    for seed in 0..2000 {
+    for seed in 0..size(50, 2000) {
         let generated = generate(seed, INTENSITY_NORMAL);
         assert_eq!(resolve("", Some(seed)), Ok(generated), "{seed}");
     }
@@ -307,6 +308,7 @@ fn shrinking_is_deterministic() {
 }
 
 #[test]
+#[ignore = "slow: cargo test --workspace -- --ignored no_scenario_is_run_twice"]
 fn no_scenario_is_run_twice() {
     let mut ran = Vec::new();
     let watched = |s: &Scenario| {

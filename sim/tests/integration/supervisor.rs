@@ -114,6 +114,7 @@ fn deadlock_is_found() {
 }
 
 #[test]
+#[ignore = "slow: cargo test --workspace -- --ignored task_that_keeps_waking_itself_is_found"]
 fn task_that_keeps_waking_itself_is_found() {
     assert_found(Limits::DEFAULT, ENDLESS_TASK, |cx| cx.waker().wake_by_ref());
 }

@@ -61,6 +61,7 @@ fn results(dir: &Path) -> (Vec<SweepRun>, SweepSummary) {
 }
 
 #[test]
+#[ignore = "slow: cargo test --workspace -- --ignored interrupted_sweep_prints_the_command_to_resume_it"]
 fn interrupted_sweep_prints_the_command_to_resume_it() {
     let temp = TempDir::new().unwrap();
     let dir = temp.path();
@@ -86,6 +87,7 @@ fn interrupted_sweep_prints_the_command_to_resume_it() {
 }
 
 #[test]
+#[ignore = "slow: cargo test --workspace -- --ignored shards_and_a_killed_and_resumed_sweep_equal_a_whole_one"]
 fn shards_and_a_killed_and_resumed_sweep_equal_a_whole_one() {
     let temp = TempDir::new().unwrap();
     let dir = temp.path();
@@ -136,6 +138,7 @@ fn shards_and_a_killed_and_resumed_sweep_equal_a_whole_one() {
 }
 
 #[test]
+#[ignore = "slow: cargo test --workspace -- --ignored interrupted_sweep_names_the_run_in_progress"]
 fn interrupted_sweep_names_the_run_in_progress() {
     let temp = TempDir::new().unwrap();
     let dir = temp.path();

@@ -154,6 +154,7 @@ fn json_error_is_one_object() {
 }
 
 #[test]
+#[ignore = "slow: cargo test --workspace -- --ignored huge_lines_are_rejected_with_bounded_memory"]
 fn huge_lines_are_rejected_with_bounded_memory() {
     let long = [HEADER.as_bytes(), b"\n", &vec![b'a'; 40 << 20]].concat();
     assert_rejected("a long line", &run_piped(&[], &long), "line 2: longer than");

@@ -16,6 +16,7 @@ use crate::base::event::Role;
 use crate::base::limits::EPOCHS_AHEAD_MAX;
 use crate::base::{Addresses, Epoch, Incarnation, LinkId, ProcessId, ReplicaId, ServerId, Zxid};
 use crate::members::{Members, Roles};
+use gamekeeper_testing::size;
 
 struct Rng(u64);
 
@@ -389,7 +390,7 @@ fn setting(name: &str) -> Option<String> {
 /// Returns the seeds to run. Set `ZAB_SEEDS=A..B` to override the default range.
 fn seeds() -> std::ops::Range<u64> {
     let Some(range) = setting("ZAB_SEEDS") else {
-        return 0..120;
+        return 0..size(5, 120);
     };
     let (from, to) = range.split_once("..").expect("A..B");
     from.parse().expect("a number")..to.parse().expect("a number")

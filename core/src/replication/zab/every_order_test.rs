@@ -24,6 +24,7 @@ use crate::base::event::Role;
 use crate::base::{LinkId, ServerId};
 use crate::members::Roles;
 use crate::replication::log::EpochRecord;
+use gamekeeper_testing::size;
 use std::collections::{BTreeSet, VecDeque};
 use std::fmt::Write;
 use std::hash::{DefaultHasher, Hasher};
@@ -318,6 +319,10 @@ fn search_from(start: State) {
             search.visit(at, &state, step);
         }
         assert!(search.seen.len() < STATES_MAX, "the search does not end");
+        if search.seen.len() >= size(100, STATES_MAX) {
+            println!("the search is incomplete; FULL_TESTS=1 explores every state");
+            break;
+        }
     }
     println!("{} states, {} steps", search.seen.len(), search.steps.len());
 }

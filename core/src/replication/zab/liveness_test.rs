@@ -7,6 +7,7 @@ use super::test_disk::last_of;
 use super::{LinkKind, ZabInput};
 use crate::base::{Epoch, ServerId, Zxid};
 use crate::members::Members;
+use gamekeeper_testing::size;
 
 /// Crashes the leader of three voters, and stops the next election while `slow` is storing the
 /// epoch that server 2 has proposed.
@@ -290,7 +291,8 @@ fn commit_large_write(cluster: &mut TestCluster, healthy: &[ServerId], ms_max: u
 
 #[test]
 fn a_healthy_majority_commits_although_a_minority_drops_large_packets() {
-    for (voters, tick_ms) in [(3, 2_000), (5, 100), (5, 2_000), (7, 2_000)] {
+    let ensembles = [(3, 2_000), (5, 100), (5, 2_000), (7, 2_000)];
+    for &(voters, tick_ms) in size(&ensembles[..1], &ensembles) {
         let mut started = TestCluster::new(voters, 0);
         started.config.tick_ms = tick_ms;
         started.start_all();

@@ -29,6 +29,7 @@ fn writer(name: &str, model: &str, argument: &str) -> Option<(Executables, PathB
 }
 
 #[test]
+#[ignore = "slow: cargo test --workspace -- --ignored power_cut_can_lose_exactly_the_unsynced_writes"]
 fn power_cut_can_lose_exactly_the_unsynced_writes() {
     for model in ["ext4", "posix"] {
         let Some((system, _)) = writer("power-cut", model, "") else {

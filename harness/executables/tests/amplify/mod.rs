@@ -16,6 +16,7 @@ const KILL: &str =
     "plan = [{ at_ms = 9, for_ms = 9, fault = { kind = 'kill', target = 'server 1' } }]";
 
 #[test]
+#[ignore = "slow: cargo test --workspace -- --ignored inputs_are_protected_and_a_pass_after_an_edit_proves_no_fix"]
 fn inputs_are_protected_and_a_pass_after_an_edit_proves_no_fix() {
     let Some((_, dir)) = system("amplify", STALE_LOCK) else {
         return;

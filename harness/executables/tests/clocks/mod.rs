@@ -44,6 +44,7 @@ fn readings_do_not_hide_a_polling_loop() {
 }
 
 #[test]
+#[ignore = "slow: cargo test --workspace -- --ignored busy_wait_on_a_clock_takes_growing_steps"]
 fn busy_wait_on_a_clock_takes_growing_steps() {
     check("wait", "rdtsc");
 }

@@ -16,6 +16,7 @@ fn health(script: &str) -> Value {
 }
 
 #[test]
+#[ignore = "slow: cargo test --workspace -- --ignored server_is_up_when_other_machines_can_reach_its_exposed_ports"]
 fn server_is_up_when_other_machines_can_reach_its_exposed_ports() {
     let Some(project) = Project::new("start-ports") else {
         return;
@@ -70,6 +71,7 @@ fn server_is_up_when_other_machines_can_reach_its_exposed_ports() {
 }
 
 #[test]
+#[ignore = "slow: cargo test --workspace -- --ignored only_a_clean_exit_without_any_sign_of_a_server_is_a_job"]
 fn only_a_clean_exit_without_any_sign_of_a_server_is_a_job() {
     let Some(project) = Project::new("start-jobs") else {
         return;
@@ -124,6 +126,7 @@ fn only_a_clean_exit_without_any_sign_of_a_server_is_a_job() {
 }
 
 #[test]
+#[ignore = "slow: cargo test --workspace -- --ignored restart_policy_limits_the_attempts_of_servers_and_jobs"]
 fn restart_policy_limits_the_attempts_of_servers_and_jobs() {
     let Some(project) = Project::new("start-restarts") else {
         return;
@@ -152,6 +155,7 @@ fn restart_policy_limits_the_attempts_of_servers_and_jobs() {
 }
 
 #[test]
+#[ignore = "slow: cargo test --workspace -- --ignored start_period_extends_the_limit_from_the_start_of_its_service"]
 fn start_period_extends_the_limit_from_the_start_of_its_service() {
     let Some(project) = Project::new("start-period") else {
         return;
@@ -166,6 +170,7 @@ fn start_period_extends_the_limit_from_the_start_of_its_service() {
 }
 
 #[test]
+#[ignore = "slow: cargo test --workspace -- --ignored faults_interrupt_or_undo_the_first_start_only_on_request"]
 fn faults_interrupt_or_undo_the_first_start_only_on_request() {
     let Some(project) = Project::new("start-faults") else {
         return;
@@ -235,6 +240,7 @@ fn open_input_keeps_a_service_running() {
 }
 
 #[test]
+#[ignore = "slow: cargo test --workspace -- --ignored slow_server_has_the_default_retries_and_a_start_period_after_a_kill"]
 fn slow_server_has_the_default_retries_and_a_start_period_after_a_kill() {
     let Some(project) = Project::new("start-slow") else {
         return;

@@ -144,6 +144,7 @@ fn services_start_in_the_order_of_their_dependencies() {
 }
 
 #[test]
+#[ignore = "slow: cargo test --workspace -- --ignored volume_of_one_server_loses_only_its_unsynced_writes"]
 fn volume_of_one_server_loses_only_its_unsynced_writes() {
     let Some(project) = Project::new("compose-volume") else {
         return;
@@ -206,6 +207,7 @@ fn bind_mounts_are_shared_and_never_change_the_host() {
 }
 
 #[test]
+#[ignore = "slow: cargo test --workspace -- --ignored writes_of_a_client_do_not_sync_the_names_of_the_server"]
 fn writes_of_a_client_do_not_sync_the_names_of_the_server() {
     let Some(project) = Project::new("compose-journal") else {
         return;
@@ -225,6 +227,7 @@ fn writes_of_a_client_do_not_sync_the_names_of_the_server() {
 }
 
 #[test]
+#[ignore = "slow: cargo test --workspace -- --ignored program_in_a_volume_survives_the_power_cut_of_its_server"]
 fn program_in_a_volume_survives_the_power_cut_of_its_server() {
     let Some(project) = Project::new("compose-mapping") else {
         return;
@@ -404,6 +407,7 @@ fn one_error_lists_all_rejected_keys_before_any_image_is_needed() {
 }
 
 #[test]
+#[ignore = "slow: cargo test --workspace -- --ignored read_only_service_writes_only_to_its_mounts_also_after_a_power_cut"]
 fn read_only_service_writes_only_to_its_mounts_also_after_a_power_cut() {
     let Some(project) = Project::new("compose-read-only") else {
         return;
@@ -440,6 +444,7 @@ fn private_file_belongs_to_each_of_its_services_and_its_mode_is_an_input() {
 }
 
 #[test]
+#[ignore = "slow: cargo test --workspace -- --ignored certificate_error_suggests_today_whose_date_all_later_commands_share"]
 fn certificate_error_suggests_today_whose_date_all_later_commands_share() {
     const EARLIER: &str = "--start-time 1750000000";
     let Some(project) = Project::new("compose-today") else {
@@ -517,6 +522,7 @@ fn replay_needs_no_compose_and_only_one_private_file_has_passwords() {
 }
 
 #[test]
+#[ignore = "slow: cargo test --workspace -- --ignored test_commands_overlap_only_as_documented"]
 fn test_commands_overlap_only_as_documented() {
     let Some(project) = Project::new("compose-templates") else {
         return;
@@ -611,6 +617,7 @@ fn template_that_fails_or_cannot_run_is_not_valid() {
 }
 
 #[test]
+#[ignore = "slow: cargo test --workspace -- --ignored antithesis_setup_has_kills_only_on_request_and_honours_exclusions"]
 fn antithesis_setup_has_kills_only_on_request_and_honours_exclusions() {
     let Some(project) = Project::new("compose-faults") else {
         return;

@@ -6,6 +6,7 @@ use std::fs;
 use std::process::Command;
 
 #[test]
+#[ignore = "slow: cargo test --workspace -- --ignored printed_line_declares_a_polling_loop_until_the_code_changes"]
 fn printed_line_declares_a_polling_loop_until_the_code_changes() {
     let text = format!("compute_limit_s = 1\n{IDLE}[check]\ncommand = '{{dir}}/misbehave count'");
     let Some((_, dir)) = system("declared", &text) else {

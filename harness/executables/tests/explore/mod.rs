@@ -41,6 +41,7 @@ fn explore(dir: &Path, arguments: &str) -> SweepSummary {
 }
 
 #[test]
+#[ignore = "slow: cargo test --workspace -- --ignored each_bug_is_found_and_replays_without_the_search"]
 fn each_bug_is_found_and_replays_without_the_search() {
     for bug in [
         "unsynced-log",
@@ -70,6 +71,7 @@ fn each_bug_is_found_and_replays_without_the_search() {
 }
 
 #[test]
+#[ignore = "slow: cargo test --workspace -- --ignored correct_store_passes_and_every_trial_reaches_its_site"]
 fn correct_store_passes_and_every_trial_reaches_its_site() {
     let Some(dir) = store("correct", "none") else {
         return;
@@ -88,6 +90,7 @@ fn correct_store_passes_and_every_trial_reaches_its_site() {
 }
 
 #[test]
+#[ignore = "slow: cargo test --workspace -- --ignored shards_and_resumed_searches_run_the_same_trials"]
 fn shards_and_resumed_searches_run_the_same_trials() {
     let Some(dir) = store("shards", "unlink-before-rename") else {
         return;
@@ -114,6 +117,7 @@ fn search_without_a_site_is_not_a_success() {
 }
 
 #[test]
+#[ignore = "slow: cargo test --workspace -- --ignored missing_sync_is_a_bug_only_if_the_fault_model_has_power_cuts"]
 fn missing_sync_is_a_bug_only_if_the_fault_model_has_power_cuts() {
     for (skipped, exit_code) in [("power-cut", 0), ("crash", 1)] {
         let Some(dir) = store(skipped, "unsynced-log") else {

@@ -47,6 +47,7 @@ fn call(state: &Path, text: &str) -> String {
 }
 
 #[test]
+#[ignore = "slow: cargo test --workspace -- --ignored marks_agree_with_the_files_after_a_power_cut"]
 fn marks_agree_with_the_files_after_a_power_cut() {
     let text = once(
         "printf %2048s > file; touch old; sync; mv old new; printf %02048d 0 1<> file; echo extra > extra",

@@ -78,6 +78,7 @@ sleep 1000 & wait"""
 "#;
 
 #[test]
+#[ignore = "slow: cargo test --workspace -- --ignored corruption_follows_a_clean_stop_lasts_and_spares_a_majority"]
 fn corruption_follows_a_clean_stop_lasts_and_spares_a_majority() {
     let Some((system, _)) = system("corrupt-files", VERIFIERS) else {
         return;

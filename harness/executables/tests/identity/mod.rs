@@ -69,6 +69,7 @@ fn stack_has_source_lines_unless_debug_information_is_missing_or_corrupt() {
 }
 
 #[test]
+#[ignore = "slow: cargo test --workspace -- --ignored signature_survives_a_moved_line_but_not_another_statement"]
 fn signature_survives_a_moved_line_but_not_another_statement() {
     let text = format!("{BRIEF}{IDLE}[check]\ncommand = 'cat {{dir}}/output; false'");
     let Some((system, dir)) = system("moved", &text) else {
@@ -100,6 +101,7 @@ fn signature_survives_a_moved_line_but_not_another_statement() {
 }
 
 #[test]
+#[ignore = "slow: cargo test --workspace -- --ignored equal_statements_are_separate_failures_that_can_move"]
 fn equal_statements_are_separate_failures_that_can_move() {
     let sweep = |name, lines: &str| {
         let text = format!(

@@ -126,6 +126,7 @@ impl Case {
 }
 
 #[test]
+#[ignore = "slow: cargo test --workspace -- --ignored layers_and_configuration_apply_and_the_digest_is_an_input"]
 fn layers_and_configuration_apply_and_the_digest_is_an_input() {
     let Some(case) = Case::new("image", "image.tar", "env.B = 'own'") else {
         return;

@@ -32,6 +32,7 @@ fn traceback(function: &str, error: &str) -> String {
 }
 
 #[test]
+#[ignore = "slow: cargo test --workspace -- --ignored uncaught_exception_needs_an_excuse"]
 fn uncaught_exception_needs_an_excuse() {
     const CRASHED: &[&str] = &["[invalid: server crashed", "uncaught exception"];
     const EXCUSED: &[&str] = &["[valid", "after a connection failure"];
@@ -286,6 +287,7 @@ pub(super) const OP: &str = r#"op() {
 }"#;
 
 #[test]
+#[ignore = "slow: cargo test --workspace -- --ignored each_kind_of_operation_needs_an_answer"]
 fn each_kind_of_operation_needs_an_answer() {
     const VALID: &str = "[valid";
     const REGISTER: &str = "op write 0 ok; op read 0 ok; op cas [0,1] ok";

@@ -6,6 +6,7 @@ use gamekeeper_reports::output;
 use gamekeeper_reports::rundir::{RunDir, TraceDetail, TraceKind, Verdict};
 use gamekeeper_runner::scenario::{INTENSITY_NORMAL, ScenarioFile};
 use gamekeeper_runner::{Keep, System, rundir};
+use gamekeeper_testing::size;
 use std::collections::BTreeSet;
 use std::{fs, thread};
 
@@ -13,6 +14,7 @@ use std::{fs, thread};
 const THEME_SEEDS: u64 = 12;
 
 #[test]
+#[ignore = "slow: cargo test --workspace -- --ignored listings_omit_only_our_output"]
 fn listings_omit_only_our_output() {
     let text =
         format!("{IDLE}setup = 'mkdir empty runs'\n[check]\ncommand = 'ls -AR {{dir}}; false'");
@@ -84,6 +86,7 @@ fn localhost_resolves_to_ipv4_and_then_to_ipv6() {
 }
 
 #[test]
+#[ignore = "slow: cargo test --workspace -- --ignored reports_and_flags_use_names"]
 fn reports_and_flags_use_names() {
     let text = format!(
         "{IDLE}name = 'proxy'\n{IDLE}name = 'db'\ncount = 2\nsetup = 'echo $SIM_NAME > me'\n[check]\ncommand = 'getent hosts db-2; false'"
@@ -185,7 +188,8 @@ fn exempt_servers_get_no_faults() {
             &format!("{{ at_ms = 0, for_ms = 9, fault = {{ kind = {it} }} }}"),
         )
     });
-    let generated = (0..2 * THEME_SEEDS).map(|seed| system.generate(seed, INTENSITY_NORMAL));
+    let generated =
+        (0..size(2, 2 * THEME_SEEDS)).map(|seed| system.generate(seed, INTENSITY_NORMAL));
     let mut hit = BTreeSet::new();
     for scenario in generated.chain(planned) {
         rundir::write(
@@ -227,7 +231,7 @@ fn fifty_servers_run_under_every_theme() {
     let Some((system, dir)) = system("fifty", text) else {
         return;
     };
-    for seed in 0..THEME_SEEDS {
+    for seed in 0..size(1, THEME_SEEDS) {
         let scenario = system.generate(seed, INTENSITY_NORMAL);
         let run = system.run(&scenario, Keep::Everything);
         assert_eq!(run.outcome.verdict, Verdict::Valid);

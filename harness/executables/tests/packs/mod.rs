@@ -84,6 +84,7 @@ impl Case {
 }
 
 #[test]
+#[ignore = "slow: cargo test --workspace -- --ignored every_command_accepts_an_archive_without_the_original_files"]
 fn every_command_accepts_an_archive_without_the_original_files() {
     let script = "stat -c '%N %a %s %Y %i' link twin listed; cat link loop dangling missing twin/x listed/?; \
                   ls -i listed; cat /proc/self/maps; echo done";
@@ -117,6 +118,7 @@ fn every_command_accepts_an_archive_without_the_original_files() {
 }
 
 #[test]
+#[ignore = "slow: cargo test --workspace -- --ignored archive_has_the_inputs_of_a_cached_setup_and_needs_no_cache"]
 fn archive_has_the_inputs_of_a_cached_setup_and_needs_no_cache() {
     let setup = "setup = 'cat {dir}/link; echo {dir}/listed/*'";
     let Some(mut case) = Case::record("pack-setup", setup, "true") else {
@@ -130,6 +132,7 @@ fn archive_has_the_inputs_of_a_cached_setup_and_needs_no_cache() {
 }
 
 #[test]
+#[ignore = "slow: cargo test --workspace -- --ignored run_of_a_command_is_packed_with_its_directory"]
 fn run_of_a_command_is_packed_with_its_directory() {
     let Some(case) = Case::record("pack-test", "", "true") else {
         return;
@@ -148,6 +151,7 @@ fn run_of_a_command_is_packed_with_its_directory() {
 }
 
 #[test]
+#[ignore = "slow: cargo test --workspace -- --ignored replay_sees_the_recorded_listings_until_an_input_changes"]
 fn replay_sees_the_recorded_listings_until_an_input_changes() {
     let script = "echo .* * listed/*; cat __pycache__/a.pyc optional";
     let Some(case) = Case::record("pack-neighbours", "setup = 'echo {dir}/*'", script) else {
@@ -207,6 +211,7 @@ fn fix_that_adds_a_file_is_seen_by_amplify_and_with_another_system_file() {
 }
 
 #[test]
+#[ignore = "slow: cargo test --workspace -- --ignored changed_bytecode_is_named"]
 fn changed_bytecode_is_named() {
     let Some(case) = Case::record("pack-bytecode", "", ": *; cat __pycache__/a.pyc") else {
         return;
@@ -246,6 +251,7 @@ fn changed_input_is_not_packed() {
 }
 
 #[test]
+#[ignore = "slow: cargo test --workspace -- --ignored path_that_was_not_recorded_does_not_pass_for_missing"]
 fn path_that_was_not_recorded_does_not_pass_for_missing() {
     let Some(case) = Case::packed("pack-unrecorded") else {
         return;
@@ -318,6 +324,7 @@ fn forge(from: &Path, to: &Path, old: &str, new: &str) {
 }
 
 #[test]
+#[ignore = "slow: cargo test --workspace -- --ignored hostile_archive_is_rejected"]
 fn hostile_archive_is_rejected() {
     let Some(case) = Case::packed("pack-hostile") else {
         return;
@@ -344,6 +351,7 @@ fn hostile_archive_is_rejected() {
 }
 
 #[test]
+#[ignore = "slow: cargo test --workspace -- --ignored corrupt_cache_is_reported_and_repaired"]
 fn corrupt_cache_is_reported_and_repaired() {
     let Some(case) = Case::packed("pack-cache") else {
         return;

@@ -31,6 +31,7 @@ fn a_third_of_the_seeds_have_long_outages_that_overlap() {
 }
 
 #[test]
+#[ignore = "slow: cargo test --workspace -- --ignored every_enabled_kind_is_in_five_of_a_hundred_valid_plans"]
 fn every_enabled_kind_is_in_five_of_a_hundred_valid_plans() {
     for faults_ms in [3_000, 20_000] {
         let text = format!(

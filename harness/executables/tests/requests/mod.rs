@@ -34,6 +34,7 @@ fn expect(name: &str, script: &str, expected: &str, detail: &str) {
 }
 
 #[test]
+#[ignore = "slow: cargo test --workspace -- --ignored unenforced_limit_is_unknown_once_it_is_reached"]
 fn unenforced_limit_is_unknown_once_it_is_reached() {
     for (limit, steps, detail) in [
         ("-v 100000", "allocate", "address space"),

@@ -47,6 +47,7 @@ fn expect(dir: impl AsRef<Path>, arguments: &str, code: i32, text: &str) -> Stri
 }
 
 #[test]
+#[ignore = "slow: cargo test --workspace -- --ignored c_bugs_are_found_and_stay_replayable_and_their_twins_pass"]
 fn c_bugs_are_found_and_stay_replayable_and_their_twins_pass() {
     let Some(dir) = build("schedules-c", &C) else {
         return;
@@ -81,6 +82,7 @@ fn c_bugs_are_found_and_stay_replayable_and_their_twins_pass() {
 }
 
 #[test]
+#[ignore = "slow: cargo test --workspace -- --ignored lost_update_in_a_rust_test_is_found_and_its_twin_passes"]
 fn lost_update_in_a_rust_test_is_found_and_its_twin_passes() {
     let Some(dir) = build("schedules-rust", &["rustc", "--test", "counter.rs"]) else {
         return;
@@ -95,6 +97,7 @@ fn lost_update_in_a_rust_test_is_found_and_its_twin_passes() {
 }
 
 #[test]
+#[ignore = "slow: cargo test --workspace -- --ignored exit_code_is_the_verdict_and_limits_are_reported"]
 fn exit_code_is_the_verdict_and_limits_are_reported() {
     let Some(dir) = build("schedules-verdicts", &C) else {
         return;
@@ -137,6 +140,7 @@ fn exit_code_is_the_verdict_and_limits_are_reported() {
 }
 
 #[test]
+#[ignore = "slow: cargo test --workspace -- --ignored changes_to_the_current_directory_stay_in_the_simulator"]
 fn changes_to_the_current_directory_stay_in_the_simulator() {
     const SCRIPT: &str = r#"
         exec 3< a; echo new >> a; [ "$(xargs <&3)" = "old new" ]
@@ -197,6 +201,7 @@ fn real_files_keep_their_order_within_a_second_and_directories_have_a_time() {
 }
 
 #[test]
+#[ignore = "slow: cargo test --workspace -- --ignored home_is_copy_on_write_and_only_its_opened_files_are_packed"]
 fn home_is_copy_on_write_and_only_its_opened_files_are_packed() {
     // Unlike `mv`, `ln` does not hide `EXDEV`.
     const SCRIPT: &str =
@@ -231,6 +236,7 @@ fn home_is_copy_on_write_and_only_its_opened_files_are_packed() {
 }
 
 #[test]
+#[ignore = "slow: cargo test --workspace -- --ignored sweep_is_unknown_if_the_test_always_fails_alike"]
 fn sweep_is_unknown_if_the_test_always_fails_alike() {
     const ADVICE: &str = "run the command natively";
     if system("schedules-control", IDLE).is_none() {

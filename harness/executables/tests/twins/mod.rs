@@ -61,6 +61,7 @@ fn stalls(at: &str, stall_ms: u64, every_ms: u64) -> String {
 }
 
 #[test]
+#[ignore = "slow: cargo test --workspace -- --ignored stalls_find_races_without_a_system_call"]
 fn stalls_find_races_without_a_system_call() {
     assert_found("race", "thread-race", RACE, "in increment");
     assert_found("race", "process-race", RACE, "in increment");
@@ -135,16 +136,19 @@ fn assert_found_in_store(bug: &str, extra_faults: &str, fault: &str) {
 }
 
 #[test]
+#[ignore = "slow: cargo test --workspace -- --ignored power_cut_during_a_sync_finds_an_early_acknowledgement"]
 fn power_cut_during_a_sync_finds_an_early_acknowledgement() {
     assert_found_in_store("early-ack", "", "during the sync");
 }
 
 #[test]
+#[ignore = "slow: cargo test --workspace -- --ignored kill_in_a_rare_sequence_finds_a_replacement_that_is_not_atomic"]
 fn kill_in_a_rare_sequence_finds_a_replacement_that_is_not_atomic() {
     assert_found_in_store("unlink-before-rename", "", "rare sequence");
 }
 
 #[test]
+#[ignore = "slow: cargo test --workspace -- --ignored interrupted_action_finds_a_tool_that_rewrites_in_place"]
 fn interrupted_action_finds_a_tool_that_rewrites_in_place() {
     let text = "initial_value = 0
         skip_faults = ['write-error', 'disk-full']
@@ -158,11 +162,13 @@ fn interrupted_action_finds_a_tool_that_rewrites_in_place() {
 }
 
 #[test]
+#[ignore = "slow: cargo test --workspace -- --ignored bit_rot_finds_a_missing_checksum"]
 fn bit_rot_finds_a_missing_checksum() {
     assert_found_in_store("no-checksum", "'bit-rot'", "bit rot");
 }
 
 #[test]
+#[ignore = "slow: cargo test --workspace -- --ignored read_error_finds_recovery_that_starts_empty"]
 fn read_error_finds_recovery_that_starts_empty() {
     assert_found_in_store("ignored-read-error", "'read-error'", "fails with EIO");
 }
@@ -219,6 +225,7 @@ fn power_cut_finds_a_log_that_trusts_its_length() {
 }
 
 #[test]
+#[ignore = "slow: cargo test --workspace -- --ignored kill_without_a_power_cut_finds_a_write_that_is_assumed_to_be_atomic"]
 fn kill_without_a_power_cut_finds_a_write_that_is_assumed_to_be_atomic() {
     assert_found_if("durability", "pages", &durability("pages"), |trace| {
         let after_kill = trace.rsplit_once("before `pwrite64` on `/data/file`");

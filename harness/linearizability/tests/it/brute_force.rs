@@ -12,6 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use strum::IntoEnumIterator;
 
 #[test]
+#[ignore = "slow: cargo test --workspace -- --ignored exhaustive_search_confirms_every_verdict_and_anomaly"]
 fn exhaustive_search_confirms_every_verdict_and_anomaly() {
     let mut counts: BTreeMap<String, usize> = BTreeMap::new();
     for seed in seeds("APPEND_SEEDS", 0..10_000) {

@@ -259,6 +259,7 @@ fn reduced_queues_fail_at_the_same_dequeue() {
 }
 
 #[test]
+#[ignore = "slow: cargo test --workspace -- --ignored reduced_sets_fail_at_the_same_read"]
 fn reduced_sets_fail_at_the_same_read() {
     check_reductions(|| Object::Set(BTreeSet::new()), 40, 16);
 }

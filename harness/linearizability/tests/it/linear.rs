@@ -435,6 +435,7 @@ fn sorting_agrees<M: Model<Key = ()> + Default>(
 }
 
 #[test]
+#[ignore = "slow: cargo test --workspace -- --ignored sorting_agrees_with_the_search_on_queues"]
 fn sorting_agrees_with_the_search_on_queues() {
     let next = Cell::new(0u32);
     let generate_op = |rng: &mut SmallRng| {
@@ -556,6 +557,7 @@ fn exhausted_budget_gives_an_unknown_verdict() {
 }
 
 #[test]
+#[ignore = "slow: cargo test --workspace -- --ignored thousands_of_concurrent_operations_do_not_panic"]
 fn thousands_of_concurrent_operations_do_not_panic() {
     for clients in [60, 100, 200, 1000, 4000, 5000] {
         // These writes never return, and one of them must take effect after the write of 2 below.

@@ -5,7 +5,7 @@
 //! reach complex interleavings that the short random histories of `linear.rs` rarely contain.
 //!
 //! ```sh
-//! SIMULATED=0..5000 cargo test --release -p gamekeeper-linearizability --test it simulated    # more of them
+//! SIMULATED=0..5000 cargo test --release -p gamekeeper-linearizability --test it -- --include-ignored simulated    # more of them
 //! ```
 
 use crate::linear::{cas, read, register_response, text_response, write};
@@ -127,6 +127,7 @@ fn registers_are_valid() {
 }
 
 #[test]
+#[ignore = "slow: cargo test --workspace -- --ignored simulated_histories_of_the_text_model_are_valid"]
 fn simulated_histories_of_the_text_model_are_valid() {
     for seed in rng::seeds("SIMULATED", SEEDS) {
         let mut rng = SmallRng::seed_from_u64(seed);

@@ -181,6 +181,7 @@ fn ambiguous_transactions_are_rejected() {
 
 /// Every reader precedes every writer, which would be 100 million edges without junctions.
 #[test]
+#[ignore = "slow: cargo test --workspace -- --ignored long_history_that_loses_every_write_has_a_short_cycle"]
 fn long_history_that_loses_every_write_has_a_short_cycle() {
     let pairs: Vec<String> = (0..10_000)
         .map(|n| format!("[:append x {n}]; [:r x []]"))

@@ -316,6 +316,7 @@ fn promised_bytes(calls: &[Call]) -> BTreeMap<InodeId, Promised> {
 }
 
 #[test]
+#[ignore = "slow: cargo test --workspace -- --ignored no_power_cut_loses_synced_data_or_names"]
 fn no_power_cut_loses_synced_data_or_names() {
     for Observation { name, calls, .. } in parse(EXT4) {
         let promised = promised_bytes(&calls);

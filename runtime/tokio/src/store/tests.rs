@@ -46,6 +46,7 @@ const STORES: [(&str, &str, &str, &str); 14] = [
 ];
 
 #[test]
+#[ignore = "slow: cargo test --workspace -- --ignored stores_yield_their_chain_and_trust_only_marked_certificates"]
 fn stores_yield_their_chain_and_trust_only_marked_certificates() {
     for (name, password, chain, trusted) in STORES {
         let store = store(name, password);

@@ -131,6 +131,7 @@ fn sessions(history: &History, wanted: impl Fn(&SessionEvent) -> bool) -> usize 
 }
 
 #[tokio::test]
+#[ignore = "slow: cargo test --workspace -- --ignored all_workloads_continue_after_lost_connections_and_sessions"]
 async fn all_workloads_continue_after_lost_connections_and_sessions() {
     let fixtures = WorkloadKind::RECORDED.map(|kind| tokio::spawn(work_on(kind)));
     for fixture in fixtures {
@@ -156,6 +157,7 @@ async fn work_on(kind: WorkloadKind) {
 }
 
 #[tokio::test]
+#[ignore = "slow: cargo test --workspace -- --ignored history_is_valid_if_only_connections_break"]
 async fn history_is_valid_if_only_connections_break() {
     let breaking = ConnectionFaults {
         close_session_every: 0,

@@ -3,6 +3,7 @@
 
 use super::fixture::{Action, RunEnd, SCRIPT, StoreFixture, operations_of_the_script};
 use crate::replication::log::testdisk::{PowerLoss, Prng};
+use gamekeeper_testing::size;
 
 fn losses(salt: u64) -> Vec<PowerLoss> {
     let mixes = (0..4).map(|n| PowerLoss::Mix(Prng(salt * 7919 + n)));
@@ -14,7 +15,7 @@ fn losses(salt: u64) -> Vec<PowerLoss> {
 
 #[test]
 fn a_power_loss_at_any_operation_loses_no_acknowledged_data() {
-    for n in 0..=operations_of_the_script() {
+    for n in (0..=operations_of_the_script()).step_by(size(7, 1)) {
         let before = StoreFixture::after_operations(n);
         for loss in losses(n) {
             let mut fixture = before.clone();
@@ -27,7 +28,7 @@ fn a_power_loss_at_any_operation_loses_no_acknowledged_data() {
 
 #[test]
 fn a_second_power_loss_at_any_operation_of_recovery_is_survived() {
-    for n in (0..=operations_of_the_script()).step_by(3) {
+    for n in (0..=operations_of_the_script()).step_by(size(23, 3)) {
         let mut fixture = StoreFixture::after_operations(n);
         fixture.restart(Some(PowerLoss::Mix(Prng(n))));
         let first = fixture.disk.executed;
@@ -56,7 +57,7 @@ fn records_visible_after_a_process_crash_are_durable_once_recovered() {
 
 #[test]
 fn recovery_starts_again_after_a_process_crash() {
-    for n in (0..=operations_of_the_script()).step_by(4) {
+    for n in (0..=operations_of_the_script()).step_by(size(29, 4)) {
         let mut fixture = StoreFixture::after_operations(n);
         fixture.restart(None);
         let first = fixture.disk.executed;

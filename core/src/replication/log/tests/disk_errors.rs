@@ -5,6 +5,7 @@ use super::fixture::{Action, RunEnd, SCRIPT, StoreFixture, operations_of_the_scr
 use crate::base::event::DiskCondition;
 use crate::replication::log::testdisk::{Fault, PowerLoss, Prng};
 use crate::replication::log::{LogEvent, StoreEvent};
+use gamekeeper_testing::size;
 
 /// Runs the script with one fault.
 fn run_with_fault(n: u64, fault: Fault) -> (StoreFixture, RunEnd) {
@@ -62,7 +63,7 @@ fn a_failed_operation_and_a_power_loss_lose_no_acknowledged_data() {
 
 #[test]
 fn a_failed_operation_of_a_recovery_is_survived_by_the_next_one() {
-    for n in (0..operations_of_the_script()).step_by(5) {
+    for n in (0..operations_of_the_script()).step_by(size(31, 5)) {
         let mut before = StoreFixture::after_operations(n);
         before.restart(None);
         let first = before.disk.executed;
@@ -105,7 +106,7 @@ fn a_failed_store_ignores_all_input() {
 #[test]
 fn the_store_waits_when_the_disk_is_full_at_any_operation() {
     let mut waited = 0;
-    for n in 0..operations_of_the_script() {
+    for n in (0..operations_of_the_script()).step_by(size(11, 1)) {
         for long in [1, 4, 1000] {
             let mut fixture = StoreFixture::unopened(1);
             fixture.full_between = Some((n, n + long));
@@ -121,7 +122,7 @@ fn the_store_waits_when_the_disk_is_full_at_any_operation() {
             check_all_durable(&mut fixture, n);
         }
     }
-    assert!(waited > 100, "{waited} waited");
+    assert!(waited > size(9, 100), "{waited} waited");
 }
 
 #[test]
