@@ -2,7 +2,7 @@
 //!
 //! ```sh
 //! cargo test --example lock_service
-//! cargo run --release --example lock_service -- sweep --seeds 0..20 --scenario sim/examples/lock_service.toml
+//! cargo run --profile quick --example lock_service -- sweep --seeds 0..20 --scenario sim/examples/lock_service.toml
 //! ```
 //!
 //! `Lock` is ordinary client code, which also runs on tokio against real servers. Each simulated

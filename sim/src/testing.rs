@@ -6,7 +6,7 @@ use crate::Gamekeeper;
 use crate::scenario::{Scenario, ScenarioFile};
 use gamekeeper_reports::required_probes::RequiredProbes;
 use gamekeeper_reports::rundir::Verdict;
-use gamekeeper_runner::{Keep, Run, System, cli, rundir, sweep};
+use gamekeeper_runner::{Keep, Run, System, build_info, cli, rundir, sweep};
 use gamekeeper_workload::{ClientTask, Stats};
 use gamekeeper_world::SimRuntime;
 use std::ops::Range;
@@ -109,7 +109,7 @@ fn selected_seed() -> Result<Option<u64>, String> {
 /// Saves a failing run, and formats it as `sim` does.
 fn report(system: &Gamekeeper, scenario: &Scenario, run: &Run) -> String {
     let seed = scenario.seed;
-    let mut replay = format!("{SEED_VARIABLE}={seed} cargo test");
+    let mut replay = format!("{SEED_VARIABLE}={seed} {}", build_info::cargo("test"));
     let mut name = sweep::run_name(seed, None);
     if let Ok(package) = env::var("CARGO_PKG_NAME") {
         replay += &format!(" -p {package}");

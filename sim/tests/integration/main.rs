@@ -11,6 +11,7 @@ mod negative_scenarios;
 mod own_clients;
 mod profiles;
 mod rare_situations;
+mod readme;
 mod regressions;
 mod restored_copy;
 mod scenarios;

@@ -71,3 +71,11 @@ fn test_without_seeds_fails() {
 fn invalid_scenario_fails() {
     check("cluster.votrs = 3", 0..1, || claim);
 }
+
+#[test]
+#[should_panic(expected = "1 missed `log blocked by a full disk`")]
+fn scenario_that_misses_its_probes_fails() {
+    let alone = SCENARIO.replace("clients = 2", "clients = 1");
+    let text = format!("{alone}probes = ['log blocked by a full disk']");
+    check(&text, 0..1, || claim);
+}
