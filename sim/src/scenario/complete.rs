@@ -2,28 +2,20 @@
 //!
 //! [`super::needs`] excludes the features that can never fit a file. Whether the others fit can depend
 //! on their sampled values, for example on whether a slow fsync ends within the file's session
-//! timeout. A profile that does not fit is therefore sampled again.
+//! timeout. A profile that does not fit is therefore sampled again, with other timeouts and latencies.
 
 use super::constraints::{adjust, check_constraints};
 use super::limits::is_in_range;
 use super::{Feature, Kind, Scenario, ScenarioFile, episode, operator, params, profile, sample};
 use gamekeeper_runner::scenario::Problems;
 use gamekeeper_world::random::fork;
+use std::collections::BTreeMap;
 
 /// The number of profiles that are sampled for a file.
 const ATTEMPTS_MAX: usize = 64;
 
-/// The parts of a scenario that a profile affects.
-const AFFECTED_BY_PROFILE: [&str; 8] = [
-    "cluster",
-    "timing",
-    "sizes",
-    "network",
-    "disk",
-    "phases",
-    "workloads",
-    "plan",
-];
+/// A file with this many `sizes` was not written by hand.
+const SAVED_SIZES_MIN: usize = 25;
 
 /// Where the features of a scenario come from.
 #[derive(Clone, Copy)]
@@ -83,6 +75,11 @@ pub(crate) fn complete(scenario: &mut Scenario, file: &ScenarioFile, problems: &
             return;
         }
         seed = seeds.word();
+        let other = sample(seed);
+        scenario.settings.timing = other.settings.timing;
+        scenario.network = other.network;
+        scenario.disk = other.disk;
+        file.restore(scenario);
     }
     if !named.is_empty() {
         let names = Vec::from_iter(named.iter().map(Feature::to_string)).join("`, `");
@@ -96,12 +93,17 @@ fn named_features(scenario: &Scenario, file: &ScenarioFile) -> Vec<Feature> {
     let mut named = scenario.settings.profile.clone();
     match file.value::<Vec<Feature>>("applied") {
         Some(applied) => named.retain(|feature| !applied.contains(feature)),
-        // Earlier versions saved scenarios without `applied`.
-        None if AFFECTED_BY_PROFILE.iter().all(|key| file.has_key(key)) => named.clear(),
+        None if is_saved(file) => named.clear(),
         None => {}
     }
     named.sort_unstable();
     named
+}
+
+/// Recognises a scenario that an earlier version has saved or amplified, without the key `applied`.
+fn is_saved(file: &ScenarioFile) -> bool {
+    let sizes: BTreeMap<String, u64> = file.value("sizes").unwrap_or_default();
+    sizes.len() >= SAVED_SIZES_MIN && file.has_key("plan") && file.has_key("workloads")
 }
 
 /// Reports the named features that contradict each other, or a key of the file.
@@ -130,13 +132,27 @@ fn check_named(
     }
 }
 
-/// Reports the values of the file with which a generated scenario would raise a false alarm, or
-/// would not be checked for liveness.
+/// Reports the values of the file with which a generated scenario would raise a false alarm, would
+/// not be checked for liveness, or would lose a feature.
 fn find_misfits(scenario: &Scenario, file: &ScenarioFile) -> Problems {
     let mut problems = Problems::default();
     check_constraints(scenario, scenario.cluster, &mut problems);
     if problems.is_empty() {
         profile::check_timeouts(scenario, file, &mut problems);
+    }
+    let tick_ms = scenario.settings.timing.tick_ms;
+    let features = &scenario.settings.profile;
+    if problems.is_empty() && !features.iter().all(|it| it.allows_tick(tick_ms)) {
+        let causes = [
+            "timing.sync_limit",
+            "timing.session_timeout_ms",
+            "workloads",
+            "network",
+            "disk",
+        ];
+        let key = causes.into_iter().find(|key| file.has_key(key));
+        let what = "requires a tick that the profile does not allow; change or remove it";
+        problems.add(key.unwrap_or("profile"), what);
     }
     problems
 }

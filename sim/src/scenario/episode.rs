@@ -53,10 +53,7 @@ pub(super) fn is_generated(scenario: &Scenario, file: &ScenarioFile, seed: u64) 
 /// True if an episode can have this feature, because it adds no faults or load to the script.
 pub(super) fn supports(feature: Feature) -> bool {
     use Feature::*;
-    matches!(
-        feature,
-        Production | ShortTick | LongTick | SlowFsync | Wan | ReadOnlyMode
-    ) || feature.is_incident()
+    matches!(feature, Production | ShortTick | LongTick | SlowFsync | Wan) || feature.is_incident()
 }
 
 /// Generates a profile that has only timeouts and latencies, and no faults or load.

@@ -7,6 +7,7 @@
 use super::operator::{names_servers, pins_clients};
 use super::profile::{self, Feature, PRODUCTION_SESSION_MS, TICK_MS_MAX};
 use super::{Scenario, ScenarioFile, TIMEOUT_TICKS_MAX, TIMEOUT_TICKS_MIN};
+use gamekeeper_workload::WorkloadKind;
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
@@ -26,6 +27,8 @@ enum Need {
     NoOperator,
     /// Every client must be able to use every server.
     UnpinnedClients,
+    /// If the file has its own workloads, one must be of this kind.
+    Client(WorkloadKind),
     /// The intensity must allow faults.
     Faults,
 }
@@ -64,6 +67,17 @@ impl Need {
                 key: "workloads".into(),
                 remedy: "remove their `servers`".into(),
             }),
+            Need::Client(kind) => {
+                let has_kind = scenario
+                    .settings
+                    .workloads
+                    .iter()
+                    .any(|it| it.kind == *kind);
+                (file.has_key("workloads") && !has_kind).then(|| Conflict {
+                    key: "workloads".into(),
+                    remedy: format!("add one of the kind `{}`", kind.name()),
+                })
+            }
             Need::Faults => (scenario.intensity_permille == 0).then(|| Conflict {
                 key: "intensity_permille".into(),
                 remedy: "raise the intensity above 0".into(),
@@ -86,7 +100,6 @@ impl Feature {
         }
         // These would work, but the run would no longer be the one that the file describes.
         let changes_story = match self {
-            Feature::EarlyFaults => file.has_key("plan"),
             Feature::SingleServer => names_servers(scenario, file),
             _ => self.is_incident() && file.has_key("plan"),
         };
@@ -121,6 +134,11 @@ impl Feature {
     pub(super) fn depends_on_voters(self) -> bool {
         let is_about_voters = |need: &Need| matches!(need, Need::Within(key, _) if key == VOTERS);
         self.needs().iter().any(is_about_voters)
+    }
+
+    pub(super) fn allows_tick(self, tick_ms: u64) -> bool {
+        let forbids = |need: &Need| matches!(need, Need::Within(key, ms) if key == TICK && !ms.contains(&tick_ms));
+        !self.needs().iter().any(forbids)
     }
 
     fn needs(self) -> Vec<Need> {
@@ -159,11 +177,14 @@ impl Feature {
                 vec![faults(1_000)]
             }
             Feature::Calm => vec![faults(1_000), vec![Need::NoOperator]],
-            Feature::EarlyFaults => vec![vec![
-                exactly("phases.warmup_ms", 1),
-                exactly("start.epoch", 0),
-                exactly("start.counter", 0),
-            ]],
+            Feature::EarlyFaults => vec![
+                faults(1),
+                vec![
+                    exactly("phases.warmup_ms", 1),
+                    exactly("start.epoch", 0),
+                    exactly("start.counter", 0),
+                ],
+            ],
             Feature::LeaderDoesNotServe => {
                 vec![ensemble(), vec![Need::NoOperator, Need::UnpinnedClients]]
             }
@@ -235,7 +256,8 @@ impl Feature {
             ],
             Feature::Lag => vec![ensemble(), faults(1_000)],
             // A standalone server has no quorum to lose, and cannot lose its log.
-            Feature::ReadOnlyMode | Feature::UnmountedLogs => vec![ensemble()],
+            Feature::ReadOnlyMode => vec![ensemble(), vec![Need::Client(WorkloadKind::ReadOnly)]],
+            Feature::UnmountedLogs => vec![ensemble()],
             Feature::ReadErrors | Feature::WideCorruption => Vec::new(),
         };
         groups.concat()

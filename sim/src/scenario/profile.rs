@@ -361,7 +361,9 @@ pub(super) fn fit_cluster(scenario: &mut Scenario, file: &ScenarioFile, features
     let has_early_faults = features.contains(&Feature::EarlyFaults);
     let is_warmup_fixed = file.has_key("phases.warmup_ms");
     let has_no_time = is_warmup_fixed && scenario.phases.warmup_ms < import_ms;
-    if has_no_time && !file.has_key("start") || has_early_faults && is_named {
+    let is_nonzero = |key| file.value::<u64>(key).is_some_and(|it| it > 0);
+    let needs_import = is_nonzero("start.epoch") || is_nonzero("start.counter");
+    if has_no_time && !needs_import || has_early_faults && is_named {
         scenario.settings.start = Start {
             epoch: 0,
             counter: 0,
@@ -709,7 +711,8 @@ pub(super) fn check_timeouts(scenario: &Scenario, file: &ScenarioFile, problems:
     }
     let timing = &scenario.settings.timing;
     let session_ms_min = session_ms_min(&Delays::of(scenario));
-    let is_live = meets_conditions(scenario) && timing.session_timeout_ms >= session_ms_min;
+    let granted_ms = session_ms_min..=TIMEOUT_TICKS_MAX * timing.tick_ms;
+    let is_live = meets_conditions(scenario) && granted_ms.contains(&timing.session_timeout_ms);
     for (key, is_enough) in [
         ("timing.tick_ms", is_live),
         ("timing.sync_limit", is_live),

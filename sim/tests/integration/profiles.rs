@@ -59,6 +59,16 @@ fn named_feature_takes_effect_with_every_seed() {
     );
     check("profile = ['wan']\nkind = 'episode'", has_wan);
     check("profile = ['single-server']", |s| s.cluster.servers() == 1);
+    let every_table = "profile = ['wan']\ncluster.voters = 3\ntiming.restart_ms = 100\nplan = []
+        sizes.snapshots_kept = 3\nnetwork.notice_ms_max = 9\ndisk.write.base_us = 9
+        phases.faults_ms = 9\nworkloads = [{}]";
+    check(every_table, has_wan);
+    check("profile = ['short-tick']", |s| {
+        s.settings.timing.tick_ms <= 100
+    });
+    check("profile = ['long-tick']\nphases.recovery_ms = 9000", |s| {
+        s.settings.timing.tick_ms >= 500
+    });
     check("profile = ['absence']", |s| s.cluster.voters == 5);
     check("profile = ['lag']", |s| s.cluster.voters > 1);
     check("profile = ['early-faults']", |s| s.phases.warmup_ms == 1);
@@ -75,6 +85,10 @@ fn conflict_is_rejected_with_both_names() {
         ("wan", "cluster.voters", "1"),
         ("slow-fsync", "disk.sync.base_us", "100"),
         ("slow-fsync", "timing.session_timeout_ms", "300"),
+        ("slow-fsync", "timing.tick_ms", "10"),
+        ("read-only-mode", "workloads", "[{}]"),
+        ("early-faults", "plan", "[]"),
+        ("short-tick", "timing.sync_limit", "1"),
         ("short-tick", "timing.tick_ms", "2000"),
         ("production", "sizes.segment_bytes", "1000"),
         ("single-server", "cluster.voters", "5"),

@@ -17,6 +17,10 @@ const LEADING_KEYS: [&str; 5] = ["at_ms", "for_ms", "kind", "target", "warmup_ms
 
 pub const PLAN: &str = "plan";
 pub const PHASES: &str = "phases";
+/// The key that marks the features of `profile` as contained in the file. It is written with `profile`.
+const APPLIED: &str = "applied";
+/// Required probes describe the original scenario, most of which the search removes.
+const NEVER_PINNED: [&str; 3] = ["seed", "probes", APPLIED];
 /// The groups of keys that few bugs depend on.
 const ENVIRONMENT: [&str; 3] = ["network", "disk", "clock"];
 /// The most keys that a group can have without making a file hard to read.
@@ -30,14 +34,13 @@ pub struct Key {
 }
 
 impl Key {
-    /// Lists the keys of a scenario, except for its seed and its required probes. Those describe the
-    /// original scenario, most of which the search removes.
+    /// Lists the keys of a scenario that the search may pin.
     pub fn all<T: Serialize>(scenario: &Scenario<T>) -> BTreeSet<Key> {
         let mut keys = BTreeSet::new();
         for (group, value) in scenario.to_table() {
             if let Value::Table(table) = value {
                 keys.extend(table.keys().map(|name| Key::nested(&group, name)));
-            } else if group != "seed" && group != "probes" {
+            } else if !NEVER_PINNED.contains(&&*group) {
                 keys.insert(Key { group, name: None });
             }
         }
@@ -128,6 +131,9 @@ impl<T: Clone + PartialEq + Serialize> Candidate<T> {
             if let Value::Table(inner) = value {
                 inner.retain(|name, _| self.pinned.contains(&Key::nested(group, name)));
             }
+            let has_features =
+                group == APPLIED && value.as_array().is_some_and(|it| !it.is_empty());
+            let group = if has_features { "profile" } else { group };
             self.pinned.iter().any(|key| key.group == group)
         });
         let mut lines = String::new();
