@@ -457,6 +457,18 @@ def large_write(ensemble):
         assert write.successful(), f"the large write failed with {write.exception!r}"
 
 
+def busy_uplink(ensemble, of_leader):
+    """Readers keep their connections while another client's writes occupy a link for longer than their timeout."""
+    leader, followers = ensemble.wait_for_leader()
+    writer = Client(leader if of_leader else followers[0], timeout=40)
+    readers = [Client(server, timeout=6).repeat(lambda client: client.exists("/"), 0.1) for server in ensemble.servers]
+    ensemble.network.bits_per_second = 8e6
+    for write in [writer.set_async("/", bytes(900_000)) for _ in range(8)]:
+        wait_for(write.ready, "the response to a large write")
+        assert_progress(readers, 1)
+        assert write.successful(), f"a large write failed with {write.exception!r}"
+
+
 def hung_observer(ensemble):
     """An observer with a hung disk does not serve stale reads indefinitely."""
     leader, (*_, observer) = ensemble.wait_for_leader()
@@ -510,6 +522,8 @@ CASES = {
     "partition:balancer": (lambda ensemble: lasting_partition(ensemble, of_leader=False, is_balanced=True), {}),
     "busy-client": (busy_client, {}),
     "large-write": (large_write, {}),
+    "busy-uplink:leader": (lambda ensemble: busy_uplink(ensemble, of_leader=True), {}),
+    "busy-uplink:follower": (lambda ensemble: busy_uplink(ensemble, of_leader=False), {}),
     "hung-observer": (hung_observer, {"observers": 1}),
     "hung-candidate": (hung_candidate, {}),
 }

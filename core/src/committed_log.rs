@@ -210,8 +210,8 @@ pub enum Command {
     Propose(Entry),
     /// Ask a quorum whether it still follows this leader.
     Confirm,
-    /// Send a message to the leader, or to a server that follows this one. It arrives in order with
-    /// the log entries, or is lost if the learner's link to the leader ends first.
+    /// Send a message to the leader, or to a server that follows this one. It may overtake log
+    /// entries, and is lost if the learner's link to the leader ends first.
     Send { to: ServerId, message: Bytes },
     /// Close the link to the given server, because it sent a message that the service cannot decode.
     Disconnect(ServerId),

@@ -77,6 +77,15 @@ pub trait Runtime: Clone + Send + Sync + 'static {
         addr: SocketAddr,
     ) -> impl Future<Output = io::Result<(Self::Read, Self::Write)>> + Send;
 
+    /// Like [`Runtime::connect`], for a link between servers. Its socket buffers little unsent data,
+    /// because heartbeats cannot overtake that data.
+    fn connect_link(
+        &self,
+        addr: SocketAddr,
+    ) -> impl Future<Output = io::Result<(Self::Read, Self::Write)>> + Send {
+        self.connect(addr)
+    }
+
     /// The subject of the peer's certificate, in RFC 2253 form. Available after the first read from
     /// the connection.
     fn subject(connection: &Self::Write) -> Option<&str> {
@@ -119,6 +128,9 @@ pub trait Listener: Send + 'static {
     fn accept(
         &mut self,
     ) -> impl Future<Output = io::Result<Accepted<Self::Read, Self::Write>>> + Send;
+
+    /// Gives the connections that are accepted from now on the settings of [`Runtime::connect_link`].
+    fn configure_for_links(&mut self) {}
 
     fn local_addr(&self) -> io::Result<SocketAddr>;
 }

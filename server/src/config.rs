@@ -36,6 +36,8 @@ pub struct HostConfig {
     pub client_backlog_bytes_max: usize,
     /// A link is closed if more than this many bytes are waiting to be sent to the peer.
     pub link_backlog_bytes_max: usize,
+    /// How much data enters a link's output buffer at a time, bytes; at least 1.
+    pub link_quantum_bytes: usize,
     /// The limit of the process on open files.
     pub files_max: usize,
     /// Maximum number of client connections (`maxCnxns`), or `usize::MAX` for the default.
@@ -83,6 +85,7 @@ impl HostConfig {
             read_ahead_bytes: crate::read_control::READ_AHEAD_BYTES,
             client_backlog_bytes_max: limits::CLIENT_BACKLOG_BYTES_MAX,
             link_backlog_bytes_max: limits::LINK_BACKLOG_BYTES_MAX,
+            link_quantum_bytes: limits::LINK_QUANTUM_BYTES,
             files_max: usize::MAX,
             clients_max: usize::MAX,
             clients_per_addr_max: usize::MAX,

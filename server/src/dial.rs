@@ -245,7 +245,7 @@ async fn race_connections<R: Runtime>(
                 let start = runtime.now().mono.plus_ms(index * ATTEMPT_DELAY_MS);
                 runtime.sleep_until(start).await;
             }
-            let connect = async { Ok(runtime.connect(addr).await?) };
+            let connect = async { Ok(runtime.connect_link(addr).await?) };
             (addr, within(runtime, config.connect_ms_max, connect).await)
         }));
     }

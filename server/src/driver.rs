@@ -28,8 +28,8 @@ use crate::lingering::Lingering;
 use crate::log::RateLimiter;
 use crate::memory_queue::{MemoryQueue, Need};
 use crate::monitor::{Flow, Monitor, Report};
+use crate::peer_link::PeerLink;
 use crate::read_control::ReadControl;
-use crate::records::RecordCipher;
 use crate::shared::{IoEvent, ReadEnd, Shared};
 use crate::wire::{FrameError, take_peer_frame};
 use crate::write_buffer::WriteBuffer;
@@ -37,7 +37,7 @@ use bytes::Bytes;
 use gamekeeper_core::base::fair_queue::FairQueue;
 use gamekeeper_core::base::memory::Use;
 use gamekeeper_core::base::time::NS_PER_MS;
-use gamekeeper_core::base::{ConnId, Event, Limit, LinkId, Mono, Now, Offender, ServerId, earlier};
+use gamekeeper_core::base::{ConnId, Event, Limit, LinkId, Mono, Now, Offender, earlier};
 use gamekeeper_core::members::Member;
 use gamekeeper_core::server::{Input, Machine, Outbox, Output};
 use gamekeeper_runtime::{Disk, Runtime, Timer};
@@ -108,13 +108,6 @@ impl LinkPriority {
 enum SocketId {
     Client(ConnId),
     Link(LinkId),
-}
-
-struct PeerLink<W> {
-    peer: ServerId,
-    buffer: WriteBuffer<W>,
-    sequence: u64,
-    cipher: Option<RecordCipher>,
 }
 
 /// A rebinding of the listeners that is in progress. The configuration files are rewritten only
@@ -681,17 +674,10 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
                 let Some(control) = control.or_else(|| self.dialling.remove(&link)) else {
                     return;
                 };
-                let up = PeerLink {
-                    peer,
-                    buffer: WriteBuffer::new(
-                        control,
-                        write,
-                        self.shared.memory.charge(Use::Replication),
-                        None,
-                    ),
-                    sequence: 0,
-                    cipher,
-                };
+                let charge = || self.shared.memory.charge(Use::Replication);
+                let buffer = WriteBuffer::new(control, write, charge(), None);
+                let quantum_bytes = self.shared.config.link_quantum_bytes;
+                let up = PeerLink::new(peer, buffer, cipher, charge(), quantum_bytes);
                 let previous = self.links.insert(link, up);
                 assert!(previous.is_none(), "{link:?} was opened twice");
                 debug!(%peer, ?link, ?kind, "peer link established");
@@ -785,11 +771,17 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
             return self.step(now, Input::LinkActive { link });
         }
         up.buffer.control().handled(batch.len());
-        while self.links.contains_key(&link) {
-            let Some(message) = take_peer_frame(&mut batch) else {
-                return;
-            };
-            self.step(now, Input::LinkMessage { link, message });
+        while let Some(up) = self.links.get_mut(&link)
+            && let Some((kind, payload)) = take_peer_frame(&mut batch)
+        {
+            match up.receive(kind, payload, self.shared.config.peer_frame_bytes_max) {
+                Ok(Some(message)) => self.step(now, Input::LinkMessage { link, message }),
+                Ok(None) => self.step(now, Input::LinkActive { link }),
+                Err(error) => {
+                    self.shared.link_log().invalid(now, up.peer, &error);
+                    self.abort_connection(SocketId::Link(link), &error);
+                }
+            }
         }
     }
 

@@ -27,6 +27,7 @@
 //! | `accept`, `dial` | connection establishment |
 //! | `probe` | reads the status of peers for offline commands |
 //! | `port` | a listener that follows reconfigurations |
+//! | `peer_link` | sends data in parts, so that heartbeats can overtake it |
 //! | `pending_links` | limits peer connections that have not completed the hello |
 //! | `client_slots` | limits client connections |
 //! | `overflow` | serves monitoring commands when no connection slot is left |
@@ -49,6 +50,7 @@ mod memory_queue;
 pub mod monitor;
 mod overflow;
 pub mod peer_auth;
+mod peer_link;
 mod pending_links;
 mod port;
 mod probe;

@@ -84,7 +84,8 @@ pub async fn serve<R: Runtime, M: Machine, H: Monitor>(
     let runtime = shared.runtime.clone();
     // A reconfiguration may move the client port before it is open.
     let own_line = shared.watch_own_line();
-    if let Some((_, links)) = links {
+    if let Some((_, mut links)) = links {
+        links.configure_for_links();
         let links = Port::new(links, PortKind::Quorum, shared.watch_own_line());
         runtime.spawn("accept-links", accept::links(shared.clone(), links));
     }

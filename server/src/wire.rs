@@ -135,7 +135,30 @@ pub(crate) fn put_client_length(out: &mut Vec<u8>, bytes: usize) {
     out.put_i32(i32::try_from(bytes).expect("a reply fits its length field"));
 }
 
-/// Frames between servers: the length, its bitwise complement, a checksum and the payload. The
+/// How much of a message a frame between servers holds. Whole messages may come between the parts of
+/// another.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum FrameKind {
+    Whole = 0,
+    Part = 1,
+    LastPart = 2,
+}
+
+/// The bits of the length in the first word of a peer frame. The kind is above them.
+const LENGTH_BITS: u32 = 30;
+
+/// Returns the kind and the payload length in the first word of a peer frame, if the kind is valid.
+pub fn split_peer_word(word: u32) -> Option<(FrameKind, usize)> {
+    let kind = match word >> LENGTH_BITS {
+        0 => FrameKind::Whole,
+        1 => FrameKind::Part,
+        2 => FrameKind::LastPart,
+        _ => return None,
+    };
+    Some((kind, (word % (1 << LENGTH_BITS)) as usize))
+}
+
+/// Frames between servers: the kind and length, their complement, a checksum and the payload. The
 /// complement reveals a corrupt length immediately. Without it, the receiver would keep waiting for
 /// the rest of an overlong frame, and would take the bytes of later frames as a sign that the link
 /// is healthy.
@@ -160,26 +183,26 @@ impl PeerFraming {
                 let next = Ok(PEER_HEADER_BYTES);
                 return WholeFrames { whole, next };
             };
-            let length = header.get_u32();
+            let word = header.get_u32();
             let complement = header.get_u32();
             let crc = header.get_u32();
-            if length != !complement {
+            if word != !complement {
                 let sequence = self.sequence;
                 let next = Err(FrameError::Checksum { sequence });
                 return WholeFrames { whole, next };
             }
-            let length = length as usize;
-            if length > self.bytes_max {
-                let length = length as i64;
+            let valid = split_peer_word(word).filter(|(_, length)| *length <= self.bytes_max);
+            let Some((_, length)) = valid else {
+                let length = word.into();
                 let next = Err(FrameError::Length { length });
                 return WholeFrames { whole, next };
-            }
+            };
             let frame = PEER_HEADER_BYTES + length;
             let Some(payload) = rest.get(PEER_HEADER_BYTES..frame) else {
                 let next = Ok(frame);
                 return WholeFrames { whole, next };
             };
-            if peer_checksum(self.sequence, payload) != crc {
+            if peer_checksum(self.sequence, word, payload) != crc {
                 let sequence = self.sequence;
                 let next = Err(FrameError::Checksum { sequence });
                 return WholeFrames { whole, next };
@@ -190,29 +213,33 @@ impl PeerFraming {
     }
 }
 
-/// Removes the first message from a batch that [`PeerFraming`] has checked.
-pub fn take_peer_frame(batch: &mut Bytes) -> Option<Bytes> {
+/// Removes the first frame from a batch that [`PeerFraming`] has checked.
+pub fn take_peer_frame(batch: &mut Bytes) -> Option<(FrameKind, Bytes)> {
     if batch.is_empty() {
         return None;
     }
-    let length = batch.get_u32();
+    let (kind, length) = split_peer_word(batch.get_u32()).expect("the frame has been checked");
     batch.advance(PEER_HEADER_BYTES - 4);
-    Some(batch.split_to(length as usize))
+    Some((kind, batch.split_to(length)))
 }
 
 /// Appends a peer frame with the given sequence number.
-pub fn put_peer_frame(out: &mut Vec<u8>, sequence: u64, payload: &[u8]) {
-    let length = u32::try_from(payload.len()).expect("a message fits its length field");
-    out.put_u32(length);
-    out.put_u32(!length);
-    out.put_u32(peer_checksum(sequence, payload));
+pub fn put_peer_frame(out: &mut Vec<u8>, sequence: u64, kind: FrameKind, payload: &[u8]) {
+    assert!(
+        payload.len() < 1 << LENGTH_BITS,
+        "a message fits its length field"
+    );
+    let word = ((kind as u32) << LENGTH_BITS) | payload.len() as u32;
+    out.put_u32(word);
+    out.put_u32(!word);
+    out.put_u32(peer_checksum(sequence, word, payload));
     out.put_slice(payload);
 }
 
-fn peer_checksum(sequence: u64, payload: &[u8]) -> u32 {
+fn peer_checksum(sequence: u64, word: u32, payload: &[u8]) -> u32 {
     let mut hasher = Hasher::new();
     hasher.update(&sequence.to_be_bytes());
-    hasher.update(&(payload.len() as u32).to_be_bytes());
+    hasher.update(&word.to_be_bytes());
     hasher.update(payload);
     hasher.finalize()
 }
@@ -273,7 +300,7 @@ mod tests {
     fn stream_split_at_any_offset_yields_the_same_frames() {
         let mut stream = Vec::new();
         for (sequence, payload) in [&b"a"[..], b"", b"ten bytes."].iter().enumerate() {
-            put_peer_frame(&mut stream, sequence as u64, payload);
+            put_peer_frame(&mut stream, sequence as u64, FrameKind::Whole, payload);
         }
         for at in 0..=stream.len() {
             let mut framing = NEW_LINK;
@@ -291,8 +318,8 @@ mod tests {
     #[test]
     fn every_flipped_bit_of_a_peer_frame_is_detected() {
         let mut frame = Vec::new();
-        put_peer_frame(&mut frame, 0, b"message");
-        put_peer_frame(&mut frame, 1, b"x");
+        put_peer_frame(&mut frame, 0, FrameKind::Whole, b"message");
+        put_peer_frame(&mut frame, 1, FrameKind::Whole, b"x");
         let first = frame.len() - PEER_HEADER_BYTES - 1;
         for bit in 0..first * 8 {
             let mut changed = frame.clone();
@@ -306,7 +333,7 @@ mod tests {
     fn lost_duplicated_and_reordered_frames_are_detected() {
         let frames = [0, 1, 2].map(|sequence| {
             let mut frame = Vec::new();
-            put_peer_frame(&mut frame, sequence, b"same");
+            put_peer_frame(&mut frame, sequence, FrameKind::Whole, b"same");
             frame
         });
         for (order, good) in [

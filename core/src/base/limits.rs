@@ -209,6 +209,10 @@ pub const MEMBERS_MAX: usize = 255;
 /// Maximum number of epochs whose last zxid a snapshot records.
 pub const EPOCH_ENDS_MAX: usize = 256;
 
+/// How much data enters a link's output buffer at a time, in bytes. A heartbeat waits behind that much.
+/// It is a little less than the capacity that an empty buffer keeps.
+pub const LINK_QUANTUM_BYTES: usize = 60 << 10;
+
 /// [`peer_frame_bytes_max`] for the default frame size.
 pub const PEER_FRAME_BYTES_MAX: usize = peer_frame_bytes_max(FRAME_BYTES_MAX);
 

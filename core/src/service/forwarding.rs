@@ -1,8 +1,10 @@
 //! Messages between a server and the leader about clients' requests, and about digests.
 //!
-//! Zab treats these messages as opaque bytes on the link that also carries proposals and commits,
-//! so they are delivered in order. The leader replies only to requests that produce no transaction,
-//! because a server recognises its clients' transactions in the log.
+//! Zab treats these messages as opaque bytes on the link that also carries proposals and commits.
+//! They are delivered in order, except that requests of clients may be delayed; see
+//! [`is_ordered_with_writes`]. A reply may arrive before earlier proposals. The leader replies only to
+//! requests that produce no transaction, because a server recognises its clients' transactions in the
+//! log.
 //!
 //! In ZooKeeper: REQUEST, REVALIDATE, SYNC and the payload of PING replies (`Learner`,
 //! `LearnerHandler`).
@@ -174,6 +176,15 @@ const PACE_REQUEST: u8 = 14;
 const PACE_REPLY: u8 = 15;
 const DIGEST_REQUEST: u8 = 16;
 const DIGEST_REPLY: u8 = 17;
+
+/// True for an encoded request that must not overtake an earlier write from the same server. All other
+/// messages may overtake these.
+pub fn is_ordered_with_writes(message: &[u8]) -> bool {
+    matches!(
+        message,
+        [WRITE | OPEN_SESSION | ATTACH_SESSION | SYNC | MARK, ..]
+    )
+}
 
 fn header(kind: u8) -> Writer {
     let mut w = Writer::new();

@@ -41,6 +41,11 @@ use tokio::time::{Instant, Sleep};
 /// Longest sleep passed to tokio, whose clock could otherwise overflow.
 const WAIT_MAX: Duration = Duration::from_secs(30 * 365 * 24 * 3600);
 
+/// How much unsent data the kernel may hold for a client, and for another server, in bytes. Data in
+/// flight does not count, so these do not limit the throughput over long distances.
+const CLIENT_UNSENT_BYTES: u32 = 256 << 10;
+const LINK_UNSENT_BYTES: u32 = 64 << 10;
+
 /// Whether a listening socket accepts plaintext, TLS or both.
 #[derive(Clone, Debug)]
 pub enum Encryption {
@@ -121,6 +126,30 @@ impl TokioRuntime {
         peers.or(all.handshakes.as_ref()).unwrap_or(&self.handle)
     }
 
+    /// Sets up a connection that this process has dialled.
+    async fn establish(
+        &self,
+        stream: TcpStream,
+        addr: SocketAddr,
+    ) -> io::Result<(TokioRead, TokioWrite)> {
+        stream.set_nodelay(true)?;
+        let (read, write) = match &self.encrypted.connect {
+            Some(tls) => {
+                let (tls, handshakes) = (Arc::clone(tls), self.handshakes(tls));
+                tls_halves(Connection::connect(stream, tls, handshakes).await?)
+            }
+            None => plain_halves(stream),
+        };
+        if let Some(host) = self.encrypted.hosts.get(&addr) {
+            let checked = Self::check_host(&write, &[host]);
+            checked.map_err(|named| {
+                let error = format!("the certificate of {addr} names {named}, not {host}");
+                io::Error::new(io::ErrorKind::InvalidData, error)
+            })?;
+        }
+        Ok((read, write))
+    }
+
     fn instant(&self, at: Mono) -> Instant {
         self.origin + Duration::from_nanos(at.0).min(WAIT_MAX)
     }
@@ -178,6 +207,7 @@ impl Runtime for TokioRuntime {
         Ok(TokioListener {
             sockets,
             first: 0,
+            unsent_bytes: CLIENT_UNSENT_BYTES,
             runtime: self.clone(),
         })
     }
@@ -194,22 +224,13 @@ impl Runtime for TokioRuntime {
 
     async fn connect(&self, addr: SocketAddr) -> io::Result<(TokioRead, TokioWrite)> {
         let stream = TcpStream::connect(addr).await?;
-        stream.set_nodelay(true)?;
-        let (read, write) = match &self.encrypted.connect {
-            Some(tls) => {
-                let (tls, handshakes) = (Arc::clone(tls), self.handshakes(tls));
-                tls_halves(Connection::connect(stream, tls, handshakes).await?)
-            }
-            None => plain_halves(stream),
-        };
-        if let Some(host) = self.encrypted.hosts.get(&addr) {
-            let checked = Self::check_host(&write, &[host]);
-            checked.map_err(|named| {
-                let error = format!("the certificate of {addr} names {named}, not {host}");
-                io::Error::new(io::ErrorKind::InvalidData, error)
-            })?;
-        }
-        Ok((read, write))
+        self.establish(stream, addr).await
+    }
+
+    async fn connect_link(&self, addr: SocketAddr) -> io::Result<(TokioRead, TokioWrite)> {
+        let stream = TcpStream::connect(addr).await?;
+        limit_unsent(&stream, LINK_UNSENT_BYTES);
+        self.establish(stream, addr).await
     }
 
     fn subject(connection: &TokioWrite) -> Option<&str> {
@@ -244,6 +265,15 @@ fn wall_ms() -> i64 {
         Ok(since) => millis(since),
         Err(before) => -millis(before.duration()),
     }
+}
+
+/// Keeps the kernel from queueing megabytes for a slow reader. They would count toward a container's
+/// memory, delay heartbeats, and hide the reader's progress until a third of them is sent.
+#[cfg_attr(not(target_os = "linux"), expect(unused_variables))]
+fn limit_unsent(stream: &TcpStream, bytes: u32) {
+    // A sandbox may lack the option.
+    #[cfg(target_os = "linux")]
+    let _unsupported = socket2::SockRef::from(stream).set_tcp_notsent_lowat(bytes);
 }
 
 fn plain_halves(stream: TcpStream) -> (TokioRead, TokioWrite) {
@@ -326,6 +356,8 @@ pub struct TokioListener {
     sockets: Vec<(ListeningSocket, Encryption)>,
     /// The index of the socket to poll first.
     first: usize,
+    /// See [`limit_unsent`].
+    unsent_bytes: u32,
     runtime: TokioRuntime,
 }
 
@@ -353,10 +385,7 @@ impl Listener for TokioListener {
         let (at, accepted) = poll_fn(|cx| self.poll_accept(cx)).await;
         let (stream, addr) = accepted?;
         stream.set_nodelay(true)?;
-        // Otherwise the kernel queues megabytes for a slow reader. They count toward a container's memory,
-        // and hide the reader's progress until a third of them is sent. A sandbox may lack the option.
-        #[cfg(target_os = "linux")]
-        let _unsupported = socket2::SockRef::from(&stream).set_tcp_notsent_lowat(256 << 10);
+        limit_unsent(&stream, self.unsent_bytes);
         let encryption = &self.sockets[at].1;
         let accepts_plaintext = matches!(encryption, Encryption::Both(_));
         let (read, write) = match encryption {
@@ -372,6 +401,10 @@ impl Listener for TokioListener {
             }
         };
         Ok(Accepted { read, write, addr })
+    }
+
+    fn configure_for_links(&mut self) {
+        self.unsent_bytes = LINK_UNSENT_BYTES;
     }
 
     fn local_addr(&self) -> io::Result<SocketAddr> {
@@ -408,6 +441,30 @@ impl Timer for TokioTimer {
                 Poll::Ready(())
             }
             _ => Poll::Pending,
+        }
+    }
+}
+
+#[cfg(test)]
+#[cfg(target_os = "linux")]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn both_ends_of_a_link_buffer_little_unsent_data() {
+        let runtime = TokioRuntime::new();
+        let mut listener = runtime.listen(([127, 0, 0, 1], 0).into()).await.unwrap();
+        listener.configure_for_links();
+        let addr = listener.local_addr().unwrap();
+        let (_read, dialled) = runtime.connect_link(addr).await.unwrap();
+        let accepted = listener.accept().await.unwrap();
+        for write in [&dialled, &accepted.write] {
+            let TokioWrite::Plain(half) = write else {
+                panic!("the runtime has no TLS settings");
+            };
+            let stream: &TcpStream = half.as_ref();
+            let bytes = socket2::SockRef::from(stream).tcp_notsent_lowat();
+            assert_eq!(bytes.unwrap(), LINK_UNSENT_BYTES);
         }
     }
 }

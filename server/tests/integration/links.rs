@@ -7,7 +7,7 @@ use gamekeeper_core::replication::zab::LinkKind;
 use gamekeeper_runtime::{Accepted, Either, Listener, Runtime, race};
 use gamekeeper_server::HostConfig;
 use gamekeeper_server::hello::{HELLO_BYTES, Hello, Versions};
-use gamekeeper_server::wire::put_peer_frame;
+use gamekeeper_server::wire::{FrameKind, put_peer_frame};
 use gamekeeper_tokio::TokioRuntime;
 use std::net::SocketAddr;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -26,7 +26,7 @@ fn hello() -> Hello {
 
 fn frame(sequence: u64, payload: &str) -> Vec<u8> {
     let mut bytes = Vec::new();
-    put_peer_frame(&mut bytes, sequence, payload.as_bytes());
+    put_peer_frame(&mut bytes, sequence, FrameKind::Whole, payload.as_bytes());
     bytes
 }
 
@@ -108,7 +108,9 @@ async fn corrupt_stream_closes_the_link() {
     let length = PEER_FRAME_BYTES_MAX as u32 + 1;
     let too_long = [length, !length, 0].map(u32::to_be_bytes).concat();
     let wrong_complement = [1000, 0, 0].map(u32::to_be_bytes).concat();
+    let unknown_kind = [3 << 30, !(3 << 30), 0].map(u32::to_be_bytes).concat();
     let corruptions = [
+        ("an unknown kind", unknown_kind),
         ("a changed byte", changed),
         ("a frame repeated", frame(0, "one")),
         ("a frame lost", frame(2, "three")),
@@ -124,6 +126,28 @@ async fn corrupt_stream_closes_the_link() {
         let closed = wire.read.read_u8().await;
         assert!(closed.is_err(), "after {what}");
     }
+}
+
+#[tokio::test]
+async fn parts_are_joined_up_to_the_size_of_the_largest_message() {
+    let mut server = server_1().await;
+    let mut wire = imitate_server_2(&mut server).await;
+    let largest = "x".repeat(PEER_FRAME_BYTES_MAX);
+    let frames = [
+        (FrameKind::Part, "da"),
+        (FrameKind::Whole, "ping"),
+        (FrameKind::LastPart, "ta"),
+        (FrameKind::Part, largest.as_str()),
+        (FrameKind::Part, "x"),
+    ];
+    let mut bytes = Vec::new();
+    for (sequence, (kind, payload)) in (0..).zip(frames) {
+        put_peer_frame(&mut bytes, sequence, kind, payload.as_bytes());
+    }
+    wire.send(&bytes).await;
+    server.expect_note("received ping").await;
+    server.expect_note("received data").await;
+    server.expect_note("down s2").await;
 }
 
 #[tokio::test]

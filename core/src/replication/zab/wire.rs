@@ -16,6 +16,13 @@ use crate::jute::{JuteError, Reader, Writer};
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use thiserror::Error;
 
+// The kinds that determine a message's lane.
+pub(crate) const SNAP_CHUNK: u8 = 8;
+pub(crate) const SNAP_END: u8 = 10;
+pub(crate) const PROPOSE: u8 = 11;
+pub(crate) const NEW_LEADER: u8 = 12;
+pub(crate) const APP: u8 = 19;
+
 /// Why a message cannot be decoded.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Error)]
 pub enum MessageError {
@@ -76,7 +83,7 @@ pub fn encode(message: &Message) -> Bytes {
         Message::Trunc { after } => put_zxid(&mut b, 6, *after),
         Message::SnapBegin { zxid } => put_zxid(&mut b, 7, *zxid),
         Message::SnapChunk(chunk) => {
-            b.put_u8(8);
+            b.put_u8(SNAP_CHUNK);
             b.put_slice(chunk);
         }
         Message::SnapAck { chunks } => {
@@ -84,11 +91,11 @@ pub fn encode(message: &Message) -> Bytes {
             b.put_u32(*chunks);
         }
         Message::SnapEnd { crc } => {
-            b.put_u8(10);
+            b.put_u8(SNAP_END);
             b.put_u32(*crc);
         }
         Message::Propose(entries) => {
-            b.put_u8(11);
+            b.put_u8(PROPOSE);
             for Entry { zxid, payload } in entries {
                 b.put_u64(zxid.0);
                 b.put_u32(payload.len() as u32);
@@ -96,7 +103,7 @@ pub fn encode(message: &Message) -> Bytes {
             }
         }
         Message::NewLeader { epoch, last } => {
-            b.put_u8(12);
+            b.put_u8(NEW_LEADER);
             b.put_u32(epoch.0);
             b.put_u64(last.0);
         }
@@ -110,7 +117,7 @@ pub fn encode(message: &Message) -> Bytes {
         Message::Ping { round, sent } => put_heartbeat(&mut b, 17, *round, *sent),
         Message::Pong { round, sent } => put_heartbeat(&mut b, 18, *round, *sent),
         Message::App(bytes) => {
-            b.put_u8(19);
+            b.put_u8(APP);
             b.put_slice(bytes);
         }
     }
@@ -192,15 +199,15 @@ pub fn decode(bytes: &Bytes) -> Result<Message, MessageError> {
         7 => Message::SnapBegin {
             zxid: zxid_of(&mut b)?,
         },
-        8 => Message::SnapChunk(Bytes::copy_from_slice(&b)),
+        SNAP_CHUNK => Message::SnapChunk(Bytes::copy_from_slice(&b)),
         9 => Message::SnapAck {
             chunks: u32_of(&mut b)?,
         },
-        10 => Message::SnapEnd {
+        SNAP_END => Message::SnapEnd {
             crc: u32_of(&mut b)?,
         },
-        11 => Message::Propose(entries(Bytes::copy_from_slice(&b))?),
-        12 => Message::NewLeader {
+        PROPOSE => Message::Propose(entries(Bytes::copy_from_slice(&b))?),
+        NEW_LEADER => Message::NewLeader {
             epoch: Epoch(u32_of(&mut b)?),
             last: zxid_of(&mut b)?,
         },
@@ -224,7 +231,7 @@ pub fn decode(bytes: &Bytes) -> Result<Message, MessageError> {
             round: u64_of(&mut b)?,
             sent: Mono(u64_of(&mut b)?),
         },
-        19 => Message::App(b),
+        APP => Message::App(b),
         20 => Message::Duplicate,
         21 => Message::DiskLow(flag(&mut b)?),
         22 => Message::Successor(ReplicaId {

@@ -38,14 +38,7 @@ impl ClientConnections {
             return self.hold(out.now.mono);
         }
         if self.role.serves_writes() && !self.forwarder.has_credit() {
-            // Report the session as active, so that it does not expire while its client waits for
-            // credit. Heartbeats need no credit.
-            let sessions = out.database.sessions();
-            let session = request.session;
-            let given = Password::given(request.password.as_deref());
-            if sessions.contains(session) && sessions.password(session) == given {
-                self.heartbeats.record(session);
-            }
+            self.report_reconnect(&request, out);
             return self.join_fair_queue(conn);
         }
         if self.role.leads() && !self.settings.leader_serves {
@@ -92,6 +85,7 @@ impl ClientConnections {
         let c = self.conns.get_mut(&conn).expect("a known connection");
         c.stage = ConnectionStage::Handshaking { id };
         let request = if attach {
+            self.report_reconnect(&request, out);
             ForwardedRequest::AttachSession {
                 id,
                 session,
@@ -109,6 +103,17 @@ impl ClientConnections {
             }
         };
         self.forwarder.forward(request, 0, out);
+    }
+
+    /// Reports the session of a reconnecting client as active, so that it does not expire while the
+    /// request waits for credit or behind other clients' writes. Heartbeats wait for neither.
+    fn report_reconnect(&mut self, request: &ConnectRequest, out: &StepContext<'_>) {
+        let sessions = out.database.sessions();
+        let session = request.session;
+        let given = Password::given(request.password.as_deref());
+        if sessions.contains(session) && sessions.password(session) == given {
+            self.heartbeats.record(session);
+        }
     }
 
     /// Completes a handshake in read-only mode. Without a leader this server cannot know whether a
